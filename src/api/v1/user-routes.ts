@@ -5,6 +5,7 @@ import type { KeyJson, KeyListJson, NewKeyJson, UserJson, UserListJson } from '.
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { User } from '../../model/access/principal.ts';
 import type { Identities, KeyView } from '../../model/identity/identities.ts';
+import type { UserRecord } from '../../model/identity/user-record.ts';
 import type { Authenticator } from '../http/authenticator.ts';
 import { getAudit } from '../http/audit-log.ts';
 import { jsonMiddleware, validate, validateQuery, type JsonRequest } from '../http/json-requests.ts';
@@ -79,7 +80,7 @@ async function createKey(
   return { user: name, accessKey: id, secretKey: secret };
 }
 
-function toUserJson({ name, id = name, grants, mayCreateBuckets, roles }: User): UserJson {
+function toUserJson({ name, id = name, grants, mayCreateBuckets, roles }: UserRecord): UserJson {
   return { name, id, grants, mayCreateBuckets, roles };
 }
 

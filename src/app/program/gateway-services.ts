@@ -164,7 +164,11 @@ export function createGatewayServices(
     formerKeys,
     requestHistory: new RequestHistory(clock),
     region: settings.s3Region,
-    findUser: async (name) => (await identities.findUser(name)) ?? findTokenKey(name, tokens())?.user ?? null,
+    findUser: async (name) => {
+      // A disabled user can still be named in ACLs and policies.
+      const record = await identities.findUserRecord(name);
+      return record === null ? (findTokenKey(name, tokens())?.user ?? null) : await identities.resolveUser(record);
+    },
     getDisplayName: (id) => identities.getDisplayName(id),
     findAccessKey: async (id, freshness) =>
       (findTokenKey(id, tokens()) && findTokenKey(id, await tokenRevocations.listValid(freshness))) ??

@@ -2,8 +2,9 @@
  * The single authorization decision point. Every bucket and object operation takes an `Authorization`, and only
  * `decide` issues one, so a route that skips authorization does not compile.
  *
- * Evaluation order: an administrator is always allowed; a policy Deny is final; the bucket owner is allowed; then the
- * user's grants, the policy, and the bucket and object ACLs may each allow. Everything else is denied.
+ * Evaluation order: every limit must allow the request; a Deny in the user's own policies is final; an administrator is
+ * allowed; a Deny in the bucket policy is final; the bucket owner is allowed; then the user's grants and policies, the
+ * bucket policy, and the bucket and object ACLs may each allow. Everything else is denied.
  */
 import { aclAllows, BUCKET_PERMISSIONS, OBJECT_PERMISSIONS, type Acl } from './acl.ts';
 import { getRequiredPermission, type Action, type UserPermission } from './actions.ts';
@@ -15,7 +16,7 @@ import {
   type PolicyRequest,
   type PolicyResult,
 } from './policy.ts';
-import { getCanonicalId, isAdmin, type Principal } from './principal.ts';
+import { getCanonicalId, hasAdminParent, type Principal, type User } from './principal.ts';
 
 /** The Block Public Access settings, which override public ACLs and policies. */
 export interface PublicAccessBlock {
@@ -49,7 +50,10 @@ export interface ObjectAccess {
   readonly isWriterOwned: boolean;
 }
 
-/** What allowed the request. `implied` means that the mode was `unless-denied` and no policy denied it. */
+/**
+ * What allowed the request. `grant` includes the user's identity policies, and `policy` is the bucket policy. `implied`
+ * means that the mode was `unless-denied` and no policy denied it.
+ */
 export type AuthorizationSource = 'user' | 'bucket-owner' | 'grant' | 'policy' | 'acl' | 'implied';
 
 export interface AccessRequest {
@@ -141,8 +145,49 @@ const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectAcl', 's3:PutObjectTaggi
 
 /** Evaluates an access request. Performs no I/O. */
 export function decide(request: AccessRequest): Decision {
+  const { principal } = request;
+  if (principal.kind !== 'user') return decideByResource(request, false);
+  const result = evaluateUser(principal, request);
+  if (result === 'deny') return DENIED;
+  if (result === 'unknown') return NEEDS_OBJECT;
+  return hasAdminParent(principal) ? allow(request, 'user') : decideByResource(request, result === 'allow');
+}
+
+/** Evaluates the user's own policies. The result is "deny" if a limit does not allow the request. */
+function evaluateUser({ policy, sessionPolicies }: User, request: AccessRequest): PolicyResult {
+  if (policy === undefined && sessionPolicies === undefined) return 'none';
+  const policyRequest = toIdentityRequest(request);
+  // ListBuckets needs no Allow, because it returns only the buckets that the policies mention.
+  const needsAllow = request.mode !== 'unless-denied' && request.action !== 's3:ListAllMyBuckets';
+  const limits = (sessionPolicies ?? []).map((limit) => evaluatePolicy(limit, policyRequest));
+  if (limits.includes('deny') || (needsAllow && limits.includes('none'))) return 'deny';
+  const result = evaluatePolicy(policy ?? [], policyRequest);
+  return result !== 'deny' && limits.includes('unknown') ? 'unknown' : result;
+}
+
+/**
+ * A /v1 name outside any bucket is evaluated as if its first segment were a bucket. A name without such a segment is in
+ * the bucket "", so that the ARN of a bucket never matches it.
+ */
+function toIdentityRequest(request: AccessRequest): PolicyRequest {
+  const { action, bucket, key } = request;
+  if (bucket !== null || key === null) return toPolicyRequest(request, bucket ?? '*');
+  const at = key.indexOf('/');
+  const [first, rest] = at > 0 ? [key.slice(0, at), key.slice(at + 1)] : ['', key];
+  if (action !== 's3:ListBucket') return { ...toPolicyRequest(request, first), key: rest };
+  const conditionValues: ConditionValues = (name) => (name === 's3:prefix' ? [rest] : request.conditionValues(name));
+  return { ...toPolicyRequest(request, first), key: null, conditionValues };
+}
+
+function toPolicyRequest(request: AccessRequest, bucket: string): PolicyRequest {
+  const { principal, action, key, conditionValues, isProvisional = false, sharedBudget, mode } = request;
+  const primaryAction = mode !== undefined && action.startsWith('s3:PutObject') ? 's3:PutObject' : action;
+  return { principal, action, primaryAction, bucket, key, conditionValues, isProvisional, sharedBudget };
+}
+
+/** @param isGranted - Whether the user's own policies allow the request. */
+function decideByResource(request: AccessRequest, isGranted: boolean): Decision {
   const { principal, action, settings } = request;
-  if (isAdmin(principal)) return allow(request, 'user');
   // Replication writes with a target's access key, which may reach the backups of other users' buckets.
   if (action === 's3:PutReplicationConfiguration') return DENIED;
   const id = getCanonicalId(principal);
@@ -158,7 +203,7 @@ export function decide(request: AccessRequest): Decision {
   if (policyResult === 'unknown') return NEEDS_OBJECT;
   if (request.mode === 'unless-denied') return allow(request, 'implied');
   if (isBucketOwner) return allow(request, 'bucket-owner');
-  if (hasGrant(request)) return allow(request, 'grant');
+  if (isGranted || hasGrant(request)) return allow(request, 'grant');
   if (settings === null) return DENIED;
   if (policyResult === 'allow' && !isPolicyRestricted(settings)) return allow(request, 'policy');
   return settings.hasAcls ? decideByAcl(request, settings) : DENIED;
@@ -172,8 +217,7 @@ function evaluateBucketPolicy(request: AccessRequest): PolicyResult {
   const { settings, bucket } = request;
   const policy = settings?.policy ?? null;
   if (policy === null || bucket === null) return 'none';
-  const isPartOfUpload = request.mode !== undefined && request.action.startsWith('s3:PutObject');
-  return evaluatePolicy(policy, { ...request, bucket, ...(isPartOfUpload && { primaryAction: 's3:PutObject' }) });
+  return evaluatePolicy(policy, toPolicyRequest(request, bucket));
 }
 
 function isPolicyRestricted({ policy, publicAccessBlock }: BucketAccess): boolean {

@@ -20,6 +20,10 @@ export interface Statement {
   readonly resources: readonly Pattern[];
   readonly isNotResource: boolean;
   readonly conditions: readonly Condition[];
+  /** Only in identity policies. Statements with the same source have the same effect. */
+  readonly source?: string;
+  /** Only in identity policies. The services other than S3 of which the statement denies an action. */
+  readonly deniedServices?: readonly string[];
 }
 
 export type Policy = readonly Statement[];
@@ -34,13 +38,13 @@ interface Context {
   readonly hasVariables: boolean;
 }
 
-type JsonObject = Readonly<Record<string, unknown>>;
+export type JsonObject = Readonly<Record<string, unknown>>;
 
-class InvalidPolicyError extends Error {}
+export class InvalidPolicyError extends Error {}
 
 const VERSIONS: readonly unknown[] = [undefined, '2008-10-17', '2012-10-17'];
 const POLICY_ELEMENTS = ['Version', 'Id', 'Statement'];
-const STATEMENT_ELEMENTS = [
+export const STATEMENT_ELEMENTS = [
   'Sid',
   'Effect',
   'Principal',
@@ -54,9 +58,9 @@ const USER_ARN = /^arn:aws:iam::([^:]*):user\/([\w.@-]+)$/;
 const ACCOUNT_ARN = /^arn:aws:iam::[\w-]+:root$/;
 const USER_ID = /^[\w.@~-]+$/;
 const WILDCARDS_ONLY = { hasWildcards: true, hasVariables: false };
-const MATCH_ALL: Pattern = [[], []];
+export const MATCH_ALL: Pattern = [[], []];
 
-const DENY_ALL: Statement = {
+export const DENY_ALL: Statement = {
   isDeny: true,
   principals: ['*'],
   actions: [MATCH_ALL],
@@ -98,15 +102,23 @@ export function parseStoredPolicy(text: string, bucket: string, principalIds: Pr
 }
 
 function parseDocument(text: string, bucket: string, isStored: boolean): Policy {
+  const { statements, hasVariables } = parseStatements(text, isStored);
+  return statements.flatMap((statement) => parseStatement(statement, { bucket, isStored, hasVariables }) ?? []);
+}
+
+/** Validates the top level of a policy document and returns its unparsed statements. */
+export function parseStatements(
+  text: string,
+  isStored: boolean,
+): { readonly statements: readonly unknown[]; readonly hasVariables: boolean } {
   const document = requireObject(parseJson(text), 'The policy', POLICY_ELEMENTS);
   if (!isStored) {
     rejectDuplicateKeys(text);
     if (!VERSIONS.includes(document['Version'])) fail('Version must be "2012-10-17" or "2008-10-17".');
   }
-  const context = { bucket, isStored, hasVariables: document['Version'] === '2012-10-17' };
   const statements = toList(document['Statement']);
   if (statements.length === 0) fail('The policy has no Statement.');
-  return statements.flatMap((statement) => parseStatement(statement, context) ?? []);
+  return { statements, hasVariables: document['Version'] === '2012-10-17' };
 }
 
 function parseJson(text: string): unknown {
@@ -134,9 +146,7 @@ function rejectDuplicateKeys(text: string): void {
 /** Returns null for a stored Allow that cannot be evaluated. */
 function parseStatement(value: unknown, context: Context): Statement | null {
   const elements = requireObject(value, 'A Statement', STATEMENT_ELEMENTS);
-  const { Effect: effect } = elements;
-  if (effect !== 'Allow' && effect !== 'Deny') fail('Effect must be Allow or Deny.');
-  const isDeny = effect === 'Deny';
+  const isDeny = parseEffect(elements);
   const principals = parsePrincipals(elements['Principal'], isDeny, context);
   const [actions, isNotAction] = parseNegatable(elements, 'Action');
   const [resources, isNotResource] = parseNegatable(elements, 'Resource');
@@ -159,6 +169,12 @@ function parseStatement(value: unknown, context: Context): Statement | null {
   return statement;
 }
 
+/** Returns true for Deny. */
+export function parseEffect({ Effect: effect }: JsonObject): boolean {
+  if (effect !== 'Allow' && effect !== 'Deny') fail('Effect must be Allow or Deny.');
+  return effect === 'Deny';
+}
+
 function parsePrincipals(value: unknown, isDeny: boolean, { isStored }: Context): readonly string[] {
   const { AWS: aws, CanonicalUser: canonical, ...otherTypes } = isObject(value) ? value : { AWS: value };
   const [otherType] = Object.keys(otherTypes);
@@ -175,7 +191,10 @@ function parsePrincipals(value: unknown, isDeny: boolean, { isStored }: Context)
   });
 }
 
-function parseNegatable(elements: JsonObject, name: string): readonly [values: readonly string[], isNegated: boolean] {
+export function parseNegatable(
+  elements: JsonObject,
+  name: string,
+): readonly [values: readonly string[], isNegated: boolean] {
   const isNegated = `Not${name}` in elements;
   if (isNegated && name in elements) fail(`A Statement has both ${name} and Not${name}.`);
   const values = toStrings(elements[isNegated ? `Not${name}` : name]) ?? [];
@@ -196,7 +215,10 @@ function parseResource(resource: string, { bucket, isStored, hasVariables }: Con
   return findVariableError([pattern]) ?? pattern;
 }
 
-function parseConditions(value: unknown, { isStored, hasVariables }: Context): readonly (Condition | string)[] {
+export function parseConditions(
+  value: unknown,
+  { isStored, hasVariables }: Omit<Context, 'bucket'>,
+): readonly (Condition | string)[] {
   return Object.entries(value === undefined ? {} : requireObject(value, 'Condition')).flatMap(([name, block]) => {
     const entries = Object.entries(requireObject(block, `Condition ${name}`));
     if (entries.length === 0 && !isStored) fail(`Condition ${name} has no keys.`);
@@ -207,7 +229,7 @@ function parseConditions(value: unknown, { isStored, hasVariables }: Context): r
   });
 }
 
-function findVariableError(patterns: readonly Pattern[]): string | null {
+export function findVariableError(patterns: readonly Pattern[]): string | null {
   const unsupported = patterns
     .flatMap(listVariables)
     .find(({ key }) => canonicalizeConditionKey(key) === null || canonicalizeConditionKey(key) === REQUEST_TAG_KEYS);
@@ -255,7 +277,7 @@ function isEveryObjectIn(pattern: Pattern, bucket: string): boolean {
   return pattern.at(-1)?.length === 0 && matchesWildcard(pattern, `${ARN_PREFIX}${bucket}/`);
 }
 
-function fail(message: string): never {
+export function fail(message: string): never {
   throw new InvalidPolicyError(message);
 }
 
@@ -263,7 +285,7 @@ function isObject(value: unknown): value is JsonObject {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-function requireObject(value: unknown, label: string, allowedKeys?: readonly string[]): JsonObject {
+export function requireObject(value: unknown, label: string, allowedKeys?: readonly string[]): JsonObject {
   if (!isObject(value)) fail(`${label} is not a JSON object.`);
   const unsupported = Object.keys(value).find((key) => allowedKeys?.includes(key) === false);
   if (unsupported !== undefined) fail(`${label} has the unsupported element "${unsupported}".`);

@@ -1,5 +1,5 @@
 /**
- * Evaluates bucket policies.
+ * Evaluates bucket policies and identity policies.
  * Source: [IAM] "Policy evaluation logic"; [S3] "Blocking public access to your Amazon S3 storage".
  */
 import type { Action } from './actions.ts';
@@ -11,6 +11,7 @@ import { getCanonicalId, getPrincipalName, type Principal } from './principal.ts
 import { matchesWildcard, type Budget, type Variable } from './wildcard.ts';
 
 export type { ConditionValues } from './condition-keys.ts';
+export { parseIdentityPolicy } from './identity-policy.ts';
 export { parsePolicy, parseStoredPolicy, type Policy, type PrincipalIds } from './policy-parser.ts';
 
 /** `unknown`: the result depends on a condition value that is not known yet. */
@@ -44,7 +45,7 @@ const MIN_IPV6_PREFIX = 32;
 /** Stops a policy from covering the internet with many /8 ranges. */
 const MAX_IPV4_ADDRESSES = 2 ** 28;
 
-/** Evaluates a bucket policy for a request. Returns "deny" if the evaluation exceeds its CPU budget. */
+/** Evaluates a policy for a request. Returns "deny" if the evaluation exceeds its CPU budget. */
 export function evaluatePolicy(policy: Policy, request: PolicyRequest): PolicyResult {
   const { sharedBudget = { steps: Infinity } } = request;
   const steps = Math.min(MAX_EVALUATION_STEPS, sharedBudget.steps);

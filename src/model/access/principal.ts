@@ -1,5 +1,7 @@
-/** The identity behind a request: a user, with grants and roles, or an anonymous client. */
+/** The identity behind a request: a user, with grants, policies and roles, or an anonymous client. */
 import type { UserPermission } from './actions.ts';
+import { deniesService } from './identity-policy.ts';
+import type { Policy } from './policy-parser.ts';
 
 /**
  * Permissions on every object whose "bucket/key" starts with `resource`, such as "photos/2026/", or "" for all.
@@ -25,7 +27,14 @@ export interface User {
   readonly grants: readonly Grant[];
   /** The creator of a bucket becomes its owner. */
   readonly mayCreateBuckets: boolean;
+  /** Use `hasRole` to test for a role. */
   readonly roles: readonly Role[];
+  /** The statements of the policies that are attached to the user and to the user's groups. */
+  readonly policy?: Policy;
+  /** Limits: session policies and the inline policy of an access key. Each of them must also allow a request. */
+  readonly sessionPolicies?: readonly Policy[];
+  /** Unix milliseconds. Marks a temporary principal, which must not create anything that outlives it. */
+  readonly expiresMs?: number;
 }
 
 export type Principal = User | { readonly kind: 'anonymous' };
@@ -36,8 +45,40 @@ export function createAdminUser(name: string): User {
   return { kind: 'user', name, grants: [], mayCreateBuckets: true, roles: ['own'] };
 }
 
+/** Returns the user with one more limit, an earlier expiry, or both. The result never has more permissions. */
+export function restrictUser(
+  user: User,
+  { policy, expiresMs }: { readonly policy?: Policy | null | undefined; readonly expiresMs?: number | undefined },
+): User {
+  return {
+    ...user,
+    ...(policy && { sessionPolicies: [...(user.sessionPolicies ?? []), policy] }),
+    ...(expiresMs !== undefined && { expiresMs: Math.min(expiresMs, user.expiresMs ?? Infinity) }),
+  };
+}
+
+export function isTemporary(principal: Principal): boolean {
+  return principal.kind === 'user' && principal.expiresMs !== undefined;
+}
+
+/** Returns the roles in effect. A principal with limits has none, nor has one who is denied an administrative action. */
+export function listRoles(principal: Principal): readonly Role[] {
+  if (principal.kind !== 'user' || (principal.sessionPolicies?.length ?? 0) > 0) return [];
+  return listUnlimitedRoles(principal);
+}
+
+function listUnlimitedRoles({ roles, policy }: User): readonly Role[] {
+  return policy !== undefined && (deniesService(policy, 'admin') || deniesService(policy, 'kms')) ? [] : roles;
+}
+
 export function hasRole(principal: Principal, role: Role): boolean {
-  return principal.kind === 'user' && (principal.roles.includes(role) || principal.roles.includes('own'));
+  const roles = listRoles(principal);
+  return roles.includes(role) || roles.includes('own');
+}
+
+/** Whether the user is an administrator apart from any limits, and so has every S3 permission that they allow. */
+export function hasAdminParent(user: User): boolean {
+  return listUnlimitedRoles(user).includes('own');
 }
 
 export function isAdmin(principal: Principal): boolean {
@@ -47,16 +88,28 @@ export function isAdmin(principal: Principal): boolean {
 /** Whether `current` is the same user as `previous` and has lost no role or permission. */
 export function retainsPermissions(previous: User, current: User | null | undefined): boolean {
   if (current === null || current === undefined || getCanonicalId(current) !== getCanonicalId(previous)) return false;
-  if (isAdmin(current)) return true;
+  const [previousPolicy, currentPolicy] = [previous.policy ?? [], current.policy ?? []];
+  const isNoStricter = (limit: Policy): boolean =>
+    (previous.sessionPolicies ?? []).some((old) => hasStatements(limit, old, false) && hasStatements(old, limit, true));
+  if (!(current.sessionPolicies ?? []).every(isNoStricter)) return false;
+  if (!hasStatements(previousPolicy, currentPolicy, true)) return false;
+  if (hasAdminParent(current)) return true;
   const isRetained = ({ resource, rights }: Grant): boolean => {
     const covering = current.grants.filter((grant) => resource.startsWith(grant.resource));
     return rights.every((permission) => covering.some((grant) => grant.rights.includes(permission)));
   };
   return (
     (current.mayCreateBuckets || !previous.mayCreateBuckets) &&
+    hasStatements(currentPolicy, previousPolicy, false) &&
     previous.roles.every((role) => current.roles.includes(role)) &&
     (JSON.stringify(previous.grants) === JSON.stringify(current.grants) || previous.grants.every(isRetained))
   );
+}
+
+/** Whether `policy` contains every Deny statement of `other`, or every Allow statement if `isDeny` is false. */
+function hasStatements(policy: Policy, other: Policy, isDeny: boolean): boolean {
+  const sources = new Set(policy.map((statement) => statement.source ?? statement));
+  return other.every((statement) => statement.isDeny !== isDeny || sources.has(statement.source ?? statement));
 }
 
 export function getPrincipalName(principal: Principal): string | null {

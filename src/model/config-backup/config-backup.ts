@@ -1,6 +1,7 @@
 /**
- * Exports and imports everything but objects: bucket settings, users, keys and replication targets. The file holds the
- * wrapped master key and a payload that is encrypted with it. Source: docs/operations/offsite-restore.md.
+ * Exports and imports everything but objects: bucket settings, users, groups, policies, keys and replication targets.
+ * The file holds the wrapped master key and a payload that is encrypted with it.
+ * Source: docs/operations/offsite-restore.md.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { gunzipSync, gzipSync } from 'node:zlib';
@@ -11,8 +12,8 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_CONFIG_FILE_BYTES, MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { getCanonicalId } from '../access/principal.ts';
 import { toKeyRevocation, toUserRevocation } from '../documents/reserved-names.ts';
+import { getUserId } from '../identity/identities.ts';
 import { deriveKey, unwrap, wrap } from '../identity/key-wrapping.ts';
 import { exportedConfigSchema, MARKER_PREFIXES, toPortableSettings, type ExportedConfig } from './exported-config.ts';
 import { planImport, type ImportDeps } from './import-steps.ts';
@@ -100,7 +101,7 @@ export class ConfigBackup {
   async #readConfig(): Promise<Record<keyof ExportedConfig, unknown>> {
     const { identities, keyring, kmsKeys, replication, buckets, authRequirement } = this.#deps;
     const users = (await identities.listUsers()).items;
-    const userIds = new Set(users.map(getCanonicalId));
+    const userIds = new Set(users.map(getUserId));
     // This leaves out the root key, and the keys that an interrupted deletion of their user has left behind.
     const accessKeys = (await identities.exportKeys()).filter(({ user, userId = user }) => userIds.has(userId));
     // An access key ID can be used again after its revocation.
@@ -115,7 +116,10 @@ export class ConfigBackup {
     return {
       formerMasterKeys: (await keyring.listFormerMasterKeys()).map((key) => key.toString('hex')),
       markers: (await this.#readMarkers()).filter(({ name }) => !outdated.has(name)),
-      users: users.map(({ kind: _kind, ...user }) => user),
+      // Read after the users, and policies after groups, so that everything that is referenced is included.
+      groups: (await identities.groups.list()).items,
+      policies: (await identities.policies.list()).items,
+      users,
       accessKeys,
       kmsKeys: await kmsKeys.exportAll(),
       targets: await replication.targets.exportAll(),

@@ -13,6 +13,7 @@ import {
   USER_ID_PREFIX,
 } from '../documents/reserved-names.ts';
 import { KEY_ID, USER_NAME } from '../identity/identities.ts';
+import { RECORD_NAME } from '../identity/named-records.ts';
 
 /** The state of this very bucket, as opposed to its settings. */
 type LocalState = 'state' | 'subscriptions' | 'replicationHold' | 'recoveryEpoch';
@@ -32,6 +33,8 @@ const name = string.regex(/^[^\0]{1,256}$/);
 const strings = z.array(string);
 const pairs = z.array(z.tuple([string, string]));
 const hexKey = string.regex(/^[\da-f]{64}$/);
+const recordName = string.regex(RECORD_NAME);
+const managedBy = z.literal('declaration').exactOptional();
 /** Keeps unlisted properties, so that an optional one is not lost. */
 const object = z.looseObject;
 
@@ -139,6 +142,10 @@ export const exportedConfigSchema = z.strictObject({
       value: object({}),
     }),
   ),
+  policies: z.array(z.strictObject({ name: recordName, document: string, managedBy })).default([]),
+  groups: z
+    .array(z.strictObject({ name: recordName, policies: z.array(recordName), isDisabled: boolean, managedBy }))
+    .default([]),
   users: z.array(
     z.strictObject({
       name: string.regex(USER_NAME),
@@ -146,6 +153,10 @@ export const exportedConfigSchema = z.strictObject({
       grants: z.array(z.strictObject({ resource: string, rights: z.array(z.enum(USER_PERMISSIONS)) })),
       mayCreateBuckets: boolean,
       roles: z.array(z.enum(ROLES)),
+      policies: z.array(recordName).default([]),
+      groups: z.array(recordName).default([]),
+      isDisabled: boolean.default(false),
+      managedBy,
     }),
   ),
   accessKeys: z.array(
@@ -156,6 +167,10 @@ export const exportedConfigSchema = z.strictObject({
       secret: string.min(1),
       createdMs: number,
       expiresMs: number.nullable(),
+      policy: string.exactOptional(),
+      isDisabled: boolean.exactOptional(),
+      name: string.exactOptional(),
+      description: string.exactOptional(),
     }),
   ),
   kmsKeys: z.array(

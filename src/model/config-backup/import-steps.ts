@@ -2,14 +2,13 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ConfigImportJson } from '../../common/domain/api-types.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
-import { getCanonicalId } from '../access/principal.ts';
 import type { BucketReplication } from '../bucket-replication/bucket-replication.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Documents } from '../documents/documents.ts';
 import { REVOKED_TOKEN_PREFIX, toKeyRevocation, toUserRevocation, USER_PREFIX } from '../documents/reserved-names.ts';
 import type { KmsKeys } from '../encryption/kms-keys.ts';
 import type { AuthRequirement } from '../identity/auth-requirement.ts';
-import type { Identities } from '../identity/identities.ts';
+import { getUserId, type Identities } from '../identity/identities.ts';
 import type { Keyring } from '../identity/keyring.ts';
 import { toPortableSettings, type ExportedConfig } from './exported-config.ts';
 
@@ -99,7 +98,7 @@ function planUser({ documents, identities }: ImportDeps, user: Item<'users'>): S
   return {
     check: async () => {
       const existing = await identities.readUser(user.name);
-      if (existing !== null) return compare(existing, { ...user, kind: 'user' });
+      if (existing !== null) return compare(existing, user);
       if ((await documents.read(toUserRevocation(user.id ?? user.name))) !== null) return REVOKED;
       return identities.isReservedName(user.name)
         ? conflict('a gateway token or built-in principal has this name')
@@ -120,7 +119,7 @@ function planAccessKey({ documents, identities }: ImportDeps, key: Item<'accessK
         if ((await documents.read(name)) !== null) return REVOKED;
       if ((await identities.findKey(key.id)) !== null) return conflict('the root key has this ID');
       const owner = await identities.readUser(user);
-      const hasOwner = owner === null ? dryRun && !identities.isReservedName(user) : getCanonicalId(owner) === userId;
+      const hasOwner = owner === null ? dryRun && !identities.isReservedName(user) : getUserId(owner) === userId;
       return hasOwner ? null : conflict(`its user ${user} was not imported`);
     },
     create: () => identities.importKey(key),

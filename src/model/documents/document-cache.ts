@@ -45,7 +45,7 @@ export class DocumentCache<T> {
   readonly #documents: Documents;
   readonly #clock: Clock;
   readonly #parse: (document: Document) => T | null;
-  readonly #options: DocumentCacheOptions;
+  readonly #options: DocumentCacheOptions & { readonly absentValue?: T };
   /** Entry ages use the injected clock, because the library's TTL option would start a real timer. */
   readonly #entries: LRUCache<string, Entry<T>>;
   readonly #pendingReads = new Map<string, Promise<T | null>>();
@@ -58,7 +58,7 @@ export class DocumentCache<T> {
     documents: Documents,
     clock: Clock,
     parse: (document: Document) => T | null,
-    options: DocumentCacheOptions = SETTINGS_CACHE,
+    options: DocumentCacheOptions & { readonly absentValue?: T } = SETTINGS_CACHE,
   ) {
     this.#documents = documents;
     this.#clock = clock;
@@ -69,7 +69,7 @@ export class DocumentCache<T> {
 
   /**
    * Returns the parsed document, synchronously on a cache hit. Resolves to null if it does not exist; that result is
-   * not cached.
+   * not cached. If the options have an `absentValue`, that is returned and cached instead.
    *
    * @throws DhtError, as a rejection, if the read fails.
    */
@@ -94,7 +94,7 @@ export class DocumentCache<T> {
     const isThrottled = this.#options.maxConcurrentMisses !== undefined && !this.#entries.has(name);
     const read = (isThrottled ? this.#readThrottled(name) : this.#documents.read(name)).then(
       (document) => {
-        const value = document === null ? null : this.#parse(document);
+        const value = document === null ? (this.#options.absentValue ?? null) : this.#parse(document);
         // Invalidated during the read, so the result may predate the change.
         if (this.#pendingReads.get(name) !== read) return value;
         this.#pendingReads.delete(name);

@@ -5,6 +5,8 @@
  *   usage/...              measured usage and outbox backlogs (USAGE_PREFIX in partition.ts)
  *   user/NAME              user permissions
  *   user-id/ID             the name of the user with this canonical ID; it stays after the user is deleted
+ *   policy/NAME            identity policy
+ *   group/NAME             the policies of a group; its members are in their user records
  *   key/ID                 access key
  *   user-key/NAME/ID/TIME  index of the access keys by user; TIME is the key's creation time
  *   kms-key/HASH           KMS key, by the SHA-256 of its name
@@ -32,6 +34,8 @@ export const FIRST_CLIENT_NAME = { name: '\x01', isInclusive: true } as const;
 export const BUCKET_PREFIX = `${SYSTEM_PREFIX}bucket/`;
 export const USER_PREFIX = `${SYSTEM_PREFIX}user/`;
 export const USER_ID_PREFIX = `${SYSTEM_PREFIX}user-id/`;
+export const POLICY_PREFIX = `${SYSTEM_PREFIX}policy/`;
+export const GROUP_PREFIX = `${SYSTEM_PREFIX}group/`;
 export const KEY_PREFIX = `${SYSTEM_PREFIX}key/`;
 export const USER_KEY_PREFIX = `${SYSTEM_PREFIX}user-key/`;
 export const KMS_KEY_PREFIX = `${SYSTEM_PREFIX}kms-key/`;

@@ -9,8 +9,17 @@ import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-c
 import type { Document, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
 import { KEY_PREFIX, toKeyRevocation, USER_KEY_PREFIX } from '../documents/reserved-names.ts';
 
+/** The optional properties of an access key. All property names are part of the stored format. */
+export interface KeyAttributes {
+  /** An identity policy as JSON text. The key may do only what both this policy and its user's permissions allow. */
+  readonly policy?: string;
+  readonly isDisabled?: boolean;
+  readonly name?: string;
+  readonly description?: string;
+}
+
 /** All property names are part of the stored format. Times are Unix milliseconds. */
-export interface StoredKey {
+export interface StoredKey extends KeyAttributes {
   readonly id: string;
   readonly user: string;
   /** The user's canonical ID. If absent, it equals the name. */
@@ -85,6 +94,16 @@ export class AccessKeyStore {
       return key.secret === previousSecret ? { ...key, secret } : null;
     });
     this.#cache.invalidate(KEY_PREFIX + id);
+  }
+
+  /** Returns null if the key does not exist. `change` may be called several times. */
+  async update(id: string, change: (key: StoredKey) => StoredKey): Promise<StoredKey | null> {
+    try {
+      const apply = (document: Document): StoredKey => change(parseKey(document));
+      return (await this.#deps.documents.update(KEY_PREFIX + id, apply)) as StoredKey | null;
+    } finally {
+      this.#cache.invalidate(KEY_PREFIX + id);
+    }
   }
 
   async delete(id: string): Promise<void> {

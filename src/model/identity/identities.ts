@@ -1,20 +1,19 @@
 /**
  * Users and their access keys, stored in the cluster. S3 clients sign requests with a key's secret, and /v1 clients
- * present it directly. All keys of a user have the same permissions.
+ * present it directly. A key has the permissions of its user, limited by its inline policy if it has one.
  *
  * Owners, ACLs and policies refer to a user by canonical ID, which is random and never reused. A user created by
  * release 0.2 keeps the ID that it had: its name, followed by "~N" if it was the Nth user of that name.
  *
  * The root key comes from the node's configuration, so it cannot be deleted, only replaced (auth-requirement.ts).
  */
-import { USER_PERMISSIONS } from '../access/actions.ts';
+import { parseStoredIdentityPolicy } from '../access/identity-policy.ts';
+import type { Policy } from '../access/policy-parser.ts';
 import {
-  getCanonicalId,
   createAdminUser,
   RESERVED_USER_NAMES,
-  ROLES,
+  restrictUser,
   ROOT_USER as ROOT,
-  type Grant,
   type User,
 } from '../access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -24,8 +23,20 @@ import { toUserRevocation, USER_ID_PREFIX, USER_PREFIX } from '../documents/rese
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { AccessKeyStore, type StoredKey } from './access-key-store.ts';
+import { AccessKeyStore, type KeyAttributes, type StoredKey } from './access-key-store.ts';
+import { changePolicies, Groups } from './groups.ts';
+import { pickAttributes, validateAttributes, type KeyAttributeChange } from './key-attributes.ts';
 import type { Keyring, StoredSecret } from './keyring.ts';
+import { mergeRecord, type NamedRecord, type SaveMode } from './named-records.ts';
+import { mergePermissions, Policies, type Permissions } from './policies.ts';
+import {
+  changeGroups,
+  parseUserRecord,
+  toStoredFields,
+  type UserChange,
+  type UserDefinition,
+  type UserRecord,
+} from './user-record.ts';
 
 export interface Credential {
   readonly id: string;
@@ -45,7 +56,7 @@ export interface ResolvedAccessKey extends Credential {
 }
 
 /** An access key as listed, without its secret. */
-export interface KeyView {
+export interface KeyView extends KeyAttributes {
   readonly id: string;
   readonly user: string;
   readonly createdMs: number;
@@ -58,10 +69,15 @@ export interface KeyView {
 /** An access key with its secret in plaintext. */
 export type PortableKey = Omit<StoredKey, 'lastUsedMs'>;
 
-export interface NewKey {
+export interface NewKey extends KeyAttributeChange {
   /** Null to generate a random credential. */
   readonly credential: Credential | null;
   readonly expiresMs: number | null;
+}
+
+export interface KeyChange extends KeyAttributeChange {
+  /** Null for no expiry. */
+  readonly expiresMs?: number | null | undefined;
 }
 
 export interface IdentitiesDeps {
@@ -88,23 +104,32 @@ const RANDOM_USER_ID = /^[\da-f]{64}$/;
 /** The name of an ID never changes, so entries do not expire. */
 const USER_NAME_CACHE = { ...THROTTLED_SETTINGS_CACHE, freshMs: Infinity, maxAgeMs: Infinity };
 
+const ROOT_RECORD = parseUserRecord({ value: createAdminUser(ROOT) });
+
 /** Every method throws DhtError if no quorum is available. */
 export class Identities {
+  readonly policies: Policies;
+  readonly groups: Groups;
   readonly #deps: IdentitiesDeps;
-  readonly #users: DocumentCache<User>;
+  readonly #users: DocumentCache<UserRecord>;
   readonly #userNames: DocumentCache<string>;
   readonly #keys: AccessKeyStore;
   readonly #decryptedSecrets = new WeakMap<StoredKey, string>();
+  readonly #inlinePolicies = new WeakMap<StoredKey, Policy>();
 
   constructor(deps: IdentitiesDeps) {
     this.#deps = deps;
     const { documents, clock } = deps;
-    this.#users = new DocumentCache(documents, clock, parseUser, THROTTLED_SETTINGS_CACHE);
+    this.#users = new DocumentCache(documents, clock, parseUserRecord, THROTTLED_SETTINGS_CACHE);
     this.#userNames = new DocumentCache(documents, clock, parseUserName, USER_NAME_CACHE);
     this.#keys = new AccessKeyStore(deps);
+    this.policies = new Policies({ documents, clock, listHolders: (name) => this.#listPolicyHolders(name) });
+    const listMembers = async (group: string): Promise<string[]> =>
+      (await this.listUsers()).items.filter(({ groups }) => groups.includes(group)).map(({ name }) => name);
+    this.groups = new Groups({ documents, clock, policies: this.policies, listMembers });
   }
 
-  /** Returns the access key, or null if it does not exist, has expired or is a revoked root key. */
+  /** Returns the access key, or null if it does not exist, has expired, is a revoked root key, or it or its user is disabled. */
   async findKey(id: string, freshness: Freshness = 'current'): Promise<ResolvedAccessKey | null> {
     const root = this.#deps.rootKey();
     if (root !== null && root.id === id && (await this.#deps.isRootKeyRevoked?.(root, freshness)) !== true)
@@ -112,10 +137,12 @@ export class Identities {
     if (!KEY_ID.test(id)) return null;
     const key = await this.#keys.getCached(id);
     const now = this.#deps.clock.wallNow();
-    if (key === null || (key.expiresMs !== null && key.expiresMs <= now)) return null;
-    const user = key.user === ROOT ? createAdminUser(ROOT) : await this.#users.get(USER_PREFIX + key.user);
+    if (key === null || key.isDisabled === true || (key.expiresMs !== null && key.expiresMs <= now)) return null;
+    const record = key.user === ROOT ? ROOT_RECORD : await this.#users.get(USER_PREFIX + key.user);
     // A key can outlive its user if deleting the user failed midway. A new user of that name must not inherit the key.
-    if (user === null || getCanonicalId(user) !== (key.userId ?? key.user)) return null;
+    if (record === null || record.isDisabled || getUserId(record) !== (key.userId ?? key.user)) return null;
+    const owner = hasPolicies(record) ? await this.#resolvePolicies(record) : toPlainUser(record);
+    const user = key.policy === undefined ? owner : restrictUser(owner, { policy: this.#parseInlinePolicy(key) });
     const secret = await this.#decryptSecret(key);
     // A revoked root key is still stored if its rotation was interrupted.
     if (key.user === ROOT && (await this.#deps.isRootKeyRevoked?.({ id, secret }, freshness)) === true) return null;
@@ -125,19 +152,51 @@ export class Identities {
   }
 
   /** Lists users in name order. */
-  listUsers(page: NamePage = {}): Promise<DocumentPage<User>> {
-    return this.#deps.documents.readPage(USER_PREFIX, page, parseUser);
+  listUsers(page: NamePage = {}): Promise<DocumentPage<UserRecord>> {
+    return this.#deps.documents.readPage(USER_PREFIX, page, parseUserRecord);
   }
 
-  /** Returns the user as of at most five seconds ago. */
+  /** Returns the user's permissions as of at most five seconds ago, or null if the user is missing or disabled. */
   async findUser(name: string): Promise<User | null> {
+    const record = await this.findUserRecord(name);
+    return record === null || record.isDisabled ? null : await this.resolveUser(record);
+  }
+
+  /** Returns the stored user as of at most five seconds ago. */
+  async findUserRecord(name: string): Promise<UserRecord | null> {
     return USER_NAME.test(name) ? await this.#users.get(USER_PREFIX + name) : null;
   }
 
-  /** Like `findUser`, but bypasses the cache. */
-  async readUser(name: string): Promise<User | null> {
+  /** Like `findUserRecord`, but bypasses the cache. */
+  async readUser(name: string): Promise<UserRecord | null> {
     const document = USER_NAME.test(name) ? await this.#deps.documents.read(USER_PREFIX + name) : null;
-    return document === null ? null : parseUser(document);
+    return document === null ? null : parseUserRecord(document);
+  }
+
+  /** Returns the permissions that the user has when enabled. A missing policy or group denies everything. */
+  async resolveUser(record: UserRecord): Promise<User> {
+    return hasPolicies(record) ? await this.#resolvePolicies(record) : toPlainUser(record);
+  }
+
+  /** Returns the merged permissions of a federated user's groups. Skips the names that no group has. */
+  resolveGroups(names: readonly string[]): Promise<Permissions> {
+    return this.groups.resolve(names, 'skip');
+  }
+
+  async #resolvePolicies(record: UserRecord): Promise<User> {
+    const parts = await Promise.all([
+      this.policies.resolve(record.policies),
+      this.groups.resolve(record.groups, 'deny'),
+    ]);
+    return { ...toPlainUser(record), ...mergePermissions([{ policy: [], roles: record.roles }, ...parts]) };
+  }
+
+  async #listPolicyHolders(policy: string): Promise<readonly string[]> {
+    const [users, groups] = await Promise.all([this.listUsers(), this.groups.list()]);
+    return [
+      ...users.items.filter(({ policies }) => policies.includes(policy)).map(({ name }) => `user ${name}`),
+      ...groups.items.filter(({ policies }) => policies.includes(policy)).map(({ name }) => `group ${name}`),
+    ];
   }
 
   /** Returns the name of the user with this canonical ID, even a deleted one. Returns an unknown ID unchanged. */
@@ -149,15 +208,18 @@ export class Identities {
   /**
    * Creates a user, or replaces an existing user's permissions unless `mode` is "create".
    *
-   * @throws DhtError DHT_ERR_REQUEST_INVALID for an invalid or reserved name, DHT_ERR_CONFLICT if the name is taken.
+   * @throws DhtError DHT_ERR_REQUEST_INVALID for an invalid or reserved name. DHT_ERR_NOT_FOUND for a missing policy or
+   *   group. DHT_ERR_CONFLICT if the name is taken, or if `managedBy` is given and the existing user does not have it.
    */
-  async saveUser(definition: Omit<User, 'kind' | 'id'>, mode: 'create' | 'any'): Promise<User> {
-    const { name, grants, mayCreateBuckets, roles } = definition;
+  async saveUser(definition: UserDefinition, mode: SaveMode): Promise<UserRecord> {
+    const { name } = definition;
     if (!USER_NAME.test(name))
       throw invalidRequestError('A user name must have 1 to 63 characters: letters, digits and . _ @ -.');
-    const fields = { name, grants, mayCreateBuckets, roles };
+    const fields = toStoredFields(definition);
+    await this.policies.requireAll(fields.policies ?? []);
+    await this.groups.requireAll(fields.groups ?? []);
     const update = (): Promise<unknown> =>
-      this.#deps.documents.update(USER_PREFIX + name, ({ value }) => ({ ...(value as object), ...fields }));
+      this.#deps.documents.update(USER_PREFIX + name, ({ value }) => mergeRecord('user', value as UserRecord, fields));
     try {
       // The second update applies if another request has just created the user, whose ID must not be replaced.
       const value =
@@ -165,7 +227,33 @@ export class Identities {
           ? await this.#insertUser(fields)
           : ((await update()) ?? (await this.#insertUser(fields)) ?? (await update()));
       if (value === null) throw new DhtError('DHT_ERR_CONFLICT', `User ${name} already exists.`);
-      return parseUser({ value });
+      return parseUserRecord({ value });
+    } finally {
+      this.#users.invalidate(USER_PREFIX + name);
+    }
+  }
+
+  /**
+   * Applies the change atomically. It takes effect on every node within five seconds.
+   *
+   * @throws DhtError DHT_ERR_NOT_FOUND for a missing user, policy or group, DHT_ERR_REQUEST_INVALID for too many.
+   */
+  async updateUser(name: string, change: UserChange): Promise<UserRecord> {
+    await this.policies.requireAll(changePolicies([], change));
+    await this.groups.requireAll(changeGroups([], change));
+    const apply = (document: Document): object => {
+      const { policies, groups, isDisabled } = parseUserRecord(document);
+      return {
+        ...(document.value as object),
+        policies: changePolicies(policies, change),
+        groups: changeGroups(groups, change),
+        isDisabled: change.isDisabled ?? isDisabled,
+      };
+    };
+    try {
+      const value = USER_NAME.test(name) ? await this.#deps.documents.update(USER_PREFIX + name, apply) : null;
+      if (value === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${name} does not exist.`);
+      return parseUserRecord({ value });
     } finally {
       this.#users.invalidate(USER_PREFIX + name);
     }
@@ -177,7 +265,7 @@ export class Identities {
   }
 
   /** Returns the stored record, or null if the name is taken. */
-  async #insertUser(fields: Omit<User, 'kind' | 'id'>): Promise<unknown> {
+  async #insertUser(fields: NamedRecord): Promise<unknown> {
     const { documents, random } = this.#deps;
     const { name } = fields;
     if (this.isReservedName(name))
@@ -209,7 +297,7 @@ export class Identities {
     this.#users.invalidate(USER_PREFIX + name);
     await this.#keys.deleteByUser(name, async () => {
       const user = await this.readUser(name);
-      return user && getCanonicalId(user);
+      return user && getUserId(user);
     });
   }
 
@@ -228,21 +316,46 @@ export class Identities {
    *
    * @throws DhtError DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_FOUND or DHT_ERR_CONFLICT.
    */
-  async createKey(user: string, { credential, expiresMs }: NewKey): Promise<Credential> {
+  async createKey(user: string, { credential, expiresMs, ...attributes }: NewKey): Promise<Credential> {
     const { id, secret } = credential ?? this.#generateCredential();
     if (!KEY_ID.test(id))
       throw invalidRequestError('An access key ID must have 3 to 128 characters: letters, digits and _ . -.');
     validateSecret(secret);
+    validateAttributes(attributes);
     // The cache could still contain a deleted user of the same name.
     const owner = await this.readUser(user);
     this.#users.invalidate(USER_PREFIX + user);
     if (owner === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${user} does not exist.`);
     if (await this.#keys.isAtLimit(user, MAX_KEYS_PER_USER))
       throw new DhtError('DHT_ERR_CONFLICT', `Too many access keys for this user (limit ${MAX_KEYS_PER_USER}).`);
-    const key = await this.#encryptKey(owner, { id, secret }, expiresMs);
+    const key = { ...(await this.#encryptKey(owner, { id, secret }, expiresMs)), ...pickAttributes({}, attributes) };
     if (id === this.#deps.rootKey()?.id || !(await this.#keys.insert(key)))
       throw new DhtError('DHT_ERR_CONFLICT', `Access key ${id} already exists.`);
     return { id, secret };
+  }
+
+  /** Returns a stored key without its secret, even if it has expired or is disabled. Bypasses the cache. */
+  async describeKey(id: string): Promise<KeyView | null> {
+    const key = KEY_ID.test(id) ? await this.#keys.read(id) : null;
+    return key && toKeyView(key);
+  }
+
+  /**
+   * Applies the change atomically. It takes effect on every node within five seconds.
+   *
+   * @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_REQUEST_INVALID for an invalid value or the root key.
+   */
+  async updateKey(id: string, change: KeyChange): Promise<KeyView> {
+    validateAttributes(change);
+    const apply = (key: StoredKey): StoredKey => {
+      if (key.user === ROOT) throw invalidRequestError('The root key cannot be changed.');
+      const { policy: _policy, isDisabled: _isDisabled, name: _name, description: _description, ...rest } = key;
+      const { expiresMs = key.expiresMs } = change;
+      return { ...rest, expiresMs, ...pickAttributes(key, change) };
+    };
+    const updated = KEY_ID.test(id) ? await this.#keys.update(id, apply) : null;
+    if (updated === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Access key ${id} does not exist.`);
+    return toKeyView(updated);
   }
 
   /** Returns a stored key and the name of its user, even if the key has expired. Bypasses the cache. */
@@ -322,10 +435,14 @@ export class Identities {
   async #toPortableKey(key: StoredKey): Promise<PortableKey> {
     const { id, user, userId, createdMs, expiresMs } = key;
     const secret = await this.#decryptSecret(key);
-    return { id, user, ...(userId !== undefined && { userId }), secret, createdMs, expiresMs };
+    return { id, user, ...(userId !== undefined && { userId }), secret, createdMs, expiresMs, ...pickAttributes(key) };
   }
 
-  async #encryptKey(owner: User, { id, secret }: Credential, expiresMs: number | null): Promise<StoredKey> {
+  async #encryptKey(
+    owner: Pick<User, 'name' | 'id'>,
+    { id, secret }: Credential,
+    expiresMs: number | null,
+  ): Promise<StoredKey> {
     const { keyring, clock } = this.#deps;
     return {
       id,
@@ -346,6 +463,12 @@ export class Identities {
     };
   }
 
+  #parseInlinePolicy(key: StoredKey): Policy {
+    const policy = this.#inlinePolicies.get(key) ?? parseStoredIdentityPolicy(key.policy);
+    this.#inlinePolicies.set(key, policy);
+    return policy;
+  }
+
   /** Decrypts the secret once per cached key record. */
   async #decryptSecret(key: StoredKey): Promise<string> {
     let secret = this.#decryptedSecrets.get(key);
@@ -362,8 +485,9 @@ function toSecretContext(id: string): string {
   return `\0key/${id}`;
 }
 
-function toKeyView({ id, user, createdMs, expiresMs, lastUsedMs }: StoredKey): KeyView {
-  return { id, user, createdMs, expiresMs, lastUsedMs };
+function toKeyView(key: StoredKey): KeyView {
+  const { id, user, createdMs, expiresMs, lastUsedMs } = key;
+  return { id, user, createdMs, expiresMs, lastUsedMs, ...pickAttributes(key) };
 }
 
 function validateSecret(secret: string): void {
@@ -381,27 +505,20 @@ function invalidRequestError(detail: string): DhtError {
   return new DhtError('DHT_ERR_REQUEST_INVALID', detail);
 }
 
-function parseUser({ value }: Pick<Document, 'value'>): User {
-  const { name, id, grants, mayCreateBuckets, roles } = value as User;
-  return {
-    kind: 'user',
-    name,
-    ...(id !== undefined && { id }),
-    // `rights` is the stored field name for permissions.
-    grants: grants.map(({ resource, rights }): Grant => ({
-      resource,
-      rights: rights.filter(isOneOf(USER_PERMISSIONS)),
-    })),
-    mayCreateBuckets,
-    roles: roles.filter(isOneOf(ROLES)),
-  };
+export function getUserId({ id, name }: UserRecord): string {
+  return id ?? name;
+}
+
+function hasPolicies({ policies, groups }: UserRecord): boolean {
+  return policies.length > 0 || groups.length > 0;
+}
+
+function toPlainUser({ name, id, grants, mayCreateBuckets, roles }: UserRecord): User {
+  return id === undefined
+    ? { kind: 'user', name, grants, mayCreateBuckets, roles }
+    : { kind: 'user', name, id, grants, mayCreateBuckets, roles };
 }
 
 function parseUserName({ value }: Document): string {
   return (value as { readonly name: string }).name;
-}
-
-/** Returns a type guard. Used to drop roles and permissions that only a newer release defines. */
-function isOneOf<T extends string>(known: readonly T[]): (text: string) => text is T {
-  return (text): text is T => known.some((candidate) => candidate === text);
 }

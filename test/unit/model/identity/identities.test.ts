@@ -59,7 +59,7 @@ describe('access keys', () => {
     const user = await identities.saveUser(ANNA, 'create');
     const { id } = await identities.createKey('anna', { credential: null, expiresMs: null });
     expect(await createNode().findKey(CREDENTIAL.id)).toBeNull();
-    expect(await createNode().findKey(id)).toMatchObject({ user });
+    expect(await createNode().findKey(id)).toMatchObject({ user: { id: user.id } });
   });
 
   test('deleting a user spares the keys of a new user who takes the name meanwhile', async () => {

@@ -1,0 +1,133 @@
+/**
+ * Parses identity policies: the policies of users and groups, the inline policies of access keys, and session policies.
+ *
+ * Policies written for MinIO also name actions of other services, such as "admin:ServerInfo". Such an action never
+ * allows anything. Denying one denies the whole service, because dht cannot deny only a part of it.
+ *
+ * Source: [IAM] "Identity-based policies and resource-based policies".
+ */
+import { KNOWN_ACTIONS } from './actions.ts';
+import {
+  ARN_PREFIX,
+  DENY_ALL,
+  fail,
+  findVariableError,
+  InvalidPolicyError,
+  MATCH_ALL,
+  parseConditions,
+  parseEffect,
+  parseNegatable,
+  parseStatements,
+  requireObject,
+  STATEMENT_ELEMENTS,
+  type JsonObject,
+  type Policy,
+  type Statement,
+} from './policy-parser.ts';
+import { matchesWildcard, parsePattern, type Pattern } from './wildcard.ts';
+
+export const MAX_IDENTITY_POLICY_BYTES = 20 * 1024;
+
+const OTHER_SERVICES = ['admin', 'kms', 'sts', 's3tables', 's3express'] as const;
+export type OtherService = (typeof OTHER_SERVICES)[number];
+
+const MINIO_ACTIONS =
+  'DeleteBucketCors ForceDeleteBucket HeadBucket ListenBucketNotification ListenNotification PutObjectFanOut ' +
+  'ResetBucketReplicationState';
+const S3_ACTIONS = [...KNOWN_ACTIONS, ...MINIO_ACTIONS.split(' ').map((name) => `s3:${name}`)].map((action) =>
+  action.toLowerCase(),
+);
+const OTHER_RESOURCE = /^arn:(?:minio|aws):(?:kms|iam|sts|s3tables|s3express):/;
+
+/** Takes the place of a policy that is missing or unreadable, which may have contained a Deny. */
+export const DENY_EVERYTHING: Policy = [{ ...DENY_ALL, source: 'unreadable', deniedServices: OTHER_SERVICES }];
+
+/**
+ * @param text - JSON of at most MAX_IDENTITY_POLICY_BYTES, without a Principal.
+ * @returns The policy, or an error message.
+ */
+export function parseIdentityPolicy(text: string): Policy | string {
+  if (Buffer.byteLength(text) > MAX_IDENTITY_POLICY_BYTES)
+    return `The policy exceeds ${MAX_IDENTITY_POLICY_BYTES} bytes.`;
+  try {
+    const { statements, hasVariables } = parseStatements(text, false);
+    return statements.map((statement) => parseStatement(statement, hasVariables));
+  } catch (error) {
+    if (error instanceof InvalidPolicyError) return error.message;
+    throw error;
+  }
+}
+
+/** Like `parseIdentityPolicy`, but a policy that this release cannot parse denies everything. */
+export function parseStoredIdentityPolicy(text: unknown): Policy {
+  const policy = typeof text === 'string' ? parseIdentityPolicy(text) : '';
+  return typeof policy === 'string' ? DENY_EVERYTHING : policy;
+}
+
+/** Whether the policy denies any action of the service, under any condition. */
+export function deniesService(policy: Policy, service: OtherService): boolean {
+  return policy.some(({ deniedServices }) => deniedServices?.includes(service) === true);
+}
+
+function parseStatement(value: unknown, hasVariables: boolean): Statement {
+  const elements = requireObject(value, 'A Statement', STATEMENT_ELEMENTS);
+  if ('Principal' in elements) fail('An identity policy has no Principal: it applies to whom it is attached.');
+  const isDeny = parseEffect(elements);
+  const [names, isNotAction] = parseNegatable(elements, 'Action');
+  const actions = names.flatMap((name) => parseAction(name, isDeny && !isNotAction));
+  const isForS3 = isNotAction || actions.length > 0;
+  const [resources, isNotResource] = isForS3 ? parseNegatable(elements, 'Resource') : [[], false];
+  const conditions = isForS3 ? parseConditions(elements['Condition'], { isStored: false, hasVariables }) : [];
+  const coversOtherResources = resources.includes('*') !== isNotResource;
+  return {
+    isDeny,
+    principals: ['*'],
+    actions,
+    isNotAction,
+    resources: resources.flatMap((resource) => parseResource(resource, hasVariables)),
+    isNotResource,
+    conditions: conditions.map((condition) => (typeof condition === 'string' ? fail(condition) : condition)),
+    source: toSource(elements, hasVariables),
+    deniedServices: isDeny ? listServices(names, isNotAction, coversOtherResources) : [],
+  };
+}
+
+/** Returns no pattern for an action of another service. */
+function parseAction(name: string, isDenied: boolean): readonly Pattern[] {
+  const action = name.toLowerCase();
+  if (OTHER_SERVICES.some((service) => action.startsWith(`${service}:`)) && /^\w+:[a-z\d*?]+$/.test(action)) return [];
+  // As on AWS, DeleteBucketCors is authorized as s3:PutBucketCORS, so only that action can enforce the Deny.
+  const enforced = isDenied && action === 's3:deletebucketcors' ? 's3:putbucketcors' : action;
+  const pattern = /^(?:s3:[a-z*?]+|\*)$/.test(action)
+    ? parsePattern(enforced, { hasWildcards: true, hasVariables: false })
+    : null;
+  if (pattern === null || !S3_ACTIONS.some((known) => matchesWildcard(pattern, known)))
+    fail(`Unknown action "${name}".`);
+  return [pattern];
+}
+
+/** Returns no pattern for a resource of another service. */
+function parseResource(resource: string, hasVariables: boolean): readonly Pattern[] {
+  if (resource === '*') return [MATCH_ALL];
+  if (OTHER_RESOURCE.test(resource)) return [];
+  if (!resource.startsWith(ARN_PREFIX) || resource === ARN_PREFIX)
+    fail(`Invalid resource "${resource}". Use "${ARN_PREFIX}BUCKET", "${ARN_PREFIX}BUCKET/KEY" or "*".`);
+  const pattern =
+    parsePattern(resource, { hasWildcards: true, hasVariables }) ?? fail(`Malformed policy variable in "${resource}".`);
+  const error = findVariableError([pattern]);
+  return error === null ? [pattern] : fail(error);
+}
+
+/** Returns the other services of which the statement covers at least one action. */
+function listServices(names: readonly string[], isNotAction: boolean, coversResources: boolean): OtherService[] {
+  const actions = names.map((name) => name.toLowerCase());
+  return OTHER_SERVICES.filter((service) =>
+    isNotAction
+      ? coversResources && !actions.includes('*') && !actions.includes(`${service}:*`)
+      : actions.some((action) => action.startsWith(`${service}:`) || (action === '*' && coversResources)),
+  );
+}
+
+function toSource({ Sid: _sid, ...elements }: JsonObject, hasVariables: boolean): string {
+  return JSON.stringify([hasVariables, elements]);
+}

@@ -1,0 +1,76 @@
+/** The stored form of a user. It is not a principal, because its policies and groups are only names. */
+import { USER_PERMISSIONS } from '../access/actions.ts';
+import { ROLES, type Grant, type User } from '../access/principal.ts';
+import type { Document } from '../documents/documents.ts';
+import { changePolicies, type GroupChange } from './groups.ts';
+import { changeNames, type NamedRecord } from './named-records.ts';
+
+/** All property names are part of the stored format. */
+export interface UserRecord extends NamedRecord, Pick<User, 'id' | 'grants' | 'mayCreateBuckets' | 'roles'> {
+  readonly policies: readonly string[];
+  readonly groups: readonly string[];
+  /** The credentials of a disabled user are rejected as if they did not exist. */
+  readonly isDisabled: boolean;
+}
+
+type OptionalField = 'policies' | 'groups' | 'isDisabled';
+
+/** An omitted field keeps its value, so that a client that does not know it cannot lift a restriction. */
+export type UserDefinition = Omit<UserRecord, 'id' | OptionalField> & {
+  readonly [Field in OptionalField]?: UserRecord[Field] | undefined;
+};
+
+export interface UserChange extends GroupChange {
+  readonly join?: readonly string[] | undefined;
+  readonly leave?: readonly string[] | undefined;
+}
+
+export const MAX_GROUPS_PER_USER = 20;
+
+export function parseUserRecord({ value }: Pick<Document, 'value'>): UserRecord {
+  const stored = value as UserDefinition & Pick<UserRecord, 'id'>;
+  const { name, id, grants, mayCreateBuckets, roles, policies = [], groups = [], isDisabled = false } = stored;
+  return {
+    name,
+    ...(id !== undefined && { id }),
+    // `rights` is the stored field name for permissions.
+    grants: grants.map(({ resource, rights }): Grant => ({
+      resource,
+      rights: rights.filter(isOneOf(USER_PERMISSIONS)),
+    })),
+    mayCreateBuckets,
+    roles: roles.filter(isOneOf(ROLES)),
+    policies,
+    groups,
+    isDisabled,
+    ...(stored.managedBy && { managedBy: stored.managedBy }),
+  };
+}
+
+/**
+ * Returns the fields that the definition sets.
+ *
+ * @throws DhtError DHT_ERR_REQUEST_INVALID for too many policies or groups.
+ */
+export function toStoredFields(definition: UserDefinition): NamedRecord & Partial<UserRecord> {
+  const { name, grants, mayCreateBuckets, roles, policies, groups, isDisabled, managedBy } = definition;
+  return {
+    name,
+    grants,
+    mayCreateBuckets,
+    roles,
+    ...(policies && { policies: changePolicies(policies, {}) }),
+    ...(groups && { groups: changeGroups(groups, {}) }),
+    ...(isDisabled !== undefined && { isDisabled }),
+    ...(managedBy && { managedBy }),
+  };
+}
+
+export function changeGroups(names: readonly string[], { join = [], leave = [] }: UserChange): readonly string[] {
+  return changeNames(names, { add: join, remove: leave }, 'groups for one user', MAX_GROUPS_PER_USER);
+}
+
+/** Returns a type guard. Used to drop roles and permissions that only a newer release defines. */
+function isOneOf<T extends string>(known: readonly T[]): (text: string) => text is T {
+  return (text): text is T => known.some((candidate) => candidate === text);
+}
