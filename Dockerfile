@@ -16,7 +16,7 @@ RUN node_modules/.bin/tsc -p tsconfig.build.json \
   && npm pkg delete optionalDependencies \
   && npm prune --ignore-scripts --omit=dev
 
-FROM node:26-bookworm-slim${NODE_DIGEST:+@$NODE_DIGEST}
+FROM node:26-bookworm-slim${NODE_DIGEST:+@$NODE_DIGEST} AS runtime
 ARG NODE_DIGEST
 # Set with: docker build --build-arg SOURCE_REVISION=$(git rev-parse --short HEAD)
 ARG SOURCE_REVISION=unknown
@@ -28,20 +28,39 @@ LABEL org.opencontainers.image.title="dht" \
       org.opencontainers.image.revision=$SOURCE_REVISION
 # UV_THREADPOOL_SIZE: with the default of 4 threads, a few slow fsyncs block all other file I/O.
 # MALLOC_ARENA_MAX: the glibc default of 8 arenas per core wastes tens of MiB through fragmentation.
-# DHT_HTTP_LISTEN: listen on all interfaces so that published ports work even if the node's host is localhost.
 ENV NODE_ENV=production \
     SOURCE_REVISION=$SOURCE_REVISION \
     UV_THREADPOOL_SIZE=16 \
-    MALLOC_ARENA_MAX=2 \
-    DHT_DATA_DIR=/var/lib/dht \
-    DHT_HTTP_LISTEN=::
+    MALLOC_ARENA_MAX=2
 WORKDIR /opt/dht
 COPY package.json LICENSE ./
 COPY bin bin
 COPY --from=build /build/node_modules node_modules
 COPY --from=build /build/dist dist
-RUN mkdir -p /var/lib/dht && chown 10001:0 /var/lib/dht && chmod 0770 /var/lib/dht \
-  && ln -s /opt/dht/bin/dht.js /usr/local/bin/dht && chmod a+rx bin/dht.js
+RUN ln -s /opt/dht/bin/dht.js /usr/local/bin/dht && chmod a+rx bin/dht.js
+
+# A drop-in replacement for MinIO's image: docker build --target minio-compat. See docs/guides/minio-drop-in.md.
+# Like that image, it runs as root, because existing deployments mount root-owned volumes. Its sh is bash for the same
+# reason: start commands use bash syntax, and rely on "sh -c" replacing itself with the last command.
+FROM runtime AS minio-compat
+RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates curl \
+  && rm -rf /var/lib/apt/lists/* /usr/local/bin/docker-entrypoint.sh \
+  && ln -sf bash /bin/sh \
+  && mkdir -m 0777 /data
+COPY src/compat/minio/bin/ /usr/bin/
+ENV DHT_URL=http://localhost:9000
+WORKDIR /
+VOLUME /data
+EXPOSE 9000 9001
+ENTRYPOINT ["/usr/bin/docker-entrypoint.sh"]
+CMD ["minio"]
+
+# The default target, which must stay last.
+FROM runtime
+RUN mkdir -p /var/lib/dht && chown 10001:0 /var/lib/dht && chmod 0770 /var/lib/dht
+# DHT_HTTP_LISTEN: listen on all interfaces so that published ports work even if the node's host is localhost.
+ENV DHT_DATA_DIR=/var/lib/dht \
+    DHT_HTTP_LISTEN=::
 USER 10001:0
 # Ports: peer RPC, gateway, console, admin (health and metrics).
 ENV DHT_CONSOLE_PORT=9080

@@ -9,7 +9,7 @@
  * V8 is configured to count buffers against the global heap limit; otherwise streaming large objects triggers constant
  * garbage collection. A 30% heap growth factor and an 8 MiB semi-space keep the heap small. glibc is limited to two
  * malloc arenas to reduce fragmentation. `STARTUP_FLAGS` and the arena count are read only at process start, so
- * `dht node` re-executes itself under the same PID.
+ * `dht node` and `dht server` re-execute themselves under the same PID.
  */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
@@ -45,7 +45,7 @@ if (!existsSync(main)) fail('not built yet. Run "npm run build" or "npm start" f
 
 process.env.UV_THREADPOOL_SIZE ??= '16';
 process.env.MALLOC_ARENA_MAX ??= '2';
-if (process.argv[2] === 'node' && canReexec()) reexec();
+if (['node', 'server'].includes(process.argv[2]) && canReexec()) reexec();
 if (nodeMajor >= 26) setFlagsFromString('--external-memory-accounted-in-global-limit');
 setFlagsFromString('--heap-growing-percent=30');
 await import(main.href);

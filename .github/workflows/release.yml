@@ -40,6 +40,16 @@ jobs:
           sbom: true
           tags: ${{ env.REGISTRY }}/${{ env.OWNER }}/dht:${{ env.VERSION }}
           build-args: SOURCE_REVISION=${{ github.sha }}
+      - uses: docker/build-push-action@v6
+        with:
+          context: .
+          target: minio-compat
+          platforms: linux/amd64,linux/arm64
+          push: true
+          provenance: true
+          sbom: true
+          tags: ${{ env.REGISTRY }}/${{ env.OWNER }}/dht:${{ env.VERSION }}-minio-compat
+          build-args: SOURCE_REVISION=${{ github.sha }}
       - uses: azure/setup-helm@v4
       - name: Publish the chart with the released image as its default
         run: |

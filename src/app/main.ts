@@ -19,6 +19,7 @@ async function main(): Promise<void> {
   ignoreUnusedSignals();
   const [command, ...args] = process.argv.slice(2);
   if (command === 'node') return await runNodeCommand(args);
+  if (command === 'server') return await (await import('./program/run-server.ts')).runServer(args);
   const link = command === DRIVE_NODE_COMMAND ? await SupervisorLink.connect() : null;
   await (link === null ? runCommand() : runDriveNode(link));
 }

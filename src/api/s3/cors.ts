@@ -61,12 +61,23 @@ export function buildCorsDocument(rules: readonly CorsRule[]): XmlNode {
   ];
 }
 
-export function applyCorsHeaders(request: Pick<S3Request, 'header' | 'exchange' | 'req'>, bucket: Bucket): void {
+/** A bucket's own configuration replaces the node's default rules. */
+function selectRules({ service }: Pick<S3Request, 'service'>, bucket: Bucket | null): readonly CorsRule[] {
+  return bucket !== null && bucket.cors.length > 0 ? bucket.cors : (service.defaultCors ?? []);
+}
+
+/** @param bucket - Null if the request addresses no existing bucket. */
+export function applyCorsHeaders(
+  request: Pick<S3Request, 'header' | 'exchange' | 'req' | 'service'>,
+  bucket: Bucket | null,
+): void {
   const origin = request.header('origin');
   if (origin === null) return;
   // As on AWS, Access-Control-Request-Method takes precedence over the actual method.
   const method = request.header('access-control-request-method') ?? request.req.method ?? '';
-  const rule = bucket.cors.find((candidate) => matchesOrigin(candidate, origin) && candidate.methods.includes(method));
+  const rule = selectRules(request, bucket).find(
+    (candidate) => matchesOrigin(candidate, origin) && candidate.methods.includes(method),
+  );
   if (rule === undefined) return;
   const { res } = request.exchange;
   for (const [name, value] of buildCorsHeaders(rule, origin)) res.setHeader(name, value);
@@ -82,7 +93,7 @@ const PREFLIGHT_DENIED =
  *
  * @throws S3Error BadRequest, or AccessForbidden if no rule matches.
  */
-export function handlePreflight(request: S3Request, bucket: Bucket): void {
+export function handlePreflight(request: S3Request, bucket: Bucket | null): void {
   const origin = request.header('origin');
   const method = request.header('access-control-request-method');
   if (origin === null || method === null)
@@ -93,7 +104,7 @@ export function handlePreflight(request: S3Request, bucket: Bucket): void {
     .filter((name) => name !== '');
   if (requestedHeaders.length > MAX_PREFLIGHT_HEADERS)
     throw new S3Error('BadRequest', `A preflight request may name at most ${MAX_PREFLIGHT_HEADERS} headers.`);
-  const rule = bucket.cors.find(
+  const rule = selectRules(request, bucket).find(
     (candidate) =>
       matchesOrigin(candidate, origin) &&
       candidate.methods.includes(method) &&

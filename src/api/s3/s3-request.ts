@@ -8,7 +8,7 @@ import type { ConditionValues } from '../../model/access/policy.ts';
 import { getCanonicalId, type Principal, type User } from '../../model/access/principal.ts';
 import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
-import type { Bucket } from '../../model/buckets/bucket.ts';
+import type { Bucket, CorsRule } from '../../model/buckets/bucket.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
@@ -45,6 +45,8 @@ export interface S3Service {
   readonly findAccessKey: (id: string) => Promise<ResolvedAccessKey | null>;
   /** Rate-limits POST Object requests with invalid signatures. No limit applies if omitted. */
   readonly throttle?: SignInThrottle;
+  /** The CORS rules for requests that no bucket's configuration covers. If omitted, there are none, as on AWS. */
+  readonly defaultCors?: readonly CorsRule[];
 }
 
 /** Early headers cannot carry a new version's ID, so they wait for as long as a 30-second client timeout allows. */

@@ -15,7 +15,7 @@ import { S3_BUCKET_ROUTE, S3_OBJECT_ROUTE } from '../http/gateway-metrics.ts';
 import { isApiPath, parseRequestTarget } from '../http/request-target.ts';
 import { describeS3Request } from './audit-fields.ts';
 import { authorizeOperation } from './authorization.ts';
-import { applyCorsHeaders } from './cors.ts';
+import { applyCorsHeaders, handlePreflight } from './cors.ts';
 import { toS3Error } from './error-mapping.ts';
 import { findOperation } from './s3-operations.ts';
 import { accessDenied, parseAddress, parseQuery, S3Request, type S3Service } from './s3-request.ts';
@@ -91,10 +91,13 @@ export class S3Routes {
         () => rawRequest,
       ),
     );
+    const isDefaultPreflight = exchange.req.method === 'OPTIONS' && service.defaultCors !== undefined;
+    if (isDefaultPreflight && address.bucket === null) return handlePreflight(rawRequest, null);
     const operation = findOperation(exchange.req.method ?? '', address, rawRequest);
     exchange.operation = operation.name;
     const { handler } = operation;
     if (handler.scope === 'service') {
+      applyCorsHeaders(rawRequest, null);
       const request = rawRequest.restrictTo(operation, encodedQuery);
       await authorizeServiceAction(request, handler.action);
       return await handler.handle(request);
@@ -104,8 +107,9 @@ export class S3Routes {
     const bucket = await (address.key === null
       ? buckets.findUncached(rawRequest.bucket)
       : buckets.find(rawRequest.bucket));
-    if (bucket === null) throw createNoSuchBucketError(rawRequest.bucket);
     if (exchange.req.method !== 'OPTIONS') applyCorsHeaders(rawRequest, bucket);
+    if (bucket === null && isDefaultPreflight) return handlePreflight(rawRequest, null);
+    if (bucket === null) throw createNoSuchBucketError(rawRequest.bucket);
     const request = rawRequest.restrictTo(operation, encodedQuery);
     request.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
     // These handlers authorize the request themselves, because the keys or credentials are in the body.

@@ -30,7 +30,11 @@ export async function runDriveNode(link: SupervisorLink): Promise<void> {
   );
 }
 
-async function runProcess(settings: NodeSettings, fields: LogFields, run: (log: Log) => Promise<void>): Promise<void> {
+export async function runProcess(
+  settings: NodeSettings,
+  fields: LogFields,
+  run: (log: Log) => Promise<void>,
+): Promise<void> {
   const isText = settings.logFormat === 'text' || (settings.logFormat === 'auto' && process.stderr.isTTY);
   const write = createLogSink((count) => {
     log.warn('Log lines were dropped because the output was full or too slow', { count });

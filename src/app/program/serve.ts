@@ -7,6 +7,7 @@ import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { ALL_RULES } from '../../common/domain/rules.ts';
+import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
 import type { Installation } from '../../platform/kubernetes/installation.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
@@ -77,7 +78,13 @@ const INITIAL_STATE = {
   operatorToken: null,
 };
 
-export async function serve(parsedSettings: NodeSettings, log: Log, supervisor: SupervisorLink | null): Promise<void> {
+/** @param minio - Null unless the command is `dht server`. */
+export async function serve(
+  parsedSettings: NodeSettings,
+  log: Log,
+  supervisor: SupervisorLink | null,
+  minio: ServerOptions | null = null,
+): Promise<void> {
   const version = readProgramVersion();
   const clock = new NodeClock();
   const random = new NodeRandom();
@@ -111,14 +118,14 @@ export async function serve(parsedSettings: NodeSettings, log: Log, supervisor: 
   await watchOidcProviders(settings, { clock, files, log }, services.oidcProviders);
   const servers = await openServers(
     settings,
-    { clock, random, log, meter, connections, version, tls, services, audit: audit?.log ?? null, supervisor },
+    { clock, random, log, meter, connections, version, tls, services, audit: audit?.log ?? null, supervisor, minio },
     state,
   );
   const { gateway } = servers;
   const ports = supervisor?.ports ?? servers.ports;
   renewTls = (identity) => {
     gateway.renewTls(identity);
-    servers.console.renewTls(identity);
+    servers.console?.renewTls(identity);
   };
 
   // Until the node has started there is nothing to drain, so exit immediately.
@@ -179,7 +186,10 @@ export async function serve(parsedSettings: NodeSettings, log: Log, supervisor: 
 
   const dropSecondSecret = (): void => network.dropSecondSecret();
   const provisioning = { services, initialUsers, hasSecret: secret !== null, whenUpgraded, dropSecondSecret };
-  const onProvisioned = (): void => void (state.isProvisioned = true);
+  const onProvisioned = (): void => {
+    if (minio !== null && services.authRequirement.isRootKeyRevoked) exitWithRevokedRootKey(log);
+    state.isProvisioned = true;
+  };
   startBackgroundWork(settings, node, { ...provisioning, onProvisioned }, { clock, log });
   const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
   onSignal = (signal) => {
@@ -188,6 +198,17 @@ export async function serve(parsedSettings: NodeSettings, log: Log, supervisor: 
   };
   void node.whenTerminated.then((termination) => supervisor?.reportTermination(termination));
   await exitWhenStopped(node, { installation, shutdown, servers, audit, log });
+}
+
+/** A member of a cluster keeps serving with the current root key, but a single server would have none. */
+function exitWithRevokedRootKey(log: Log): void {
+  log.error('Node failed to start', {
+    code: 'DHT_ERR_SETTING_INVALID',
+    detail:
+      'these root credentials were replaced earlier, which revoked them permanently. Start with the current ones or ' +
+      'with a new password; no data is affected',
+  });
+  exitProcess(EXIT.USAGE);
 }
 
 async function loadUsersFile({ usersFile }: NodeSettings, files: SettingFiles): Promise<readonly InitialUser[]> {

@@ -5,6 +5,7 @@ import { isLoopback } from '../../common/domain/node-address.ts';
 import { MAX_OBJECT_BYTES } from '../../common/domain/limits.ts';
 import { createAdminApp } from '../../api/admin/admin-app.ts';
 import { createHealthChecks, type HealthDeps } from '../../api/admin/health.ts';
+import { createMetricsApp } from '../../api/admin/metrics-app.ts';
 import { createProbesApp } from '../../api/admin/probes-app.ts';
 import { createConsoleApp } from '../../api/console/console-app.ts';
 import { SignInLinks } from '../../api/console/sign-in-links.ts';
@@ -19,7 +20,8 @@ import { encodeRawProblem } from '../../api/http/problem.ts';
 import { applyForwardedHeaders } from '../../api/http/remote-client.ts';
 import { RequestIds } from '../../api/http/request-ids.ts';
 import { SignInThrottle } from '../../api/http/sign-in-throttle.ts';
-import { MinioRoutes } from '../../compat/minio/minio-routes.ts';
+import { MinioRoutes, reserveMinioHost } from '../../compat/minio/minio-routes.ts';
+import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
 import type { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
@@ -80,6 +82,8 @@ export interface Supervision {
 
 export interface ServersDeps {
   readonly supervisor: Supervision | null;
+  /** Null unless the command is `dht server`. */
+  readonly minio: ServerOptions | null;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -101,7 +105,8 @@ export interface Servers {
     readonly consolePort: number;
     readonly probePort?: number;
   };
-  readonly console: HttpServer;
+  /** Null if the console is off. Its port is then reported as 0. */
+  readonly console: HttpServer | null;
   /** Closes every server except the gateway, which is drained separately. */
   readonly close: () => Promise<void>;
 }
@@ -142,15 +147,17 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
       (req) => (supervisor?.hasForwarded(req) === true ? [LOOPBACK] : settings.trustedProxies),
     ),
   );
-  const startConsole = (port: number): Promise<HttpServer> =>
-    startClientServer(context, apps.console, { ...bind(httpListen, port), connectionsMax: connections.console, tls });
-  const consoleServer = await bindConsolePort(settings, startConsole);
+  const consoleListen = getConsoleInterface(context);
+  const startConsole = (host: string, port: number): Promise<HttpServer> =>
+    startClientServer(context, apps.console, { ...bind(host, port), connectionsMax: connections.console, tls });
+  const consoleServer =
+    consoleListen === null ? null : await bindConsolePort(settings, (port) => startConsole(consoleListen, port));
   const startProbes = (port: number): Promise<HttpServer> =>
     startServer(context, apps.probes, { host: listen, port, connectionsMax: connections.probes, tls: null });
   const probes =
     settings.probePort === null ? null : await withPortHint('--probe-port', startProbes(settings.probePort));
 
-  const ports = { httpPort: gateway.port, adminPort: admin.port, consolePort: consoleServer.port };
+  const ports = { httpPort: gateway.port, adminPort: admin.port, consolePort: consoleServer?.port ?? 0 };
   return {
     gateway,
     console: consoleServer,
@@ -168,8 +175,14 @@ export function bindConsolePort<T>({ consolePort }: NodeSettings, bind: (port: n
   );
 }
 
+/** Returns null if the console is off. */
+function getConsoleInterface({ settings, minio }: AppContext): string | null {
+  return minio === null ? getBindInterfaces(settings).httpListen : minio.consoleListen;
+}
+
 function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerState): AppContext {
-  const parseHostBucket = createHostBucketResolver(settings.s3Domain);
+  const resolver = createHostBucketResolver(settings.s3Domain);
+  const parseHostBucket = deps.minio === null ? resolver : reserveMinioHost(resolver);
   return {
     ...deps,
     settings,
@@ -265,7 +278,7 @@ function createApps(
       isTls: context.tls !== null,
       region: settings.s3Region,
       s3Domain: settings.s3Domain,
-      isExposed: !isLoopback(getBindInterfaces(settings).httpListen),
+      isExposed: !isLoopback(getConsoleInterface(context) ?? LOOPBACK),
     },
   );
   return { gateway, admin, console: consoleApp, probes: createProbesApp(createHealthChecks(health)) };
@@ -273,7 +286,7 @@ function createApps(
 
 function createGateway(context: AppContext, access: Authenticator): App {
   const { settings, state, services, clock, log, meter, requestIds, hostBucket, throttle, servers } = context;
-  const service = { ...services, throttle };
+  const service = { ...services, throttle, ...(context.minio && { defaultCors: context.minio.defaultCors }) };
   return createGatewayApp(
     {
       clock,
@@ -300,10 +313,14 @@ function createGateway(context: AppContext, access: Authenticator): App {
   );
 }
 
-function createMinioRoutes({ state, clock, hostBucket }: AppContext): RouteHandler {
+function createMinioRoutes(context: AppContext): RouteHandler {
+  const { state, clock, hostBucket } = context;
   return new MinioRoutes({
     clock,
     hostBucket,
+    ...(context.minio?.hasPublicMetrics === true && {
+      metricsApp: createMetricsApp({ ...context, metrics: context.meter }),
+    }),
     isReady: () =>
       state.isProvisioned &&
       (state.drainReason ?? state.maintenanceReason) === null &&

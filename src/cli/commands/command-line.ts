@@ -98,7 +98,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   // Commander fills in this object during parsing, before any action runs.
   const context: CommandContext = { deps, options, flags: program.opts<GlobalFlags>() };
 
-  // main.ts handles `dht node`. This entry only provides the help text and rejects `dht FLAGS node`.
+  // main.ts handles `dht node` and `dht server`. These entries only provide the help text and reject `dht FLAGS node`.
   program
     .commandsGroup('Nodes:')
     .command('node [settings...]')
@@ -106,6 +106,13 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
     .allowUnknownOption()
     .action(() => {
       throw createUsageError('"node" must be the first argument: dht node [settings...]');
+    });
+  program
+    .command('server [arguments...]')
+    .description('start a single node with the command line and variables of MinIO; see "dht server --help"')
+    .allowUnknownOption()
+    .action(() => {
+      throw createUsageError('"server" must be the first argument: dht server [options...] DIRECTORY');
     });
   registerDevCommand(program, context);
   registerExportCommand(program, context);

@@ -4,17 +4,21 @@
  * "minio" is a valid bucket name, so only the paths that MinIO's clients use are claimed. Any other path under /minio/,
  * and every virtual-hosted-style or console request, addresses a bucket.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import type { RouteHandler } from '../../api/gateway-app.ts';
 import { isConsoleRequest } from '../../api/http/console-request.ts';
 import { parseRequestTarget } from '../../api/http/request-target.ts';
+import { isPossiblySigned } from '../../api/http/signature.ts';
 import { HealthRoutes, type HealthRoutesDeps } from './health-routes.ts';
 
 const ADMIN_PATH = /^\/minio\/admin\/v\d+\//;
+const METRICS_URL = /^\/minio\/(?:v2\/metrics\/(?:cluster|node)|metrics\/v3|prometheus\/metrics)$/;
 
 export interface MinioRoutesDeps extends HealthRoutesDeps {
   /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
   readonly hostBucket: (req: IncomingMessage) => string;
+  /** Serves /metrics without authentication. If omitted, the gateway port has no metrics. */
+  readonly metricsApp?: RequestListener;
   /** Serves /minio/admin/vN/. It must authenticate and authorize each request, and always send a response. */
   readonly serveAdmin?: (req: IncomingMessage, res: ServerResponse) => void;
 }
@@ -33,8 +37,24 @@ export class MinioRoutes implements RouteHandler {
     const { hostBucket, serveAdmin } = this.#deps;
     if (hostBucket(req) !== '' || isConsoleRequest(req)) return false;
     if (serveAdmin === undefined || !ADMIN_PATH.test(parseRequestTarget(req.url).path))
-      return this.#health.tryHandle(req, res);
+      return this.#health.tryHandle(req, res) || this.#tryServeMetrics(req, res);
     serveAdmin(req, res);
     return true;
   }
+
+  #tryServeMetrics(req: IncomingMessage, res: ServerResponse): boolean {
+    const { metricsApp } = this.#deps;
+    if (metricsApp === undefined || req.method !== 'GET' || !METRICS_URL.test(req.url ?? '')) return false;
+    if (isPossiblySigned(req)) return false;
+    metricsApp(Object.assign(req, { url: '/metrics' }), res);
+    return true;
+  }
+}
+
+/** As in MinIO, the host minio.DOMAIN is the server itself instead of a bucket. */
+export function reserveMinioHost(hostBucket: MinioRoutesDeps['hostBucket']): MinioRoutesDeps['hostBucket'] {
+  return (req) => {
+    const bucket = hostBucket(req);
+    return bucket === 'minio' ? '' : bucket;
+  };
 }

@@ -256,7 +256,7 @@ test('all Dockerfile stages pin the same base image digest', () => {
   const dockerfile = readText(path.join(ROOT, 'Dockerfile'));
   expect(dockerfile).toMatch(/^ARG NODE_DIGEST=sha256:[0-9a-f]{64}$/m);
   const bases = [...dockerfile.matchAll(/^FROM (\S+)/gm)].map(([, image]) => image);
-  expect(new Set(bases)).toEqual(new Set(['node:26-bookworm-slim${NODE_DIGEST:+@$NODE_DIGEST}']));
+  expect(new Set(bases)).toEqual(new Set(['node:26-bookworm-slim${NODE_DIGEST:+@$NODE_DIGEST}', 'runtime']));
   expect(dockerfile).toContain('org.opencontainers.image.base.digest=$NODE_DIGEST');
 });
 
@@ -273,7 +273,7 @@ test('the chart defaults to the local image tag used in the documentation', () =
 
 test('the image runs as non-root and the build context is an allowlist', () => {
   const dockerfile = readText(path.join(ROOT, 'Dockerfile'));
-  expect(dockerfile).toMatch(/^USER 10001:0$/m);
+  expect(dockerfile.split(/^FROM /m).at(-1)).toMatch(/^USER 10001:0$/m);
   const ignoreLines = readText(path.join(ROOT, '.dockerignore')).split('\n');
   expect(ignoreLines[0]).toBe('*');
   for (const line of ignoreLines.filter((entry) => entry.startsWith('!')))

@@ -100,7 +100,7 @@ export class SupervisorLink implements Supervision {
   #handle(command: Exclude<NodeCommand, { kind: 'start' }>, connection: Connection | undefined): void {
     switch (command.kind) {
       case 'connection':
-        return connection === undefined ? undefined : this.#node?.servers[command.server].adopt(connection);
+        return connection === undefined ? undefined : this.#node?.servers[command.server]?.adopt(connection);
       case 'warnings':
         return void (this.warnings = command.warnings);
       case 'drain':

@@ -1,0 +1,50 @@
+/** `dht server`: runs one node with the command line and variables of MinIO, which src/compat/minio translates. */
+import { EXIT } from '../../cli/commands/exit-code.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { formatAddress } from '../../common/domain/node-address.ts';
+import { parseServerArguments, SERVER_HELP } from '../../compat/minio/server/server-arguments.ts';
+import { rejectSetting } from '../../compat/minio/server/server-error.ts';
+import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
+import { planServer, type ServerPlan } from '../../compat/minio/server/server-plan.ts';
+import { NodeDisk } from '../../platform/runtime/node-disk.ts';
+import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
+import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
+import { parseSettings } from '../config/parse-settings.ts';
+import type { NodeSettings } from '../config/settings.ts';
+import { runProcess } from './run-node.ts';
+import { serve } from './serve.ts';
+
+export async function runServer(args: readonly string[]): Promise<void> {
+  try {
+    const parsed = parseServerArguments(args);
+    if (parsed === 'help') return new ProcessTerminal().print(SERVER_HELP);
+    const plan = await planServer(parsed, process.env, createServerFiles());
+    const settings = toSettings(plan);
+    await runProcess(settings, { node: formatAddress(settings) }, (log) => {
+      for (const detail of plan.warnings) log.warn('MinIO compatibility', { detail });
+      return serve(settings, log, null, plan.options);
+    });
+  } catch (error) {
+    if (!(error instanceof Error && 'code' in error)) throw error;
+    process.stderr.write(`dht server: ${error.message}\n`);
+    const isUsageError = error instanceof DhtError && error.code === 'DHT_ERR_SETTING_INVALID';
+    process.exitCode = isUsageError ? EXIT.USAGE : EXIT.ERROR;
+  }
+}
+
+function createServerFiles(): ServerFiles {
+  const disk = new NodeDisk();
+  const files = new NodeLocalFiles();
+  return {
+    list: (directory) => disk.list(directory),
+    isDirectory: (path) => files.isDirectory(path),
+    read: (path, maxBytes) => files.read(path, maxBytes),
+  };
+}
+
+function toSettings({ environment, rootKey }: ServerPlan): NodeSettings {
+  const outcome = parseSettings([], environment);
+  if (outcome.kind !== 'settings')
+    return rejectSetting(`${outcome.kind === 'invalid' ? outcome.message : ''} (after translating MinIO's settings)`);
+  return { ...outcome.settings, ...(rootKey && { rootAccessKey: rootKey.id, rootSecretKey: rootKey.secret }) };
+}

@@ -1,0 +1,96 @@
+/** Reads MinIO's environment variables, and accounts for every one that `dht server` does not use. */
+import { parseEnv } from 'node:util';
+import { GUIDE, rejectSetting } from './server-error.ts';
+import { readText, type ServerFiles } from './server-files.ts';
+
+export type Environment = Readonly<Record<string, string | undefined>>;
+
+/** Kubernetes and Docker links define these for each service, such as one that is named "minio" or "minio-kms". */
+const SERVICE_LINK_NAME = /_SERVICE_(?:HOST|PORT(?:_\w+)?)$|_PORT_\d+_(?:TCP|UDP|SCTP)(?:_(?:PROTO|PORT|ADDR))?$/;
+const SERVICE_LINK_VALUE = /^(?:tcp|udp|sctp):\/\//;
+const ON = /^(?:on|true|t|1|enabled)$/i;
+const OFF = /^(?:off|false|f|0|disabled)$/i;
+
+/** Variables that are satisfied without any action: dht never contacts a vendor and always fsyncs. */
+const SATISFIED = /^MINIO_(?:UPDATE(?:_\w+)?|CI_CD|OPTS|FS_OSYNC|DRIVE_SYNC)$/;
+
+/** Ignoring one of these would weaken security or lose events. Each has its advice. */
+const UNSUPPORTED: readonly (readonly [RegExp, string])[] = [
+  [
+    /^MINIO_(?:KMS_AUTO_ENCRYPTION|SSE_AUTO_ENCRYPTION)$/,
+    'set default encryption on each bucket (mc encrypt set sse-s3 ALIAS/BUCKET)',
+  ],
+  [
+    /^MINIO_(?:KMS|SSE)_/,
+    'encryption is built in and needs no KMS. Its master key is protected by the cluster secret, which is stored on ' +
+      'the volume unless DHT_CLUSTER_SECRET_FILE is set',
+  ],
+  [/^MINIO_IDENTITY_OPENID_/, "configure the provider with dht's own OIDC settings"],
+  [/^MINIO_(?:IDENTITY|POLICY|IAM|ETCD)_/, 'dht stores users and evaluates policies itself'],
+  [/^MINIO_AUDIT_/, 'write the audit log to a file or standard output with DHT_AUDIT_LOG'],
+  [/^MINIO_NOTIFY_/, 'only webhook targets without client certificates are supported'],
+  [/^MINIO_(?:STS_DURATION|BROWSER_SESSION_DURATION)$/, 'the maximum session duration is not configurable'],
+  [/^MINIO_(?:USERNAME|GROUPNAME|UID|GID)$/, 'set the user of the container instead'],
+  [/^MINIO_CERT_PASSWD$/, 'provide an unencrypted private.key'],
+  [/^MINIO_WORM$/, 'use Object Lock'],
+  [/^MINIO_INTERFACE$/, 'bind an address with --address HOST:PORT'],
+  [/^MINIO_CONFIG$/, 'use flags and environment variables'],
+];
+
+export class ServerEnvironment {
+  /** Without empty variables and service links. */
+  readonly variables: Environment;
+  readonly #usedNames = new Set(['MINIO_CONFIG_ENV_FILE']);
+
+  constructor(environment: Environment) {
+    this.variables = Object.fromEntries(
+      Object.entries(environment).filter(([name, value = '']) => value !== '' && !isServiceLink(name, value)),
+    );
+  }
+
+  /** As in MinIO, the variables in MINIO_CONFIG_ENV_FILE take precedence. */
+  static async load(environment: Environment, files: ServerFiles): Promise<ServerEnvironment> {
+    const file = environment['MINIO_CONFIG_ENV_FILE'] ?? '';
+    const overrides = file === '' ? {} : parseEnv(await readText(files, file, 'MINIO_CONFIG_ENV_FILE'));
+    return new ServerEnvironment({ ...environment, ...overrides });
+  }
+
+  /** Returns the value of the first variable that is set, and marks all of them as used. */
+  take(...names: readonly string[]): string | undefined {
+    for (const name of names) this.#usedNames.add(name);
+    return names.map((name) => this.variables[name]).find((value) => value !== undefined);
+  }
+
+  /** @throws DhtError DHT_ERR_SETTING_INVALID if the value is neither on nor off. */
+  takeSwitch(name: string, defaultValue: boolean): boolean {
+    const value = this.take(name);
+    if (value === undefined) return defaultValue;
+    return ON.test(value) || (!OFF.test(value) && rejectSetting(`invalid ${name} "${value}": expected on or off`));
+  }
+
+  /**
+   * Returns a warning for each MINIO_ variable that was not taken. Values are never quoted, since any may be a secret.
+   *
+   * @throws DhtError DHT_ERR_SETTING_INVALID if one of them must not be ignored.
+   */
+  reviewUnused(): readonly string[] {
+    const names = Object.keys(this.variables)
+      .filter((name) => name.startsWith('MINIO_') && !this.#usedNames.has(name) && !SATISFIED.test(name))
+      .sort();
+    const problems = names.flatMap((name) => {
+      const [, advice] = UNSUPPORTED.find(([pattern]) => pattern.test(name)) ?? [];
+      return advice === undefined || this.#isFeatureOff(name) ? [] : [`${name} is not supported: ${advice}`];
+    });
+    if (problems.length > 0)
+      rejectSetting(`${problems.join('. ')}. Remove the variable to start without its effect; see ${GUIDE}`);
+    return names.map((name) => `${name} has no effect`);
+  }
+
+  #isFeatureOff(name: string): boolean {
+    return /_(?:ENABLE(?:_\w+)?|AUTO_ENCRYPTION|WORM)$/.test(name) && OFF.test(this.variables[name] ?? '');
+  }
+}
+
+function isServiceLink(name: string, value: string): boolean {
+  return SERVICE_LINK_NAME.test(name) || (name.endsWith('_PORT') && SERVICE_LINK_VALUE.test(value));
+}

@@ -1,0 +1,8 @@
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+
+export const GUIDE = 'docs/guides/minio-drop-in.md';
+
+/** @throws DhtError DHT_ERR_SETTING_INVALID. The message must not quote a secret. */
+export function rejectSetting(message: string): never {
+  throw new DhtError('DHT_ERR_SETTING_INVALID', message);
+}

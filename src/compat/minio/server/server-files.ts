@@ -1,0 +1,21 @@
+/** Read-only file access for `dht server`, which decides whether to start before it writes anything. */
+import { rejectSetting } from './server-error.ts';
+
+export interface ServerFiles {
+  /** Returns the sorted entry names, or none if the directory does not exist. */
+  list(directory: string): Promise<readonly string[]>;
+  /** Follows symbolic links. */
+  isDirectory(path: string): Promise<boolean>;
+  read(path: string, maxBytes: number): Promise<Buffer>;
+}
+
+const MAX_FILE_BYTES = 64 * 1024;
+
+/** @param source - The variable that names the file, for the error message. */
+export async function readText(files: ServerFiles, path: string, source: string): Promise<string> {
+  try {
+    return (await files.read(path, MAX_FILE_BYTES)).toString('utf8');
+  } catch (error) {
+    return rejectSetting(`cannot read ${source}: ${error instanceof Error ? error.message : String(error)}`);
+  }
+}

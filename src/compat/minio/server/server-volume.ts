@@ -1,0 +1,84 @@
+/** Inspects the directory of `dht server`, so that the node never starts empty beside data that it cannot serve. */
+import { posix } from 'node:path';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { isBucketName } from '../../../model/buckets/bucket.ts';
+import { GUIDE } from './server-error.ts';
+import type { ServerFiles } from './server-files.ts';
+
+/** The node's data directory within the volume. No bucket can have this name. */
+const DATA_DIRECTORY = '.dht';
+const MINIO_DIRECTORY = '.minio.sys';
+const NODE_DIRECTORY = /^(.+)_(\d{1,5})$/;
+/** Files that only keep an empty directory in version control, or that a file manager leaves behind. */
+const PLACEHOLDERS = ['.gitkeep', '.keep', '.gitignore', '.DS_Store'];
+const IMPORT_COMMAND = 'dht import --from http://minio:9000';
+const MAX_LISTED_NAMES = 10;
+
+export interface ServerVolume {
+  readonly dataDirectory: string;
+  /** The name of the node that has run on this volume, or null for a new volume. */
+  readonly node: { readonly host: string; readonly port: number } | null;
+  readonly buckets: readonly string[];
+  readonly warnings: readonly string[];
+}
+
+type EntryKind = 'bucket' | 'invalid-name' | 'file' | 'data';
+
+/** @throws DhtError DHT_ERR_DATA_DIR_FOREIGN if the volume holds data of MinIO, of `dht node` or of unknown origin. */
+export async function inspectVolume(files: ServerFiles, directory: string): Promise<ServerVolume> {
+  const names = await files.list(directory);
+  if (names.includes(MINIO_DIRECTORY))
+    rejectVolume(
+      `${directory} holds MinIO's data, which dht cannot read. Keep MinIO running on this volume, start dht on an ` +
+        `empty one, and copy the data with:\n\n  ${IMPORT_COMMAND}\n`,
+    );
+  if (names.includes('cluster-secret') || names.includes('drives.json'))
+    rejectVolume(`${directory} is a data directory of "dht node". Start it with: dht node --data-dir ${directory}`);
+  const dataDirectory = posix.join(directory, DATA_DIRECTORY);
+  const node = await findNode(files, dataDirectory);
+  const entries: Record<EntryKind, string[]> = { bucket: [], 'invalid-name': [], file: [], data: [] };
+  for (const name of names)
+    if (!name.startsWith('.') && name !== 'lost+found') entries[await classifyEntry(files, directory, name)].push(name);
+  // A stray file must not keep a node from serving the data that it already has.
+  if (entries.data.length > 0 && node === null)
+    rejectVolume(
+      `${directory} has directories that are not empty (${formatNames(entries.data)}), and dht does not serve files ` +
+        `in place. Start dht on an empty volume, and upload them with "dht put -r" or, from MinIO, with ` +
+        `"${IMPORT_COMMAND}"`,
+    );
+  const warn = (kind: EntryKind, text: string): string[] =>
+    entries[kind].length === 0 ? [] : [`${text} in ${directory}: ${formatNames(entries[kind])}`];
+  const warnings = [
+    ...warn('data', 'the contents of these directories are not served'),
+    ...warn('file', 'these files are not served'),
+    ...warn('invalid-name', 'these directories are not valid bucket names'),
+  ];
+  return { dataDirectory, node, buckets: entries.bucket, warnings };
+}
+
+async function findNode(files: ServerFiles, dataDirectory: string): Promise<ServerVolume['node']> {
+  const matches = (await files.list(dataDirectory)).flatMap((name) => {
+    const [, host, port] = NODE_DIRECTORY.exec(name) ?? [];
+    return host === undefined ? [] : [{ host, port: Number(port) }];
+  });
+  if (matches.length > 1)
+    rejectVolume(`${dataDirectory} holds several nodes. Start each with: dht node --data-dir ${dataDirectory}`);
+  return matches[0] ?? null;
+}
+
+async function classifyEntry(files: ServerFiles, directory: string, name: string): Promise<EntryKind> {
+  const path = posix.join(directory, name);
+  // A dangling symbolic link counts as a file.
+  if (!(await files.isDirectory(path).catch(() => false))) return 'file';
+  if ((await files.list(path)).some((entry) => !PLACEHOLDERS.includes(entry) && entry !== 'lost+found')) return 'data';
+  return isBucketName(name) ? 'bucket' : 'invalid-name';
+}
+
+function formatNames(names: readonly string[]): string {
+  const more = names.length > MAX_LISTED_NAMES ? ` and ${names.length - MAX_LISTED_NAMES} more` : '';
+  return names.slice(0, MAX_LISTED_NAMES).join(', ') + more;
+}
+
+function rejectVolume(reason: string): never {
+  throw new DhtError('DHT_ERR_DATA_DIR_FOREIGN', `${reason}\nNothing was changed. See ${GUIDE}.`);
+}
