@@ -21,6 +21,7 @@ const SLOW_TESTS = [
   'test/integration/fuzz/peer-requests.test.ts',
   'test/integration/http-clients.test.ts',
   'test/integration/kubernetes-tokens.test.ts',
+  'test/integration/minio-server.test.ts',
   'test/integration/misconfigured-node.test.ts',
   'test/integration/multipart-availability.test.ts',
   'test/integration/node-loss.test.ts',
@@ -53,7 +54,11 @@ const SLOW_TESTS = [
 ];
 
 /** Run by `npm run test:release`, not by CI. */
-const RELEASE_TESTS = ['test/deploy/kube/snapshot-restore.kube.ts', 'test/simulation/must-fail/shrinking.test.ts'];
+const RELEASE_TESTS = [
+  'test/deploy/kube/minio-compat.kube.ts',
+  'test/deploy/kube/snapshot-restore.kube.ts',
+  'test/simulation/must-fail/shrinking.test.ts',
+];
 
 const SUITES = {
   fast: { files: ['test/**/*.test.ts'], excluded: [...SLOW_TESTS, ...RELEASE_TESTS] },

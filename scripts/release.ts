@@ -118,6 +118,16 @@ const SUITES: Readonly<Record<string, Suite>> = {
     ],
     environment: { KUBE_LONG_RUN: '1' },
   },
+  'minio-compat': {
+    description: 'MinIO services of public compose files as Pods; needs mc, curl, a cluster and DHT_TEST_COMPAT_IMAGE',
+    checkPrerequisites: () => {
+      requireProgram('mc');
+      requireCommand('curl', '--version');
+      if ((process.env['DHT_TEST_COMPAT_IMAGE'] ?? '') === '')
+        throw new Error('Set DHT_TEST_COMPAT_IMAGE to an image built with --target minio-compat.');
+    },
+    commands: [[...JEST, 'minio-compat.kube']],
+  },
   demo: {
     description: 'multi-gigabyte objects on real processes, with bounded memory',
     commands: [['test/e2e/demo/real.ts']],

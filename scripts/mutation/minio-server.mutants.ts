@@ -1,0 +1,28 @@
+/** Mutants for the startup checks of `dht server` and the routing of MinIO's paths. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const SERVER = 'src/compat/minio/server';
+const PLAN_TESTS = ['test/unit/compat/minio/server-plan.test.ts'];
+const ROUTE_TESTS = ['test/unit/compat/minio/minio-routes.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(`${SERVER}/server-volume.ts`, PLAN_TESTS, [
+    ["starts beside MinIO's data", 'names.includes(MINIO_DIRECTORY)', 'false'],
+    ['starts beside unknown files', 'entries.data.length > 0 && node === null', 'false'],
+    ['starts beside the data of dht node', "names.includes('cluster-secret')", 'false'],
+  ]),
+  ...createMutants(`${SERVER}/server-plan.ts`, PLAN_TESTS, [
+    ['starts without credentials', 'rootKey === null && !hasOwnKey', 'false'],
+    ['starts empty under another name', 'node !== null && (', 'false && ('],
+    ['falls back to HTTP', "names.some((name) => name !== 'CAs')", 'false'],
+  ]),
+  ...createMutants(`${SERVER}/server-environment.ts`, PLAN_TESTS, [
+    ['ignores security settings', 'problems.length > 0', 'false'],
+  ]),
+  ...createMutants('src/compat/minio/minio-routes.ts', ROUTE_TESTS, [
+    ['claims the keys of a virtual host', "hostBucket(req) !== ''", 'false'],
+  ]),
+  ...createMutants('src/compat/minio/health-routes.ts', ROUTE_TESTS, [
+    ['answers a signed read of an object', 'req.headers.authorization !== undefined', 'false'],
+  ]),
+];

@@ -1,0 +1,111 @@
+/** Runs `dht server` as a process, and the scripts of the minio-compat image against it. */
+import { execFile } from 'node:child_process';
+import * as fs from 'node:fs';
+import * as path from 'node:path';
+import { promisify } from 'node:util';
+import { expect, test } from '@jest/globals';
+import { directory, Program, waitUntil } from '../support/program.ts';
+import { buildSignedHeaders, type SigningKey } from '../support/sign-request.ts';
+import { reservePortRange } from '../support/real-cluster.ts';
+
+const BIN = path.resolve(import.meta.dirname, '../../src/compat/minio/bin');
+const FIRST_KEY = { id: 'admin@example.org', secret: 'first secret' };
+const SECOND_KEY = { id: 'minio', secret: 'minio123' };
+const run = promisify(execFile);
+
+function startServer(key: SigningKey, variables: Record<string, string> = {}): Program {
+  const environment = { HOME: directory, MINIO_ROOT_USER: key.id, MINIO_ROOT_PASSWORD: key.secret, ...variables };
+  return new Program(['server', '--address', '127.0.0.1:0', '--console-address', ':0', 'data'], environment);
+}
+
+/** Returns the host and port of the gateway. */
+async function waitUntilLive(server: Program): Promise<string> {
+  const host = `127.0.0.1:${String((await server.waitForLog('Node listening'))['httpPort'])}`;
+  await waitUntil(
+    async () => (await fetch(`http://${host}/minio/health/live`)).ok,
+    () => server.stderr,
+  );
+  return host;
+}
+
+function send(host: string, key: SigningKey, line: string, body?: string, headers = {}): Promise<Response> {
+  const [method = '', target = ''] = line.split(' ');
+  const [pathname = '', query = ''] = target.split('?');
+  const signed = buildSignedHeaders(key, { method, host, path: pathname, query, body: body ?? '', headers });
+  return fetch(`http://${host}${target}`, { method, headers: signed, body: body ?? null });
+}
+
+/** Returns the allowed origin, or null. */
+async function sendPreflight(host: string, pathname: string): Promise<string | null> {
+  const headers = { origin: 'https://app.example', 'access-control-request-method': 'PUT' };
+  const response = await fetch(`http://${host}${pathname}`, { method: 'OPTIONS', headers });
+  return response.ok ? response.headers.get('access-control-allow-origin') : null;
+}
+
+async function expectDefaultCors(host: string): Promise<void> {
+  for (const pathname of ['/', '/missing', '/minio/a']) expect(await sendPreflight(host, pathname)).toBe('*');
+  const listing = await send(host, FIRST_KEY, 'GET /', undefined, { origin: 'https://app.example' });
+  expect(listing.headers.get('access-control-allow-origin')).toBe('*');
+  const rule = '<AllowedOrigin>https://other.example</AllowedOrigin><AllowedMethod>PUT</AllowedMethod>';
+  await send(
+    host,
+    FIRST_KEY,
+    'PUT /minio?cors=',
+    `<CORSConfiguration><CORSRule>${rule}</CORSRule></CORSConfiguration>`,
+  );
+  expect(await sendPreflight(host, '/minio/a')).toBeNull();
+}
+
+test('a server keeps its data when the credentials change, and refuses revoked ones', async () => {
+  fs.mkdirSync(path.join(directory, 'data/minio'), { recursive: true });
+  const variables = { DHT_PORT: String(await reservePortRange(1)), MINIO_PROMETHEUS_AUTH_TYPE: 'public' };
+  const first = startServer(FIRST_KEY, variables);
+  let host = await waitUntilLive(first);
+  const encrypted = { 'x-amz-server-side-encryption': 'AES256' };
+  expect((await send(host, FIRST_KEY, 'PUT /minio/health/live', 'object', encrypted)).status).toBe(200);
+  expect(await (await fetch(`http://${host}/minio/v2/metrics/cluster`)).text()).toContain('dht_node_info');
+  await expectDefaultCors(host);
+  const env = { ...process.env, MC_HOST_local: `http://user:password@${host}` };
+  expect((await run(`${BIN}/mc`, ['ready', 'local'], { env })).stdout).toBe("The cluster 'local' is ready\n");
+  first.process.kill('SIGKILL');
+  await first.exit;
+
+  const second = startServer(SECOND_KEY, { MINIO_BROWSER: 'off' });
+  host = await waitUntilLive(second);
+  expect(await second.waitForLog('Node listening')).toMatchObject({ consolePort: 0 });
+  expect(await (await send(host, SECOND_KEY, 'GET /minio/health/live')).text()).toBe('object');
+  expect((await send(host, FIRST_KEY, 'GET /minio/health/live')).status).toBe(403);
+  expect((await fetch(`http://${host}/minio/v2/metrics/cluster`)).status).toBe(403);
+  second.process.kill('SIGTERM');
+  expect(await second.exit).toBe(0);
+
+  const third = startServer(FIRST_KEY);
+  expect(await third.exit).toBe(2);
+  expect(third.stderr).toContain('these root credentials were replaced earlier');
+}, 120_000);
+
+test("a volume with MinIO's data is left unchanged", async () => {
+  fs.mkdirSync(path.join(directory, 'data/.minio.sys'), { recursive: true });
+  const server = startServer(FIRST_KEY);
+  expect(await server.exit).toBe(1);
+  expect(server.stderr).toContain('dht import --from http://minio:9000');
+  expect(fs.readdirSync(directory, { recursive: true })).toEqual(['data', 'data/.minio.sys']);
+});
+
+test.each([
+  ['server /data --quiet', 'server|/data|--quiet|'],
+  ['minio -S /certs server server', 'server|-S|/certs|server|'],
+  ['dht status', 'status|'],
+])('the entry point passes "%s" to dht', async (commandLine, expected) => {
+  fs.writeFileSync(path.join(directory, 'dht'), '#!/bin/sh\nprintf "%s|" "$@"', { mode: 0o755 });
+  const env = { PATH: `${directory}:${BIN}` };
+  expect((await run(`${BIN}/docker-entrypoint.sh`, commandLine.split(' '), { env })).stdout).toBe(expected);
+});
+
+test.each([
+  ['mc', 'mb local/bucket', 'supports only'],
+  ['mc', 'ready other', 'unknown alias'],
+  ['minio', 'gateway s3', 'only supported command'],
+])('"%s %s" fails and says why', async (script, commandLine, message) => {
+  await expect(run(`${BIN}/${script}`, commandLine.split(' '))).rejects.toThrow(message);
+});

@@ -1,0 +1,92 @@
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { expect, test } from '@jest/globals';
+import { markConsoleRequest } from '../../../../src/api/http/console-request.ts';
+import { createHostBucketResolver } from '../../../../src/api/s3/host-bucket.ts';
+import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
+import { LIVENESS_STARTUP_MS, type ClusterHealth } from '../../../../src/compat/minio/health-routes.ts';
+import { MinioRoutes, type MinioRoutesDeps } from '../../../../src/compat/minio/minio-routes.ts';
+import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
+
+const HEALTHY: ClusterHealth = { health: 'healthy', causes: [], replicas: 3, members: [1, 2, 3] };
+const CHECKS = ['live', 'ready', 'cluster', 'cluster/read', 'cluster?maintenance=true'];
+
+function createRoutes(overrides: Partial<MinioRoutesDeps> = {}): MinioRoutes {
+  return new MinioRoutes({
+    clock: new NodeClock(),
+    hostBucket: createHostBucketResolver('s3.test'),
+    isReady: () => true,
+    fetchClusterHealth: () => Promise.resolve(HEALTHY),
+    serveAdmin: (_, res) => void res.writeHead(202),
+    ...overrides,
+  });
+}
+
+function createRequest(line: string, headers: IncomingMessage['headers'] = {}): IncomingMessage {
+  const [method, url] = line.split(' ');
+  return { method, url, headers } as IncomingMessage;
+}
+
+/** Resolves to the status, or to "s3" if the request is left to the S3 API. */
+function send(routes: MinioRoutes, req: IncomingMessage): Promise<number | 's3'> {
+  return new Promise((resolve) => {
+    const writeHead = (status: number): unknown => ({ end: () => undefined, _: resolve(status) });
+    if (!routes.tryHandle(req, { writeHead } as unknown as ServerResponse)) resolve('s3');
+  });
+}
+
+function runChecks(routes: MinioRoutes): Promise<(number | 's3')[]> {
+  return Promise.all(CHECKS.map((check) => send(routes, createRequest(`GET /minio/health/${check}`))));
+}
+
+function withCause(health: 'degraded' | 'unavailable', code: ClusterHealth['causes'][number]['code']): ClusterHealth {
+  return { ...HEALTHY, health, causes: [{ code, health, nodes: [], summary: '', nextStep: '' }] };
+}
+
+test.each([
+  ['a healthy cluster', HEALTHY, [200, 200, 200, 200, 200]],
+  ['two nodes', { ...HEALTHY, members: [1, 2] }, [200, 200, 200, 200, 412]],
+  ['a degraded cluster', withCause('degraded', 'maintenance'), [200, 200, 200, 200, 412]],
+  ['full nodes', withCause('unavailable', 'writes-rejected'), [200, 200, 503, 200, 503]],
+  ['a lost quorum', withCause('unavailable', 'no-quorum'), [200, 200, 503, 503, 503]],
+])('the health checks report %s', async (_, cluster, statuses) => {
+  expect(await runChecks(createRoutes({ fetchClusterHealth: () => Promise.resolve(cluster) }))).toEqual(statuses);
+});
+
+test('liveness fails during a short startup, but not during a long one', async () => {
+  let nowMs = 0;
+  const clock = Object.assign(new NodeClock(), { monotonicNow: () => nowMs as MonotonicMs });
+  const routes = createRoutes({ clock, isReady: () => false });
+  expect(await runChecks(routes)).toEqual([503, 503, 503, 503, 503]);
+  nowMs = LIVENESS_STARTUP_MS;
+  expect(await runChecks(routes)).toEqual([200, 503, 503, 503, 503]);
+});
+
+test('a draining node is live but not ready', async () => {
+  let isReady = true;
+  const routes = createRoutes({ isReady: () => isReady });
+  await runChecks(routes);
+  isReady = false;
+  expect(await runChecks(routes)).toEqual([200, 503, 503, 503, 503]);
+});
+
+test.each([
+  ['HEAD /minio/health/live', {}, 200],
+  ['GET /minio/admin/v3/info', {}, 202],
+  ['PUT /minio/health/live', {}, 's3'],
+  ['GET /minio/health/live', { authorization: 'AWS4-HMAC-SHA256 x' }, 's3'],
+  ['GET /minio/health/live?X-Amz-Signature=1', {}, 's3'],
+  ['GET /minio/health/other', {}, 's3'],
+  ['GET /minio/admin/notes.txt', {}, 's3'],
+  ['GET /photos/minio/admin/v3/info', {}, 's3'],
+  ['GET /minio/health/live', { host: 'photos.s3.test' }, 's3'],
+  ['PUT /minio/admin/v3/add-user', { host: 'photos.s3.test' }, 's3'],
+  ['GET /minio/v2/metrics/cluster', {}, 's3'],
+])('%s with %j is routed to %s', async (line, headers, expected) => {
+  expect(await send(createRoutes(), createRequest(line, headers))).toBe(expected);
+});
+
+test('a console request always addresses a bucket', async () => {
+  const req = createRequest('PUT /minio/admin/v3/add-user');
+  markConsoleRequest(req);
+  expect(await send(createRoutes(), req)).toBe('s3');
+});

@@ -1,0 +1,230 @@
+import { describe, expect, test } from '@jest/globals';
+import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
+import type { NodeSettings } from '../../../../src/app/config/settings.ts';
+import { parseServerArguments } from '../../../../src/compat/minio/server/server-arguments.ts';
+import type { ServerFiles } from '../../../../src/compat/minio/server/server-files.ts';
+import { planServer, type ServerPlan } from '../../../../src/compat/minio/server/server-plan.ts';
+
+/** File contents by path. A path that ends with a slash is an empty directory. */
+type Tree = Readonly<Record<string, string>>;
+type Variables = Readonly<Record<string, string>>;
+
+const ROOT = { MINIO_ROOT_USER: 'minio', MINIO_ROOT_PASSWORD: 'miniosecret' };
+const NO_ROOT = { MINIO_ROOT_USER: '', MINIO_ROOT_PASSWORD: '' };
+const USED_VOLUME = { '/data/.dht/localhost_7400/node.json': '' };
+
+function createFiles(tree: Tree): ServerFiles {
+  const listBelow = (directory: string): string[] =>
+    Object.keys(tree).flatMap((path) => (path.startsWith(`${directory}/`) ? [path.slice(directory.length + 1)] : []));
+  return {
+    list: (directory) =>
+      Promise.resolve([...new Set(listBelow(directory).flatMap((path) => path.split('/')[0] || []))]),
+    isDirectory: (path) => Promise.resolve(listBelow(path).length > 0),
+    read: (path) =>
+      path in tree ? Promise.resolve(Buffer.from(tree[path] ?? '')) : Promise.reject(new Error('ENOENT')),
+  };
+}
+
+async function plan(
+  commandLine: string,
+  variables: Variables = {},
+  tree: Tree = {},
+): Promise<ServerPlan & { readonly settings: NodeSettings }> {
+  const args = parseServerArguments(commandLine.split(' ').filter(Boolean));
+  if (args === 'help') throw new Error('help');
+  const result = await planServer(args, { HOME: '/root', ...ROOT, ...variables }, createFiles(tree));
+  const outcome = parseSettings([], result.environment);
+  if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
+  return { ...result, settings: outcome.settings };
+}
+
+describe('the command line', () => {
+  test("defaults to MinIO's ports on all interfaces, and a node name that does not depend on the host", async () => {
+    const { settings, options, warnings } = await plan('/data', { HOSTNAME: '3f1c9a' });
+    expect(settings).toMatchObject({ host: 'localhost', port: 7400, dataDir: '/data/.dht', buckets: [] });
+    expect(settings).toMatchObject({ httpListen: '::', httpPort: 9000, consolePort: 9001, adminListen: null });
+    expect(options).toMatchObject({ consoleListen: '::', hasPublicMetrics: false, defaultCors: [{ origins: ['*'] }] });
+    expect(warnings).toEqual([]);
+  });
+
+  test.each([
+    ['--address :9100 --console-address :9101 /data', {}],
+    ['/data --address=:9100 -console-address ":9101"', { MINIO_ADDRESS: ':1' }],
+    ['', { MINIO_ADDRESS: ':9100', MINIO_CONSOLE_ADDRESS: ':9101', MINIO_VOLUMES: '/data' }],
+  ])('takes the ports from "%s" and %j', async (commandLine, variables) => {
+    const { settings } = await plan(commandLine, variables);
+    expect(settings).toMatchObject({ httpPort: 9100, consolePort: 9101, port: 29_100, adminPort: 0 });
+  });
+
+  test('binds the console to its own interface, or by default to that of the gateway', async () => {
+    expect((await plan('/data --console-address 127.0.0.1:9001')).options.consoleListen).toBe('127.0.0.1');
+    expect((await plan('/data --address [::1]:9000')).options.consoleListen).toBe('::1');
+    expect((await plan('/data', { MINIO_BROWSER: 'off' })).options.consoleListen).toBeNull();
+  });
+
+  test.each([
+    ['', 'missing directory'],
+    ['/data{1...4}', 'several drives'],
+    ['/a /b', 'several drives'],
+    ['http://minio{1...4}/data', 'distributed MinIO'],
+    ['/a,b', 'comma'],
+    ['/data --address 9000', 'invalid --address'],
+    ['/data --address :70000', 'invalid --address'],
+    ['/data --address --quiet', '--address requires a value'],
+    ['/data --sftp=address=:8022', '--sftp is not supported'],
+    ['/data --adress :1', 'unknown flag --adress'],
+  ])('rejects "%s"', async (commandLine, message) => {
+    await expect(plan(commandLine)).rejects.toThrow(message);
+  });
+
+  test('warns about a tuning flag, and does not take its value for a directory', async () => {
+    expect((await plan('--idle-timeout 30s /data')).warnings).toEqual(['--idle-timeout has no effect']);
+  });
+});
+
+describe('the root key', () => {
+  const tree = { '/run/secrets/user': 'from-file\n', '/keys/password': 'file secret\n' };
+
+  test.each([
+    [{ MINIO_ROOT_USER: 'a@b', MINIO_ROOT_PASSWORD: 'pä ss wd' }, 'a@b', 'pä ss wd'],
+    [{ ...NO_ROOT, MINIO_ACCESS_KEY: 'old', MINIO_SECRET_KEY: '12345678' }, 'old', '12345678'],
+    [{ MINIO_ACCESS_KEY: 'old', MINIO_SECRET_KEY: '12345678' }, 'minio', 'miniosecret'],
+    [{ MINIO_ROOT_USER_FILE: 'user', MINIO_ROOT_PASSWORD_FILE: '/keys/password' }, 'from-file', 'file secret'],
+    [
+      { ...NO_ROOT, MINIO_ACCESS_KEY_FILE: 'user', MINIO_SECRET_KEY_FILE: '/keys/password' },
+      'from-file',
+      'file secret',
+    ],
+  ])('is read from %j', async (variables, id, secret) => {
+    expect((await plan('/data', variables, tree)).rootKey).toEqual({ id, secret });
+  });
+
+  test.each([
+    [NO_ROOT, 'no default credentials'],
+    [{ MINIO_ROOT_PASSWORD: '' }, 'must be set together'],
+    [{ MINIO_ROOT_PASSWORD: '1234567' }, 'at least 8 characters'],
+    [{ MINIO_ROOT_USER: 'a=b' }, 'invalid MINIO_ROOT_USER'],
+    [{ MINIO_ROOT_PASSWORD_FILE: 'missing' }, 'cannot read MINIO_ROOT_PASSWORD_FILE'],
+    [{ DHT_ROOT_KEY_FILE: '/key' }, 'not both'],
+    [{ MINIO_API_ROOT_ACCESS: 'off' }, 'cannot be disabled'],
+  ])('is rejected with %j', async (variables, message) => {
+    await expect(plan('/data', variables)).rejects.toThrow(message);
+  });
+
+  test('can come from MINIO_CONFIG_ENV_FILE, whose variables are checked like the others', async () => {
+    const load = (text: string) => plan('/data', { MINIO_CONFIG_ENV_FILE: '/env' }, { '/env': text });
+    expect((await load('export MINIO_ROOT_USER="admin"\n')).rootKey?.id).toBe('admin');
+    await expect(load('MINIO_KMS_AUTO_ENCRYPTION=on')).rejects.toThrow('MINIO_KMS_AUTO_ENCRYPTION');
+  });
+});
+
+describe('other variables', () => {
+  test('are translated', async () => {
+    const { settings, options, warnings } = await plan('/data', {
+      MINIO_DOMAIN: 'minio',
+      MINIO_REGION: 'auto',
+      MINIO_SERVER_URL: 'https://s3.example.org',
+      MINIO_PROMETHEUS_AUTH_TYPE: 'public',
+      MINIO_API_CORS_ALLOW_ORIGIN: 'https://a.example, https://*.b.example',
+      MINIO_UPDATE: 'off',
+      DHT_AUDIT_LOG: '-',
+    });
+    expect(settings).toMatchObject({ s3Domain: 'minio', s3Region: 'auto', publicUrl: 'https://s3.example.org' });
+    expect(settings.auditLog).toBe('-');
+    expect(options.defaultCors).toMatchObject([{ origins: ['https://a.example', 'https://*.b.example'] }]);
+    expect([options.hasPublicMetrics, warnings]).toEqual([true, []]);
+  });
+
+  test('of Kubernetes service links are not settings', async () => {
+    const links = ['MINIO', 'MINIO_KMS', 'DHT'].flatMap((service): [string, string][] => [
+      [`${service}_PORT`, 'tcp://10.96.0.7:9000'],
+      [`${service}_PORT_9000_TCP_ADDR`, '10.96.0.7'],
+      [`${service}_SERVICE_HOST`, '10.96.0.7'],
+      [`${service}_SERVICE_PORT_API`, '9000'],
+    ]);
+    expect((await plan('/data', Object.fromEntries(links))).warnings).toEqual([]);
+  });
+
+  test.each([
+    'MINIO_KMS_AUTO_ENCRYPTION',
+    'MINIO_KMS_SECRET_KEY',
+    'MINIO_IDENTITY_OPENID_CLIENT_SECRET',
+    'MINIO_IDENTITY_LDAP_SERVER_ADDR',
+    'MINIO_POLICY_PLUGIN_URL',
+    'MINIO_AUDIT_WEBHOOK_ENABLE_PRIMARY',
+    'MINIO_NOTIFY_KAFKA_ENABLE',
+    'MINIO_CERT_PASSWD',
+    'MINIO_UID',
+  ])('such as %s are rejected without quoting their value', async (name) => {
+    const error = String(await plan('/data', { [name]: 'hunter2' }).catch((failure: unknown) => failure));
+    expect(error).toContain(`${name} is not supported`);
+    expect(error).not.toContain('hunter2');
+  });
+
+  test('that are unknown, turn a feature off or are overridden get a warning', async () => {
+    const variables = { MINIO_BUCKET: 'a', MINIO_KMS_AUTO_ENCRYPTION: 'off', DHT_HTTP_PORT: '1' };
+    expect((await plan('/data', variables)).warnings).toEqual([
+      'MINIO_BUCKET has no effect',
+      'MINIO_KMS_AUTO_ENCRYPTION has no effect',
+      "DHT_HTTP_PORT is overridden by MinIO's settings",
+    ]);
+  });
+
+  test.each([
+    ['MINIO_DOMAIN', 'a.example,b.example'],
+    ['MINIO_BROWSER', 'maybe'],
+    ['MINIO_PROMETHEUS_AUTH_TYPE', 'none'],
+    ['MINIO_API_CORS_ALLOW_ORIGIN', 'https://*.*.example'],
+  ])('such as %s=%s are invalid', async (name, value) => {
+    await expect(plan('/data', { [name]: value })).rejects.toThrow(name);
+  });
+});
+
+describe('certificates', () => {
+  test.each([
+    ['/data', '/root/.minio/certs'],
+    ['-S /certs /data', '/certs'],
+    ['--config-dir /etc/minio /data', '/etc/minio/certs'],
+  ])('enable TLS for "%s"', async (commandLine, directory) => {
+    const [tlsCertFile, tlsKeyFile] = [`${directory}/public.crt`, `${directory}/private.key`];
+    const { settings } = await plan(commandLine, {}, { [tlsCertFile]: '', [tlsKeyFile]: '' });
+    expect(settings).toMatchObject({ tlsCertFile, tlsKeyFile });
+  });
+
+  test.each(['public.crt', 'example.org/public.crt'])('never fall back to HTTP with only %s', async (file) => {
+    await expect(plan('/data', {}, { [`/root/.minio/certs/${file}`]: '' })).rejects.toThrow('TLS needs both');
+  });
+});
+
+describe('the volume', () => {
+  test('has a bucket for each empty directory', async () => {
+    const paths = ['loki-data/', 'kept/.gitkeep', 'lost+found/#12', '.snapshot/a', 'Bad_Name/', 'notes.txt'];
+    const tree = Object.fromEntries(paths.map((path) => [`/data/${path}`, '']));
+    const { settings, warnings } = await plan('/data', { DHT_BUCKETS: 'extra' }, tree);
+    expect(settings.buckets).toEqual(['loki-data', 'kept', 'extra']);
+    expect(warnings).toEqual([expect.stringContaining('notes.txt'), expect.stringContaining('Bad_Name')]);
+  });
+
+  test.each([
+    [{ '/data/.minio.sys/format.json': '' }, '\n  dht import --from http://minio:9000\n'],
+    [{ '/data/.minio.sys/format.json': '', ...USED_VOLUME }, "holds MinIO's data"],
+    [{ '/data/photos/a.jpg': '' }, 'not empty (photos)'],
+    [{ '/data/cluster-secret': '' }, 'dht node --data-dir /data'],
+    [{ '/data/.dht/localhost_7401/node.json': '', ...USED_VOLUME }, 'several nodes'],
+  ])('is refused with %j', async (tree, message) => {
+    await expect(plan('/data', {}, tree)).rejects.toThrow(message);
+  });
+
+  test('that is in use is served despite a directory that is not empty, with a warning', async () => {
+    const { settings, warnings } = await plan('/data', {}, { ...USED_VOLUME, '/data/photos/a.jpg': '' });
+    expect([settings.buckets, warnings]).toEqual([[], [expect.stringContaining('not served in /data: photos')]]);
+  });
+
+  test('determines the name of the node, whatever the address', async () => {
+    expect((await plan('/data --address :9100', {}, USED_VOLUME)).settings.port).toBe(7400);
+    await expect(plan('/data', { DHT_PORT: '7401' }, USED_VOLUME)).rejects.toThrow(
+      'belongs to the node localhost:7400',
+    );
+    await expect(plan('/data', { DHT_PORT: '0' })).rejects.toThrow('must not be 0');
+  });
+});
