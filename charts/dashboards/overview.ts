@@ -328,6 +328,16 @@ function buildLoadAndRejectionsRow(): Row {
         ],
       }),
       timeSeries({
+        title: 'Temporary credentials',
+        unit: 'ops',
+        description:
+          'Sessions issued by STS, and rejected session tokens. expired: a client does not renew its session.',
+        queries: [
+          query(`sum by (kind) (${rate('dht_sts_sessions_issued_total')})`, 'issued: {{kind}}'),
+          query(`sum by (reason) (${rate('dht_sts_tokens_rejected_total')})`, 'rejected: {{reason}}'),
+        ],
+      }),
+      timeSeries({
         title: 'Replication retries',
         unit: 'ops',
         description:

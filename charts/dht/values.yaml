@@ -101,6 +101,8 @@ gateway:
   # -- IP addresses or CIDR ranges of the ingress controller or load balancer. Their X-Forwarded-For and X-Forwarded-Proto
   # headers give the client address and scheme for bucket policies, sign-in throttling and the audit log.
   trustedProxies: []
+  # -- Longest lifetime of temporary credentials in seconds, from 900 to 604800. If null, it is 12 hours.
+  stsMaxDuration: null
   # -- Writes a JSON line to standard output for every write, denied request, console sign-in and lifecycle deletion.
   auditLog: false
   # -- Also writes permitted reads and listings to the audit log.

@@ -21,6 +21,9 @@ import { serveOpenApi } from './openapi-document.ts';
 import { OPERATION_NAMES } from './s3/s3-operations.ts';
 import type { S3Service } from './s3/s3-request.ts';
 import { S3Routes } from './s3/s3-routes.ts';
+import { STS_ACTIONS } from './sts/sts-actions.ts';
+import type { StsService } from './sts/sts-request.ts';
+import { StsRoutes } from './sts/sts-routes.ts';
 import { addConfigRoutes, type ConfigRoutesDeps } from './v1/config-routes.ts';
 import { addKmsRoutes, type KmsRoutesDeps } from './v1/kms-routes.ts';
 import { addReplicationRoutes } from './v1/replication-routes.ts';
@@ -35,6 +38,8 @@ export interface GatewayDeps
   extends AdmissionDeps, OperationMetricsDeps, UserRoutesDeps, KmsRoutesDeps, ConfigRoutesDeps {
   /** Returns null while the node is starting. */
   readonly service: () => S3Service | null;
+  /** Returns null while the node is starting. */
+  readonly sts?: () => StsService | null;
   /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
   readonly hostBucket: (req: IncomingMessage) => string;
   /** Creates the routes that imitate another server (src/compat). They take precedence over S3. */
@@ -44,10 +49,15 @@ export interface GatewayDeps
 export type GatewayOptions = AdmissionOptions & ObjectRoutesOptions & { readonly version: string };
 
 export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): RequestListener {
-  const admission = new Admission(deps, new OperationMetrics(deps, OPERATION_NAMES), options);
+  const admission = new Admission(
+    deps,
+    new OperationMetrics(deps, [...OPERATION_NAMES, ...STS_ACTIONS.keys()]),
+    options,
+  );
   const objects = new ObjectRoutes({ admission, store: () => deps.service()?.store ?? null }, options);
   const s3 = new S3Routes({ ...deps, admission });
   const compat = deps.createCompatRoutes?.(admission);
+  const sts = new StsRoutes({ ...deps, admission, sts: () => deps.sts?.() ?? null });
   const app = createExpressApp(deps.requestIds);
   addUserRoutes(app.router, deps);
   addKmsRoutes(app.router, deps);
@@ -65,6 +75,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
       if (hasRequestBody(req)) closeOnRevocation(deps.clock, req, res);
       if (hasDuplicateHost(req)) return void app(req, res);
       if (compat?.tryHandle(req, res) === true) return;
+      if (sts.tryHandle(req, res)) return;
       // S3 comes first: on a virtual host the whole path is the key, even if it starts with /v1.
       if (!s3.tryHandle(req, res) && !objects.tryHandle(req, res)) app(req, res);
     } catch (error) {

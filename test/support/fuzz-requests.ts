@@ -244,6 +244,7 @@ const HEADERS: Readonly<Record<string, readonly string[]>> = {
   'x-dht-meta-__proto__': ['b'],
   __proto__: ['b'],
   constructor: ['b'],
+  'X-Amz-Security-Token': ['', 'x', 'A'.repeat(200), 'A'.repeat(9000), '\xff'],
   'X-Forwarded-For': ['1.2.3.4'],
   'X-HTTP-Method-Override': ['DELETE'],
   Host: ['x', 'site.example', ''],
@@ -251,6 +252,25 @@ const HEADERS: Readonly<Record<string, readonly string[]>> = {
   'Transfer-Encoding': ['chunked', 'gzip', 'gzip, chunked', 'identity'],
   ' Folded': ['x'],
   'Bad Name': ['x'],
+};
+const STS_ACTIONS = ['AssumeRole', 'AssumeRole', 'AssumeRoleWithWebIdentity', 'GetCallerIdentity', 'constructor'];
+const STS_PARAMETERS: Readonly<Record<string, readonly string[]>> = {
+  DurationSeconds: ['900', '899', '43201', '900.5'],
+  Policy: [
+    '{"Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}',
+    '{"Statement":[null]}',
+    '{"Statement":{"Effect":"Allow","Principal":"*"}}',
+    '['.repeat(2048),
+  ],
+  'PolicyArns.member.1.arn': [
+    'arn:aws:iam:::policy/readonly',
+    'arn:aws:iam:::policy/__proto__',
+    'arn:aws:iam:::policy/\0',
+  ],
+  RoleArn: ['arn:aws:iam::000000000000:role/a'],
+  RoleSessionName: ['name', '<a>'],
+  WebIdentityToken: ['a.b.c', 'e30.e30.'],
+  Version: ['2011-06-15'],
 };
 const FORM_PARTS = [
   'Content-Disposition: form-data; name="f"; filename="a"\r\n\r\nfile',
@@ -278,6 +298,7 @@ const JSON_BODIES = [
 
 /** Generates one request, possibly truncated. */
 export function generateFuzzedRequest(random: SimRandom, port: Port): Buffer {
+  if (port === 'gateway' && chance(random, 0.04)) return generateStsRequest(random);
   const method = pick(random, chance(random, 0.05) ? UNUSUAL_METHODS : METHODS[port]);
   const headers: string[] = chance(random, 0.98) ? ['Host: x'] : [];
   for (let remaining = chance(random, 0.5) ? 0 : 1 + random.intBelow(3); remaining > 0; remaining--) {
@@ -312,6 +333,24 @@ export function generateFuzzedRequest(random: SimRandom, port: Port): Buffer {
     ].join(lineEnd),
     'latin1',
   );
+}
+
+function generateStsRequest(random: SimRandom): Buffer {
+  const form = generateStsForm(random);
+  const [target, body] = chance(random, 0.3) ? [`/?${form}`, ''] : ['/', form];
+  const headers = ['Host: x', 'Content-Type: application/x-www-form-urlencoded'];
+  const framedBody = frameBody(random, body, headers);
+  return Buffer.from([`POST ${target} HTTP/1.1`, ...headers, '', framedBody].join('\r\n'), 'latin1');
+}
+
+/** Generates the parameters of an STS request, percent-encoded unless they are meant to be invalid. */
+export function generateStsForm(random: SimRandom): string {
+  const parts = Array.from({ length: random.intBelow(4) }, () => {
+    const name = pick(random, Object.keys(STS_PARAMETERS));
+    const validValue = encodeURIComponent(pick(random, STS_PARAMETERS[name] ?? []));
+    return `${name}=${chance(random, 0.3) ? pick(random, VALUES) : validValue}`;
+  });
+  return [`Action=${pick(random, STS_ACTIONS)}`, 'Version=2011-06-15', ...parts].join('&');
 }
 
 function generatePath(random: SimRandom, port: Port, isForm: boolean): string {

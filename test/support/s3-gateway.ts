@@ -21,6 +21,7 @@ import { RequestIds } from '../../src/api/http/request-ids.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { Identities, type Credential } from '../../src/model/identity/identities.ts';
 import type { KmsKeys } from '../../src/model/encryption/kms-keys.ts';
+import { Sessions } from '../../src/model/sts/sessions.ts';
 import { HttpServer } from '../../src/platform/runtime/http-server.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
@@ -77,11 +78,13 @@ export class S3Gateway {
   readonly routes: readonly string[];
   readonly #server: HttpServer;
   readonly store: ObjectModel;
+  readonly sessions: Sessions;
 
   private constructor(
     parts: Pick<S3Gateway, 'registers' | 'identities' | 'keyring' | 'kmsKeys' | 'replication' | 'routes'> & {
       readonly server: HttpServer;
       readonly store: ObjectModel;
+      readonly sessions: Sessions;
     },
   ) {
     this.registers = parts.registers;
@@ -92,6 +95,7 @@ export class S3Gateway {
     this.routes = parts.routes;
     this.#server = parts.server;
     this.store = parts.store;
+    this.sessions = parts.sessions;
   }
 
   /**
@@ -124,12 +128,17 @@ export class S3Gateway {
       createJobsOptions(),
     );
     const key = (id: string): ReturnType<Identities['findKey']> => identities.findKey(id);
+    const sessions = new Sessions(
+      { keyring, identities, findKey: key, clock, random, meter: new RecordingMeter() },
+      43_200,
+    );
     const authenticator = new Authenticator(log, {
       hosts: { configured: [], allowed: [] },
       isAuthDisabled: () => false,
       gatewayTokens: () => [],
       operatorToken: () => null,
       findKey: key,
+      sessions,
       wallNow: () => clock.wallNow(),
       hostBucket,
       isAdminExposed: false,
@@ -158,7 +167,7 @@ export class S3Gateway {
       replication,
       buckets: store.buckets,
     });
-    const service = { store, replication, region: 'us-east-1', findUser, getDisplayName, findAccessKey: key };
+    const service = { store, replication, region: 'us-east-1', findUser, getDisplayName, findAccessKey: key, sessions };
     const app = createGatewayApp(
       {
         clock,
@@ -168,6 +177,7 @@ export class S3Gateway {
         meter: new RecordingMeter(),
         hostBucket,
         service: () => service,
+        sts: () => service,
         identities: () => identities,
         kmsKeys: () => kmsKeys,
         configBackup: () => configBackup,
@@ -183,7 +193,7 @@ export class S3Gateway {
       ...HTTP_SERVER_OPTIONS,
       formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
     });
-    return new S3Gateway({ registers, identities, keyring, kmsKeys, replication, routes, server, store });
+    return new S3Gateway({ registers, identities, keyring, kmsKeys, replication, routes, server, store, sessions });
   }
 
   /** The Host header that clients sign. */

@@ -16,6 +16,7 @@ gateway:
   buckets: [photos, logs]
   s3Domain: s3.example.org
   trustedProxies: [10.0.0.0/8]
+  stsMaxDuration: 604800
   auth: { existingSecret: gateway-tokens, usersSecret: first-users }
   tls: { existingSecret: gateway-tls }
 console: { publicUrl: https://files.example.org, ingress: { enabled: true, className: nginx, hosts: [console.example.org] } }

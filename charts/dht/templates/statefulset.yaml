@@ -178,6 +178,10 @@ spec:
             - name: DHT_TRUSTED_PROXIES
               value: {{ join "," . | quote }}
             {{- end }}
+            {{- with .Values.gateway.stsMaxDuration }}
+            - name: DHT_STS_MAX_DURATION
+              value: {{ int . | quote }}
+            {{- end }}
             {{- with .Values.gateway.s3Domain }}
             - name: DHT_S3_DOMAIN
               value: {{ . | quote }}

@@ -6,7 +6,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
-import { getCanonicalId } from '../../model/access/principal.ts';
+import { ANONYMOUS, getCanonicalId } from '../../model/access/principal.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -34,6 +34,7 @@ const MAX_BULK_WRITES = 32;
  * One user may occupy at most this fraction of each limit above, because listings and bulk writes can run for minutes.
  */
 const MAX_USER_SHARE = 3 / 4;
+const UNAUTHENTICATED: RequestIdentity = { kind: 'accepted', principal: ANONYMOUS, payload: null, isPresigned: false };
 
 export interface AdmissionDeps {
   readonly clock: Clock;
@@ -59,6 +60,8 @@ export interface AdmissionHandler {
   readonly route: Route;
   /** The operation for the metrics, if it is known in advance. */
   readonly operation?: string;
+  /** If true, the request is admitted as an anonymous one, and `serve` must authenticate it. */
+  readonly defersAuthentication?: boolean;
   /** Returns the audit log fields. Called before authentication, so that rejected requests are logged too. */
   describe?(): AuditFields;
   reject(exchange: Exchange, rejection: AuthRejection | 'overload'): void;
@@ -114,7 +117,8 @@ export class Admission {
   async #admit(exchange: Exchange, handler: AdmissionHandler): Promise<void> {
     const { access, getClientId } = this.#deps;
     const { req, requestId } = exchange;
-    const identity = await access.authenticate(req, requestId);
+    const identity =
+      handler.defersAuthentication === true ? UNAUTHENTICATED : await access.authenticate(req, requestId);
     if (identity.kind !== 'accepted') {
       exchange.metrics.recordRejection(identity.code === 'DHT_ERR_CROSS_SITE' ? 'cross_site' : 'unauthorized');
       return handler.reject(exchange, identity);

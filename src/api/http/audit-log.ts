@@ -44,6 +44,10 @@ type AuditEntry = AuditFields & {
 
 const TEXT_FIELDS = [
   'accessKeyId',
+  'sessionName',
+  'parentAccessKeyId',
+  'provider',
+  'subject',
   'operation',
   'action',
   'bucket',
@@ -56,6 +60,7 @@ const TEXT_FIELDS = [
   'sourceVersionId',
   'targetUser',
   'targetAccessKeyId',
+  'expiration',
   'targetKmsKey',
   'replicationTarget',
   'member',
@@ -189,7 +194,8 @@ export class RequestAudit {
     const { method = '', url = '', headers } = this.#req;
     const { path, query } = parseRequestTarget(url);
     const { requestId, status } = result;
-    const isRead = READ_METHODS.includes(method);
+    // STS also issues credentials in response to a GET.
+    const isRead = READ_METHODS.includes(method) && fields.expiration === undefined;
     const isSuccess = status !== null && status < 400 && !this.#hasInvalidSession;
     const error = this.#isRevoked && !isSuccess ? 'AccessRevoked' : result.error;
     const isDenied = isDenial(result) || ((this.#hasFailedAuthentication || this.#isRevoked) && !isSuccess);

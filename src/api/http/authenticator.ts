@@ -2,7 +2,8 @@
  * Authenticates requests on the gateway and admin ports, and checks roles for the admin and user APIs. Bucket and
  * object authorization is in access/decision.ts.
  *
- * A request may present an access key (as an AWS signature or in plain form), a token from the gateway tokens file, or
+ * A request may present an access key (as an AWS signature or in plain form, and with a session token if it is
+ * temporary), a token from the gateway tokens file, or
  * the operator token derived from the cluster secret. A cluster without any keys has authentication disabled:
  * all requests are allowed except cross-site ones (cross-site.ts), and invalid credentials are ignored. The cross-site
  * check also applies to Basic credentials, which browsers attach automatically.
@@ -13,12 +14,14 @@ import {
   hasRole,
   getPrincipalName,
   createAdminUser,
+  isTemporary,
   retainsPermissions,
   type Principal,
   type User,
 } from '../../model/access/principal.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
-import type { Freshness, ResolvedAccessKey } from '../../model/identity/identities.ts';
+import type { Credential, Freshness, ResolvedAccessKey } from '../../model/identity/identities.ts';
+import type { Sessions } from '../../model/sts/sessions.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { S3Error, type S3Code } from './s3-error.ts';
 import { getAudit, redactKeyId, type AuditLog, type RequestAudit } from './audit-log.ts';
@@ -30,6 +33,7 @@ import {
   type BearerToken,
   type PresentedToken,
 } from './bearer-tokens.ts';
+import { createSessionFinder, findAndAuditSession, getSessionToken } from './credentials.ts';
 import { checkCrossSite, type HostNames } from './cross-site.ts';
 import { joinRepeatedHeaders } from './header-values.ts';
 import { getRemoteClient } from './remote-client.ts';
@@ -61,6 +65,8 @@ export interface AuthenticatorOptions {
   readonly operatorToken: () => string | null;
   /** Resolves to null for an unknown key. Rejects with a DhtError if the lookup fails. */
   readonly findKey: (id: string, freshness?: Freshness) => Promise<ResolvedAccessKey | null>;
+  /** If omitted, no session token is valid. */
+  readonly sessions?: Pick<Sessions, 'find'>;
   readonly wallNow: () => number;
   /** Returns the bucket of a virtual-hosted-style request, or "". */
   readonly hostBucket?: (req: IncomingMessage) => string;
@@ -75,7 +81,7 @@ export interface AuthenticatorOptions {
 
 export interface AuthRejection {
   readonly kind: 'rejected';
-  readonly code: ErrorCode & ('DHT_ERR_UNAUTHORIZED' | 'DHT_ERR_CROSS_SITE' | 'DHT_ERR_TOO_MANY_ATTEMPTS');
+  readonly code: ErrorCode & ('DHT_ERR_UNAUTHORIZED' | 'DHT_ERR_FORBIDDEN' | 'DHT_ERR_CROSS_SITE' | 'DHT_ERR_TOO_MANY_ATTEMPTS');
   readonly detail: string;
   /** The equivalent error for S3 clients. */
   readonly s3Error: S3Error;
@@ -87,12 +93,20 @@ export interface RequestIdentity {
   /** How the signature covers the body, or null if the request is unsigned. */
   readonly payload: Payload | null;
   readonly isPresigned: boolean;
+  /** The credentials that signed the request, if any. */
+  readonly key?: ResolvedAccessKey;
 }
 
 export type RoleDecision = AuthRejection | { readonly kind: 'allowed'; readonly user: string | null };
 
 /** Resolves to the current user of a credential, or to null or undefined if the credential is no longer valid. */
 type LoadUser = () => Promise<User | null | undefined>;
+
+interface FoundSession {
+  readonly key: ResolvedAccessKey;
+  /** Looks the session up again. */
+  readonly findKey: AuthenticatorOptions['findKey'];
+}
 
 const OPERATOR = 'operator';
 const AUTH_DISABLED_USER = createAdminUser('anonymous');
@@ -149,8 +163,28 @@ export class Authenticator {
       : modeResolution.then(() => this.#authenticateAndAudit(req, requestId));
   }
 
-  async #authenticateAndAudit(req: IncomingMessage, requestId: string): Promise<RequestIdentity | AuthRejection> {
-    const result = await this.#authenticate(req).catch(rejectIfThrottled);
+  /**
+   * Authenticates a request to STS, which accepts only Signature Version 4.
+   *
+   * @param bodyHash - The hex SHA-256 of the body.
+   */
+  async authenticateSts(
+    req: IncomingMessage,
+    requestId: string,
+    bodyHash: string,
+  ): Promise<RequestIdentity | AuthRejection> {
+    await this.#options.resolveAuthMode?.();
+    const signature = this.#parseSignature(req, bodyHash);
+    if (signature === null) return createIdentity(ANONYMOUS);
+    return await this.#authenticateAndAudit(req, requestId, this.#verifySignature(req, signature));
+  }
+
+  async #authenticateAndAudit(
+    req: IncomingMessage,
+    requestId: string,
+    attempt = this.#authenticate(req),
+  ): Promise<RequestIdentity | AuthRejection> {
+    const result = await attempt.catch(rejectIfThrottled);
     const name = result.kind === 'accepted' ? getPrincipalName(result.principal) : null;
     getAudit(req)?.set({ user: name });
     if (result.kind === 'rejected') {
@@ -184,6 +218,9 @@ export class Authenticator {
       : this.#authenticateAndAudit(req, requestId));
     const principal = result.kind === 'accepted' ? result.principal : ANONYMOUS;
     if (result.kind === 'rejected' && (role !== 'none' || result.code === 'DHT_ERR_CROSS_SITE')) return result;
+    // Users, keys, policies, targets, exports and sign-in links would outlive the session.
+    if (role === 'own' && isTemporary(principal) && req.method !== 'GET' && req.method !== 'HEAD')
+      return createRejection('DHT_ERR_FORBIDDEN', new S3Error('AccessDenied', 'Temporary credentials cannot make administrative changes. Use a permanent access key.'));
     const isOperatorNeeded = role === 'run' && (isAdminExposed || this.#externalRequests.has(req));
     const hasRequiredRole = principal !== AUTH_DISABLED_USER && hasRole(principal, role === 'none' ? 'see' : role);
     const allowDecision: RoleDecision = { kind: 'allowed', user: getPrincipalName(principal) };
@@ -206,10 +243,10 @@ export class Authenticator {
       return createIdentity(preAuthenticated.user);
     }
     const signature = this.#parseSignature(req);
-    if (signature instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', signature);
     if (signature !== null) return await this.#verifySignature(req, signature);
     const credential = parseAuthorizationToken(req);
-    const user = credential === null ? null : await this.#authenticateToken(req, credential);
+    const user = credential === null ? null : await this.#authenticatePlain(req, credential);
+    if (user instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', user);
     if (user !== null) {
       const detail = credential?.isBasicAuth === true ? checkCrossSite(req, this.#options.hosts) : null;
       return detail === null ? createIdentity(user) : rejectCrossSite(detail);
@@ -230,18 +267,22 @@ export class Authenticator {
     return this.#recoveryRequests.has(req) ? (id) => findKey(id, 'last-known') : findKey;
   }
 
+  #getFreshness(req: IncomingMessage): Freshness {
+    return this.#recoveryRequests.has(req) ? 'last-known' : 'current';
+  }
+
   #getHostBucket(req: IncomingMessage): string {
     return this.#options.hostBucket?.(req) ?? '';
   }
 
-  #parseSignature(req: IncomingMessage): Signature | S3Error | null {
+  #parseSignature(req: IncomingMessage, stsBodyHash?: string): Signature | S3Error | null {
     if (!isPossiblySigned(req)) return null;
     const { method = '', url = '' } = req;
     const joinedHeaders = joinRepeatedHeaders(req);
     const headers = url.startsWith('/') ? joinedHeaders : { ...joinedHeaders, host: getRequestHost(req) };
     try {
       const { path, query } = parseRequestTarget(url);
-      const request = { path, query, headers, method, hostBucket: this.#getHostBucket(req) };
+      const request = { path, query, headers, method, hostBucket: this.#getHostBucket(req), stsBodyHash };
       return parseSignature(request, this.#options.wallNow());
     } catch (error) {
       if (error instanceof S3Error) return error;
@@ -249,10 +290,17 @@ export class Authenticator {
     }
   }
 
-  async #verifySignature(req: IncomingMessage, signature: Signature): Promise<RequestIdentity | AuthRejection> {
+  async #verifySignature(
+    req: IncomingMessage,
+    signature: Signature | S3Error,
+  ): Promise<RequestIdentity | AuthRejection> {
+    if (signature instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', signature);
     const { keyId, isPresigned, unverifiedPayload } = signature;
-    const findKey = this.#getKeyFinder(req);
-    const key = await findAndAuditKey(req, keyId, findKey);
+    const token = getSessionToken(signature.headers);
+    const session = token === '' ? null : await this.#findSession(req, keyId, token);
+    if (session instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', session);
+    const findKey = session?.findKey ?? this.#getKeyFinder(req);
+    const key = session?.key ?? (await findAndAuditKey(req, keyId, findKey));
     if (key === null) {
       // S3 clients always sign, so an unknown key is accepted when authentication is disabled.
       if (!this.#options.isAuthDisabled())
@@ -268,12 +316,14 @@ export class Authenticator {
       return { ...createIdentity(AUTH_DISABLED_USER), payload: unverifiedPayload };
     }
     const payload = signature.verify(key.secret);
-    await this.throttle?.check(req, {
-      mechanism: 'signature',
-      keyId,
-      isValid: payload !== null,
-      isDelegated: isPresigned,
-    });
+    // A temporary secret key cannot be guessed, and counting failures per session would evict other counters.
+    if (session === null)
+      await this.throttle?.check(req, {
+        mechanism: 'signature',
+        keyId,
+        isValid: payload !== null,
+        isDelegated: isPresigned,
+      });
     if (payload === null)
       return createRejection(
         'DHT_ERR_UNAUTHORIZED',
@@ -285,7 +335,28 @@ export class Authenticator {
       );
     applySignature(req, signature, payload);
     abortOnKeyRevocation(req, key, findKey);
-    return { kind: 'accepted', principal: key.user, payload, isPresigned };
+    return { kind: 'accepted', principal: key.user, payload, isPresigned, key };
+  }
+
+  /** Returns null for an invalid token if authentication is disabled, because invalid credentials are then ignored. */
+  async #findSession(req: IncomingMessage, id: string, token: string): Promise<FoundSession | S3Error | null> {
+    const { sessions, isAuthDisabled } = this.#options;
+    const freshness = this.#getFreshness(req);
+    const key = await findAndAuditSession(req, sessions, { id, token }, freshness);
+    if (key instanceof S3Error) return isAuthDisabled() ? null : key;
+    return { key, findKey: createSessionFinder(sessions, token, freshness) };
+  }
+
+  /** Returns the user of bearer or Basic credentials, which may be temporary, or null if the secret is wrong. */
+  async #authenticatePlain(req: IncomingMessage, credential: PresentedToken): Promise<User | S3Error | null> {
+    const token = getSessionToken(req.headers);
+    const { id, secret } = splitCredential(credential);
+    const session = token === '' ? null : await this.#findSession(req, id, token);
+    if (session === null) return await this.#authenticateToken(req, credential);
+    if (session instanceof S3Error) return session;
+    if (!isSameToken(secret, session.key.secret)) return null;
+    abortOnKeyRevocation(req, session.key, session.findKey);
+    return session.key.user;
   }
 
   /** Returns the user of a bearer token or Basic password, or null if it is wrong. */
@@ -310,23 +381,27 @@ export class Authenticator {
    */
   async #findTokenUser(
     req: IncomingMessage,
-    { token, name }: PresentedToken,
+    credential: PresentedToken,
     findKey: AuthenticatorOptions['findKey'],
   ): Promise<{ readonly user: User | null; readonly keyId: string }> {
     const { gatewayTokens } = this.#options;
-    if (this.#isOperatorToken(token)) return { user: createAdminUser(OPERATOR), keyId: '' };
+    if (this.#isOperatorToken(credential.token)) return { user: createAdminUser(OPERATOR), keyId: '' };
     // A secret key must be sent as "ID:SECRET". For a token from the tokens file, the "ID:" prefix is optional.
-    const colonIndex = name === null ? token.indexOf(':') : -1;
-    const id = name ?? token.slice(0, Math.max(colonIndex, 0));
-    const secret = token.slice(colonIndex + 1);
-    const freshness = this.#recoveryRequests.has(req) ? 'last-known' : 'current';
-    const fileTokenName = findTokenName(secret, await gatewayTokens(freshness));
-    if (fileTokenName !== null && (colonIndex < 0 || fileTokenName === id))
-      return { user: createTokenUser(fileTokenName), keyId: colonIndex < 0 ? '' : id };
+    const { id, secret } = splitCredential(credential);
+    const hasPrefix = secret !== credential.token;
+    const fileTokenName = findTokenName(secret, await gatewayTokens(this.#getFreshness(req)));
+    if (fileTokenName !== null && (!hasPrefix || fileTokenName === id))
+      return { user: createTokenUser(fileTokenName), keyId: hasPrefix ? id : '' };
     const key = id === '' ? null : await findKey(id);
     if (key === null) return { user: null, keyId: '' };
     return { user: isSameToken(secret, key.secret) ? key.user : null, keyId: id };
   }
+}
+
+/** Splits "ID:SECRET". Basic credentials have the ID in their user name. The ID is "" if there is none. */
+function splitCredential({ token, name }: PresentedToken): Credential {
+  const colonIndex = name === null ? token.indexOf(':') : -1;
+  return { id: name ?? token.slice(0, Math.max(colonIndex, 0)), secret: token.slice(colonIndex + 1) };
 }
 
 /** Looks up the access key that a client presents, and records the key ID in the request's audit entry. */

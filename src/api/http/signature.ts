@@ -25,6 +25,8 @@ export interface SignedRequest {
   readonly headers: IncomingHttpHeaders;
   /** The bucket of a virtual-hosted-style request, or "". */
   readonly hostBucket: string;
+  /** Set only for a request to STS, whose clients sign the body's hex SHA-256 without sending it. */
+  readonly stsBodyHash?: string | undefined;
 }
 
 /** How the signature covers the body. */
@@ -99,6 +101,8 @@ export function parseSignature(request: SignedRequest, nowMs: number): Signature
   if (Number(authorization !== '') + Number(isPresignedV4) + Number(isPresignedV2) > 1)
     throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed: a query signature or Authorization.');
   if (isPresignedV4) return parseV4Query(request, parameters, nowMs);
+  if (request.stsBodyHash !== undefined && (isPresignedV2 || authorization.startsWith('AWS ')))
+    throw new S3Error('AuthorizationHeaderMalformed', 'STS requires Signature Version 4.');
   if (isPresignedV2) return parseV2Query(request, parameters, nowMs);
   if (authorization.startsWith(ALGORITHM)) return parseV4Header(request, parameters, authorization, nowMs);
   if (authorization.startsWith('AWS ')) return parseV2Header(request, parameters, authorization, nowMs);
@@ -112,7 +116,10 @@ interface Scope {
   readonly keyId: string;
   readonly date: string;
   readonly region: string;
+  readonly service: Service;
 }
+
+type Service = 's3' | 'sts';
 
 interface SignedHeaders {
   /** Lower case, in the order in which they were signed. */
@@ -160,11 +167,12 @@ function parseV4Header(
   const scope = parseScopeMemoized(fields?.get('Credential') ?? '');
   const signature = fields?.get('Signature') ?? '';
   const signedHeaders = parseSignedHeadersMemoized(fields?.get('SignedHeaders') ?? '');
-  if (scope === null || !SHA256.test(signature) || signedHeaders === null)
+  const service = getService(request);
+  if (scope?.service !== service || !SHA256.test(signature) || signedHeaders === null)
     throw new S3Error(
       'AuthorizationHeaderMalformed',
-      'The Authorization header needs Credential=KEY/DATE/REGION/s3/aws4_request, SignedHeaders with host and ' +
-        'without duplicates, and Signature.',
+      `The Authorization header needs Credential=KEY/DATE/REGION/${service}/aws4_request, SignedHeaders with host ` +
+        'and without duplicates, and Signature.',
     );
   const { headers } = request;
   const timestamp = getRequestTimestamp(headers);
@@ -174,7 +182,8 @@ function parseV4Header(
   checkSkew(requestTimeMs, nowMs);
   checkScopeDate(scope, timestamp);
   const hasBody = headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0';
-  const payloadHash = getHeader(headers, 'x-amz-content-sha256') ?? (hasBody ? null : EMPTY_SHA256);
+  const payloadHash =
+    request.stsBodyHash ?? getHeader(headers, 'x-amz-content-sha256') ?? (hasBody ? null : EMPTY_SHA256);
   if (payloadHash === null)
     throw new S3Error('InvalidRequest', 'Missing required header for this request: x-amz-content-sha256.');
   const parsed = { scope, timestamp, signedHeaders, signature, payloadHash, isPresigned: false };
@@ -190,7 +199,8 @@ function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], 
   const requestTimeMs = parseTimestamp(timestamp);
   const seconds = /^\d{1,9}$/.test(field('x-amz-expires')) ? Number(field('x-amz-expires')) : NaN;
   if (field('x-amz-algorithm') !== ALGORITHM) throw invalid(`X-Amz-Algorithm only supports "${ALGORITHM}".`);
-  if (scope === null) throw invalid('X-Amz-Credential must be KEY/DATE/REGION/s3/aws4_request.');
+  const service = getService(request);
+  if (scope?.service !== service) throw invalid(`X-Amz-Credential must be KEY/DATE/REGION/${service}/aws4_request.`);
   if (requestTimeMs === null) throw invalid('X-Amz-Date must be a timestamp such as 20261231T235959Z.');
   if (!(seconds > 0 && seconds <= MAX_PRESIGNED_SECONDS))
     throw new S3Error('AccessDenied', `X-Amz-Expires must be between 1 and ${MAX_PRESIGNED_SECONDS} seconds.`);
@@ -203,7 +213,7 @@ function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], 
   const headerHash = getHeader(headers, 'x-amz-content-sha256');
   // If the x-amz-content-sha256 header is signed, it must match the query parameter. Otherwise the parameter wins.
   const signedHeaderHash = signedHeaders.names.has('x-amz-content-sha256') ? headerHash : null;
-  const payloadHash = field('x-amz-content-sha256') || (headerHash ?? UNSIGNED);
+  const payloadHash = request.stsBodyHash ?? (field('x-amz-content-sha256') || (headerHash ?? UNSIGNED));
   if (signedHeaderHash !== null && signedHeaderHash !== payloadHash)
     throw conflictingValuesError('x-amz-content-sha256');
   const signature = createV4Signature(
@@ -331,18 +341,24 @@ function parseSignedHeaders(list: string): SignedHeaders | null {
   return names.has('host') && names.size === listedNames.length ? { names, text } : null;
 }
 
-/** Any region is accepted. The service must be s3, so that a signature made for another service cannot be replayed. */
+/** The scope must name this service, so that a signature made for another one cannot be replayed. */
+function getService({ stsBodyHash }: SignedRequest): Service {
+  return stsBodyHash === undefined ? 's3' : 'sts';
+}
+
+/** Any region is accepted. */
 function parseScope(credential: string): Scope | null {
   const parts = credential.split('/');
   // Only the access key ID may contain "/".
   const [date = '', region = '', service, terminator] = parts.slice(-4);
   const keyId = parts.slice(0, -4).join('/');
   const isValid = keyId !== '' && /^\d{8}$/.test(date) && region.length <= MAX_REGION_LENGTH;
-  return isValid && service === 's3' && terminator === 'aws4_request' ? { keyId, date, region } : null;
+  const isKnownService = service === 's3' || service === 'sts';
+  return isValid && isKnownService && terminator === 'aws4_request' ? { keyId, date, region, service } : null;
 }
 
-function formatScope({ date, region }: Scope): string {
-  return `${date}/${region}/s3/aws4_request`;
+function formatScope({ date, region, service }: Scope): string {
+  return `${date}/${region}/${service}/aws4_request`;
 }
 
 function checkScopeDate({ date }: Scope, timestamp: string): void {
@@ -350,12 +366,12 @@ function checkScopeDate({ date }: Scope, timestamp: string): void {
     throw new S3Error('AuthorizationHeaderMalformed', 'The credential date does not match the request date.');
 }
 
-function deriveSigningKey(secret: string, { date, region }: Scope): Buffer {
-  const name = `${date}/${region}/${secret}`;
+function deriveSigningKey(secret: string, { date, region, service }: Scope): Buffer {
+  const name = `${date}/${region}/${service}/${secret}`;
   let key = signingKeys.get(name);
   if (key === undefined) {
     key = Buffer.from(`AWS4${secret}`);
-    for (const part of [date, region, 's3', 'aws4_request']) key = createHmac('sha256', key).update(part).digest();
+    for (const part of [date, region, service, 'aws4_request']) key = createHmac('sha256', key).update(part).digest();
     if (signingKeys.size >= MAX_SIGNING_KEYS) signingKeys.clear();
     signingKeys.set(name, key);
   }
@@ -383,7 +399,7 @@ export function buildPresignedQuery(
   { path, host, region, seconds, nowMs }: PresignRequest,
 ): string {
   const timestamp = formatTimestamp(nowMs);
-  const scope: Scope = { keyId: id, date: timestamp.slice(0, 8), region };
+  const scope: Scope = { keyId: id, date: timestamp.slice(0, 8), region, service: 's3' };
   const scopeText = formatScope(scope);
   const query = [
     `X-Amz-Algorithm=${ALGORITHM}`,
@@ -533,7 +549,7 @@ export function parseFormSignature(field: (name: string) => string | null): Pick
     return { keyId, verify: (secret) => toUnsignedPayloadIfValid(constantTimeEqual(sign(secret), signature)) };
   }
   const scope = parseScope(field('x-amz-credential') ?? '');
-  if (scope === null || field('x-amz-algorithm') !== ALGORITHM)
+  if (scope?.service !== 's3' || field('x-amz-algorithm') !== ALGORITHM)
     throw new S3Error('InvalidArgument', 'Invalid x-amz-credential or x-amz-algorithm.');
   const sign = (secret: string): string =>
     createHmac('sha256', deriveSigningKey(secret, scope)).update(policy).digest('hex');

@@ -7,6 +7,7 @@ import type { Authorization } from '../../model/access/decision.ts';
 import type { ConditionValues } from '../../model/access/policy.ts';
 import { getCanonicalId, type Principal, type User } from '../../model/access/principal.ts';
 import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
+import type { Sessions } from '../../model/sts/sessions.ts';
 import type { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
 import type { Bucket, CorsRule } from '../../model/buckets/bucket.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
@@ -43,6 +44,8 @@ export interface S3Service {
   /** Returns the user name for a canonical user ID, or the ID itself if it is unknown. */
   readonly getDisplayName: (id: string) => Promise<string>;
   readonly findAccessKey: (id: string) => Promise<ResolvedAccessKey | null>;
+  /** If absent, no session token is valid. */
+  readonly sessions?: Pick<Sessions, 'find'>;
   /** Rate-limits POST Object requests with invalid signatures. No limit applies if omitted. */
   readonly throttle?: SignInThrottle;
   /** The CORS rules for requests that no bucket's configuration covers. If omitted, there are none, as on AWS. */

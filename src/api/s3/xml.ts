@@ -250,12 +250,12 @@ export type XmlContent = string | number | boolean | readonly XmlNode[];
 const UNQUALIFIED_ROOTS: readonly string[] = ['Error', 'PostResponse'];
 const ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' };
 
-export function serializeXml(root: XmlNode): Buffer {
+export function serializeXml(root: XmlNode, namespace = NAMESPACE): Buffer {
   const parts = [XML_DECLARATION];
   write(
     parts,
     root,
-    root === null || root === undefined || UNQUALIFIED_ROOTS.includes(root[0]) ? '' : ` xmlns="${NAMESPACE}"`,
+    root === null || root === undefined || UNQUALIFIED_ROOTS.includes(root[0]) ? '' : ` xmlns="${namespace}"`,
   );
   return Buffer.from(parts.join(''));
 }

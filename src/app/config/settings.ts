@@ -228,6 +228,9 @@ export const settingsSchema = z.object({
     'us-east-1',
     { help: 'Region reported to S3 clients. Signatures for any region are accepted.' },
   ),
+  stsMaxDuration: setting(seconds(900, 604_800), 43_200, {
+    help: 'Longest lifetime that a client may request for temporary credentials.',
+  }),
   lifecycleDay: setting(seconds(1, 86_400), 86_400, {
     help: 'Length of a day in lifecycle rules. Lower it to test rules.',
   }),

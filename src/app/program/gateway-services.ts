@@ -17,6 +17,7 @@ import { Identities } from '../../model/identity/identities.ts';
 import type { Keyring } from '../../model/identity/keyring.ts';
 import { TokenRevocations } from '../../model/identity/token-revocations.ts';
 import type { Providers } from '../../model/oidc/providers.ts';
+import { Sessions } from '../../model/sts/sessions.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
@@ -51,6 +52,7 @@ export interface GatewayServicesDeps {
 export interface GatewayServices extends S3Service {
   readonly identities: Identities;
   readonly findAccessKey: Identities['findKey'];
+  readonly sessions: Sessions;
   readonly authRequirement: AuthRequirement;
   readonly tokenRevocations: TokenRevocations<BearerToken>;
   readonly keyring: Keyring;
@@ -126,6 +128,13 @@ export function createGatewayServices(
     isTokenName: (name) => findTokenKey(name, tokens()) !== null,
   });
   const oidcProviders = createOidcProviders({ clock, log, meter });
+  const findAccessKey: Identities['findKey'] = async (id, freshness) =>
+    (findTokenKey(id, tokens()) && findTokenKey(id, await tokenRevocations.listValid(freshness))) ??
+    (await identities.findKey(id, freshness));
+  const sessions = new Sessions(
+    { keyring, identities, findKey: findAccessKey, clock, random: random.fork('temporary credentials'), meter },
+    settings.stsMaxDuration,
+  );
   const replication = new BucketReplication({
     store,
     registers,
@@ -170,9 +179,8 @@ export function createGatewayServices(
       return record === null ? (findTokenKey(name, tokens())?.user ?? null) : await identities.resolveUser(record);
     },
     getDisplayName: (id) => identities.getDisplayName(id),
-    findAccessKey: async (id, freshness) =>
-      (findTokenKey(id, tokens()) && findTokenKey(id, await tokenRevocations.listValid(freshness))) ??
-      (await identities.findKey(id, freshness)),
+    findAccessKey,
+    sessions,
   };
 }
 

@@ -21,6 +21,7 @@ import { escapeControlCharacters, printResult } from './output.ts';
 import { registerPutCommand } from './put-command.ts';
 import { registerReplicationCommands } from './replication-commands.ts';
 import { registerRmCommand } from './rm-command.ts';
+import { registerStsCommands } from './sts-command.ts';
 
 const EXIT_CODE_HELP = `
 Exit codes:
@@ -122,6 +123,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   program.commandsGroup('Buckets, users and keys:');
   for (const register of [registerBucketCommands, registerUserCommands, registerKeyCommands, registerKmsCommands])
     register(program, context);
+  registerStsCommands(program, context);
   registerReplicationCommands(program, context);
   registerConfigCommands(program, context);
   registerClusterCommands(program.commandsGroup('Cluster:'), context);

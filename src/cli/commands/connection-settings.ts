@@ -11,6 +11,14 @@ const DEFAULT_ADMIN_URL = 'http://localhost:9464';
 const MAX_FILE_BYTES = 1024 * 1024;
 /** Matches TOKEN, ACCESS_KEY:SECRET_KEY, or the first NAME:TOKEN line of a token file. */
 const TOKEN_PATTERN = /^(?:([A-Za-z0-9._-]+):[ \t]*)?([\x21-\x39\x3b-\x7e]+)[ \t\r]*(\n|$)/;
+/** Matches ACCESS_KEY:SECRET_KEY:SESSION_TOKEN. */
+const SESSION_PATTERN = /^(ASIA\w{16}:[\w-]+):([\w-]+)$/;
+
+export interface GatewayCredentials {
+  /** TOKEN, NAME:TOKEN or ACCESS_KEY:SECRET_KEY. */
+  readonly token: string;
+  readonly sessionToken?: string;
+}
 
 interface Setting {
   readonly value: string;
@@ -35,8 +43,15 @@ export function resolveAdminUrl(context: CommandContext): string {
   return url === null ? DEFAULT_ADMIN_URL : parseBaseUrl(url);
 }
 
-/** Returns the bearer token for the gateway, or null for anonymous requests. */
+/** Returns the bearer token for a long-running command, or null for anonymous requests. */
 export async function resolveGatewayToken(context: CommandContext): Promise<string | null> {
+  const credentials = await resolveGatewayCredentials(context);
+  if (credentials?.sessionToken !== undefined) throw createUsageError('this command needs a permanent access key');
+  return credentials?.token ?? null;
+}
+
+/** Returns null for anonymous requests. */
+export async function resolveGatewayCredentials(context: CommandContext): Promise<GatewayCredentials | null> {
   const token =
     fromFlag('--token', context.flags.token) ??
     (await readSettingFile(context, fromFlag('--token-file', context.flags.tokenFile))) ??
@@ -45,13 +60,15 @@ export async function resolveGatewayToken(context: CommandContext): Promise<stri
     findRootKey(context);
   const text = token?.value.trim() ?? '';
   if (token === null || text === '') return null;
+  const [, temporaryKey, sessionToken] = SESSION_PATTERN.exec(text) ?? [];
+  if (temporaryKey !== undefined && sessionToken !== undefined) return { token: temporaryKey, sessionToken };
   const [, name, value, terminator] = TOKEN_PATTERN.exec(text) ?? [];
   // Never print the value: even a malformed token may contain a secret.
   if (value === undefined || (name === undefined && terminator !== ''))
     throw createUsageError(
       `invalid token in ${token.source}; expected TOKEN, ACCESS_KEY:SECRET_KEY or NAME:TOKEN lines`,
     );
-  return name === undefined ? value : `${name}:${value}`;
+  return { token: name === undefined ? value : `${name}:${value}` };
 }
 
 export async function resolveClusterSecret(context: CommandContext): Promise<string | null> {

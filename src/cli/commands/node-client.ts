@@ -10,14 +10,17 @@ import {
   type HttpResponse,
 } from '../../common/ports/http-client.ts';
 import { FileChangedError, type OpenFile } from '../../common/ports/local-files.ts';
+import { signWithAccessKey } from '../../common/s3-client/signing.ts';
+import { parseXml, type XmlElement } from '../../common/s3-client/xml-response.ts';
 import type { CommandContext } from './command-context.ts';
 import {
   resolveAdminUrl,
   resolveClusterSecret,
-  resolveGatewayToken,
+  resolveGatewayCredentials,
   resolveGatewayUrl,
+  type GatewayCredentials,
 } from './connection-settings.ts';
-import { CommandFailure, EXIT, getErrorMessage } from './exit-code.ts';
+import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
 import { HttpStatusError, parseJsonResponse, toStatusError } from './node-response.ts';
 import { printNotice } from './output.ts';
 import { readWithRetries, writeWithRetries } from './retries.ts';
@@ -28,6 +31,7 @@ const IDLE_TIMEOUT_MS = 45_000;
 const UPLOAD_IDLE_TIMEOUT_MS = 120_000;
 const SLOW_RESPONSE_WARNING_MS = 5_000;
 const MAX_ERROR_BODY_BYTES = 64 * 1024;
+const STS_VERSION = '2011-06-15';
 
 const putResultSchema = receiptSchema.pick({
   name: true,
@@ -54,7 +58,7 @@ export interface FileUpload {
 export class NodeClient {
   readonly #context: CommandContext;
   readonly #idempotencyKeys: IdempotencyKeyGenerator;
-  #token: Promise<string | null> | null = null;
+  #credentials: Promise<GatewayCredentials | null> | null = null;
   #hasWarnedSlow = false;
 
   constructor(context: CommandContext) {
@@ -147,6 +151,32 @@ export class NodeClient {
     return pages;
   }
 
+  /** Sends a signed STS request, with retries, and returns its Result element. */
+  async callSts(action: string, parameters: Readonly<Record<string, string>>): Promise<XmlElement> {
+    const credentials = await this.#getCredentials();
+    const [id = '', secret] = credentials?.token.split(':') ?? [];
+    if (credentials === null || secret === undefined)
+      throw createUsageError('this command needs an access key; set DHT_TOKEN=ACCESS_KEY:SECRET_KEY');
+    const query = new URLSearchParams({ Action: action, Version: STS_VERSION, ...parameters }).toString();
+    const url = `${this.#gatewayUrl}/?${query.replaceAll('+', '%20')}`;
+    const request = createRequest('GET', url, toSessionHeader(credentials));
+    const { headers } = signWithAccessKey(
+      request,
+      { id, secret },
+      'us-east-1',
+      this.#context.deps.clock.wallNow(),
+      'sts',
+    );
+    const result = parseXml((await this.#read(url, headers)).body)?.children.find(
+      ({ name }) => name === `${action}Result`,
+    );
+    if (result !== undefined) return result;
+    throw new CommandFailure(
+      EXIT.ERROR,
+      `unexpected response from ${this.#gatewayUrl}; check the URL and the node's version`,
+    );
+  }
+
   getAdmin<T>(schema: z.ZodType<T>, path: string): Promise<T> {
     return this.callAdmin(schema, path);
   }
@@ -184,8 +214,14 @@ export class NodeClient {
   }
 
   async #getUserAuth(): Promise<Headers> {
-    const token = await (this.#token ??= resolveGatewayToken(this.#context));
-    return token === null ? {} : { authorization: `Bearer ${token}` };
+    const credentials = await this.#getCredentials();
+    return credentials === null
+      ? {}
+      : { authorization: `Bearer ${credentials.token}`, ...toSessionHeader(credentials) };
+  }
+
+  #getCredentials(): Promise<GatewayCredentials | null> {
+    return (this.#credentials ??= resolveGatewayCredentials(this.#context));
   }
 
   /** Returns null if no cluster secret is configured. */
@@ -302,6 +338,10 @@ export class NodeClient {
       `still waiting for ${origin} after ${SLOW_RESPONSE_WARNING_MS / 1000} s; "dht status" shows cluster health`,
     );
   }
+}
+
+function toSessionHeader({ sessionToken }: GatewayCredentials): Headers {
+  return sessionToken === undefined ? {} : { 'x-amz-security-token': sessionToken };
 }
 
 function isAuthenticationFailure(error: unknown): boolean {

@@ -40,10 +40,11 @@ function toExitCode(status: number, { code, outcome }: ProblemDocument): ExitCod
   return EXIT.ERROR;
 }
 
-/** Bucket commands use the S3 API, whose errors are XML. Returns null for any other body. */
+/** Bucket and session commands use the S3 and STS APIs, whose errors are XML. Returns null for any other body. */
 function parseS3Error(response: HttpResponse): HttpStatusError | null {
   const [, code, message = ''] =
-    /<Error\b[^>]*><Code>(\w+)<\/Code><Message>([^<]*)/.exec(response.body.toString('utf8')) ?? [];
+    /<Error\b[^>]*>(?:<Type>\w+<\/Type>)?<Code>(\w+)<\/Code><Message>([^<]*)/.exec(response.body.toString('utf8')) ??
+    [];
   if (code === undefined) return null;
   const { status } = response;
   const exitCode = { 404: EXIT.ABSENT, 409: EXIT.CONFLICT, 503: EXIT.UNAVAILABLE }[status] ?? EXIT.ERROR;

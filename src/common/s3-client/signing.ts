@@ -16,7 +16,13 @@ export type S3Request = Omit<HttpRequest, 'idleTimeoutMs'>;
  *   and the bytes must be valid UTF-8.
  * @param nowMs - Unix time in milliseconds.
  */
-export function signWithAccessKey(request: S3Request, key: AccessKey, region: string, nowMs: number): S3Request {
+export function signWithAccessKey(
+  request: S3Request,
+  key: AccessKey,
+  region: string,
+  nowMs: number,
+  service: 's3' | 'sts' = 's3',
+): S3Request {
   const { method, url, body } = request;
   const { host, pathname, search } = new URL(url);
   // aws4 hashes header values as UTF-8.
@@ -27,7 +33,7 @@ export function signWithAccessKey(request: S3Request, key: AccessKey, region: st
   };
   const payload = body === null ? {} : { body: Buffer.from(body.buffer, body.byteOffset, body.length) };
   const signed = aws4.sign(
-    { service: 's3', region, method, host, path: pathname + search, headers, ...payload },
+    { service, region, method, host, path: pathname + search, headers, ...payload },
     { accessKeyId: key.id, secretAccessKey: key.secret },
   );
   const entries = Object.entries(signed.headers ?? {}).map(([name, value]) => [name.toLowerCase(), String(value)]);

@@ -53,6 +53,8 @@ export interface ResolvedAccessKey extends Credential {
   readonly user: User;
   /** Distinguishes a key from a deleted one with the same ID. Absent for the root key and for gateway tokens. */
   readonly createdMs?: number;
+  /** Unix milliseconds. Absent if the key does not expire. */
+  readonly expiresMs?: number;
 }
 
 /** An access key as listed, without its secret. */
@@ -148,7 +150,8 @@ export class Identities {
     if (key.user === ROOT && (await this.#deps.isRootKeyRevoked?.({ id, secret }, freshness)) === true) return null;
     this.#keys.recordUse(key, now);
     // Omit `createdMs` for the root key, so that the result matches that of nodes with a configured root key.
-    return { id, secret, user, ...(key.user !== ROOT && { createdMs: key.createdMs }) };
+    const resolved = { id, secret, user, ...(key.user !== ROOT && { createdMs: key.createdMs }) };
+    return key.expiresMs === null ? resolved : { ...resolved, expiresMs: key.expiresMs };
   }
 
   /** Lists users in name order. */

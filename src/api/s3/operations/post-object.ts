@@ -11,6 +11,7 @@ import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { abortOnKeyRevocation, type RequestIdentity } from '../../http/authenticator.ts';
 import { redactKeyId } from '../../http/audit-log.ts';
+import { createSessionFinder, findAndAuditSession, SESSION_TOKEN_HEADER } from '../../http/credentials.ts';
 import { toHeaders } from '../../http/header-values.ts';
 import { parseFormSignature } from '../../http/signature.ts';
 import type { FormPart } from '../../v1/objects/form-reader.ts';
@@ -124,15 +125,22 @@ async function authenticate({ identity, service, req, exchange }: S3Request, fie
   if (identity.payload !== null)
     throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed: sign either the form or the request.');
   const { keyId } = signature;
-  const key = await service.findAccessKey(keyId);
+  const token = fields.get(SESSION_TOKEN_HEADER) ?? '';
+  const key = await (token === ''
+    ? service.findAccessKey(keyId)
+    : findAndAuditSession(req, service.sessions, { id: keyId, token }));
   // If authentication is disabled, every request already has a user principal, and any access key is accepted.
-  if (key === null && identity.principal.kind === 'user') return identity;
+  if ((key === null || key instanceof S3Error) && identity.principal.kind === 'user') return identity;
+  if (key instanceof S3Error) {
+    exchange.audit?.recordAuthenticationFailure();
+    throw key;
+  }
   exchange.audit?.set({ user: null, accessKeyId: key?.id ?? redactKeyId(keyId) });
   if (key === null) throw new S3Error('InvalidAccessKeyId', 'The access key ID does not exist.');
   const isValid = signature.verify(key.secret) !== null;
-  await service.throttle?.check(req, { mechanism: 'signature', keyId, isValid, isDelegated: true });
+  if (token === '') await service.throttle?.check(req, { mechanism: 'signature', keyId, isValid, isDelegated: true });
   if (!isValid) throw new S3Error('SignatureDoesNotMatch', 'The signature of the policy does not match.');
-  abortOnKeyRevocation(req, key, service.findAccessKey);
+  abortOnKeyRevocation(req, key, token === '' ? service.findAccessKey : createSessionFinder(service.sessions, token));
   return { kind: 'accepted', principal: key.user, payload: null, isPresigned: true };
 }
 

@@ -1,0 +1,58 @@
+/** Looks up the credentials that a request presents: an access key, or temporary credentials with a session token. */
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { Freshness, ResolvedAccessKey } from '../../model/identity/identities.ts';
+import type { SessionClaims } from '../../model/sts/session-token.ts';
+import type { ResolvedSession, SessionRejection, Sessions } from '../../model/sts/sessions.ts';
+import { getAudit, redactKeyId, type AuditFields } from './audit-log.ts';
+import { S3Error, type S3Code } from './s3-error.ts';
+
+/** The header, query parameter or form field of a session token. */
+export const SESSION_TOKEN_HEADER = 'x-amz-security-token';
+
+const SESSION_ERRORS: Readonly<Record<SessionRejection, readonly [S3Code, string]>> = {
+  invalid: ['InvalidToken', 'The session token is malformed or does not belong to this access key ID.'],
+  expired: ['ExpiredToken', 'The session token has expired.'],
+  revoked: ['InvalidToken', 'The session was revoked: its parent key, user or provider is no longer valid.'],
+};
+
+/** Returns "" if there is none. Some clients send an empty token with a permanent access key. */
+export function getSessionToken(headers: IncomingHttpHeaders): string {
+  return String(headers[SESSION_TOKEN_HEADER] ?? '');
+}
+
+/**
+ * Looks up temporary credentials, and records them in the request's audit entry.
+ *
+ * @param sessions - If undefined, no token is valid.
+ */
+export async function findAndAuditSession(
+  req: IncomingMessage,
+  sessions: Pick<Sessions, 'find'> | undefined,
+  { id, token }: Pick<ResolvedSession, 'id' | 'token'>,
+  freshness?: Freshness,
+): Promise<ResolvedSession | S3Error> {
+  const audit = getAudit(req);
+  audit?.set({ accessKeyId: redactKeyId(id) });
+  const session = (await sessions?.find(id, token, freshness)) ?? 'invalid';
+  if (typeof session === 'string') return new S3Error(...SESSION_ERRORS[session]);
+  audit?.set(describeSession(session.claims));
+  return session;
+}
+
+/** Returns a function that looks the session up again, like an access key. It yields null once the session has ended. */
+export function createSessionFinder(
+  sessions: Pick<Sessions, 'find'> | undefined,
+  token: string,
+  freshness?: Freshness,
+): (id: string) => Promise<ResolvedAccessKey | null> {
+  return async (id) => {
+    const session = await sessions?.find(id, token, freshness);
+    return typeof session === 'object' ? session : null;
+  };
+}
+
+export function describeSession({ name, parent }: SessionClaims): AuditFields {
+  return parent.kind === 'key'
+    ? { sessionName: name, parentAccessKeyId: parent.id }
+    : { sessionName: name, provider: parent.provider, subject: parent.subject };
+}

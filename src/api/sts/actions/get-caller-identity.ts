@@ -1,0 +1,18 @@
+/**
+ * GetCallerIdentity. It needs no permission.
+ *
+ * @see STS API Reference, GetCallerIdentity
+ */
+import { ACCOUNT_ID, describeCaller, type StsAction } from '../sts-request.ts';
+
+export const getCallerIdentity: StsAction = {
+  parameters: [],
+  async handle(request) {
+    const { arn, userId } = describeCaller(await request.authenticate());
+    return [
+      ['Arn', arn],
+      ['UserId', userId],
+      ['Account', ACCOUNT_ID],
+    ];
+  },
+};

@@ -1,0 +1,176 @@
+/**
+ * Dispatches STS requests, which share the gateway port with S3. They have the path "/", and their parameters are in
+ * the query or in a form body.
+ *
+ * Source: [IAM] "Making query requests".
+ */
+import { isUtf8 } from 'node:buffer';
+import { hash } from 'node:crypto';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Admission } from '../http/admission.ts';
+import type { Authenticator } from '../http/authenticator.ts';
+import { collectBody, discardBody, hasRequestBody } from '../http/body-collector.ts';
+import { isConsoleRequest } from '../http/console-request.ts';
+import type { Exchange } from '../http/exchange.ts';
+import { hasDuplicateHost } from '../http/express-app.ts';
+import { S3_BUCKET_ROUTE } from '../http/gateway-metrics.ts';
+import { getRawQueryValue, parseRequestTarget } from '../http/request-target.ts';
+import { serializeXml, type XmlNode } from '../s3/xml.ts';
+import { STS_ACTIONS } from './sts-actions.ts';
+import { StsError, toStsError } from './sts-error.ts';
+import { validationError, type Caller, type StsAction, type StsService } from './sts-request.ts';
+
+export interface StsRoutesDeps {
+  readonly admission: Admission;
+  readonly access: Authenticator;
+  /** Returns null while the node is starting. */
+  readonly sts: () => StsService | null;
+  readonly hostBucket: (req: IncomingMessage) => string;
+}
+
+const VERSION = '2011-06-15';
+const NAMESPACE = `https://sts.amazonaws.com/doc/${VERSION}/`;
+const FORM_TYPE = /^application\/x-www-form-urlencoded\s*(?:;|$)/i;
+/** Fits a web identity token and a percent-encoded session policy of the maximum lengths. */
+const MAX_BODY_BYTES = 48 * 1024;
+const SIGNATURE_PARAMETER = /^X-Amz-(?:Algorithm|Credential|Date|Expires|SignedHeaders|Signature|Security-Token)$/;
+/** Only a name of this form is quoted in an error, because a malformed request can turn a token into a name. */
+const QUOTABLE_NAME = /^[\w.-]{1,39}$/;
+
+export class StsRoutes {
+  readonly #deps: StsRoutesDeps;
+
+  constructor(deps: StsRoutesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns false if the request is not for STS. */
+  tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
+    if (!isStsRequest(req) || hasDuplicateHost(req) || this.#deps.hostBucket(req) !== '') return false;
+    // A console session must not create credentials that outlive it.
+    if (isConsoleRequest(req)) return false;
+    this.#deps.admission.begin(req, res, {
+      route: S3_BUCKET_ROUTE,
+      // The signature covers the hash of the body, which no header declares.
+      defersAuthentication: true,
+      reject: (exchange) => sendError(exchange, new StsError('Throttling', 'Rate exceeded.')),
+      onError: sendError,
+      serve: (exchange) => this.#serve(exchange),
+    });
+    return true;
+  }
+
+  async #serve(exchange: Exchange): Promise<void> {
+    const { req, res, requestId } = exchange;
+    const body = await collectBody(req, res, MAX_BODY_BYTES);
+    if (body.kind === 'aborted') return;
+    if (body.kind === 'too-large') throw validationError(`The body is too large (limit ${MAX_BODY_BYTES} bytes).`);
+    const parameters = parseParameters(req, body.bytes);
+    const [name, action] = findAction(parameters);
+    exchange.operation = name;
+    exchange.audit?.set({ operation: name });
+    checkParameters(name, action, parameters);
+    const service = this.#deps.sts();
+    if (service === null) throw new StsError('ServiceUnavailable', 'The node is starting.');
+    const authenticate = (): Promise<Caller> => this.#authenticate(exchange, body.bytes);
+    const result = await action.handle({ exchange, service, parameters, authenticate });
+    respond(exchange, 200, `${name}Response`, [
+      [`${name}Result`, result],
+      ['ResponseMetadata', [['RequestId', requestId]]],
+    ]);
+  }
+
+  async #authenticate({ req, requestId, metrics }: Exchange, body: Buffer): Promise<Caller> {
+    const identity = await this.#deps.access.authenticateSts(req, requestId, hash('sha256', body, 'hex'));
+    if (identity.kind === 'accepted' && identity.principal.kind === 'user')
+      return { user: identity.principal, key: identity.key ?? null };
+    metrics.recordRejection('unauthorized');
+    if (identity.kind === 'rejected') throw identity.s3Error;
+    throw new StsError('MissingAuthenticationToken', 'The request must be signed with Signature Version 4.');
+  }
+}
+
+function isStsRequest({ method, url = '', headers }: IncomingMessage): boolean {
+  if (method !== 'POST' && (method !== 'GET' || !url.includes('Action='))) return false;
+  const { path, query } = parseRequestTarget(url);
+  if (path !== '/') return false;
+  return getRawQueryValue(query, 'Action') !== null || (method === 'POST' && isForm(headers));
+}
+
+function isForm(headers: IncomingMessage['headers']): boolean {
+  return FORM_TYPE.test(headers['content-type'] ?? '');
+}
+
+/** Merges the parameters of the query and the body. Those of a presigned URL's signature are omitted. */
+function parseParameters({ url = '', headers }: IncomingMessage, body: Buffer): ReadonlyMap<string, string> {
+  if (body.length > 0 && !(isForm(headers) && isUtf8(body)))
+    throw validationError('The body must be application/x-www-form-urlencoded.');
+  const query = parseForm(parseRequestTarget(url).query).filter(([name]) => !SIGNATURE_PARAMETER.test(name));
+  const parameters = new Map<string, string>();
+  for (const [name, value] of [...query, ...parseForm(body.toString())]) {
+    if ((parameters.get(name) ?? value) !== value) throw validationError(`${quote(name)} has conflicting values.`);
+    parameters.set(name, value);
+  }
+  return parameters;
+}
+
+/** Unlike URLSearchParams, rejects invalid escapes, which would silently change a policy. */
+function parseForm(text: string): (readonly [name: string, value: string])[] {
+  const decode = (part: string): string => decodeURIComponent(part.replaceAll('+', ' '));
+  try {
+    return text
+      .split('&')
+      .filter((field) => field !== '')
+      .map((field) => field.split('='))
+      .map(([name = '', ...value]) => [decode(name), decode(value.join('='))]);
+  } catch {
+    throw validationError('A parameter is not percent-encoded UTF-8.');
+  }
+}
+
+function findAction(parameters: ReadonlyMap<string, string>): readonly [name: string, action: StsAction] {
+  const name = parameters.get('Action');
+  if (name === undefined) throw new StsError('MissingAction', 'The request has no Action parameter.');
+  const action = STS_ACTIONS.get(name);
+  if (action !== undefined) return [name, action];
+  const supported = [...STS_ACTIONS.keys()].join(', ');
+  throw new StsError('InvalidAction', `Unsupported action ${quote(name)}. Supported actions: ${supported}.`);
+}
+
+function checkParameters(actionName: string, action: StsAction, parameters: ReadonlyMap<string, string>): void {
+  if (parameters.get('Version') !== VERSION) throw validationError(`Version must be ${VERSION}.`);
+  for (const name of parameters.keys())
+    if (name !== 'Action' && name !== 'Version' && !action.parameters.includes(name))
+      throw validationError(`${actionName} does not support the parameter ${quote(name)}.`);
+}
+
+function quote(name: string): string {
+  return QUOTABLE_NAME.test(name) ? `"${name}"` : '(invalid name)';
+}
+
+function sendError(exchange: Exchange, error: unknown): void {
+  const { req, requestId, log } = exchange;
+  const mappedError = toStsError(error);
+  if (mappedError === null)
+    log.error('STS request failed', { requestId, error: error instanceof Error ? error.stack : String(error) });
+  const { code, message, status } =
+    mappedError ?? new StsError('InternalFailure', "Internal error. See the node's log for details.");
+  exchange.audit?.finish({ requestId, status, error: code, outcome: 'not-applied' });
+  const hasUnreadBody = !req.complete && hasRequestBody(req);
+  const elements: XmlNode[] = [
+    ['Type', status >= 500 ? 'Receiver' : 'Sender'],
+    ['Code', code],
+    ['Message', message],
+  ];
+  respond(exchange, status, 'ErrorResponse', [
+    ['Error', elements],
+    ['RequestId', requestId],
+  ]);
+  if (hasUnreadBody) discardBody(req);
+}
+
+function respond(exchange: Exchange, status: number, root: string, children: readonly XmlNode[]): void {
+  const body = serializeXml([root, children], NAMESPACE);
+  const headers = ['x-amzn-requestid', exchange.requestId, 'cache-control', 'no-store'];
+  exchange.respond(status, [...headers, 'content-type', 'text/xml', 'content-length', String(body.length)], body);
+}

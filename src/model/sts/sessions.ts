@@ -1,0 +1,248 @@
+/**
+ * Issues and verifies temporary credentials. A session is stateless: its token names a parent, whose permissions are
+ * looked up for every request and then limited by the session's policy and expiry.
+ *
+ * @see docs/guides/temporary-credentials.md
+ */
+import { hash } from 'node:crypto';
+import { LRUCache } from 'lru-cache';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { parseIdentityPolicy } from '../access/identity-policy.ts';
+import type { Policy } from '../access/policy-parser.ts';
+import { restrictUser, type User } from '../access/principal.ts';
+import type { Freshness, Identities, ResolvedAccessKey } from '../identity/identities.ts';
+import type { Keyring } from '../identity/keyring.ts';
+import {
+  decodeSession,
+  encodeSession,
+  isWellFormed,
+  MAX_TOKEN_LENGTH,
+  type FederatedParent,
+  type KeyParent,
+  type SessionClaims,
+  type SessionCredentials,
+  type SessionParent,
+  type WebIdentityParent,
+} from './session-token.ts';
+
+/** Decides which OIDC subjects are still trusted. It is consulted for every request, so it must not call a provider. */
+export interface WebIdentityTrust {
+  hasProvider(name: string): boolean;
+  isTrusted(user: User, parent: WebIdentityParent): boolean | Promise<boolean>;
+}
+
+export interface SessionsDeps {
+  readonly keyring: Pick<Keyring, 'derive' | 'isConfigured'>;
+  readonly identities: Identities;
+  /** Finds access keys and gateway tokens. */
+  readonly findKey: (id: string, freshness?: Freshness) => Promise<ResolvedAccessKey | null>;
+  /** If absent, only access keys can be parents. */
+  readonly trust?: WebIdentityTrust;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly meter: Meter;
+}
+
+export interface SessionRequest {
+  readonly parent: SessionParent;
+  /** The RoleSessionName, which only labels the session. */
+  readonly name: string;
+  /** Null for one hour, or for the maximum duration if that is shorter. */
+  readonly durationSeconds: number | null;
+  /** An identity policy as JSON text, or null. */
+  readonly policy: string | null;
+  readonly policyNames: readonly string[];
+}
+
+/** Temporary credentials as an access key. `user` has the session's limits and expiry. */
+export interface ResolvedSession extends ResolvedAccessKey, SessionCredentials {
+  readonly claims: SessionClaims;
+}
+
+const REJECTIONS = ['invalid', 'expired', 'revoked'] as const;
+export type SessionRejection = (typeof REJECTIONS)[number];
+
+/** A session was not issued. The codes are those of [STS] "AssumeRole". */
+export class SessionError extends Error {
+  override readonly name = 'SessionError';
+  readonly code: 'AccessDenied' | 'MalformedPolicyDocument' | 'PackedPolicyTooLarge' | 'ValidationError';
+
+  constructor(code: SessionError['code'], message: string) {
+    super(message);
+    this.code = code;
+  }
+}
+
+interface DecodedSession {
+  readonly claims: SessionClaims;
+  readonly secret: string;
+  /** The parsed `claims.policy`. Empty if there is none. */
+  readonly inlinePolicy: Policy;
+}
+
+export const MIN_DURATION_SECONDS = 900;
+const DEFAULT_DURATION_SECONDS = 3600;
+const KEY_LABEL = 'temporary credentials';
+/** The total length of the tokens whose claims are cached. */
+const MAX_CACHED_TOKEN_LENGTH = 256 * 1024;
+
+/** Every method throws DhtError if the keyring or the parent cannot be read. */
+export class Sessions {
+  readonly maxDurationSeconds: number;
+  readonly #deps: SessionsDeps;
+  readonly #decoded = new LRUCache<string, DecodedSession>({
+    maxSize: MAX_CACHED_TOKEN_LENGTH,
+    sizeCalculation: (_, name) => name.length,
+  });
+  readonly #issued: Counter;
+  readonly #rejected: Counter;
+
+  constructor(deps: SessionsDeps, maxDurationSeconds: number) {
+    this.#deps = deps;
+    this.maxDurationSeconds = maxDurationSeconds;
+    this.#issued = deps.meter.counter({
+      name: 'dht_sts_sessions_issued_total',
+      help: 'Temporary credentials issued, by the kind of their parent.',
+      ...declareLabels({ kind: ['key', 'web_identity', 'federated'] }),
+    });
+    this.#rejected = deps.meter.counter({
+      name: 'dht_sts_tokens_rejected_total',
+      help: 'Session tokens that were invalid, had expired, or whose parent was revoked.',
+      ...declareLabels({ reason: REJECTIONS }),
+    });
+  }
+
+  /**
+   * Creates temporary credentials. They expire no later than the parent's access key.
+   *
+   * @param request - The caller must have authenticated its parent.
+   * @throws SessionError
+   */
+  async issue({ parent, name, durationSeconds, policy, policyNames }: SessionRequest): Promise<ResolvedSession> {
+    const { keyring, identities, clock, random } = this.#deps;
+    const requestedExpiryMs = clock.wallNow() + this.#checkDuration(durationSeconds) * 1000;
+    const inlinePolicy = parseInlinePolicy(policy);
+    if (typeof inlinePolicy === 'string') throw new SessionError('MalformedPolicyDocument', inlinePolicy);
+    const resolved = await this.#resolveParent(parent, 'current');
+    if (resolved === null) throw new SessionError('AccessDenied', 'The caller is unknown, disabled or not trusted.');
+    // Clients see the expiry in whole seconds.
+    const expiresMs = Math.floor(Math.min(requestedExpiryMs, resolved.expiresMs ?? Infinity) / 1000) * 1000;
+    const claims = { parent, userId: getUserId(resolved.user), name, expiresMs, policy, policyNames };
+    for (const policyName of policyNames)
+      if ((await identities.policies.read(policyName)) === null)
+        throw new SessionError('MalformedPolicyDocument', 'A policy in PolicyArns does not exist.');
+    const user = await this.#restrict(resolved.user, claims, inlinePolicy);
+    const credentials = encodeSession(await keyring.derive('encrypt', KEY_LABEL), claims, random);
+    if (credentials.token.length > MAX_TOKEN_LENGTH)
+      throw new SessionError('PackedPolicyTooLarge', 'The session policy and the groups do not fit in a token.');
+    this.#issued.add(1, { kind: parent.kind.replace('-', '_') });
+    return { ...credentials, user, claims };
+  }
+
+  /** Returns the session with its current permissions. The caller must verify that the client has its secret key. */
+  async find(id: string, token: string, freshness: Freshness = 'current'): Promise<ResolvedSession | SessionRejection> {
+    const result = await this.#find(id, token, freshness);
+    if (typeof result === 'string') this.#rejected.add(1, { reason: result });
+    return result;
+  }
+
+  /** Returns the parent's current user, without the limits of a session, or null if it is revoked. */
+  async findParentUser(parent: SessionParent): Promise<User | null> {
+    return (await this.#resolveParent(parent, 'current'))?.user ?? null;
+  }
+
+  async #find(id: string, token: string, freshness: Freshness): Promise<ResolvedSession | SessionRejection> {
+    const decoded = isWellFormed(id, token) ? await this.#decode(id, token) : null;
+    if (decoded === null) return 'invalid';
+    const { claims, secret, inlinePolicy } = decoded;
+    if (claims.expiresMs <= this.#deps.clock.wallNow()) return 'expired';
+    const parent = await this.#resolveParent(claims.parent, freshness);
+    if (parent === null || getUserId(parent.user) !== claims.userId) return 'revoked';
+    return { id, secret, token, claims, user: await this.#restrict(parent.user, claims, inlinePolicy) };
+  }
+
+  #checkDuration(seconds: number | null): number {
+    const max = this.maxDurationSeconds;
+    if (seconds === null) return Math.min(DEFAULT_DURATION_SECONDS, max);
+    if (seconds >= MIN_DURATION_SECONDS && seconds <= max) return seconds;
+    throw new SessionError('ValidationError', `DurationSeconds must be between ${MIN_DURATION_SECONDS} and ${max}.`);
+  }
+
+  async #decode(id: string, token: string): Promise<DecodedSession | null> {
+    const cached = this.#decoded.get(id + token);
+    if (cached !== undefined) return cached;
+    const key = await this.#findTokenKey();
+    const session = key && decodeSession(key, id, token);
+    if (session === null) return null;
+    const inlinePolicy = parseInlinePolicy(session.claims.policy);
+    // A newer release may have issued a policy that this one cannot enforce.
+    if (typeof inlinePolicy === 'string') return null;
+    const decoded = { ...session, inlinePolicy };
+    this.#decoded.set(id + token, decoded);
+    return decoded;
+  }
+
+  /** Returns null if the cluster has no master key, in which case no token is valid. */
+  async #findTokenKey(): Promise<Buffer | null> {
+    const { keyring } = this.#deps;
+    try {
+      return keyring.isConfigured ? await keyring.derive('decrypt', KEY_LABEL) : null;
+    } catch (error) {
+      if (error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED') return null;
+      throw error;
+    }
+  }
+
+  async #resolveParent(
+    parent: SessionParent,
+    freshness: Freshness,
+  ): Promise<Pick<ResolvedAccessKey, 'user' | 'expiresMs'> | null> {
+    const { findKey, identities, trust } = this.#deps;
+    if (parent.kind === 'key') {
+      const key = await findKey(parent.id, freshness);
+      return key !== null && toKeyParent(key).fingerprint === parent.fingerprint ? key : null;
+    }
+    if (trust?.hasProvider(parent.provider) !== true) return null;
+    if (parent.kind === 'federated') return { user: await this.#createFederatedUser(parent) };
+    const user = await identities.findUser(parent.user);
+    return user !== null && (await trust.isTrusted(user, parent)) ? { user } : null;
+  }
+
+  /** The name and the ID contain ":", so neither can match a stored user in an ACL or a policy. */
+  async #createFederatedUser({ provider, subject, name, groups }: FederatedParent): Promise<User> {
+    const { policy, roles } = await this.#deps.identities.resolveGroups(groups);
+    return {
+      kind: 'user',
+      // A "/" in ${aws:username} would reach into another user's prefix.
+      name: `${provider}:${encodeURIComponent(name.toWellFormed()).replaceAll('%40', '@')}`,
+      id: `${provider}:${hash('sha256', subject, 'hex')}`,
+      grants: [],
+      mayCreateBuckets: false,
+      roles,
+      policy,
+    };
+  }
+
+  async #restrict(user: User, claims: SessionClaims, inlinePolicy: Policy): Promise<User> {
+    const { expiresMs, policyNames } = claims;
+    if (claims.policy === null && policyNames.length === 0) return restrictUser(user, { expiresMs });
+    const named = await this.#deps.identities.policies.resolve(policyNames);
+    return restrictUser(user, { policy: [...inlinePolicy, ...named.policy], expiresMs });
+  }
+}
+
+export function toKeyParent({ id, secret, createdMs }: ResolvedAccessKey): KeyParent {
+  return { kind: 'key', id, fingerprint: hash('sha256', JSON.stringify([secret, createdMs]), 'base64url') };
+}
+
+function getUserId({ id, name }: User): string {
+  return id ?? name;
+}
+
+/** Returns the statements, or an error message. */
+function parseInlinePolicy(text: string | null): Policy | string {
+  return text === null ? [] : parseIdentityPolicy(text);
+}
