@@ -47,7 +47,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   fuzz: {
     description: 'the fuzzers with more inputs and random seeds',
-    commands: [[...JEST, 'test/integration/fuzz']],
+    commands: [[...JEST, 'test/integration/fuzz', 'test/integration/import.test']],
     environment: { FUZZ_RUNS: '3000', FUZZ_SEED: 'random', PROPERTY_SEED: 'random', HTTP_FUZZ_CLIENTS: '20000' },
   },
   differential: {
@@ -99,6 +99,12 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ['test/e2e/offsite/main.ts', '--target', 'minio'],
       ['test/e2e/offsite/main.ts', '--target', 'dht'],
     ],
+  },
+  import: {
+    description: 'imports thousands of versions from MinIO while killing the importer and nodes; needs minio',
+    checkPrerequisites: () => (['mc', 'minio', 'rclone'] as const).forEach(requireProgram),
+    commands: [[...JEST, 'migration.clients']],
+    environment: { IMPORT_LONG_RUN: '1' },
   },
   drill: {
     description: 'destroys and restores a cluster with the commands of the backup guides; needs aws, mc and minio',

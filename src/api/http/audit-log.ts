@@ -67,7 +67,16 @@ const TEXT_FIELDS = [
   'change',
 ] as const;
 
-const CREATING_OPERATIONS = ['PutObject', 'PostObject', 'CopyObject', 'CompleteMultipartUpload', 'DeleteObject'];
+const CREATING_OPERATIONS = [
+  'PutObject',
+  'PostObject',
+  'CopyObject',
+  'CompleteMultipartUpload',
+  'DeleteObject',
+  'ImportObject',
+  'ImportDeleteMarker',
+  'CompleteImportUpload',
+];
 const READ_METHODS: readonly string[] = ['GET', 'HEAD', 'OPTIONS'];
 /** Errors with status 403 that are not authorization decisions. */
 const NON_DENIAL_ERRORS: readonly string[] = ['QuotaExceeded', 'InvalidObjectState'];

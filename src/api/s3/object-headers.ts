@@ -60,7 +60,9 @@ export async function parseObjectHeaders(
   checkTags(objectTags);
   const headers = parseStoredHeaders(request);
   const access = await authorizeNewObject(request, authz, bucket, tags);
-  const protection = { ...access, tags: objectTags, ...parseLockHeaders(request, bucket) };
+  const isImport = authz.action === 's3:ImportObject';
+  const lock = parseLockHeaders(request, bucket, isImport);
+  const protection = { ...access, tags: objectTags, ...lock, ...(isImport && { origin: 'imported' as const }) };
   const contentType = request.header('content-type') ?? DEFAULT_TYPE;
   return { metadata: { contentType, user: parseUserMetadata(request), headers }, protection };
 }
@@ -114,8 +116,15 @@ function parseStorageClass(request: S3Request): string | null {
   return requested;
 }
 
-/** @throws S3Error InvalidRequest or InvalidArgument. */
-function parseLockHeaders(request: S3Request, bucket: Bucket): Pick<ObjectProtection, 'retention' | 'legalHold'> {
+/**
+ * @param isImport - The retention may have expired already.
+ * @throws S3Error InvalidRequest or InvalidArgument.
+ */
+export function parseLockHeaders(
+  request: S3Request,
+  bucket: Bucket,
+  isImport: boolean,
+): Pick<ObjectProtection, 'retention' | 'legalHold'> {
   const mode = request.header('x-amz-object-lock-mode');
   const retainUntil = request.header('x-amz-object-lock-retain-until-date');
   const legalHold = request.header('x-amz-object-lock-legal-hold');
@@ -128,7 +137,8 @@ function parseLockHeaders(request: S3Request, bucket: Bucket): Pick<ObjectProtec
     );
   if (legalHold !== null && legalHold !== 'ON' && legalHold !== 'OFF')
     throw new S3Error('InvalidArgument', 'Legal Hold must be either of "ON" or "OFF"');
-  const retention = mode === null ? null : parseRetention(mode, retainUntil ?? '', request.exchange.wallNow());
+  const earliestMs = isImport ? 0 : request.exchange.wallNow();
+  const retention = mode === null ? null : parseRetention(mode, retainUntil ?? '', earliestMs);
   return { retention, legalHold };
 }
 

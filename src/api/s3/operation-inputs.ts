@@ -33,6 +33,8 @@ export const UNSUPPORTED_INPUTS = new InputSet([
   'x-amz-rename-source*',
   'x-amz-object-lock-event-hold*',
   'x-amz-server-side-encryption-context',
+  // Only the import operations declare these.
+  'x-amz-dht-*',
 ]);
 
 /**

@@ -47,6 +47,15 @@ import { getBucketLocation } from './operations/get-bucket-location.ts';
 import { getObjectAttributes } from './operations/get-object-attributes.ts';
 import { getObject } from './operations/get-object.ts';
 import { headBucket } from './operations/head-bucket.ts';
+import {
+  abortImportUpload,
+  completeImportUpload,
+  deleteImportedVersion,
+  getImportState,
+  importDeleteMarker,
+  importObject,
+  importProtection,
+} from './operations/import.ts';
 import { listBuckets } from './operations/list-buckets.ts';
 import { listMultipartUploads } from './operations/list-multipart-uploads.ts';
 import { listObjectVersions } from './operations/list-object-versions.ts';
@@ -125,6 +134,7 @@ const NEW_OBJECT_HEADERS = [
   ...['x-amz-object-lock-mode', 'x-amz-object-lock-retain-until-date', 'x-amz-object-lock-legal-hold'],
   ...[SSE, SSE_C, `${SSE}-aws-kms-key-id`],
 ];
+const IMPORTED_IDENTITY = [VERSION_ID, 'x-amz-dht-last-modified', 'x-amz-dht-previous-version-id'];
 const COPY_SOURCE = [
   'x-amz-copy-source',
   'x-amz-copy-source-server-side-encryption-customer-*',
@@ -147,6 +157,7 @@ const onService = (action: Action, handle: (request: S3Request) => Promise<void>
   action,
   handle,
 });
+const onImport = (handle: ResourceHandler): Handler => onResource('s3:ImportObject', handle);
 const selfAuthorized = (handle: Extract<Handler, { scope: 'body' }>['handle']): Handler => ({ scope: 'body', handle });
 
 function define(name: string, route: string, handler: Handler, inputs: readonly string[] = []): Operation {
@@ -453,6 +464,35 @@ export const OPERATIONS: readonly Operation[] = [
     onResource('s3:ListBucketMultipartUploads', listMultipartUploads),
     [...LISTING_PARAMS, '?key-marker', '?upload-id-marker', '?max-uploads'],
   ),
+
+  // Extensions for `dht import`. See docs/internals/import.md.
+  define('GetImportState', 'GET /BUCKET/KEY?dht-import', onImport(getImportState), [VERSION_ID]),
+  define('ImportObject', 'PUT /BUCKET/KEY?dht-import', onImport(importObject), [
+    ...BODY_HEADERS,
+    ...NEW_OBJECT_HEADERS,
+    ...IMPORTED_IDENTITY,
+    'x-amz-dht-etag',
+  ]),
+  define('ImportDeleteMarker', 'POST /BUCKET/KEY?dht-import', onImport(importDeleteMarker), IMPORTED_IDENTITY),
+  define('DeleteImportedVersion', 'DELETE /BUCKET/KEY?dht-import', onImport(deleteImportedVersion), [VERSION_ID]),
+  define('ImportProtection', 'PUT /BUCKET/KEY?dht-import-protection', onImport(importProtection), [
+    VERSION_ID,
+    'x-amz-tagging',
+    ...['x-amz-object-lock-mode', 'x-amz-object-lock-retain-until-date', 'x-amz-object-lock-legal-hold'],
+  ]),
+  define('CreateImportUpload', 'POST /BUCKET/KEY?dht-import-uploads', onImport(createMultipartUpload), [
+    ...NEW_OBJECT_HEADERS,
+    'x-amz-checksum-algorithm',
+    'x-amz-checksum-type',
+  ]),
+  define('CompleteImportUpload', 'POST /BUCKET/KEY?dht-import-upload', onImport(completeImportUpload), [
+    ...BODY_HEADERS,
+    ...IMPORTED_IDENTITY,
+    SSE_C,
+    'x-amz-dht-etag',
+    'x-amz-mp-object-size',
+  ]),
+  define('AbortImportUpload', 'DELETE /BUCKET/KEY?dht-import-upload', onImport(abortImportUpload)),
 ];
 
 /** Subresources that have S3 operations which this server does not implement. */

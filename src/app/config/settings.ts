@@ -37,7 +37,13 @@ export const DEFAULT_HTTP_CONNECTIONS = 4096;
 export const DEFAULT_HTTPS_CONNECTIONS = 1536;
 
 /** Variables that configure the CLI. A node ignores them. */
-export const COMMAND_LINE_ENVIRONMENT: readonly string[] = ['DHT_URL', 'DHT_ADMIN_URL', 'DHT_TOKEN', 'DHT_TOKEN_FILE'];
+export const COMMAND_LINE_ENVIRONMENT: readonly string[] = [
+  'DHT_URL',
+  'DHT_ADMIN_URL',
+  'DHT_TOKEN',
+  'DHT_TOKEN_FILE',
+  'DHT_IMPORT_KEY',
+];
 
 const MONTH_SECONDS = 30 * 86_400;
 

@@ -14,6 +14,7 @@ import { registerExportCommand } from './export-command.ts';
 import { CommandFailure, createUsageError, EXIT, ReportedFailure, type ExitCode } from './exit-code.ts';
 import { registerFsckCommand } from './fsck-command.ts';
 import { registerGetCommand } from './get-command.ts';
+import { registerImportCommand } from './import-command.ts';
 import { registerKmsCommands } from './kms-command.ts';
 import { registerLsCommand } from './ls-command.ts';
 import { collectValues } from './option-parsers.ts';
@@ -124,6 +125,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   for (const register of [registerBucketCommands, registerUserCommands, registerKeyCommands, registerKmsCommands])
     register(program, context);
   registerStsCommands(program, context);
+  registerImportCommand(program, context);
   registerReplicationCommands(program, context);
   registerConfigCommands(program, context);
   registerClusterCommands(program.commandsGroup('Cluster:'), context);

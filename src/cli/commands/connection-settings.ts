@@ -2,6 +2,7 @@
  * Resolves endpoints and credentials from flags, environment variables and files. Surrounding whitespace is ignored,
  * because values from Kubernetes Secrets often end with a newline.
  */
+import type { AccessKey } from '../../common/s3-client/signing.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
 
@@ -78,6 +79,30 @@ export async function resolveClusterSecret(context: CommandContext): Promise<str
   return ((await readSettingFile(context, file)) ?? fromEnvironment(context, 'DHT_CLUSTER_SECRET'))?.value ?? null;
 }
 
+/** Returns the access key for the source of `dht import`. MinIO's own variables serve as a fallback. */
+export async function resolveSourceKey(context: CommandContext, file: string | undefined): Promise<AccessKey> {
+  const setting =
+    (await readSettingFile(context, fromFlag('--from-key-file', file))) ?? fromEnvironment(context, 'DHT_IMPORT_KEY');
+  if (setting !== null) {
+    const [, id, secret] = /^([^\s:]+):(.+)$/.exec(setting.value.trim()) ?? [];
+    if (id !== undefined && secret !== undefined) return { id, secret };
+    throw createUsageError(`invalid key in ${setting.source}; expected ACCESS_KEY:SECRET_KEY`);
+  }
+  const id = fromEnvironment(context, 'MINIO_ROOT_USER') ?? fromEnvironment(context, 'MINIO_ACCESS_KEY');
+  const secret = fromEnvironment(context, 'MINIO_ROOT_PASSWORD') ?? fromEnvironment(context, 'MINIO_SECRET_KEY');
+  if (id !== null && secret !== null) return { id: id.value, secret: secret.value };
+  throw createUsageError('no key for the source; set DHT_IMPORT_KEY=ACCESS_KEY:SECRET_KEY or pass --from-key-file');
+}
+
+/** Returns the SSE-C keys of a file that has one key in base64 per line. */
+export async function resolveCustomerKeys(context: CommandContext, file: string | undefined): Promise<Buffer[]> {
+  const setting = await readSettingFile(context, fromFlag('--sse-c-key-file', file));
+  return (setting?.value.trim().split(/\s+/) ?? []).map((text) => {
+    if (/^[A-Za-z0-9+/]{43}=$/.test(text)) return Buffer.from(text, 'base64');
+    throw createUsageError('invalid key in --sse-c-key-file; expected 32 bytes in base64 on each line');
+  });
+}
+
 /** Reads the root access key from the environment variables that `dht node` also uses. */
 function findRootKey(context: CommandContext): Setting | null {
   const id = fromEnvironment(context, 'DHT_ROOT_ACCESS_KEY');
@@ -105,8 +130,9 @@ async function readSettingFile({ deps }: CommandContext, file: Setting | null): 
   return { value, source: file.value };
 }
 
-function parseBaseUrl({ value, source }: Setting): string {
+export function parseBaseUrl({ value, source }: Setting): string {
   const url = value.trim();
+  if (url.includes('@')) throw createUsageError(`invalid ${source}; a URL must not contain credentials`);
   if (!/^https?:\/\/[^/?#\s@]+\/?$/.test(url) || !URL.canParse(url))
     throw createUsageError(`invalid ${source} "${url}"; expected http://HOST:PORT or https://HOST:PORT`);
   return url.replace(/\/$/, '');

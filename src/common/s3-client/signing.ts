@@ -24,7 +24,9 @@ export function signWithAccessKey(
   service: 's3' | 'sts' = 's3',
 ): S3Request {
   const { method, url, body } = request;
-  const { host, pathname, search } = new URL(url);
+  const { host } = new URL(url);
+  // URL would remove dot segments, which are part of an object key.
+  const path = url.replace(/^\w+:\/\/[^/?]*\/?/, '/');
   // aws4 hashes header values as UTF-8.
   const decoded = Object.entries(request.headers).map(([name, value]) => [name, decodeHeader(value)] as const);
   const headers = {
@@ -33,7 +35,7 @@ export function signWithAccessKey(
   };
   const payload = body === null ? {} : { body: Buffer.from(body.buffer, body.byteOffset, body.length) };
   const signed = aws4.sign(
-    { service, region, method, host, path: pathname + search, headers, ...payload },
+    { service, region, method, host, path, headers, ...payload },
     { accessKeyId: key.id, secretAccessKey: key.secret },
   );
   const entries = Object.entries(signed.headers ?? {}).map(([name, value]) => [name.toLowerCase(), String(value)]);
@@ -43,6 +45,12 @@ export function signWithAccessKey(
 /** Whether `signWithAccessKey` can sign the value. aws4 would collapse Unicode spaces, which servers do not. */
 export function isSignableHeader(value: string): boolean {
   return !/\ufffd|[^\S \t]/.test(decodeHeader(value));
+}
+
+/** Percent-encodes everything except the unreserved characters of RFC 3986. */
+export function encodeComponent(text: string): string {
+  const escape = (character: string): string => `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
+  return encodeURIComponent(text.toWellFormed()).replace(/[!'()*]/g, escape);
 }
 
 function decodeHeader(value: string): string {

@@ -75,6 +75,8 @@ const ACTIONS = {
   's3:BypassGovernanceRetention': 'administer',
   's3:DeleteObject': 'delete',
   's3:DeleteObjectVersion': 'delete',
+  // Not an AWS action. It sets version IDs, ETags and times, and decision.ts reserves it for administrators.
+  's3:ImportObject': 'administer',
 } as const satisfies Readonly<Record<string, UserPermission>>;
 
 export type Action = keyof typeof ACTIONS;

@@ -16,7 +16,7 @@ import {
   type PolicyRequest,
   type PolicyResult,
 } from './policy.ts';
-import { getCanonicalId, hasAdminParent, type Principal, type User } from './principal.ts';
+import { getCanonicalId, hasAdminParent, isAdmin, type Principal, type User } from './principal.ts';
 
 /** The Block Public Access settings, which override public ACLs and policies. */
 export interface PublicAccessBlock {
@@ -146,6 +146,8 @@ const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectAcl', 's3:PutObjectTaggi
 /** Evaluates an access request. Performs no I/O. */
 export function decide(request: AccessRequest): Decision {
   const { principal } = request;
+  // Choosing version IDs, ETags and times can forge history, so not even an administrator's limited key may.
+  if (request.action === 's3:ImportObject' && !isAdmin(principal)) return DENIED;
   if (principal.kind !== 'user') return decideByResource(request, false);
   const result = evaluateUser(principal, request);
   if (result === 'deny') return DENIED;

@@ -5,7 +5,7 @@ import { compareNames } from '../../common/domain/name-order.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { NoResponseError, type HttpClient, type HttpResponse } from '../../common/ports/http-client.ts';
-import { signWithAccessKey, type AccessKey, type S3Request } from '../../common/s3-client/signing.ts';
+import { encodeComponent, signWithAccessKey, type AccessKey, type S3Request } from '../../common/s3-client/signing.ts';
 import { getChildText, parseXml, type XmlElement } from '../../common/s3-client/xml-response.ts';
 import type { Tags } from '../records/object-version.ts';
 
@@ -209,12 +209,6 @@ export class TargetClient {
     if (response.status >= 300) throw toTargetError(response);
     return response;
   }
-}
-
-/** Percent-encodes everything except the unreserved characters of RFC 3986. */
-export function encodeComponent(text: string): string {
-  const escape = (character: string): string => `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
-  return encodeURIComponent(text.toWellFormed()).replace(/[!'()*]/g, escape);
 }
 
 /** Whether a setting is absent, unsupported or forbidden. Any other error says nothing about it. */

@@ -73,7 +73,12 @@ export interface ObjectProtection {
   readonly retention: Retention | null;
   /** Null if it was never set. */
   readonly legalHold: 'ON' | 'OFF' | null;
+  /** Absent unless an import wrote the version. */
+  readonly origin?: ImportOrigin;
 }
+
+/** `edited`: a client has since changed the tags, ACL or lock of the imported version. */
+export type ImportOrigin = 'imported' | 'edited';
 
 export const NO_PROTECTION: ObjectProtection = {
   owner: null,
@@ -94,6 +99,7 @@ export interface ObjectDraft {
 
 export interface MarkerDraft {
   readonly kind: 'delete-marker';
+  readonly origin?: 'imported';
 }
 
 export type ObjectVersion = ObjectDraft & VersionIdentity;
@@ -110,6 +116,11 @@ export function isLocked(version: Version, nowMs: number, bypassesGovernance: bo
   const { legalHold, retention } = version.protection;
   if (legalHold === 'ON') return true;
   return retention !== null && retention.untilMs > nowMs && !(bypassesGovernance && retention.mode === 'GOVERNANCE');
+}
+
+/** Returns null for a version that a client wrote. */
+export function getImportOrigin(version: ObjectDraft | MarkerDraft): ImportOrigin | null {
+  return (version.kind === 'object' ? version.protection.origin : version.origin) ?? null;
 }
 
 export function withProtection(version: ObjectVersion, change: Partial<ObjectProtection>): ObjectVersion {

@@ -9,6 +9,7 @@ import type { Bucket } from '../buckets/bucket.ts';
 import { DAY_MS } from '../buckets/lifecycle-rules.ts';
 import { isProtectedEtag, type Ciphers } from '../encryption/object-cipher.ts';
 import {
+  getImportOrigin,
   isLocked,
   withProtection,
   type MarkerDraft,
@@ -22,6 +23,7 @@ import { checkMetadataSize } from '../records/record-codec.ts';
 import type { Head, PendingChange, UploadState } from '../records/records.ts';
 import { toAliasRow, toVersionRow } from '../records/row-names.ts';
 import { isWellFormedVersionId, NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
+import { checkImportOrder, requireUnedited } from './import-rules.ts';
 import { hasImportedId, hasOwnBody, type KeyRegisters } from './key-registers.ts';
 
 export type Plan<T> = Generator<(key: KeyRegisters, ciphers: Ciphers) => Promise<unknown>, T, unknown>;
@@ -40,6 +42,8 @@ export interface ImportedIdentity {
   readonly versionId: string;
   /** Unix milliseconds. */
   readonly modifiedMs: number;
+  /** The ID of the next older version in the other store, if there is one. */
+  readonly previousId?: string | null;
 }
 
 export interface NewVersion {
@@ -98,6 +102,10 @@ export function* planAdd(context: PlanContext, operation: AddOperation): Plan<Ch
   const isNull = imported === null ? bucket?.versioning !== 'enabled' : imported.versionId === NULL_VERSION_ID;
   if (imported !== null && !isNull) yield* checkImportable(context, imported.versionId);
   const victim = isNull ? yield* findVersion(head, NULL_VERSION_ID) : null;
+  if (imported !== null && getImportOrigin(draft) !== null) {
+    checkImportOrder(current, imported);
+    if (victim !== null) requireUnedited(victim);
+  }
   const deletions = victim === null ? [] : yield* destroy(context, victim, refs, 'none');
   const replacesCurrent = victim !== null && victim === current;
   return {
@@ -122,7 +130,8 @@ export function* planDelete(
   imported: ImportedIdentity | null,
 ): Plan<Change | null> {
   const isVersioned = context.bucket !== null && context.bucket.versioning !== 'off';
-  if (isVersioned) return yield* planAdd(context, { draft: { kind: 'delete-marker' }, guard, imported });
+  const draft: MarkerDraft = { kind: 'delete-marker', ...(imported !== null && { origin: 'imported' }) };
+  if (isVersioned) return yield* planAdd(context, { draft, guard, imported });
   if (imported !== null) throw new ModelError('InvalidRequest', 'Only a versioned bucket can import a delete marker.');
   return yield* planDeleteVersion(context, null, guard, 'none');
 }
@@ -162,7 +171,8 @@ export function* planProtect(
   const target = yield* findRequestedVersion(context.head, versionId);
   yield* guard(target, context);
   if (target?.kind !== 'object') return null;
-  const set = change(target);
+  // An import keeps the origin by setting it again.
+  const set = { ...(target.protection.origin === 'imported' && { origin: 'edited' as const }), ...change(target) };
   const version = withProtection(target, set);
   checkMetadataSize(version);
   return target === context.head.current

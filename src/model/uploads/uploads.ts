@@ -330,6 +330,8 @@ export class Uploads {
     const { transactions, quotas } = this.#deps;
     const { name } = upload;
     const { precondition = null, imported = null } = request;
+    if (upload.protection.origin !== undefined && imported === null)
+      throw new ModelError('InvalidRequest', 'The multipart upload belongs to an import.');
     const { draft, content, manifest } = await this.#prepareCompletion(upload, request);
     const bucket = await this.#getBucket(authz);
     const guard = createGuard(authz, precondition, 'key');

@@ -108,7 +108,8 @@ async function runScenario(
 }
 
 test('the parsed model includes every implemented operation and its nested members', () => {
-  expect(OPERATIONS.length - IMPLEMENTED_OPERATIONS.length).toBe(['PostObject', 'PreflightRequest'].length);
+  const standardOperations = OPERATIONS.filter(({ route }) => !route.includes('?dht-'));
+  expect(standardOperations.length - IMPLEMENTED_OPERATIONS.length).toBe(['PostObject', 'PreflightRequest'].length);
   expect(IMPLEMENTED_OPERATIONS.find(({ name }) => name === 'DeleteObjects')?.inputs).toContain(
     'Delete.Objects[].VersionId',
   );

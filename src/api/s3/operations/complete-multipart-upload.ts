@@ -21,7 +21,7 @@ import { parseXmlBody } from '../upload-body.ts';
 import { malformedXml, type XmlElement } from '../xml.ts';
 
 /** Large enough for 10,000 parts, each with a checksum. */
-const MAX_COMPLETION_BYTES = 4 * 2 ** 20;
+export const MAX_COMPLETION_BYTES = 4 * 2 ** 20;
 
 export async function completeMultipartUpload(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const document = await request.readBody(MAX_COMPLETION_BYTES, parseChecksumTrailer(request));
@@ -66,7 +66,7 @@ async function completeFromDocument(
   );
 }
 
-function parseObjectSize(request: S3Request): number | null {
+export function parseObjectSize(request: S3Request): number | null {
   const text = request.header('x-amz-mp-object-size');
   if (text === null) return null;
   if (!/^\d{1,15}$/.test(text))
@@ -75,7 +75,7 @@ function parseObjectSize(request: S3Request): number | null {
 }
 
 /** @throws S3Error MalformedXML, InvalidArgument, InvalidPartOrder */
-function parseParts(root: XmlElement): RequestedPart[] {
+export function parseParts(root: XmlElement): RequestedPart[] {
   const parts = root.childrenNamed('Part').map(parsePart);
   if (parts.length === 0) throw malformedXml('at least one Part is required');
   if (parts.length > MAX_PARTS)

@@ -46,12 +46,12 @@ test('deleting a version by its imported ID removes its alias, and the ID can be
 
 test('a delete marker can be imported', async () => {
   const fixture = await StoreFixture.create({ versioning: 'enabled' });
-  await fixture.put('data');
   const imported = { versionId: OPAQUE_ID, modifiedMs: MODIFIED_MS };
   const { marker } = await fixture.node.objects.delete(AUTHZ, { imported });
   expect(marker).toMatchObject({ id: OPAQUE_ID, modifiedMs: MODIFIED_MS });
+  await fixture.put('data');
   await fixture.deleteVersion(OPAQUE_ID);
-  expect(await fixture.read()).toBe('data');
+  expect(await fixture.listVersionBodies()).toEqual(['data']);
 });
 
 test('an unversioned bucket rejects an imported version or delete marker, and keeps its object', async () => {

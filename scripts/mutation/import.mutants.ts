@@ -1,0 +1,44 @@
+/** Mutants for `dht import` and its operations. Each entry is [injected bug, original code, replacement]. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const TESTS = ['test/integration/import.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/model/access/decision.ts', TESTS, [
+    ['a user may import', "request.action === 's3:ImportObject'", 'false'],
+    [
+      "an administrator's limited key may import",
+      '&& !isAdmin(principal)',
+      "&& !(principal.kind === 'user' && hasAdminParent(principal))",
+    ],
+  ]),
+  ...createMutants('src/api/s3/s3-operations.ts', TESTS, [
+    ['writing is enough to import', "onResource('s3:ImportObject', handle)", "onResource('s3:PutObject', handle)"],
+  ]),
+  ...createMutants('src/api/s3/object-headers.ts', TESTS, [
+    ['any write may set a past retention', "authz.action === 's3:ImportObject'", 'true'],
+  ]),
+  ...createMutants('src/model/transaction/import-rules.ts', TESTS, [
+    ["an import hides a client's write", 'getImportOrigin(current) === null', 'false'],
+    ['an older version becomes current', '!isNewer && current.id !== next.previousId', 'false'],
+    ['COMPLIANCE is shortened', ' || next.untilMs < existing.untilMs', ''],
+  ]),
+  ...createMutants('src/model/transaction/plans.ts', TESTS, [
+    ['an edited null version is replaced', 'if (victim !== null) requireUnedited(victim);', ''],
+    ["a client's edit is not recorded", "target.protection.origin === 'imported' &&", 'false &&'],
+  ]),
+  ...createMutants('src/model/uploads/uploads.ts', TESTS, [
+    ['a client completes an import upload', 'upload.protection.origin !== undefined && imported === null', 'false'],
+  ]),
+  ...createMutants('src/api/s3/operations/import.ts', TESTS, [
+    ["a client's version is deleted", 'precondition: IS_UNEDITED, ', ''],
+    ['a deletion bypasses GOVERNANCE', 'bypassesGovernance: false', 'bypassesGovernance: true'],
+    ["a client's upload is aborted", 'upload.protection.origin === undefined', 'false'],
+    ['a replay replaces the null version', '!isSame(current)', 'true'],
+  ]),
+  ...createMutants('src/cli/commands/import/key-import.ts', TESTS, [
+    ['deletions need no flag', 'run.options.delete !== true', 'false'],
+    ['any 404 counts as a deletion', " && error.code === 'NoSuchVersion'", ''],
+    ['a gap does not stop the key', 'if (isBlocked) throw', 'if (false) throw'],
+  ]),
+];

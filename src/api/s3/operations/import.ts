@@ -1,0 +1,195 @@
+/**
+ * The operations of `dht import`, which write versions with the IDs, ETags and times that another store gave them. All
+ * require s3:ImportObject. Source: docs/internals/import.md.
+ */
+import type { ImportStateJson, StoredVersionJson } from '../../../common/domain/import-state.ts';
+import { ModelError } from '../../../common/domain/model-error.ts';
+import type { Authorization } from '../../../model/access/decision.ts';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
+import { getImportOrigin, type Version } from '../../../model/records/object-version.ts';
+import { checkImportedRetention, requireUnedited } from '../../../model/transaction/import-rules.ts';
+import type { Precondition } from '../../../model/transaction/guards.ts';
+import type { ImportedIdentity } from '../../../model/transaction/plans.ts';
+import type { Upload } from '../../../model/uploads/upload-records.ts';
+import { S3Error } from '../../http/s3-error.ts';
+import {
+  parseChecksumHeader,
+  parseChecksumTrailer,
+  parseChecksumType,
+  parseExpectedChecksum,
+} from '../checksum-headers.ts';
+import { parseIsoDate } from '../dates.ts';
+import { parseCustomerKey, parseEncryptionRequest } from '../encryption-headers.ts';
+import { parseLockHeaders, parseObjectHeaders } from '../object-headers.ts';
+import { checkVersionId, parseVersionId, updateProtection } from '../object-version.ts';
+import { invalidArgument, type S3Request } from '../s3-request.ts';
+import { checkTags, parseTagQuery, TAGS_HEADER } from '../tag-document.ts';
+import { parseXmlBody, withUploadBody } from '../upload-body.ts';
+import { MAX_COMPLETION_BYTES, parseObjectSize, parseParts } from './complete-multipart-upload.ts';
+import { MAX_PUT_BYTES } from './put-object.ts';
+
+const TIME_HEADER = 'x-amz-dht-last-modified';
+const ETAG_HEADER = 'x-amz-dht-etag';
+/** The clock skew that Signature Version 4 tolerates. */
+const MAX_FUTURE_MS = 15 * 60_000;
+
+const IS_UNEDITED: Precondition = {
+  id: 'unedited',
+  holds(version) {
+    if (version !== null) requireUnedited(version);
+    return true;
+  },
+};
+
+export async function getImportState(request: S3Request, authz: Authorization): Promise<void> {
+  const [version, current] = await Promise.all([
+    findStored(request, authz, requireVersionId(request)),
+    findStored(request, authz, null),
+  ]);
+  const state: ImportStateJson = { version: version && toJson(version), current: current && toJson(current) };
+  request.respond(200, ['content-type', 'application/json'], Buffer.from(JSON.stringify(state)));
+}
+
+export async function importObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
+  const imported = { ...parseIdentity(request), etag: parseEtag(request) };
+  const object = { ...(await parseObjectHeaders(request, authz, bucket)), encryption: parseEncryptionRequest(request) };
+  const { isClientWaiting } = request.exchange;
+  const result = await withUploadBody(request, MAX_PUT_BYTES, parseExpectedChecksum(request, null), (body) =>
+    writeOnce(request, authz, imported, (precondition) =>
+      request.store.objects.put(authz, { ...object, body, imported, precondition, isClientWaiting }),
+    ),
+  );
+  if (result !== null) request.respond(200, ['x-amz-version-id', imported.versionId]);
+}
+
+export async function importDeleteMarker(request: S3Request, authz: Authorization): Promise<void> {
+  const imported = parseIdentity(request);
+  const { isClientWaiting } = request.exchange;
+  await writeOnce(request, authz, imported, (precondition) =>
+    request.store.objects.delete(authz, { imported, precondition, isClientWaiting }),
+  );
+  request.respond(200, ['x-amz-version-id', imported.versionId, 'x-amz-delete-marker', 'true']);
+}
+
+export async function completeImportUpload(request: S3Request, authz: Authorization): Promise<void> {
+  const imported = { ...parseIdentity(request), etag: parseEtag(request) };
+  const document = await request.readBody(MAX_COMPLETION_BYTES, parseChecksumTrailer(request));
+  await request.exchange.runBulkWrite('parts', async () => {
+    const completion = {
+      parts: parseParts(await parseXmlBody(request, document, 'CompleteMultipartUpload')),
+      size: parseObjectSize(request),
+      checksum: parseChecksumHeader(request),
+      checksumType: parseChecksumType(request),
+      customerKey: parseCustomerKey(request),
+      isClientWaiting: request.exchange.isClientWaiting,
+      imported,
+    };
+    await writeOnce(request, authz, imported, async (precondition) => {
+      const { id } = await getImportUpload(request, authz);
+      await request.store.uploads.complete(authz, id, { ...completion, precondition });
+    });
+  });
+  request.respond(200, ['x-amz-version-id', imported.versionId]);
+}
+
+export async function abortImportUpload(request: S3Request, authz: Authorization): Promise<void> {
+  await request.exchange.runBulkWrite('parts', async () => {
+    await request.store.uploads.abort(await getImportUpload(request, authz));
+  });
+  request.respond(204);
+}
+
+/** Replaces the tags, retention and legal hold of an imported version. */
+export async function importProtection(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
+  requireVersionId(request);
+  const tags = parseTagQuery(request.header(TAGS_HEADER) ?? '');
+  checkTags(tags);
+  const lock = parseLockHeaders(request, bucket, true);
+  await updateProtection(request, authz, bucket, {
+    event: 'ObjectTagging:Put',
+    change: (version) => {
+      requireUnedited(version);
+      checkImportedRetention(version.protection.retention, lock.retention, request.exchange.wallNow());
+      return { tags, ...lock, origin: 'imported' };
+    },
+  });
+}
+
+export async function deleteImportedVersion(request: S3Request, authz: Authorization): Promise<void> {
+  const versionId = requireVersionId(request);
+  await request.store.objects.deleteVersion(authz, versionId, { precondition: IS_UNEDITED, bypassesGovernance: false });
+  request.respond(204);
+}
+
+/** Runs a write that succeeds without effect if an earlier request has imported the same version. */
+async function writeOnce(
+  request: S3Request,
+  authz: Authorization,
+  imported: ImportedIdentity & { readonly etag?: string },
+  write: (precondition: Precondition) => Promise<unknown>,
+): Promise<void> {
+  const isSame = (version: Version | null): boolean =>
+    version?.id === imported.versionId &&
+    getImportOrigin(version) !== null &&
+    version.modifiedMs === imported.modifiedMs &&
+    (version.kind === 'object' ? version.content.etag : undefined) === imported.etag;
+  try {
+    // Without the precondition, a replayed null version would replace itself and undo later changes of its tags.
+    await write({ id: 'import', holds: (current) => !isSame(current) });
+  } catch (error) {
+    const mayBeReplay =
+      error instanceof ModelError && /^(?:OperationAborted|PreconditionFailed|NoSuchUpload)$/.test(error.code);
+    if (!mayBeReplay || !isSame(await findStored(request, authz, imported.versionId))) throw error;
+  }
+}
+
+async function findStored({ store }: S3Request, authz: Authorization, id: string | null): Promise<Version | null> {
+  try {
+    const found = await store.reader.find(authz, id);
+    return found.kind === 'found' ? found.version : found.marker;
+  } catch (error) {
+    // A key without imported versions rejects an ID of an unknown form.
+    if (error instanceof ModelError && error.code === 'InvalidArgument') return null;
+    throw error;
+  }
+}
+
+async function getImportUpload({ store, query }: S3Request, authz: Authorization): Promise<Upload> {
+  const upload = await store.uploads.get(authz, query.get('dht-import-upload') ?? '');
+  if (upload.protection.origin === undefined)
+    throw new S3Error('InvalidRequest', 'The multipart upload does not belong to an import.');
+  return upload;
+}
+
+function toJson(version: Version): StoredVersionJson {
+  const identity = { origin: getImportOrigin(version) ?? 'client', modifiedMs: version.modifiedMs } as const;
+  if (version.kind !== 'object') return { ...identity, object: null };
+  const { tags, retention, legalHold } = version.protection;
+  return {
+    ...identity,
+    object: { etag: version.content.etag, size: version.content.size, tags, retention, legalHold },
+  };
+}
+
+function requireVersionId(request: S3Request): string {
+  const versionId = parseVersionId(request);
+  if (versionId === null) throw invalidArgument('versionId', '', 'versionId is required.');
+  return versionId;
+}
+
+function parseIdentity(request: S3Request): ImportedIdentity {
+  const versionId = requireVersionId(request);
+  const time = request.header(TIME_HEADER) ?? '';
+  const modifiedMs = parseIsoDate(time);
+  if (modifiedMs === null || modifiedMs < 0 || modifiedMs > request.exchange.wallNow() + MAX_FUTURE_MS)
+    throw invalidArgument(TIME_HEADER, time, `${TIME_HEADER} must be an ISO 8601 time between 1970 and now.`);
+  const previousId = checkVersionId(request.header('x-amz-dht-previous-version-id'));
+  if (previousId === versionId) throw invalidArgument('versionId', versionId, 'A version cannot follow itself.');
+  return { versionId, modifiedMs, previousId };
+}
+
+function parseEtag(request: S3Request): string {
+  const etag = request.header(ETAG_HEADER) ?? '';
+  if (/^[\w.:+/=-]{1,128}$/.test(etag)) return etag;
+  throw invalidArgument(ETAG_HEADER, etag, `${ETAG_HEADER} must have 1 to 128 letters, digits or _ . : + / = -.`);
+}

@@ -1,0 +1,65 @@
+/** `dht import`: copies buckets with their history from another S3 server. See docs/internals/import.md. */
+import type { Command } from 'commander';
+import type { CommandContext } from './command-context.ts';
+import {
+  parseBaseUrl,
+  resolveCustomerKeys,
+  resolveGatewayToken,
+  resolveGatewayUrls,
+  resolveSourceKey,
+} from './connection-settings.ts';
+import { createUsageError } from './exit-code.ts';
+import { importBuckets } from './import/bucket-import.ts';
+import { Endpoint } from './import/endpoint.ts';
+import { ImportReport } from './import/report.ts';
+import type { ImportOptions, ImportRun } from './import/run.ts';
+import { collectValues, createIntegerParser, parseNonEmpty } from './option-parsers.ts';
+
+interface ImportFlags extends ImportOptions {
+  readonly from?: string;
+  readonly fromKeyFile?: string;
+  readonly fromRegion: string;
+  readonly sseCKeyFile?: string;
+}
+
+export function registerImportCommand(program: Command, context: CommandContext): void {
+  program
+    .command('import')
+    .summary('copy buckets with their history from MinIO or another S3 server')
+    .description(
+      'Copy buckets with their settings and all versions from MinIO or another S3 server. Run it again to resume or ' +
+        'to copy later changes. Requires the admin role. Repeat --url to use several gateways.',
+    )
+    .option('--from <url>', 'S3 endpoint of the source')
+    .option('--from-key-file <file>', "file with the source's ACCESS_KEY:SECRET_KEY (or env: DHT_IMPORT_KEY)")
+    .option('--from-region <region>', 'region of the source', parseNonEmpty, 'us-east-1')
+    .option('--bucket <name>', 'import only this bucket; may be repeated', collectValues)
+    .option('--sse-c-key-file <file>', 'file with the SSE-C keys of the source, one per line in base64')
+    .option('--concurrency <count>', 'number of keys to copy at once', createIntegerParser(1, 256), 16)
+    .option('--no-lifecycle', 'do not copy lifecycle rules yet; use it until the last run')
+    .option('--delete', 'delete imported versions that the source no longer has')
+    .option('--verify-data', 'also compare the bytes of versions that an earlier run copied')
+    .option('--dry-run', 'print what would change')
+    .action(async (flags: ImportFlags) => {
+      const report = new ImportReport(context, flags.dryRun === true);
+      const run = await prepareRun(context, flags, report);
+      await report.track(() => importBuckets(run));
+    });
+}
+
+async function prepareRun(context: CommandContext, flags: ImportFlags, report: ImportReport): Promise<ImportRun> {
+  if (flags.from === undefined) throw createUsageError('--from is required');
+  const from = parseBaseUrl({ value: flags.from, source: '--from' });
+  const gateways = resolveGatewayUrls(context);
+  if (gateways.includes(from)) throw createUsageError('--from is the URL of this cluster; set --url or DHT_URL');
+  const key = await resolveSourceKey(context, flags.fromKeyFile);
+  return {
+    clock: context.deps.clock,
+    source: new Endpoint(context.deps, 'source', [from], { key, region: flags.fromRegion }),
+    target: new Endpoint(context.deps, 'dht', gateways, { token: await resolveGatewayToken(context) }),
+    customerKeys: await resolveCustomerKeys(context, flags.sseCKeyFile),
+    kmsKeys: new Set(),
+    options: flags,
+    report,
+  };
+}

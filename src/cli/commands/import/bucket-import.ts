@@ -1,0 +1,148 @@
+/** Imports buckets one after another, and the keys of each concurrently. */
+import { getChildText, parseXml } from '../../../common/s3-client/xml-response.ts';
+import { CommandFailure, EXIT } from '../exit-code.ts';
+import { applySetting, copyQuota, copySetting, readSetting, reportUnportableSettings } from './bucket-settings.ts';
+import { ImportError, isResponse } from './endpoint.ts';
+import { importKey, reconcileDeletion, toSubject } from './key-import.ts';
+import { listHistories, listUploads, listVersions } from './listing.ts';
+import { attempt, retry, type ImportRun } from './run.ts';
+import type { SourceBucket } from './source-object.ts';
+
+/**
+ * Applied after the objects. Default encryption would encrypt versions that are not encrypted in the source, and a
+ * policy would let clients read an old version while it is still the current one.
+ */
+const LATE_SETTINGS = ['tagging', 'cors', 'encryption', 'ownershipControls', 'publicAccessBlock', 'policy'];
+
+export async function importBuckets(run: ImportRun): Promise<void> {
+  for (const bucket of await findBuckets(run)) {
+    run.report.position = bucket;
+    await attempt(run, { bucket }, () => importBucket(run, bucket));
+  }
+}
+
+/** Also checks both credentials, so that a wrong URL or key fails at once and changes nothing. */
+async function findBuckets({ source, target, options }: ImportRun): Promise<readonly string[]> {
+  try {
+    await target.send('GET', { path: 'v1/kms/keys', query: { limit: '1' } }).catch((error: unknown) => {
+      if (isResponse(error, 401, 403)) throw new ImportError('an import requires the admin role; set DHT_TOKEN');
+      if (!isResponse(error, 400, 404, 409, 501)) throw error;
+    });
+    if (options.bucket !== undefined) return [...new Set(options.bucket)];
+    const root = await source.sendForXml('ListAllMyBucketsResult', 'GET', { path: '' });
+    const buckets = root.children.find(({ name }) => name === 'Buckets')?.children ?? [];
+    return buckets.map((bucket) => getChildText(bucket, 'Name'));
+  } catch (error) {
+    if (!(error instanceof ImportError)) throw error;
+    throw new CommandFailure(error.isTransient ? EXIT.UNAVAILABLE : EXIT.ERROR, error.message);
+  }
+}
+
+async function importBucket(run: ImportRun, name: string): Promise<void> {
+  const { report, options } = run;
+  const { bucket, isInTarget } = await prepareBucket(run, name);
+  report.totals.buckets++;
+  const failedBefore = report.totals.failed;
+  let presentCount = 0;
+  await forEach(run, listHistories(run, name), async (history) => {
+    report.position = `${name}/${history.key}`;
+    const count = await importKey(run, bucket, history);
+    presentCount += count;
+  });
+  // Lifecycle rules would mistake an old version for the current one, and a quota would reject the rest.
+  const isIncomplete = report.totals.failed > failedBefore;
+  report.position = name;
+  if (options.dryRun !== true) await abortLeftoverUploads(run, name);
+  if (isInTarget) await reconcileDeletions(run, bucket, presentCount);
+  for (const setting of LATE_SETTINGS) await copySetting(run, name, setting);
+  await copyQuota(run, name, isIncomplete);
+  if (options.lifecycle) await copySetting(run, name, 'lifecycle', isIncomplete);
+  await reportUnportableSettings(run, name);
+}
+
+/** Creates the bucket with the settings that its versions need. Imported versions get no default retention. */
+async function prepareBucket(run: ImportRun, name: string): Promise<{ bucket: SourceBucket; isInTarget: boolean }> {
+  const { source, target, options, report } = run;
+  if (!/^[\w.-]+$/.test(name)) throw new ImportError('invalid bucket name');
+  await retry(run, () => source.send('GET', { path: name, query: { 'max-keys': '1' } }));
+  const versioning = await readSetting(run, source, name, 'versioning');
+  const lock = await readSetting(run, source, name, 'object-lock');
+  const isInTarget = await retry(run, () => hasBucket(run, name));
+  if (!isInTarget) report.preview('create', { bucket: name });
+  if (!isInTarget && options.dryRun !== true) await retry(run, () => target.send('PUT', { path: name }));
+  if (versioning !== null) await copyVersioning(run, name, versioning);
+  if (lock !== null)
+    await attempt(run, { bucket: name, setting: 'object-lock' }, () => applySetting(run, name, 'object-lock', lock));
+  return { bucket: { name, isVersioned: versioning !== null, hasObjectLock: lock !== null }, isInTarget };
+}
+
+async function copyVersioning(run: ImportRun, bucket: string, document: Buffer): Promise<void> {
+  const root = parseXml(document);
+  const status = root !== null && getChildText(root, 'Status') === 'Enabled' ? 'Enabled' : 'Suspended';
+  const body = Buffer.from(`<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`);
+  const subject = { bucket, setting: 'versioning' };
+  await attempt(run, subject, () => applySetting(run, bucket, 'versioning', body));
+  if (/<ExcludedPrefixes>|<ExcludeFolders>true|<MfaDelete>Enabled/.test(document.toString()))
+    run.report.addProblem(subject, 'dht supports neither excluded prefixes and folders nor MFA delete');
+}
+
+async function hasBucket({ target }: ImportRun, name: string): Promise<boolean> {
+  try {
+    await target.send('GET', { path: name, query: { location: '' } });
+    return true;
+  } catch (error) {
+    if (isResponse(error, 404)) return false;
+    throw error;
+  }
+}
+
+/** Aborts the uploads that this or an interrupted run left open. dht refuses to abort those of clients this way. */
+async function abortLeftoverUploads(run: ImportRun, bucket: string): Promise<void> {
+  await forEach(run, listUploads(run, bucket), async ({ key, id }) => {
+    const message = { path: `${bucket}/${key}`, query: { 'dht-import-upload': id } };
+    await retry(run, () => run.target.send('DELETE', message)).catch((error: unknown) => {
+      if (!isResponse(error, 400, 404)) throw error;
+    });
+  });
+}
+
+/** Looks for versions that the source has deleted, unless the number of versions in dht shows that there are none. */
+async function reconcileDeletions(run: ImportRun, bucket: SourceBucket, presentCount: number): Promise<void> {
+  if (run.options.dryRun !== true) {
+    let storedCount = 0;
+    const stored = listVersions(run, run.target, bucket.name);
+    while (storedCount <= presentCount && (await stored.next()).done !== true) storedCount++;
+    if (storedCount === presentCount) return;
+  }
+  await forEach(run, holdBackLast(listVersions(run, run.target, bucket.name)), async (listed) => {
+    await attempt(run, toSubject(listed), () => reconcileDeletion(run, bucket, listed));
+  });
+}
+
+/** Delays each item until the next is listed: the last version of a page is the marker for the next page. */
+async function* holdBackLast<T>(items: AsyncIterable<T>): AsyncGenerator<T> {
+  const held: T[] = [];
+  for await (const item of items) yield* held.splice(0, 1, item);
+  yield* held;
+}
+
+/** Visits items concurrently. After an error, it waits for the visits in flight and starts no more. */
+async function forEach<T>(
+  { options }: ImportRun,
+  items: AsyncIterable<T>,
+  visit: (item: T) => Promise<void>,
+): Promise<void> {
+  const iterator = items[Symbol.asyncIterator]();
+  const errors: unknown[] = [];
+  const work = async (): Promise<void> => {
+    while (errors.length === 0) {
+      const step = await iterator.next();
+      if (step.done === true) return;
+      await visit(step.value);
+    }
+  };
+  await Promise.all(
+    Array.from({ length: options.concurrency }, () => work().catch((error: unknown) => errors.push(error))),
+  );
+  if (errors.length > 0) throw errors[0];
+}

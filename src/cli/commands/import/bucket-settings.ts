@@ -1,0 +1,154 @@
+/** Copies the settings of a bucket. A setting that dht already has is never replaced. */
+import { z } from 'zod';
+import { getChildText, parseXml, type XmlElement } from '../../../common/s3-client/xml-response.ts';
+import { ImportError, isResponse, type Endpoint } from './endpoint.ts';
+import { attempt, ensureKmsKey, retry, type ImportRun } from './run.ts';
+
+/** These are only reported, because they name resources of the source or have no equivalent. */
+const UNPORTABLE_SETTINGS = {
+  notification: 'register its targets in dht, and then configure the notifications again',
+  replication: 'configure it again with "dht replication"',
+  website: 'dht does not host websites',
+  logging: "use dht's audit log instead",
+};
+
+const minioQuotaSchema = z.object({ quota: z.number().default(0), size: z.number().default(0) });
+const quotaSchema = z.object({ bytes: z.number().nullable() });
+
+/** Returns the document of a bucket subresource, or null if it is not set. */
+export async function readSetting(
+  run: ImportRun,
+  endpoint: Endpoint,
+  bucket: string,
+  name: string,
+): Promise<Buffer | null> {
+  try {
+    const { body } = await retry(run, () => endpoint.send('GET', { path: bucket, query: { [name]: '' } }));
+    return describe(name, body) === '' ? null : body;
+  } catch (error) {
+    if (isResponse(error, 404, 501)) return null;
+    throw error;
+  }
+}
+
+/** @param document - The source's setting. */
+export async function applySetting(run: ImportRun, bucket: string, name: string, document: Buffer): Promise<void> {
+  const existing = await readSetting(run, run.target, bucket, name);
+  if (existing !== null && describe(name, existing) === describe(name, document)) return;
+  // Object Lock without a default retention is only the precondition for one.
+  const isIncomplete = name === 'object-lock' && existing?.includes('<Rule>') === false;
+  if (existing !== null && !isIncomplete) throw new ImportError('dht has a different setting, which is kept');
+  await change(run, bucket, name, async () => {
+    const keyId = name === 'encryption' ? /<KMSMasterKeyID>([^<]+)</.exec(document.toString())?.[1] : undefined;
+    const body =
+      keyId === undefined ? document : Buffer.from(document.toString().replace(keyId, await ensureKmsKey(run, keyId)));
+    await run.target.send('PUT', { path: bucket, query: { [name]: '' }, body });
+  });
+}
+
+export async function copySetting(run: ImportRun, bucket: string, name: string, isDeferred = false): Promise<void> {
+  await attempt(run, { bucket, setting: name }, async () => {
+    const document = await readSetting(run, run.source, bucket, name);
+    if (document === null) return;
+    if (isDeferred && (await readSetting(run, run.target, bucket, name)) === null) throw createDeferredError();
+    await applySetting(run, bucket, name, document);
+  });
+}
+
+/** Copies MinIO's hard quota. Other servers have no such API. */
+export async function copyQuota(run: ImportRun, bucket: string, isDeferred: boolean): Promise<void> {
+  await attempt(run, { bucket, setting: 'quota' }, async () => {
+    const bytes = await retry(run, () => readMinioQuota(run, bucket));
+    if (bytes === 0) return;
+    const path = `v1/buckets/${bucket}/quota`;
+    const response = await retry(run, () => run.target.send('GET', { path })).catch(ignoreStatus(404));
+    const existing = (response && parseJson(quotaSchema, response.body))?.bytes ?? null;
+    if (existing === bytes) return;
+    if (existing !== null) throw new ImportError('dht has a different setting, which is kept');
+    if (isDeferred) throw createDeferredError();
+    const objects = (response && parseJson(z.object({ objects: z.number() }), response.body))?.objects ?? null;
+    const body = Buffer.from(JSON.stringify({ bytes, objects }));
+    const headers = { 'content-type': 'application/json' };
+    await change(run, bucket, 'quota', () => run.target.send('PUT', { path, headers, body }));
+  });
+}
+
+export async function reportUnportableSettings(run: ImportRun, bucket: string): Promise<void> {
+  for (const [setting, advice] of Object.entries(UNPORTABLE_SETTINGS))
+    await attempt(run, { bucket, setting }, async () => {
+      if ((await readSetting(run, run.source, bucket, setting)) === null) return;
+      if ((await readSetting(run, run.target, bucket, setting)) === null) throw new ImportError(advice);
+    });
+  await attempt(run, { bucket, setting: 'acl' }, async () => {
+    const countGrants = async (endpoint: Endpoint): Promise<number> =>
+      (await readSetting(run, endpoint, bucket, 'acl'))?.toString().match(/<Grant>/g)?.length ?? 0;
+    if ((await countGrants(run.source)) > Math.max(await countGrants(run.target), 1))
+      throw new ImportError('it grants access to other accounts; use a bucket policy instead');
+  });
+}
+
+async function change(run: ImportRun, bucket: string, setting: string, write: () => Promise<unknown>): Promise<void> {
+  run.report.preview('set', { bucket, setting });
+  if (run.options.dryRun !== true) await retry(run, write);
+  run.report.totals.settings++;
+}
+
+/** Returns the limit in bytes, or 0 if there is none. */
+async function readMinioQuota({ source }: ImportRun, bucket: string): Promise<number> {
+  const isMinio = await source.send('GET', { path: 'minio/health/live' }).catch(ignoreStatus(301, 400, 403, 404, 501));
+  if (isMinio === null) return 0;
+  const message = { path: 'minio/admin/v3/get-bucket-quota', query: { bucket } };
+  const response = await source.send('GET', message).catch(ignoreStatus(404, 501));
+  const limits = response && parseJson(minioQuotaSchema, response.body);
+  return limits === null ? 0 : limits.size || limits.quota;
+}
+
+function createDeferredError(): ImportError {
+  return new ImportError('it is applied once all versions of the bucket are imported');
+}
+
+function ignoreStatus(...statuses: readonly number[]): (error: unknown) => null {
+  return (error) => {
+    if (isResponse(error, ...statuses)) return null;
+    throw error;
+  };
+}
+
+function parseJson<T>(schema: z.ZodType<T>, body: Buffer): T | null {
+  try {
+    return schema.parse(JSON.parse(body.toString()));
+  } catch {
+    return null;
+  }
+}
+
+/** Returns a text that is equal for equivalent documents of different servers, and empty for an empty document. */
+function describe(name: string, document: Buffer): string {
+  if (name === 'policy') return describeJson(parseJson(z.unknown(), document));
+  const root = parseXml(document);
+  if (root === null && document.length > 0) throw new ImportError(`the ${name} document is not XML`);
+  // A server that does not know a subresource may list the bucket instead.
+  return root === null || root.name === 'ListBucketResult' ? '' : describeXml(root).toSorted().join();
+}
+
+function describeXml(element: XmlElement): string[] {
+  const { name, children } = element;
+  const text = name === 'KMSMasterKeyID' ? (element.text.split(/[:/]/).at(-1) ?? '') : element.text.trim();
+  if (children.length === 0) {
+    const isDefault = text === '' || text === 'false' || name === 'ID' || (name === 'MfaDelete' && text !== 'Enabled');
+    return isDefault ? [] : [`${name}=${text}`];
+  }
+  if (name === 'Tag') return [`Tag(${getChildText(element, 'Key')}=${getChildText(element, 'Value')})`];
+  const values = children.flatMap(describeXml).toSorted();
+  return name.endsWith('Rule') && values.length > 0 ? [`(${values.join()})`] : values;
+}
+
+/** MinIO returns the actions and resources of a policy in a different order each time. */
+function describeJson(value: unknown): string {
+  if (Array.isArray(value)) return `[${value.map(describeJson).toSorted().join()}]`;
+  if (typeof value !== 'object' || value === null) return JSON.stringify(value);
+  return `{${Object.entries(value)
+    .map(([name, item]) => `${name}:${describeJson(item)}`)
+    .toSorted()
+    .join()}}`;
+}

@@ -1,0 +1,197 @@
+/** Brings one key up to date. It keeps no state: each step starts from what dht has, and so can be repeated. */
+import {
+  importStateSchema,
+  type ImportStateJson,
+  type StoredVersionJson,
+} from '../../../common/domain/import-state.ts';
+import { ImportError, isResponse, type Fields, type Message } from './endpoint.ts';
+import { readOldestFirst, type History, type ListedVersion } from './listing.ts';
+import type { Subject } from './report.ts';
+import { attempt, retry, type ImportRun } from './run.ts';
+import {
+  addressVersion,
+  isEncrypted,
+  pickMetadata,
+  readSourceObject,
+  toProtectionHeaders,
+  type SourceBucket,
+  type SourceObject,
+} from './source-object.ts';
+import { copyData, digestDownload, verifyData } from './transfer.ts';
+
+/** Returns the number of the source's versions that dht has. */
+export async function importKey(run: ImportRun, bucket: SourceBucket, history: History): Promise<number> {
+  let presentCount = 0;
+  let previousId: string | null = null;
+  // Once a newer version is imported, an older one can no longer be, so a gap stops the key.
+  let isBlocked = false;
+  await attempt(run, { bucket: bucket.name, key: history.key }, async () => {
+    for await (const listed of readOldestFirst(run, history)) {
+      const version = new VersionImport(run, bucket, listed, previousId);
+      await attempt(run, toSubject(listed), () => version.run(isBlocked));
+      isBlocked ||= !version.isPresent && !version.isSuperseded;
+      if (!version.isPresent) continue;
+      presentCount++;
+      previousId = listed.versionId;
+    }
+  });
+  return presentCount;
+}
+
+/** Reports a version that was imported and that the source no longer has or, with `--delete`, deletes it. */
+export async function reconcileDeletion(run: ImportRun, bucket: SourceBucket, listed: ListedVersion): Promise<void> {
+  const { version } = await retry(run, () => readState(run, listed));
+  if (version === null || version.origin === 'client' || (await retry(run, () => isInSource(run, bucket, listed))))
+    return;
+  if (version.origin === 'edited') throw new ImportError('the source deleted it, but a client has changed it in dht');
+  if (run.options.delete !== true) throw new ImportError('the source deleted it; pass --delete to delete it in dht');
+  run.report.preview('delete', toSubject(listed));
+  if (run.options.dryRun !== true) await retry(run, () => run.target.send('DELETE', addressImport(listed)));
+  run.report.totals.deleted++;
+}
+
+export function toSubject({ bucket, key, versionId }: ListedVersion): Subject {
+  return { bucket, key, versionId };
+}
+
+class VersionImport {
+  /** dht has the version, although its tags or lock may be out of date. */
+  isPresent = false;
+  /** dht has a newer version of the source, so this one can never be added. */
+  isSuperseded = false;
+  readonly #run: ImportRun;
+  readonly #bucket: SourceBucket;
+  readonly #listed: ListedVersion;
+  readonly #previousId: string | null;
+  #hasWritten = false;
+  /** Of the parts that this run copied. */
+  #digests: readonly string[] | null = null;
+
+  constructor(run: ImportRun, bucket: SourceBucket, listed: ListedVersion, previousId: string | null) {
+    this.#run = run;
+    this.#bucket = bucket;
+    this.#listed = listed;
+    this.#previousId = previousId;
+  }
+
+  async run(isBlocked: boolean): Promise<void> {
+    const run = this.#run;
+    const { object, isUpdated } = await retry(run, () => this.#synchronize(isBlocked));
+    if (object !== null && !(this.#hasWritten && run.options.dryRun === true)) await this.#verify(object);
+    run.report.totals[this.#hasWritten ? 'copied' : isUpdated ? 'updated' : 'unchanged']++;
+  }
+
+  async #synchronize(isBlocked: boolean): Promise<{ object: SourceObject | null; isUpdated: boolean }> {
+    const listed = this.#listed;
+    const state = await readState(this.#run, listed);
+    const { version } = state;
+    // Even if the source cannot be read below, newer versions may follow this one.
+    this.isPresent = version !== null && version.origin !== 'client' && version.modifiedMs === listed.modifiedMs;
+    const object = listed.isMarker ? null : await readSourceObject(this.#run, this.#bucket, listed);
+    this.isPresent &&= version?.object?.etag === object?.etag;
+    if (version !== null && this.isPresent)
+      return { object, isUpdated: object !== null && (await this.#updateProtection(object, version)) };
+    this.#checkWritable(state, isBlocked);
+    await this.#write(object);
+    this.isPresent = true;
+    return { object, isUpdated: false };
+  }
+
+  /** dht enforces all this when it commits. Checking first saves the transfer, and lets a dry run report it. */
+  #checkWritable({ version, current }: ImportStateJson, isBlocked: boolean): void {
+    const { versionId, modifiedMs } = this.#listed;
+    if (current?.origin === 'client' || (version !== null && version.origin !== 'imported'))
+      throw new ImportError('a client has written to this key in dht, and that is kept');
+    if (version !== null && versionId !== 'null') throw new ImportError('dht has a different version with this ID');
+    if (isBlocked) throw new ImportError('an older version of this key has to be imported first');
+    this.isSuperseded = current !== null && current.modifiedMs > modifiedMs;
+    // Only the predecessor's ID can tell that a source's times are out of order, and dht checks that.
+    if (this.isSuperseded && this.#previousId === null)
+      throw new ImportError('a newer version of this key was already imported');
+  }
+
+  async #write(object: SourceObject | null): Promise<void> {
+    const run = this.#run;
+    const listed = this.#listed;
+    this.#hasWritten = true;
+    run.report.preview('copy', toSubject(listed));
+    if (run.options.dryRun === true) return void (run.report.totals.bytes += object?.size ?? 0);
+    const headers: Fields = {
+      'x-amz-dht-last-modified': new Date(listed.modifiedMs).toISOString(),
+      ...(this.#previousId !== null && { 'x-amz-dht-previous-version-id': this.#previousId }),
+    };
+    if (object === null) await run.target.send('POST', { ...addressImport(listed), headers });
+    else this.#digests = await copyData(run, object, headers);
+  }
+
+  async #updateProtection(object: SourceObject, stored: StoredVersionJson): Promise<boolean> {
+    if (hasSameProtection(object, stored)) return false;
+    if (stored.origin === 'edited')
+      throw new ImportError('its tags or lock differ, and a client has changed them in dht, which is kept');
+    const run = this.#run;
+    run.report.preview('update', toSubject(object));
+    const message = {
+      ...addressImport(object, 'dht-import-protection'),
+      headers: toProtectionHeaders(object.protection),
+    };
+    if (run.options.dryRun !== true) await run.target.send('PUT', message);
+    return true;
+  }
+
+  /** Compares what a client of dht gets with what the source returned. */
+  async #verify(object: SourceObject): Promise<void> {
+    const run = this.#run;
+    const request = { ...object.request, query: { versionId: object.versionId } };
+    const { headers } = await retry(run, () => run.target.send('HEAD', request));
+    const [expected, actual] = [pickMetadata(object.headers), pickMetadata(headers)];
+    const normalize = (value = ''): string => value.replaceAll(/\s*,\s*/g, ',');
+    const differences = Object.keys(expected).filter((name) => normalize(expected[name]) !== normalize(actual[name]));
+    if (headers.get('content-length') !== String(object.size)) differences.push('size');
+    if (headers.get('etag') !== `"${object.etag}"`) differences.push('ETag');
+    if (isEncrypted(object.headers) && !isEncrypted(headers)) differences.push('encryption');
+    if (this.#hasWritten) {
+      const { version } = await retry(run, () => readState(run, object));
+      if (version?.modifiedMs !== object.modifiedMs) differences.push('time');
+      else if (!hasSameProtection(object, version)) differences.push('tags or lock');
+    }
+    if (differences.length > 0) throw new ImportError(`verification failed: ${differences.join(', ')}`);
+    if (this.#digests === null && !this.#hasWritten && run.options.verifyData !== true) return;
+    const digests = this.#digests ?? [await retry(run, () => digestDownload(run.source, object.request))];
+    await verifyData(run, object, digests);
+  }
+}
+
+function hasSameProtection({ protection }: SourceObject, { object }: StoredVersionJson): boolean {
+  return (
+    object !== null && JSON.stringify(toProtectionHeaders(protection)) === JSON.stringify(toProtectionHeaders(object))
+  );
+}
+
+function addressImport({ bucket, key, versionId }: ListedVersion, subresource = 'dht-import'): Message {
+  return { path: `${bucket}/${key}`, query: { [subresource]: '', versionId } };
+}
+
+async function readState({ target, options }: ImportRun, listed: ListedVersion): Promise<ImportStateJson> {
+  try {
+    return importStateSchema.parse(JSON.parse((await target.send('GET', addressImport(listed))).body.toString()));
+  } catch (error) {
+    if (!(error instanceof ImportError)) throw new ImportError('dht: this release does not support imports');
+    if (options.dryRun === true && error.code === 'NoSuchBucket') return { version: null, current: null };
+    throw error;
+  }
+}
+
+/** Only an S3 error that names the key or version counts as absence: a bare 404 may come from a proxy. */
+async function isInSource({ source }: ImportRun, bucket: SourceBucket, listed: ListedVersion): Promise<boolean> {
+  try {
+    (await source.download({ ...addressVersion(bucket, listed), headers: { range: 'bytes=0-0' } })).body.cancel();
+    return true;
+  } catch (error) {
+    if (isResponse(error, 404) && error.code === 'NoSuchVersion') return false;
+    // Some servers answer a request for a delete marker with NoSuchKey too.
+    if (isResponse(error, 404) && error.code === 'NoSuchKey') return error.isDeleteMarker;
+    // An SSE-C object, a delete marker, or an empty object.
+    if (isResponse(error, 400, 405, 416)) return true;
+    throw error;
+  }
+}

@@ -1,0 +1,158 @@
+/** Lists versions in the order of an import, oldest first, in bounded memory. */
+import { getChildText, type XmlElement } from '../../../common/s3-client/xml-response.ts';
+import { ImportError, isResponse, type Endpoint, type Fields } from './endpoint.ts';
+import { retry, type ImportRun } from './run.ts';
+
+export interface ListedVersion {
+  readonly bucket: string;
+  readonly key: string;
+  /** "null" for an unversioned object. */
+  readonly versionId: string;
+  readonly isMarker: boolean;
+  /** Unix milliseconds. A listing is more precise than the Last-Modified header. */
+  readonly modifiedMs: number;
+  readonly size: number;
+  /** Without quotes. */
+  readonly etag: string;
+}
+
+/** The versions of one key. S3 lists them newest first, so all but the oldest window have to be listed again. */
+export interface History {
+  readonly bucket: string;
+  readonly key: string;
+  /** The ID of the last version of each earlier window, in listing order. */
+  readonly boundaries: string[];
+  /** Newest first. */
+  window: ListedVersion[];
+}
+
+export const WINDOW_VERSIONS = 250;
+/** A source may return empty pages, but not forever. */
+const MAX_EMPTY_PAGES = 10_000;
+
+export async function* listHistories(run: ImportRun, bucket: string): AsyncGenerator<History> {
+  let history = null as History | null;
+  for await (const version of listVersions(run, run.source, bucket)) {
+    if (history?.key !== version.key) {
+      if (history !== null) yield history;
+      history = { bucket, key: version.key, boundaries: [], window: [] };
+    }
+    const last = history.window[WINDOW_VERSIONS - 1];
+    if (last !== undefined) {
+      history.boundaries.push(last.versionId);
+      history.window = [];
+    }
+    history.window.push(version);
+  }
+  if (history !== null) yield history;
+}
+
+export async function* readOldestFirst(run: ImportRun, history: History): AsyncGenerator<ListedVersion> {
+  yield* history.window.toReversed();
+  for (let index = history.boundaries.length - 1; index >= 0; index--)
+    yield* (await relistWindow(run, history, index)).toReversed();
+}
+
+async function relistWindow(
+  run: ImportRun,
+  { bucket, key, boundaries }: History,
+  index: number,
+): Promise<ListedVersion[]> {
+  const after = boundaries[index - 1];
+  const start = after === undefined ? {} : { 'key-marker': key, 'version-id-marker': after };
+  const window: ListedVersion[] = [];
+  for await (const version of listVersions(run, run.source, bucket, { prefix: key, ...start })) {
+    // The newest window grows while clients write to the source.
+    if (version.key !== key || window.push(version) > 10 * WINDOW_VERSIONS) break;
+    if (version.versionId === boundaries[index]) return window;
+  }
+  throw new ImportError('its versions changed in the source during the import; run the command again');
+}
+
+/** Yields versions and delete markers by key, and then newest first. */
+export async function* listVersions(
+  run: ImportRun,
+  endpoint: Endpoint,
+  bucket: string,
+  filter: Fields = {},
+): AsyncGenerator<ListedVersion> {
+  const pages = listPages(run, endpoint, 'ListVersionsResult', bucket, { versions: '', ...filter }, (page) => ({
+    'key-marker': decodeKey(page, getChildText(page, 'NextKeyMarker')),
+    'version-id-marker': getChildText(page, 'NextVersionIdMarker'),
+  }));
+  let hasPages = false;
+  try {
+    for await (const page of pages) {
+      hasPages = true;
+      yield* parseEntries(bucket, page);
+    }
+  } catch (error) {
+    // Some servers have no versioning at all.
+    if (hasPages || !isResponse(error, 501)) throw error;
+    const next = (page: XmlElement): Fields => ({ 'continuation-token': getChildText(page, 'NextContinuationToken') });
+    for await (const page of listPages(run, endpoint, 'ListBucketResult', bucket, { 'list-type': '2' }, next))
+      yield* parseEntries(bucket, page);
+  }
+}
+
+/** Yields the incomplete multipart uploads in dht. */
+export async function* listUploads(run: ImportRun, bucket: string): AsyncGenerator<{ key: string; id: string }> {
+  const pages = listPages(run, run.target, 'ListMultipartUploadsResult', bucket, { uploads: '' }, (page) => ({
+    'key-marker': decodeKey(page, getChildText(page, 'NextKeyMarker')),
+    'upload-id-marker': getChildText(page, 'NextUploadIdMarker'),
+  }));
+  for await (const page of pages)
+    for (const upload of page.children.filter(({ name }) => name === 'Upload'))
+      yield { key: decodeKey(page, getChildText(upload, 'Key')), id: getChildText(upload, 'UploadId') };
+}
+
+export function unquote(etag: string): string {
+  return etag.replace(/^"(.*)"$/, '$1');
+}
+
+async function* listPages(
+  run: ImportRun,
+  endpoint: Endpoint,
+  rootName: string,
+  bucket: string,
+  filter: Fields,
+  getMarkers: (page: XmlElement) => Fields,
+): AsyncGenerator<XmlElement> {
+  let markers: Fields = {};
+  for (let emptyPages = 0; ;) {
+    const fields = Object.entries({ ...filter, ...markers, 'encoding-type': 'url' });
+    const query = Object.fromEntries(fields.filter(([name, value]) => value !== '' || !name.endsWith('-marker')));
+    const page = await retry(run, () => endpoint.sendForXml(rootName, 'GET', { path: bucket, query }));
+    yield page;
+    if (getChildText(page, 'IsTruncated') !== 'true') return;
+    const next = getMarkers(page);
+    emptyPages = page.children.some((entry) => getChildText(entry, 'Key') !== '') ? 0 : emptyPages + 1;
+    const isStuck = Object.values(next)[0] === '' || JSON.stringify(next) === JSON.stringify(markers);
+    if (isStuck || emptyPages > MAX_EMPTY_PAGES) throw new ImportError('the listing does not advance');
+    markers = next;
+  }
+}
+
+function parseEntries(bucket: string, page: XmlElement): ListedVersion[] {
+  return page.children
+    .filter(({ name }) => ['Version', 'DeleteMarker', 'Contents'].includes(name))
+    .map((entry) => {
+      const key = decodeKey(page, getChildText(entry, 'Key'));
+      const modifiedMs = Date.parse(getChildText(entry, 'LastModified'));
+      const size = Number(getChildText(entry, 'Size'));
+      if (key === '' || Number.isNaN(modifiedMs) || !Number.isSafeInteger(size))
+        throw new ImportError('the listing has an entry without a key, time or size');
+      const versionId = getChildText(entry, 'VersionId') || 'null';
+      const etag = unquote(getChildText(entry, 'ETag'));
+      return { bucket, key, versionId, isMarker: entry.name === 'DeleteMarker', modifiedMs, size, etag };
+    });
+}
+
+function decodeKey(page: XmlElement, key: string): string {
+  if (getChildText(page, 'EncodingType') !== 'url') return key;
+  try {
+    return decodeURIComponent(key.replaceAll('+', ' '));
+  } catch {
+    throw new ImportError(`the listing has a key that is not UTF-8: ${key}`);
+  }
+}

@@ -1,0 +1,74 @@
+/** The progress and the result of an import. */
+import type { CommandContext } from '../command-context.ts';
+import { EXIT, ReportedFailure } from '../exit-code.ts';
+import { formatBytes, printNotice, printResult } from '../output.ts';
+
+export interface Subject {
+  readonly bucket?: string;
+  readonly key?: string;
+  readonly versionId?: string;
+  /** A bucket setting, or anything else that is not an object. */
+  readonly setting?: string;
+}
+
+const PROGRESS_INTERVAL_MS = 5_000;
+/** Bounds the list in the result. Every problem is also printed to stderr when it is found. */
+const MAX_LISTED_PROBLEMS = 1_000;
+
+export class ImportReport {
+  /** `copied`, `updated`, `unchanged` and `deleted` count versions, including delete markers. */
+  readonly totals = { buckets: 0, settings: 0, copied: 0, bytes: 0, updated: 0, unchanged: 0, deleted: 0, failed: 0 };
+  readonly #context: CommandContext;
+  readonly #isDryRun: boolean;
+  readonly #problems: (Subject & { readonly reason: string })[] = [];
+  /** Where the import is, for progress lines. */
+  position = '';
+
+  constructor(context: CommandContext, isDryRun: boolean) {
+    this.#context = context;
+    this.#isDryRun = isDryRun;
+  }
+
+  /** Records something that was not carried over, which makes the command fail. */
+  addProblem(subject: Subject, reason: string): void {
+    if (this.totals.failed++ < MAX_LISTED_PROBLEMS) this.#problems.push({ ...subject, reason });
+    printNotice(this.#context.deps.terminal, `not imported: ${formatSubject(subject)}: ${reason}`);
+  }
+
+  /** Prints a change that a dry run would make. */
+  preview(verb: string, subject: Subject): void {
+    if (this.#isDryRun && !this.#context.flags.json)
+      printResult(this.#context, null, [`would ${verb}  ${formatSubject(subject)}`]);
+  }
+
+  /** Shows progress while `work` runs, and then prints the result. @throws ReportedFailure if there were problems. */
+  async track(work: () => Promise<void>): Promise<void> {
+    const { clock, terminal } = this.#context.deps;
+    const showProgress = (): void => {
+      printNotice(terminal, `${this.#summarize()}; at ${this.position}`);
+      timer = clock.after(PROGRESS_INTERVAL_MS, showProgress);
+    };
+    let timer = clock.after(PROGRESS_INTERVAL_MS, showProgress);
+    await work().finally(() => timer.cancel());
+    const result = { dryRun: this.#isDryRun, ...this.totals, problems: this.#problems };
+    printResult(this.#context, result, [this.#summarize()]);
+    const { failed } = this.totals;
+    if (failed > 0)
+      throw new ReportedFailure(EXIT.ERROR, `the import is incomplete: see the ${failed} "not imported" lines above`);
+  }
+
+  #summarize(): string {
+    const { buckets, settings, copied, bytes, updated, unchanged, deleted, failed } = this.totals;
+    return (
+      `${this.#isDryRun ? 'dry run: ' : ''}buckets ${buckets}, settings ${settings}, ` +
+      `versions copied ${copied} (${formatBytes(bytes)}), updated ${updated}, unchanged ${unchanged}, ` +
+      `deleted ${deleted}, not imported ${failed}`
+    );
+  }
+}
+
+function formatSubject({ bucket, key, versionId, setting }: Subject): string {
+  const name = key === undefined ? bucket : `${bucket ?? ''}/${key}`;
+  const version = versionId === undefined || versionId === 'null' ? undefined : `(version ${versionId})`;
+  return [name, version, setting].filter((part) => part !== undefined).join(' ');
+}

@@ -1,0 +1,81 @@
+import type { Clock } from '../../../common/ports/clock.ts';
+import { sleep } from '../command-context.ts';
+import { CommandFailure, EXIT } from '../exit-code.ts';
+import { ImportError, isResponse, type Endpoint } from './endpoint.ts';
+import type { ImportReport, Subject } from './report.ts';
+
+export interface ImportOptions {
+  readonly bucket?: readonly string[];
+  readonly concurrency: number;
+  readonly lifecycle: boolean;
+  readonly delete?: boolean;
+  readonly verifyData?: boolean;
+  readonly dryRun?: boolean;
+}
+
+/** What all steps of one import share. */
+export interface ImportRun {
+  readonly clock: Clock;
+  readonly source: Endpoint;
+  readonly target: Endpoint;
+  readonly customerKeys: readonly Buffer[];
+  /** The KMS keys that are known to exist in dht. */
+  readonly kmsKeys: Set<string>;
+  readonly options: ImportOptions;
+  readonly report: ImportReport;
+}
+
+/** About 30 seconds in total, which outlasts the restart of a node. */
+const RETRY_DELAYS_MS = [100, 500, 1000, 2000, 4000, 8000, 15_000];
+
+/**
+ * Repeats an idempotent step after transient errors.
+ *
+ * @throws CommandFailure if a server stays unreachable, because every other step would fail as well.
+ */
+export async function retry<T>(run: ImportRun, step: () => Promise<T>): Promise<T> {
+  for (let attempt = 0; ; attempt++) {
+    try {
+      return await step();
+    } catch (error) {
+      if (!(error instanceof ImportError) || !error.isTransient) throw error;
+      const delayMs = RETRY_DELAYS_MS[attempt];
+      if (delayMs === undefined) throw await toFinalError(run, error);
+      await sleep(run.clock, delayMs);
+    }
+  }
+}
+
+/** Tells an outage from a single unreadable object, for which MinIO also returns 503. */
+async function toFinalError({ source, target }: ImportRun, { message }: ImportError): Promise<Error> {
+  const probes = await Promise.allSettled([source, target].map((endpoint) => endpoint.send('GET', { path: '' })));
+  const isOutage = probes.some((probe) => probe.status === 'rejected' && (probe.reason as ImportError).isTransient);
+  return isOutage
+    ? new CommandFailure(EXIT.ERROR, `${message}; run the command again to resume`)
+    : new ImportError(message);
+}
+
+/** Runs a step, and returns false after reporting its subject as not carried over. */
+export async function attempt(run: ImportRun, subject: Subject, step: () => Promise<void>): Promise<boolean> {
+  try {
+    await step();
+    return true;
+  } catch (error) {
+    if (!(error instanceof ImportError)) throw error;
+    run.report.addProblem(subject, error.message);
+    return false;
+  }
+}
+
+/** Creates a KMS key with the name of one in the source, and returns that name. The key material is new. */
+export async function ensureKmsKey({ target, kmsKeys }: ImportRun, sourceKeyId: string): Promise<string> {
+  const name = sourceKeyId.split(/[:/]/).at(-1) ?? '';
+  if (name === '' || sourceKeyId.endsWith('aws/s3')) return 'aws/s3';
+  if (kmsKeys.has(name)) return name;
+  const request = { headers: { 'content-type': 'application/json' }, body: Buffer.from('{}') };
+  await target.send('PUT', { path: `v1/kms/keys/${name}`, ...request }).catch((error: unknown) => {
+    if (!isResponse(error, 409)) throw error;
+  });
+  kmsKeys.add(name);
+  return name;
+}

@@ -1,0 +1,198 @@
+/** Streams the data of a version from the source to dht, and verifies it. */
+import { createHash, hash } from 'node:crypto';
+import pMap from 'p-map';
+import type { HttpResponse } from '../../../common/ports/http-client.ts';
+import { getChildText } from '../../../common/s3-client/xml-response.ts';
+import { ImportError, type Endpoint, type Fields, type Message } from './endpoint.ts';
+import { unquote } from './listing.ts';
+import { ensureKmsKey, retry, type ImportRun } from './run.ts';
+import { isEncrypted, pickMetadata, SSE_HEADER, toProtectionHeaders, type SourceObject } from './source-object.ts';
+
+/** Selects one part of an object in a GET request. */
+type Selector = Pick<Message, 'query' | 'headers'>;
+
+interface SentPart {
+  /** Of the bytes that the source returned, in hex. */
+  readonly sha256: string;
+  /** The response headers of dht. */
+  readonly headers: HttpResponse['headers'];
+}
+
+const MAX_PUT_BYTES = 5 * 2 ** 30;
+const MAX_PARTS = 10_000;
+const MIN_RANGE_BYTES = 64 * 2 ** 20;
+const PART_CONCURRENCY = 4;
+const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'SHA1', 'SHA256'];
+
+/**
+ * Copies a version. Returns the SHA-256 of each part, or of the whole object if it has no parts.
+ *
+ * @param identity - The headers that set the version's time and predecessor.
+ */
+export async function copyData(run: ImportRun, object: SourceObject, identity: Fields): Promise<string[]> {
+  const headers = await buildObjectHeaders(run, object);
+  const commit = { ...identity, 'x-amz-dht-etag': object.etag };
+  const selectors = await findParts(run, object);
+  if (selectors !== null) return await copyParts(run, object, selectors, headers, commit);
+  const { versionId, request } = object;
+  const message = {
+    query: { 'dht-import': '', versionId },
+    headers: { ...headers, ...commit, ...pickDigests(object) },
+  };
+  return [(await pipe(run, object, {}, { path: request.path, ...message })).sha256];
+}
+
+/** Reads the version back from dht. @param digests - The result of `copyData`. */
+export async function verifyData(run: ImportRun, object: SourceObject, digests: readonly string[]): Promise<void> {
+  const verifyPart = async (expected: string, index: number): Promise<void> => {
+    const query = { versionId: object.versionId, ...(digests.length > 1 && { partNumber: String(index + 1) }) };
+    if ((await retry(run, () => digestDownload(run.target, { ...object.request, query }))) !== expected)
+      throw new ImportError('verification failed: the data in dht differs from the source');
+  };
+  await pMap(digests, verifyPart, { concurrency: PART_CONCURRENCY });
+}
+
+/** Returns the SHA-256 of a response body in hex. */
+export async function digestDownload(endpoint: Endpoint, message: Message): Promise<string> {
+  const { body } = await endpoint.download(message);
+  const digest = createHash('sha256');
+  for (let chunk = await body.next(); chunk !== null; chunk = await body.next()) digest.update(chunk);
+  return digest.digest('hex');
+}
+
+async function buildObjectHeaders(run: ImportRun, { headers, protection, request }: SourceObject): Promise<Fields> {
+  const algorithm = headers.get(SSE_HEADER)?.replace(/:dsse$/, '');
+  const keyId = headers.get(`${SSE_HEADER}-aws-kms-key-id`) ?? '';
+  // MinIO reports the name of a remote tier as the storage class.
+  const storageClass = /^(?:REDUCED_REDUNDANCY|(?:STANDARD|ONEZONE)_IA|INTELLIGENT_TIERING|GLACIER_IR)$/.exec(
+    headers.get('x-amz-storage-class') ?? '',
+  );
+  return {
+    ...pickMetadata(headers),
+    ...toProtectionHeaders(protection),
+    ...request.headers,
+    ...(algorithm !== undefined && { [SSE_HEADER]: algorithm }),
+    ...(algorithm === 'aws:kms' && { [`${SSE_HEADER}-aws-kms-key-id`]: await ensureKmsKey(run, keyId) }),
+    ...(storageClass !== null && { 'x-amz-storage-class': storageClass[0] }),
+  };
+}
+
+/** Returns the source's digests of the whole object, with which dht rejects damaged data before it commits. */
+function pickDigests({ etag, headers }: SourceObject): Fields {
+  const checksum = findChecksum(headers);
+  const isMd5 = !isEncrypted(headers) && /^[0-9a-f]{32}$/.test(etag);
+  return {
+    ...(isMd5 && { 'content-md5': Buffer.from(etag, 'hex').toString('base64') }),
+    ...(checksum?.type === 'FULL_OBJECT' && { [checksum.header]: checksum.value }),
+  };
+}
+
+function findChecksum(
+  headers: HttpResponse['headers'],
+): Record<'algorithm' | 'header' | 'value' | 'type', string> | null {
+  for (const algorithm of CHECKSUM_ALGORITHMS) {
+    const header = `x-amz-checksum-${algorithm.toLowerCase()}`;
+    const value = headers.get(header);
+    if (value !== undefined)
+      return { algorithm, header, value, type: /-\d+$/.test(value) ? 'COMPOSITE' : 'FULL_OBJECT' };
+  }
+  return null;
+}
+
+/** Returns the source's own parts if it reveals them, or null if a single PUT will do. */
+async function findParts({ source }: ImportRun, { etag, size, request }: SourceObject): Promise<Selector[] | null> {
+  if (/-\d+$/.test(etag) && size > 0) {
+    const response = await source
+      .send('HEAD', { ...request, query: { ...request.query, partNumber: '1' } })
+      .catch((error: unknown) => {
+        if (error instanceof ImportError && !error.isTransient) return null;
+        throw error;
+      });
+    const count = Number(response?.headers.get('x-amz-mp-parts-count'));
+    if (count >= 1 && count <= MAX_PARTS)
+      return Array.from({ length: count }, (_, index) => ({ query: { partNumber: String(index + 1) } }));
+  }
+  if (size <= MAX_PUT_BYTES) return null;
+  const partSize = Math.max(MIN_RANGE_BYTES, Math.ceil(size / MAX_PARTS));
+  return Array.from({ length: Math.ceil(size / partSize) }, (_, index) => ({
+    headers: { range: `bytes=${index * partSize}-${Math.min((index + 1) * partSize, size) - 1}` },
+  }));
+}
+
+async function copyParts(
+  run: ImportRun,
+  object: SourceObject,
+  selectors: readonly Selector[],
+  objectHeaders: Fields,
+  commit: Fields,
+): Promise<string[]> {
+  const { path, headers: customerKey } = object.request;
+  const checksum = findChecksum(object.headers);
+  // Only CRCs can be combined into a checksum of the whole object.
+  const type = checksum?.algorithm.startsWith('SHA') === true ? 'COMPOSITE' : (checksum?.type ?? '');
+  const checksumHeaders = checksum && { 'x-amz-checksum-algorithm': checksum.algorithm, 'x-amz-checksum-type': type };
+  const creation = { path, query: { 'dht-import-uploads': '' }, headers: { ...objectHeaders, ...checksumHeaders } };
+  const created = await run.target.sendForXml('InitiateMultipartUploadResult', 'POST', creation);
+  const uploadId = getChildText(created, 'UploadId');
+  const copyPart = (selector: Selector, index: number): Promise<SentPart> => {
+    const message = { path, query: { uploadId, partNumber: String(index + 1) }, headers: customerKey };
+    return retry(run, () => pipe(run, object, selector, message));
+  };
+  const parts = await pMap(selectors, copyPart, { concurrency: PART_CONCURRENCY });
+  if (selectors[0]?.query !== undefined) checkMultipartEtag(object, parts);
+  const completion = {
+    path,
+    query: { 'dht-import-upload': uploadId, versionId: object.versionId },
+    headers: { ...commit, ...customerKey, 'x-amz-mp-object-size': String(object.size) },
+    body: Buffer.from(`<CompleteMultipartUpload>${parts.map(formatPart).join('')}</CompleteMultipartUpload>`),
+  };
+  await retry(run, () => run.target.send('POST', completion));
+  return parts.map(({ sha256 }) => sha256);
+}
+
+function checkMultipartEtag({ etag, headers }: SourceObject, parts: readonly SentPart[]): void {
+  // Without encryption, the ETag is the MD5 of the parts' MD5s. MinIO gives some single PUTs a random one with "-1".
+  const isComparable = parts.length > 1 && ![headers, ...parts.map((part) => part.headers)].some(isEncrypted);
+  const digests = parts.map((part) => Buffer.from(unquote(part.headers.get('etag') ?? ''), 'hex'));
+  if (isComparable && etag !== `${hash('md5', Buffer.concat(digests), 'hex')}-${parts.length}`)
+    throw new ImportError("the data that the source returned does not match the object's ETag");
+}
+
+function formatPart({ headers }: SentPart, index: number): string {
+  const checksum = findChecksum(headers);
+  const element = checksum && `<Checksum${checksum.algorithm}>${checksum.value}</Checksum${checksum.algorithm}>`;
+  return `<Part><PartNumber>${index + 1}</PartNumber><ETag>${headers.get('etag') ?? ''}</ETag>${element ?? ''}</Part>`;
+}
+
+async function pipe(run: ImportRun, object: SourceObject, selector: Selector, message: Message): Promise<SentPart> {
+  const { path, query, headers } = object.request;
+  const download = await run.source.download({
+    path,
+    query: { ...query, ...selector.query },
+    headers: { ...headers, ...selector.headers },
+  });
+  const digest = createHash('sha256');
+  let sentBytes = 0;
+  const next = async (): Promise<Buffer | null> => {
+    const chunk = await download.body.next();
+    if (chunk === null) return null;
+    digest.update(chunk);
+    sentBytes += chunk.length;
+    run.report.totals.bytes += chunk.length;
+    return chunk;
+  };
+  try {
+    const size = Number(download.headers.get('content-length'));
+    if (download.headers.get('etag') !== object.headers.get('etag'))
+      throw new ImportError('it changed in the source during the import; run the command again');
+    if (!Number.isSafeInteger(size) || (Object.keys(selector).length === 0 && size !== object.size))
+      throw new ImportError('source: the response does not have the length of the object');
+    const response = await run.target.upload(message, { next }, size);
+    return { sha256: digest.digest('hex'), headers: response.headers };
+  } catch (error) {
+    run.report.totals.bytes -= sentBytes;
+    throw error;
+  } finally {
+    download.body.cancel();
+  }
+}

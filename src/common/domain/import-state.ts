@@ -1,0 +1,28 @@
+/** The response of GetImportState, which tells `dht import` what it has to change. Times are Unix milliseconds. */
+import { z } from 'zod';
+
+const storedVersionSchema = z.object({
+  /** `edited`: imported, and then given other tags, another ACL or another lock by a client. */
+  origin: z.enum(['client', 'imported', 'edited']),
+  modifiedMs: z.number(),
+  /** Null for a delete marker. */
+  object: z
+    .object({
+      etag: z.string(),
+      size: z.number(),
+      tags: z.array(z.tuple([z.string(), z.string()]).readonly()).readonly(),
+      retention: z.object({ mode: z.string(), untilMs: z.number() }).nullable(),
+      legalHold: z.string().nullable(),
+    })
+    .nullable(),
+});
+
+export const importStateSchema = z.object({
+  /** The requested version, or null if it does not exist. */
+  version: storedVersionSchema.nullable(),
+  /** The key's current version, or null if it has none. */
+  current: storedVersionSchema.nullable(),
+});
+
+export type ImportStateJson = z.infer<typeof importStateSchema>;
+export type StoredVersionJson = z.infer<typeof storedVersionSchema>;

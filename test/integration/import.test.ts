@@ -1,0 +1,348 @@
+/** The import operations, and `dht import` between two gateways. migration.clients.ts imports from a real MinIO. */
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import { OPERATIONS } from '../../src/api/s3/s3-operations.ts';
+import type { CommandDeps } from '../../src/cli/commands/command-context.ts';
+import { runCommandLine } from '../../src/cli/commands/command-line.ts';
+import { WINDOW_VERSIONS } from '../../src/cli/commands/import/listing.ts';
+import { NoResponseError, type HttpClient } from '../../src/common/ports/http-client.ts';
+import { encodeComponent } from '../../src/common/s3-client/signing.ts';
+import { USER_PERMISSIONS } from '../../src/model/access/actions.ts';
+import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
+import { fc } from '../support/property-testing.ts';
+import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
+
+type Fields = Record<string, string>;
+
+const ROOT = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+const VERSIONING = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
+const LIFECYCLE =
+  '<LifecycleConfiguration><Rule><Status>Enabled</Status><Prefix>tmp/</Prefix>' +
+  '<Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>';
+const WITH_LOCK = { 'x-amz-bucket-object-lock-enabled': 'true' };
+const http = new NodeHttpClient({ bytesMax: 2 ** 24 });
+const audit: string[] = [];
+
+let source: S3Gateway;
+let target: S3Gateway;
+let bucket: string;
+let bucketCount = 0;
+
+beforeAll(async () => {
+  source = await S3Gateway.start();
+  target = await S3Gateway.start(undefined, undefined, (line) => audit.push(line));
+});
+afterAll(() => Promise.all([source.stop(), target.stop()]));
+beforeEach(() => {
+  bucket = `bucket-${++bucketCount}`;
+});
+
+const inYear = (year: number): string => `${year}-01-02T03:04:05.678Z`;
+const retain = (mode: string, year: number): Fields => ({
+  'x-amz-object-lock-mode': mode,
+  'x-amz-object-lock-retain-until-date': inYear(year),
+});
+const tagging = (value: string): string =>
+  `<Tagging><TagSet><Tag><Key>k</Key><Value>${value}</Value></Tag></TagSet></Tagging>`;
+
+function send(gateway: S3Gateway, method: string, path: string, body = '', headers: Fields = {}): Promise<S3Response> {
+  return gateway.send(method, `/${bucket}${path}`, { body, headers });
+}
+
+async function write(
+  gateway: S3Gateway,
+  method: string,
+  path: string,
+  body = '',
+  headers: Fields = {},
+): Promise<string> {
+  const response = await send(gateway, method, path, body, headers);
+  expect(response.code).toBeNull();
+  return String(response.headers['x-amz-version-id']);
+}
+
+async function listVersions(gateway: S3Gateway, query = ''): Promise<string[]> {
+  const { text } = await send(gateway, 'GET', `?versions${query}`);
+  return text.replaceAll(/<Owner>.*?<\/Owner>/g, '').match(/<(Version|DeleteMarker)>.*?<\/\1>/g) ?? [];
+}
+
+describe('operations', () => {
+  const identity = (year: number): Fields => ({ 'x-amz-dht-last-modified': inYear(year), 'x-amz-dht-etag': 'abc-2' });
+  const put = (id: string, year: number, headers: Fields = {}): Promise<S3Response> =>
+    send(target, 'PUT', `/a?dht-import&versionId=${id}`, id, { ...identity(year), ...headers });
+  const listIds = async (): Promise<unknown[]> =>
+    (await listVersions(target)).map((entry) => /<VersionId>(.*?)</.exec(entry)?.[1]);
+
+  beforeEach(() => write(target, 'PUT', '', '', WITH_LOCK));
+
+  test('only an administrator may use them, whatever the grants, the policy and the ownership allow', async () => {
+    const credential = await target.addUser('anna', [{ resource: '', rights: USER_PERMISSIONS }], true);
+    const statement = { Effect: 'Allow', Principal: '*', Action: 's3:*', Resource: 'arn:aws:s3:::owned/*' };
+    await target.send('PUT', '/owned', { credential });
+    const policy = JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
+    expect((await target.send('PUT', '/owned?policy', { credential, body: policy })).code).toBeNull();
+    const routes = OPERATIONS.map(({ route }) => route).filter((route) => route.includes('?dht-import'));
+    expect(routes).toHaveLength(8);
+    for (const route of routes) {
+      const [method = '', path = ''] = route.replace('BUCKET/KEY', 'owned/a').split(' ');
+      const { code } = await target.send(method, path, { credential });
+      expect([route, code, (await target.sendWithToken(method, path)).status]).toEqual([route, 'AccessDenied', 403]);
+    }
+  });
+
+  test("an administrator's key with a policy may not use them", async () => {
+    await target.identities.saveUser({ name: 'boss', grants: [], mayCreateBuckets: false, roles: ['own'] }, 'create');
+    const policy = { Version: '2012-10-17', Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }] };
+    const options = { credential: null, expiresMs: null, policy: JSON.stringify(policy) };
+    const credential = await target.identities.createKey('boss', options);
+    const request = async (query: string): Promise<number> =>
+      (await target.send('PUT', `/${bucket}/a${query}`, { credential, headers: query === '' ? {} : identity(2001) }))
+        .status;
+    expect([await request('?dht-import&versionId=v1'), await request('')]).toEqual([403, 200]);
+  });
+
+  test('random inputs cause no server error, and leave the key listable', async () => {
+    const routes = OPERATIONS.map(({ route }) => route).filter((route) => route.includes('?dht-import'));
+    const value = (...valid: string[]) => fc.oneof({ arbitrary: fc.constantFrom(...valid), weight: 6 }, fc.string());
+    const input = fc.record({
+      route: fc.constantFrom(...routes),
+      id: value('null', 'v1', 'v2', '0'.repeat(22), 'x'.repeat(1024)),
+      headers: fc.record({
+        'x-amz-dht-last-modified': value(inYear(1970), inYear(2001), inYear(2002), inYear(9999)),
+        'x-amz-dht-previous-version-id': value('null', 'v1', 'v3'),
+        'x-amz-dht-etag': value('a', 'b-2'),
+      }),
+    });
+    const property = fc.asyncProperty(input, async ({ route, id, headers }) => {
+      const [method = '', path = ''] = route.replace('/BUCKET/KEY', '/a').split(' ');
+      const { status, code } = await send(target, method, `${path}&versionId=${encodeComponent(id)}`, '', headers);
+      expect(status < 500 || code === 'NotImplemented').toBe(true);
+    });
+    await fc.assert(property, { numRuns: Number(process.env['FUZZ_RUNS'] ?? 150) });
+    const ids = await listIds();
+    expect(ids).toEqual([...new Set(ids)]);
+  });
+
+  test('an ordinary write can set neither historical attributes nor a past retention', async () => {
+    expect((await send(target, 'PUT', '/a', 'x', identity(2001))).code).toBe('NotImplemented');
+    expect((await send(target, 'PUT', '/a', 'x', retain('COMPLIANCE', 2002))).code).toBe('InvalidArgument');
+  });
+
+  test('a version keeps its ID, time, ETag and expired retention, and is audited', async () => {
+    await put('v1', 2001, retain('COMPLIANCE', 2002));
+    expect((await send(target, 'GET', '/a')).headers).toMatchObject({
+      etag: '"abc-2"',
+      'last-modified': 'Tue, 02 Jan 2001 03:04:05 GMT',
+      'x-amz-version-id': 'v1',
+      ...retain('COMPLIANCE', 2002),
+    });
+    const entry = { operation: 'ImportObject', action: 's3:ImportObject', bucket, createdVersionId: 'v1' };
+    expect(audit.map((line): unknown => JSON.parse(line))).toContainEqual(expect.objectContaining(entry));
+  });
+
+  test.each<[string, Fields]>([
+    ['', {}],
+    ['v%201', {}],
+    ['v1', { 'x-amz-dht-last-modified': '1' }],
+    ['v1', { 'x-amz-dht-last-modified': inYear(1969) }],
+    ['v1', { 'x-amz-dht-last-modified': inYear(2999) }],
+    ['v1', { 'x-amz-dht-etag': '"quoted"' }],
+    ['v1', { 'x-amz-dht-etag': 'a'.repeat(129) }],
+    ['v1', { 'x-amz-dht-previous-version-id': 'v1' }],
+  ])('rejects the version ID "%s" with %j', async (id, headers) => {
+    expect([(await put(id, 2001, headers)).code, await listIds()]).toEqual(['InvalidArgument', []]);
+  });
+
+  test.each(['v1', 'null'])('replaying version %s changes nothing', async (id) => {
+    await put(id, 2001);
+    await write(target, 'PUT', `/a?dht-import-protection&versionId=${id}`, '', { 'x-amz-tagging': 'k=new' });
+    expect((await put(id, 2001)).status).toBe(200);
+    await write(target, 'PUT', '/a', 'client');
+    expect((await put(id, 2001)).status).toBe(200);
+    expect((await put(id, 2001, { 'x-amz-dht-etag': 'other' })).code).toBe('OperationAborted');
+    expect(await listIds()).toEqual([expect.any(String), id]);
+    expect((await send(target, 'GET', `/a?tagging&versionId=${id}`)).text).toContain('new');
+  });
+
+  test.each(['PUT', 'DELETE'])("nothing is imported over a client's %s", async (method) => {
+    const id = await write(target, method, '/a');
+    const headers = { 'x-amz-dht-previous-version-id': id };
+    expect((await put('v1', 2001, headers)).code).toBe('OperationAborted');
+    const marker = await send(target, 'POST', '/a?dht-import&versionId=v1', '', {
+      'x-amz-dht-last-modified': inYear(2001),
+      ...headers,
+    });
+    const deletion = await send(target, 'DELETE', `/a?dht-import&versionId=${id}`);
+    expect([marker.code, deletion.code, await listIds()]).toEqual(['OperationAborted', 'OperationAborted', [id]]);
+  });
+
+  test('an older version is accepted only directly after its predecessor', async () => {
+    await put('null', 2002);
+    expect([(await put('null', 2001)).code, (await put('v1', 2002)).code]).toEqual([
+      'OperationAborted',
+      'OperationAborted',
+    ]);
+    await put('v2', 2001, { 'x-amz-dht-previous-version-id': 'null' });
+    expect(await listIds()).toEqual(['v2', 'null']);
+  });
+
+  test('a version that a client has retagged is not updated, replaced or deleted', async () => {
+    await put('null', 2001);
+    await write(target, 'PUT', '/a?tagging', tagging('client'));
+    const responses = [
+      await send(target, 'PUT', '/a?dht-import-protection&versionId=null'),
+      await put('null', 2002),
+      await send(target, 'DELETE', '/a?dht-import&versionId=null'),
+    ];
+    expect(responses.map(({ code }) => code)).toEqual(Array(3).fill('OperationAborted'));
+    expect((await put('v2', 2002)).status).toBe(200);
+  });
+
+  test('locks hold against an import', async () => {
+    await put('v1', 2001, retain('COMPLIANCE', 2100));
+    await put('v2', 2002, retain('GOVERNANCE', 2100));
+    const update = async (headers: Fields): Promise<number> =>
+      (await send(target, 'PUT', '/a?dht-import-protection&versionId=v1', '', headers)).status;
+    for (const weaker of [{}, retain('COMPLIANCE', 2099), retain('GOVERNANCE', 2101)])
+      expect(await update(weaker)).toBe(403);
+    expect(await update(retain('COMPLIANCE', 2101))).toBe(200);
+    expect((await send(target, 'DELETE', '/a?dht-import&versionId=v2')).status).toBe(403);
+  });
+
+  test('the uploads of imports and of clients cannot be mixed up', async () => {
+    const create = async (subresource: string): Promise<string> =>
+      /<UploadId>(\w+)/.exec((await send(target, 'POST', `/a?${subresource}`)).text)?.[1] ?? '';
+    const [imported, ordinary] = [await create('dht-import-uploads'), await create('uploads')];
+    const { headers } = await send(target, 'PUT', `/a?partNumber=1&uploadId=${imported}`, 'x');
+    const part = `<Part><PartNumber>1</PartNumber><ETag>${headers.etag ?? ''}</ETag></Part>`;
+    const parts = `<CompleteMultipartUpload>${part}</CompleteMultipartUpload>`;
+    expect((await send(target, 'POST', `/a?uploadId=${imported}`, parts)).code).toBe('InvalidRequest');
+    expect((await send(target, 'DELETE', `/a?dht-import-upload=${ordinary}`)).code).toBe('InvalidRequest');
+  });
+});
+
+describe('dht import', () => {
+  async function runImport(
+    flags: readonly string[] = [],
+    client: Partial<HttpClient> = {},
+    token = ROOT,
+  ): Promise<object> {
+    let output = '';
+    const clock = new NodeClock();
+    const deps = {
+      terminal: { print: (text: string) => (output += text), printToStderr: () => undefined },
+      http: {
+        send: http.send.bind(http),
+        upload: http.upload.bind(http),
+        download: http.download.bind(http),
+        ...client,
+      },
+      clock: Object.assign(new NodeClock(), { after: (ms: number, call: () => void) => clock.after(ms / 1000, call) }),
+    } as unknown as CommandDeps;
+    const environment = { DHT_URL: `http://${target.host}`, DHT_TOKEN: token, DHT_IMPORT_KEY: ROOT };
+    const argv = ['import', '--json', '--from', `http://${source.host}`, '--bucket', bucket, ...flags];
+    const exitCode = await runCommandLine(argv, deps, { environment, program: [], version: '', nodeFlags: [] });
+    return { exitCode, ...(JSON.parse(output) as object) };
+  }
+  const failsWith = (...reasons: readonly string[]): Record<string, unknown> => ({
+    exitCode: 1,
+    problems: reasons.map((reason) => ({ reason: expect.stringContaining(reason) })),
+  });
+
+  beforeEach(() => write(source, 'PUT', ''));
+
+  test('copies a history, although every first response to a write is lost', async () => {
+    await write(source, 'PUT', '/a/../b', 'null');
+    await write(source, 'PUT', '?versioning', VERSIONING);
+    await write(source, 'PUT', '/a/../b', 'second', { 'x-amz-server-side-encryption': 'aws:kms' });
+    await write(source, 'DELETE', '/a/../b');
+    expect(await runImport(['--dry-run'])).toMatchObject({ exitCode: 0, copied: 3, bytes: 10 });
+    expect((await send(target, 'GET', '')).code).toBe('NoSuchBucket');
+    const upload: HttpClient['upload'] = async (request) => {
+      await http.upload(request);
+      throw new NoResponseError('reset', true);
+    };
+    expect(await runImport([], { upload })).toMatchObject({ exitCode: 0, copied: 3 });
+    expect(await listVersions(target)).toEqual(await listVersions(source));
+    expect(await runImport()).toMatchObject({ exitCode: 0, copied: 0, unchanged: 3, settings: 0 });
+  });
+
+  test('copies a key with more versions than it keeps in memory, in order', async () => {
+    await write(source, 'PUT', '?versioning', VERSIONING);
+    for (let i = 0; i < WINDOW_VERSIONS * 2 + 1; i++) await write(source, 'DELETE', '/a');
+    expect(await runImport()).toMatchObject({ exitCode: 0, copied: WINDOW_VERSIONS * 2 + 1 });
+    expect(await listVersions(target)).toEqual(await listVersions(source));
+  });
+
+  test("follows the source's changes, deletes only on request, and keeps what clients wrote", async () => {
+    for (const key of ['changed', 'deleted', 'retagged', 'taken']) await write(source, 'PUT', `/${key}`, 'old');
+    await runImport();
+    for (const key of ['taken', 'own']) await write(target, 'PUT', `/${key}`, 'client');
+    for (const key of ['changed', 'taken']) await write(source, 'PUT', `/${key}`, 'new');
+    await write(source, 'PUT', '/retagged?tagging', tagging('new'));
+    await write(source, 'DELETE', '/deleted');
+    expect(await runImport()).toMatchObject({ copied: 1, updated: 1, ...failsWith('a client', 'pass --delete') });
+    expect(await runImport(['--delete', '--dry-run'])).toMatchObject({ deleted: 1 });
+    expect(await listVersions(target)).toHaveLength(5);
+    expect(await runImport(['--delete'])).toMatchObject({ deleted: 1, ...failsWith('a client') });
+    const read = async (key: string): Promise<string> => (await send(target, 'GET', `/${key}`)).text;
+    expect(await Promise.all(['changed', 'taken', 'own', 'retagged'].map(read))).toEqual([
+      'new',
+      'client',
+      'client',
+      'old',
+    ]);
+    expect(await listVersions(target)).toHaveLength(4);
+  });
+
+  test("deletes nothing because of a proxy's 404", async () => {
+    await write(source, 'PUT', '/a', 'old');
+    await runImport();
+    await write(target, 'PUT', '/own', 'client');
+    const body = { next: () => Promise.resolve(null), cancel: () => undefined };
+    const download = () => Promise.resolve({ status: 404, headers: new Map<string, string>(), body });
+    expect(await runImport(['--delete'], { download })).toMatchObject({ deleted: 0, ...failsWith('status 404') });
+  });
+
+  test('a version that cannot be read holds back the newer ones and the lifecycle rules until it can', async () => {
+    await write(source, 'PUT', '?versioning', VERSIONING);
+    await write(source, 'PUT', '?lifecycle', LIFECYCLE);
+    const id = await write(source, 'PUT', '/a', 'first');
+    await write(source, 'PUT', '/a', 'second');
+    await write(source, 'PUT', '/b', 'other');
+    const download: HttpClient['download'] = (request) =>
+      request.url.includes(id) ? Promise.reject(new NoResponseError('reset', true)) : http.download(request);
+    expect(await runImport([], { download })).toMatchObject({ copied: 1, ...failsWith('reset', 'older', 'once all') });
+    expect(await runImport(['--no-lifecycle'])).toMatchObject({ exitCode: 0, copied: 2, settings: 0 });
+    expect(await runImport()).toMatchObject({ exitCode: 0, settings: 1 });
+    expect(await listVersions(target)).toEqual(await listVersions(source));
+  });
+
+  test.each([
+    ['BadDigest', {}],
+    ['verification failed', { 'x-amz-server-side-encryption': 'AES256' }],
+  ])('reports data that is damaged on its way (%s)', async (reason, headers) => {
+    await write(source, 'PUT', '/a', 'data', headers);
+    const upload: HttpClient['upload'] = (request) =>
+      http.upload({ ...request, source: { next: async () => (await request.source.next())?.fill(0) ?? null } });
+    expect(await runImport([], { upload })).toMatchObject(failsWith(reason));
+    expect(await runImport(['--verify-data'])).toMatchObject({ exitCode: reason === 'BadDigest' ? 0 : 1 });
+  });
+
+  test('keeps a setting that differs in dht', async () => {
+    await write(target, 'PUT', '');
+    await write(target, 'PUT', '?tagging', tagging('mine'));
+    await write(source, 'PUT', '?tagging', tagging('theirs'));
+    expect(await runImport()).toMatchObject(failsWith('different setting'));
+    expect((await send(target, 'GET', '?tagging')).text).toContain('mine');
+  });
+
+  test('changes nothing without the admin role', async () => {
+    const { id, secret } = await target.addUser('ben', [], true);
+    expect(await runImport([], {}, `${id}:${secret}`)).toMatchObject({
+      exitCode: 1,
+      error: { message: expect.stringContaining('admin role') },
+    });
+    expect((await send(target, 'GET', '')).code).toBe('NoSuchBucket');
+  });
+});
