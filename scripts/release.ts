@@ -75,6 +75,11 @@ const SUITES: Readonly<Record<string, Suite>> = {
       [...JEST, 'must-fail/shrinking'],
     ],
   },
+  declarations: {
+    description: 'concurrent reconciliation of declarations under pauses, crashes and late writes',
+    commands: [[...JEST, 'cluster/declarations.test']],
+    environment: { DECLARATION_SEEDS: '1000' },
+  },
   topology: {
     description: 'changes of the replication factor and the weights under faults, and the balance of weighted clusters',
     commands: [[...JEST, 'cluster/topology.test', 'token-balancing.test']],

@@ -69,6 +69,18 @@ export function buildJobsRow(): Row {
           'under the same layout.',
         queries: [query(`max by (job) (${selector('dht_jobs_usage_age_seconds')})`, '{{job}}')],
       }),
+      timeSeries({
+        title: 'Nodes by declaration state',
+        unit: 'short',
+        description: 'Any state but off and applied should be brief. "dht declaration status" gives the reason.',
+        queries: [query(`sum by (state) (${selector('dht_declaration_state')}) > 0`, '{{state}}')],
+      }),
+      timeSeries({
+        title: 'Declaration revision',
+        unit: 'short',
+        description: "The revision of each node's declaration file. The nodes differ only during a rollout.",
+        queries: [query(`max by (instance) (${selector('dht_declaration_revision')})`, '{{instance}}')],
+      }),
     ],
   };
 }

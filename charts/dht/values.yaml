@@ -107,7 +107,7 @@ gateway:
   auditLog: false
   # -- Also writes permitted reads and listings to the audit log.
   auditReads: false
-  # -- Buckets to create at startup if missing.
+  # -- Buckets to create at startup if missing. Superseded by `declaration.buckets`.
   buckets: []
   # -- Base domain for virtual-hosted-style S3 requests. With s3.example.org, photos.s3.example.org addresses the bucket
   # photos.
@@ -158,12 +158,27 @@ gateway:
     anonymous: false
     # -- Existing Secret whose `tokens` key has one `name:token` pair per line.
     existingSecret: ""
-    # -- Existing Secret whose `users.json` key lists users and access keys to create if missing. See
-    # docs/guides/authorization.md.
+    # -- Existing Secret whose `users.json` key lists users and access keys to create if missing. Superseded by
+    # `declaration.users`.
     usersSecret: ""
   tls:
     # -- Existing Secret of type kubernetes.io/tls. Enables HTTPS on the gateway.
     existingSecret: ""
+
+# Buckets, users, groups and policies that the nodes reconcile without a restart. See docs/guides/declarations.md.
+declaration:
+  # -- Must grow with every change. Defaults to the Helm release revision, which is always 1 under `helm template` and
+  # Argo CD, so set it there.
+  revision: null
+  # -- Buckets: `name`, `versioning`, `objectLock`, `encryption`, `quota`, `anonymous`, `policy`, `lifecycle`, `tags`.
+  buckets: []
+  # -- Users: `name`, `policies`, `groups`, `grants`, `roles`, `mayCreateBuckets`, `disabled`, `webIdentities`, `keys`.
+  # A key has `accessKey`, `existingSecret` and `existingSecretKey` (default `secretKey`).
+  users: []
+  # -- Groups: `name`, `policies`.
+  groups: []
+  # -- Identity policies: `name`, `document`.
+  policies: []
 
 console:
   # -- Web console port, on both the container and the client Service.

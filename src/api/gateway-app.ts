@@ -25,6 +25,7 @@ import { STS_ACTIONS } from './sts/sts-actions.ts';
 import type { StsService } from './sts/sts-request.ts';
 import { StsRoutes } from './sts/sts-routes.ts';
 import { addConfigRoutes, type ConfigRoutesDeps } from './v1/config-routes.ts';
+import { addDeclarationRoutes, type DeclarationRoutesDeps } from './v1/declaration-routes.ts';
 import { addKmsRoutes, type KmsRoutesDeps } from './v1/kms-routes.ts';
 import { addReplicationRoutes } from './v1/replication-routes.ts';
 import { addUserRoutes, type UserRoutesDeps } from './v1/user-routes.ts';
@@ -35,7 +36,7 @@ export interface RouteHandler {
 }
 
 export interface GatewayDeps
-  extends AdmissionDeps, OperationMetricsDeps, UserRoutesDeps, KmsRoutesDeps, ConfigRoutesDeps {
+  extends AdmissionDeps, OperationMetricsDeps, UserRoutesDeps, KmsRoutesDeps, DeclarationRoutesDeps, ConfigRoutesDeps {
   /** Returns null while the node is starting. */
   readonly service: () => S3Service | null;
   /** Returns null while the node is starting. */
@@ -62,6 +63,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   addUserRoutes(app.router, deps);
   addKmsRoutes(app.router, deps);
   addConfigRoutes(app.router, deps);
+  addDeclarationRoutes(app.router, deps);
   addReplicationRoutes(app.router, { ...deps, replication: () => deps.service()?.replication ?? null });
   addBucketRoutes(app.router, { ...deps, store: () => deps.service()?.store ?? null });
   app.use(requireRole('none', deps));

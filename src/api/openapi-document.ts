@@ -106,6 +106,8 @@ const SCHEMAS = {
   RestoreStep: api.restoreStepSchema,
   ConfigFile: api.configFileSchema,
   ConfigImport: api.configImportSchema,
+  DeclarationStatus: api.declarationStatusSchema,
+  DeclarationPlan: api.declarationPlanSchema,
   BucketList: api.bucketListSchema,
   Permissions: api.permissionsSchema,
   Quota: api.quotaSchema,
@@ -428,6 +430,19 @@ const REPLICATION_PATHS: Paths = {
       summary: 'Put the rules that an import or a snapshot restore has held into effect',
       parameters: [pathParameter('The name of the bucket.')],
       responses: { 204: response('The rules are in effect.'), 404: RESTORE_ERRORS[404] },
+    },
+  },
+  '/v1/declaration': {
+    get: {
+      summary: 'Get the applied revision of the declaration, and its conflicts',
+      responses: { 200: jsonResponse('The state of the cluster and of this node.', 'DeclarationStatus') },
+    },
+  },
+  '/v1/declaration/validate': {
+    post: {
+      summary: 'Check a declaration and list what it would change',
+      requestBody: jsonBody(requests.validateDeclarationBody),
+      responses: { 200: jsonResponse('The changes and conflicts. Nothing was changed.', 'DeclarationPlan') },
     },
   },
   '/v1/config/export': {

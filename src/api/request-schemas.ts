@@ -115,6 +115,8 @@ export const importConfigBody = z.strictObject({
   offset: z.int().min(0).default(0).describe('The offset that the previous page returned.'),
 });
 
+export const validateDeclarationBody = z.strictObject({ text: z.string().describe('The file, in YAML or JSON.') });
+
 export const permissionsQuery = z.object({
   prefix: percentEncoded(MAX_OBJECT_NAME_BYTES).default('').describe('The key prefix to evaluate.'),
 });

@@ -153,6 +153,8 @@ describe('cross-site request protection', () => {
     ['gateway', 'POST', '/v1/buckets/:name/replication/resume'],
     ['gateway', 'POST', '/v1/config/export'],
     ['gateway', 'POST', '/v1/config/import'],
+    ['gateway', 'GET', '/v1/declaration'],
+    ['gateway', 'POST', '/v1/declaration/validate'],
     ['gateway', 'GET', '/v1/buckets'],
     ['gateway', 'GET', '/v1/buckets/:name/rights'],
     ['gateway', 'PUT', '/v1/buckets/:name/quota'],

@@ -186,6 +186,7 @@ export class HttpFixture {
         identities: () => (fixture.isStarted ? identities : null),
         kmsKeys: () => (fixture.isStarted ? kmsKeys : null),
         configBackup: () => null,
+        declarations: () => null,
         getClientId: ({ socket }) => servers[0]?.getClientId(socket) ?? '',
       },
       { requestsMax, uploadsMax, objectBytesMax, version: '0' },

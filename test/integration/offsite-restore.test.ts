@@ -171,6 +171,7 @@ describe('configuration export and import', () => {
       encryption: { kind: 'sse-kms', keyId: 'vault', isBucketKeyEnabled: true },
       quota: { bytes: 100, objects: null },
       replication: null,
+      declared: { settings: ['quota'], createdIn: 3 },
     };
     await old.store.buckets.create('full', settings, false);
     await put(fresh, '/own');

@@ -109,6 +109,8 @@ export const PATHS: Readonly<Record<Port, readonly string[]>> = {
     '/v1/buckets/:name/replication/resume',
     '/v1/config/export',
     '/v1/config/import',
+    '/v1/declaration',
+    '/v1/declaration/validate',
     '/v1/buckets',
     '/v1/buckets/:name/rights',
     '/v1/buckets/:name/quota',

@@ -8,6 +8,7 @@ import type { Grant } from '../../src/model/access/principal.ts';
 import { BucketReplication } from '../../src/model/bucket-replication/bucket-replication.ts';
 import { MAX_RANGE_BYTES } from '../../src/model/bucket-replication/target-client.ts';
 import { ConfigBackup } from '../../src/model/config-backup/config-backup.ts';
+import { Declarations } from '../../src/model/declaration/declarations.ts';
 import { createEncryptionServices } from '../../src/model/encryption/encryption-services.ts';
 import { AuthRequirement } from '../../src/model/identity/auth-requirement.ts';
 import type { Keyring } from '../../src/model/identity/keyring.ts';
@@ -167,6 +168,12 @@ export class S3Gateway {
       replication,
       buckets: store.buckets,
     });
+    const declarations = new Declarations({
+      ...{ documents, keyring, identities, kmsKeys, clock, log },
+      buckets: store.buckets,
+      meter: new RecordingMeter(),
+      onChange: () => undefined,
+    });
     const service = { store, replication, region: 'us-east-1', findUser, getDisplayName, findAccessKey: key, sessions };
     const app = createGatewayApp(
       {
@@ -181,6 +188,7 @@ export class S3Gateway {
         identities: () => identities,
         kmsKeys: () => kmsKeys,
         configBackup: () => configBackup,
+        declarations: () => declarations,
         getClientId: () => '',
       },
       { requestsMax: 64, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },

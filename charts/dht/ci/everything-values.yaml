@@ -50,3 +50,16 @@ extraObjects:
   - apiVersion: v1
     kind: ConfigMap
     metadata: { name: "{{ .Release.Name }}-extra" }
+declaration:
+  buckets:
+    - { name: gallery, versioning: true, quota: { bytes: 10737418240 }, anonymous: [read] }
+  policies:
+    - name: read-gallery
+      document:
+        Version: "2012-10-17"
+        Statement: [{ Effect: Allow, Action: "s3:GetObject", Resource: "arn:aws:s3:::gallery/*" }]
+  groups:
+    - { name: viewers, policies: [read-gallery] }
+  users:
+    - { name: gallery, groups: [viewers], keys: [{ accessKey: gallery, existingSecret: app-keys }] }
+    - { name: auditor, policies: [diagnostics] }

@@ -406,6 +406,16 @@ groups:
           summary: "Objects are missing from the off-site copy."
           description: "Bucket replication in {{ $labels.namespace }} keeps failing, or has skipped objects that it cannot replicate."
           runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtBucketReplicationIncomplete.md
+      - alert: DhtDeclarationNotApplied
+        expr: |
+          max by (namespace, job) (dht_declaration_state{job="dht",state!~"off|applied"}) == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The declared buckets, users or policies are not in effect."
+          description: "A node in {{ $labels.namespace }} has a declaration that is invalid, outdated or in conflict with the cluster."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtDeclarationNotApplied.md
       - alert: DhtObjectsDamaged
         expr: |
           max by (namespace, job) (dht_fsck_damaged_versions{job="dht"}) > 0

@@ -180,6 +180,22 @@ true
 {{- end }}
 {{- end -}}
 
+{{- define "dht.declarationName" -}}
+{{- printf "%s-declaration" (include "dht.fullname" .) -}}
+{{- end -}}
+
+{{/* Non-empty if the values declare anything. */}}
+{{- define "dht.isDeclared" -}}
+{{- with .Values.declaration }}{{ if or .buckets .users .groups .policies }}true{{ end }}{{ end -}}
+{{- end -}}
+
+{{/* The names of the Secrets that declared keys refer to, as a JSON array. Sorted, to keep the pod template stable. */}}
+{{- define "dht.declaredSecrets" -}}
+{{- $names := list -}}
+{{- range (.Values.declaration).users }}{{ range .keys }}{{ $names = append $names .existingSecret }}{{ end }}{{ end -}}
+{{- $names | uniq | sortAlpha | toJson -}}
+{{- end -}}
+
 {{/* Validates combinations of values and reports all errors together. */}}
 {{- define "dht.validate" -}}
 {{- $errors := list -}}

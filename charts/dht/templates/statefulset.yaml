@@ -1,6 +1,8 @@
 {{- include "dht.validate" . }}
 {{- $probesPort := default 9465 .Values.probes.port }}
 {{- $hasOidc := or .Values.oidc.kubernetes.enabled .Values.oidc.providers }}
+{{- $isDeclared := include "dht.isDeclared" . }}
+{{- $declaredSecrets := include "dht.declaredSecrets" . | fromJsonArray }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -161,6 +163,10 @@ spec:
             {{- if $hasOidc }}
             - name: DHT_OIDC_PROVIDERS_FILE
               value: /etc/dht/oidc/providers.json
+            {{- end }}
+            {{- if $isDeclared }}
+            - name: DHT_DECLARATION_FILE
+              value: /etc/dht/declaration/declaration.json
             {{- end }}
             {{- if .Values.gateway.auditLog }}
             - name: DHT_AUDIT_LOG
@@ -335,6 +341,15 @@ spec:
             {{- if .Values.oidc.existingSecret }}
             - name: oidc-secret
               mountPath: /etc/dht/oidc-secret
+            {{- end }}
+            {{- if $isDeclared }}
+            - name: declaration
+              mountPath: /etc/dht/declaration
+              readOnly: true
+            {{- end }}
+            {{- range $index, $name := $declaredSecrets }}
+            - name: declared-secret-{{ $index }}
+              mountPath: /etc/dht/declared-secrets/{{ $name }}
               readOnly: true
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
@@ -378,6 +393,19 @@ spec:
         - name: oidc-secret
           secret:
             secretName: {{ . }}
+        {{- end }}
+        {{- if $isDeclared }}
+        # Optional, like its Secrets, so that a missing one cannot keep the nodes from starting.
+        - name: declaration
+          configMap:
+            name: {{ include "dht.declarationName" . }}
+            optional: true
+        {{- end }}
+        {{- range $index, $name := $declaredSecrets }}
+        - name: declared-secret-{{ $index }}
+          secret:
+            secretName: {{ $name | quote }}
+            optional: true
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

@@ -48,6 +48,8 @@ const OPERATIONS: readonly (readonly [RegExp, string])[] = [
   [/^POST \/v1\/buckets\/(?<bucket>[^/]+)\/replication\/resume$/, 'ResumeBucketReplication'],
   [/^POST \/v1\/config\/export$/, 'ExportConfig'],
   [/^POST \/v1\/config\/import$/, 'ImportConfig'],
+  [/^GET \/v1\/declaration$/, 'GetDeclarationStatus'],
+  [/^POST \/v1\/declaration\/validate$/, 'ValidateDeclaration'],
   [/^POST \/v1\/node\/join$/, 'JoinCluster'],
   [/^POST \/v1\/node\/leave$/, 'LeaveCluster'],
   [/^POST \/v1\/ring\/remove$/, 'RemoveMember'],

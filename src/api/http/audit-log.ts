@@ -9,6 +9,7 @@
 import type { IncomingMessage } from 'node:http';
 import type { Action } from '../../model/access/actions.ts';
 import type { WallMs } from '../../common/domain/instant.ts';
+import type { AppliedChange } from '../../model/declaration/pass.ts';
 import type { LifecycleAction } from '../../model/jobs/lifecycle.ts';
 import { describeApiRequest } from './api-operations.ts';
 import { isConsoleRequest } from './console-request.ts';
@@ -67,6 +68,16 @@ const TEXT_FIELDS = [
   'change',
 ] as const;
 
+/** For each kind of declared entry, the noun of its operations and the field that names it. */
+const DECLARED_KINDS = {
+  policy: ['Policy', 'targetPolicy'],
+  group: ['Group', 'targetGroup'],
+  user: ['User', 'targetUser'],
+  'access-key': ['AccessKey', 'targetAccessKeyId'],
+  bucket: ['Bucket', 'bucket'],
+} as const;
+const DECLARED_VERBS = { create: 'Create', update: 'Update', delete: 'Delete' } as const;
+
 const CREATING_OPERATIONS = [
   'PutObject',
   'PostObject',
@@ -115,6 +126,22 @@ export class AuditLog {
 
   recordLifecycleAction(action: LifecycleAction): void {
     this.write({ user: null, via: 'lifecycle', decision: 'allow', ...action });
+  }
+
+  recordDeclaredChange({ kind, name, action, fields, revision, outcome }: AppliedChange): void {
+    const [noun, field] = DECLARED_KINDS[kind];
+    const operation = DECLARED_VERBS[action] + noun;
+    const change = fields.join(', ') || null;
+    this.write({
+      user: null,
+      via: 'declaration',
+      revision,
+      operation,
+      [field]: name,
+      change,
+      decision: 'allow',
+      outcome,
+    });
   }
 
   write(entry: AuditEntry & Readonly<Record<string, unknown>>): void {

@@ -209,11 +209,16 @@ export const settingsSchema = z.object({
       'Allow unauthenticated access through this node even if other nodes have a root key. By default, once a ' +
       'cluster has had a root key, nodes started without credentials also require authentication.',
   }),
+  declarationFile: setting(FILE, null, {
+    help:
+      'YAML or JSON file of buckets, users, groups and policies. The cluster is reconciled with it whenever its ' +
+      'revision grows, without a restart. See docs/guides/declarations.md.',
+  }),
   usersFile: setting(FILE, null, {
     help:
       'File of users to create at startup, each only once: a JSON array of {"name", "grants": ' +
       '[{"resource": "photos/", "rights": ["list", "read"]}], "keys": [{"accessKey", "secretKey"}]}. "rights" ' +
-      'lists the permissions.',
+      'lists the permissions. Superseded by --declaration-file.',
   }),
   rootKeyFile: setting(FILE, null, {
     help: 'File containing ACCESS_KEY:SECRET_KEY, as an alternative to DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY.',

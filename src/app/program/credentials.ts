@@ -8,6 +8,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { type BearerToken, parseBearerTokens } from '../../api/http/bearer-tokens.ts';
 import { Installation } from '../../platform/kubernetes/installation.ts';
 import { ANONYMOUS_ACCESS } from '../../common/ports/cluster-info.ts';
+import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { type ClusterSecret, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import { getErrnoCode } from '../../platform/runtime/error-code.ts';
@@ -33,9 +34,14 @@ export interface GatewayTokens {
   current: readonly BearerToken[] | null;
 }
 
+/** Returns a reader that gives up on a hung file system. */
+export function createFileReader(clock: Clock): Pick<NodeLocalFiles, 'read'> {
+  return withReadTimeout(new NodeLocalFiles(), clock, FILE_TIMEOUT_MS);
+}
+
 export function createSettingFiles(settings: NodeSettings, clock: NodeClock): SettingFiles {
   const { clusterSecretFile, gatewayTokensFile, rootKeyFile, usersFile, tlsCertFile, tlsKeyFile } = settings;
-  return new SettingFiles(withReadTimeout(new NodeLocalFiles(), clock, FILE_TIMEOUT_MS), [
+  return new SettingFiles(createFileReader(clock), [
     { flag: '--cluster-secret-file', file: clusterSecretFile, isSecret: true },
     { flag: '--gateway-tokens-file', file: gatewayTokensFile, isSecret: true },
     { flag: '--root-key-file', file: rootKeyFile, isSecret: true },

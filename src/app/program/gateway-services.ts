@@ -10,6 +10,7 @@ import type { S3Service } from '../../api/s3/s3-request.ts';
 import { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
 import { MAX_RANGE_BYTES } from '../../model/bucket-replication/target-client.ts';
 import { ConfigBackup } from '../../model/config-backup/config-backup.ts';
+import { Declarations } from '../../model/declaration/declarations.ts';
 import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
 import type { KmsKeys } from '../../model/encryption/kms-keys.ts';
 import { AuthRequirement } from '../../model/identity/auth-requirement.ts';
@@ -59,6 +60,7 @@ export interface GatewayServices extends S3Service {
   readonly kmsKeys: KmsKeys;
   readonly oidcProviders: Providers;
   readonly configBackup: ConfigBackup;
+  readonly declarations: Declarations;
   readonly requestHistory: RequestHistory;
   /** Returns the keys that wrap the keyring, the active one first. */
   readonly wrappingKeys: () => readonly Buffer[];
@@ -159,8 +161,14 @@ export function createGatewayServices(
     random,
     deriveWrappingKey,
   });
+  const declarations = new Declarations({
+    ...{ documents, keyring, identities, kmsKeys, clock, log, meter },
+    buckets: store.buckets,
+    onChange: (change) => audit?.recordDeclaredChange(change),
+  });
   return {
     store,
+    declarations,
     replication,
     configBackup,
     identities,

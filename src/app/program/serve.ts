@@ -32,6 +32,7 @@ import {
   type GatewayTokens,
   loadClusterSecret,
   watchGatewayTls,
+  createFileReader,
   createSettingFiles,
   watchTokensFile,
   watchInstallationTokens,
@@ -229,7 +230,7 @@ interface Provisioning {
 
 /** Starts background work, and creates the configured users and buckets once the node is ready. */
 export function startBackgroundWork(
-  { buckets, rootAccessKey, gatewayTokensFile, anonymous }: NodeSettings,
+  { buckets, declarationFile, rootAccessKey, gatewayTokensFile, anonymous }: NodeSettings,
   node: DhtNode,
   { services, initialUsers, hasSecret, whenUpgraded, dropSecondSecret, onProvisioned }: Provisioning,
   { clock, log }: { readonly clock: Clock; readonly log: Log },
@@ -247,6 +248,7 @@ export function startBackgroundWork(
     await createInitialUsers({ identities, keyring, documents: store.documents, log }, initialUsers);
     for (const name of buckets)
       if ((await store.buckets.find(name)) === null) await store.buckets.create(name, { owner: 'root' }, true);
+    if (declarationFile !== null) services.declarations.watch(declarationFile, createFileReader(clock));
   };
   const provisionWhenReady = (): void => {
     if (!node.readiness().isOk) return void clock.after(READY_POLL_MS, provisionWhenReady);
@@ -283,6 +285,7 @@ export function startBackgroundWork(
   void node.whenTerminated.then(() => store.stop());
   services.replication.start();
   void node.whenTerminated.then(() => services.replication.stop());
+  void node.whenTerminated.then(() => services.declarations.stop());
   void whenUpgraded.then(provisionWhenReady);
 }
 

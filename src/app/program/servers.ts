@@ -302,6 +302,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
       identities: () => (state.node === null ? null : services.identities),
       kmsKeys: () => (state.node === null ? null : services.kmsKeys),
       configBackup: () => (state.node === null ? null : services.configBackup),
+      declarations: () => (state.node === null ? null : services.declarations),
       createCompatRoutes: () => createMinioRoutes(context),
       // The console forwards requests to this app, so the socket may belong to the gateway or the console server.
       getClientId: ({ socket }) => servers.reduce((client, server) => client || server.getClientId(socket), ''),

@@ -9,6 +9,7 @@ import { registerTopologyCommands } from './topology-command.ts';
 import type { CommandContext, CommandDeps, CommandOptions, GlobalFlags } from './command-context.ts';
 import { registerCompletionCommand } from './completion-command.ts';
 import { registerConfigCommands } from './config-command.ts';
+import { registerDeclarationCommands } from './declaration-command.ts';
 import { registerDevCommand } from './dev-command.ts';
 import { registerExportCommand } from './export-command.ts';
 import { CommandFailure, createUsageError, EXIT, ReportedFailure, type ExitCode } from './exit-code.ts';
@@ -128,6 +129,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   registerImportCommand(program, context);
   registerReplicationCommands(program, context);
   registerConfigCommands(program, context);
+  registerDeclarationCommands(program, context);
   registerClusterCommands(program.commandsGroup('Cluster:'), context);
   registerTopologyCommands(program, context);
   registerFsckCommand(program, context);

@@ -117,7 +117,7 @@ async function readSecrets(context: CommandContext, path: string): Promise<strin
   return secrets;
 }
 
-async function readText({ deps }: CommandContext, path: string, maxBytes: number): Promise<string> {
+export async function readText({ deps }: CommandContext, path: string, maxBytes: number): Promise<string> {
   const bytes = await deps.files.read(path, maxBytes).catch((error: unknown) => {
     throw new CommandFailure(EXIT.USAGE, `cannot read ${path}: ${getErrorMessage(error)}`);
   });

@@ -139,6 +139,41 @@ export const configImportSchema = z.object({
 });
 export type ConfigImportJson = InferJson<typeof configImportSchema>;
 
+export const DECLARATION_STATES = ['off', 'pending', 'applied', 'conflict', 'invalid', 'older', 'diverged'] as const;
+
+const declarationEntrySchema = z.object({
+  kind: z.enum(['policy', 'group', 'user', 'access-key', 'bucket']),
+  name: string,
+  action: z.enum(['create', 'update', 'delete', 'conflict']),
+  detail: string.nullable().describe('The changed fields, or the reason for the conflict.'),
+});
+export type DeclarationEntryJson = InferJson<typeof declarationEntrySchema>;
+
+export const declarationStatusSchema = z.object({
+  cluster: z
+    .object({
+      revision: int.describe('The highest revision that any node has accepted.'),
+      applied: timestamp.nullable().describe('Null while the revision is being applied.'),
+      conflictCount: int,
+      conflicts: z.array(declarationEntrySchema.omit({ action: true })).describe('The first 50 conflicts.'),
+    })
+    .nullable(),
+  node: z
+    .object({ state: z.enum(DECLARATION_STATES), revision: int.nullable(), detail: string.nullable() })
+    .describe('The file of the node that responded.'),
+});
+export type DeclarationStatusJson = InferJson<typeof declarationStatusSchema>;
+
+export const declarationPlanSchema = z.object({
+  revision: int,
+  clusterRevision: int.nullable(),
+  order: z
+    .enum(['newer', 'current', 'older', 'diverged'])
+    .describe('Only a newer file is applied. A diverged one has the revision of the cluster, but other content.'),
+  entries: z.array(declarationEntrySchema).describe('What the file would change as a newer revision.'),
+});
+export type DeclarationPlanJson = InferJson<typeof declarationPlanSchema>;
+
 const usageSchema = z.object({
   bytes: int.describe('Includes noncurrent versions and the parts of open multipart uploads.'),
   objects: int.describe('Includes noncurrent versions.'),

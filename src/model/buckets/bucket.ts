@@ -93,6 +93,13 @@ export interface BucketSettings {
   readonly replicationHold?: 'held' | 'resumed';
   /** The cluster's recovery epoch when replication was last configured or resumed. Absent means 0. */
   readonly recoveryEpoch?: number;
+  /** Absent or null unless a declaration lists the bucket. */
+  readonly declared?: {
+    /** The names of the settings that the declaration has set. */
+    readonly settings: readonly string[];
+    /** The revision that created the bucket, if any. */
+    readonly createdIn?: number;
+  } | null;
 }
 
 interface BucketIdentity {

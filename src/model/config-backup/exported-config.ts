@@ -6,6 +6,7 @@ import { ROLES } from '../access/principal.ts';
 import { TARGET_NAME } from '../bucket-replication/targets.ts';
 import { isBucketName, OBJECT_OWNERSHIPS, type Bucket, type BucketSettings } from '../buckets/bucket.ts';
 import {
+  DECLARATION_PREFIX,
   PROVISIONED_PREFIX,
   REVOKED_PREFIX,
   REVOKED_SESSIONS_PREFIX,
@@ -21,6 +22,7 @@ export type PortableSettings = Omit<BucketSettings, LocalState>;
 
 /** System records without secrets, which are copied as they are. */
 export const MARKER_PREFIXES = [
+  DECLARATION_PREFIX,
   USER_ID_PREFIX,
   PROVISIONED_PREFIX,
   REVOKED_PREFIX,
@@ -130,6 +132,7 @@ const SETTINGS = {
   ]),
   quota: object({ bytes: number.nullable(), objects: number.nullable() }).nullable(),
   replication: replication.nullable().exactOptional(),
+  declared: object({ settings: strings, createdIn: number.exactOptional() }).nullable().exactOptional(),
 } satisfies { readonly [Name in keyof PortableSettings]-?: z.ZodType<PortableSettings[Name]> };
 
 /** Strict, so that a setting of a newer release is rejected and not dropped. Times are Unix milliseconds. */
@@ -171,6 +174,7 @@ export const exportedConfigSchema = z.strictObject({
       isDisabled: boolean.exactOptional(),
       name: string.exactOptional(),
       description: string.exactOptional(),
+      declared: z.strictObject({ revision: number, secretMac: hexKey }).exactOptional(),
     }),
   ),
   kmsKeys: z.array(

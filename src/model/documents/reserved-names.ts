@@ -19,6 +19,7 @@
  *   revoked-token/HASH     a gateway token that was removed from a tokens file
  *   snapshots/EPOCH        present once the restore from snapshots that created this epoch is complete
  *   provisioned/...        the users and access keys of --users-file that have been applied
+ *   declaration/revision   the highest revision of --declaration-file, and its conflicts
  *   fsck                   the results of `dht fsck`
  *   auth-required          present if the cluster requires authentication; lists the revoked root keys
  *   keyring                the wrapped master key
@@ -47,6 +48,8 @@ export const SNAPSHOT_RESTORE_PREFIX = `${SYSTEM_PREFIX}snapshots/`;
 export const REVOKED_SESSIONS_PREFIX = `${SYSTEM_PREFIX}revoked-sessions/`;
 export const REVOKED_TOKEN_PREFIX = `${SYSTEM_PREFIX}revoked-token/`;
 export const PROVISIONED_PREFIX = `${SYSTEM_PREFIX}provisioned/`;
+export const DECLARATION_PREFIX = `${SYSTEM_PREFIX}declaration/`;
+export const DECLARATION_NAME = `${DECLARATION_PREFIX}revision`;
 export const KEYRING_NAME = `${SYSTEM_PREFIX}keyring`;
 export const FORMER_MASTER_KEY_PREFIX = `${SYSTEM_PREFIX}former-master-key/`;
 export const RESTORE_PREFIX = `${SYSTEM_PREFIX}restore/`;
@@ -54,6 +57,11 @@ export const REVOKED_PREFIX = `${SYSTEM_PREFIX}revoked/`;
 
 export function toKeyRevocation(accessKeyId: string): string {
   return `${REVOKED_PREFIX}key/${accessKeyId}`;
+}
+
+/** @param secretMac - See `StoredKey.declared`. */
+export function toSecretRevocation(secretMac: string): string {
+  return `${REVOKED_PREFIX}secret/${secretMac}`;
 }
 
 export function toUserRevocation(canonicalId: string): string {

@@ -7,7 +7,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Document, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
-import { KEY_PREFIX, toKeyRevocation, USER_KEY_PREFIX } from '../documents/reserved-names.ts';
+import { KEY_PREFIX, toKeyRevocation, toSecretRevocation, USER_KEY_PREFIX } from '../documents/reserved-names.ts';
 
 /** The optional properties of an access key. All property names are part of the stored format. */
 export interface KeyAttributes {
@@ -29,6 +29,13 @@ export interface StoredKey extends KeyAttributes {
   readonly createdMs: number;
   readonly expiresMs: number | null;
   readonly lastUsedMs: number | null;
+  /** Present if a declaration created the key. */
+  readonly declared?: {
+    /** The revision that was last applied to the key. */
+    readonly revision: number;
+    /** Identifies the declared secret without revealing it. */
+    readonly secretMac: string;
+  };
 }
 
 export interface AccessKeyStoreDeps {
@@ -109,6 +116,9 @@ export class AccessKeyStore {
   async delete(id: string): Promise<void> {
     const { documents } = this.#deps;
     const key = await this.read(id);
+    // Otherwise, the next revision of the declaration would bring the key back.
+    if (key?.declared !== undefined)
+      await documents.write(toSecretRevocation(key.declared.secretMac), {}, { kind: 'absent' }, { freesSpace: true });
     if (key !== null) await documents.write(toKeyRevocation(id), {}, { kind: 'absent' }, { freesSpace: true });
     if (key !== null) await documents.remove(KEY_PREFIX + id, { kind: 'none' });
     this.#cache.invalidate(KEY_PREFIX + id);

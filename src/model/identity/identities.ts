@@ -436,9 +436,18 @@ export class Identities {
   }
 
   async #toPortableKey(key: StoredKey): Promise<PortableKey> {
-    const { id, user, userId, createdMs, expiresMs } = key;
+    const { id, user, userId, createdMs, expiresMs, declared } = key;
     const secret = await this.#decryptSecret(key);
-    return { id, user, ...(userId !== undefined && { userId }), secret, createdMs, expiresMs, ...pickAttributes(key) };
+    return {
+      id,
+      user,
+      ...(userId !== undefined && { userId }),
+      secret,
+      createdMs,
+      expiresMs,
+      ...pickAttributes(key),
+      ...(declared && { declared }),
+    };
   }
 
   async #encryptKey(
@@ -484,7 +493,7 @@ export class Identities {
 }
 
 /** The associated data of an encrypted secret. Stored keys depend on it. */
-function toSecretContext(id: string): string {
+export function toSecretContext(id: string): string {
   return `\0key/${id}`;
 }
 
@@ -493,7 +502,8 @@ function toKeyView(key: StoredKey): KeyView {
   return { id, user, createdMs, expiresMs, lastUsedMs, ...pickAttributes(key) };
 }
 
-function validateSecret(secret: string): void {
+/** @throws DhtError DHT_ERR_REQUEST_INVALID */
+export function validateSecret(secret: string): void {
   if (secret.length < MIN_SECRET_LENGTH || secret.length > MAX_SECRET_LENGTH || /[^\x21-\x7e]/.test(secret))
     throw invalidRequestError(
       `A secret key must have ${MIN_SECRET_LENGTH} to ${MAX_SECRET_LENGTH} printable ASCII characters.`,

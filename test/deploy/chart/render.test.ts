@@ -14,6 +14,7 @@ import {
   type Manifest,
 } from './chart-files.ts';
 import { validateManifest } from './manifest-types.ts';
+import { parseDeclaration } from '../../../src/model/declaration/declaration-format.ts';
 import { parseProviders } from '../../../src/model/oidc/provider-config.ts';
 import { RENDER_TARGETS } from '../../../scripts/generate/k8s-base.ts';
 
@@ -41,6 +42,29 @@ describeIfHelm('rendering', () => {
     const text = renderOrThrow(['--values', path.join(CHART, 'ci/everything-values.yaml')]);
     const [, json = ''] = /providers\.json: \|\n((?: {4}.*\n)+)/.exec(text) ?? [];
     expect(parseProviders(json).map(({ name }) => name)).toEqual(['corp', 'kubernetes']);
+  });
+
+  test('writes a declaration that a node accepts, and that changes without changing the pods', () => {
+    const renderWith = (...args: string[]) => {
+      const text = renderOrThrow(['--values', path.join(CHART, 'ci/everything-values.yaml'), ...args]);
+      const [, json = ''] = /declaration\.json: \|\n((?: {4}.*\n)+)/.exec(text) ?? [];
+      return {
+        declaration: parseDeclaration(json),
+        pods: parseManifests(text).find((it) => it.kind === 'StatefulSet'),
+      };
+    };
+    const [first, second] = [renderWith(), renderWith('--set', 'declaration.revision=20261226120000')];
+    expect([first.declaration.revision, second.declaration.revision]).toEqual([1, 20261226120000]);
+    expect(first.declaration.users[0]?.keys).toEqual([
+      { accessKey: 'gallery', secretKeyFile: '/etc/dht/declared-secrets/app-keys/secretKey' },
+    ]);
+    expect(JSON.stringify(first.pods)).toContain('"mountPath":"/etc/dht/declared-secrets/app-keys"');
+    expect(second.pods).toEqual(first.pods);
+  });
+
+  test('rejects a secret key in the declaration', () => {
+    const user = '[{"name":"a","keys":[{"accessKey":"abc","existingSecret":"s","secretKey":"inline-secret"}]}]';
+    expect(() => renderOrThrow(['--set-json', `declaration.users=${user}`])).toThrow('secretKey');
   });
 
   test('gives pods their machine, and with kubernetes.zoneFromNode their zone and the permission to read it', () => {

@@ -323,6 +323,20 @@ tests:
       - { series: 'dht_jobs_bucket_replication_total{namespace="s",job="dht",instance="a",result="failed"}', values: '0+1x10 10x110' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtBucketReplicationIncomplete",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtDeclarationNotApplied fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_declaration_state{namespace="s",job="dht",instance="a",state="applied"}', values: '1x120' }
+      - { series: 'dht_declaration_state{namespace="s",job="dht",instance="b",state="older"}', values: '1x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDeclarationNotApplied",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtDeclarationNotApplied does not fire
+    interval: 1m
+    input_series:
+      - { series: 'dht_declaration_state{namespace="s",job="dht",instance="a",state="applied"}', values: '1x120' }
+      - { series: 'dht_declaration_state{namespace="s",job="dht",instance="b",state="older"}', values: '0x84 1x35' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDeclarationNotApplied",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtObjectsDamaged fires
     interval: 1m
     input_series:

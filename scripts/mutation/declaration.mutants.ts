@@ -1,0 +1,70 @@
+/** Mutants for the reconciliation of declarations. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const DIRECTORY = 'src/model/declaration';
+const TESTS = ['test/unit/model/declaration/reconciler.test.ts'];
+const FILE_TESTS = ['test/unit/model/declaration/declarations.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(
+    'src/api/v1/declaration-routes.ts',
+    ['test/integration/declarations.test.ts'],
+    [
+      ['anyone may read the status', 'adminOnly, getStatus', 'getStatus'],
+      ['anyone may validate', 'adminOnly, validate', 'validate'],
+    ],
+  ),
+  ...createMutants(`${DIRECTORY}/revision-record.ts`, TESTS, [
+    ['an older revision is accepted', 'revision > record.revision', 'revision !== record.revision'],
+    ['other content passes as the same revision', 'digest === record.digest', 'true'],
+    ['a retry reapplies every entry', 'record.retries.includes(hashEntry(entry))', 'true'],
+  ]),
+  ...createMutants(`${DIRECTORY}/pass.ts`, TESTS, [
+    [
+      'a write does not check the revision',
+      '(await readRevision(this.#deps.documents)) ?? this.#record',
+      'this.#record',
+    ],
+    ['unchanged records are not rewritten', 'attempt > 0 &&', ''],
+    ['a write is unconditional', "{ kind: 'version', versions: [version] } as const", "{ kind: 'none' } as const"],
+    ['a dry run writes', 'if (this.isDryRun) {', 'if (false) {'],
+  ]),
+  ...createMutants(`${DIRECTORY}/declared-identities.ts`, TESTS, [
+    ['a foreign record is changed', 'document !== null && !isManaged(document)', 'false'],
+    ['a foreign record is deleted', 'document === null || !isManaged(document)', 'document === null'],
+    ['a foreign policy is attached', 'pass.hasConflict({ kind, name })', 'false'],
+    ['a deletion is unconditional', "{ kind: 'version', versions: [read.version] }", "{ kind: 'none' }"],
+    ['a group with members is deleted', 'listHolders(members)', '[]'],
+    ['an attached policy is deleted', 'it.policies.includes(name)', 'false'],
+    ['a user is created with permissions', 'roles: [], managedBy', "roles: [], policies: ['readonly'], managedBy"],
+  ]),
+  ...createMutants(`${DIRECTORY}/declared-keys.ts`, TESTS, [
+    ['a foreign key is deleted', 'declared === undefined || owners', 'owners'],
+    ['a foreign key is taken over', ': key.declared === undefined', ': false'],
+    ['a key is created in effect', 'expiresMs: 0', 'expiresMs: null'],
+    ['any node rotates a secret', 'stored !== this.#agreed.get(id)', 'false'],
+    ['a revoked secret returns', '() => true)).length > 0', '() => true)).length > 9'],
+    ['an invalid secret is stored', 'validateSecret(secret);', ''],
+    [
+      'a key deletion is unconditional',
+      "{ kind: 'version', versions: [version] }))) return",
+      "{ kind: 'none' }))) return",
+    ],
+  ]),
+  ...createMutants(`${DIRECTORY}/declared-buckets.ts`, TESTS, [
+    ['turning versioning off is ignored', "versioning === 'off' &&", 'false &&'],
+    ['a new rule expires existing objects', 'unconfirmed !== undefined && !isNew', 'false'],
+    ['settings of the API are removed', 'current.declared?.settings.includes(setting)', 'true'],
+    ['a bucket is changed before it is marked', '(bucket.declared ?? null) === null && !pass.isDryRun', 'false'],
+    ['a bucket that left is not rewritten', 'if (!names.has(name))', 'if (false)'],
+    ['a bucket write is unconditional', 'generation === read.generation', 'true'],
+    ['Block Public Access is bypassed', 'isPublicPolicy(policy))', 'false)'],
+    ['a policy names a foreign user', "pass.hasConflict({ kind: 'user', name })", 'false'],
+  ]),
+  ...createMutants(`${DIRECTORY}/declaration-format.ts`, FILE_TESTS, [
+    ['an empty file is applied', 'count === 0', 'false'],
+  ]),
+  ...createMutants(`${DIRECTORY}/declarations.ts`, FILE_TESTS, [
+    ['a half-written file is applied', 'return SETTLE_MS;', ''],
+  ]),
+];

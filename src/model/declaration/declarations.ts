@@ -1,0 +1,162 @@
+/** Watches a node's declaration file, and reconciles the cluster with it. Source: docs/guides/declarations.md. */
+import path from 'node:path';
+import {
+  DECLARATION_STATES,
+  type DeclarationPlanJson,
+  type DeclarationStatusJson,
+} from '../../common/domain/api-types.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { MAX_DECLARATION_BYTES } from '../../common/domain/limits.ts';
+import type { Timer } from '../../common/ports/clock.ts';
+import type { LocalFiles } from '../../common/ports/local-files.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { declareLabels, type Meter } from '../../common/ports/meter.ts';
+import type { Declaration } from './declaration-format.ts';
+import type { Secrets } from './declared-keys.ts';
+import type { NodeStatus, Reconciler, ReconcilerDeps } from './reconciler.ts';
+import { readRevision } from './revision-record.ts';
+
+export interface DeclarationsDeps extends ReconcilerDeps {
+  readonly log: Log;
+  readonly meter: Meter;
+}
+
+type Files = Pick<LocalFiles, 'read'>;
+
+const POLL_MS = 5_000;
+/** A change counts once two reads this far apart agree, because a half-written file can be valid too. */
+const SETTLE_MS = 1_000;
+/** Interval between retries of conflicts, and between comparisons with the cluster's revision. */
+const RECHECK_MS = 30_000;
+const MAX_SECRET_FILE_BYTES = 1024;
+
+export class Declarations {
+  readonly #deps: DeclarationsDeps;
+  #status: NodeStatus = { state: 'off', revision: null, detail: null };
+  #reconciler: Reconciler | null = null;
+  #parsed: { readonly text: string; readonly result: Declaration | Error } | null = null;
+  #lastContent: string | null = null;
+  /** Null if the current content has yet to be reconciled. */
+  #reconciledAt: MonotonicMs | null = null;
+  #timer: Timer | null = null;
+  #isStopped = false;
+
+  constructor(deps: DeclarationsDeps) {
+    this.#deps = deps;
+    const states = deps.meter.gauge({
+      name: 'dht_declaration_state',
+      help: "1 for the state of this node's declaration file. Only off and applied need no attention.",
+      ...declareLabels({ state: DECLARATION_STATES }),
+    });
+    const revision = deps.meter.gauge({
+      name: 'dht_declaration_revision',
+      help: "Revision of this node's declaration file, or 0 if it has no valid one.",
+    });
+    deps.meter.onScrape(() => {
+      for (const state of DECLARATION_STATES) states.set(Number(state === this.#status.state), { state });
+      revision.set(this.#status.revision ?? 0);
+    });
+  }
+
+  /** Polls the file and the secret files that it names, until `stop`. */
+  watch(file: string, files: Files): void {
+    this.#status = { state: 'pending', revision: null, detail: null };
+    const poll = async (): Promise<void> => {
+      const delayMs = await this.#poll(file, files).catch((error: unknown) => {
+        this.#report({ ...this.#status, state: 'pending', detail: toError(error).message });
+        return POLL_MS;
+      });
+      if (!this.#isStopped) this.#timer = this.#deps.clock.after(delayMs, () => void poll());
+    };
+    void poll();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  /** @throws DhtError if no quorum is available. */
+  async getStatus(): Promise<DeclarationStatusJson> {
+    const record = await readRevision(this.#deps.documents);
+    return {
+      cluster: record && {
+        revision: record.revision,
+        applied: record.appliedMs === null ? null : new Date(record.appliedMs).toISOString(),
+        conflictCount: record.retries.length,
+        conflicts: record.conflicts,
+      },
+      node: this.#status,
+    };
+  }
+
+  /**
+   * Returns what a declaration would change. Reads no secret files, whose paths the caller would choose.
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID for an invalid declaration.
+   */
+  async plan(text: string): Promise<DeclarationPlanJson> {
+    const { parseDeclaration } = await import('./declaration-format.ts');
+    return await (await this.#loadReconciler()).plan(parseDeclaration(text));
+  }
+
+  /** Returns the delay until the next poll. */
+  async #poll(file: string, files: Files): Promise<number> {
+    const { clock } = this.#deps;
+    const declaration = await this.#read(file, files).catch(toError);
+    if (declaration instanceof Error) {
+      this.#lastContent = null;
+      this.#report({ state: 'invalid', revision: null, detail: declaration.message });
+      return POLL_MS;
+    }
+    const secrets = await readSecrets(declaration, path.dirname(file), files);
+    const content = JSON.stringify([declaration.digest, ...secrets]);
+    if (content !== this.#lastContent) {
+      [this.#lastContent, this.#reconciledAt] = [content, null];
+      this.#status = { state: 'pending', revision: declaration.revision, detail: null };
+      return SETTLE_MS;
+    }
+    if (this.#reconciledAt !== null && elapsedMs(this.#reconciledAt, clock.monotonicNow()) < RECHECK_MS) return POLL_MS;
+    this.#report(await (await this.#loadReconciler()).reconcile(declaration, secrets));
+    this.#reconciledAt = clock.monotonicNow();
+    return POLL_MS;
+  }
+
+  async #read(file: string, files: Files): Promise<Declaration | Error> {
+    const text = (await files.read(file, MAX_DECLARATION_BYTES)).toString('utf8');
+    if (this.#parsed?.text !== text) {
+      const parsing = import('./declaration-format.ts').then(({ parseDeclaration }) => parseDeclaration(text));
+      this.#parsed = { text, result: await parsing.catch(toError) };
+    }
+    return this.#parsed.result;
+  }
+
+  /** Loaded on demand, like the parser, to save memory on nodes without a declaration. */
+  async #loadReconciler(): Promise<Reconciler> {
+    const module = await import('./reconciler.ts');
+    return (this.#reconciler ??= new module.Reconciler(this.#deps));
+  }
+
+  #report(status: NodeStatus): void {
+    const { state, revision, detail } = status;
+    const isRepeated = state === this.#status.state && detail === this.#status.detail;
+    this.#status = status;
+    if (isRepeated) return;
+    if (state === 'applied') this.#deps.log.info('Declaration applied', { revision });
+    else this.#deps.log.warn('Declaration not applied', { state, revision, detail });
+  }
+}
+
+/** Omits the keys whose file is unreadable. */
+async function readSecrets({ users }: Declaration, directory: string, files: Files): Promise<Secrets> {
+  const secrets = new Map<string, string>();
+  for (const { accessKey, secretKeyFile } of users.flatMap(({ keys }) => keys)) {
+    const bytes = await files.read(path.resolve(directory, secretKeyFile), MAX_SECRET_FILE_BYTES).catch(() => null);
+    if (bytes !== null) secrets.set(accessKey, bytes.toString('utf8').trim());
+  }
+  return secrets;
+}
+
+function toError(error: unknown): Error {
+  return error instanceof Error ? error : new Error(String(error));
+}
