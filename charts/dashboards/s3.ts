@@ -9,7 +9,7 @@ export function buildS3Dashboard(): Dashboard {
     uid: 'dht-s3',
     title: 'dht / S3',
     description: 'Requests by S3 operation, bucket sizes, disk use, bucket replication and the results of dht fsck.',
-    rows: [buildOperationsRow(), buildStorageRow(), buildReplicationRow(), buildFsckRow()],
+    rows: [buildOperationsRow(), buildStorageRow(), buildReplicationRow(), buildNotificationsRow(), buildFsckRow()],
   });
 }
 
@@ -125,14 +125,15 @@ function buildReplicationRow(): Row {
         unit: 's',
         limit: 900,
         description:
-          'Age of the oldest change that has not reached its target. Excludes keys whose owner is down, and objects ' +
+          'Age of the oldest change that has not reached its target or webhook. Excludes keys whose owner is down, and objects ' +
           'that the backfill has not reached. If it keeps growing, check the target. The console names the bucket.',
         queries: [query(`max by (job) (${outbox('dht_jobs_backlog_age_seconds')})`, '{{job}}')],
       }),
       timeSeries({
         title: 'Keys waiting for replication',
         unit: 'short',
-        description: 'Keys with changes that have not reached their target. Each is counted by one node only.',
+        description:
+          'Keys with changes that have not reached their target or webhook. Each is counted by one node only.',
         queries: [query(`sum by (job) (${outbox('dht_jobs_backlog_items')})`, '{{job}}')],
       }),
       timeSeries({
@@ -142,6 +143,34 @@ function buildReplicationRow(): Row {
           'Objects copied to or deleted at replication targets, and failed attempts. Skipped objects are missing ' +
           'from the copy.',
         queries: [query(`sum by (result) (${rate('dht_jobs_bucket_replication_total')})`, '{{result}}')],
+      }),
+    ],
+  };
+}
+
+function buildNotificationsRow(): Row {
+  return {
+    title: 'Bucket notifications',
+    panels: [
+      timeSeries({
+        title: 'Webhook deliveries',
+        unit: 'ops',
+        description:
+          'Events that a webhook accepted, and failed attempts. Failures are retried, and the log names the webhook.',
+        queries: [query(`sum by (result) (${rate('dht_jobs_notifications_total')})`, '{{result}}')],
+      }),
+      timeSeries({
+        title: 'Undelivered events',
+        unit: 'short',
+        description:
+          'Events waiting for a webhook. Above --event-backlog-limit in one bucket, its writes fail with SlowDown.',
+        queries: [query(`sum by (job) (${selector('dht_jobs_outbox_events')})`, '{{job}}')],
+      }),
+      timeSeries({
+        title: 'Listeners',
+        unit: 'short',
+        description: 'Open ListenBucketNotification requests, such as those of mc watch. A node accepts up to 64.',
+        queries: [query(`sum by (job) (${selector('dht_jobs_notification_listeners')})`, '{{job}}')],
       }),
     ],
   };

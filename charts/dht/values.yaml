@@ -180,6 +180,11 @@ declaration:
   # -- Identity policies: `name`, `document`.
   policies: []
 
+# -- Webhooks for bucket notifications, each with the ARN arn:minio:sqs::NAME:webhook. An entry has `name`, `endpoint`,
+# and optionally `authTokenSecret` (`name` and `key` of a Secret) and `ca` (PEM). With a NetworkPolicy, also allow the
+# receivers in networkPolicy.extraEgress.
+webhooks: []
+
 console:
   # -- Web console port, on both the container and the client Service.
   port: 9080

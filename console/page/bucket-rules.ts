@@ -1,4 +1,4 @@
-/** Converts lifecycle and CORS rules between XML and form values. Unsupported settings are written back unchanged. */
+/** Converts lifecycle, CORS and notification rules between XML and form values. Unsupported settings are written back unchanged. */
 import { ApiError, apiFetch, escapeXml, parseXml, getElementText } from './api.ts';
 import { toBucketUrl } from './objects.ts';
 
@@ -147,6 +147,56 @@ export async function setCors(bucket: string, { rules, storedConfig }: LoadedRul
     bucket,
     'cors',
     rules.length === 0 ? null : buildElement('CORSConfiguration', ruleElements.join('')),
+    storedConfig,
+  );
+}
+
+export interface NotificationRule {
+  readonly id: string;
+  /** The name of a registered webhook. */
+  readonly webhook: string;
+  readonly events: readonly string[];
+  readonly prefix: string;
+  readonly suffix: string;
+}
+
+export async function getNotifications(bucket: string): Promise<LoadedRules<NotificationRule>> {
+  const storedConfig = await getSetting(bucket, 'notification');
+  const rules = parseElements(storedConfig, 'QueueConfiguration').map((rule) => {
+    const getFilter = (name: string): string => {
+      const filter = [...rule.getElementsByTagName('FilterRule')].find((each) => getElementText(each, 'Name') === name);
+      return filter === undefined ? '' : getElementText(filter, 'Value');
+    };
+    return {
+      id: getElementText(rule, 'Id'),
+      webhook: getElementText(rule, 'Queue').split(':')[4] ?? '',
+      events: [...rule.getElementsByTagName('Event')].map(({ textContent }) => textContent ?? ''),
+      prefix: getFilter('prefix'),
+      suffix: getFilter('suffix'),
+    };
+  });
+  return { rules, storedConfig };
+}
+
+export async function setNotifications(
+  bucket: string,
+  { rules, storedConfig }: LoadedRules<NotificationRule>,
+): Promise<void> {
+  const buildFilter = (name: string, value: string): string =>
+    buildElement('FilterRule', buildElement('Name', name) + buildElement('Value', escapeXml(value)));
+  const ruleElements = rules.map(({ id, webhook, events, prefix, suffix }) =>
+    buildElement(
+      'QueueConfiguration',
+      buildElement('Id', escapeXml(id)) +
+        buildElement('Queue', escapeXml(`arn:minio:sqs::${webhook}:webhook`)) +
+        events.map((name) => buildElement('Event', escapeXml(name))).join('') +
+        buildElement('Filter', buildElement('S3Key', buildFilter('prefix', prefix) + buildFilter('suffix', suffix))),
+    ),
+  );
+  await setSetting(
+    bucket,
+    'notification',
+    buildElement('NotificationConfiguration', ruleElements.join('')),
     storedConfig,
   );
 }

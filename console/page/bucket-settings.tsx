@@ -14,7 +14,7 @@ import {
   type AllowedActions,
 } from './objects.ts';
 import { QuotaForm } from './quota-form.tsx';
-import { CorsForm, LifecycleForm } from './rules-forms.tsx';
+import { CorsForm, LifecycleForm, NotificationsForm } from './rules-forms.tsx';
 import { ActionForm, Dialog, ErrorMessage, useRequest } from './widgets.tsx';
 
 export function BucketSettings({
@@ -92,6 +92,7 @@ export function BucketSettings({
       )}
       {allowedActions.includes('s3:PutLifecycleConfiguration') && <LifecycleForm bucket={bucket} />}
       {allowedActions.includes('s3:PutBucketCORS') && <CorsForm bucket={bucket} />}
+      {allowedActions.includes('s3:PutBucketNotification') && <NotificationsForm bucket={bucket} />}
       {allowedActions.includes('s3:PutBucketQuota') && <QuotaForm bucket={bucket} />}
       {allowedActions.includes('s3:DeleteBucket') && (
         <details>

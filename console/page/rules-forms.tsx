@@ -1,10 +1,12 @@
-/** Forms for a bucket's lifecycle and CORS rules. */
+/** Forms for a bucket's lifecycle, CORS and notification rules. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import {
   CORS_DEFAULTS,
   getCors,
   getLifecycle,
+  getNotifications,
+  setNotifications,
   setCors,
   setLifecycle,
   parseOrigins,
@@ -12,6 +14,7 @@ import {
   type Lifecycle,
   type LifecycleRule,
   type LoadedRules,
+  type NotificationRule,
 } from './bucket-rules.ts';
 import { ActionForm, Field, ErrorMessage, useRequest } from './widgets.tsx';
 
@@ -149,6 +152,82 @@ export function CorsForm({ bucket }: { readonly bucket: string }): JSX.Element {
         />
       )}
     </details>
+  );
+}
+
+const EVENT_GROUPS = [
+  ['Object created', 's3:ObjectCreated:*'],
+  ['Object deleted', 's3:ObjectRemoved:*'],
+  ['Object expired', 's3:LifecycleExpiration:*'],
+  ['Tags changed', 's3:ObjectTagging:*'],
+] as const;
+const NEW_NOTIFICATION_RULE: NotificationRule = {
+  id: '',
+  webhook: '',
+  events: ['s3:ObjectCreated:*'],
+  prefix: '',
+  suffix: '',
+};
+
+export function NotificationsForm({ bucket }: { readonly bucket: string }): JSX.Element {
+  const { value, error } = useRequest(() => getNotifications(bucket), [bucket]);
+  return (
+    <details>
+      <summary>Event notifications</summary>
+      <p class="muted">
+        Sends changes to a webhook. Removing the last rule of a webhook discards its undelivered events.
+      </p>
+      <ErrorMessage text={error} />
+      {value !== null && (
+        <RulesForm
+          initial={value}
+          load={() => getNotifications(bucket)}
+          newRule={NEW_NOTIFICATION_RULE}
+          save={async (draft) => {
+            if (draft.rules.some(({ events }) => events.length === 0))
+              throw new Error('Select at least one event for each rule.');
+            await setNotifications(bucket, draft);
+          }}
+          renderFields={renderNotificationFields}
+        />
+      )}
+    </details>
+  );
+}
+
+function renderNotificationFields(rule: NotificationRule, update: (rule: NotificationRule) => void): JSX.Element {
+  const otherEvents = rule.events.filter((name) => !EVENT_GROUPS.some(([, group]) => group === name));
+  const setEvent = (name: string, isSelected: boolean): void =>
+    update({ ...rule, events: isSelected ? [...rule.events, name] : rule.events.filter((other) => other !== name) });
+  return (
+    <>
+      <Field
+        label="Webhook"
+        required
+        hint="The name that an administrator registered with “dht webhook add”."
+        value={rule.webhook}
+        onInput={(event) => update({ ...rule, webhook: event.currentTarget.value })}
+      />
+      {(['prefix', 'suffix'] as const).map((name) => (
+        <Field
+          key={name}
+          label={`Key ${name}`}
+          placeholder="any"
+          value={rule[name]}
+          onInput={(event) => update({ ...rule, [name]: event.currentTarget.value })}
+        />
+      ))}
+      {[...EVENT_GROUPS, ...otherEvents.map((name) => [name, name] as const)].map(([text, name]) => (
+        <label key={name} class="check inline">
+          <input
+            type="checkbox"
+            checked={rule.events.includes(name)}
+            onChange={(event) => setEvent(name, event.currentTarget.checked)}
+          />
+          {text}
+        </label>
+      ))}
+    </>
   );
 }
 

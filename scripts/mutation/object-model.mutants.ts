@@ -71,8 +71,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/transaction/next-head.ts', TESTS, [
     [
       'a commit with row changes has no event',
-      'source === null || subject === null',
-      'source === null || subject === null || change.pending.length > 0',
+      '=== 0 || source === null',
+      '=== 0 || source === null || change.pending.length > 0',
     ],
   ]),
   ...createMutants('src/model/transaction/plans.ts', TESTS, [

@@ -28,6 +28,7 @@ import { addConfigRoutes, type ConfigRoutesDeps } from './v1/config-routes.ts';
 import { addDeclarationRoutes, type DeclarationRoutesDeps } from './v1/declaration-routes.ts';
 import { addKmsRoutes, type KmsRoutesDeps } from './v1/kms-routes.ts';
 import { addReplicationRoutes } from './v1/replication-routes.ts';
+import { addWebhookRoutes } from './v1/webhook-routes.ts';
 import { addUserRoutes, type UserRoutesDeps } from './v1/user-routes.ts';
 
 export interface RouteHandler {
@@ -65,6 +66,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   addConfigRoutes(app.router, deps);
   addDeclarationRoutes(app.router, deps);
   addReplicationRoutes(app.router, { ...deps, replication: () => deps.service()?.replication ?? null });
+  addWebhookRoutes(app.router, { ...deps, notifications: () => deps.service()?.notifications ?? null });
   addBucketRoutes(app.router, { ...deps, store: () => deps.service()?.store ?? null });
   app.use(requireRole('none', deps));
   app

@@ -101,6 +101,9 @@ const SCHEMAS = {
   KmsKeyList: api.kmsKeyListSchema,
   Target: api.targetSchema,
   TargetList: api.targetListSchema,
+  Webhook: api.webhookSchema,
+  WebhookList: api.webhookListSchema,
+  WebhookTest: api.webhookTestSchema,
   ReplicationPage: api.replicationPageSchema,
   RestorePage: api.restorePageSchema,
   RestoreStep: api.restoreStepSchema,
@@ -367,6 +370,49 @@ const TARGET_NAME = pathParameter('The name of the replication target.');
 const RESTORE_ERRORS = {
   404: problemResponse('The bucket does not exist or is not replicated.'),
   409: problemResponse('The target cannot be read.'),
+};
+
+const WEBHOOK_NAME = pathParameter('The name of the webhook.');
+
+const WEBHOOK_PATHS: Paths = {
+  '/v1/webhooks': {
+    get: {
+      summary: 'List the webhooks of bucket notifications',
+      responses: { 200: jsonResponse('The webhooks, without their tokens.', 'WebhookList') },
+    },
+  },
+  '/v1/webhooks/{name}': {
+    put: {
+      summary: 'Register a webhook',
+      parameters: [WEBHOOK_NAME],
+      requestBody: jsonBody(requests.putWebhookBody),
+      responses: {
+        200: jsonResponse('The webhook.', 'Webhook'),
+        409: problemResponse('The webhook already exists.'),
+        501: problemResponse('No secret is configured for encrypting the token.'),
+      },
+    },
+    delete: {
+      summary: 'Unregister a webhook',
+      parameters: [WEBHOOK_NAME],
+      responses: {
+        204: response('Deleted.'),
+        404: problemResponse('The webhook does not exist.'),
+        409: problemResponse("A bucket uses the webhook, or it is declared in the node's settings."),
+      },
+    },
+  },
+  '/v1/webhooks/{name}/test': {
+    post: {
+      summary: 'Send a test event',
+      parameters: [WEBHOOK_NAME],
+      responses: {
+        200: jsonResponse('The receiver accepted the event.', 'WebhookTest'),
+        404: problemResponse('The webhook does not exist.'),
+        409: problemResponse('The receiver did not accept the event.'),
+      },
+    },
+  },
 };
 
 const REPLICATION_PATHS: Paths = {
@@ -767,6 +813,7 @@ const PATHS: Readonly<Record<ApiPort, Paths>> = {
   gateway: {
     ...withDefaults({ ...OBJECT_PATHS, ...USER_AND_BUCKET_PATHS, ...KMS_PATHS }, UNAVAILABLE, 'gatewayToken'),
     ...withDefaults(REPLICATION_PATHS, UNAVAILABLE, 'gatewayToken'),
+    ...withDefaults(WEBHOOK_PATHS, UNAVAILABLE, 'gatewayToken'),
     '/v1/openapi.json': { get: OPEN_API },
   },
   admin: {

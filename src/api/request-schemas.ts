@@ -9,6 +9,7 @@ import { parseAddress } from '../common/domain/node-address.ts';
 import { MAX_REPLICATION_FACTOR, MAX_WEIGHT, MIN_WEIGHT } from '../common/domain/topology.ts';
 import { USER_PERMISSIONS } from '../model/access/actions.ts';
 import { ROLES } from '../model/access/principal.ts';
+import { WEBHOOK_FIELDS } from '../common/domain/webhook.ts';
 import { TARGET_FIELDS } from '../model/config-backup/exported-config.ts';
 import { isBucketName } from '../model/buckets/bucket.ts';
 import { parseQueryText } from './v1/objects/object-name.ts';
@@ -90,6 +91,11 @@ export const putTargetBody = z.strictObject({
   accessKey: TARGET_FIELDS.accessKey,
   secretKey: TARGET_FIELDS.secret,
   replace: z.boolean().default(false).describe('Replace the target if it exists.'),
+});
+
+export const putWebhookBody = z.strictObject({
+  ...WEBHOOK_FIELDS,
+  replace: z.boolean().default(false).describe('Replace the webhook if it exists.'),
 });
 
 const replicationCursor = z.string().max(4096).nullable().default(null).describe('The cursor of the previous page.');

@@ -14,6 +14,7 @@ import { Authorizer } from './objects/authorizer.ts';
 import { Listings } from './objects/listings.ts';
 import { ObjectReader } from './objects/object-reader.ts';
 import { Objects } from './objects/objects.ts';
+import { ChangeFeed } from './transaction/change-feed.ts';
 import { Transactions } from './transaction/transaction.ts';
 import { UploadData } from './uploads/upload-data.ts';
 import { Uploads } from './uploads/uploads.ts';
@@ -44,6 +45,7 @@ export class ObjectModel {
   readonly uploadData: UploadData;
   readonly authorizer: Authorizer;
   readonly jobs: Jobs;
+  readonly changeFeed: ChangeFeed;
   readonly fsckResults: FsckResultStore;
 
   constructor(deps: ObjectModelDeps, options: JobsOptions) {
@@ -57,9 +59,11 @@ export class ObjectModel {
       flushOutbox: (bucket) => this.jobs.flushOutbox(bucket),
     });
     const quotas = new Quotas(deps);
+    this.changeFeed = new ChangeFeed(deps.clock);
     const transactions = new Transactions({
       ...deps,
       buckets,
+      changeFeed: this.changeFeed,
       checkBacklog: (bucket) => this.jobs.checkBacklog(bucket),
     });
     const uploadData = new UploadData(deps);

@@ -19,6 +19,7 @@ import { PromMeter } from '../../src/platform/metrics/prom-meter.ts';
 import { BucketReplication } from '../../src/model/bucket-replication/bucket-replication.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { Identities, type Credential } from '../../src/model/identity/identities.ts';
+import { createTestNotifications } from '../support/test-notifications.ts';
 import { createTestEncryption } from '../support/test-encryption.ts';
 import { ObjectModel } from '../../src/model/object-model.ts';
 import { createJobsOptions } from '../../src/model/jobs/jobs.ts';
@@ -155,6 +156,7 @@ export class HttpFixture {
         meter,
         isSingleNode: () => true,
       }),
+      notifications: createTestNotifications({ store, keyring, clock, meter }),
       region: 'us-east-1',
       findUser: (name: string) => identities.findUser(name),
       getDisplayName: (id: string) => identities.getDisplayName(id),

@@ -170,6 +170,7 @@ describe('configuration export and import', () => {
       objectLock: { default: { mode: 'GOVERNANCE', unit: 'Days', count: 1 } },
       encryption: { kind: 'sse-kms', keyId: 'vault', isBucketKeyEnabled: true },
       quota: { bytes: 100, objects: null },
+      notifications: [],
       replication: null,
       declared: { settings: ['quota'], createdIn: 3 },
     };

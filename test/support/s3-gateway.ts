@@ -30,6 +30,8 @@ import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { ObjectModel } from '../../src/model/object-model.ts';
 import { createJobsOptions } from '../../src/model/jobs/jobs.ts';
 import type { HttpClient } from '../../src/common/ports/http-client.ts';
+import type { Notifications } from '../../src/model/notifications/notifications.ts';
+import { createTestNotifications } from './test-notifications.ts';
 import { MemoryObjects } from './memory-objects.ts';
 import { MemoryReplica } from './memory-replica.ts';
 import { RecordingMeter } from './recording-meter.ts';
@@ -75,6 +77,7 @@ export class S3Gateway {
   readonly keyring: Keyring;
   readonly kmsKeys: KmsKeys;
   readonly replication: BucketReplication;
+  readonly notifications: Notifications;
   /** The express routes, such as "GET /path". */
   readonly routes: readonly string[];
   readonly #server: HttpServer;
@@ -84,6 +87,7 @@ export class S3Gateway {
   private constructor(
     parts: Pick<S3Gateway, 'registers' | 'identities' | 'keyring' | 'kmsKeys' | 'replication' | 'routes'> & {
       readonly server: HttpServer;
+      readonly notifications: Notifications;
       readonly store: ObjectModel;
       readonly sessions: Sessions;
     },
@@ -93,6 +97,7 @@ export class S3Gateway {
     this.keyring = parts.keyring;
     this.kmsKeys = parts.kmsKeys;
     this.replication = parts.replication;
+    this.notifications = parts.notifications;
     this.routes = parts.routes;
     this.#server = parts.server;
     this.store = parts.store;
@@ -163,9 +168,11 @@ export class S3Gateway {
     });
     const localReplica = new MemoryReplica(registers);
     const authRequirement = new AuthRequirement({ documents, localReplica, clock, random, log, rootKey: ROOT_KEY });
+    const notifications = createTestNotifications({ store, keyring, clock, getDisplayName });
     const configBackup = new ConfigBackup({
       ...{ documents, keyring, identities, authRequirement, kmsKeys, clock, random, deriveWrappingKey },
       replication,
+      webhooks: notifications.webhooks,
       buckets: store.buckets,
     });
     const declarations = new Declarations({
@@ -174,7 +181,16 @@ export class S3Gateway {
       meter: new RecordingMeter(),
       onChange: () => undefined,
     });
-    const service = { store, replication, region: 'us-east-1', findUser, getDisplayName, findAccessKey: key, sessions };
+    const service = {
+      store,
+      replication,
+      notifications,
+      region: 'us-east-1',
+      findUser,
+      getDisplayName,
+      findAccessKey: key,
+      sessions,
+    };
     const app = createGatewayApp(
       {
         clock,
@@ -201,7 +217,18 @@ export class S3Gateway {
       ...HTTP_SERVER_OPTIONS,
       formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
     });
-    return new S3Gateway({ registers, identities, keyring, kmsKeys, replication, routes, server, store, sessions });
+    return new S3Gateway({
+      registers,
+      identities,
+      keyring,
+      kmsKeys,
+      replication,
+      routes,
+      server,
+      store,
+      sessions,
+      notifications,
+    });
   }
 
   /** The Host header that clients sign. */
@@ -212,6 +239,7 @@ export class S3Gateway {
   async stop(): Promise<void> {
     this.store.stop();
     this.replication.stop();
+    this.notifications.stop();
     await this.#server.close(0);
   }
 

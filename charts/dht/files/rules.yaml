@@ -416,6 +416,16 @@ groups:
           summary: "The declared buckets, users or policies are not in effect."
           description: "A node in {{ $labels.namespace }} has a declaration that is invalid, outdated or in conflict with the cluster."
           runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtDeclarationNotApplied.md
+      - alert: DhtWebhookFailing
+        expr: |
+          sum by (namespace, job) (increase(dht_jobs_notifications_total{job="dht",result="failed"}[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A webhook is not accepting events."
+          description: "Bucket notifications in {{ $labels.namespace }} keep failing. Events are kept, and writes fail once a bucket's backlog reaches its limit."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtWebhookFailing.md
       - alert: DhtObjectsDamaged
         expr: |
           max by (namespace, job) (dht_fsck_damaged_versions{job="dht"}) > 0

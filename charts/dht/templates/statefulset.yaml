@@ -265,6 +265,21 @@ spec:
             - name: DHT_TLS_KEY_FILE
               value: /etc/dht/gateway-tls/tls.key
             {{- end }}
+            {{- if .Values.webhooks }}
+            {{- $webhooks := list }}
+            {{- range $index, $webhook := .Values.webhooks }}
+            {{- $entry := omit $webhook "authTokenSecret" }}
+            {{- with $webhook.authTokenSecret }}
+            {{- $_ := set $entry "authToken" (printf "$(WEBHOOK_TOKEN_%d)" $index) }}
+            - name: WEBHOOK_TOKEN_{{ $index }}
+              valueFrom:
+                secretKeyRef: {{ toJson . }}
+            {{- end }}
+            {{- $webhooks = append $webhooks $entry }}
+            {{- end }}
+            - name: DHT_WEBHOOKS
+              value: {{ toJson $webhooks | quote }}
+            {{- end }}
             - name: DHT_METRICS_PER_PEER
               value: {{ .Values.metrics.perPeer | quote }}
             - name: DHT_METRICS_BUCKETS

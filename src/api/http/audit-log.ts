@@ -64,6 +64,7 @@ const TEXT_FIELDS = [
   'expiration',
   'targetKmsKey',
   'replicationTarget',
+  'webhook',
   'member',
   'change',
 ] as const;

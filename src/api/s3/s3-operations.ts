@@ -19,6 +19,10 @@ import {
   putBucketLifecycleConfiguration,
 } from './operations/bucket-lifecycle.ts';
 import {
+  getBucketNotificationConfiguration,
+  putBucketNotificationConfiguration,
+} from './operations/bucket-notification.ts';
+import {
   deleteBucketOwnershipControls,
   getBucketOwnershipControls,
   putBucketOwnershipControls,
@@ -61,6 +65,7 @@ import { listMultipartUploads } from './operations/list-multipart-uploads.ts';
 import { listObjectVersions } from './operations/list-object-versions.ts';
 import { listObjects, listObjectsV2 } from './operations/list-objects.ts';
 import { listParts } from './operations/list-parts.ts';
+import { listenBucketNotification } from './operations/listen-bucket-notification.ts';
 import { getObjectAcl, putObjectAcl } from './operations/object-acl.ts';
 import { getObjectLegalHold, putObjectLegalHold } from './operations/object-legal-hold.ts';
 import { getObjectLockConfiguration, putObjectLockConfiguration } from './operations/object-lock-configuration.ts';
@@ -321,6 +326,23 @@ export const OPERATIONS: readonly Operation[] = [
     'DELETE /BUCKET?replication',
     onResource('s3:PutReplicationConfiguration', deleteBucketReplication),
   ),
+  define(
+    'GetBucketNotificationConfiguration',
+    'GET /BUCKET?notification',
+    onResource('s3:GetBucketNotification', getBucketNotificationConfiguration),
+  ),
+  define(
+    'PutBucketNotificationConfiguration',
+    'PUT /BUCKET?notification',
+    onResource('s3:PutBucketNotification', putBucketNotificationConfiguration),
+    BODY_HEADERS,
+  ),
+  define(
+    'ListenBucketNotification',
+    'GET /BUCKET?events',
+    onResource('s3:ListenBucketNotification', listenBucketNotification),
+    ['?prefix', '?suffix', '?ping'],
+  ),
 
   // Configuration that cannot be set. Clients read it at startup, so these return the defaults of a new bucket.
   define(
@@ -332,11 +354,6 @@ export const OPERATIONS: readonly Operation[] = [
     'GetBucketLogging',
     'GET /BUCKET?logging',
     onResource('s3:GetBucketLogging', UNIMPLEMENTED_CONFIGURATION.logging),
-  ),
-  define(
-    'GetBucketNotificationConfiguration',
-    'GET /BUCKET?notification',
-    onResource('s3:GetBucketNotification', UNIMPLEMENTED_CONFIGURATION.notification),
   ),
   define(
     'GetBucketRequestPayment',
@@ -497,10 +514,11 @@ export const OPERATIONS: readonly Operation[] = [
 
 /** Subresources that have S3 operations which this server does not implement. */
 const UNIMPLEMENTED_SUBRESOURCES = {
+  '/': ['events'],
   '/BUCKET': [
     ...['abac', 'accelerate', 'analytics', 'default-storage-class', 'intelligent-tiering', 'inventory', 'logging'],
     ...['metadataAnnotationTable', 'metadataConfiguration', 'metadataInventoryTable', 'metadataJournalTable'],
-    ...['metadataTable', 'metrics', 'notification', 'requestPayment', 'session', 'website'],
+    ...['metadataTable', 'metrics', 'requestPayment', 'session', 'website'],
   ],
   '/BUCKET/KEY': ['annotation', 'encryption', 'part', 'renameObject', 'restore', 'select', 'torrent'],
 };

@@ -8,6 +8,7 @@ import type { ConditionValues } from '../../model/access/policy.ts';
 import { getCanonicalId, type Principal, type User } from '../../model/access/principal.ts';
 import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { Sessions } from '../../model/sts/sessions.ts';
+import type { Notifications } from '../../model/notifications/notifications.ts';
 import type { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
 import type { Bucket, CorsRule } from '../../model/buckets/bucket.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
@@ -38,6 +39,7 @@ export type Query = ReadonlyMap<string, string>;
 export interface S3Service {
   readonly store: ObjectModel;
   readonly replication: BucketReplication;
+  readonly notifications: Notifications;
   readonly region: string;
   /** Returns the user or gateway token with this name, or null. */
   readonly findUser: (name: string) => Promise<User | null>;
@@ -54,6 +56,8 @@ export interface S3Service {
 
 /** Early headers cannot carry a new version's ID, so they wait for as long as a 30-second client timeout allows. */
 const VERSIONED_KEEP_ALIVE_DELAY_MS = 20_000;
+/** The only parameter that is repeated to form a list. */
+const LIST_PARAMETER = 'events';
 const EMPTY_QUERY: Query = new Map();
 /** Printable ASCII except "#" and "%", which decodes to itself. */
 const UNESCAPED_TEXT = /^[ !"$&-~]*$/;
@@ -121,7 +125,8 @@ export class S3Request {
     const { headers, query } = selectInputs(operation, this);
     if (query.size > 0)
       for (const [name, value] of parseParameters(encodedQuery))
-        if ((query.get(name) ?? value) !== value) throw invalidArgument(name, value, `${name} has conflicting values.`);
+        if ((query.get(name) ?? value) !== value && name !== LIST_PARAMETER)
+          throw invalidArgument(name, value, `${name} has conflicting values.`);
     return new S3Request(exchange, identity, { bucket, key }, query, service, headers);
   }
 

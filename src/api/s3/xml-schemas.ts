@@ -55,6 +55,14 @@ const LIFECYCLE_RULE = element({
   NoncurrentVersionTransition: 'unsupported',
 });
 
+const FILTER_RULE = element({ Name: required('token'), Value: required('string') });
+const QUEUE_CONFIGURATION = element({
+  Id: 'string',
+  Queue: required('token'),
+  Event: repeated('token', 1, 100),
+  Filter: element({ S3Key: element({ FilterRule: repeated(FILTER_RULE, 0, 10) }) }),
+});
+
 const CORS_RULE = element({
   ID: 'string',
   AllowedMethod: repeated('token', 1, 100),
@@ -139,6 +147,12 @@ export const XML_SCHEMAS = {
   Delete: element({ Object: repeated(OBJECT_IDENTIFIER, 1, 1000), Quiet: 'boolean' }),
   LegalHold: element({ Status: required('token') }),
   LifecycleConfiguration: element({ Rule: repeated(LIFECYCLE_RULE, 1, 1000) }),
+  NotificationConfiguration: element({
+    QueueConfiguration: repeated(QUEUE_CONFIGURATION, 0, 100),
+    TopicConfiguration: 'unsupported',
+    CloudFunctionConfiguration: 'unsupported',
+    EventBridgeConfiguration: 'unsupported',
+  }),
   ObjectLockConfiguration: element({
     ObjectLockEnabled: required('token'),
     Rule: element({ DefaultRetention: required(DEFAULT_RETENTION) }),

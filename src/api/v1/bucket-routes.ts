@@ -59,6 +59,7 @@ const BUCKET_ACTIONS: readonly Action[] = [
   's3:PutBucketPolicy',
   's3:PutLifecycleConfiguration',
   's3:PutBucketCORS',
+  's3:PutBucketNotification',
   's3:PutBucketQuota',
   's3:DeleteBucket',
 ];

@@ -242,6 +242,16 @@ export const settingsSchema = z.object({
   stsMaxDuration: setting(seconds(900, 604_800), 43_200, {
     help: 'Longest lifetime that a client may request for temporary credentials.',
   }),
+  webhooks: setting(matching('JSON', /^\s*\[.*\]\s*$/s, 'a JSON array'), null, {
+    help:
+      'Webhooks for bucket notifications: a JSON array of {"name", "endpoint", "authToken", "ca"}, of which the last ' +
+      'two are optional. Use the same value on all nodes.',
+    isEnvironmentOnly: true,
+  }),
+  webhooksFile: setting(FILE, null, { help: 'File of further webhooks, in the format of DHT_WEBHOOKS.' }),
+  eventBacklogLimit: setting(integer(100, 100_000_000), 1_000_000, {
+    help: 'Undelivered notifications of one bucket, above which its writes fail with SlowDown. No event is dropped.',
+  }),
   lifecycleDay: setting(seconds(1, 86_400), 86_400, {
     help: 'Length of a day in lifecycle rules. Lower it to test rules.',
   }),

@@ -47,6 +47,7 @@ export function createSettingFiles(settings: NodeSettings, clock: NodeClock): Se
     { flag: '--root-key-file', file: rootKeyFile, isSecret: true },
     { flag: '--users-file', file: usersFile, isSecret: true },
     { flag: '--oidc-providers-file', file: settings.oidcProvidersFile, isSecret: false },
+    { flag: '--webhooks-file', file: settings.webhooksFile, isSecret: true },
     { flag: '--tls-cert-file', file: tlsCertFile, isSecret: false },
     { flag: '--tls-key-file', file: tlsKeyFile, isSecret: true },
   ]);

@@ -27,6 +27,8 @@ import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { BucketMetrics } from '../../model/jobs/bucket-metrics.ts';
 import { createJobsOptions } from '../../model/jobs/jobs.ts';
+import { Notifications } from '../../model/notifications/notifications.ts';
+import type { WebhookDefinition } from '../../common/domain/webhook.ts';
 import { ObjectModel } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
 import { DigestWorkerPool } from '../../platform/runtime/digest-worker-pool.ts';
@@ -42,6 +44,8 @@ export interface GatewayServicesDeps {
   readonly clusterSecret: () => ClusterSecret | null;
   /** Returns the tokens from --gateway-tokens-file. */
   readonly tokens: () => readonly BearerToken[];
+  /** The webhooks from the node's settings. Defaults to none. */
+  readonly declaredWebhooks?: readonly WebhookDefinition[];
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -68,10 +72,8 @@ export interface GatewayServices extends S3Service {
   readonly formerKeys: () => readonly Buffer[];
 }
 
-export function createGatewayServices(
-  settings: NodeSettings,
-  { node: startedNode, isInMaintenance, clusterSecret, tokens, clock, random, log, meter, audit }: GatewayServicesDeps,
-): GatewayServices {
+export function createGatewayServices(settings: NodeSettings, deps: GatewayServicesDeps): GatewayServices {
+  const { node: startedNode, isInMaintenance, clusterSecret, tokens, clock, random, log, meter, audit } = deps;
   const node = (): DhtNode | null => (isInMaintenance() ? null : startedNode());
   const registers = createLazyRegisters(node);
   const { rootAccessKey, rootSecretKey } = settings;
@@ -116,7 +118,7 @@ export function createGatewayServices(
       digestWorkers: new DigestWorkerPool(log, { threadsMax: settings.hashThreads }),
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },
-    createJobsOptions(settings.lifecycleDay * 1000),
+    { ...createJobsOptions(settings.lifecycleDay * 1000), maxBacklogEvents: settings.eventBacklogLimit },
   );
   new BucketMetrics({ registers, localReplica, clock, meter }, settings.metricsBuckets);
   const identities = new Identities({
@@ -149,6 +151,19 @@ export function createGatewayServices(
     // The limit also fits a listing page in which every key has the maximum length.
     http: new NodeHttpClient({ bytesMax: MAX_RANGE_BYTES }),
   });
+  const notifications = new Notifications({
+    store,
+    keyring,
+    clock,
+    log,
+    meter,
+    region: settings.s3Region,
+    declaredWebhooks: deps.declaredWebhooks ?? [],
+    getDisplayName: (id) => identities.getDisplayName(id),
+    // Responses are streamed, so none is buffered.
+    createHttpClient: (ca) => new NodeHttpClient({ bytesMax: 0, connect: ca === null ? {} : { ca } }),
+    fetchChanges: async (feed, cursors) => (await node()?.fetchChanges(feed, cursors)) ?? new Map(),
+  });
   const configBackup = new ConfigBackup({
     documents,
     keyring,
@@ -156,6 +171,7 @@ export function createGatewayServices(
     authRequirement,
     kmsKeys,
     replication,
+    webhooks: notifications.webhooks,
     buckets: store.buckets,
     clock,
     random,
@@ -170,6 +186,7 @@ export function createGatewayServices(
     store,
     declarations,
     replication,
+    notifications,
     configBackup,
     identities,
     authRequirement,

@@ -46,6 +46,7 @@ import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
 import { toNodeOptions } from './node-options.ts';
 import { watchOidcProviders } from './oidc-providers.ts';
+import { loadDeclaredWebhooks } from './declared-webhooks.ts';
 import { createGatewayServices, type GatewayServices } from './gateway-services.ts';
 import { openAudit, type Audit } from './audit.ts';
 import { isAuthDisabled, withPortHint, openServers, type ServerState, type Servers } from './servers.ts';
@@ -108,6 +109,7 @@ export async function serve(
   const services = createGatewayServices(settings, {
     audit: audit?.log ?? null,
     tokens: () => tokens.current ?? [],
+    declaredWebhooks: await loadDeclaredWebhooks(settings, files),
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
     clusterSecret: () => secret,
@@ -195,6 +197,7 @@ export async function serve(
   const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
   onSignal = (signal) => {
     state.drainReason = 'draining: the node received a stop signal';
+    services.notifications.listeners.stop();
     shutdown.begin(signal);
   };
   void node.whenTerminated.then((termination) => supervisor?.reportTermination(termination));
@@ -286,6 +289,7 @@ export function startBackgroundWork(
   services.replication.start();
   void node.whenTerminated.then(() => services.replication.stop());
   void node.whenTerminated.then(() => services.declarations.stop());
+  void node.whenTerminated.then(() => services.notifications.stop());
   void whenUpgraded.then(provisionWhenReady);
 }
 
@@ -345,6 +349,7 @@ async function startNode(
       requests: services.requestHistory.listSamples(),
       backlogs: services.store.jobs.listReplicationBacklogs(),
     }),
+    readChanges: (feed: string, cursor: number) => services.store.changeFeed.read(feed, cursor),
     rules: ALL_RULES,
     authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),
   };

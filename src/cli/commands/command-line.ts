@@ -22,6 +22,7 @@ import { collectValues } from './option-parsers.ts';
 import { escapeControlCharacters, printResult } from './output.ts';
 import { registerPutCommand } from './put-command.ts';
 import { registerReplicationCommands } from './replication-commands.ts';
+import { registerWebhookCommand } from './webhook-command.ts';
 import { registerRmCommand } from './rm-command.ts';
 import { registerStsCommands } from './sts-command.ts';
 
@@ -128,6 +129,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   registerStsCommands(program, context);
   registerImportCommand(program, context);
   registerReplicationCommands(program, context);
+  registerWebhookCommand(program, context);
   registerConfigCommands(program, context);
   registerDeclarationCommands(program, context);
   registerClusterCommands(program.commandsGroup('Cluster:'), context);

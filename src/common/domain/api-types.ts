@@ -75,6 +75,23 @@ export const targetListSchema = z.object({
 });
 export type TargetListJson = InferJson<typeof targetListSchema>;
 
+export const webhookSchema = z.object({
+  name: string,
+  arn: string.describe('The destination to name in notification rules.'),
+  endpoint: string,
+  hasAuthToken: z.boolean(),
+  hasCa: z.boolean(),
+  source: z.enum(['api', 'settings']),
+});
+export type WebhookJson = InferJson<typeof webhookSchema>;
+
+export const webhookListSchema = z.object({
+  webhooks: z.array(webhookSchema.extend({ buckets: strings.describe('The buckets whose rules name it.') })),
+});
+export type WebhookListJson = InferJson<typeof webhookListSchema>;
+
+export const webhookTestSchema = z.object({ status: int.describe("The HTTP status of the receiver's response.") });
+
 const replicationDifferenceSchema = z.object({
   key: string,
   kind: z.enum(['missing', 'outdated', 'corrupt', 'unlisted', 'not-replicable', 'not-deleted', 'foreign']),
@@ -126,6 +143,7 @@ export const configImportSchema = z.object({
         'access-key',
         'kms-key',
         'target',
+        'webhook',
         'bucket',
         'authentication',
       ]),

@@ -45,10 +45,12 @@ const ACTIONS = {
   's3:GetReplicationConfiguration': 'list',
   // No permission is enough for this action. decision.ts reserves it for administrators.
   's3:PutReplicationConfiguration': 'administer',
+  's3:GetBucketNotification': 'list',
+  's3:PutBucketNotification': 'administer',
+  's3:ListenBucketNotification': 'list',
   // These settings cannot be changed. S3 clients read them at startup, so the server returns the defaults.
   's3:GetAccelerateConfiguration': 'list',
   's3:GetBucketLogging': 'list',
-  's3:GetBucketNotification': 'list',
   's3:GetBucketRequestPayment': 'list',
   's3:GetBucketWebsite': 'list',
   's3:GetObject': 'read',
@@ -91,7 +93,7 @@ const UNIMPLEMENTED_ACTIONS =
   'GetAnalyticsConfiguration GetBucketMetadataTableConfiguration GetIntelligentTieringConfiguration ' +
   'GetInventoryConfiguration GetMetricsConfiguration GetObjectTorrent GetObjectVersionForReplication ' +
   'GetObjectVersionTorrent InitiateReplication ObjectOwnerOverrideToBucketOwner PutAccelerateConfiguration ' +
-  'PutAnalyticsConfiguration PutBucketLogging PutBucketNotification PutBucketRequestPayment PutBucketWebsite ' +
+  'PutAnalyticsConfiguration PutBucketLogging PutBucketRequestPayment PutBucketWebsite ' +
   'PutIntelligentTieringConfiguration PutInventoryConfiguration PutMetricsConfiguration ' +
   'ReplicateDelete ReplicateObject ReplicateTags RestoreObject';
 

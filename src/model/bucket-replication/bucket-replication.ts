@@ -119,7 +119,7 @@ export class BucketReplication {
     await this.resync.register(name);
     const held = {
       ...settings,
-      ...toSettings({ subscriptions: [] }, settings.replication),
+      ...toSettings({ subscriptions: settings.subscriptions ?? [] }, settings.replication),
       replicationHold: 'held',
     } as const;
     await this.#deps.store.buckets.create(name, held, false);

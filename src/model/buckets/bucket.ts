@@ -7,6 +7,7 @@ import type { ManagedKey } from '../encryption/object-cipher.ts';
 import type { RetentionMode, Tags } from '../records/object-version.ts';
 import type { Seq } from '../records/seq.ts';
 import type { LifecycleRule } from './lifecycle-rules.ts';
+import { getWebhookName, toSubscriptionId, type NotificationRule } from './notification-rules.ts';
 import type { ReplicationConfig } from './replication-rules.ts';
 
 export interface CorsRule {
@@ -52,7 +53,7 @@ export interface QuotaLimits {
 /** A consumer of the bucket's outbox. */
 export interface Subscription {
   readonly id: string;
-  /** `events` receives every change. `latest-state` is only told that a key has changed since it last saw it. */
+  /** `events` receives every change that its rules select. `latest-state` is only told that a key has changed. */
   readonly kind: 'events' | 'latest-state';
 }
 
@@ -84,6 +85,8 @@ export interface BucketSettings {
   /** Null if the bucket has no quota. */
   readonly quota: QuotaLimits | null;
   readonly subscriptions: readonly Subscription[];
+  /** Absent means none. Set them with `toNotificationSettings`, which keeps `subscriptions` in step. */
+  readonly notifications?: readonly NotificationRule[];
   /** Absent or null if the bucket is not replicated. */
   readonly replication?: ReplicationConfig | null;
   /**
@@ -139,6 +142,16 @@ export function isHeld(bucket: BucketSettings, recoveryEpoch: number): boolean {
  */
 export function wasRestored(bucket: BucketSettings): boolean {
   return bucket.replicationHold !== undefined;
+}
+
+/** Returns the settings for these rules. A webhook that no rule names loses its subscription and its queued events. */
+export function toNotificationSettings(
+  { subscriptions }: Pick<BucketSettings, 'subscriptions'>,
+  notifications: readonly NotificationRule[],
+): Required<Pick<BucketSettings, 'notifications' | 'subscriptions'>> {
+  const ids = new Set(notifications.map(({ webhook }) => toSubscriptionId(webhook)));
+  const others = subscriptions.filter(({ id }) => getWebhookName(id) === null);
+  return { notifications, subscriptions: [...others, ...[...ids].map((id) => ({ id, kind: 'events' }) as const)] };
 }
 
 export function newBucket(owner: string): BucketSettings {

@@ -123,6 +123,7 @@ export class ConfigBackup {
       accessKeys,
       kmsKeys: await kmsKeys.exportAll(),
       targets: await replication.targets.exportAll(),
+      webhooks: await this.#deps.webhooks.exportAll(),
       buckets: (await pMap(await buckets.listNames(), readBucket, { concurrency: CONCURRENCY })).flat(),
       revokedRootKeys: await authRequirement.exportRevocations(),
     };

@@ -1,5 +1,6 @@
 /** The plaintext of a configuration file. All property names are part of the file format. */
 import { z } from 'zod';
+import { WEBHOOK_NAME, webhookDefinitionSchema } from '../../common/domain/webhook.ts';
 import { PERMISSIONS } from '../access/acl.ts';
 import { USER_PERMISSIONS } from '../access/actions.ts';
 import { ROLES } from '../access/principal.ts';
@@ -89,6 +90,15 @@ const replication = object({
   configuredMs: number,
 });
 
+const notificationRule = object({
+  id: string,
+  webhook: string.regex(WEBHOOK_NAME),
+  arn: string,
+  events: strings,
+  prefix: string,
+  suffix: string,
+});
+
 const corsRule = object({
   id: string.nullable(),
   origins: strings,
@@ -131,6 +141,7 @@ const SETTINGS = {
     z.null(),
   ]),
   quota: object({ bytes: number.nullable(), objects: number.nullable() }).nullable(),
+  notifications: z.array(notificationRule).exactOptional(),
   replication: replication.nullable().exactOptional(),
   declared: object({ settings: strings, createdIn: number.exactOptional() }).nullable().exactOptional(),
 } satisfies { readonly [Name in keyof PortableSettings]-?: z.ZodType<PortableSettings[Name]> };
@@ -190,6 +201,7 @@ export const exportedConfigSchema = z.strictObject({
   targets: z.array(
     z.strictObject({ ...TARGET_FIELDS, endpoint: TARGET_FIELDS.endpoint.transform((text) => new URL(text).origin) }),
   ),
+  webhooks: z.array(webhookDefinitionSchema).default([]),
   buckets: z.array(z.strictObject({ name: string.refine(isBucketName), settings: z.strictObject(SETTINGS) })),
   /** Null if the cluster did not require authentication. */
   revokedRootKeys: z.array(z.strictObject({ salt: name, revoked: strings })).nullable(),

@@ -4,12 +4,14 @@ import type { ConfigImportJson } from '../../common/domain/api-types.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { BucketReplication } from '../bucket-replication/bucket-replication.ts';
 import type { Buckets } from '../buckets/buckets.ts';
+import { toNotificationSettings } from '../buckets/bucket.ts';
 import type { Documents } from '../documents/documents.ts';
 import { REVOKED_TOKEN_PREFIX, toKeyRevocation, toUserRevocation, USER_PREFIX } from '../documents/reserved-names.ts';
 import type { KmsKeys } from '../encryption/kms-keys.ts';
 import type { AuthRequirement } from '../identity/auth-requirement.ts';
 import { getUserId, type Identities } from '../identity/identities.ts';
 import type { Keyring } from '../identity/keyring.ts';
+import type { Webhooks } from '../notifications/webhooks.ts';
 import { toPortableSettings, type ExportedConfig } from './exported-config.ts';
 
 export interface ImportDeps {
@@ -19,6 +21,7 @@ export interface ImportDeps {
   readonly authRequirement: AuthRequirement;
   readonly kmsKeys: KmsKeys;
   readonly replication: Pick<BucketReplication, 'targets' | 'createHeldBucket'>;
+  readonly webhooks: Webhooks;
   readonly buckets: Buckets;
 }
 
@@ -64,6 +67,7 @@ export function planImport(
     config.accessKeys.map((key) => toRunner('access-key', key.id, planAccessKey(deps, key, dryRun))),
     config.kmsKeys.map((key) => toRunner('kms-key', key.name, planKmsKey(deps, key))),
     config.targets.map((target) => toRunner('target', target.name, planTarget(deps, target))),
+    config.webhooks.map((webhook) => toRunner('webhook', webhook.name, planWebhook(deps, webhook))),
     config.buckets.map((bucket) => toRunner('bucket', bucket.name, planBucket(deps, bucket))),
     // This comes last, because it can lock out a caller who has needed no credentials so far.
     revokedRootKeys === null ? [] : [toRunner('authentication', 'required', planAuth(deps, revokedRootKeys))],
@@ -140,13 +144,21 @@ function planTarget({ replication: { targets } }: ImportDeps, target: Item<'targ
   };
 }
 
+function planWebhook({ webhooks }: ImportDeps, webhook: Item<'webhooks'>): Step {
+  return {
+    check: async () => compareIfPresent(await webhooks.exportWebhook(webhook.name), webhook),
+    create: () => webhooks.importWebhook(webhook, false),
+  };
+}
+
 function planBucket({ buckets, replication }: ImportDeps, { name, settings }: Item<'buckets'>): Step {
   const config = settings.replication ?? null;
+  const { subscriptions } = toNotificationSettings({ subscriptions: [] }, settings.notifications ?? []);
   // An early write would replace its off-site copy, and a lifecycle rule would delete objects as they are restored.
   const create = (): Promise<void> =>
     config === null
-      ? buckets.create(name, settings, false)
-      : replication.createHeldBucket(name, { ...settings, replication: config });
+      ? buckets.create(name, { ...settings, subscriptions }, false)
+      : replication.createHeldBucket(name, { ...settings, subscriptions, replication: config });
   return {
     check: async () => {
       const existing = await buckets.findUncached(name);

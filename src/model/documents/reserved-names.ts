@@ -11,6 +11,7 @@
  *   user-key/NAME/ID/TIME  index of the access keys by user; TIME is the key's creation time
  *   kms-key/HASH           KMS key, by the SHA-256 of its name
  *   target/NAME            replication target
+ *   webhook/NAME           destination of bucket notifications
  *   resync/BUCKET          progress of the comparison of a replicated bucket with its destination
  *   replication-lease/...  held during a comparison or a large transfer
  *   restore/HASH           progress of the restore of a large object from its off-site copy
@@ -42,6 +43,7 @@ export const USER_KEY_PREFIX = `${SYSTEM_PREFIX}user-key/`;
 export const KMS_KEY_PREFIX = `${SYSTEM_PREFIX}kms-key/`;
 export const FSCK_RESULTS_NAME = `${SYSTEM_PREFIX}fsck`;
 export const TARGET_PREFIX = `${SYSTEM_PREFIX}target/`;
+export const WEBHOOK_PREFIX = `${SYSTEM_PREFIX}webhook/`;
 export const RESYNC_PREFIX = `${SYSTEM_PREFIX}resync/`;
 export const REPLICATION_LEASE_PREFIX = `${SYSTEM_PREFIX}replication-lease/`;
 export const SNAPSHOT_RESTORE_PREFIX = `${SYSTEM_PREFIX}snapshots/`;

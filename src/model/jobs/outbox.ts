@@ -30,7 +30,7 @@ export interface Delivery {
  * again. An event is first delivered after all earlier events of its key, but can be repeated at any later time, even
  * concurrently through another node. Its `seq` identifies it.
  */
-export type OutboxConsumer = (delivery: Delivery) => Promise<void>;
+export type OutboxConsumer = (delivery: Delivery, subscription: string) => Promise<void>;
 
 export interface OutboxDeps {
   readonly registers: Registers;
@@ -64,7 +64,7 @@ interface Progress {
 }
 
 const SEGMENTS_PER_BATCH = 16;
-const DELIVERY_TIMEOUT_MS = 30_000;
+export const DELIVERY_TIMEOUT_MS = 30_000;
 const FLUSH_TIMEOUT_MS = 10_000;
 const FLUSH_PAGE_SIZE = 100;
 const MAX_PROGRESS_BYTES = 8 * 2 ** 20;
@@ -81,6 +81,7 @@ export class Outbox {
     this.#deps = deps;
   }
 
+  /** The consumer also serves the subscriptions named "SUBSCRIPTION/...". */
   register(subscription: string, consumer: OutboxConsumer): void {
     this.#consumers.set(subscription, consumer);
   }
@@ -212,9 +213,9 @@ export class Outbox {
     const { bucket: bucketName = '', key = '' } = splitName(name) ?? {};
     const bucket = await this.#findSubscribedBucket(bucketName, bucketId, subscription);
     if (bucket === null) return;
-    const consumer = this.#consumers.get(subscription);
+    const consumer = this.#consumers.get(subscription.split('/', 1)[0] ?? '');
     if (consumer === undefined) throw new Error(`Subscription ${subscription} has no consumer.`);
-    const delivery = consumer({ bucket, key, events }).then(() => true);
+    const delivery = consumer({ bucket, key, events }, subscription).then(() => true);
     if ((await this.#deps.sleeper.withTimeout(delivery, DELIVERY_TIMEOUT_MS)) === null)
       throw new Error(`The consumer of subscription ${subscription} timed out.`);
   }

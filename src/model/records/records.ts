@@ -3,7 +3,13 @@
  * registers are rows, and writing a row never changes the key's versions. All property names are part of the stored
  * format. Source: protocol#objects.
  */
-import { withProtection, type ObjectProtection, type Version, type VersionIdentity } from './object-version.ts';
+import {
+  withProtection,
+  type ObjectMetadata,
+  type ObjectProtection,
+  type Version,
+  type VersionIdentity,
+} from './object-version.ts';
 import type { RowId } from './row-names.ts';
 import type { Seq } from './seq.ts';
 
@@ -20,22 +26,38 @@ export type PendingChange =
   | { readonly kind: 'upload'; readonly row: RowId; readonly set: UploadState };
 
 /** Named as in [S3] "Event notification types and destinations". */
-export type EventType =
-  | `ObjectCreated:${'Put' | 'Post' | 'Copy' | 'CompleteMultipartUpload'}`
-  | `${'ObjectRemoved' | 'LifecycleExpiration'}:${'Delete' | 'DeleteMarkerCreated'}`
-  | `ObjectTagging:${'Put' | 'Delete'}`
-  | `Object${'Acl' | 'Retention' | 'LegalHold'}:Put`;
+export const EVENT_TYPES = [
+  'ObjectCreated:Put',
+  'ObjectCreated:Post',
+  'ObjectCreated:Copy',
+  'ObjectCreated:CompleteMultipartUpload',
+  'ObjectRemoved:Delete',
+  'ObjectRemoved:DeleteMarkerCreated',
+  'LifecycleExpiration:Delete',
+  'LifecycleExpiration:DeleteMarkerCreated',
+  'ObjectTagging:Put',
+  'ObjectTagging:Delete',
+  'ObjectAcl:Put',
+  'ObjectRetention:Put',
+  'ObjectLegalHold:Put',
+] as const;
+export type EventType = (typeof EVENT_TYPES)[number];
 
-export interface OutboxEvent {
+export interface ChangeEvent {
   /** The sequencer: it increases with each commit to the key. */
   readonly seq: Seq;
   readonly type: EventType;
   readonly bucketId: Seq;
   readonly versionId: string;
-  /** Null for a delete marker. The ETag is in its stored form, which may be encrypted. */
+  /** Null for a delete marker. The ETag is in its stored form, which may be encrypted, or "" for SSE-C. */
   readonly object: { readonly size: number; readonly etag: string } | null;
   /** The canonical user ID of the requester, or null for an anonymous client. */
   readonly principal: string | null;
+  /** Only for a new object that a webhook is waiting for. */
+  readonly metadata?: Pick<ObjectMetadata, 'contentType' | 'user'>;
+}
+
+export interface OutboxEvent extends ChangeEvent {
   /** The IDs of the subscriptions that have not yet received the event. */
   readonly subscriptions: readonly string[];
 }

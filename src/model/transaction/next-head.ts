@@ -1,8 +1,9 @@
 /** Builds the head that commits a planned change, including its outbox entries. Pure. Source: protocol#outbox. */
 import { formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
 import type { Bucket } from '../buckets/bucket.ts';
+import { findNotificationRule, getWebhookName } from '../buckets/notification-rules.ts';
 import type { Version } from '../records/object-version.ts';
-import type { EventType, Head, OutboxEvent, PendingChange } from '../records/records.ts';
+import type { ChangeEvent, EventType, Head, PendingChange } from '../records/records.ts';
 import { formatVersionId, NULL_VERSION_ID, toSeq } from '../records/seq.ts';
 import type { Change, NewVersion } from './plans.ts';
 
@@ -16,18 +17,24 @@ export interface EventSource {
 
 /** Bytes of JSON. A head with more events is spilled to a segment row before the next commit. */
 const MAX_HEAD_EVENT_BYTES = 8 * 1024;
+/** Bytes of JSON. Keeps a head with one more event within the size limit of a record. */
+const MAX_EVENT_METADATA_BYTES = 4 * 1024;
 
 export function isOutboxFull({ events }: Head): boolean {
   return events.length > 0 && Buffer.byteLength(JSON.stringify(events)) >= MAX_HEAD_EVENT_BYTES;
 }
 
-/** @param head - If its outbox is full, the caller must have spilled the events. */
+/**
+ * @param head - If its outbox is full, the caller must have spilled the events.
+ * @param name - The key's full name, against which notification rules are matched.
+ */
 export function buildNextHead(
   head: Head,
   bucket: Bucket | null,
   change: Change,
   source: EventSource | null,
   ballot: Ballot,
+  name = '',
 ): Head {
   const next = change.current;
   const added = next.kind === 'added' ? assignIdentity(next, ballot) : null;
@@ -44,17 +51,38 @@ export function buildNextHead(
     events: isOutboxFull(head) ? [] : head.events,
     dirty: head.dirty,
   };
-  const subject = added ?? change.subject;
-  if (bucket === null || bucket.subscriptions.length === 0 || source === null || subject === null) return committed;
-  const event = {
+  if (bucket === null || bucket.subscriptions.length === 0 || source === null) return committed;
+  const event = describeChange(bucket, change, source, ballot);
+  return event === null ? committed : publish(committed, bucket, name, { ...event, ...selectMetadata(bucket, added) });
+}
+
+/** Returns null if the change concerns no version. */
+export function describeChange(
+  bucket: Bucket,
+  change: Change,
+  source: EventSource,
+  ballot: Ballot,
+): ChangeEvent | null {
+  const subject = change.current.kind === 'added' ? assignIdentity(change.current, ballot) : change.subject;
+  if (subject === null) return null;
+  const content = subject.kind === 'object' ? subject.content : null;
+  return {
     seq: toSeq(ballot),
     type: typeof source.type === 'string' ? source.type : source.type(change),
     bucketId: bucket.id,
     versionId: subject.id,
-    object: subject.kind === 'object' ? { size: subject.content.size, etag: subject.content.etag } : null,
+    // The ETag of an SSE-C object from release 0.2 or from an import can be a digest of its plaintext.
+    object: content && { size: content.size, etag: content.encryption?.kind === 'sse-c' ? '' : content.etag },
     principal: source.principal,
   };
-  return publish(committed, bucket, event);
+}
+
+/** Reading the metadata of an SSE-C object requires its key, so events leave it out. */
+function selectMetadata({ notifications = [] }: Bucket, added: Version | null): Pick<ChangeEvent, 'metadata'> {
+  if (notifications.length === 0 || added?.kind !== 'object' || added.content.encryption?.kind === 'sse-c') return {};
+  const { contentType, user } = added.metadata;
+  const fits = Buffer.byteLength(JSON.stringify(user)) <= MAX_EVENT_METADATA_BYTES;
+  return { metadata: { contentType, user: fits ? user : [] } };
 }
 
 export function assignIdentity({ draft, isNull, prev, imported }: NewVersion, ballot: Ballot): Version {
@@ -68,12 +96,16 @@ function recordCompletion(change: PendingChange, { seq, id, prev, modifiedMs }: 
   return { ...change, set: { ...change.set, completion: { seq, id, prev, modifiedMs } } };
 }
 
-function publish(head: Head, bucket: Bucket, event: Omit<OutboxEvent, 'subscriptions'>): Head {
+function publish(head: Head, bucket: Bucket, name: string, event: ChangeEvent): Head {
+  const key = name.slice(bucket.name.length + 1);
   const subscriptions: string[] = [];
   const dirty = { ...head.dirty };
-  for (const { id, kind } of bucket.subscriptions)
-    if (kind === 'events') subscriptions.push(id);
-    else dirty[id] = event.seq;
+  for (const { id, kind } of bucket.subscriptions) {
+    const webhook = getWebhookName(id);
+    if (kind === 'latest-state') dirty[id] = event.seq;
+    else if (webhook === null || findNotificationRule(bucket, webhook, key, event.type) !== null)
+      subscriptions.push(id);
+  }
   const events = subscriptions.length === 0 ? head.events : [...head.events, { ...event, subscriptions }];
   return { ...head, events, dirty };
 }

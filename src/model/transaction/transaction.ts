@@ -32,9 +32,10 @@ import { decodeHead, encodeHead } from '../records/record-codec.ts';
 import { EMPTY_HEAD, type Head } from '../records/records.ts';
 import { formatRowName, toVersionRow } from '../records/row-names.ts';
 import { NULL_VERSION_ID } from '../records/seq.ts';
+import type { ChangeFeed } from './change-feed.ts';
 import { createBucketMismatchError } from './guards.ts';
 import { getLiveRecord, isUnchanged, KeyRegisters, type HeadSnapshot } from './key-registers.ts';
-import { buildNextHead, isOutboxFull, type EventSource } from './next-head.ts';
+import { buildNextHead, describeChange, isOutboxFull, type EventSource } from './next-head.ts';
 import {
   findVersion,
   planDeleteVersion,
@@ -52,6 +53,7 @@ export interface TransactionDeps {
   readonly clock: Clock;
   /** Throws DhtError DHT_ERR_OVERLOADED if the bucket's outbox backlog is over its limit. */
   readonly checkBacklog: (bucket: Bucket) => Promise<void>;
+  readonly changeFeed?: ChangeFeed;
 }
 
 export interface TransactionRequest {
@@ -163,10 +165,19 @@ class Transaction {
       if (bucket !== null && bucket.subscriptions.length > 0 && !freesSpace) await this.#deps.checkBacklog(bucket);
       const commit = await this.#deps.registers.serialize(name, (onConflict) => this.#commit(onConflict));
       if (commit !== null) await this.#confirmBucket(commit);
+      if (commit !== null) this.#notifyListeners(commit);
       return commit;
     } finally {
       if (body !== null && !this.#mayUseBody) this.#deps.registers.discardBody(body);
     }
+  }
+
+  #notifyListeners({ bucket, change, ballot }: Commit): void {
+    const { changeFeed } = this.#deps;
+    const { name, event: source } = this.#request;
+    if (bucket === null || change === null || source === null || changeFeed?.isRecording(bucket) !== true) return;
+    const event = describeChange(bucket, change, source, ballot);
+    if (event !== null) changeFeed.record(bucket, { key: name.slice(bucket.name.length + 1), event });
   }
 
   async #commit(onConflict: () => Promise<void>): Promise<Commit | null> {
@@ -269,7 +280,7 @@ class Transaction {
   }
 
   #propose(head: Head, change: Change, ballot: Ballot): ReturnType<UpdateRequest['change']> {
-    const next = buildNextHead(head, this.#bucket, change, this.#request.event, ballot);
+    const next = buildNextHead(head, this.#bucket, change, this.#request.event, ballot, this.#request.name);
     // The head's pending changes may include the new version's identity, which the plan could not know.
     this.#proposals.push({ ballot, change: { ...change, pending: next.pending } });
     return encodeHead(next, typeof change.body === 'string' ? change.body : 'staged');

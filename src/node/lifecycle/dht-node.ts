@@ -45,6 +45,8 @@ import { registerClusterHealthMetrics } from '../status/cluster-health-metrics.t
 import { createClientOperations } from './client-operations.ts';
 import type { FsckSource } from './local-report.ts';
 import { isSoleMember, MembershipCommands } from './membership-commands.ts';
+import { fetchChanges } from '../status/changes.ts';
+import type { ChangeFetcher } from '../../common/domain/change-feed.ts';
 import { fetchActivity, type ClusterActivity } from '../status/activity.ts';
 import { assembleNode, type NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
@@ -331,6 +333,13 @@ export class DhtNode implements NodeService {
     if (view === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node has not joined a cluster.');
     return await fetchActivity(caller, view);
   }
+
+  readonly fetchChanges: ChangeFetcher = async (feed, cursors) => {
+    const { member, caller } = this.#components;
+    const view = member.driver.current();
+    if (view === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node has not joined a cluster.');
+    return await fetchChanges(caller, view, feed, cursors);
+  };
 
   capacity(): Promise<CapacityView> {
     return this.#status.capacity();

@@ -3,6 +3,7 @@
  * on-disk log and TCP connections; simulations may use in-memory versions of both.
  */
 import type { NodeActivity } from '../../common/domain/activity.ts';
+import type { ChangeReader } from '../../common/domain/change-feed.ts';
 import { Transfers } from '../../kv/bodies/transfers.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import {
@@ -27,6 +28,7 @@ export interface NodeCoreDeps extends RingMemberDeps {
   readonly getSystemRecords: () => SystemRecordService;
   /** Reports on the layers above the node. Absent if there are none. */
   readonly getActivity?: () => NodeActivity;
+  readonly readChanges?: ChangeReader;
   /** Returns this node's reply to a `capacity` request. */
   readonly capacity: () => Promise<CapacityReply>;
   readonly health: HealthService;
@@ -83,6 +85,7 @@ export function buildCore(
   const router = new RequestRouter({
     member,
     getActivity: deps.getActivity,
+    readChanges: deps.readChanges,
     replication,
     repair,
     getSystemRecords,

@@ -3,6 +3,7 @@
  * settings, and the simulator supplies its own.
  */
 import type { NodeActivity } from '../../common/domain/activity.ts';
+import type { ChangeReader } from '../../common/domain/change-feed.ts';
 import type { WeightSetting } from '../../common/domain/topology.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { NodeAddress } from '../../common/domain/node-address.ts';
@@ -31,6 +32,7 @@ export interface NodeDeps {
   readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
   /** Reports on the layers above the node. Absent if there are none. */
   readonly getActivity?: () => NodeActivity;
+  readonly readChanges?: ChangeReader;
   /** Always `ALL_RULES`, except in tests. */
   readonly rules: Rules;
 }

@@ -4,6 +4,7 @@
  * records, `missed` delivers hints, `receipts` requests acknowledgments, and `erase` purges tombstones.
  */
 import type { NodeActivity } from '../../common/domain/activity.ts';
+import type { ChangeReader } from '../../common/domain/change-feed.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
@@ -42,6 +43,7 @@ export interface RequestRouterDeps {
   readonly health: HealthService;
   readonly listPeers: (from: PeerIdentity) => PeersReply;
   readonly getActivity: (() => NodeActivity) | undefined;
+  readonly readChanges: ChangeReader | undefined;
   /** Whether the data may still be in the format of an earlier release, or await reconciliation after a restore. */
   readonly isInMaintenance: () => boolean;
 }
@@ -155,6 +157,10 @@ export class RequestRouter implements RequestHandler {
       case 'activity': {
         const { requests = [], backlogs = [] } = this.#deps.getActivity?.() ?? {};
         return { kind: 'activity-reply', backlogs, body: requests };
+      }
+      case 'changes': {
+        const { cursor = 0, changes = [] } = this.#deps.readChanges?.(request.feed, request.cursor) ?? {};
+        return { kind: 'changes-reply', cursor, body: changes };
       }
       case 'restore-status':
         return { ...NOT_RESTORING, layout: member.driver.current()?.layout ?? null };

@@ -5,6 +5,7 @@
  * types are derived from the entry, and the compiler reports a missing case.
  */
 import { ACTIVITY_MESSAGES } from './activity-messages.ts';
+import { CHANGE_MESSAGES } from './change-messages.ts';
 import { CAPACITY_MESSAGES } from './capacity-messages.ts';
 import { TRANSFER_MESSAGES } from './transfer-messages.ts';
 import { TOMBSTONE_GC_MESSAGES } from './tombstone-gc-messages.ts';
@@ -43,6 +44,7 @@ export const MESSAGES = {
   ...HISTORY_MESSAGES,
   ...TURN_MESSAGES,
   ...ACTIVITY_MESSAGES,
+  ...CHANGE_MESSAGES,
   ...CAPACITY_MESSAGES,
   ...HEALTH_MESSAGES,
   ...SYSTEM_MESSAGES,

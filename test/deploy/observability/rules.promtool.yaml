@@ -337,6 +337,18 @@ tests:
       - { series: 'dht_declaration_state{namespace="s",job="dht",instance="b",state="older"}', values: '0x84 1x35' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtDeclarationNotApplied",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtWebhookFailing fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_notifications_total{namespace="s",job="dht",instance="a",result="failed"}', values: '0+1x30' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtWebhookFailing",alertstate="firing"}) or vector(0)', eval_time: 25m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtWebhookFailing does not fire
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_notifications_total{namespace="s",job="dht",instance="a",result="failed"}', values: '0+1x5 5x25' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtWebhookFailing",alertstate="firing"}) or vector(0)', eval_time: 25m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtObjectsDamaged fires
     interval: 1m
     input_series:

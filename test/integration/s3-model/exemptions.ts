@@ -15,6 +15,7 @@ export const IGNORED_INPUTS: readonly Exemption[] = [
     /^Put(?:ObjectLockConfiguration|BucketReplication)\.Token$/,
     'AWS no longer requires the token to enable Object Lock.',
   ],
+  [/\.SkipDestinationValidation$/, 'Saving notification rules never contacts their destination.'],
   [/\.DisplayName$/, 'Informational. AWS ignores it as well.'],
 ];
 
@@ -31,6 +32,7 @@ export const OMITTED_OUTPUTS: readonly Exemption[] = [
     'The corresponding input is rejected.',
   ],
   [/^GetBucketReplication\..*Rules\[\]\.Prefix$/, 'The deprecated Prefix is read back as a Filter.'],
+  [/^GetBucketNotificationConfiguration\.(?!QueueConfigurations)/, 'The corresponding input is rejected.'],
   [/\.MissingMeta$/, 'Metadata can only be set through headers, so all of it can be returned in headers.'],
   [/\.BucketArn$|\.BucketLocation(?:Type|Name)$|^PutObject\.Size$/, 'Returned only for directory buckets.'],
   [/\.AccessPointAlias$/, 'There are no access points. An absent header means false.'],
@@ -43,8 +45,5 @@ export const OMITTED_OUTPUTS: readonly Exemption[] = [
     /^(?:Get|Head)Object\w*\.DeleteMarker$/,
     'Reading a delete marker fails. The header is on the error response, which s3-inputs.test.ts checks.',
   ],
-  [
-    /^GetBucket(?:AccelerateConfiguration|Logging|NotificationConfiguration|Website)\./,
-    'This configuration cannot be set.',
-  ],
+  [/^GetBucket(?:AccelerateConfiguration|Logging|Website)\./, 'This configuration cannot be set.'],
 ];

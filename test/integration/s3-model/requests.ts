@@ -31,6 +31,12 @@ const POLICY = {
 const CORS = { CORSRules: [{ AllowedMethods: ['GET'], AllowedOrigins: ['*'] }] };
 const ENCRYPTION = { Rules: [{ ApplyServerSideEncryptionByDefault: { SSEAlgorithm: 'aws:kms' } }] };
 const EXPIRATION_RULE = { ID: 'rule', Status: 'Enabled', Expiration: { Days: 30 } };
+const QUEUE = { Id: 'rule', QueueArn: 'arn:minio:sqs::hook:webhook', Events: ['s3:ObjectCreated:*'] };
+const NOTIFICATION = {
+  NotificationConfiguration: {
+    QueueConfigurations: [{ ...QUEUE, Filter: { Key: { FilterRules: [{ Name: 'prefix', Value: 'a' }] } } }],
+  },
+};
 const ABORT_UPLOAD_RULE = { AbortIncompleteMultipartUpload: { DaysAfterInitiation: 30 } };
 
 /** Starts a multipart upload with two parts. Returns a CompleteMultipartUpload input that lists only the first part. */
@@ -192,6 +198,13 @@ const SCENARIOS: Readonly<Record<string, readonly ScenarioFactory[]>> = {
       return { input: { Bucket } };
     },
   ],
+  PutBucketNotificationConfiguration: [configScenario('GetBucketNotificationConfiguration', NOTIFICATION)],
+  GetBucketNotificationConfiguration: [
+    async (s3) => {
+      await s3('PutBucketNotificationConfiguration', { Bucket, ...NOTIFICATION });
+      return { input: { Bucket } };
+    },
+  ],
   GetBucketWebsite: [],
 
   GetObject: READ_SCENARIOS,
@@ -316,6 +329,8 @@ const SAMPLES: readonly (readonly [path: RegExp, values: readonly unknown[]])[] 
   [/\.EncryptionType$/, [['SSE-C']]],
   [/\.AllowedMethods$/, [['PUT']]],
   [/\.(?:Allowed|Expose)\w+$/, [['other']]],
+  [/\.Events$/, [['s3:ObjectRemoved:*']]],
+  [/\.EventBridgeConfiguration$/, [{}]],
   [/^RequestPayer$/, ['requester']],
 ];
 

@@ -60,6 +60,7 @@ beforeAll(async () => {
   await gateway.store.ciphers.create('bucket/target', { kind: 'sse-kms', keyId: 'aws/s3' });
   const connection = { endpoint: `http://${gateway.host}`, region: 'us-east-1', key: ROOT_KEY };
   await gateway.replication.targets.add('self', connection, false);
+  await gateway.notifications.webhooks.add({ name: 'hook', endpoint: 'http://hook', authToken: null, ca: null }, false);
   // A backfill would write to the fixture during later scenarios.
   gateway.replication.stop();
   const { entries } = gateway.registers;
@@ -109,7 +110,9 @@ async function runScenario(
 
 test('the parsed model includes every implemented operation and its nested members', () => {
   const standardOperations = OPERATIONS.filter(({ route }) => !route.includes('?dht-'));
-  expect(standardOperations.length - IMPLEMENTED_OPERATIONS.length).toBe(['PostObject', 'PreflightRequest'].length);
+  expect(standardOperations.length - IMPLEMENTED_OPERATIONS.length).toBe(
+    ['PostObject', 'PreflightRequest', 'ListenBucketNotification'].length,
+  );
   expect(IMPLEMENTED_OPERATIONS.find(({ name }) => name === 'DeleteObjects')?.inputs).toContain(
     'Delete.Objects[].VersionId',
   );

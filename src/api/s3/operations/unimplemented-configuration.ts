@@ -14,7 +14,6 @@ const alwaysFail =
 export const UNIMPLEMENTED_CONFIGURATION = {
   accelerate: createGetHandler(() => ['AccelerateConfiguration', []]),
   logging: createGetHandler(() => ['BucketLoggingStatus', []]),
-  notification: createGetHandler(() => ['NotificationConfiguration', []]),
   requestPayment: createGetHandler(() => ['RequestPaymentConfiguration', [['Payer', 'BucketOwner']]]),
   website: alwaysFail('NoSuchWebsiteConfiguration', 'The specified bucket does not have a website configuration'),
 };

@@ -488,6 +488,8 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
       }),
     ),
   }),
+  changes: fc.record({ kind: literal('changes'), feed: fc.string(), cursor: u64 }),
+  'changes-reply': fc.record({ kind: literal('changes-reply'), cursor: u64, body: list(fc.string()) }),
   'restore-status': fc.record({ kind: literal('restore-status') }),
   'restore-status-reply': fc.record({
     kind: literal('restore-status-reply'),

@@ -1,0 +1,101 @@
+/** Source: [S3] PutBucketNotificationConfiguration, "Object key name filtering". */
+import { hash } from 'node:crypto';
+import { formatWebhookArn, parseWebhookArn } from '../../../common/domain/webhook.ts';
+import { expandEventName, type NotificationRule } from '../../../model/buckets/notification-rules.ts';
+import { S3Error } from '../../http/s3-error.ts';
+import { createGetHandler, readConfiguration } from '../bucket-configuration.ts';
+import { checkEventFilter } from '../event-filter.ts';
+import { invalidArgument, type ResourceHandler } from '../s3-request.ts';
+import type { XmlElement, XmlNode } from '../xml.ts';
+
+const MAX_ID_LENGTH = 255;
+/** Each event in a key's head lists the webhooks that are waiting for it. */
+const MAX_WEBHOOKS = 10;
+/** All bucket settings share one size-limited record. */
+const MAX_CONFIG_BYTES = 16 * 1024;
+
+export const getBucketNotificationConfiguration = createGetHandler(({ notifications = [] }) => [
+  'NotificationConfiguration',
+  notifications.map(formatRule),
+]);
+
+export const putBucketNotificationConfiguration: ResourceHandler = async (request, _authz, bucket) => {
+  const root = await readConfiguration(request, 'NotificationConfiguration');
+  const rules = root.childrenNamed('QueueConfiguration').map(parseRule);
+  checkRules(rules);
+  await request.service.notifications.configure(bucket, rules);
+  request.respond(200);
+};
+
+function parseRule(element: XmlElement): NotificationRule {
+  const arn = element.childText('Queue') ?? '';
+  const webhook = parseWebhookArn(arn);
+  if (webhook === null) throw invalidArgument('Queue', arn, `The ARN must have the form ${formatWebhookArn('NAME')}.`);
+  const events = [...new Set(element.childrenNamed('Event').map(({ text }) => text))];
+  const rule = { webhook, arn, events, ...parseKeyFilter(element.child('Filter')?.child('S3Key') ?? null) };
+  checkEventFilter(rule);
+  const id = element.childText('Id') ?? '';
+  if (id.length > MAX_ID_LENGTH) throw invalidArgument('Id', id, `A rule ID has at most ${MAX_ID_LENGTH} characters.`);
+  // A derived ID stays the same when a script writes the same rule again.
+  return { id: id || hash('sha256', JSON.stringify(rule), 'hex').slice(0, 16), ...rule };
+}
+
+function parseKeyFilter(filter: XmlElement | null): Pick<NotificationRule, 'prefix' | 'suffix'> {
+  const values = new Map<string, string>();
+  for (const rule of filter?.childrenNamed('FilterRule') ?? []) {
+    const name = (rule.childText('Name') ?? '').toLowerCase();
+    if (name !== 'prefix' && name !== 'suffix')
+      throw invalidArgument('Name', name, 'The filter rule name must be either prefix or suffix.');
+    if (values.has(name)) throw invalidArgument('Name', name, `Cannot specify more than one ${name} rule in a filter.`);
+    values.set(name, rule.childText('Value') ?? '');
+  }
+  return { prefix: values.get('prefix') ?? '', suffix: values.get('suffix') ?? '' };
+}
+
+function checkRules(rules: readonly NotificationRule[]): void {
+  if (Buffer.byteLength(JSON.stringify(rules)) > MAX_CONFIG_BYTES)
+    throw new S3Error('MaxMessageLengthExceeded', `The notification rules are limited to ${MAX_CONFIG_BYTES} bytes.`);
+  if (new Set(rules.map(({ webhook }) => webhook)).size > MAX_WEBHOOKS)
+    throw new S3Error('InvalidArgument', `A bucket can send events to at most ${MAX_WEBHOOKS} webhooks.`);
+  for (const [index, a] of rules.entries())
+    for (const b of rules.slice(0, index)) {
+      if (isOverlapping(a, b))
+        throw new S3Error(
+          'InvalidArgument',
+          'Configuration is ambiguously defined. Cannot have overlapping suffixes in two rules if the prefixes are ' +
+            'overlapping for the same event type.',
+        );
+      if (a.id === b.id) throw invalidArgument('Id', a.id, 'Rule IDs must be unique.');
+    }
+}
+
+/** Unlike on AWS, rules for different destinations may overlap, because there is no SNS to fan events out. */
+function isOverlapping(a: NotificationRule, b: NotificationRule): boolean {
+  return (
+    a.webhook === b.webhook &&
+    (a.prefix.startsWith(b.prefix) || b.prefix.startsWith(a.prefix)) &&
+    (a.suffix.endsWith(b.suffix) || b.suffix.endsWith(a.suffix)) &&
+    !new Set(a.events.flatMap(expandEventName)).isDisjointFrom(new Set(b.events.flatMap(expandEventName)))
+  );
+}
+
+function formatRule({ id, arn, events, prefix, suffix }: NotificationRule): XmlNode {
+  const filterRules = Object.entries({ prefix, suffix })
+    .filter(([, value]) => value !== '')
+    .map(([name, value]): XmlNode => [
+      'FilterRule',
+      [
+        ['Name', name],
+        ['Value', value],
+      ],
+    ]);
+  return [
+    'QueueConfiguration',
+    [
+      ['Id', id],
+      ['Queue', arn],
+      ...events.map((name): XmlNode => ['Event', name]),
+      filterRules.length === 0 ? null : ['Filter', [['S3Key', filterRules]]],
+    ],
+  ];
+}

@@ -1,0 +1,98 @@
+/** `dht webhook`: manages the destinations of bucket notifications. */
+import type { Command } from 'commander';
+import { webhookListSchema, webhookSchema, webhookTestSchema } from '../../common/domain/api-types.ts';
+import { MAX_WEBHOOK_CA_BYTES } from '../../common/domain/webhook.ts';
+import type { CommandContext } from './command-context.ts';
+import { CommandFailure, EXIT } from './exit-code.ts';
+import { NodeClient } from './node-client.ts';
+import { printNotice, printResult } from './output.ts';
+import { getErrorMessage } from './exit-code.ts';
+
+interface AddFlags {
+  readonly authTokenFile?: string;
+  readonly webhookCaFile?: string;
+  readonly replace?: boolean;
+}
+
+const WEBHOOKS_PATH = '/v1/webhooks';
+
+export function registerWebhookCommand(program: Command, context: CommandContext): void {
+  const list = (): Promise<void> => listWebhooks(context);
+  const webhook = program.command('webhook').description('manage the webhooks of bucket notifications').action(list);
+  webhook.command('list').alias('ls').description('list webhooks and the buckets that use them').action(list);
+  webhook
+    .command('add <name> <url>')
+    .description('register a URL to which bucket owners can send events')
+    .option('--auth-token-file <file>', 'file containing the bearer token that the receiver expects')
+    .option('--webhook-ca-file <file>', "PEM file of the authority that signed the receiver's certificate")
+    .option('--replace', 'replace an existing webhook; its queued events go to the new URL')
+    .action((name: string, url: string, flags: AddFlags) => addWebhook(context, name, url, flags));
+  webhook
+    .command('remove <name>')
+    .alias('rm')
+    .description('unregister a webhook that no bucket uses')
+    .option('--dry-run', 'only check that the webhook can be removed')
+    .action((name: string, { dryRun = false }: { dryRun?: boolean }) => removeWebhook(context, name, dryRun));
+  webhook
+    .command('test <name>')
+    .description('send a test event')
+    .action((name: string) => testWebhook(context, name));
+}
+
+async function listWebhooks(context: CommandContext): Promise<void> {
+  const { webhooks } = await new NodeClient(context).callGatewayJson(webhookListSchema, 'GET', WEBHOOKS_PATH);
+  const lines = webhooks.map(({ name, arn, endpoint, source, buckets }) =>
+    [name, arn, endpoint, buckets.join(', ') || 'not in use', ...(source === 'api' ? [] : ['(from settings)'])].join(
+      '  ',
+    ),
+  );
+  printResult(context, webhooks, lines);
+}
+
+async function addWebhook(context: CommandContext, name: string, endpoint: string, flags: AddFlags): Promise<void> {
+  const authToken = await readOptionalFile(context, '--auth-token-file', flags.authTokenFile);
+  const ca = await readOptionalFile(context, '--webhook-ca-file', flags.webhookCaFile);
+  const body = { endpoint, authToken, ca, replace: flags.replace ?? false };
+  const webhook = await new NodeClient(context).callGatewayJson(webhookSchema, 'PUT', toPath(name), body);
+  printResult(context, webhook, [`${webhook.name}  ${webhook.arn}  ${webhook.endpoint}`]);
+  if (authToken !== null && endpoint.startsWith('http:'))
+    printNotice(context.deps.terminal, 'this URL does not use TLS, so the token travels in plaintext');
+}
+
+async function removeWebhook(context: CommandContext, name: string, dryRun: boolean): Promise<void> {
+  const client = new NodeClient(context);
+  if (dryRun) {
+    const { webhooks } = await client.callGatewayJson(webhookListSchema, 'GET', WEBHOOKS_PATH);
+    const webhook = webhooks.find((candidate) => candidate.name === name);
+    if (webhook === undefined) throw new CommandFailure(EXIT.ABSENT, `webhook ${name} does not exist`);
+    if (webhook.buckets.length > 0)
+      throw new CommandFailure(EXIT.CONFLICT, `webhook ${name} is used by ${webhook.buckets.join(', ')}`);
+    if (webhook.source !== 'api')
+      throw new CommandFailure(EXIT.CONFLICT, `webhook ${name} is declared in the node's settings`);
+  } else {
+    await client.callGateway('DELETE', toPath(name));
+  }
+  printResult(context, { name, dryRun }, [`${dryRun ? 'would remove' : 'removed'} webhook ${name}`]);
+}
+
+async function testWebhook(context: CommandContext, name: string): Promise<void> {
+  const { status } = await new NodeClient(context).callGatewayJson(
+    webhookTestSchema,
+    'POST',
+    `${toPath(name)}/test`,
+    {},
+  );
+  printResult(context, { name, status }, [`webhook ${name} accepted the test event with status ${status}`]);
+}
+
+async function readOptionalFile({ deps }: CommandContext, flag: string, file?: string): Promise<string | null> {
+  if (file === undefined) return null;
+  const bytes = await deps.files.read(file, MAX_WEBHOOK_CA_BYTES).catch((error: unknown) => {
+    throw new CommandFailure(EXIT.USAGE, `cannot read ${flag}: ${getErrorMessage(error)}`);
+  });
+  return bytes.toString('utf8').trim();
+}
+
+function toPath(name: string): string {
+  return `${WEBHOOKS_PATH}/${encodeURIComponent(name)}`;
+}

@@ -1,0 +1,275 @@
+/** Bucket notifications through the gateway, with a real HTTP receiver. */
+import { hash } from 'node:crypto';
+import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import type { Credential } from '../../src/model/identity/identities.ts';
+import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
+import { WebhookReceiver, type EventRecord } from '../support/webhook-receiver.ts';
+
+const TOKEN = 'token-of-the-receiver';
+const CREATED = 's3:ObjectCreated:*';
+const SSE = 'x-amz-server-side-encryption';
+
+let gateway: S3Gateway;
+let receiver: WebhookReceiver;
+let audit: string[];
+
+const toBearer = ({ id, secret }: Credential): string => `${id}:${secret}`;
+
+function callApi(method: string, path: string, body?: object, credential = ROOT_KEY, to = gateway): Promise<Response> {
+  return to.sendWithToken(method, path, { key: toBearer(credential), ...(body && { body: JSON.stringify(body) }) });
+}
+
+function toRule(webhook: string, events: readonly string[], filter: Record<string, string> = {}, id = ''): string {
+  const rules = Object.entries(filter).map(
+    ([name, value]) => `<FilterRule><Name>${name}</Name><Value>${value}</Value></FilterRule>`,
+  );
+  return (
+    `<QueueConfiguration><Id>${id}</Id><Queue>arn:minio:sqs::${webhook}:webhook</Queue>` +
+    events.map((name) => `<Event>${name}</Event>`).join('') +
+    `<Filter><S3Key>${rules.join('')}</S3Key></Filter></QueueConfiguration>`
+  );
+}
+
+function putRules(rules: string, credential = ROOT_KEY): Promise<S3Response> {
+  const body = `<NotificationConfiguration>${rules}</NotificationConfiguration>`;
+  return gateway.send('PUT', '/files?notification', { body, credential });
+}
+
+async function deliver(from = gateway): Promise<string[]> {
+  const first = receiver.requests.length;
+  await from.store.jobs.runDueWork();
+  return receiver.requests.slice(first).map(({ path, body }) => `${path} ${body.EventName} ${body.Key}`);
+}
+
+beforeEach(async () => {
+  audit = [];
+  gateway = await S3Gateway.start(undefined, undefined, (line) => audit.push(line));
+  receiver = await WebhookReceiver.start();
+  await gateway.send('PUT', '/files');
+  await callApi('PUT', '/v1/webhooks/A', { endpoint: `${receiver.url}/a`, authToken: TOKEN });
+  await callApi('PUT', '/v1/webhooks/B', { endpoint: `${receiver.url}/b` });
+});
+afterEach(() => Promise.all([gateway.stop(), receiver.stop()]));
+
+describe('webhooks', () => {
+  test('the token is sent, but is not stored, listed or audited in plaintext', async () => {
+    expect(await (await callApi('POST', '/v1/webhooks/A/test')).json()).toEqual({ status: 200 });
+    expect(receiver.requests).toMatchObject([
+      { authorization: `Bearer ${TOKEN}`, body: { EventName: 's3:TestEvent' } },
+    ]);
+    const listing = await (await callApi('GET', '/v1/webhooks')).text();
+    const stored = JSON.stringify(await gateway.store.documents.readPage('\0', {}, ({ value }) => value));
+    expect(listing).toContain('arn:minio:sqs::A:webhook');
+    expect(stored).toContain(receiver.url);
+    expect(audit.join()).toMatch(/"PutWebhook".*"webhook":"A"/);
+    expect(listing + stored + audit.join()).not.toContain(TOKEN);
+  });
+
+  test.each([
+    ['GET', '/v1/webhooks', undefined],
+    ['PUT', '/v1/webhooks/C', { endpoint: 'http://internal' }],
+    ['DELETE', '/v1/webhooks/A', undefined],
+    ['POST', '/v1/webhooks/A/test', undefined],
+  ])('%s %s is only for administrators', async (method, path, body) => {
+    const anna = await gateway.addUser('anna', [{ resource: '', rights: ['list', 'administer'] }], true);
+    expect([401, 403]).toContain((await callApi(method, path, body, anna)).status);
+  });
+
+  test.each([
+    ['C', { endpoint: 'ftp://host' }, 400],
+    ['C', { endpoint: 'http://user:password@host/' }, 400],
+    ['C', { endpoint: 'http://host', authToken: 'a\r\nb: c' }, 400],
+    ['C', { endpoint: 'https://host', ca: 'not a certificate' }, 400],
+    ['C', { endpoint: 'http://host', queueLimit: 1 }, 400],
+    ['a:b', { endpoint: 'http://host' }, 400],
+    ['A', { endpoint: 'http://host' }, 409],
+  ])('registering %s with %j is rejected', async (name, body, status) => {
+    const before = await gateway.notifications.webhooks.list();
+    expect((await callApi('PUT', `/v1/webhooks/${name}`, body)).status).toBe(status);
+    expect(await gateway.notifications.webhooks.list()).toEqual(before);
+  });
+
+  test('a webhook can be removed only once no rule names it', async () => {
+    await putRules(toRule('A', [CREATED]));
+    expect((await callApi('DELETE', '/v1/webhooks/A')).status).toBe(409);
+    await putRules('');
+    expect((await callApi('DELETE', '/v1/webhooks/A')).status).toBe(204);
+    expect((await callApi('DELETE', '/v1/webhooks/A')).status).toBe(404);
+  });
+
+  test('an imported configuration delivers events', async () => {
+    await putRules(toRule('A', [CREATED]));
+    const file: unknown = await (await callApi('POST', '/v1/config/export', {})).json();
+    const fresh = await S3Gateway.start();
+    try {
+      expect((await callApi('POST', '/v1/config/import', { file }, ROOT_KEY, fresh)).status).toBe(200);
+      await fresh.send('PUT', '/files/a');
+      expect(await deliver(fresh)).toEqual(['/a s3:ObjectCreated:Put files/a']);
+      expect(receiver.requests[0]?.authorization).toBe(`Bearer ${TOKEN}`);
+    } finally {
+      await fresh.stop();
+    }
+  });
+});
+
+describe('PutBucketNotificationConfiguration', () => {
+  test.each([
+    ['an unknown webhook', toRule('C', [CREATED]), 'InvalidArgument'],
+    ['another kind of ARN', toRule('A', [CREATED]).replace(':webhook', ':amqp'), 'InvalidArgument'],
+    ['an unknown event', toRule('A', [CREATED, 's3:*']), 'InvalidArgument'],
+    ['only read events', toRule('A', ['s3:ObjectAccessed:*']), 'InvalidArgument'],
+    ['no event', toRule('A', []), 'MalformedXML'],
+    ['an unknown filter', toRule('A', [CREATED], { infix: 'a' }), 'InvalidArgument'],
+    ['two prefixes', toRule('A', [CREATED], { prefix: 'a', Prefix: 'b' }), 'InvalidArgument'],
+    ['a long suffix', toRule('A', [CREATED], { suffix: 'a'.repeat(1025) }), 'InvalidArgument'],
+    ['a repeated ID', toRule('A', [CREATED], {}, 'x') + toRule('B', [CREATED], {}, 'x'), 'InvalidArgument'],
+    [
+      'overlapping rules',
+      toRule('A', [CREATED], { prefix: 'a' }) + toRule('A', ['s3:ObjectCreated:Put'], { suffix: 'b' }),
+      'InvalidArgument',
+    ],
+    ['a topic', '<TopicConfiguration><Topic>a</Topic></TopicConfiguration>', 'NotImplemented'],
+  ])('rejects %s and keeps the rules', async (_, rules, code) => {
+    await putRules(toRule('B', [CREATED], {}, 'kept'));
+    expect((await putRules(rules)).code).toBe(code);
+    expect((await gateway.send('GET', '/files?notification')).text).toContain('<Id>kept</Id>');
+  });
+
+  test('requires the administer permission', async () => {
+    const writer = await gateway.addUser('writer', [{ resource: 'files/', rights: ['list', 'read', 'write'] }]);
+    const manager = await gateway.addUser('manager', [{ resource: 'files/', rights: ['administer'] }]);
+    expect((await putRules(toRule('A', [CREATED]), writer)).code).toBe('AccessDenied');
+    expect((await putRules(toRule('A', [CREATED]), manager)).status).toBe(200);
+  });
+
+  test('queued events outlive a change of filter, and are discarded with the last rule of their webhook', async () => {
+    await putRules(toRule('A', [CREATED]) + toRule('B', [CREATED]));
+    await gateway.send('PUT', '/files/a');
+    await putRules(toRule('A', [CREATED], { prefix: 'other' }));
+    expect(await deliver()).toEqual(['/a s3:ObjectCreated:Put files/a']);
+    expect(await deliver()).toEqual([]);
+  });
+});
+
+describe('delivery', () => {
+  test('sends only the changes that happened and that a rule selects', async () => {
+    await putRules(toRule('A', [CREATED], { prefix: 'in/', suffix: '.jpg' }) + toRule('B', ['s3:ObjectRemoved:*']));
+    for (const key of ['in/a.jpg', 'in/a.png', 'out/a.jpg']) await gateway.send('PUT', `/files/${key}`);
+    await gateway.send('PUT', '/files/in/a.jpg', { headers: { 'if-none-match': '*' } });
+    for (const key of ['out/a.jpg', 'missing']) await gateway.send('DELETE', `/files/${key}`);
+    expect(await deliver()).toEqual([
+      '/a s3:ObjectCreated:Put files/in/a.jpg',
+      '/b s3:ObjectRemoved:Delete files/out/a.jpg',
+    ]);
+  });
+
+  test("uses MinIO's envelope and key encoding", async () => {
+    await putRules(toRule('A', [CREATED], {}, 'uploads'));
+    const headers = { 'content-type': 'text/plain', 'x-amz-meta-taken-by': 'anna', [SSE]: 'AES256' };
+    await gateway.send('PUT', '/files/a%20b/%C3%BC%2B~%2A.js', { body: 'data', headers });
+    expect(await deliver()).toEqual(['/a s3:ObjectCreated:Put files/a b/ü+~*.js']);
+    expect(receiver.records).toMatchObject([
+      { eventSource: 'minio:s3', userIdentity: { principalId: 'root' }, s3: { configurationId: 'uploads' } },
+    ]);
+    expect(receiver.records[0]?.s3.object).toEqual({
+      key: 'a+b%2F%C3%BC%2B~%2A.js',
+      size: 4,
+      eTag: hash('md5', 'data'),
+      contentType: 'text/plain',
+      userMetadata: { 'content-type': 'text/plain', 'X-Amz-Meta-Taken-By': 'anna' },
+      sequencer: expect.stringMatching(/^[\dA-F]{22}$/),
+    });
+  });
+
+  test('reveals neither the ETag nor the metadata of an SSE-C object', async () => {
+    await putRules(toRule('A', [CREATED]));
+    const key = Buffer.alloc(32, 1);
+    const headers = {
+      [`${SSE}-customer-algorithm`]: 'AES256',
+      [`${SSE}-customer-key`]: key.toString('base64'),
+      [`${SSE}-customer-key-md5`]: hash('md5', key, 'base64'),
+      'x-amz-meta-secret': 'a',
+    };
+    await gateway.send('PUT', '/files/a', { body: 'data', headers });
+    await deliver();
+    expect(Object.keys(receiver.records[0]?.s3.object ?? {})).toEqual(['key', 'size', 'sequencer']);
+  });
+
+  test.each([302, 404, 503])('keeps an event that gets status %i, and serves other webhooks', async (status) => {
+    await putRules(toRule('A', [CREATED]) + toRule('B', [CREATED]));
+    await gateway.send('PUT', '/files/a');
+    receiver.getStatus = (path) => (path === '/a' ? status : 200);
+    expect(await deliver()).toEqual(['/b s3:ObjectCreated:Put files/a']);
+    receiver.getStatus = () => 204;
+    expect(await deliver()).toEqual(['/a s3:ObjectCreated:Put files/a']);
+  });
+
+  test('keeps the events of a webhook that is missing', async () => {
+    await putRules(toRule('A', [CREATED]));
+    await gateway.send('PUT', '/files/a');
+    await gateway.notifications.webhooks.remove('A');
+    expect(await deliver()).toEqual([]);
+    await callApi('PUT', '/v1/webhooks/A', { endpoint: `${receiver.url}/new` });
+    expect(await deliver()).toEqual(['/new s3:ObjectCreated:Put files/a']);
+  });
+
+  test('a long backlog of one key gets past a flaky receiver, in order', async () => {
+    await putRules(toRule('A', [CREATED]));
+    for (let size = 0; size < 40; size++) await gateway.send('PUT', '/files/a', { body: 'x'.repeat(size) });
+    let attempts = 0;
+    receiver.getStatus = () => (++attempts % 5 === 0 ? 500 : 200);
+    for (let round = 0; round < 12; round++) await deliver();
+    expect(receiver.records.map(({ s3 }) => s3.object.size)).toEqual([...Array(40).keys()]);
+  });
+});
+
+describe('ListenBucketNotification', () => {
+  const LISTEN = `/files?events=${encodeURIComponent(CREATED)}`;
+
+  async function listen(credential: Credential, query = ''): Promise<AsyncGenerator<EventRecord, void>> {
+    const { body, status } = await gateway.sendWithToken('GET', LISTEN + query, { key: toBearer(credential) });
+    if (status !== 200 || body === null) throw new Error(`status ${status}`);
+    return (async function* () {
+      for await (const text of body.pipeThrough(new TextDecoderStream()))
+        for (const line of text.trim().split('\n')) yield* (JSON.parse(line) as { Records: EventRecord[] }).Records;
+    })();
+  }
+
+  test('streams the selected changes, records nothing before, and ends with the bucket', async () => {
+    const bucket = await gateway.store.buckets.get('files');
+    await gateway.send('PUT', '/other');
+    expect(gateway.store.changeFeed.isRecording(bucket)).toBe(false);
+    const events = await listen(ROOT_KEY, '&events=s3:ObjectRemoved:*&prefix=a&ping=1');
+    for (const path of ['/other/a', '/files/b', '/files/a'])
+      for (const method of ['PUT', 'DELETE']) await gateway.send(method, path);
+    for (const eventName of ['s3:ObjectCreated:Put', 's3:ObjectRemoved:Delete'])
+      expect((await events.next()).value).toMatchObject({ eventName, s3: { object: { key: 'a' } } });
+    await gateway.send('DELETE', '/files');
+    expect((await events.next()).done).toBe(true);
+  });
+
+  test('requires the permission to list the whole bucket', async () => {
+    const partial = await gateway.addUser('partial', [{ resource: 'files/a', rights: ['list', 'read'] }]);
+    const writer = await gateway.addUser('writer', [{ resource: 'files/', rights: ['write'] }]);
+    const denied = await gateway.addUser('denied', [{ resource: 'files/', rights: ['list'] }]);
+    const deny = { Effect: 'Deny', Principal: { AWS: 'denied' }, Action: 's3:ListBucket', Resource: '*' };
+    await gateway.send('PUT', '/files?policy', { body: JSON.stringify({ Statement: [deny] }) });
+    for (const credential of [partial, writer, denied]) await expect(listen(credential)).rejects.toThrow('status 403');
+  });
+
+  test('ends when access is revoked', async () => {
+    const anna = await gateway.addUser('anna', [{ resource: 'files/', rights: ['list'] }]);
+    const events = await listen(anna);
+    await callApi('DELETE', `/v1/keys/${anna.id}`);
+    await expect(events.next()).rejects.toThrow('terminated');
+  });
+
+  test('limits the listeners of one user', async () => {
+    await Promise.all(Array.from({ length: 32 }, () => listen(ROOT_KEY)));
+    await expect(listen(ROOT_KEY)).rejects.toThrow('status 503');
+  });
+
+  test.each(['/files?events=', '/files?events=s3:Other', `${LISTEN}&ping=0`])('rejects %s', async (target) => {
+    expect((await gateway.sendWithToken('GET', target, { key: toBearer(ROOT_KEY) })).status).toBe(400);
+  });
+});
