@@ -72,6 +72,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ['test/simulation/harness/swarm-main.ts', '--part', 's3', '--seeds', '10000', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 's3-ring', '--seeds', '200', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 'restore', '--seeds', '100', '--jobs', '2'],
+      ['test/simulation/harness/swarm-main.ts', '--part', 'notifications', '--seeds', '2000', '--jobs', '2'],
       [...JEST, 'must-fail/shrinking'],
     ],
   },
@@ -110,6 +111,11 @@ const SUITES: Readonly<Record<string, Suite>> = {
     checkPrerequisites: () => (['mc', 'minio', 'rclone'] as const).forEach(requireProgram),
     commands: [[...JEST, 'migration.clients']],
     environment: { IMPORT_LONG_RUN: '1' },
+  },
+  notifications: {
+    description: 'bucket notifications while nodes and the receiver fail, and at the backlog limit; needs mc',
+    checkPrerequisites: () => void requireProgram('mc'),
+    commands: [['test/e2e/notifications/main.ts']],
   },
   drill: {
     description: 'destroys and restores a cluster with the commands of the backup guides; needs aws, mc and minio',

@@ -52,6 +52,23 @@ describeWithBrowser('console bucket settings', () => {
     await section.getByText('Saved.').waitFor();
   };
 
+  test('creates and removes notification rules', async () => {
+    await request('/inbox', { method: 'PUT' });
+    await request('/v1/webhooks/hook', { method: 'PUT', body: '{"endpoint": "http://127.0.0.1:1"}' });
+    const section = await openSettings('inbox', 'Event notifications');
+    await section.getByRole('button', { name: 'Add rule' }).click();
+    await section.getByLabel('Webhook').fill('hook');
+    await section.getByLabel('Key suffix').fill('.jpg');
+    await section.getByLabel('Object deleted').check();
+    await save(section);
+    expect(await requestSubresource('inbox', 'notification')).toMatch(/hook:webhook.*Created.*Removed.*suffix.*\.jpg/);
+    await openSettings('inbox', 'Event notifications');
+    expect(await section.getByLabel('Key suffix').inputValue()).toBe('.jpg');
+    await section.getByRole('button', { name: 'Remove' }).click();
+    await save(section);
+    expect(await requestSubresource('inbox', 'notification')).not.toContain('hook');
+  });
+
   test('creates and removes lifecycle rules, and preserves rules that the form does not support', async () => {
     await createBucket(page, 'logs');
     await requestSubresource(

@@ -11,10 +11,19 @@ import { runLayouts } from './memory/layout-run.ts';
 import { runRegisters } from './memory/register-run.ts';
 import { runRestoreSimulation } from './s3/restore-run.ts';
 import { runS3Cluster } from './s3/s3-cluster-run.ts';
+import { runNotificationSimulation } from './s3/notification-run.ts';
 import { runS3Simulation } from './s3/s3-run.ts';
 
-export type Component = 'registers' | 'layouts' | 'membership' | 's3' | 's3-ring' | 'restore';
-export const COMPONENTS: readonly Component[] = ['registers', 'layouts', 'membership', 's3', 's3-ring', 'restore'];
+export type Component = 'registers' | 'layouts' | 'membership' | 's3' | 's3-ring' | 'restore' | 'notifications';
+export const COMPONENTS: readonly Component[] = [
+  'registers',
+  'layouts',
+  'membership',
+  's3',
+  's3-ring',
+  'restore',
+  'notifications',
+];
 
 export interface ComponentRun {
   /** Null if the run passed. */
@@ -30,6 +39,8 @@ export async function runComponent(component: Component, seed: number): Promise<
       return runLayouts(seed, ALL_RULES);
     case 's3':
       return runS3Simulation(seed);
+    case 'notifications':
+      return runNotificationSimulation(seed);
     case 's3-ring':
       return runS3Cluster(seed);
     case 'restore':

@@ -1,0 +1,44 @@
+/** Mutants for the checks that keep notifications from being lost, or from reaching someone who may not see them. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const TESTS = ['test/integration/notifications.test.ts'];
+const SIMULATION = ['test/simulation/must-fail/notification-rules.test.ts'];
+const DIRECTORY = 'src/model/notifications';
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/api/v1/webhook-routes.ts', TESTS, [
+    ['any user manages webhooks', "requireRole('own'", "requireRole('none'"],
+  ]),
+  ...createMutants('src/model/access/actions.ts', TESTS, [
+    ['a writer sets rules', "'s3:PutBucketNotification': 'administer'", "'s3:PutBucketNotification': 'write'"],
+    ['a writer listens', "'s3:ListenBucketNotification': 'list'", "'s3:ListenBucketNotification': 'write'"],
+  ]),
+  ...createMutants('src/api/s3/operations/listen-bucket-notification.ts', TESTS, [
+    [
+      'a listener ignores a denied listing',
+      "await request.authorize('s3:ListBucket', bucket, null, null, { mode: 'unless-denied' });",
+      '',
+    ],
+    ['a listener outlives its access', 'await exchange.recheckAccess();', ''],
+  ]),
+  ...createMutants('src/model/transaction/change-feed.ts', TESTS, [
+    ['a listener sees other buckets', 'if (entry.feed !== feed) continue;', ''],
+  ]),
+  ...createMutants('src/model/transaction/next-head.ts', TESTS, [
+    ['an SSE-C ETag is sent', "content.encryption?.kind === 'sse-c' ? '' : content.etag", 'content.etag'],
+    ['SSE-C metadata is sent', "|| added.content.encryption?.kind === 'sse-c'", ''],
+  ]),
+  ...createMutants(`${DIRECTORY}/webhook-consumer.ts`, TESTS, [
+    ['a missing webhook loses events', "throw new WebhookError('the webhook is not registered')", 'return'],
+    ['a failed batch starts over', 'if (accepted.size > 0)', 'if (false)'],
+  ]),
+  ...createMutants(`${DIRECTORY}/notifications.ts`, TESTS, [
+    ['a webhook in use is removed', 'if (buckets !== undefined)', 'if (false)'],
+  ]),
+  ...createMutants(`${DIRECTORY}/notifications.ts`, SIMULATION, [
+    ['rules are acknowledged before every node has them', 'buckets.updateOnAllNodes(', 'buckets.update('],
+  ]),
+  ...createMutants(`${DIRECTORY}/webhook-client.ts`, SIMULATION, [
+    ['an error status counts as a delivery', 'response.status > 299', 'false'],
+  ]),
+];
