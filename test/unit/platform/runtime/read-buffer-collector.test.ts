@@ -16,6 +16,6 @@ test('runs minor collections in proportion to the bytes read', async () => {
   observer.disconnect();
   // V8 may add collections of its own.
   const minorCount = kinds.filter((kind) => kind === constants.NODE_PERFORMANCE_GC_MINOR).length;
-  expect(minorCount).toBeGreaterThanOrEqual(20);
-  expect(minorCount).toBeLessThan(30);
+  expect(minorCount).toBeGreaterThanOrEqual(35);
+  expect(minorCount).toBeLessThan(45);
 });
