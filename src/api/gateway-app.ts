@@ -45,20 +45,17 @@ export interface GatewayDeps
   /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
   readonly hostBucket: (req: IncomingMessage) => string;
   /** Creates the routes that imitate another server (src/compat). They take precedence over S3. */
-  readonly createCompatRoutes?: (admission: Admission) => RouteHandler;
+  readonly createCompatRoutes?: (admission: Admission, metrics: OperationMetrics) => RouteHandler;
 }
 
 export type GatewayOptions = AdmissionOptions & ObjectRoutesOptions & { readonly version: string };
 
 export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): RequestListener {
-  const admission = new Admission(
-    deps,
-    new OperationMetrics(deps, [...OPERATION_NAMES, ...STS_ACTIONS.keys()]),
-    options,
-  );
+  const metrics = new OperationMetrics(deps, [...OPERATION_NAMES, ...STS_ACTIONS.keys()]);
+  const admission = new Admission(deps, metrics, options);
   const objects = new ObjectRoutes({ admission, store: () => deps.service()?.store ?? null }, options);
   const s3 = new S3Routes({ ...deps, admission });
-  const compat = deps.createCompatRoutes?.(admission);
+  const compat = deps.createCompatRoutes?.(admission, metrics);
   const sts = new StsRoutes({ ...deps, admission, sts: () => deps.sts?.() ?? null });
   const app = createExpressApp(deps.requestIds);
   addUserRoutes(app.router, deps);

@@ -65,6 +65,8 @@ test('a server keeps its data when the credentials change, and refuses revoked o
   expect((await send(host, FIRST_KEY, 'PUT /minio/health/live', 'object', encrypted)).status).toBe(200);
   expect(await (await fetch(`http://${host}/minio/v2/metrics/cluster`)).text()).toContain('dht_node_info');
   await expectDefaultCors(host);
+  // Init scripts seed a bucket only if `mc mb` succeeds.
+  expect((await send(host, FIRST_KEY, 'PUT /minio')).status).toBe(409);
   const env = { ...process.env, MC_HOST_local: `http://user:password@${host}` };
   expect((await run(`${BIN}/mc`, ['ready', 'local'], { env })).stdout).toBe("The cluster 'local' is ready\n");
   first.process.kill('SIGKILL');

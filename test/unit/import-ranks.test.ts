@@ -177,7 +177,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   busboy: ['api'],
   'cli-progress': ['commands', 'runtime'],
   commander: ['commands', 'config', 'program'],
-  express: ['api'],
+  express: ['api', 'minio'],
   jose: ['runtime'],
   'openid-client': ['runtime'],
   'lru-cache': [
@@ -215,6 +215,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   sax: ['api', 's3Client'],
   undici: ['runtime'],
   yaml: ['declaration'],
+  yauzl: ['minio'],
   zod: [
     'declaration',
     'domain',

@@ -62,6 +62,8 @@ const TEXT_FIELDS = [
   'targetUser',
   'targetAccessKeyId',
   'expiration',
+  'targetGroup',
+  'targetPolicy',
   'targetKmsKey',
   'replicationTarget',
   'webhook',
@@ -99,7 +101,7 @@ const MAX_PARAMETERS = 20;
 const PARAMETER_NAME = /^[\w-]{1,39}$/;
 /** JSON allows these unescaped, but terminals interpret them and some tools split lines at them. */
 const UNSAFE_CHARACTERS = /[\x7f-\x9f\u2028-\u202e\u2066-\u2069]/g;
-const SIGNATURE_KEY_ID = /(?:Credential=|AWSAccessKeyId=|^AWS )([\w.-]{1,128})/;
+const SIGNATURE_KEY_ID = /(?:Credential=|AWSAccessKeyId=|^AWS )([\w.@-]{1,128})/;
 
 const audits = new WeakMap<IncomingMessage, RequestAudit>();
 

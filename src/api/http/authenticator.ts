@@ -81,7 +81,8 @@ export interface AuthenticatorOptions {
 
 export interface AuthRejection {
   readonly kind: 'rejected';
-  readonly code: ErrorCode & ('DHT_ERR_UNAUTHORIZED' | 'DHT_ERR_FORBIDDEN' | 'DHT_ERR_CROSS_SITE' | 'DHT_ERR_TOO_MANY_ATTEMPTS');
+  readonly code: ErrorCode &
+    ('DHT_ERR_UNAUTHORIZED' | 'DHT_ERR_FORBIDDEN' | 'DHT_ERR_CROSS_SITE' | 'DHT_ERR_TOO_MANY_ATTEMPTS');
   readonly detail: string;
   /** The equivalent error for S3 clients. */
   readonly s3Error: S3Error;
@@ -220,7 +221,13 @@ export class Authenticator {
     if (result.kind === 'rejected' && (role !== 'none' || result.code === 'DHT_ERR_CROSS_SITE')) return result;
     // Users, keys, policies, targets, exports and sign-in links would outlive the session.
     if (role === 'own' && isTemporary(principal) && req.method !== 'GET' && req.method !== 'HEAD')
-      return createRejection('DHT_ERR_FORBIDDEN', new S3Error('AccessDenied', 'Temporary credentials cannot make administrative changes. Use a permanent access key.'));
+      return createRejection(
+        'DHT_ERR_FORBIDDEN',
+        new S3Error(
+          'AccessDenied',
+          'Temporary credentials cannot make administrative changes. Use a permanent access key.',
+        ),
+      );
     const isOperatorNeeded = role === 'run' && (isAdminExposed || this.#externalRequests.has(req));
     const hasRequiredRole = principal !== AUTH_DISABLED_USER && hasRole(principal, role === 'none' ? 'see' : role);
     const allowDecision: RoleDecision = { kind: 'allowed', user: getPrincipalName(principal) };

@@ -5,6 +5,8 @@ import type { RequestHistory } from './request-history.ts';
 
 /** Stands for all requests to /v1/objects. */
 export const V1_OPERATION = 'v1';
+/** Stands for all requests to /minio/admin. */
+export const MINIO_ADMIN_OPERATION = 'minio-admin';
 /** A malformed request, or an operation that is not implemented. */
 export const UNKNOWN_OPERATION = 'unknown';
 
@@ -31,7 +33,10 @@ export class OperationMetrics {
     this.#requests = meter.counter({
       name: 'dht_gateway_operations_total',
       help: 'Completed requests by S3 operation. Requests to /v1/objects have the operation v1.',
-      ...declareLabels({ op: [...operations, V1_OPERATION, UNKNOWN_OPERATION], result: ['ok', '4xx', '5xx'] }),
+      ...declareLabels({
+        op: [...operations, V1_OPERATION, MINIO_ADMIN_OPERATION, UNKNOWN_OPERATION],
+        result: ['ok', '4xx', '5xx'],
+      }),
     });
     this.#durations = meter.histogram({
       name: 'dht_gateway_operation_duration_seconds',

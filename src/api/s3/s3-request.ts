@@ -52,6 +52,8 @@ export interface S3Service {
   readonly throttle?: SignInThrottle;
   /** The CORS rules for requests that no bucket's configuration covers. If omitted, there are none, as on AWS. */
   readonly defaultCors?: readonly CorsRule[];
+  /** Makes CreateBucket fail for the caller's own bucket in every region, as in MinIO. */
+  readonly rejectsExistingBucket?: boolean;
 }
 
 /** Early headers cannot carry a new version's ID, so they wait for as long as a 30-second client timeout allows. */

@@ -22,6 +22,11 @@ import { RequestIds } from '../../api/http/request-ids.ts';
 import { SignInThrottle } from '../../api/http/sign-in-throttle.ts';
 import { MinioRoutes, reserveMinioHost } from '../../compat/minio/minio-routes.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
+import type { OperationMetrics } from '../../api/http/operation-metrics.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
+import type { AdminServices } from '../../compat/minio/admin/admin-call.ts';
+import { createLazyAdminApi } from '../../compat/minio/admin/lazy-admin-api.ts';
+import { deriveArgon2Key } from '../../platform/runtime/node-argon2.ts';
 import type { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
@@ -287,7 +292,11 @@ function createApps(
 
 function createGateway(context: AppContext, access: Authenticator): App {
   const { settings, state, services, clock, log, meter, requestIds, hostBucket, throttle, servers } = context;
-  const service = { ...services, throttle, ...(context.minio && { defaultCors: context.minio.defaultCors }) };
+  const service = {
+    ...services,
+    throttle,
+    ...(context.minio && { defaultCors: context.minio.defaultCors, rejectsExistingBucket: true }),
+  };
   return createGatewayApp(
     {
       clock,
@@ -303,7 +312,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
       kmsKeys: () => (state.node === null ? null : services.kmsKeys),
       configBackup: () => (state.node === null ? null : services.configBackup),
       declarations: () => (state.node === null ? null : services.declarations),
-      createCompatRoutes: () => createMinioRoutes(context),
+      createCompatRoutes: (_admission, metrics) => createMinioRoutes(context, access, metrics),
       // The console forwards requests to this app, so the socket may belong to the gateway or the console server.
       getClientId: ({ socket }) => servers.reduce((client, server) => client || server.getClientId(socket), ''),
     },
@@ -316,7 +325,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
   );
 }
 
-function createMinioRoutes(context: AppContext): RouteHandler {
+function createMinioRoutes(context: AppContext, access: Authenticator, metrics: OperationMetrics): RouteHandler {
   const { state, clock, hostBucket } = context;
   return new MinioRoutes({
     clock,
@@ -324,6 +333,7 @@ function createMinioRoutes(context: AppContext): RouteHandler {
     ...(context.minio?.hasPublicMetrics === true && {
       metricsApp: createMetricsApp({ ...context, metrics: context.meter }),
     }),
+    serveAdmin: createMinioAdminApi(context, access, metrics),
     isReady: () =>
       state.isProvisioned &&
       (state.drainReason ?? state.maintenanceReason) === null &&
@@ -333,6 +343,19 @@ function createMinioRoutes(context: AppContext): RouteHandler {
       return state.node?.ring() ?? null;
     },
   });
+}
+
+function createMinioAdminApi(context: AppContext, access: Authenticator, metrics: OperationMetrics): App {
+  const { state, clock, random, log, requestIds, version } = context;
+  const { identities, store, region } = context.services;
+  const startedAt = clock.monotonicNow();
+  const services = (): AdminServices | null => {
+    const { node } = state;
+    const uptimeSeconds = Math.floor(elapsedMs(startedAt, clock.monotonicNow()) / 1000);
+    const common = { identities, store, clock, region, version, uptimeSeconds };
+    return node && { ...common, fetchCluster: () => node.refreshReports().then(() => node.ring()) };
+  };
+  return createLazyAdminApi({ clock, random, log, requestIds, access, deriveArgon2Key, services }, metrics);
 }
 
 /** Starts a server that honors the forwarding headers of trusted proxies. */

@@ -192,6 +192,25 @@ export const declarationPlanSchema = z.object({
 });
 export type DeclarationPlanJson = InferJson<typeof declarationPlanSchema>;
 
+/** Imports the file of `mc admin cluster iam export`, one page of entries per request. */
+export const IAM_IMPORT_PATH = '/minio/admin/v3/dht/import-iam';
+
+export const iamImportSchema = z.object({
+  entries: z.array(
+    z.object({
+      kind: z.enum(['policy', 'group', 'user', 'service-account', 'mapping', 'file']),
+      name: string,
+      outcome: z.enum(['created', 'unchanged', 'conflict', 'skipped']),
+      /** What was not carried over. Empty if the entry was imported completely. */
+      problems: strings,
+    }),
+  ),
+  total: int,
+  /** The offset of the next page, or null on the last page. */
+  offset: int.nullable(),
+});
+export type IamImportJson = InferJson<typeof iamImportSchema>;
+
 const usageSchema = z.object({
   bytes: int.describe('Includes noncurrent versions and the parts of open multipart uploads.'),
   objects: int.describe('Includes noncurrent versions.'),

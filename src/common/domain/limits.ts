@@ -21,6 +21,8 @@ export const MAX_OBJECT_BYTES = 5 * 2 ** 40;
 export const MAX_CONFIG_FILE_BYTES = 16 * 2 ** 20;
 /** A file of --declaration-file. A Kubernetes ConfigMap has the same limit. */
 export const MAX_DECLARATION_BYTES = 2 ** 20;
+/** The ZIP file of `mc admin cluster iam export`. */
+export const MAX_IAM_EXPORT_BYTES = 8 * 2 ** 20;
 /** A replica that lags an upload by more than this is dropped and repaired later (protocol#large-bodies). */
 export const MAX_BODY_LAG_BYTES = 8 * 1024 * 1024;
 /** How long a replaced large body remains readable after its last read. Must exceed the stalls of a slow reader. */

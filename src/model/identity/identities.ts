@@ -19,7 +19,7 @@ import {
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Document, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
-import { toUserRevocation, USER_ID_PREFIX, USER_PREFIX } from '../documents/reserved-names.ts';
+import { toKeyRevocation, toUserRevocation, USER_ID_PREFIX, USER_PREFIX } from '../documents/reserved-names.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -96,7 +96,7 @@ export interface IdentitiesDeps {
 
 export const USER_NAME = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,62}$/;
 /** Excludes "/", which separates the fields of a SigV4 credential scope. */
-export const KEY_ID = /^[A-Za-z0-9_.-]{3,128}$/;
+export const KEY_ID = /^[A-Za-z0-9_.@-]{3,128}$/;
 const MIN_SECRET_LENGTH = 8;
 const MAX_SECRET_LENGTH = 128;
 const MAX_KEYS_PER_USER = 100;
@@ -321,9 +321,7 @@ export class Identities {
    */
   async createKey(user: string, { credential, expiresMs, ...attributes }: NewKey): Promise<Credential> {
     const { id, secret } = credential ?? this.#generateCredential();
-    if (!KEY_ID.test(id))
-      throw invalidRequestError('An access key ID must have 3 to 128 characters: letters, digits and _ . -.');
-    validateSecret(secret);
+    validateCredential({ id, secret });
     validateAttributes(attributes);
     // The cache could still contain a deleted user of the same name.
     const owner = await this.readUser(user);
@@ -377,6 +375,15 @@ export class Identities {
     const key = await this.#keys.read(id);
     if (key !== null && (await this.#decryptSecret(key)) === previousSecret)
       await this.#keys.replaceSecret(key, await this.#deps.keyring.encrypt(secret, toSecretContext(id)));
+  }
+
+  async isRootKeyId(id: string): Promise<boolean> {
+    return id === this.#deps.rootKey()?.id || (await this.describeKey(id))?.user === ROOT;
+  }
+
+  /** Whether a key with this ID has ever been deleted. */
+  async isKeyRevoked(id: string): Promise<boolean> {
+    return (await this.#deps.documents.read(toKeyRevocation(id))) !== null;
   }
 
   async readSharedRootKey(id: string): Promise<Credential | null> {
@@ -500,6 +507,13 @@ export function toSecretContext(id: string): string {
 function toKeyView(key: StoredKey): KeyView {
   const { id, user, createdMs, expiresMs, lastUsedMs } = key;
   return { id, user, createdMs, expiresMs, lastUsedMs, ...pickAttributes(key) };
+}
+
+/** @throws DhtError DHT_ERR_REQUEST_INVALID */
+export function validateCredential({ id, secret }: Credential): void {
+  if (!KEY_ID.test(id))
+    throw invalidRequestError('An access key ID must have 3 to 128 characters: letters, digits and _ . @ -.');
+  validateSecret(secret);
 }
 
 /** @throws DhtError DHT_ERR_REQUEST_INVALID */

@@ -1,0 +1,175 @@
+/**
+ * The subset of MinIO's admin API that init scripts use. Every call requires an administrator's long-term access key.
+ *
+ * @see docs/guides/mc-admin.md
+ */
+import { hash } from 'node:crypto';
+import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import { createDisconnectResult, getAudit } from '../../../api/http/audit-log.ts';
+import type { Authenticator } from '../../../api/http/authenticator.ts';
+import { collectBody, discardBody, hasRequestBody } from '../../../api/http/body-collector.ts';
+import { addFallbackHandlers, createExpressApp, sendText } from '../../../api/http/express-app.ts';
+import { requireStarted, validate } from '../../../api/http/json-requests.ts';
+import type { RequestIds } from '../../../api/http/request-ids.ts';
+import { parseRequestTarget } from '../../../api/http/request-target.ts';
+import { recheckRequestAccess, runWithRevocationChecks } from '../../../api/http/revocation.ts';
+import { S3Error } from '../../../api/http/s3-error.ts';
+import type { Log } from '../../../common/ports/log.ts';
+import { isAdmin, isTemporary, type User } from '../../../model/access/principal.ts';
+import type { AdminCall, AdminServices } from './admin-call.ts';
+import { AdminError, toErrorResponse } from './admin-error.ts';
+import { BodyCipher, type BodyCipherDeps } from './body-cipher.ts';
+import { GROUP_CALLS } from './group-calls.ts';
+import { addIamImportRoute } from './iam-import-route.ts';
+import { POLICY_CALLS } from './policy-calls.ts';
+import { INFO_CALLS } from './server-info.ts';
+import { SERVICE_ACCOUNT_CALLS } from './service-account-calls.ts';
+import { USER_CALLS } from './user-calls.ts';
+
+export interface AdminApiDeps extends BodyCipherDeps {
+  readonly log: Log;
+  readonly access: Authenticator;
+  readonly requestIds: RequestIds;
+  /** Returns null while the node is starting. */
+  readonly services: () => AdminServices | null;
+}
+
+/** Keyed by method and the path that follows the API version. */
+export const CALLS: ReadonlyMap<string, AdminCall> = new Map(
+  Object.entries({ ...INFO_CALLS, ...USER_CALLS, ...SERVICE_ACCOUNT_CALLS, ...POLICY_CALLS, ...GROUP_CALLS }),
+);
+
+const CALL_PATH = /^\/minio\/admin\/v(\d+)\/(.*)$/s;
+const API_VERSION = '3';
+const MAX_BODY_BYTES = 64 * 1024;
+export const MAX_CONCURRENT_CALLS = 32;
+const MAX_ECHOED_LENGTH = 64;
+
+interface Caller {
+  readonly user: User;
+  readonly secret: string;
+  /** The signed SHA-256 of the body, in hex. */
+  readonly sha256: string;
+}
+
+export function createAdminApi(deps: AdminApiDeps): RequestListener {
+  const dispatcher = new CallDispatcher(deps);
+  const app = createExpressApp(deps.requestIds);
+  addIamImportRoute(app.router, deps);
+  app.use((req, res) => runWithRevocationChecks(req, () => dispatcher.serve(req, res)));
+  addFallbackHandlers(app, deps);
+  return app;
+}
+
+class CallDispatcher {
+  readonly #deps: AdminApiDeps;
+  readonly #cipher: BodyCipher;
+  #inFlight = 0;
+
+  constructor(deps: AdminApiDeps) {
+    this.#deps = deps;
+    this.#cipher = new BodyCipher(deps);
+  }
+
+  async serve(req: IncomingMessage, res: ServerResponse): Promise<void> {
+    const requestId = this.#deps.requestIds.next();
+    const [, version, name = ''] = CALL_PATH.exec(parseRequestTarget(req.url ?? '').path) ?? [];
+    const call = CALLS.get(`${String(req.method)} ${name}`);
+    this.#deps.access.beginAudit(req)?.set({ operation: call?.operation });
+    try {
+      const caller = await this.#authorize(req, requestId);
+      if (call === undefined) throw notImplementedError(name);
+      // Newer clients try version 4 first, and repeat the call with version 3 on this error.
+      if (version !== API_VERSION) throw new AdminError('XMinioAdminVersionMismatch', 'Use admin API version 3.');
+      if (this.#inFlight >= MAX_CONCURRENT_CALLS)
+        throw new AdminError('SlowDown', `Too many concurrent admin calls (limit ${MAX_CONCURRENT_CALLS}).`);
+      this.#inFlight++;
+      await this.#run(call, caller, res, requestId).finally(() => this.#inFlight--);
+    } catch (error) {
+      this.#sendError(res, error, requestId);
+    }
+  }
+
+  async #authorize(req: IncomingMessage, requestId: string): Promise<Caller> {
+    const identity = await this.#deps.access.authenticate(req, requestId);
+    if (identity.kind === 'rejected') throw identity.s3Error;
+    const { key, payload } = identity;
+    if (key === undefined)
+      throw new AdminError('AccessDenied', "The admin API requires a request signed with an administrator's key.");
+    const { user, secret } = key;
+    if (!isAdmin(user) || isTemporary(user))
+      throw new AdminError('AccessDenied', 'The admin API requires an administrator with an unrestricted access key.');
+    if (identity.isPresigned || payload?.kind !== 'hashed')
+      throw new AdminError('AccessDenied', 'The admin API requires a Signature Version 4 header that covers the body.');
+    getAudit(req)?.recordDecision(true);
+    return { user, secret, sha256: payload.sha256 };
+  }
+
+  async #run(call: AdminCall, caller: Caller, res: ServerResponse, requestId: string): Promise<void> {
+    const { req } = res;
+    const services = requireStarted(this.#deps.services());
+    const query = validate(call.query, parseQuery(req));
+    const bytes = await readBody(res, caller.sha256);
+    if (bytes === null) return getAudit(req)?.finish(createDisconnectResult(requestId));
+    const body = call.isRequestEncrypted === true ? await this.#cipher.decrypt(caller.secret, bytes) : bytes;
+    // Decryption may have been queued for seconds.
+    if (!(await recheckRequestAccess(req))) throw new AdminError('AccessDenied', 'Access was revoked.');
+    const result = await call.run({
+      services,
+      caller: caller.user,
+      query,
+      body,
+      audit: (fields) => getAudit(req)?.set(fields),
+    });
+    const json = Buffer.from(result === undefined ? '' : JSON.stringify(result));
+    if (call.isResponseEncrypted !== true)
+      return sendText(res, call.status ?? 200, 'application/json', json, requestId);
+    sendText(res, 200, 'application/octet-stream', await this.#cipher.encrypt(caller.secret, json), requestId);
+  }
+
+  #sendError(res: ServerResponse, error: unknown, requestId: string): void {
+    const { req } = res;
+    const known = toErrorResponse(error, req.method !== 'GET');
+    if (known === null)
+      this.#deps.log.error('Request failed', {
+        requestId,
+        error: error instanceof Error ? error.stack : String(error),
+      });
+    const { status, code, message } = known ?? new S3Error('InternalError', 'See the node log for details.');
+    getAudit(req)?.finish({ requestId, status, error: code });
+    const text = JSON.stringify({ Code: code, Message: message, RequestId: requestId });
+    sendText(res, status, 'application/json', text, requestId);
+    if (hasRequestBody(req)) discardBody(req);
+  }
+}
+
+/** Returns null if the client has disconnected. */
+async function readBody(res: ServerResponse, sha256: string): Promise<Buffer | null> {
+  const outcome = await collectBody(res.req, res, MAX_BODY_BYTES);
+  if (outcome.kind === 'aborted') return null;
+  if (outcome.kind === 'too-large')
+    throw new S3Error('EntityTooLarge', `Request body too large (limit ${MAX_BODY_BYTES} bytes).`);
+  if (hash('sha256', outcome.bytes, 'hex') !== sha256)
+    throw new S3Error('XAmzContentSHA256Mismatch', 'The body does not match x-amz-content-sha256.');
+  return outcome.bytes;
+}
+
+/** A repeated parameter becomes an array, which a schema for a single value rejects. */
+function parseQuery({ url = '' }: IncomingMessage): Record<string, string | string[]> {
+  const parameters = new URLSearchParams(parseRequestTarget(url).query);
+  return Object.fromEntries(
+    [...Map.groupBy(parameters, ([name]) => name)].map(([name, entries]) => {
+      const values = entries.map(([, value]) => value);
+      return [name, values.length === 1 ? values.join() : values];
+    }),
+  );
+}
+
+function notImplementedError(name: string): AdminError {
+  const call = JSON.stringify(name.slice(0, MAX_ECHOED_LENGTH));
+  return new AdminError(
+    'NotImplemented',
+    `The admin call ${call} is not implemented. This server is dht, which supports "mc admin" info, user, ` +
+      'accesskey, group and policy. See "dht help" for everything else',
+  );
+}

@@ -1,0 +1,58 @@
+import { z } from 'zod';
+import type { AuditFields } from '../../../api/http/audit-log.ts';
+import { parseJsonBody, validate } from '../../../api/http/json-requests.ts';
+import type { Clock } from '../../../common/ports/clock.ts';
+import type { User } from '../../../model/access/principal.ts';
+import type { Identities } from '../../../model/identity/identities.ts';
+import type { ObjectModel } from '../../../model/object-model.ts';
+import type { RingView } from '../../../node/status/node-service.ts';
+
+export interface AdminServices {
+  readonly identities: Identities;
+  readonly store: ObjectModel;
+  readonly clock: Clock;
+  readonly region: string;
+  readonly version: string;
+  /** Of this node. */
+  readonly uptimeSeconds: number;
+  readonly fetchCluster: () => Promise<Pick<RingView, 'clusterId' | 'members'>>;
+}
+
+export interface CallRequest<Query = unknown> {
+  readonly services: AdminServices;
+  /** An administrator. */
+  readonly caller: User;
+  readonly query: Query;
+  /** Verified against the signature, and decrypted. */
+  readonly body: Buffer;
+  readonly audit: (fields: AuditFields) => void;
+}
+
+export interface AdminCall<Query = unknown> {
+  /** The name in the audit log. */
+  readonly operation: string;
+  readonly query: z.ZodType<Query>;
+  readonly isRequestEncrypted?: boolean;
+  readonly isResponseEncrypted?: boolean;
+  /** Of a successful response. Defaults to 200. */
+  readonly status?: number;
+  /** Returns the response body, which is sent as JSON, or undefined for none. */
+  run(request: CallRequest<Query>): Promise<unknown>;
+}
+
+export function defineCall<Query>(call: AdminCall<Query>): AdminCall {
+  return call;
+}
+
+export const noQuery = z.strictObject({});
+export const accessKeyQuery = z.strictObject({ accessKey: z.string() });
+export const statusSchema = z.enum(['enabled', 'disabled']);
+
+/** @throws DhtError DHT_ERR_REQUEST_INVALID */
+export function parseBody<T>(schema: z.ZodType<T>, body: Buffer): T {
+  return validate(schema, parseJsonBody(body));
+}
+
+export function toStatus({ isDisabled }: { readonly isDisabled: boolean }): z.infer<typeof statusSchema> {
+  return isDisabled ? 'disabled' : 'enabled';
+}

@@ -1,0 +1,50 @@
+import { toS3Error } from '../../../api/s3/error-mapping.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+
+/** MinIO's error codes with their HTTP status. `mc`, Terraform and operators branch on them. */
+const STATUS = {
+  AccessDenied: 403,
+  NotImplemented: 501,
+  SlowDown: 503,
+  XMinioAdminGroupNotEmpty: 400,
+  XMinioAdminInvalidArgument: 400,
+  XMinioAdminNoSuchGroup: 404,
+  XMinioAdminNoSuchPolicy: 404,
+  XMinioAdminNoSuchUser: 404,
+  XMinioAdminPolicyChangeAlreadyApplied: 400,
+  XMinioAdminVersionMismatch: 426,
+  XMinioIAMPolicyInUse: 400,
+  XMinioIAMServiceAccountNotAllowed: 400,
+  XMinioInvalidIAMCredentials: 404,
+  XMinioMalformedIAMPolicy: 400,
+} as const;
+
+export class AdminError extends Error {
+  override readonly name = 'AdminError';
+  readonly code: keyof typeof STATUS;
+  readonly status: number;
+
+  constructor(code: keyof typeof STATUS, message: string) {
+    super(message);
+    this.code = code;
+    this.status = STATUS[code];
+  }
+}
+
+export interface ErrorResponse {
+  readonly status: number;
+  readonly code: string;
+  readonly message: string;
+}
+
+/** Returns null for an unexpected error. */
+export function toErrorResponse(error: unknown, isWrite: boolean): ErrorResponse | null {
+  if (error instanceof AdminError) return error;
+  if (error instanceof DhtError && (error.code === 'DHT_ERR_REQUEST_INVALID' || error.code === 'DHT_ERR_NOT_FOUND'))
+    return new AdminError('XMinioAdminInvalidArgument', error.message);
+  // A call can consist of several writes, so "not applied" would not be true of all of them.
+  const response = toS3Error(error, false);
+  if (response === null || !isWrite || response.status < 500) return response;
+  const message = `The change may be incomplete; repeat it: ${response.message}`;
+  return { status: response.status, code: response.code, message };
+}

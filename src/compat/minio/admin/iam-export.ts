@@ -1,0 +1,95 @@
+/** Reads the ZIP file of `mc admin cluster iam export`. Errors never quote its contents, which include secret keys. */
+import { crc32 } from 'node:zlib';
+import { z } from 'zod';
+import { invalidRequest } from '../../../api/http/json-requests.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+
+/** The limit on all files together, after decompression. */
+export const MAX_UNZIPPED_BYTES = 32 * 1024 * 1024;
+const MAX_FILES = 64;
+const DIRECTORY = 'iam-assets/';
+
+/** A Map, because a name such as "__proto__" or "constructor" must be an ordinary key. */
+function mapOf<T>(value: z.ZodType<T>): z.ZodType<ReadonlyMap<string, T>> {
+  const isObject = (json: unknown): json is object => typeof json === 'object' && json !== null && !Array.isArray(json);
+  return z.preprocess((json) => (isObject(json) ? new Map(Object.entries(json)) : json), z.map(z.string(), value));
+}
+
+const status = z.enum(['enabled', 'disabled']);
+const mappings = mapOf(
+  z
+    .object({ policy: z.string() })
+    .transform(({ policy }) => policy.split(',').map((name) => name.trim()))
+    .transform((names) => names.filter((name) => name !== '')),
+);
+const serviceAccount = z.object({
+  parent: z.string(),
+  secretKey: z.string(),
+  claims: z.object({ 'sa-policy': z.string().optional() }).nullish(),
+  sessionPolicy: z.looseObject({}).nullish(),
+  status: z.enum(['on', 'off', 'enabled', 'disabled', '']),
+  name: z.string().optional(),
+  description: z.string().optional(),
+  expiration: z.iso.datetime({ offset: true }).nullish(),
+});
+
+/** All of these are required: without the mappings, for example, a Deny policy could be lost. */
+const filesSchema = z.object({
+  'policies.json': mapOf(z.unknown()),
+  'users.json': mapOf(z.object({ secretKey: z.string(), status })),
+  'groups.json': mapOf(z.object({ status, members: z.array(z.string()).nullish() })),
+  'svcaccts.json': mapOf(serviceAccount),
+  'user_mappings.json': mappings,
+  'group_mappings.json': mappings,
+  'stsuser_mappings.json': mappings.optional(),
+});
+
+export type ExportedServiceAccount = z.infer<typeof serviceAccount>;
+export type IamExport = z.infer<typeof filesSchema> & {
+  /** The files that this release does not know. */
+  readonly otherFiles: readonly string[];
+};
+
+/** @throws DhtError DHT_ERR_REQUEST_INVALID */
+export async function readIamExport(zip: Buffer): Promise<IamExport> {
+  const files = await unzip(zip).catch((error: unknown) => {
+    throw error instanceof DhtError ? error : invalidExportError('it is not an intact ZIP file');
+  });
+  const known = Object.keys(filesSchema.shape);
+  const parsed = known.map((name) => [name, parseJson(name, files.get(DIRECTORY + name))] as const);
+  const { success, data, error } = filesSchema.safeParse(Object.fromEntries(parsed));
+  if (!success) throw invalidExportError(`${error.issues[0]?.path.join(': ') ?? ''} is missing or malformed`);
+  const isOther = (path: string): boolean => !path.endsWith('/') && !known.some((name) => DIRECTORY + name === path);
+  return { ...data, otherFiles: [...files.keys()].filter(isOther) };
+}
+
+async function unzip(bytes: Buffer): Promise<ReadonlyMap<string, Buffer>> {
+  const { default: yauzl } = await import('yauzl');
+  // `validateEntrySizes` aborts a stream that exceeds its declared size.
+  const zip = await yauzl.fromBufferPromise(bytes, { lazyEntries: true, validateEntrySizes: true });
+  if (zip.entryCount > MAX_FILES) throw invalidExportError(`it has more than ${MAX_FILES} files`);
+  const files = new Map<string, Buffer>();
+  let totalBytes = 0;
+  for await (const entry of zip.eachEntry()) {
+    totalBytes += entry.uncompressedSize;
+    if (totalBytes > MAX_UNZIPPED_BYTES) throw invalidExportError(`it expands to over ${MAX_UNZIPPED_BYTES} bytes`);
+    if (files.has(entry.fileName)) throw invalidExportError('it has two files of the same name');
+    const data = Buffer.concat((await (await zip.openReadStreamPromise(entry)).toArray()) as Buffer[]);
+    // yauzl does not verify checksums.
+    if (crc32(data) !== entry.crc32) throw invalidExportError('a checksum does not match');
+    files.set(entry.fileName, data);
+  }
+  return files;
+}
+
+function parseJson(name: string, bytes: Buffer | undefined): unknown {
+  try {
+    return bytes && JSON.parse(bytes.toString('utf8'));
+  } catch {
+    throw invalidExportError(`${name} is not JSON`);
+  }
+}
+
+function invalidExportError(reason: string): DhtError {
+  return invalidRequest(`The file is not a complete export of "mc admin cluster iam export": ${reason}.`);
+}

@@ -1,0 +1,288 @@
+/**
+ * Creates the policies, groups, users and service accounts of an IAM export. It never changes an existing one, so it
+ * can be repeated, and nobody gets more access than they had in MinIO.
+ *
+ * Each entry is decided from the export and the cluster alone, so that the pages need no state between them.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import type { IamImportJson } from '../../../common/domain/api-types.ts';
+import { DhtError, type ErrorCode } from '../../../common/domain/error-catalog.ts';
+import { changePolicies } from '../../../model/identity/groups.ts';
+import { USER_NAME, validateCredential, type Credential } from '../../../model/identity/identities.ts';
+import { pickAttributes, validateAttributes } from '../../../model/identity/key-attributes.ts';
+import { RECORD_NAME } from '../../../model/identity/named-records.ts';
+import { BUILT_IN_POLICIES } from '../../../model/identity/policies.ts';
+import { changeGroups, parseUserRecord, type UserDefinition } from '../../../model/identity/user-record.ts';
+import { createRootStandIn, isEmptyPolicy, NO_PERMISSIONS, parseExpiration, ROOT_STAND_IN } from './accounts.ts';
+import type { AdminServices } from './admin-call.ts';
+import type { ExportedServiceAccount, IamExport } from './iam-export.ts';
+import { canonicalizePolicy, matchesBuiltIn, translatePolicy } from './policy-translation.ts';
+
+type Entry = IamImportJson['entries'][number];
+
+export interface IamImportOptions {
+  readonly dryRun: boolean;
+  readonly sourceRootUser?: string | undefined;
+}
+
+/** What to do with one entry. */
+interface Plan extends Pick<Entry, 'outcome' | 'problems'> {
+  /** Present if the outcome is "created". */
+  readonly create?: () => Promise<unknown>;
+}
+
+/** The plan for a policy or a group. */
+interface AttachmentPlan extends Plan {
+  /** Its name in dht. */
+  readonly name: string;
+  readonly hasDeny: boolean;
+}
+
+/** The policies or groups that a user or group can have. */
+interface Attachments {
+  readonly names: readonly string[];
+  readonly problems: readonly string[];
+  /** Whether one that is missing has a Deny statement. */
+  readonly isDenyLost: boolean;
+}
+
+export const PAGE_SIZE = 100;
+/** Given to a built-in policy that MinIO defines differently. */
+const RENAMED_PREFIX = 'minio-';
+const REJECTIONS: readonly ErrorCode[] = ['DHT_ERR_REQUEST_INVALID', 'DHT_ERR_NOT_FOUND', 'DHT_ERR_CONFLICT'];
+const EXTERNAL_IDENTITY = 'LDAP, OpenID and STS identities are not imported.';
+
+export class IamImport {
+  readonly #services: Pick<AdminServices, 'identities' | 'clock'>;
+  readonly #source: IamExport;
+  readonly #options: IamImportOptions;
+  /** Emptied after each creation of a policy or group, because a plan depends on what exists. */
+  readonly #plans = new Map<string, Promise<AttachmentPlan>>();
+
+  constructor(services: Pick<AdminServices, 'identities' | 'clock'>, source: IamExport, options: IamImportOptions) {
+    this.#services = services;
+    this.#source = source;
+    this.#options = options;
+  }
+
+  /** @throws DhtError if the cluster is unavailable. A repetition continues where it stopped. */
+  async runPage(offset: number, onCreated: (entry: Entry) => void): Promise<IamImportJson> {
+    const steps = this.#listSteps();
+    const entries: Entry[] = [];
+    for (const [kind, name, plan] of steps.slice(offset, offset + PAGE_SIZE)) {
+      const entry = { kind, name, ...(await this.#runStep(plan)) };
+      entries.push(entry);
+      if (entry.outcome !== 'created' || this.#options.dryRun) continue;
+      if (kind === 'policy' || kind === 'group') this.#plans.clear();
+      onCreated(entry);
+    }
+    return { entries, total: steps.length, offset: offset + PAGE_SIZE < steps.length ? offset + PAGE_SIZE : null };
+  }
+
+  /** An entry depends only on those before it. */
+  #listSteps(): readonly (readonly [Entry['kind'], string, () => Promise<Plan> | Plan])[] {
+    const source = this.#source;
+    const toSteps = (kind: Entry['kind'], names: Iterable<string>, plan: (name: string) => Promise<Plan> | Plan) =>
+      [...names].map((name) => [kind, name, () => plan(name)] as const);
+    const externalNames = [
+      ...source['user_mappings.json'].keys().filter((name) => !source['users.json'].has(name)),
+      ...source['group_mappings.json'].keys().filter((name) => !source['groups.json'].has(name)),
+      ...(source['stsuser_mappings.json']?.keys() ?? []),
+    ];
+    return [
+      ...toSteps('policy', source['policies.json'].keys(), (name) => this.#planPolicy(name)),
+      ...toSteps('group', source['groups.json'].keys(), (name) => this.#planGroup(name)),
+      ...toSteps('user', source['users.json'].keys(), (name) => this.#planUser(name)),
+      ...[...source['svcaccts.json']].flatMap(([id, account]) =>
+        toSteps('service-account', [id], () => this.#planServiceAccount(id, account)),
+      ),
+      ...toSteps('mapping', externalNames, () => skip(EXTERNAL_IDENTITY)),
+      ...toSteps('file', source.otherFiles, () => skip('This release does not read this file.')),
+    ];
+  }
+
+  async #runStep(plan: () => Promise<Plan> | Plan): Promise<Pick<Entry, 'outcome' | 'problems'>> {
+    try {
+      const { outcome, problems, create } = await plan();
+      if (!this.#options.dryRun) await create?.();
+      return { outcome, problems };
+    } catch (error) {
+      return toRejection(error);
+    }
+  }
+
+  async #planPolicy(sourceName: string): Promise<AttachmentPlan> {
+    const { policies } = this.#services.identities;
+    const original = this.#source['policies.json'].get(sourceName);
+    const builtIn = BUILT_IN_POLICIES.find(({ name }) => name === sourceName);
+    if (builtIn !== undefined && (original === undefined || matchesBuiltIn(original, builtIn.document)))
+      return { name: sourceName, hasDeny: false, outcome: 'unchanged', problems: [] };
+    const name = builtIn === undefined ? sourceName : RENAMED_PREFIX + sourceName;
+    // MinIO ignores the name of a deleted policy.
+    if (original === undefined) return { name, hasDeny: false, ...skip('The export does not define it.') };
+    const { document, hasDeny, problems } = translatePolicy(original);
+    if (document === null) return { name, hasDeny, outcome: 'skipped', problems };
+    if (!RECORD_NAME.test(name)) return { name, hasDeny, ...skip('The name is not valid in dht.') };
+    const existing = await policies.read(name);
+    const create = (): Promise<unknown> => policies.save({ name, document }, 'create');
+    if (existing === null) return { name, hasDeny, outcome: 'created', problems, create };
+    const isSame = canonicalizePolicy(existing.document) === canonicalizePolicy(document);
+    return { name, hasDeny, ...(isSame ? { outcome: 'unchanged', problems } : conflict('policy')) };
+  }
+
+  async #planGroup(name: string): Promise<AttachmentPlan> {
+    const { groups } = this.#services.identities;
+    const sourcePolicies = this.#source['group_mappings.json'].get(name) ?? [];
+    const { names, problems, isDenyLost } = await this.#resolve('policy', sourcePolicies);
+    const plans = await Promise.all(sourcePolicies.map((policy) => this.#findPlan('policy', policy)));
+    const base = { name, hasDeny: plans.some(({ hasDeny }) => hasDeny) };
+    if (isDenyLost) return { ...base, outcome: 'skipped', problems };
+    if (!RECORD_NAME.test(name)) return { ...base, ...skip('The name is not valid in dht.') };
+    const isDisabled = this.#source['groups.json'].get(name)?.status !== 'enabled';
+    const group = { name, policies: changePolicies(names, {}), isDisabled };
+    const existing = await groups.read(name);
+    if (existing === null) return { ...base, outcome: 'created', problems, create: () => groups.save(group, 'create') };
+    const isSame = isDeepStrictEqual({ ...group, ...existing }, { ...existing, ...group });
+    return { ...base, ...(isSame ? { outcome: 'unchanged', problems } : conflict('group')) };
+  }
+
+  async #planUser(name: string): Promise<Plan> {
+    const { identities } = this.#services;
+    const credential = { id: name, secret: this.#source['users.json'].get(name)?.secretKey ?? '' };
+    if (!USER_NAME.test(name) || identities.isReservedName(name) || name === ROOT_STAND_IN)
+      return skip('The name is reserved or not valid in dht.');
+    validateCredential(credential);
+    const { user, problems } = await this.#defineUser(name);
+    const existing = await identities.readUser(name);
+    const { id: _id, managedBy: _managedBy, ...fields } = existing ?? parseUserRecord({ value: user });
+    if (!isDeepStrictEqual(fields, parseUserRecord({ value: user }))) return conflict('user');
+    const obstacle = await this.#checkKey(credential, name);
+    if (obstacle !== null) return obstacle.outcome === 'unchanged' ? { outcome: 'unchanged', problems } : obstacle;
+    // An interrupted import leaves a user without keys. One with other keys is a different person of the same name.
+    if (existing !== null && (await identities.listUserKeys(name)).length > 0) return conflict('user');
+    const create = async (): Promise<void> => {
+      if (existing === null) await identities.saveUser(user, 'create');
+      await identities.createKey(name, { credential, expiresMs: null });
+    };
+    return { outcome: 'created', problems, create };
+  }
+
+  /** A user who would escape a Deny is disabled and has no permissions, but keeps their keys. */
+  async #defineUser(name: string): Promise<{ readonly user: UserDefinition; readonly problems: readonly string[] }> {
+    const memberships = [...this.#source['groups.json']].filter(([, { members }]) => members?.includes(name) === true);
+    const policies = await this.#resolve('policy', this.#source['user_mappings.json'].get(name) ?? []);
+    const groups = await this.#resolve(
+      'group',
+      memberships.map(([group]) => group),
+    );
+    const problems = [...policies.problems, ...groups.problems];
+    if (policies.isDenyLost || groups.isDenyLost)
+      return {
+        user: { name, ...NO_PERMISSIONS, isDisabled: true },
+        problems: [...problems, 'The user is disabled and has no policies or groups.'],
+      };
+    const isDisabled = this.#source['users.json'].get(name)?.status !== 'enabled';
+    const attached = { policies: changePolicies(policies.names, {}), groups: changeGroups(groups.names, {}) };
+    return { user: { name, ...NO_PERMISSIONS, ...attached, isDisabled }, problems };
+  }
+
+  async #planServiceAccount(id: string, account: ExportedServiceAccount): Promise<Plan> {
+    const { identities, clock } = this.#services;
+    const { secretKey: secret, status, name, description } = account;
+    const expiresMs = parseExpiration(account.expiration);
+    if (expiresMs !== null && expiresMs <= clock.wallNow()) return skip('It has expired.');
+    const parent = await this.#findParent(account.parent);
+    if (typeof parent !== 'string') return parent;
+    const { document: policy, problems } = translateInlinePolicy(account);
+    if (policy === null) return { outcome: 'skipped', problems };
+    const attributes = pickAttributes({}, { policy, name, description, isDisabled: /off|disabled/.test(status) });
+    validateCredential({ id, secret });
+    validateAttributes(attributes);
+    const obstacle = await this.#checkKey({ id, secret }, parent);
+    if (obstacle === null) {
+      const create = async (): Promise<void> => {
+        if (parent === ROOT_STAND_IN) await createRootStandIn(identities);
+        await identities.createKey(parent, { credential: { id, secret }, expiresMs, ...attributes });
+      };
+      return { outcome: 'created', problems, create };
+    }
+    const existing = await identities.describeKey(id);
+    if (obstacle.outcome !== 'unchanged' || existing === null) return obstacle;
+    const normalize = (key: typeof attributes): object => ({
+      ...pickAttributes(key),
+      policy: canonicalizePolicy(key.policy ?? 'null'),
+    });
+    const isSame = existing.expiresMs === expiresMs && isDeepStrictEqual(normalize(existing), normalize(attributes));
+    return isSame ? { outcome: 'unchanged', problems } : conflict('access key');
+  }
+
+  /** Returns the name of the dht user, or why there is none. */
+  async #findParent(name: string): Promise<string | Plan> {
+    const { identities } = this.#services;
+    if (this.#source['users.json'].has(name))
+      return this.#isPresent(await this.#planUser(name).catch(toRejection))
+        ? name
+        : skip(`Its user ${name} was not imported.`);
+    if (name === this.#options.sourceRootUser || (await identities.isRootKeyId(name))) return ROOT_STAND_IN;
+    return skip(`Its user ${name} is neither in the export nor the root user. ${EXTERNAL_IDENTITY}`);
+  }
+
+  /** Returns null if the key can be created, and the outcome "unchanged" if it exists with this secret and user. */
+  async #checkKey({ id, secret }: Credential, user: string): Promise<Plan | null> {
+    const { identities } = this.#services;
+    const key = await identities.readKey(id);
+    if (key?.secret === secret && key.user === user) return { outcome: 'unchanged', problems: [] };
+    if (key !== null || (await identities.isRootKeyId(id))) return conflict('access key');
+    return (await identities.isKeyRevoked(id)) ? skip('The access key was deleted in dht, and stays deleted.') : null;
+  }
+
+  async #resolve(kind: 'policy' | 'group', sourceNames: readonly string[]): Promise<Attachments> {
+    const plans = await Promise.all(sourceNames.map((name) => this.#findPlan(kind, name)));
+    const lost = plans.filter((plan) => !this.#isPresent(plan));
+    return {
+      names: plans.filter((plan) => this.#isPresent(plan)).map(({ name }) => name),
+      problems: lost.map(({ name, hasDeny }) => `Lacks the ${kind} ${name}${hasDeny ? ', which has a Deny' : ''}.`),
+      isDenyLost: lost.some(({ hasDeny }) => hasDeny),
+    };
+  }
+
+  #findPlan(kind: 'policy' | 'group', name: string): Promise<AttachmentPlan> {
+    const plan =
+      this.#plans.get(`${kind} ${name}`) ??
+      (kind === 'policy' ? this.#planPolicy(name) : this.#planGroup(name)).catch((error: unknown) => ({
+        name,
+        hasDeny: true,
+        ...toRejection(error),
+      }));
+    this.#plans.set(`${kind} ${name}`, plan);
+    return plan;
+  }
+
+  /** Whether an earlier entry is in the cluster. One that is still to be created has failed, except in a dry run. */
+  #isPresent({ outcome }: Plan): boolean {
+    return outcome === 'unchanged' || (outcome === 'created' && this.#options.dryRun);
+  }
+}
+
+/** The document is undefined if the key inherits its user's permissions, and null if the policy is unsupported. */
+function translateInlinePolicy({ sessionPolicy, claims }: ExportedServiceAccount): {
+  readonly document: string | null | undefined;
+  readonly problems: readonly string[];
+} {
+  const isInherited = isEmptyPolicy(sessionPolicy ?? {}) && claims?.['sa-policy'] !== 'embedded-policy';
+  return isInherited ? { document: undefined, problems: [] } : translatePolicy(sessionPolicy);
+}
+
+function skip(problem: string): Plan {
+  return { outcome: 'skipped', problems: [problem] };
+}
+
+function conflict(label: string): Plan {
+  return { outcome: 'conflict', problems: [`A different ${label} of this name exists, and was left as it is.`] };
+}
+
+/** Rethrows an error that does not concern the entry itself, such as a lost quorum. */
+function toRejection(error: unknown): Plan {
+  if (error instanceof DhtError && REJECTIONS.includes(error.code)) return skip(error.message);
+  throw error;
+}

@@ -1,0 +1,24 @@
+import type { RequestListener } from 'node:http';
+import { sendError } from '../../../api/http/express-app.ts';
+import { MINIO_ADMIN_OPERATION, type OperationMetrics } from '../../../api/http/operation-metrics.ts';
+import { elapsedMs } from '../../../common/domain/instant.ts';
+import type { AdminApiDeps } from './admin-api.ts';
+
+/** Loads the admin API on its first request, because most nodes never get one. */
+export function createLazyAdminApi(deps: AdminApiDeps, metrics: Pick<OperationMetrics, 'record'>): RequestListener {
+  const { clock } = deps;
+  let api: Promise<RequestListener> | undefined;
+  return (req, res) => {
+    const startedAt = clock.monotonicNow();
+    res.once('finish', () =>
+      metrics.record(MINIO_ADMIN_OPERATION, res.statusCode, elapsedMs(startedAt, clock.monotonicNow()) / 1000),
+    );
+    api ??= import('./admin-api.ts').then(({ createAdminApi }) => createAdminApi(deps));
+    api
+      .then((serve) => serve(req, res))
+      .catch((error: unknown) => {
+        api = undefined;
+        sendError(req, res, error, deps);
+      });
+  };
+}

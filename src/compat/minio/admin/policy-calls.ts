@@ -1,0 +1,128 @@
+/** `mc admin policy`. */
+import { z } from 'zod';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { parseIdentityPolicy } from '../../../model/access/identity-policy.ts';
+import type { GroupChange } from '../../../model/identity/groups.ts';
+import type { Identities } from '../../../model/identity/identities.ts';
+import { BUILT_IN_POLICIES, type PolicyRecord } from '../../../model/identity/policies.ts';
+import { requireGroup, requireUser } from './accounts.ts';
+import { defineCall, noQuery, parseBody, type AdminCall, type CallRequest } from './admin-call.ts';
+import { AdminError } from './admin-error.ts';
+
+const nameQuery = z.strictObject({ name: z.string() });
+const associationBody = z
+  .strictObject({ policies: z.array(z.string()).min(1), user: z.string().default(''), group: z.string().default('') })
+  .refine(({ user, group }) => (user === '') !== (group === ''), 'Specify either a user or a group');
+const setPolicyQuery = z.strictObject({
+  policyName: z.string(),
+  userOrGroup: z.string(),
+  isGroup: z.enum(['true', 'false']),
+});
+
+export const POLICY_CALLS = {
+  'PUT add-canned-policy': defineCall({
+    operation: 'PutPolicy',
+    query: nameQuery,
+    run: async ({ services, query: { name }, body, audit }) => {
+      audit({ targetPolicy: name });
+      const document = body.toString('utf8');
+      const policy = parseIdentityPolicy(document);
+      if (typeof policy === 'string') throw new AdminError('XMinioMalformedIAMPolicy', policy);
+      await services.identities.policies.save({ name, document });
+    },
+  }),
+  'GET info-canned-policy': defineCall({
+    operation: 'GetPolicy',
+    query: nameQuery.extend({ v: z.literal('2').optional() }),
+    run: async ({ services, query: { name, v } }) => {
+      const Policy = parseDocument(await requirePolicy(services.identities, name));
+      return v === undefined ? Policy : { PolicyName: name, Policy };
+    },
+  }),
+  'GET list-canned-policies': defineCall({
+    operation: 'ListPolicies',
+    query: noQuery,
+    run: async ({ services }) => {
+      const policies = [...BUILT_IN_POLICIES, ...(await services.identities.policies.list()).items];
+      return Object.fromEntries(policies.map((policy) => [policy.name, parseDocument(policy)]));
+    },
+  }),
+  'DELETE remove-canned-policy': defineCall({
+    operation: 'DeletePolicy',
+    query: nameQuery,
+    run: async ({ services, query: { name }, audit }) => {
+      audit({ targetPolicy: name });
+      await services.identities.policies.delete(name).catch((error: unknown) => {
+        const isInUse = error instanceof DhtError && error.code === 'DHT_ERR_CONFLICT';
+        throw isInUse ? new AdminError('XMinioIAMPolicyInUse', error.message) : error;
+      });
+    },
+  }),
+  'POST idp/builtin/policy/attach': defineAssociation('attach'),
+  'POST idp/builtin/policy/detach': defineAssociation('detach'),
+  'PUT set-user-or-group-policy': defineCall({ operation: 'SetPolicies', query: setPolicyQuery, run: setPolicies }),
+};
+
+function defineAssociation(kind: 'attach' | 'detach'): AdminCall {
+  return defineCall({
+    operation: kind === 'attach' ? 'AttachPolicies' : 'DetachPolicies',
+    query: noQuery,
+    isRequestEncrypted: true,
+    isResponseEncrypted: true,
+    run: async (request) => {
+      const { policies, user, group } = parseBody(associationBody, request.body);
+      const names = splitNames(policies.join(','));
+      const holder = await findHolder(request, user || group, user === '');
+      const changed = names.filter((name) => holder.policies.includes(name) === (kind === 'detach'));
+      if (changed.length === 0)
+        throw new AdminError(
+          'XMinioAdminPolicyChangeAlreadyApplied',
+          'The specified policy change is already in effect',
+        );
+      await holder.update({ [kind]: changed });
+      const updatedAt = new Date(request.services.clock.wallNow()).toISOString();
+      return { [kind === 'attach' ? 'policiesAttached' : 'policiesDetached']: changed, updatedAt };
+    },
+  });
+}
+
+/** Replaces the attached policies, as `mc admin policy set` did until 2023. */
+async function setPolicies(request: CallRequest<z.infer<typeof setPolicyQuery>>): Promise<void> {
+  const { policyName, userOrGroup, isGroup } = request.query;
+  const holder = await findHolder(request, userOrGroup, isGroup === 'true');
+  const attach = splitNames(policyName);
+  await holder.update({ attach, detach: holder.policies.filter((name) => !attach.includes(name)) });
+}
+
+interface PolicyHolder {
+  readonly policies: readonly string[];
+  readonly update: (change: GroupChange) => Promise<void>;
+}
+
+async function findHolder({ services, audit }: CallRequest, name: string, isGroup: boolean): Promise<PolicyHolder> {
+  const { identities } = services;
+  audit(isGroup ? { targetGroup: name } : { targetUser: name });
+  const { policies } = await (isGroup ? requireGroup : requireUser)(identities, name);
+  const update = async (change: GroupChange): Promise<void> => {
+    const { attach = [], detach = [] } = change;
+    const steps = [...attach.map((policy) => `attach ${policy}`), ...detach.map((policy) => `detach ${policy}`)];
+    audit({ change: steps.join(', ') });
+    for (const policy of attach) await requirePolicy(identities, policy);
+    await (isGroup ? identities.groups.update(name, change) : identities.updateUser(name, change));
+  };
+  return { policies, update };
+}
+
+async function requirePolicy(identities: Identities, name: string): Promise<PolicyRecord> {
+  const policy = await identities.policies.read(name);
+  if (policy === null) throw new AdminError('XMinioAdminNoSuchPolicy', 'The specified policy does not exist');
+  return policy;
+}
+
+function splitNames(list: string): string[] {
+  return [...new Set(list.split(',').map((name) => name.trim()))].filter((name) => name !== '');
+}
+
+function parseDocument({ document }: PolicyRecord): unknown {
+  return JSON.parse(document);
+}

@@ -1,0 +1,115 @@
+/**
+ * Reduces a MinIO policy to what dht enforces. The result never allows more than the original: only parts of Allow
+ * statements are dropped, and a policy with an unsupported Deny has no result.
+ */
+import { z } from 'zod';
+import { parseIdentityPolicy } from '../../../model/access/identity-policy.ts';
+
+export interface TranslatedPolicy {
+  /** JSON. Null if nothing can be imported. */
+  readonly document: string | null;
+  /** Whether the original may deny something, so that nobody may be active without it. */
+  readonly hasDeny: boolean;
+  /** What was dropped, and why. */
+  readonly problems: readonly string[];
+}
+
+const stringList = z.union([z.string().transform((text) => [text]), z.array(z.string())]);
+const statementSchema = z.looseObject({
+  Effect: z.string(),
+  Action: stringList.optional(),
+  Resource: stringList.optional(),
+});
+const documentSchema = z.object({ Statement: z.array(statementSchema).nullable() });
+type Statement = z.infer<typeof statementSchema>;
+
+/** In dht, only roles allow these. */
+const ADMIN_ACTION = /^(?:admin|kms):/;
+const ALL_BUCKETS = 'arn:aws:s3:::*';
+
+export function translatePolicy(original: unknown): TranslatedPolicy {
+  const { success, data } = documentSchema.safeParse(original);
+  if (!success) return { document: null, hasDeny: true, problems: ['The policy is malformed.'] };
+  const statements = data.Statement ?? [];
+  const reductions = statements.map((statement) => (isAllow(statement) ? reduceAllow(statement) : keep(statement)));
+  const kept = reductions.flatMap(({ statement }) => statement ?? []);
+  const problems = [...new Set(reductions.flatMap((reduction) => reduction.problems))];
+  const hasDeny = !statements.every(isAllow);
+  const error = findError(kept);
+  if (error === null) return { document: format(kept), hasDeny, problems };
+  return { document: null, hasDeny, problems: kept.length === 0 && problems.length > 0 ? problems : [error] };
+}
+
+/** Whether MinIO's policy allows what dht's built-in policy of the same name does. MinIO lets users redefine it. */
+export function matchesBuiltIn(original: unknown, builtInDocument: string): boolean {
+  const statements = documentSchema.safeParse(original).data?.Statement ?? [];
+  const isPlain = ({ Effect, Action, Resource = [ALL_BUCKETS], Sid: _sid, ...rest }: Statement): boolean =>
+    Effect === 'Allow' &&
+    Object.keys(rest).length === 0 &&
+    (Resource.includes(ALL_BUCKETS) || Action?.some(isS3Action) === false);
+  const listActions = (list: readonly Statement[]): string[] => list.flatMap(({ Action = [] }) => Action);
+  const actions = listActions(statements);
+  const expected = listActions(documentSchema.parse(JSON.parse(builtInDocument)).Statement ?? []);
+  return (
+    statements.every(isPlain) &&
+    expected.every((action) => actions.includes(action)) &&
+    actions.filter(isS3Action).every((action) => expected.includes(action))
+  );
+}
+
+interface Reduction {
+  readonly statement: Statement | null;
+  readonly problems: readonly string[];
+}
+
+function keep(statement: Statement): Reduction {
+  return { statement, problems: [] };
+}
+
+function reduceAllow(statement: Statement): Reduction {
+  const isSupported = (action: string): boolean =>
+    !ADMIN_ACTION.test(action) && findError([{ Effect: 'Allow', Action: [action], Resource: [ALL_BUCKETS] }]) === null;
+  const { Action: actions = [] } = statement;
+  const { kept = [], dropped = [] } = Object.groupBy(actions, (action) => (isSupported(action) ? 'kept' : 'dropped'));
+  const problems = dropped.length === 0 ? [] : [`Dropped the unsupported actions ${dropped.toSorted().join(', ')}.`];
+  if (kept.length === 0 && dropped.length > 0) return { statement: null, problems };
+  const reduced = dropped.length === 0 ? statement : { ...statement, Action: kept };
+  const error = findError([reduced]);
+  return error === null
+    ? { statement: reduced, problems }
+    : { statement: null, problems: [...problems, `Dropped an Allow statement: ${error}`] };
+}
+
+function isAllow({ Effect }: Statement): boolean {
+  return Effect === 'Allow';
+}
+
+function isS3Action(action: string): boolean {
+  return action.startsWith('s3:') || action === '*';
+}
+
+function findError(statements: readonly Statement[]): string | null {
+  const policy = parseIdentityPolicy(format(statements));
+  return typeof policy === 'string' ? policy : null;
+}
+
+/** MinIO expands policy variables even without a version. */
+function format(statements: readonly Statement[]): string {
+  return JSON.stringify({ Version: '2012-10-17', Statement: statements });
+}
+
+/** Returns a form for comparisons. MinIO writes the lists of a policy in a different order in each export. */
+export function canonicalizePolicy(text: string): string {
+  const sort = (value: unknown): unknown => {
+    if (typeof value !== 'object' || value === null) return value;
+    if (!Array.isArray(value))
+      return Object.fromEntries(
+        Object.entries(value)
+          .map(([name, item]) => [name, sort(item)] as const)
+          .toSorted(([a], [b]) => (a < b ? -1 : 1)),
+      );
+    const items = value.map(sort).toSorted((a, b) => (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1));
+    return items.length === 1 ? items[0] : items;
+  };
+  return JSON.stringify(sort(JSON.parse(text)));
+}

@@ -1,0 +1,69 @@
+/** `mc admin info`. Each node is a server with one drive, and has the version and uptime of the responding node. */
+import { z } from 'zod';
+import type { Bucket } from '../../../model/buckets/bucket.ts';
+import type { RingView } from '../../../node/status/node-service.ts';
+import { defineCall, type CallRequest } from './admin-call.ts';
+
+/** The parameters only select optional sections, which dht never returns. */
+const anyQuery = z.object({});
+
+export const INFO_CALLS = {
+  'GET info': defineCall({ operation: 'GetServerInfo', query: anyQuery, run: describeServer }),
+  'GET datausageinfo': defineCall({ operation: 'GetDataUsage', query: anyQuery, run: describeUsage }),
+};
+
+/** `mc stat` prints this for a bucket. dht does not count objects and versions separately. */
+async function describeUsage({ services: { store }, caller }: CallRequest) {
+  const findUsage = await store.jobs.getAllUsage();
+  const summarize = async (bucket: Bucket) => {
+    const { bytes = 0, objects = 0 } = (await findUsage(bucket)) ?? {};
+    return [bucket.name, { size: bytes, objectsCount: objects, versionsCount: objects }] as const;
+  };
+  const buckets = await store.buckets.listFor(caller, summarize, () => true);
+  return {
+    bucketsCount: buckets.length,
+    objectsCount: buckets.reduce((total, [, { objectsCount }]) => total + objectsCount, 0),
+    objectsTotalSize: buckets.reduce((total, [, { size }]) => total + size, 0),
+    bucketsUsageInfo: Object.fromEntries(buckets),
+  };
+}
+
+async function describeServer(request: CallRequest): Promise<object> {
+  const { fetchCluster, region, version, uptimeSeconds } = request.services;
+  const [{ clusterId, members }, usage] = await Promise.all([fetchCluster(), describeUsage(request).catch(() => null)]);
+  const network = Object.fromEntries(members.map((member) => [member.advertise, toState(member)]));
+  const onlineDisks = members.filter((member) => toState(member) === 'online').length;
+  const error = usage === null ? 'Usage is unavailable.' : undefined;
+  return {
+    mode: 'online',
+    region,
+    deploymentID: clusterId,
+    buckets: { count: usage?.bucketsCount, error },
+    objects: { count: usage?.objectsCount, error },
+    usage: { size: usage?.objectsTotalSize, error },
+    // `mc` would derive parity and capacity from the type "Erasure", which is wrong for replication.
+    backend: { backendType: 'FS', onlineDisks, offlineDisks: members.length - onlineDisks },
+    servers: members.map((member) => ({
+      state: toState(member),
+      endpoint: member.advertise,
+      version: `dht ${version}`,
+      uptime: uptimeSeconds,
+      network,
+      drives: describeDrives(member),
+    })),
+  };
+}
+
+type Member = RingView['members'][number];
+
+function toState({ liveness }: Member): string {
+  return liveness === 'alive' ? 'online' : 'offline';
+}
+
+function describeDrives({ name, storage }: Member): readonly object[] {
+  if (storage === null) return [{ endpoint: name, state: 'offline' }];
+  const { totalBytes, freeBytes } = storage;
+  return [
+    { endpoint: name, state: 'ok', totalspace: totalBytes, usedspace: totalBytes - freeBytes, availspace: freeBytes },
+  ];
+}

@@ -1,0 +1,199 @@
+/** `mc admin user svcacct` and `mc admin accesskey`. */
+import { z } from 'zod';
+import { ROOT_USER } from '../../../model/access/principal.ts';
+import { validateCredential, type KeyChange, type KeyView } from '../../../model/identity/identities.ts';
+import { validateAttributes } from '../../../model/identity/key-attributes.ts';
+import {
+  createRootStandIn,
+  isEmptyPolicy,
+  isServiceAccount,
+  parseExpiration,
+  requireUser,
+  ROOT_STAND_IN,
+} from './accounts.ts';
+import { accessKeyQuery, defineCall, noQuery, parseBody, type CallRequest } from './admin-call.ts';
+import { AdminError } from './admin-error.ts';
+
+const text = z.string().optional();
+const timestamp = z.iso.datetime({ offset: true }).nullish();
+/** The policy as JSON text. Null means that the key has all the permissions of its user. */
+const inlinePolicy = z
+  .looseObject({})
+  .transform((policy) => (isEmptyPolicy(policy) ? null : JSON.stringify(policy)))
+  .optional();
+
+const addBody = z.strictObject({
+  targetUser: text,
+  accessKey: text,
+  secretKey: text,
+  policy: inlinePolicy,
+  name: text,
+  description: text,
+  /** The description, in older clients. */
+  comment: text,
+  expiration: timestamp,
+});
+const updateBody = z.strictObject({
+  newSecretKey: text,
+  newPolicy: inlinePolicy,
+  newStatus: z.enum(['on', 'off', 'enabled', 'disabled']).optional(),
+  newName: text,
+  newDescription: text,
+  newExpiration: timestamp,
+});
+const bulkQuery = z.strictObject({
+  listType: z.enum(['all', 'users-only', 'sts-only', 'svcacc-only']).optional(),
+  users: z.union([z.string().transform((name) => [name]), z.array(z.string())]).optional(),
+  all: z.enum(['true', 'false']).optional(),
+});
+
+const describeCall = defineCall({
+  operation: 'GetAccessKey',
+  query: accessKeyQuery,
+  isResponseEncrypted: true,
+  run: async (request) => {
+    const key = await requireServiceAccount(request);
+    const details = { policy: key.policy ?? '{}', userType: 'Service Account', userProvider: 'builtin' };
+    return { ...toAccountInfo(key), ...details, ...(key.expiresMs === null && { expiration: null }) };
+  },
+});
+
+export const SERVICE_ACCOUNT_CALLS = {
+  'PUT add-service-account': defineCall({
+    operation: 'CreateAccessKey',
+    query: noQuery,
+    isRequestEncrypted: true,
+    isResponseEncrypted: true,
+    run: addServiceAccount,
+  }),
+  'POST update-service-account': defineCall({
+    operation: 'UpdateAccessKey',
+    query: accessKeyQuery,
+    isRequestEncrypted: true,
+    status: 204,
+    run: updateServiceAccount,
+  }),
+  'DELETE delete-service-account': defineCall({
+    operation: 'DeleteAccessKey',
+    query: accessKeyQuery,
+    status: 204,
+    run: async (request) => await request.services.identities.deleteKey((await requireServiceAccount(request)).id),
+  }),
+  'GET info-service-account': describeCall,
+  'GET info-access-key': describeCall,
+  'GET list-service-accounts': defineCall({
+    operation: 'ListAccessKeys',
+    query: z.strictObject({ user: text }),
+    isResponseEncrypted: true,
+    run: async (request) => ({ accounts: await listAccounts(request, await findParent(request, request.query.user)) }),
+  }),
+  'GET list-access-keys-bulk': defineCall({
+    operation: 'ListAccessKeys',
+    query: bulkQuery,
+    isResponseEncrypted: true,
+    run: listAccessKeys,
+  }),
+};
+
+type KeyRequest = CallRequest<z.infer<typeof accessKeyQuery>>;
+
+async function addServiceAccount(request: CallRequest): Promise<object> {
+  const { identities } = request.services;
+  const body = parseBody(addBody, request.body);
+  const { accessKey = '', secretKey = '', policy, name, description = body.comment } = body;
+  const credential = accessKey === '' && secretKey === '' ? null : { id: accessKey, secret: secretKey };
+  const attributes = { policy, name, description, expiresMs: parseFutureExpiration(request, body.expiration) };
+  if (credential !== null) validateCredential(credential);
+  validateAttributes(attributes);
+  const parent = await findParent(request, body.targetUser);
+  request.audit({ targetUser: parent });
+  // A key that has its user's name would be that user's own key.
+  const holders = [
+    identities.describeKey(accessKey),
+    identities.isRootKeyId(accessKey),
+    identities.readUser(accessKey),
+  ];
+  if (accessKey === parent || identities.isReservedName(accessKey) || (await Promise.all(holders)).some(Boolean))
+    throw new AdminError('XMinioIAMServiceAccountNotAllowed', 'The access key is already taken');
+  if (parent === ROOT_STAND_IN) await createRootStandIn(identities);
+  const { id, secret } = await identities.createKey(parent, { credential, ...attributes });
+  request.audit({ targetAccessKeyId: id });
+  return { credentials: { accessKey: id, secretKey: secret, expiration: formatExpiration(attributes.expiresMs) } };
+}
+
+/** An omitted policy is kept. Some MinIO releases remove it, which lifts the restriction. */
+async function updateServiceAccount(request: KeyRequest): Promise<void> {
+  const { identities } = request.services;
+  const { newSecretKey: secret = '', newStatus, newExpiration, ...fields } = parseBody(updateBody, request.body);
+  const { id } = await requireServiceAccount(request);
+  const change: KeyChange = {
+    policy: fields.newPolicy,
+    name: fields.newName,
+    description: fields.newDescription,
+    isDisabled: newStatus && ['off', 'disabled'].includes(newStatus),
+    expiresMs: typeof newExpiration === 'string' ? parseFutureExpiration(request, newExpiration) : undefined,
+  };
+  validateAttributes(change);
+  const changed = Object.entries({ ...change, secret: secret || undefined }).filter(([, value]) => value !== undefined);
+  request.audit({ change: changed.map(([name]) => name).join(', ') });
+  const key = secret === '' ? null : await identities.readKey(id);
+  if (key !== null) await identities.replaceSecret(key, secret);
+  await identities.updateKey(id, change);
+}
+
+/** Temporary credentials are never listed, because they are not stored. */
+async function listAccessKeys(request: CallRequest<z.infer<typeof bulkQuery>>): Promise<object> {
+  const { identities } = request.services;
+  const { listType = 'all', users = [''], all } = request.query;
+  const names = all === 'true' ? (await identities.listUsers()).items.map(({ name }) => name) : [];
+  if (all !== 'true') for (const name of users) names.push(await findParent(request, name));
+  const entries: [string, object][] = [];
+  for (const name of names) {
+    const serviceAccounts = listType === 'all' || listType === 'svcacc-only' ? await listAccounts(request, name) : [];
+    if (serviceAccounts.length > 0 || listType === 'all' || listType === 'users-only')
+      entries.push([name, { serviceAccounts, stsKeys: [] }]);
+  }
+  return Object.fromEntries(entries);
+}
+
+async function listAccounts({ services }: CallRequest, user: string): Promise<readonly object[]> {
+  return (await services.identities.listUserKeys(user)).filter(isServiceAccount).map(toAccountInfo);
+}
+
+/** Returns the name of the dht user for a MinIO user, who defaults to the caller. Only ROOT_STAND_IN may be missing. */
+async function findParent({ services: { identities }, caller }: CallRequest, name = ''): Promise<string> {
+  const isRoot = name === '' ? caller.name === ROOT_USER : await identities.isRootKeyId(name);
+  return isRoot ? ROOT_STAND_IN : (await requireUser(identities, name || caller.name)).name;
+}
+
+async function requireServiceAccount({ services, query, audit }: KeyRequest): Promise<KeyView> {
+  const key = await services.identities.describeKey(query.accessKey);
+  if (key === null || !isServiceAccount(key))
+    throw new AdminError('XMinioInvalidIAMCredentials', 'The specified service account is not found');
+  audit({ targetUser: key.user, targetAccessKeyId: key.id });
+  return key;
+}
+
+function parseFutureExpiration({ services }: CallRequest, expiration: string | null | undefined): number | null {
+  const expiresMs = parseExpiration(expiration);
+  if (expiresMs !== null && expiresMs <= services.clock.wallNow())
+    throw new AdminError('XMinioAdminInvalidArgument', 'The expiration must be in the future');
+  return expiresMs;
+}
+
+function formatExpiration(expiresMs: number | null): string {
+  return new Date(expiresMs ?? 0).toISOString();
+}
+
+function toAccountInfo({ id, user, isDisabled, policy, name, description, expiresMs }: KeyView): object {
+  return {
+    accessKey: id,
+    parentUser: user,
+    accountStatus: isDisabled === true ? 'off' : 'on',
+    impliedPolicy: policy === undefined,
+    name,
+    description,
+    // `mc admin user svcacct ls` crashes if this is missing.
+    expiration: formatExpiration(expiresMs),
+  };
+}

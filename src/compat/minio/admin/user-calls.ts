@@ -1,0 +1,86 @@
+/** `mc admin user`. */
+import { z } from 'zod';
+import { validateCredential } from '../../../model/identity/identities.ts';
+import type { UserRecord } from '../../../model/identity/user-record.ts';
+import { NO_PERMISSIONS, requireUser } from './accounts.ts';
+import {
+  accessKeyQuery,
+  defineCall,
+  noQuery,
+  parseBody,
+  statusSchema,
+  toStatus,
+  type CallRequest,
+} from './admin-call.ts';
+import { AdminError } from './admin-error.ts';
+
+const addUserBody = z.strictObject({ secretKey: z.string(), status: statusSchema });
+
+export const USER_CALLS = {
+  'PUT add-user': defineCall({ operation: 'PutUser', query: accessKeyQuery, isRequestEncrypted: true, run: addUser }),
+  'GET user-info': defineCall({
+    operation: 'GetUser',
+    query: accessKeyQuery,
+    run: async ({ services, query }) => toUserInfo(await requireUser(services.identities, query.accessKey)),
+  }),
+  'GET list-users': defineCall({
+    operation: 'ListUsers',
+    query: noQuery,
+    isResponseEncrypted: true,
+    run: async ({ services }) => {
+      const { items } = await services.identities.listUsers();
+      return Object.fromEntries(items.map((user) => [user.name, toUserInfo(user)]));
+    },
+  }),
+  'DELETE remove-user': defineCall({
+    operation: 'DeleteUser',
+    query: accessKeyQuery,
+    run: async (request) => await request.services.identities.deleteUser(await requireOtherUser(request)),
+  }),
+  'PUT set-user-status': defineCall({
+    operation: 'UpdateUser',
+    query: accessKeyQuery.extend({ status: statusSchema }),
+    run: async (request) => {
+      const { services, query, audit } = request;
+      audit({ change: query.status });
+      await services.identities.updateUser(await requireOtherUser(request), {
+        isDisabled: query.status === 'disabled',
+      });
+    },
+  }),
+};
+
+type UserRequest = CallRequest<z.infer<typeof accessKeyQuery>>;
+
+/** As in MinIO, adding an existing user replaces the secret key and the status, and keeps the permissions. */
+async function addUser({ services: { identities }, query: { accessKey: name }, body, audit }: UserRequest) {
+  audit({ targetUser: name, targetAccessKeyId: name });
+  const { secretKey: secret, status } = parseBody(addUserBody, body);
+  validateCredential({ id: name, secret });
+  const key = await identities.readKey(name);
+  if ((key !== null && key.user !== name) || (await identities.isRootKeyId(name)) || identities.isReservedName(name))
+    throw new AdminError('XMinioAdminInvalidArgument', 'The access key is reserved or belongs to another user');
+  const isDisabled = status === 'disabled';
+  const existing = await identities.readUser(name);
+  if (existing === null) {
+    // Finish an interrupted deletion, whose remaining key would otherwise take the ID.
+    if (key !== null) await identities.deleteKey(name);
+    await identities.saveUser({ name, ...NO_PERMISSIONS, isDisabled }, 'create');
+  }
+  if (existing !== null && key !== null) await identities.replaceSecret(key, secret);
+  else await identities.createKey(name, { credential: { id: name, secret }, expiresMs: null });
+  // This comes last, so that the previous secret of a disabled user never works again.
+  if (existing !== null && existing.isDisabled !== isDisabled) await identities.updateUser(name, { isDisabled });
+}
+
+/** Returns the name of the user, who must not be the caller. */
+async function requireOtherUser({ services, caller, query, audit }: UserRequest): Promise<string> {
+  audit({ targetUser: query.accessKey });
+  const { name } = await requireUser(services.identities, query.accessKey);
+  if (name === caller.name) throw new AdminError('XMinioAdminInvalidArgument', 'Users cannot lock themselves out');
+  return name;
+}
+
+function toUserInfo(user: UserRecord): object {
+  return { status: toStatus(user), policyName: user.policies.join(','), memberOf: user.groups };
+}

@@ -1,0 +1,264 @@
+import { hash } from 'node:crypto';
+import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
+import { CALLS, MAX_CONCURRENT_CALLS } from '../../../../../src/compat/minio/admin/admin-api.ts';
+import type { Credential } from '../../../../../src/model/identity/identities.ts';
+import { fc } from '../../../../support/property-testing.ts';
+import { ROOT_KEY } from '../../../../support/s3-gateway.ts';
+import { buildPresignedQuery } from '../../../../support/sign-request.ts';
+import { createPolicy, createStatement, startAdminApi, TEMPORARY_KEY, type AdminFixture } from './admin-fixture.ts';
+
+const ANNA = { id: 'anna', secret: 'secret-of-anna' };
+const ROBOT = { id: 'robot', secret: 'secret-of-robot' };
+const ROBOT_FIELDS = { accessKey: ROBOT.id, secretKey: ROBOT.secret };
+const READ_POLICY = createPolicy(createStatement('Allow', ['s3:GetObject']));
+
+let api: AdminFixture;
+
+beforeEach(async () => {
+  api = await startAdminApi();
+  await api.gateway.send('PUT', '/photos');
+  await api.gateway.send('PUT', '/photos/a', { body: 'a' });
+});
+afterEach(() => api.stop());
+
+function addUser({ id, secret }: Credential, credential = ROOT_KEY) {
+  const body = { secretKey: secret, status: 'enabled' };
+  return api.call(`PUT add-user?accessKey=${encodeURIComponent(id)}`, { body, credential });
+}
+
+function attach(policy: string, holder: object = { user: 'anna' }, kind = 'attach') {
+  return api.call(`POST idp/builtin/policy/${kind}`, { body: { policies: [policy], ...holder } });
+}
+
+function addAccount(fields: object = {}) {
+  return api.call('PUT add-service-account', { body: { targetUser: 'anna', ...ROBOT_FIELDS, ...fields } });
+}
+
+async function tryObject(credential: Credential, method = 'GET'): Promise<number> {
+  return (await api.gateway.send(method, '/photos/a', { credential })).status;
+}
+
+describe('authorization', () => {
+  test('every call is denied, before any key derivation, to all but unrestricted administrators', async () => {
+    await addUser(ANNA);
+    await attach('readwrite');
+    await attach('diagnostics');
+    await addAccount({ targetUser: '', policy: createPolicy({ Effect: 'Allow', Action: '*', Resource: '*' }) });
+    api.hooks.onDerive = jest.fn();
+    for (const credential of [ANNA, ROBOT, TEMPORARY_KEY, { ...ROOT_KEY, secret: 'wrong-secret' }])
+      for (const line of [...CALLS.keys(), 'GET unknown'])
+        expect([line, credential.id, (await api.call(line, { credential })).status]).toEqual([
+          line,
+          credential.id,
+          403,
+        ]);
+    expect(api.hooks.onDerive).not.toHaveBeenCalled();
+    expect(api.auditEntries.at(-1)).toMatchObject({ decision: 'deny', error: 'SignatureDoesNotMatch' });
+  });
+
+  test('the signature must be in a header and cover the body', async () => {
+    const [line, body] = ['PUT add-canned-policy?name=read', READ_POLICY];
+    const send = (sha256: string) => api.call(line, { body, headers: { 'x-amz-content-sha256': sha256 } });
+    expect((await send('UNSIGNED-PAYLOAD')).code).toBe('AccessDenied');
+    expect((await send(hash('sha256', 'other'))).code).toBe('XAmzContentSHA256Mismatch');
+    expect(await api.identities.policies.read('read')).toBeNull();
+    const path = '/minio/admin/v3/groups';
+    const query = buildPresignedQuery(ROOT_KEY, { method: 'GET', host: api.host, path });
+    const bearer = { headers: { authorization: `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}` } };
+    const url = `http://${api.host}${path}`;
+    for (const response of [fetch(url), fetch(url, bearer), fetch(`${url}?${query}`)])
+      expect((await response).status).toBe(403);
+  });
+
+  test('a call whose key is deleted during decryption changes nothing', async () => {
+    await addAccount({ targetUser: '' });
+    api.hooks.onDerive = () => api.identities.deleteKey(ROBOT.id);
+    await expect(addUser(ANNA, ROBOT)).rejects.toThrow();
+    expect(await api.identities.readUser('anna')).toBeNull();
+  });
+
+  test('keys are derived one at a time, and excess calls are rejected', async () => {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    api.hooks.onDerive = jest.fn(() => promise);
+    const calls = Array.from({ length: MAX_CONCURRENT_CALLS + 1 }, () => api.call('GET list-users'));
+    expect((await Promise.race(calls)).code).toBe('SlowDown');
+    expect(api.hooks.onDerive).toHaveBeenCalledTimes(1);
+    resolve();
+    expect((await Promise.all(calls)).filter(({ status }) => status === 200)).toHaveLength(MAX_CONCURRENT_CALLS);
+  });
+});
+
+test('other versions ask for a fallback, and other calls are not implemented', async () => {
+  expect((await api.call('GET info', { version: 4 })).status).toBe(426);
+  expect((await api.call('GET info')).result).toMatchObject({ mode: 'online', buckets: { count: 1 } });
+  for (const version of [3, 4])
+    expect(await api.call('POST heal/', { version })).toMatchObject({ status: 501, code: 'NotImplemented' });
+});
+
+describe('users', () => {
+  test('adding a user again replaces the secret and keeps the policies', async () => {
+    const user = { id: 'anna@example.com', secret: 'first-secret' };
+    await addUser(user);
+    expect(await tryObject(user)).toBe(403);
+    await attach('readonly', { user: user.id });
+    await api.call('PUT set-user-status?accessKey=anna%40example.com&status=disabled');
+    expect(await tryObject(user)).toBe(403);
+    const changed = { ...user, secret: 'second-secret' };
+    await addUser(changed);
+    expect([await tryObject(user), await tryObject(changed)]).toEqual([403, 200]);
+    expect(await api.call('GET list-users')).toMatchObject({
+      isEncrypted: true,
+      result: { [user.id]: { status: 'enabled', policyName: 'readonly' } },
+    });
+    expect(api.auditEntries.at(-1)).toMatchObject({ operation: 'PutUser', user: 'root', targetUser: user.id });
+    expect(JSON.stringify(api.auditEntries)).not.toContain('-secret');
+    expect((await api.call('DELETE remove-user?accessKey=anna%40example.com')).status).toBe(200);
+    expect((await api.call('DELETE remove-user?accessKey=anna%40example.com')).code).toBe('XMinioAdminNoSuchUser');
+    expect(await tryObject(changed)).toBe(403);
+  });
+
+  test('a user cannot take over a key, and a rejected user is not created', async () => {
+    await addUser(ANNA);
+    await addAccount();
+    for (const id of [ROOT_KEY.id, ROBOT.id, 'root', 'ab', 'a/b/c'])
+      expect((await addUser({ id, secret: 'another-secret' })).status).toBe(400);
+    expect((await addUser({ id: 'bert', secret: 'short' })).status).toBe(400);
+    expect((await api.identities.listUsers()).items.map(({ name }) => name)).toEqual(['anna']);
+    expect(await api.identities.findKey(ROBOT.id)).toMatchObject(ROBOT);
+  });
+
+  test('administrators cannot remove or disable themselves', async () => {
+    await addUser(ANNA);
+    await attach('consoleAdmin');
+    for (const line of ['DELETE remove-user?accessKey=anna', 'PUT set-user-status?accessKey=anna&status=disabled'])
+      expect((await api.call(line, { credential: ANNA })).status).toBe(400);
+  });
+});
+
+describe('service accounts', () => {
+  beforeEach(async () => {
+    await addUser(ANNA);
+    await attach('readwrite');
+  });
+  const update = (body: object) => api.call('POST update-service-account?accessKey=robot', { body });
+
+  test('the inline policy limits the key until an edit removes it', async () => {
+    const { result } = await addAccount({ policy: READ_POLICY, expiration: '2999-01-01T00:00:00Z' });
+    expect(result).toEqual({ credentials: { ...ROBOT_FIELDS, expiration: '2999-01-01T00:00:00.000Z' } });
+    expect((await update({ newDescription: 'backups' })).status).toBe(204);
+    expect([await tryObject(ROBOT), await tryObject(ROBOT, 'PUT')]).toEqual([200, 403]);
+    expect((await api.call('GET list-service-accounts?user=anna')).result).toMatchObject({
+      accounts: [{ accessKey: 'robot', description: 'backups', expiration: '2999-01-01T00:00:00.000Z' }],
+    });
+    await update({ newPolicy: { Version: '', Statement: null }, newSecretKey: 'another-secret' });
+    const changed = { ...ROBOT, secret: 'another-secret' };
+    expect([await tryObject(ROBOT), await tryObject(changed, 'PUT')]).toEqual([403, 200]);
+    await update({ newStatus: 'off' });
+    expect(await tryObject(changed)).toBe(403);
+    expect((await api.call('DELETE delete-service-account?accessKey=robot')).status).toBe(204);
+    expect((await api.call('GET info-service-account?accessKey=robot')).status).toBe(404);
+  });
+
+  test('invalid input changes nothing', async () => {
+    const invalid = [{ policy: { Statement: [{}] } }, { expiration: '2001-01-01T00:00:00Z' }, { limit: 1 }];
+    for (const fields of [...invalid, { accessKey: 'anna' }, { accessKey: ROOT_KEY.id }, { secretKey: '' }])
+      expect((await addAccount({ targetUser: ROOT_KEY.id, ...fields })).status).toBe(400);
+    expect(await api.identities.readUser('minio-root')).toBeNull();
+    await addAccount();
+    expect((await addAccount()).code).toBe('XMinioIAMServiceAccountNotAllowed');
+    expect((await update({ newSecretKey: 'another-secret', newPolicy: { Statement: [{}] } })).status).toBe(400);
+    expect((await update({ newSecretKey: 'short', newStatus: 'off' })).status).toBe(400);
+    expect(await tryObject(ROBOT)).toBe(200);
+  });
+
+  test("a user's own key and the root key are not service accounts", async () => {
+    await api.identities.shareRootKey(null);
+    for (const id of ['anna', ROOT_KEY.id]) {
+      const body = { newSecretKey: 'another-secret' };
+      expect((await api.call(`POST update-service-account?accessKey=${id}`, { body })).status).toBe(404);
+    }
+  });
+
+  test("root's service accounts belong to an administrator", async () => {
+    await addAccount({ targetUser: ROOT_KEY.id });
+    expect((await api.call('GET list-access-keys-bulk?listType=all', { credential: ROBOT })).result).toMatchObject({
+      'minio-root': { serviceAccounts: [{ accessKey: 'robot', expiration: '1970-01-01T00:00:00.000Z' }] },
+    });
+  });
+});
+
+describe('policies and groups', () => {
+  beforeEach(async () => {
+    await addUser(ANNA);
+    await api.call('PUT add-canned-policy?name=read', { body: READ_POLICY });
+  });
+  const updateGroup = (members: readonly string[], isRemove = false) =>
+    api.call('PUT update-group-members', { body: { group: 'staff', members, groupStatus: '', isRemove } });
+
+  test('a repeated or impossible change has the error code of MinIO', async () => {
+    expect((await attach('read')).result).toMatchObject({ policiesAttached: ['read'] });
+    expect((await attach('read')).code).toBe('XMinioAdminPolicyChangeAlreadyApplied');
+    expect((await attach('missing')).code).toBe('XMinioAdminNoSuchPolicy');
+    expect((await attach('read', { group: 'missing' })).code).toBe('XMinioAdminNoSuchGroup');
+    expect((await api.call('PUT add-canned-policy?name=bad', { body: {} })).code).toBe('XMinioMalformedIAMPolicy');
+    expect((await api.call('DELETE remove-canned-policy?name=read')).code).toBe('XMinioIAMPolicyInUse');
+    expect((await api.call('GET info-canned-policy?name=read&v=2')).result['Policy']).toEqual(READ_POLICY);
+    await attach('read', undefined, 'detach');
+    expect(await tryObject(ANNA)).toBe(403);
+    expect((await api.call('DELETE remove-canned-policy?name=read')).status).toBe(200);
+    expect((await api.call('GET list-canned-policies')).result).not.toHaveProperty('read');
+  });
+
+  test('the older call replaces the attached policies', async () => {
+    await attach('readwrite');
+    await api.call('PUT set-user-or-group-policy?isGroup=false&policyName=read%2Creadonly&userOrGroup=anna');
+    expect((await api.call('GET user-info?accessKey=anna')).result['policyName']).toBe('read,readonly');
+  });
+
+  test('members have the policies of an enabled group', async () => {
+    expect((await updateGroup(['anna', 'missing'])).code).toBe('XMinioAdminNoSuchUser');
+    expect((await api.call('GET groups')).result).toEqual([]);
+    await updateGroup(['anna']);
+    await attach('read', { group: 'staff' });
+    expect(await tryObject(ANNA)).toBe(200);
+    await api.call('PUT set-group-status?group=staff&status=disabled');
+    await updateGroup(['anna']);
+    expect(await tryObject(ANNA)).toBe(403);
+    expect((await api.call('GET group?group=staff')).result).toMatchObject({ members: ['anna'], policy: 'read' });
+    expect((await updateGroup([], true)).code).toBe('XMinioAdminGroupNotEmpty');
+    await updateGroup(['anna'], true);
+    await updateGroup([], true);
+    expect((await api.call('GET groups')).result).toEqual([]);
+  });
+});
+
+test('fuzzed calls never cause an internal error', async () => {
+  await addUser(ANNA);
+  await addAccount();
+  const words = 'anna robot root readonly enabled off true 2 __proto__ , / \0 é 2999-01-01T00:00:00Z'.split(' ');
+  const text = fc.constantFrom(...words, '', 'x'.repeat(2000));
+  const value = fc.oneof(text, text, fc.array(text), fc.constant(READ_POLICY), fc.jsonValue({ maxDepth: 2 }));
+  const optional = (...names: string[]) =>
+    fc.record(Object.fromEntries(names.map((name) => [name, value])), { requiredKeys: [] });
+  const body = fc.oneof(
+    fc.record({ secretKey: text, status: text }),
+    fc.record({ policies: fc.array(text), user: text }),
+    fc.record({ group: text, members: fc.array(text, { maxLength: 2 }), isRemove: fc.boolean() }),
+    optional('targetUser', 'accessKey', 'secretKey', 'policy', 'expiration'),
+    optional('newSecretKey', 'newPolicy', 'newStatus', 'newName', 'newExpiration'),
+    fc.uint8Array({ maxLength: 80, size: 'max' }).map((bytes) => Buffer.from(bytes)),
+  );
+  const property = fc.asyncProperty(
+    fc.constantFrom(...CALLS),
+    fc.infiniteStream(text),
+    body,
+    async (call, texts, body) => {
+      const [line, { query }] = call;
+      const names = Object.keys((query as unknown as { readonly shape: object }).shape).toSorted();
+      const parameters = names.map((name) => `${name}=${encodeURIComponent(String(texts.next().value))}`);
+      const { status } = await api.call(`${line}?${parameters.join('&')}`, line.startsWith('GET') ? {} : { body });
+      expect([200, 204, 400, 404]).toContain(status);
+    },
+  );
+  await fc.assert(property, { numRuns: 400 });
+}, 60_000);

@@ -1,0 +1,243 @@
+import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { IAM_IMPORT_PATH, iamImportSchema, type IamImportJson } from '../../../../../src/common/domain/api-types.ts';
+import { MAX_UNZIPPED_BYTES, readIamExport } from '../../../../../src/compat/minio/admin/iam-export.ts';
+import { PAGE_SIZE } from '../../../../../src/compat/minio/admin/iam-import.ts';
+import { fc } from '../../../../support/property-testing.ts';
+import { ROOT_KEY } from '../../../../support/s3-gateway.ts';
+import { createPolicy, createStatement, createZip, startAdminApi, type AdminFixture } from './admin-fixture.ts';
+
+const FILES = ['policies', 'users', 'groups', 'svcaccts', 'user_mappings', 'group_mappings'];
+const UNSUPPORTED = { Condition: { StringEquals: { 'ldap:user': ['anna'] } } };
+const READ = createStatement('Allow', ['s3:GetObject', 's3:ListBucket']);
+const UNSUPPORTED_DENY = createPolicy(createStatement('Deny', ['s3:GetObject'], UNSUPPORTED));
+const DENY = createPolicy(createStatement('Deny', ['s3:GetObject']));
+const ANNA = { anna: { secretKey: 'secret-of-anna', status: 'enabled' } };
+const STAFF = { staff: { status: 'enabled', members: ['anna'] } };
+const ROBOT = { parent: 'anna', secretKey: 'secret-of-robot', status: 'on', expiration: '1970-01-01T00:00:00Z' };
+
+type Export = Readonly<Record<string, object>>;
+
+let api: AdminFixture;
+
+beforeEach(async () => {
+  api = await startAdminApi();
+  await api.gateway.send('PUT', '/photos');
+  await api.gateway.send('PUT', '/photos/a', { body: 'a' });
+});
+afterEach(() => api.stop());
+
+function toFiles(source: Export): [string, string][] {
+  const files = { ...Object.fromEntries(FILES.map((name) => [name, {}])), ...source };
+  return Object.entries(files).map(([name, json]) => [`iam-assets/${name}.json`, JSON.stringify(json)]);
+}
+
+function post(body: object, { id, secret } = ROOT_KEY): Promise<Response> {
+  const init = { method: 'POST', headers: { authorization: `Bearer ${id}:${secret}` } };
+  return fetch(`http://${api.host}${IAM_IMPORT_PATH}`, { ...init, body: JSON.stringify({ dryRun: false, ...body }) });
+}
+
+/** Returns "OUTCOME" or "OUTCOME with problems" by "KIND NAME". */
+async function runImport(source: Export, options: object = {}): Promise<Record<string, string>> {
+  const zip = createZip(toFiles(source)).toString('base64');
+  const outcomes: Record<string, string> = {};
+  for (let offset: number | null = 0; offset !== null;) {
+    const page: IamImportJson = iamImportSchema.parse(await (await post({ zip, offset, ...options })).json());
+    for (const { kind, name, outcome, problems } of page.entries)
+      outcomes[`${kind} ${name}`] = problems.length === 0 ? outcome : `${outcome} with problems`;
+    offset = page.offset;
+  }
+  return outcomes;
+}
+
+async function tryObject(id: string, method = 'GET'): Promise<number> {
+  return (await api.gateway.send(method, '/photos/a', { credential: { id, secret: `secret-of-${id}` } })).status;
+}
+
+describe('a complete export', () => {
+  const source = {
+    policies: { read: createPolicy(READ) },
+    users: { ...ANNA, 'b@example.com': { secretKey: 'secret-of-b@example.com', status: 'disabled' } },
+    groups: STAFF,
+    user_mappings: { anna: { policy: 'read' }, 'b@example.com': { policy: 'read' } },
+    group_mappings: { staff: { policy: 'writeonly' } },
+    svcaccts: {
+      robot: { ...ROBOT, sessionPolicy: createPolicy(READ), expiration: '2999-01-01T00:00:00Z' },
+      off: { ...ROBOT, secretKey: 'secret-of-off', status: 'off' },
+      backup: { ...ROBOT, secretKey: 'secret-of-backup', parent: 'minioadmin' },
+    },
+  };
+  const listOutcomes = async (changes: Export, options = {}): Promise<string[]> =>
+    Object.values(await runImport({ ...source, ...changes }, { sourceRootUser: 'minioadmin', ...options }));
+
+  test('keeps permissions, status and expiry, and is unchanged the second time', async () => {
+    expect(await listOutcomes({}, { dryRun: true })).toEqual(Array(7).fill('created'));
+    expect((await api.identities.listUsers()).items).toEqual([]);
+    expect(await api.identities.policies.read('read')).toBeNull();
+    expect(await listOutcomes({})).toEqual(Array(7).fill('created'));
+    expect(api.auditEntries).toContainEqual(expect.objectContaining({ operation: 'ImportIam', targetUser: 'anna' }));
+    const ids = ['anna', 'robot', 'backup', 'off', 'b@example.com'];
+    expect(await Promise.all(ids.map((id) => tryObject(id)))).toEqual([200, 200, 200, 403, 403]);
+    expect([await tryObject('anna', 'PUT'), await tryObject('robot', 'PUT')]).toEqual([200, 403]);
+    expect(await api.identities.describeKey('robot')).toMatchObject({ expiresMs: Date.UTC(2999, 0) });
+    const reordered = createPolicy(createStatement('Allow', ['s3:ListBucket', 's3:GetObject']));
+    expect(await listOutcomes({ policies: { read: reordered } })).toEqual(Array(7).fill('unchanged'));
+  });
+
+  test('does not undo later changes', async () => {
+    await listOutcomes({});
+    await api.identities.deleteUser('b@example.com');
+    await api.identities.updateKey('robot', { isDisabled: true });
+    expect(await runImport(source)).toMatchObject({
+      'user b@example.com': 'skipped with problems',
+      'service-account robot': 'conflict with problems',
+    });
+    expect(await api.identities.readUser('b@example.com')).toBeNull();
+  });
+});
+
+test.each<[string, Export]>([
+  ['their own policy', { policies: { deny: UNSUPPORTED_DENY }, user_mappings: { anna: { policy: 'readwrite,deny' } } }],
+  [
+    "a group's policy",
+    { policies: { deny: UNSUPPORTED_DENY }, groups: STAFF, group_mappings: { staff: { policy: 'deny' } } },
+  ],
+  [
+    'a malformed policy',
+    { policies: { deny: { Statement: 1 } }, user_mappings: { anna: { policy: 'readwrite,deny' } } },
+  ],
+  ['a conflicting policy', { policies: { taken: DENY }, user_mappings: { anna: { policy: 'readwrite,taken' } } }],
+  [
+    'a policy with an invalid name',
+    { policies: { 'a b': DENY }, user_mappings: { anna: { policy: 'readwrite,a b' } } },
+  ],
+  [
+    'a conflicting group',
+    { policies: { deny: DENY }, groups: { taken: STAFF.staff }, group_mappings: { taken: { policy: 'deny' } } },
+  ],
+])('a user is locked out if the Deny in %s is not imported', async (_name, changes) => {
+  await api.identities.policies.save({ name: 'taken', document: JSON.stringify(createPolicy(READ)) });
+  await api.identities.groups.save({ name: 'taken' });
+  const source = {
+    users: ANNA,
+    svcaccts: { robot: ROBOT },
+    user_mappings: { anna: { policy: 'readwrite' } },
+    ...changes,
+  };
+  const preview = await runImport(source, { dryRun: true });
+  expect(preview['user anna']).toBe('created with problems');
+  expect(await runImport(source)).toEqual(preview);
+  expect(await api.identities.readUser('anna')).toMatchObject({ isDisabled: true, policies: [], groups: [] });
+  expect(await api.identities.groups.read('staff')).toBeNull();
+  expect([await tryObject('anna'), await tryObject('robot')]).toEqual([403, 403]);
+});
+
+test('a user is locked out if the page with their Deny policy has not been imported', async () => {
+  const source = { policies: { deny: DENY }, users: ANNA, user_mappings: { anna: { policy: 'readwrite,deny' } } };
+  await runImport(source, { offset: 1 });
+  expect(await api.identities.readUser('anna')).toMatchObject({ isDisabled: true });
+});
+
+test('unsupported parts of Allow statements are dropped and reported', async () => {
+  const statements = [
+    createStatement('Allow', ['s3:GetObject', 'admin:*']),
+    createStatement('Allow', ['s3:*'], UNSUPPORTED),
+  ];
+  const source = { policies: { mixed: createPolicy(...statements) }, users: ANNA };
+  expect(await runImport({ ...source, user_mappings: { anna: { policy: 'mixed' } } })).toEqual({
+    'policy mixed': 'created with problems',
+    'user anna': 'created',
+  });
+  expect([await tryObject('anna'), await tryObject('anna', 'PUT')]).toEqual([200, 403]);
+});
+
+test.each([
+  ['resource', createStatement('Allow', ['s3:*'], { Resource: ['arn:aws:s3:::other/*'] })],
+  ['action', createStatement('Allow', ['s3:ListBucket'])],
+  ['condition', createStatement('Allow', ['s3:*'], { Condition: { Bool: { 'aws:SecureTransport': ['true'] } } })],
+])('a built-in policy with another %s is imported under a new name', async (_name, statement) => {
+  const policies = { readwrite: createPolicy(statement) };
+  await runImport({ policies, users: ANNA, user_mappings: { anna: { policy: 'readwrite' } } });
+  expect(await api.identities.readUser('anna')).toMatchObject({ policies: ['minio-readwrite'] });
+  expect(await tryObject('anna')).toBe(403);
+});
+
+test.each([
+  [
+    'permissions',
+    () => api.identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: true, roles: [] }, 'any'),
+  ],
+  ['keys', () => api.gateway.addUser('anna')],
+  ['secret', () => runImport({ users: { anna: { ...ANNA.anna, secretKey: 'another-secret' } } })],
+])('an existing user with other %s gets no keys', async (_name, createUser) => {
+  await createUser();
+  expect(await runImport({ users: ANNA, svcaccts: { robot: ROBOT } })).toEqual({
+    'user anna': 'conflict with problems',
+    'service-account robot': 'skipped with problems',
+  });
+  expect((await api.identities.readKey('anna'))?.secret).not.toBe(ANNA.anna.secretKey);
+  expect(await api.identities.readKey('robot')).toBeNull();
+});
+
+test('an interrupted import is completed', async () => {
+  await api.identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: false, roles: [] }, 'create');
+  expect(await runImport({ users: ANNA })).toEqual({ 'user anna': 'created' });
+});
+
+test('everything that cannot be carried over is listed, across pages', async () => {
+  const external = Array.from(
+    { length: PAGE_SIZE },
+    (_, i) => [`uid=${i},dc=example`, { policy: 'readwrite' }] as const,
+  );
+  const { 'user anna': imported, ...others } = await runImport({
+    users: { ...ANNA, 'a b c': ANNA.anna, root: ANNA.anna, bert: { ...ANNA.anna, secretKey: 'with a space' } },
+    svcaccts: {
+      federated: { ...ROBOT, parent: 'uid=0,dc=example' },
+      expired: { ...ROBOT, expiration: '2001-01-01T00:00:00Z' },
+      denied: { ...ROBOT, sessionPolicy: UNSUPPORTED_DENY },
+      emptied: { ...ROBOT, sessionPolicy: null, claims: { 'sa-policy': 'embedded-policy' } },
+    },
+    stsuser_mappings: Object.fromEntries(external),
+    group_mappings: { 'cn=staff': { policy: 'readwrite' } },
+    future: {},
+  });
+  expect([imported, ...Object.values(others)]).toEqual([
+    'created',
+    ...Array<string>(PAGE_SIZE + 9).fill('skipped with problems'),
+  ]);
+  expect((await api.identities.listKeys()).items.map(({ id }) => id)).toEqual(['anna']);
+});
+
+test('only an administrator may import', async () => {
+  await api.identities.saveUser({ name: 'olga', grants: [], mayCreateBuckets: true, roles: ['see', 'run'] }, 'create');
+  const operator = await api.identities.createKey('olga', { credential: null, expiresMs: null });
+  const zip = createZip(toFiles({ users: ANNA })).toString('base64');
+  expect((await post({ zip, offset: 0 }, operator)).status).toBe(401);
+});
+
+describe('the ZIP file', () => {
+  const files = toFiles({ users: ANNA });
+
+  test.each([
+    ['expands to over', createZip(files, MAX_UNZIPPED_BYTES + 1)],
+    ['not an intact ZIP', createZip(files, 1)],
+    ['not an intact ZIP', Buffer.from('{}')],
+    ['two files of the same name', createZip([...files, ...files])],
+    ['group_mappings.json is missing', createZip(files.slice(0, -1))],
+    ['users.json: anna: status is missing', createZip(toFiles({ users: { anna: { secretKey: 'secret' } } }))],
+  ])('is rejected: %s', async (message, zip) => {
+    await expect(readIamExport(zip)).rejects.toThrow(message);
+  });
+
+  test('is rejected, or read unchanged, after any byte is damaged', async () => {
+    const zip = createZip(files);
+    const expected = await readIamExport(zip);
+    const property = fc.asyncProperty(fc.nat(zip.length - 1), fc.nat(255), async (index, value) => {
+      const result = await readIamExport(Buffer.from(zip).fill(value, index, index + 1)).catch(
+        (error: unknown) => error,
+      );
+      if (result instanceof Error) expect(result).toMatchObject({ code: 'DHT_ERR_REQUEST_INVALID' });
+      else expect(result).toEqual(expected);
+    });
+    await fc.assert(property, { numRuns: 300 });
+  });
+});
