@@ -25,7 +25,7 @@ const UNSUPPORTED: readonly (readonly [RegExp, string])[] = [
     'encryption is built in and needs no KMS. Its master key is protected by the cluster secret, which is stored on ' +
       'the volume unless DHT_CLUSTER_SECRET_FILE is set',
   ],
-  [/^MINIO_IDENTITY_OPENID_/, "configure the provider with dht's own OIDC settings"],
+  [/^MINIO_IDENTITY_OPENID_/, 'configure the provider in DHT_OIDC_PROVIDERS_FILE'],
   [/^MINIO_(?:IDENTITY|POLICY|IAM|ETCD)_/, 'dht stores users and evaluates policies itself'],
   [/^MINIO_AUDIT_/, 'write the audit log to a file or standard output with DHT_AUDIT_LOG'],
   [/^MINIO_NOTIFY_/, 'only webhook targets without client certificates are supported'],

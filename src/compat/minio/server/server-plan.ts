@@ -8,6 +8,7 @@ import { ServerEnvironment, type Environment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';
 import { inspectVolume, type ServerVolume } from './server-volume.ts';
+import { translateWebhooks } from './webhook-variables.ts';
 
 const DEFAULT_PORT = 9000;
 const DEFAULT_CONSOLE_PORT = 9001;
@@ -135,13 +136,14 @@ function translateIdentity({ node }: ServerVolume, { port }: ListenAddress, vari
   return { ...name, DHT_ADMIN_PORT: variables['DHT_ADMIN_PORT'] ?? (isDefaultPort ? undefined : '0') };
 }
 
-function translateVariables({ flags, environment }: Inputs): Environment {
+function translateVariables({ flags, environment, warnings }: Inputs): Environment {
   const domain = environment.take('MINIO_DOMAIN');
   if (domain?.includes(',') === true) rejectSetting('MINIO_DOMAIN must name one domain; a list is not supported');
   return {
     DHT_S3_DOMAIN: domain,
     DHT_S3_REGION: environment.take('MINIO_SITE_REGION', 'MINIO_REGION', 'MINIO_REGION_NAME'),
     DHT_PUBLIC_URL: environment.take('MINIO_SERVER_URL'),
+    DHT_WEBHOOKS: translateWebhooks(environment, warnings),
     DHT_LOG_LEVEL: flags.get('quiet') === 'true' ? 'warn' : undefined,
     DHT_LOG_FORMAT: flags.get('json') === 'true' ? 'json' : undefined,
   };

@@ -180,6 +180,38 @@ describe('other variables', () => {
   });
 });
 
+describe('webhook variables', () => {
+  const toVariables = (settings: Variables): Variables =>
+    Object.fromEntries(Object.entries(settings).map(([name, value]) => [`MINIO_NOTIFY_WEBHOOK_${name}`, value]));
+
+  test('declare each enabled target', async () => {
+    const { settings, warnings } = await plan(
+      '/data',
+      toVariables({
+        ENABLE: 'on',
+        ENDPOINT: 'http://a/',
+        ENABLE_MY_APP: 'on',
+        ENDPOINT_MY_APP: 'http://b/',
+        AUTH_TOKEN_MY_APP: 'token',
+        QUEUE_DIR_MY_APP: '/queue',
+        ENDPOINT_IDLE: 'http://c/',
+      }),
+    );
+    expect(JSON.parse(settings.webhooks ?? '')).toMatchObject([
+      { name: '_', endpoint: 'http://a/', authToken: null },
+      { name: 'MY_APP', endpoint: 'http://b/', authToken: 'token' },
+    ]);
+    expect(warnings).toEqual([expect.stringContaining('webhook IDLE is disabled')]);
+  });
+
+  test.each([
+    [{ ENABLE_A: 'on' }, 'invalid MINIO_NOTIFY_WEBHOOK_*_A: endpoint'],
+    [{ ENABLE: 'on', ENDPOINT: 'https://a/', CLIENT_CERT: '/a.crt' }, 'CLIENT_CERT is not supported'],
+  ])('%j are rejected', async (settings, message) => {
+    await expect(plan('/data', toVariables(settings))).rejects.toThrow(message);
+  });
+});
+
 describe('certificates', () => {
   test.each([
     ['/data', '/root/.minio/certs'],
