@@ -2,6 +2,7 @@
 import { createHmac } from 'node:crypto';
 import { request } from 'node:http';
 import { Readable } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { PutObjectCommand } from '@aws-sdk/client-s3';
 import { afterAll, afterEach, beforeAll, expect, jest, test } from '@jest/globals';
 import aws4 from 'aws4';
@@ -119,6 +120,20 @@ const UPLOADS = {
   ],
 } satisfies Record<string, (key: Session, name: string) => Upload>;
 
+/** Sends three quarters of the body. */
+function startUpload([method, target, headers, body]: Upload): { outcome: Promise<string>; finish: () => void } {
+  const options = { method, headers: { ...headers, 'content-length': body.length }, agent: false };
+  const pending = request(`http://${gateway.host}${target}`, options);
+  const sentLength = Math.floor(body.length * 0.75);
+  pending.write(body.slice(0, sentLength));
+  const outcome = new Promise<string>((resolve) => {
+    pending.on('error', () => resolve('closed'));
+    pending.on('response', (response) => resolve((response.resume().statusCode ?? 500) < 300 ? 'stored' : 'rejected'));
+    pending.setTimeout(15_000, () => resolve('open'));
+  });
+  return { outcome: outcome.finally(() => pending.destroy()), finish: () => pending.end(body.slice(sentLength)) };
+}
+
 function advanceServerClock(ms: number): void {
   jest.spyOn(NodeClock.prototype, 'wallNow').mockImplementation(() => (Date.now() + ms) as WallMs);
 }
@@ -155,22 +170,28 @@ test('the AWS SDK streams an upload with a session', async () => {
   expect((await gateway.send('GET', '/data/streamed')).text).toBe('text');
 });
 
+test('an upload in flight survives a recheck of its session', async () => {
+  const policy = {
+    Policy: buildPolicy('s3:PutObject', 'data/in/*'),
+    'PolicyArns.member.1.arn': 'arn:aws:iam:::policy/readonly',
+  };
+  const session = await assumeRole(ROOT_KEY, policy);
+  const find = jest.spyOn(gateway.sessions, 'find');
+  const uploads = Object.values(UPLOADS).map((build) => startUpload(build(session, 'in/slow')));
+  while (find.mock.calls.length < 2 * uploads.length) await sleep(20);
+  await sleep(50);
+  for (const { finish } of uploads) finish();
+  expect(new Set(await Promise.all(uploads.map(({ outcome }) => outcome)))).toEqual(new Set(['stored']));
+});
+
 test('an upload in flight is closed when its session expires or is revoked', async () => {
   const parent = await gateway.addUser('leaver', [{ resource: 'data/', rights: ['write'] }]);
   const sessions = [await assumeRole(ROOT_KEY, { DurationSeconds: '900' }), await assumeRole(parent)];
   const find = jest.spyOn(gateway.sessions, 'find');
   const closures = sessions.flatMap((session) =>
-    Object.values(UPLOADS).map((build) => {
-      const [method, target, headers, body] = build(session, 'slow');
-      const options = { method, headers: { ...headers, 'content-length': body.length }, agent: false };
-      const pending = request(`http://${gateway.host}${target}`, options);
-      pending.write(body.slice(0, body.length * 0.75));
-      return new Promise((resolve) =>
-        pending.on('error', () => resolve('closed')).on('response', () => resolve('response')),
-      );
-    }),
+    Object.values(UPLOADS).map((build) => startUpload(build(session, 'slow')).outcome),
   );
-  while (find.mock.calls.length < closures.length) await gateway.send('HEAD', '/data');
+  while (find.mock.calls.length < closures.length) await sleep(20);
   await Promise.all(find.mock.results.map(({ value }) => value));
   await gateway.identities.deleteKey(parent.id);
   advanceServerClock(901_000);
@@ -240,6 +261,7 @@ test('the signature must be for STS and must cover the body', async () => {
   expect(await post({ service: 's3' })).toBe('IncompleteSignature');
   expect(await post({ body: ASSUME_ROLE.replace('Role', 'Rule') })).toBe('SignatureDoesNotMatch');
   const unsignedPayload = { ...FORM, 'X-Amz-Content-Sha256': 'UNSIGNED-PAYLOAD' };
+  expect(await post({ headers: unsignedPayload })).toBe('SignatureDoesNotMatch');
   const signedFor = (service: string, path: string): RequestInit =>
     sign(ROOT_KEY, { service, path, headers: unsignedPayload });
   expect((await send('/data/in/a', signedFor('sts', '/data/in/a'))).outcome).toBe('AuthorizationHeaderMalformed');

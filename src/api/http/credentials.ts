@@ -39,7 +39,7 @@ export async function findAndAuditSession(
   return session;
 }
 
-/** Returns a function that looks the session up again, like an access key. It yields null once the session has ended. */
+/** Returns a function that looks the session up again, and yields null once it has ended. */
 export function createSessionFinder(
   sessions: Pick<Sessions, 'find'> | undefined,
   token: string,

@@ -47,7 +47,7 @@ export class StsRoutes {
   /** Returns false if the request is not for STS. */
   tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
     if (!isStsRequest(req) || hasDuplicateHost(req) || this.#deps.hostBucket(req) !== '') return false;
-    // A console session must not create credentials that outlive it.
+    // Requests that the console forwards carry a cookie, which must never yield credentials.
     if (isConsoleRequest(req)) return false;
     this.#deps.admission.begin(req, res, {
       route: S3_BUCKET_ROUTE,
