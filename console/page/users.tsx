@@ -11,6 +11,7 @@ import type {
 } from '../../src/common/domain/api-types.ts';
 import { apiFetch, fetchJson, sendJson } from './api.ts';
 import { formatCount, formatDate } from './formats.ts';
+import { getFormList, Groups, Policies } from './policies.tsx';
 import { showToast, showErrorToast } from './toast.tsx';
 import { ActionForm, CopyField, Dialog, Field, ErrorMessage, useRequest, getFormValue } from './widgets.tsx';
 
@@ -26,7 +27,17 @@ const USERS_PATH = '/gateway/v1/users';
 const KEYS_PATH = '/gateway/v1/keys';
 const PAGE_SIZE = 50;
 
-const NEW_USER: User = { name: '', id: '', grants: [], mayCreateBuckets: true, roles: [] };
+const NEW_USER: User = {
+  name: '',
+  id: '',
+  grants: [],
+  mayCreateBuckets: true,
+  roles: [],
+  policies: [],
+  groups: [],
+  isDisabled: false,
+  managedBy: null,
+};
 
 function listUsers(cursor: string | undefined): Promise<UserListJson> {
   const after = cursor === undefined ? '' : `&cursor=${encodeURIComponent(cursor)}`;
@@ -62,6 +73,11 @@ export function Users(): JSX.Element {
       })
       .catch(showErrorToast);
   };
+  const switchKey = (id: string, isDisabled: boolean): void => {
+    sendJson('PATCH', `${KEYS_PATH}/${encodeURIComponent(id)}`, { isDisabled })
+      .then(keys.reload)
+      .catch(showErrorToast);
+  };
   return (
     <section aria-labelledby="users">
       <div class="toolbar">
@@ -94,13 +110,23 @@ export function Users(): JSX.Element {
               </button>
             </header>
             <ul>
-              {getUserKeys(user.name).map(({ accessKey, created, lastUsed }) => (
+              {getUserKeys(user.name).map(({ accessKey, created, lastUsed, isDisabled, policy }) => (
                 <li key={accessKey}>
                   <code>{accessKey}</code>
                   <small>
                     Created {formatDate(created)},{' '}
                     {lastUsed === null ? 'never used' : `last used ${formatDate(lastUsed)}`}
+                    {policy !== null && ', limited by an inline policy'}
+                    {isDisabled && ', disabled'}
                   </small>
+                  <button
+                    type="button"
+                    class="plain"
+                    aria-label={`${isDisabled ? 'Enable' : 'Disable'} access key ${accessKey}`}
+                    onClick={() => switchKey(accessKey, !isDisabled)}
+                  >
+                    {isDisabled ? 'Enable' : 'Disable'}
+                  </button>
                   <button
                     type="button"
                     class="plain danger"
@@ -127,6 +153,8 @@ export function Users(): JSX.Element {
           </button>
         )}
       </div>
+      <Groups />
+      <Policies />
       {editedUser !== null && (
         <UserForm
           user={editedUser}
@@ -146,11 +174,14 @@ export function Users(): JSX.Element {
   );
 }
 
-function summarizePermissions({ roles, grants, mayCreateBuckets }: User): string {
+function summarizePermissions({ roles, grants, mayCreateBuckets, policies, groups, isDisabled }: User): string {
+  if (isDisabled) return 'Disabled';
   if (roles.includes('own')) return 'Admin';
   const labels = [
     ...(mayCreateBuckets ? ['can create buckets'] : []),
     ...(grants.length === 0 ? [] : [formatCount(grants.length, 'grant')]),
+    ...policies.map((policy) => `policy ${policy}`),
+    ...groups.map((group) => `group ${group}`),
     ...(roles.length === 0 ? [] : ['cluster access']),
   ];
   return labels.length === 0 ? 'no permissions' : labels.join(', ');
@@ -185,6 +216,9 @@ function UserForm({
         .map(({ resource, rights }) => ({ resource: toResource(resource), rights })),
       mayCreateBuckets: fields.has('buckets'),
       roles: Object.keys(ROLES).filter((role) => fields.has(role)),
+      policies: getFormList(fields, 'policies'),
+      groups: getFormList(fields, 'groups'),
+      isDisabled: fields.has('disabled'),
       ...(isNew && { mode: 'create' }),
     });
     onClose();
@@ -219,6 +253,14 @@ function UserForm({
             <input type="checkbox" name={role} defaultChecked={user.roles.includes(role)} /> {text}
           </label>
         ))}
+        {!isNew && (
+          <label class="check">
+            <input type="checkbox" name="disabled" defaultChecked={user.isDisabled} /> Disabled: reject all access keys
+            and sessions
+          </label>
+        )}
+        <Field label="Policies" name="policies" defaultValue={user.policies.join(', ')} hint="Comma-separated." />
+        <Field label="Groups" name="groups" defaultValue={user.groups.join(', ')} hint="Comma-separated." />
         {grants.map((grant, i) => (
           <fieldset key={i}>
             <legend>Bucket access grant</legend>

@@ -27,6 +27,7 @@ import { StsRoutes } from './sts/sts-routes.ts';
 import { addConfigRoutes, type ConfigRoutesDeps } from './v1/config-routes.ts';
 import { addDeclarationRoutes, type DeclarationRoutesDeps } from './v1/declaration-routes.ts';
 import { addKmsRoutes, type KmsRoutesDeps } from './v1/kms-routes.ts';
+import { addPolicyRoutes } from './v1/policy-routes.ts';
 import { addReplicationRoutes } from './v1/replication-routes.ts';
 import { addWebhookRoutes } from './v1/webhook-routes.ts';
 import { addUserRoutes, type UserRoutesDeps } from './v1/user-routes.ts';
@@ -59,6 +60,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   const sts = new StsRoutes({ ...deps, admission, sts: () => deps.sts?.() ?? null });
   const app = createExpressApp(deps.requestIds);
   addUserRoutes(app.router, deps);
+  addPolicyRoutes(app.router, deps);
   addKmsRoutes(app.router, deps);
   addConfigRoutes(app.router, deps);
   addDeclarationRoutes(app.router, deps);

@@ -95,6 +95,12 @@ const SCHEMAS = {
   Listing: api.listPageSchema,
   User: api.userSchema,
   UserList: api.userListSchema,
+  Policy: api.policySchema,
+  PolicyList: api.policyListSchema,
+  Group: api.groupSchema,
+  GroupDetails: api.groupDetailsSchema,
+  GroupList: api.groupListSchema,
+  Key: api.keySchema,
   KeyList: api.keyListSchema,
   NewKey: api.newKeySchema,
   KmsKey: api.kmsKeySchema,
@@ -512,7 +518,84 @@ const REPLICATION_PATHS: Paths = {
   },
 };
 
+const POLICY_NAME = pathParameter('The policy name.');
+const GROUP_NAME = pathParameter('The group name.');
+
+const POLICY_PATHS: Paths = {
+  '/v1/policies': {
+    get: {
+      summary: 'List identity policies',
+      parameters: queryParameters(requests.pageQuery),
+      responses: { 200: jsonResponse('The built-in and stored policies, in name order.', 'PolicyList') },
+    },
+  },
+  '/v1/policies/{name}': {
+    get: {
+      summary: 'Get an identity policy',
+      parameters: [POLICY_NAME],
+      responses: { 200: jsonResponse('The policy.', 'Policy'), 404: problemResponse('The policy does not exist.') },
+    },
+    put: {
+      summary: 'Create or replace an identity policy',
+      parameters: [POLICY_NAME],
+      requestBody: jsonBody(requests.putPolicyBody),
+      responses: {
+        200: jsonResponse('The stored policy.', 'Policy'),
+        409: problemResponse('The policy already exists, or there are too many.'),
+      },
+    },
+    delete: {
+      summary: 'Delete an identity policy',
+      parameters: [POLICY_NAME, ...queryParameters(requests.dryRunQuery)],
+      responses: {
+        204: response('Deleted, or it did not exist.'),
+        400: problemResponse('A built-in policy cannot be deleted.'),
+        409: problemResponse('The policy is attached to a user or group.'),
+      },
+    },
+  },
+  '/v1/groups': {
+    get: {
+      summary: 'List groups',
+      parameters: queryParameters(requests.pageQuery),
+      responses: { 200: jsonResponse('The groups, in name order.', 'GroupList') },
+    },
+  },
+  '/v1/groups/{name}': {
+    get: {
+      summary: 'Get a group and its members',
+      parameters: [GROUP_NAME],
+      responses: { 200: jsonResponse('The group.', 'GroupDetails'), 404: problemResponse('The group does not exist.') },
+    },
+    put: {
+      summary: 'Create a group or replace the given properties',
+      parameters: [GROUP_NAME],
+      requestBody: jsonBody(requests.putGroupBody, false),
+      responses: {
+        200: jsonResponse('The stored group.', 'Group'),
+        404: problemResponse('A policy does not exist.'),
+        409: problemResponse('The group already exists, or there are too many.'),
+      },
+    },
+    patch: {
+      summary: 'Attach or detach policies, or enable or disable a group',
+      parameters: [GROUP_NAME],
+      requestBody: jsonBody(requests.patchGroupBody),
+      responses: {
+        200: jsonResponse('The stored group.', 'Group'),
+        404: problemResponse('The group or a policy does not exist.'),
+      },
+    },
+    delete: {
+      summary: 'Delete a group',
+      parameters: [GROUP_NAME, ...queryParameters(requests.dryRunQuery)],
+      responses: { 204: response('Deleted, or it did not exist.'), 409: problemResponse('The group has members.') },
+    },
+  },
+};
+
 const USER_AND_BUCKET_PATHS: Paths = {
+  ...POLICY_PATHS,
   '/v1/users': {
     get: {
       summary: 'List users',
@@ -530,7 +613,20 @@ const USER_AND_BUCKET_PATHS: Paths = {
       summary: 'Create a user or replace its permissions',
       parameters: [USER_NAME],
       requestBody: jsonBody(requests.putUserBody),
-      responses: { 200: jsonResponse('The stored user.', 'User'), 409: problemResponse('The user already exists.') },
+      responses: {
+        200: jsonResponse('The stored user.', 'User'),
+        404: problemResponse('A policy or group does not exist.'),
+        409: problemResponse('The user already exists.'),
+      },
+    },
+    patch: {
+      summary: 'Attach or detach policies, join or leave groups, or enable or disable a user',
+      parameters: [USER_NAME],
+      requestBody: jsonBody(requests.patchUserBody),
+      responses: {
+        200: jsonResponse('The stored user.', 'User'),
+        404: problemResponse('The user, a policy or a group does not exist.'),
+      },
     },
     delete: {
       summary: 'Delete a user and its access keys',
@@ -563,6 +659,12 @@ const USER_AND_BUCKET_PATHS: Paths = {
     },
   },
   '/v1/keys/{name}': {
+    patch: {
+      summary: 'Change the inline policy, status, expiry, name or description of an access key',
+      parameters: [pathParameter('The access key ID.')],
+      requestBody: jsonBody(requests.patchKeyBody),
+      responses: { 200: jsonResponse('The key.', 'Key'), 404: problemResponse('The access key does not exist.') },
+    },
     delete: {
       summary: 'Delete an access key (effective on all nodes within seconds)',
       parameters: [pathParameter('The access key ID.')],

@@ -11,6 +11,7 @@ import { USER_PERMISSIONS } from '../model/access/actions.ts';
 import { ROLES } from '../model/access/principal.ts';
 import { WEBHOOK_FIELDS } from '../common/domain/webhook.ts';
 import { TARGET_FIELDS } from '../model/config-backup/exported-config.ts';
+import { RECORD_NAME } from '../model/identity/named-records.ts';
 import { isBucketName } from '../model/buckets/bucket.ts';
 import { parseQueryText } from './v1/objects/object-name.ts';
 
@@ -52,24 +53,62 @@ const grant = z.object({
   rights: subsetOf(USER_PERMISSIONS, 1),
 });
 
+const recordNames = z.array(z.string().regex(RECORD_NAME, 'Expected the name of a policy or group')).max(100);
+const createMode = z.literal('create').optional().describe('Fail if the name is taken.');
+const policyText = z.string('Expected the policy as a string of JSON');
+const expiry = z.string().transform(Date.parse).pipe(z.number('Expected a timestamp such as 2027-01-31T00:00:00Z'));
+
+export const putPolicyBody = z.strictObject({ document: policyText, mode: createMode });
+
+export const putGroupBody = z
+  .strictObject({ policies: recordNames.exactOptional(), isDisabled: z.boolean().exactOptional(), mode: createMode })
+  .prefault({});
+
+export const patchGroupBody = z.strictObject({
+  attach: recordNames.optional().describe('Policies to attach.'),
+  detach: recordNames.optional().describe('Policies to detach.'),
+  isDisabled: z.boolean().optional(),
+});
+
+export const patchUserBody = patchGroupBody.extend({
+  join: recordNames.optional().describe('Groups to join.'),
+  leave: recordNames.optional().describe('Groups to leave.'),
+});
+
+/** An omitted property keeps its value, and null removes it. */
+export const patchKeyBody = z.strictObject({
+  policy: policyText.nullish(),
+  isDisabled: z.boolean().optional(),
+  name: z.string().nullish(),
+  description: z.string().nullish(),
+  expires: expiry.nullish(),
+});
+
+export const dryRunQuery = z.object({
+  dryRun: z.enum(['true', 'false']).optional().describe('Only check that the request would succeed.'),
+});
+
 export const putUserBody = z
   .object({
     grants: z.array(grant).max(MAX_GRANTS).default([]),
     mayCreateBuckets: z.boolean().default(false),
     roles: subsetOf(ROLES).prefault([]),
+    policies: recordNames.optional().describe('If omitted, the attached policies stay.'),
+    groups: recordNames.optional().describe('If omitted, the memberships stay.'),
+    isDisabled: z.boolean().optional().describe('If omitted, the status stays.'),
     mode: z.literal('create').optional().catch(undefined).describe('Fail if the user already exists.'),
   })
   .prefault({});
 
+// Strict, because a misspelled `policy` would create an unrestricted key.
 export const createKeyBody = z
-  .object({
+  .strictObject({
     accessKey: z.string().optional().describe('Imports an existing key. If omitted, a random key is generated.'),
     secretKey: z.string().optional(),
-    expires: z
-      .string()
-      .transform(Date.parse)
-      .pipe(z.number('Expected a timestamp such as 2027-01-31T00:00:00Z'))
-      .optional(),
+    expires: expiry.optional(),
+    policy: policyText.optional().describe("An inline policy, which limits the key to part of its user's permissions."),
+    name: z.string().optional(),
+    description: z.string().optional(),
   })
   .refine(
     ({ accessKey, secretKey }) => (accessKey === undefined) === (secretKey === undefined),

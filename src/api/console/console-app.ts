@@ -14,6 +14,8 @@ import type { SessionJson } from '../../common/domain/api-types.ts';
 import type { Documents } from '../../model/documents/documents.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { encodeKeyPath } from '../../common/domain/url-path.ts';
+import { listRoles } from '../../model/access/principal.ts';
+import { mayCreateSomeBucket } from '../../model/access/visibility.ts';
 import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -106,7 +108,11 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     attachUser(req, key);
     // In the public API, the operator role is named "run", and `isOpen` means that authentication is disabled.
     const mayRun = (await access.checkRole(req, 'run', requestId)).kind === 'allowed';
-    const user = key && { name: key.user.name, roles: key.user.roles, mayCreateBuckets: key.user.mayCreateBuckets };
+    const user = key && {
+      name: key.user.name,
+      roles: listRoles(key.user),
+      mayCreateBuckets: mayCreateSomeBucket(key.user),
+    };
     const session: SessionJson = { isOpen: access.isAuthDisabled, user, mayRun };
     sendText(res, 200, 'application/json', JSON.stringify(session), requestId, headers);
   };

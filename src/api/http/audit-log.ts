@@ -60,6 +60,8 @@ const TEXT_FIELDS = [
   'sourceKey',
   'sourceVersionId',
   'targetUser',
+  'targetGroup',
+  'targetPolicy',
   'targetAccessKeyId',
   'expiration',
   'targetGroup',

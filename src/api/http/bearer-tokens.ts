@@ -96,13 +96,16 @@ export function parseAuthorizationToken({ headers: { authorization } }: Incoming
   return password === undefined ? null : { token: password, name, isBasicAuth: true };
 }
 
+/** Shared, so that they are expanded to statements only once. */
+const TOKEN_GRANTS = [{ resource: '', rights: USER_PERMISSIONS }];
+
 /** Returns the user for a token name. `rights` (permissions) and "see" (the viewer role) are public API names. */
 export function createTokenUser(name: string): User {
   if (name === ADMIN_TOKEN_NAME) return createAdminUser(name);
   return {
     kind: 'user',
     name,
-    grants: [{ resource: '', rights: USER_PERMISSIONS }],
+    grants: TOKEN_GRANTS,
     mayCreateBuckets: true,
     roles: ['see'],
   };

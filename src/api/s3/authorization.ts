@@ -6,6 +6,7 @@ import { isPrivateAcl, type Acl } from '../../model/access/acl.ts';
 import { toVersionedAction, type Action } from '../../model/access/actions.ts';
 import type { ConditionValues } from '../../model/access/condition-keys.ts';
 import type { Authorization } from '../../model/access/decision.ts';
+import { hasIdentityPolicies } from '../../model/access/principal.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import type { ObjectProtection, ObjectVersion, Tags } from '../../model/records/object-version.ts';
@@ -48,7 +49,8 @@ export async function authorizeOperation(
 ): Promise<Authorization> {
   const key = request.key === '' ? null : request.key;
   const versionId = request.query.get('versionId') ?? null;
-  const options = bucket.access.policy === null ? {} : await resolveConditionOptions(request, operation);
+  const hasConditions = bucket.access.policy !== null || hasIdentityPolicies(request.principal);
+  const options = hasConditions ? await resolveConditionOptions(request, operation) : {};
   const authorize = (requiredAction: Action): Promise<Authorization> =>
     request.authorize(
       versionId === null ? requiredAction : toVersionedAction(requiredAction),

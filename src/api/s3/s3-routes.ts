@@ -99,7 +99,7 @@ export class S3Routes {
     if (handler.scope === 'service') {
       applyCorsHeaders(rawRequest, null);
       const request = rawRequest.restrictTo(operation, encodedQuery);
-      await authorizeServiceAction(request, handler.action);
+      authorizeServiceAction(request, handler.action);
       return await handler.handle(request);
     }
     const { buckets } = service.store;
@@ -119,11 +119,11 @@ export class S3Routes {
   }
 }
 
-async function authorizeServiceAction(
-  { exchange, store, principal, conditionValues }: S3Request,
+function authorizeServiceAction(
+  { exchange, store, principal, conditionValues, bucket }: S3Request,
   action: Action,
-): Promise<void> {
-  const authz = await store.authorizer.authorize({ principal, action, conditionValues }, null, null);
+): void {
+  const authz = store.authorizer.authorizeService({ principal, action, conditionValues }, bucket || null);
   exchange.audit?.recordDecision(authz !== null, action);
   if (authz === null) throw accessDenied();
 }

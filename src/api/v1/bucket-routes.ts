@@ -15,7 +15,16 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { getRequiredPermission, type Action } from '../../model/access/actions.ts';
-import { ANONYMOUS, createAdminUser, getPrincipalName, isAdmin, ROOT_USER } from '../../model/access/principal.ts';
+import type { ConditionValues } from '../../model/access/condition-keys.ts';
+import {
+  ANONYMOUS,
+  createAdminUser,
+  getPrincipalName,
+  hasIdentityPolicies,
+  isAdmin,
+  ROOT_USER,
+} from '../../model/access/principal.ts';
+import { listNamedFolders } from '../../model/access/visibility.ts';
 import type { Bucket, Usage } from '../../model/buckets/bucket.ts';
 import type { UsageLookup } from '../../model/buckets/usage.ts';
 import type { Identities } from '../../model/identity/identities.ts';
@@ -52,6 +61,8 @@ interface BucketRequest extends JsonRequest<unknown> {
 const MAX_BODIES_IN_FLIGHT = 64;
 /** Includes queued listings. */
 const MAX_LISTINGS_IN_FLIGHT = 256;
+/** Per bucket. Each costs a policy evaluation. */
+const MAX_CHECKED_FOLDERS = 50;
 /** The actions for which the console has controls. */
 const OBJECT_ACTIONS: readonly Action[] = ['s3:PutObject', 's3:PutObjectTagging', 's3:DeleteObject'];
 const BUCKET_ACTIONS: readonly Action[] = [
@@ -137,6 +148,8 @@ async function listBuckets(
   listingSlots: FairShares,
   responseMemory: ResponseMemory,
 ): Promise<BucketListJson | undefined> {
+  if (store.authorizer.authorizeService({ ...caller, action: 's3:ListAllMyBuckets' }, null) === null)
+    throw new DhtError('DHT_ERR_FORBIDDEN', 'Access denied: a policy denies s3:ListAllMyBuckets.');
   // Read on first use, so that a queued listing does not hold the usage of every bucket.
   let allUsage: Promise<UsageLookup> | undefined;
   const findUsage = async (bucket: Bucket): Promise<Usage | null> =>
@@ -151,7 +164,7 @@ async function listBuckets(
     used: toUsageJson(await findUsage(bucket)),
   });
   const buckets = await withSlot(listingSlots, caller, 'bucket listings', () =>
-    store.buckets.listFor(caller.principal, summarize, () => !res.closed),
+    store.buckets.listFor(caller.principal, summarize, () => !res.closed, { conditionValues: caller.conditionValues }),
   );
   // Recheck access, because the listing may have been queued for minutes.
   if (!(await recheckRequestAccess(req)))
@@ -174,14 +187,15 @@ function mayReadUsage({ authorizer }: ObjectModel, caller: Caller, bucket: Bucke
 /** Returns `['']` if the caller is not restricted to particular prefixes. */
 function findListablePrefixes(store: ObjectModel, caller: Caller, bucket: Bucket): readonly string[] {
   const { principal } = caller;
-  const root = `${bucket.name}/`;
-  const mayListAll = store.authorizer.filterAllowed(caller, bucket, null, ['s3:ListBucket']).length > 0;
-  const grants = principal.kind === 'user' && !mayListAll ? principal.grants : [];
-  // `rights` is the stored field name for a grant's permissions.
-  const prefixes = grants
-    .filter(({ rights }) => rights.includes('list') || rights.includes('backup'))
-    .filter(({ resource }) => resource.startsWith(root) && resource.endsWith('/'))
-    .map(({ resource }) => resource.slice(root.length));
+  const mayList = (prefix: string): boolean => {
+    const values: Readonly<Record<string, string[]>> = { 's3:prefix': [prefix], 's3:delimiter': ['/'] };
+    const conditionValues: ConditionValues = (key) => values[key] ?? caller.conditionValues(key);
+    return store.authorizer.filterAllowed({ principal, conditionValues }, bucket, null, ['s3:ListBucket']).length > 0;
+  };
+  if (principal.kind !== 'user' || mayList('')) return [''];
+  const folders = listNamedFolders(principal, bucket.name, caller.conditionValues);
+  // A folder from a grant needs no check unless a policy can deny it.
+  const prefixes = hasIdentityPolicies(principal) ? folders.slice(0, MAX_CHECKED_FOLDERS).filter(mayList) : folders;
   return prefixes.length === 0 ? [''] : prefixes;
 }
 

@@ -1,4 +1,5 @@
 /** Routes for users and access keys. All require the admin role, which the public API calls "own". */
+import type { IncomingMessage } from 'node:http';
 import type { Router } from 'express';
 import type { z } from 'zod';
 import type { KeyJson, KeyListJson, NewKeyJson, UserJson, UserListJson } from '../../common/domain/api-types.ts';
@@ -11,7 +12,15 @@ import { getAudit } from '../http/audit-log.ts';
 import { jsonMiddleware, validate, validateQuery, type JsonRequest } from '../http/json-requests.ts';
 import { requireRole } from '../http/express-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
-import { anyObject, createKeyBody, keysQuery, pageQuery, putUserBody } from '../request-schemas.ts';
+import {
+  anyObject,
+  createKeyBody,
+  keysQuery,
+  pageQuery,
+  patchKeyBody,
+  patchUserBody,
+  putUserBody,
+} from '../request-schemas.ts';
 
 export interface UserRoutesDeps {
   /** Returns null while the node is starting. */
@@ -28,9 +37,11 @@ export function addUserRoutes(router: Router, deps: UserRoutesDeps): void {
   router.get('/v1/users', adminOnly, json({ schema: anyObject }, listUsers));
   router.get('/v1/users/:name', adminOnly, json({ schema: anyObject }, getUser));
   router.put('/v1/users/:name', adminOnly, json({ schema: putUserBody }, putUser));
+  router.patch('/v1/users/:name', adminOnly, json({ schema: patchUserBody }, patchUser));
   router.delete('/v1/users/:name', adminOnly, deleteUser);
   router.get('/v1/keys', adminOnly, json({ schema: anyObject }, listKeys));
   router.post('/v1/users/:name/keys', adminOnly, json({ schema: createKeyBody }, createKey));
+  router.patch('/v1/keys/:name', adminOnly, json({ schema: patchKeyBody }, patchKey));
   router.delete('/v1/keys/:name', adminOnly, deleteKey);
 }
 
@@ -40,7 +51,9 @@ export function addUserRoutes(router: Router, deps: UserRoutesDeps): void {
  * @throws DhtError DHT_ERR_REQUEST_INVALID
  */
 export function parseUser(name: string, definition: unknown): User {
-  const { grants, mayCreateBuckets, roles } = validate(putUserBody, definition);
+  const { grants, mayCreateBuckets, roles, policies, groups, isDisabled } = validate(putUserBody, definition);
+  if ((policies ?? groups ?? isDisabled) !== undefined)
+    throw new DhtError('DHT_ERR_REQUEST_INVALID', 'policies, groups and isDisabled need a declaration or the API.');
   return { kind: 'user', name, grants, mayCreateBuckets, roles };
 }
 
@@ -58,9 +71,39 @@ async function getUser(identities: Identities, { name }: JsonRequest<unknown>): 
 
 async function putUser(
   identities: Identities,
-  { name, body: { mode, ...permissions } }: JsonRequest<z.infer<typeof putUserBody>>,
+  { req, name, body: { mode, ...permissions } }: JsonRequest<z.infer<typeof putUserBody>>,
 ): Promise<UserJson> {
+  const { policies, groups, isDisabled } = permissions;
+  auditChange(req, { policies, groups, isDisabled });
   return toUserJson(await identities.saveUser({ name, ...permissions }, mode ?? 'any'));
+}
+
+async function patchUser(
+  identities: Identities,
+  { req, name, body }: JsonRequest<z.infer<typeof patchUserBody>>,
+): Promise<UserJson> {
+  auditChange(req, body);
+  return toUserJson(await identities.updateUser(name, body));
+}
+
+async function patchKey(
+  identities: Identities,
+  { req, name, body: { expires, ...attributes } }: JsonRequest<z.infer<typeof patchKeyBody>>,
+): Promise<KeyJson> {
+  const { policy, isDisabled } = attributes;
+  auditChange(req, { policy: policy && 'inline', isDisabled, expires });
+  return toKeyJson(await identities.updateKey(name, { ...attributes, expiresMs: expires }));
+}
+
+/** Records the fields that a request sets, such as "attach=a,b isDisabled=true". */
+export function auditChange(
+  req: IncomingMessage,
+  fields: Readonly<Record<string, readonly string[] | string | number | boolean | null | undefined>>,
+): void {
+  const parts = Object.entries(fields).flatMap(([name, value]) =>
+    value === undefined ? [] : `${name}=${String(value)}`,
+  );
+  if (parts.length > 0) getAudit(req)?.set({ change: parts.join(' ') });
 }
 
 async function listKeys(identities: Identities, { req }: JsonRequest<unknown>): Promise<KeyListJson> {
@@ -72,20 +115,37 @@ async function listKeys(identities: Identities, { req }: JsonRequest<unknown>): 
 
 async function createKey(
   identities: Identities,
-  { req, name, body: { accessKey, secretKey = '', expires } }: JsonRequest<z.infer<typeof createKeyBody>>,
+  {
+    req,
+    name,
+    body: { accessKey, secretKey = '', expires, ...attributes },
+  }: JsonRequest<z.infer<typeof createKeyBody>>,
 ): Promise<NewKeyJson> {
   const credential = accessKey === undefined ? null : { id: accessKey, secret: secretKey };
-  const { id, secret } = await identities.createKey(name, { credential, expiresMs: expires ?? null });
+  const { id, secret } = await identities.createKey(name, { ...attributes, credential, expiresMs: expires ?? null });
+  auditChange(req, { policy: attributes.policy && 'inline' });
   getAudit(req)?.set({ targetAccessKeyId: id });
   return { user: name, accessKey: id, secretKey: secret };
 }
 
-function toUserJson({ name, id = name, grants, mayCreateBuckets, roles }: UserRecord): UserJson {
-  return { name, id, grants, mayCreateBuckets, roles };
+function toUserJson(user: UserRecord): UserJson {
+  const { name, id = name, grants, mayCreateBuckets, roles, policies, groups, isDisabled, managedBy = null } = user;
+  return { name, id, grants, mayCreateBuckets, roles, policies, groups, isDisabled, managedBy };
 }
 
-function toKeyJson({ id, user, createdMs, expiresMs, lastUsedMs }: KeyView): KeyJson {
+function toKeyJson({ id, user, createdMs, expiresMs, lastUsedMs, ...attributes }: KeyView): KeyJson {
+  const { isDisabled = false, name = null, description = null, policy = null } = attributes;
   const format = (ms: number | null): string | null => (ms === null ? null : new Date(ms).toISOString());
   const created = new Date(createdMs).toISOString();
-  return { accessKey: id, user, created, expires: format(expiresMs), lastUsed: format(lastUsedMs) };
+  return {
+    accessKey: id,
+    user,
+    created,
+    expires: format(expiresMs),
+    lastUsed: format(lastUsedMs),
+    isDisabled,
+    name,
+    description,
+    policy,
+  };
 }

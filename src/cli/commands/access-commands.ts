@@ -14,6 +14,7 @@ import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-
 import { NodeClient } from './node-client.ts';
 import { collectValues } from './option-parsers.ts';
 import { printNotice, printResult } from './output.ts';
+import { readPolicyFile, registerSwitches, send } from './policy-commands.ts';
 
 const PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'];
 /** Maps role names to the values that the API uses. The CLI also accepts the API values, as deprecated aliases. */
@@ -27,6 +28,9 @@ const MAX_KEY_FILE_BYTES = 4096;
 interface NewKeyFlags {
   readonly expires?: string;
   readonly keyFile?: string;
+  readonly policyFile?: string;
+  readonly name?: string;
+  readonly description?: string;
 }
 
 const toUserPath = (name: string): string => `/v1/users/${encodeURIComponent(name)}`;
@@ -44,14 +48,18 @@ export function registerUserCommands(program: Command, context: CommandContext):
       collectValues,
     )
     .action(list);
-  user.command('list').description('list users with their roles and grants').action(list);
+  user.command('list').description('list users with their roles, grants, policies and groups').action(list);
   user
     .command('add <name>')
     .description('create a user and its first access key')
-    .action(async (name: string) => {
+    .option('--policy <name>', 'attach a policy; repeatable', collectValues)
+    .option('--group <name>', 'join a group; repeatable', collectValues)
+    .action(async (name: string, { policy, group }: { policy?: string[]; group?: string[] }) => {
       const flags = user.opts<{ createBuckets?: boolean; role?: readonly string[] }>();
       await new NodeClient(context).callGateway('PUT', toUserPath(name), {
         mode: 'create',
+        policies: policy,
+        groups: group,
         mayCreateBuckets: flags.createBuckets ?? false,
         roles: (flags.role ?? []).map((role) => API_ROLES.get(role) ?? role),
       });
@@ -67,6 +75,7 @@ export function registerUserCommands(program: Command, context: CommandContext):
     .command('revoke <name> <resource>')
     .description('remove the grant on BUCKET, BUCKET/PREFIX or "*"')
     .action((name: string, target: string) => replaceGrant(new NodeClient(context), name, target, null));
+  registerSwitches(user, context, 'users', 'a user, with all of its access keys and sessions');
   user
     .command('remove <name>')
     .description('delete a user and its access keys')
@@ -87,7 +96,21 @@ export function registerKeyCommands(program: Command, context: CommandContext): 
   key
     .command('add <user>')
     .description('create or import an access key')
-    .action((user: string) => addKey(context, user, key.opts<NewKeyFlags>()));
+    .option('--policy-file <file>', "limit the key to what this policy allows, within the user's permissions")
+    .option('--name <name>', 'a label for the key')
+    .option('--description <text>', 'what the key is for')
+    .action((user: string, flags: NewKeyFlags) => addKey(context, user, { ...key.opts<NewKeyFlags>(), ...flags }));
+  key
+    .command('set-policy <access-key> <file>')
+    .description('replace the inline policy that limits an access key')
+    .action(async (accessKey: string, file: string) =>
+      send(context, 'PATCH', 'keys', accessKey, { policy: await readPolicyFile(context, file) }),
+    );
+  key
+    .command('remove-policy <access-key>')
+    .description("remove the inline policy, which gives the key all of its user's permissions")
+    .action((accessKey: string) => send(context, 'PATCH', 'keys', accessKey, { policy: null }));
+  registerSwitches(key, context, 'keys', 'an access key and its sessions');
   key
     .command('remove <access-key>')
     .description('revoke an access key; takes effect on all nodes within seconds')
@@ -99,10 +122,13 @@ export function registerKeyCommands(program: Command, context: CommandContext): 
 async function listUsers(context: CommandContext): Promise<void> {
   const pages = await new NodeClient(context).getGatewayPages(userListSchema, '/v1/users');
   const users = pages.flatMap((page) => page.users);
-  const lines = users.map(({ name, grants, mayCreateBuckets, roles }) => {
+  const lines = users.map(({ name, grants, mayCreateBuckets, roles, policies, groups, isDisabled }) => {
     const permissions = [
+      ...(isDisabled ? ['disabled'] : []),
       ...roles.map((role) => `role ${[...API_ROLES].find(([, value]) => value === role)?.[0] ?? role}`),
       ...(mayCreateBuckets ? ['can create buckets'] : []),
+      ...policies.map((policy) => `policy ${policy}`),
+      ...groups.map((group) => `group ${group}`),
       ...grants.map(({ resource, rights }) => `${resource || '*'}: ${rights.join(',')}`),
     ];
     return `${name}  ${permissions.join('; ') || 'no permissions'}`;
@@ -166,7 +192,8 @@ async function replaceGrant(
   if (permissions !== null) grants.push({ resource, rights: permissions });
   else if (grants.length === user.grants.length)
     throw new CommandFailure(EXIT.ABSENT, `user ${userName} has no grant on ${target}; see "dht user list"`);
-  await client.callGateway('PUT', toUserPath(userName), { ...user, grants });
+  const { mayCreateBuckets, roles } = user;
+  await client.callGateway('PUT', toUserPath(userName), { grants, mayCreateBuckets, roles });
 }
 
 /** Converts BUCKET, BUCKET/PREFIX or "*" to the path prefix that a grant stores. */
@@ -187,17 +214,21 @@ async function listKeys(context: CommandContext, owner: string | undefined): Pro
       ? await client.getGatewayPages(keyListSchema, '/v1/keys')
       : [await client.callGatewayJson(keyListSchema, 'GET', `/v1/keys?user=${encodeURIComponent(owner)}`)];
   const keys = pages.flatMap((page) => page.keys);
-  const lines = keys.map(({ accessKey, user, expires, lastUsed }) => {
+  const lines = keys.map(({ accessKey, user, expires, lastUsed, isDisabled, policy, name }) => {
     const usage = lastUsed === null ? 'never used' : `last used ${lastUsed}`;
-    return `${accessKey}  ${user}  ${usage}${expires === null ? '' : `, expires ${expires}`}`;
+    const notes = [usage, expires && `expires ${expires}`, policy && 'inline policy', isDisabled && 'disabled', name];
+    return `${accessKey}  ${user}  ${notes.filter(Boolean).join(', ')}`;
   });
   printResult(context, keys, lines);
 }
 
-async function addKey(context: CommandContext, user: string, { expires, keyFile }: NewKeyFlags): Promise<void> {
+async function addKey(context: CommandContext, user: string, flags: NewKeyFlags): Promise<void> {
+  const { expires, keyFile, policyFile, name, description } = flags;
+  const policy = policyFile === undefined ? undefined : await readPolicyFile(context, policyFile);
   const imported = keyFile === undefined ? null : await readKeyFile(context, keyFile);
   const path = `${toUserPath(user)}/keys`;
-  const key = await new NodeClient(context).callGatewayJson(newKeySchema, 'POST', path, { ...imported, expires });
+  const body = { ...imported, expires, policy, name, description };
+  const key = await new NodeClient(context).callGatewayJson(newKeySchema, 'POST', path, body);
   // Do not print an imported secret: it is already in use, and this output often ends up in a deployment log.
   const secretLines = imported === null ? [`secret key  ${key.secretKey}`, 'The secret is not shown again.'] : [];
   printResult(context, key, [`access key  ${key.accessKey}`, ...secretLines]);

@@ -20,6 +20,7 @@ import { registerKmsCommands } from './kms-command.ts';
 import { registerLsCommand } from './ls-command.ts';
 import { collectValues } from './option-parsers.ts';
 import { escapeControlCharacters, printResult } from './output.ts';
+import { registerGroupCommands, registerPolicyCommands } from './policy-commands.ts';
 import { registerPutCommand } from './put-command.ts';
 import { registerReplicationCommands } from './replication-commands.ts';
 import { registerWebhookCommand } from './webhook-command.ts';
@@ -126,6 +127,8 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   program.commandsGroup('Buckets, users and keys:');
   for (const register of [registerBucketCommands, registerUserCommands, registerKeyCommands, registerKmsCommands])
     register(program, context);
+  registerPolicyCommands(program, context);
+  registerGroupCommands(program, context);
   registerStsCommands(program, context);
   registerImportCommand(program, context);
   registerReplicationCommands(program, context);

@@ -28,17 +28,46 @@ export type GrantJson = InferJson<typeof grantSchema>;
 
 const nextCursor = string.nullable().describe('The cursor of the next page, or null if there is none.');
 
+const managedBy = z.literal('declaration').nullable().describe('Set if a declaration created the record.');
+
 export const userSchema = z.object({
   name: string,
   id: string.describe('The canonical user ID, by which S3 identifies owners and grantees. It is never reused.'),
   grants: z.array(grantSchema),
   mayCreateBuckets: boolean,
   roles: strings,
+  policies: strings,
+  groups: strings,
+  isDisabled: boolean,
+  managedBy,
 });
 export type UserJson = InferJson<typeof userSchema>;
 
 export const userListSchema = z.object({ users: z.array(userSchema), cursor: nextCursor });
 export type UserListJson = InferJson<typeof userListSchema>;
+
+export const policySchema = z.object({
+  name: string,
+  isBuiltIn: boolean,
+  managedBy,
+  document: string.describe('The policy as JSON text.'),
+});
+export type PolicyJson = InferJson<typeof policySchema>;
+
+export const policyListSchema = z.object({
+  policies: z.array(policySchema.omit({ document: true })),
+  cursor: nextCursor,
+});
+export type PolicyListJson = InferJson<typeof policyListSchema>;
+
+export const groupSchema = z.object({ name: string, policies: strings, isDisabled: boolean, managedBy });
+export type GroupJson = InferJson<typeof groupSchema>;
+
+export const groupDetailsSchema = groupSchema.extend({ members: strings });
+export type GroupDetailsJson = InferJson<typeof groupDetailsSchema>;
+
+export const groupListSchema = z.object({ groups: z.array(groupSchema), cursor: nextCursor });
+export type GroupListJson = InferJson<typeof groupListSchema>;
 
 export const keySchema = z.object({
   accessKey: string,
@@ -46,6 +75,10 @@ export const keySchema = z.object({
   created: timestamp,
   expires: timestamp.nullable(),
   lastUsed: timestamp.nullable(),
+  isDisabled: boolean,
+  name: string.nullable(),
+  description: string.nullable(),
+  policy: string.nullable().describe('The inline policy as JSON text. It limits the permissions of the key.'),
 });
 export type KeyJson = InferJson<typeof keySchema>;
 
@@ -139,6 +172,8 @@ export const configImportSchema = z.object({
         'keyring',
         'marker',
         'token-revocation',
+        'policy',
+        'group',
         'user',
         'access-key',
         'kms-key',
@@ -266,7 +301,7 @@ export const receiptSchema = z.object({
 export const sessionSchema = z.object({
   isOpen: boolean.describe('Whether authentication is disabled.'),
   mayRun: boolean.describe('Whether the caller may add and remove nodes.'),
-  user: userSchema.omit({ id: true, grants: true }).nullable(),
+  user: userSchema.pick({ name: true, roles: true, mayCreateBuckets: true }).nullable(),
 });
 export type SessionJson = InferJson<typeof sessionSchema>;
 

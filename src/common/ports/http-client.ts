@@ -2,7 +2,7 @@
 import type { BodyReader, BodySource } from '../domain/object-operation.ts';
 
 export interface HttpRequest {
-  readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE';
+  readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'PATCH' | 'DELETE';
   /** The path is sent verbatim, without normalization. */
   readonly url: string;
   readonly headers: Readonly<Record<string, string>>;

@@ -87,6 +87,14 @@ export function getRequiredPermission(action: Action): UserPermission {
   return ACTIONS[action];
 }
 
+/** The actions on an existing bucket or on its objects. */
+export const RESOURCE_ACTIONS = (Object.keys(ACTIONS) as Action[]).filter((action) => getResourceType(action) !== null);
+
+/** Returns the actions that the permission allows on an existing bucket and its objects. */
+export function listActions(permission: UserPermission): readonly Action[] {
+  return RESOURCE_ACTIONS.filter((action) => ACTIONS[action] === permission);
+}
+
 /** S3 actions that this server does not implement. A policy may still name them. */
 const UNIMPLEMENTED_ACTIONS =
   'CreateBucketMetadataTableConfiguration DeleteBucketMetadataTableConfiguration DeleteBucketWebsite ' +

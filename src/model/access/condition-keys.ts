@@ -25,6 +25,9 @@ const isRetentionAction = matchActions('s3:PutObject', 's3:PutObjectRetention', 
 export const EXISTING_TAG = 's3:ExistingObjectTag/';
 export const REQUEST_TAG = 's3:RequestObjectTag/';
 export const REQUEST_TAG_KEYS = 's3:RequestObjectTagKeys';
+/** Only the statements of grants use these two keys. A policy document cannot name them. */
+export const IS_VERSIONED = 'dht:IsVersioned';
+export const IS_UPLOAD_OPTION = 'dht:IsUploadOption';
 
 /**
  * The actions that each condition key applies to. A name that ends in "/" is a prefix, completed by an object tag key.

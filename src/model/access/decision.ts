@@ -7,7 +7,8 @@
  * bucket policy, and the bucket and object ACLs may each allow. Everything else is denied.
  */
 import { aclAllows, BUCKET_PERMISSIONS, OBJECT_PERMISSIONS, type Acl } from './acl.ts';
-import { getRequiredPermission, type Action, type UserPermission } from './actions.ts';
+import type { Action } from './actions.ts';
+import { expandGrants, splitResource } from './grants.ts';
 import {
   evaluatePolicy,
   isPublicPolicy,
@@ -59,7 +60,7 @@ export type AuthorizationSource = 'user' | 'bucket-owner' | 'grant' | 'policy' |
 export interface AccessRequest {
   readonly principal: Principal;
   readonly action: Action;
-  /** Null for a service-level action, or for a /v1 object name outside any bucket. */
+  /** Null for ListBuckets, or for a /v1 object name outside any bucket. */
   readonly bucket: string | null;
   /** Null for a bucket-level action. */
   readonly key: string | null;
@@ -138,8 +139,6 @@ const NEEDS_OBJECT: Decision = { kind: 'needs-object' };
 /** Always allowed for the bucket owner, so that a policy that denies everything can be removed. */
 const POLICY_ACTIONS: readonly Action[] = ['s3:GetBucketPolicy', 's3:PutBucketPolicy', 's3:DeleteBucketPolicy'];
 
-const LIST_ACTIONS: readonly Action[] = ['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads'];
-
 /** Actions that the bucket ACL's WRITE permission also allows when they are part of an upload. */
 const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectAcl', 's3:PutObjectTagging'];
 
@@ -167,15 +166,11 @@ function evaluateUser({ policy, sessionPolicies }: User, request: AccessRequest)
   return result !== 'deny' && limits.includes('unknown') ? 'unknown' : result;
 }
 
-/**
- * A /v1 name outside any bucket is evaluated as if its first segment were a bucket. A name without such a segment is in
- * the bucket "", so that the ARN of a bucket never matches it.
- */
+/** A /v1 name outside any bucket is evaluated as if its first segment were a bucket. */
 function toIdentityRequest(request: AccessRequest): PolicyRequest {
   const { action, bucket, key } = request;
   if (bucket !== null || key === null) return toPolicyRequest(request, bucket ?? '*');
-  const at = key.indexOf('/');
-  const [first, rest] = at > 0 ? [key.slice(0, at), key.slice(at + 1)] : ['', key];
+  const [first, rest] = splitResource(key);
   if (action !== 's3:ListBucket') return { ...toPolicyRequest(request, first), key: rest };
   const conditionValues: ConditionValues = (name) => (name === 's3:prefix' ? [rest] : request.conditionValues(name));
   return { ...toPolicyRequest(request, first), key: null, conditionValues };
@@ -184,7 +179,19 @@ function toIdentityRequest(request: AccessRequest): PolicyRequest {
 function toPolicyRequest(request: AccessRequest, bucket: string): PolicyRequest {
   const { principal, action, key, conditionValues, isProvisional = false, sharedBudget, mode } = request;
   const primaryAction = mode !== undefined && action.startsWith('s3:PutObject') ? 's3:PutObject' : action;
-  return { principal, action, primaryAction, bucket, key, conditionValues, isProvisional, sharedBudget };
+  const [isVersioned, isUploadOption] = [request.settings?.isVersioned === true, mode === 'upload-option'];
+  return {
+    principal,
+    action,
+    primaryAction,
+    bucket,
+    key,
+    conditionValues,
+    isVersioned,
+    isUploadOption,
+    isProvisional,
+    sharedBudget,
+  };
 }
 
 /** @param isGranted - Whether the user's own policies allow the request. */
@@ -252,28 +259,9 @@ function mayWriteWithoutGrant(request: AccessRequest, settings: BucketAccess): b
   return decideByAcl(upload, settings).kind === 'granted';
 }
 
-/**
- * A grant covers every key under its prefix, and listings within that prefix. `rights` is the stored name for
- * permissions.
- */
+/** Grants only allow, so they are evaluated only once nothing else has decided. */
 function hasGrant(request: AccessRequest): boolean {
-  const { principal, action, bucket, key, conditionValues } = request;
+  const { principal } = request;
   if (principal.kind !== 'user') return false;
-  const keyOrPrefix = key ?? (LIST_ACTIONS.includes(action) ? (conditionValues('s3:prefix')?.[0] ?? '') : '');
-  const resource = bucket === null ? keyOrPrefix : `${bucket}/${keyOrPrefix}`;
-  const covers = (permission: UserPermission): boolean =>
-    permission === 'backup' ? isBackupAction(request) : permission === getRequiredPermission(action);
-  return principal.grants.some((grant) => resource.startsWith(grant.resource) && grant.rights.some(covers));
-}
-
-/**
- * Whether the `backup` permission allows the action, that is, whether the action leaves every existing version intact.
- * Writes and deletes qualify only in a versioned bucket. Retagging is excluded because it could make a lifecycle rule
- * expire the version.
- */
-function isBackupAction({ action, settings, mode }: AccessRequest): boolean {
-  if (action === 's3:PutObject' || action === 's3:DeleteObject') return settings?.isVersioned === true;
-  if (action === 's3:PutObjectTagging') return mode === 'upload-option';
-  if (action === 's3:AbortMultipartUpload' || action === 's3:ListMultipartUploadParts') return true;
-  return getRequiredPermission(action) === 'list' || getRequiredPermission(action) === 'read';
+  return evaluatePolicy(expandGrants(principal.grants), toIdentityRequest(request)) === 'allow';
 }

@@ -71,6 +71,13 @@ export function parseCondition(
   return { operator, isNegated, isIfExists: ifExists !== undefined, setOperator, key, values, patterns, matchesAny };
 }
 
+/** Returns a StringLike condition on patterns that are already parsed. */
+export function createLikeCondition(key: string, patterns: readonly Pattern[]): Condition {
+  const operator = 'StringLike';
+  const matchesAny = createStringMatcher(operator, patterns);
+  return { operator, isNegated: false, isIfExists: false, setOperator: null, key, values: [], patterns, matchesAny };
+}
+
 /** @param actual - The request's values for the condition key. */
 export function isConditionMet(condition: Condition, actual: readonly string[], context: MatchContext): boolean {
   const { operator, isNegated, isIfExists, setOperator, matchesAny } = condition;

@@ -3,7 +3,7 @@
  * policy protects less than its author expects.
  * Source: [IAM] "IAM JSON policy element reference".
  */
-import { KNOWN_ACTIONS, getResourceType } from './actions.ts';
+import { KNOWN_ACTIONS, getResourceType, type Action } from './actions.ts';
 import { appliesTo, canonicalizeConditionKey, REQUEST_TAG_KEYS } from './condition-keys.ts';
 import { parseCondition, type Condition } from './policy-condition.ts';
 import { canExtend, matchesWildcard, parsePattern, listVariables, type Pattern } from './wildcard.ts';
@@ -14,8 +14,8 @@ export interface Statement {
   readonly isDeny: boolean;
   /** Canonical user IDs, or "*" for every client. A Deny also matches user names. */
   readonly principals: readonly string[];
-  /** In lower case. */
-  readonly actions: readonly Pattern[];
+  /** Patterns in lower case, or the exact actions of a grant. */
+  readonly actions: readonly Pattern[] | ReadonlySet<Action>;
   readonly isNotAction: boolean;
   readonly resources: readonly Pattern[];
   readonly isNotResource: boolean;

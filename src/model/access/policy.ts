@@ -3,7 +3,13 @@
  * Source: [IAM] "Policy evaluation logic"; [S3] "Blocking public access to your Amazon S3 storage".
  */
 import type { Action } from './actions.ts';
-import { appliesTo, canonicalizeConditionKey, type ConditionValues } from './condition-keys.ts';
+import {
+  appliesTo,
+  canonicalizeConditionKey,
+  IS_UPLOAD_OPTION,
+  IS_VERSIONED,
+  type ConditionValues,
+} from './condition-keys.ts';
 import { ADDRESS_BITS, parseRange, type IpRange } from './ip-range.ts';
 import { isConditionMet, type Condition, type MatchContext } from './policy-condition.ts';
 import { ARN_PREFIX, type Policy, type Statement } from './policy-parser.ts';
@@ -28,6 +34,9 @@ export interface PolicyRequest {
   readonly bucket: string;
   readonly key: string | null;
   readonly conditionValues: ConditionValues;
+  readonly isVersioned?: boolean;
+  /** The action sets the ACL, tags or lock of the object being uploaded. */
+  readonly isUploadOption?: boolean;
   /**
    * If true, conditions with unknown values do not cause a denial. The caller must authorize again once the values are
    * known.
@@ -47,6 +56,7 @@ const MAX_IPV4_ADDRESSES = 2 ** 28;
 
 /** Evaluates a policy for a request. Returns "deny" if the evaluation exceeds its CPU budget. */
 export function evaluatePolicy(policy: Policy, request: PolicyRequest): PolicyResult {
+  if (policy.length === 0) return 'none';
   const { sharedBudget = { steps: Infinity } } = request;
   const steps = Math.min(MAX_EVALUATION_STEPS, sharedBudget.steps);
   const evaluation = new Evaluation(request, { steps });
@@ -67,10 +77,15 @@ function evaluateStatements(policy: Policy, request: PolicyRequest, evaluation: 
   return result;
 }
 
+export function matchesAction({ actions, isNotAction }: Statement, action: Action, budget?: Budget): boolean {
+  if ('has' in actions) return actions.has(action);
+  const name = action.toLowerCase();
+  return actions.some((pattern) => matchesWildcard(pattern, name, budget)) !== isNotAction;
+}
+
 class Evaluation implements MatchContext {
   readonly budget: Budget;
   readonly #request: PolicyRequest;
-  readonly #action: string;
   readonly #resource: string;
   readonly #values = new Map<string, readonly string[] | undefined>();
   #unknownValueCount = 0;
@@ -78,17 +93,16 @@ class Evaluation implements MatchContext {
   constructor(request: PolicyRequest, budget: Budget) {
     this.budget = budget;
     this.#request = request;
-    this.#action = request.action.toLowerCase();
     this.#resource = `${ARN_PREFIX}${request.bucket}${request.key === null ? '' : `/${request.key}`}`;
   }
 
   /** Returns undefined if the result depends on an unknown value. */
   applies(statement: Statement): boolean | undefined {
-    const { isDeny, principals, actions, isNotAction, resources, isNotResource, conditions } = statement;
+    const { isDeny, principals, resources, isNotResource, conditions } = statement;
     const [id, name] = [getCanonicalId(this.#request.principal), getPrincipalName(this.#request.principal)];
     if (!principals.some((candidate) => candidate === '*' || candidate === id || (isDeny && candidate === name)))
       return false;
-    if (actions.some((pattern) => matchesWildcard(pattern, this.#action, this.budget)) === isNotAction) return false;
+    if (!matchesAction(statement, this.#request.action, this.budget)) return false;
     const tests = [
       () =>
         resources.some((pattern) => matchesWildcard(pattern, this.#resource, this.budget, this.resolve)) !==
@@ -120,12 +134,14 @@ class Evaluation implements MatchContext {
  * Returns the values of a condition key, or undefined if they are not known yet. A key that does not apply to the
  * action has no values, so a client cannot satisfy a condition with a header that the operation ignores.
  */
-function getRequestValues(request: PolicyRequest, key: string): readonly string[] | undefined {
+export function getRequestValues(request: PolicyRequest, key: string): readonly string[] | undefined {
   const { principal, action, primaryAction, conditionValues } = request;
   const name = getPrincipalName(principal);
   if (key === 'aws:username') return name === null ? [] : [name];
   if (key === 'aws:userid') return [getCanonicalId(principal) ?? 'anonymous'];
   if (key === 'aws:PrincipalType') return [name === null ? 'Anonymous' : 'User'];
+  if (key === IS_VERSIONED) return [String(request.isVersioned)];
+  if (key === IS_UPLOAD_OPTION) return [String(request.isUploadOption)];
   return appliesTo(key, primaryAction ?? action) ? conditionValues(key) : [];
 }
 

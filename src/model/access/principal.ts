@@ -57,6 +57,11 @@ export function restrictUser(
   };
 }
 
+/** Whether identity policies or limits apply to the principal. Unlike grants, they can deny and have conditions. */
+export function hasIdentityPolicies(principal: Principal): boolean {
+  return principal.kind === 'user' && (principal.policy !== undefined || principal.sessionPolicies !== undefined);
+}
+
 export function isTemporary(principal: Principal): boolean {
   return principal.kind === 'user' && principal.expiresMs !== undefined;
 }

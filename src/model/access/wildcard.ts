@@ -54,6 +54,14 @@ export function listVariables(pattern: Pattern): readonly Variable[] {
   return pattern.flat().filter((token) => typeof token === 'object');
 }
 
+/** Replaces each variable with its value as literal text. Returns null if a variable has no value. */
+export function substituteVariables(pattern: Pattern, resolve: (variable: Variable) => string | null): Pattern | null {
+  const segments = pattern.map((segment) =>
+    segment.map((token) => (typeof token === 'object' ? resolve(token) : token)),
+  );
+  return segments.every((segment): segment is Token[] => !segment.includes(null)) ? segments : null;
+}
+
 /**
  * Matches the whole text. The value of a variable is literal text, never a wildcard, and a variable without a value
  * matches nothing. If the call exhausts `budget`, the caller must ignore the result.

@@ -17,7 +17,9 @@ import { createNoSuchBucketError, ModelError } from '../../common/domain/model-e
 import type { ObjectService } from '../../common/domain/object-operation.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { getCanonicalId, isAdmin, type Principal } from '../access/principal.ts';
+import type { ConditionValues } from '../access/condition-keys.ts';
+import { getCanonicalId, type Principal } from '../access/principal.ts';
+import { createBucketFilter } from '../access/visibility.ts';
 import { DocumentCache, SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Document, Documents } from '../documents/documents.ts';
 import { BUCKET_PREFIX } from '../documents/reserved-names.ts';
@@ -36,6 +38,14 @@ import {
   type BucketSettings,
 } from './bucket.ts';
 import { REPLICATION_SUBSCRIPTION } from './replication-rules.ts';
+
+interface BucketListOptions {
+  readonly prefix?: string;
+  readonly after?: string;
+  readonly limit?: number;
+  /** For the conditions of s3:ListAllMyBuckets. By default, all are unknown. */
+  readonly conditionValues?: ConditionValues;
+}
 
 export interface BucketsDeps {
   readonly documents: Documents;
@@ -151,7 +161,7 @@ export class Buckets {
   }
 
   /**
-   * Lists the buckets that the principal owns or has a grant in. Buckets that are merely public are not listed.
+   * Lists the buckets that the principal owns or has a grant or policy for. Merely public buckets are not listed.
    *
    * @param summarize - Must not retain the bucket, whose settings can take hundreds of KiB.
    * @param isClientWaiting - False once the client has disconnected; a queued listing then fails.
@@ -161,20 +171,17 @@ export class Buckets {
     principal: Principal,
     summarize: (bucket: Bucket) => Promise<T> | T,
     isClientWaiting: () => boolean,
-    { prefix = '', after = '', limit = Infinity }: { prefix?: string; after?: string; limit?: number } = {},
+    { prefix = '', after = '', limit = Infinity, conditionValues = () => undefined }: BucketListOptions = {},
   ): Promise<readonly T[]> {
     if (principal.kind === 'anonymous') return [];
-    const { grants } = principal;
     const user = getCanonicalId(principal);
-    const isGranted = (name: string): boolean =>
-      grants.some(({ resource }) => resource === '' || resource.startsWith(`${name}/`));
+    const isVisible = createBucketFilter(principal, conditionValues);
     const summaries: T[] = [];
     await this.#listings.run(user ?? '', 1, async () => {
       if (!isClientWaiting()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
       const names = (await this.listNames()).filter((name) => name.startsWith(prefix) && name > after);
       const visit = async (bucket: Bucket): Promise<void> => {
-        if (summaries.length < limit && (isAdmin(principal) || bucket.owner === user || isGranted(bucket.name)))
-          summaries.push(await summarize(bucket));
+        if (summaries.length < limit && isVisible(bucket)) summaries.push(await summarize(bucket));
       };
       await this.scan(names, visit, () => summaries.length >= limit);
     });

@@ -12,7 +12,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_CONFIG_FILE_BYTES, MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { toKeyRevocation, toUserRevocation } from '../documents/reserved-names.ts';
+import { toGroupRevocation, toKeyRevocation, toUserRevocation } from '../documents/reserved-names.ts';
 import { getUserId } from '../identity/identities.ts';
 import { deriveKey, unwrap, wrap } from '../identity/key-wrapping.ts';
 import { exportedConfigSchema, MARKER_PREFIXES, toPortableSettings, type ExportedConfig } from './exported-config.ts';
@@ -101,11 +101,14 @@ export class ConfigBackup {
   async #readConfig(): Promise<Record<keyof ExportedConfig, unknown>> {
     const { identities, keyring, kmsKeys, replication, buckets, authRequirement } = this.#deps;
     const users = (await identities.listUsers()).items;
+    // Groups are read after users, and policies after groups, so that everything that is referenced is included.
+    const groups = (await identities.groups.list()).items;
     const userIds = new Set(users.map(getUserId));
     // This leaves out the root key, and the keys that an interrupted deletion of their user has left behind.
     const accessKeys = (await identities.exportKeys()).filter(({ user, userId = user }) => userIds.has(userId));
     // An access key ID can be used again after its revocation.
     const outdated = new Set([
+      ...groups.map(({ name }) => toGroupRevocation(name)),
       ...accessKeys.map(({ id }) => toKeyRevocation(id)),
       ...users.map(({ name, id = name }) => toUserRevocation(id)),
     ]);
@@ -116,8 +119,7 @@ export class ConfigBackup {
     return {
       formerMasterKeys: (await keyring.listFormerMasterKeys()).map((key) => key.toString('hex')),
       markers: (await this.#readMarkers()).filter(({ name }) => !outdated.has(name)),
-      // Read after the users, and policies after groups, so that everything that is referenced is included.
-      groups: (await identities.groups.list()).items,
+      groups,
       policies: (await identities.policies.list()).items,
       users,
       accessKeys,

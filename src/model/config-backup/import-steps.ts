@@ -6,12 +6,22 @@ import type { BucketReplication } from '../bucket-replication/bucket-replication
 import type { Buckets } from '../buckets/buckets.ts';
 import { toNotificationSettings } from '../buckets/bucket.ts';
 import type { Documents } from '../documents/documents.ts';
-import { REVOKED_TOKEN_PREFIX, toKeyRevocation, toUserRevocation, USER_PREFIX } from '../documents/reserved-names.ts';
+import {
+  GROUP_PREFIX,
+  POLICY_PREFIX,
+  REVOKED_TOKEN_PREFIX,
+  toGroupRevocation,
+  toKeyRevocation,
+  toUserRevocation,
+  USER_PREFIX,
+} from '../documents/reserved-names.ts';
 import type { KmsKeys } from '../encryption/kms-keys.ts';
 import type { AuthRequirement } from '../identity/auth-requirement.ts';
 import { getUserId, type Identities } from '../identity/identities.ts';
 import type { Keyring } from '../identity/keyring.ts';
 import type { Webhooks } from '../notifications/webhooks.ts';
+import type { NamedRecord } from '../identity/named-records.ts';
+import { isBuiltInPolicy } from '../identity/policies.ts';
 import { toPortableSettings, type ExportedConfig } from './exported-config.ts';
 
 export interface ImportDeps {
@@ -63,7 +73,9 @@ export function planImport(
         ? toRunner('token-revocation', marker.name.slice(REVOKED_TOKEN_PREFIX.length), planMarker(deps, marker))
         : toRunner('marker', marker.name.replaceAll('\0', ''), planMarker(deps, marker)),
     ),
-    config.users.map((user) => toRunner('user', user.name, planUser(deps, user))),
+    config.policies.map((policy) => toRunner('policy', policy.name, planPolicy(deps, policy))),
+    config.groups.map((group) => toRunner('group', group.name, planGroup(deps, group, config))),
+    config.users.map((user) => toRunner('user', user.name, planUser(deps, user, config))),
     config.accessKeys.map((key) => toRunner('access-key', key.id, planAccessKey(deps, key, dryRun))),
     config.kmsKeys.map((key) => toRunner('kms-key', key.name, planKmsKey(deps, key))),
     config.targets.map((target) => toRunner('target', target.name, planTarget(deps, target))),
@@ -98,7 +110,46 @@ function planMarker({ documents }: ImportDeps, { name, value }: Item<'markers'>)
   };
 }
 
-function planUser({ documents, identities }: ImportDeps, user: Item<'users'>): Step {
+function planPolicy({ documents, identities }: ImportDeps, policy: Item<'policies'>): Step {
+  return {
+    check: async () => compareIfPresent(await identities.policies.read(policy.name), policy),
+    create: () => documents.write(POLICY_PREFIX + policy.name, policy, { kind: 'absent' }),
+  };
+}
+
+function planGroup({ documents, identities }: ImportDeps, group: Item<'groups'>, config: ExportedConfig): Step {
+  return {
+    check: async () => {
+      const existing = await identities.groups.read(group.name);
+      if (existing !== null) return compare(existing, group);
+      if ((await documents.read(toGroupRevocation(group.name))) !== null) return REVOKED;
+      return await checkReferences(identities, config, { policies: group.policies, groups: [] });
+    },
+    create: () => documents.write(GROUP_PREFIX + group.name, group, { kind: 'absent' }),
+  };
+}
+
+/** Reports a policy or group that differs from its namesake in the file, and so may allow more or deny less. */
+async function checkReferences(
+  identities: Identities,
+  config: ExportedConfig,
+  { policies, groups }: Pick<Item<'users'>, 'policies' | 'groups'>,
+): Promise<Verdict | null> {
+  const differs = (existing: NamedRecord | null, records: readonly NamedRecord[]): boolean =>
+    existing !== null && compare(existing, records.find(({ name }) => name === existing.name) ?? {}) !== UNCHANGED;
+  const names = new Set(policies);
+  for (const name of groups) {
+    const existing = await identities.groups.read(name);
+    if (differs(existing, config.groups)) return conflict(`its group ${name} differs here`);
+    for (const policy of existing?.policies ?? []) names.add(policy);
+  }
+  for (const name of names)
+    if (!isBuiltInPolicy(name) && differs(await identities.policies.read(name), config.policies))
+      return conflict(`its policy ${name} differs here`);
+  return null;
+}
+
+function planUser({ documents, identities }: ImportDeps, user: Item<'users'>, config: ExportedConfig): Step {
   return {
     check: async () => {
       const existing = await identities.readUser(user.name);
@@ -106,7 +157,7 @@ function planUser({ documents, identities }: ImportDeps, user: Item<'users'>): S
       if ((await documents.read(toUserRevocation(user.id ?? user.name))) !== null) return REVOKED;
       return identities.isReservedName(user.name)
         ? conflict('a gateway token or built-in principal has this name')
-        : null;
+        : await checkReferences(identities, config, user);
     },
     create: () => documents.write(USER_PREFIX + user.name, user, { kind: 'absent' }),
   };

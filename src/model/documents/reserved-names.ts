@@ -15,7 +15,7 @@
  *   resync/BUCKET          progress of the comparison of a replicated bucket with its destination
  *   replication-lease/...  held during a comparison or a large transfer
  *   restore/HASH           progress of the restore of a large object from its off-site copy
- *   revoked/...            the IDs of deleted users and access keys, which an import must not bring back
+ *   revoked/...            deleted users, groups and access keys, which an import must not bring back
  *   revoked-sessions/ID    signed-out console sessions of an access key
  *   revoked-token/HASH     a gateway token that was removed from a tokens file
  *   snapshots/EPOCH        present once the restore from snapshots that created this epoch is complete
@@ -64,6 +64,10 @@ export function toKeyRevocation(accessKeyId: string): string {
 /** @param secretMac - See `StoredKey.declared`. */
 export function toSecretRevocation(secretMac: string): string {
   return `${REVOKED_PREFIX}secret/${secretMac}`;
+}
+
+export function toGroupRevocation(name: string): string {
+  return `${REVOKED_PREFIX}group/${name}`;
 }
 
 export function toUserRevocation(canonicalId: string): string {

@@ -3,7 +3,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { DocumentPage, Documents, NamePage } from '../documents/documents.ts';
-import { GROUP_PREFIX } from '../documents/reserved-names.ts';
+import { GROUP_PREFIX, toGroupRevocation } from '../documents/reserved-names.ts';
 import {
   changeNames,
   NamedRecords,
@@ -119,7 +119,9 @@ export class Groups {
    */
   async delete(name: string, { dryRun = false } = {}): Promise<void> {
     rejectIfInUse(`The group ${name} still has members`, await this.listMembers(name));
-    if (dryRun) return;
+    if (dryRun || (await this.read(name)) === null) return;
+    // An import must not bring the group back, because it gives federated users permissions by its name alone.
+    await this.#deps.documents.write(toGroupRevocation(name), {}, { kind: 'absent' }, { freesSpace: true });
     await this.#records.remove(name);
     this.#cache.invalidate(GROUP_PREFIX + name);
   }

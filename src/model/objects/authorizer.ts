@@ -3,7 +3,7 @@ import { decide, type AccessRequest, type ObjectAccess, type Authorization } fro
 import { OBJECT_PERMISSIONS } from '../access/acl.ts';
 import type { Action } from '../access/actions.ts';
 import { EXISTING_TAG, type ConditionValues } from '../access/condition-keys.ts';
-import { isAdmin, type Principal } from '../access/principal.ts';
+import { hasIdentityPolicies, isAdmin, type Principal } from '../access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
@@ -51,6 +51,12 @@ export class Authorizer {
     // created.
     const mayList = (await this.authorize(toListingQuery(query, key), bucket, null)) !== null;
     return mayList ? this.authorizeVersion({ ...query, mode: 'unless-denied' }, bucket, key, null) : null;
+  }
+
+  /** Authorizes ListBuckets, or CreateBucket for `bucket`. No bucket's settings apply. */
+  authorizeService(query: AccessQuery, bucket: string | null): Authorization | null {
+    const decision = decide({ ...toAccessRequest(query, null, null, null), bucket });
+    return decision.kind === 'granted' ? decision.authorization : null;
   }
 
   /** Like `authorize`, for an object version that has already been read. `version` is null if it does not exist. */
@@ -110,12 +116,18 @@ export class Authorizer {
 
   /** Returns the "bucket/" prefixes among `names` that the principal may not list. For listings that span buckets. */
   async findUnlistable(query: Omit<AccessQuery, 'action'>, names: readonly string[]): Promise<ReadonlySet<string>> {
-    if (isAdmin(query.principal)) return new Set();
+    if (isAdmin(query.principal) && !hasIdentityPolicies(query.principal)) return new Set();
     const hidden = new Set<string>();
-    const buckets = [...new Set(names.map(getBucketPrefix))].map((location) => location.slice(0, -1));
-    await this.#deps.buckets.scan(buckets, async (bucket) => {
+    const unseen = new Set(names.map(getBucketPrefix).map((location) => location.slice(0, -1)));
+    await this.#deps.buckets.scan([...unseen], async (bucket) => {
+      unseen.delete(bucket.name);
       if ((await this.authorize(toListingQuery(query, ''), bucket, null)) === null) hidden.add(`${bucket.name}/`);
     });
+    // Identity policies also govern the names that have a first segment but are not in a bucket.
+    const listing = { ...query, action: 's3:ListBucket' } as const;
+    for (const segment of hasIdentityPolicies(query.principal) ? unseen : [])
+      if (segment !== '' && this.authorizeVersion(listing, null, `${segment}/`, null) === null)
+        hidden.add(`${segment}/`);
     return hidden;
   }
 }

@@ -2,6 +2,7 @@
 import pMap from 'p-map';
 import { MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
 import { compareNames } from '../../../common/domain/name-order.ts';
+import { hasIdentityPolicies } from '../../../model/access/principal.ts';
 import type { Budget } from '../../../model/access/wildcard.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
@@ -68,7 +69,7 @@ async function deleteEntries(request: S3Request, initialBucket: Bucket, body: Bu
       const node = await deleteEntry(request, bucket, object, budget);
       results.push(node);
       // A denied key involves no I/O. Yield, so that 1,000 policy evaluations in a row do not block the event loop.
-      if (node?.[0] === 'Error' && bucket.policy !== null)
+      if (node?.[0] === 'Error' && (bucket.policy !== null || hasIdentityPolicies(request.principal)))
         await new Promise<void>((resolve) => {
           request.exchange.clock.after(0, resolve);
         });

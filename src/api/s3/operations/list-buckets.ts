@@ -6,13 +6,13 @@ import { loadDisplayNames } from '../user-lookup.ts';
 import type { XmlNode } from '../xml.ts';
 
 export async function listBuckets(request: S3Request): Promise<void> {
-  const { store, principal, query } = request;
+  const { store, principal, query, conditionValues } = request;
   const limit = request.parseIntegerParameter('max-buckets', 10_000, 1, 10_000);
   const prefix = query.get('prefix') ?? '';
   const continuationToken = query.get('continuation-token') ?? '';
   const isInRegion = (query.get('bucket-region') || request.region) === request.region;
   const summarize = ({ name, createdMs }: Bucket): Pick<Bucket, 'name' | 'createdMs'> => ({ name, createdMs });
-  const range = { prefix, after: continuationToken, limit: isInRegion ? limit + 1 : 0 };
+  const range = { prefix, after: continuationToken, limit: isInRegion ? limit + 1 : 0, conditionValues };
   const buckets = await store.buckets.listFor(principal, summarize, request.exchange.isClientWaiting, range);
   await request.exchange.recheckAccess();
   const page = buckets.slice(0, limit);

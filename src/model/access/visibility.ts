@@ -1,0 +1,91 @@
+/** Derives from a user's policies what to show in bucket listings and in the console. It authorizes nothing. */
+import { RESOURCE_ACTIONS } from './actions.ts';
+import { canonicalizeConditionKey, type ConditionValues } from './condition-keys.ts';
+import { expandGrants } from './grants.ts';
+import { ARN_PREFIX, type Policy, type Statement } from './policy-parser.ts';
+import { evaluatePolicy, getRequestValues, matchesAction, type PolicyRequest } from './policy.ts';
+import { getCanonicalId, hasAdminParent, type User } from './principal.ts';
+import { canExtend, matchesWildcard, substituteVariables, type Pattern } from './wildcard.ts';
+
+type BucketFilter = (name: string) => boolean;
+
+/**
+ * Returns the test for the buckets that ListBuckets shows. A policy shows every bucket if it allows
+ * s3:ListAllMyBuckets, and otherwise those in which it allows anything, unless it denies s3:ListBucket on them. Owners
+ * see their buckets. Each limit must show a bucket too.
+ */
+export function createBucketFilter(
+  user: User,
+  conditionValues: ConditionValues,
+): (bucket: { readonly name: string; readonly owner: string }) => boolean {
+  const request = { principal: user, action: 's3:ListAllMyBuckets', bucket: '*', key: null, conditionValues } as const;
+  const limits = (user.sessionPolicies ?? []).map((limit) => createPolicyFilter(limit, request));
+  const isShown = hasAdminParent(user)
+    ? () => true
+    : createPolicyFilter([...(user.policy ?? []), ...expandGrants(user.grants)], request);
+  const id = getCanonicalId(user);
+  return ({ name, owner }) => (owner === id || isShown(name)) && limits.every((isAllowed) => isAllowed(name));
+}
+
+function createPolicyFilter(policy: Policy, request: PolicyRequest): BucketFilter {
+  if (evaluatePolicy(policy, request) === 'allow') return () => true;
+  const denials = policy.filter(({ isDeny }) => isDeny);
+  const filters = policy.filter(({ isDeny }) => !isDeny).map((statement) => createMentionFilter(statement, request));
+  // With unknown condition values, only an unconditional Deny applies.
+  const listing = {
+    ...request,
+    action: 's3:ListBucket',
+    conditionValues: () => undefined,
+    isProvisional: true,
+  } as const;
+  return (bucket) =>
+    filters.some((mentions) => mentions(bucket)) && evaluatePolicy(denials, { ...listing, bucket }) !== 'deny';
+}
+
+function createMentionFilter(statement: Statement, request: PolicyRequest): BucketFilter {
+  // An Allow for s3:ListAllMyBuckets alone has been evaluated, with its conditions.
+  if (!hasResourceAction(statement)) return () => false;
+  const patterns = resolvePatterns(statement.resources, request);
+  const matches = (arn: string): boolean => patterns.some((pattern) => matchesWildcard(pattern, arn));
+  if (statement.isNotResource) return (name) => !matches(ARN_PREFIX + name) && !matches(`${ARN_PREFIX}${name}/`);
+  return (name) =>
+    matches(ARN_PREFIX + name) || patterns.some((pattern) => canExtend(pattern, `${ARN_PREFIX}${name}/`));
+}
+
+function hasResourceAction(statement: Statement): boolean {
+  return RESOURCE_ACTIONS.some((action) => matchesAction(statement, action));
+}
+
+/** Returns the folders that the user's policies name in s3:prefix conditions on the bucket. They may be denied. */
+export function listNamedFolders(user: User, bucket: string, conditionValues: ConditionValues): readonly string[] {
+  const request = { principal: user, action: 's3:ListBucket', bucket, key: null, conditionValues } as const;
+  const isOnBucket = ({ isDeny, resources }: Statement): boolean =>
+    !isDeny && resolvePatterns(resources, request).some((pattern) => matchesWildcard(pattern, ARN_PREFIX + bucket));
+  const patterns = [user.policy ?? [], expandGrants(user.grants), ...(user.sessionPolicies ?? [])]
+    .flat()
+    .filter(isOnBucket)
+    .flatMap(({ conditions }) => conditions.flatMap(({ key, patterns }) => (key === 's3:prefix' ? patterns : [])));
+  const starts = resolvePatterns(patterns, request).map(([first = []]) =>
+    first.every((token) => typeof token === 'string') ? first.join('') : '',
+  );
+  return [...new Set(starts.filter((start) => start.endsWith('/')))];
+}
+
+/** Whether the user may create a bucket of some name, under some conditions. */
+export function mayCreateSomeBucket(user: User): boolean {
+  const allows = (policy: Policy): boolean =>
+    policy.some((statement) => !statement.isDeny && matchesAction(statement, 's3:CreateBucket'));
+  const isAllowed = user.mayCreateBuckets || hasAdminParent(user) || allows(user.policy ?? []);
+  return isAllowed && (user.sessionPolicies ?? []).every(allows);
+}
+
+/** Drops the patterns with a variable that has no value, because they match nothing. */
+function resolvePatterns(patterns: readonly Pattern[], request: PolicyRequest): readonly Pattern[] {
+  return patterns.flatMap((pattern) => {
+    const resolved = substituteVariables(
+      pattern,
+      ({ key, fallback }) => getRequestValues(request, canonicalizeConditionKey(key) ?? key)?.[0] ?? fallback,
+    );
+    return resolved === null ? [] : [resolved];
+  });
+}
