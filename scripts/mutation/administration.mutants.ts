@@ -95,12 +95,4 @@ export const MUTANTS: readonly Mutant[] = [
       ['a transfer moves the grants of other users', '&& grant.grantee.user === bucket.owner', ''],
     ],
   ),
-  ...createMutants(
-    'src/model/buckets/buckets.ts',
-    ['test/integration/v1-buckets.test.ts', 'test/integration/permissions.test.ts'],
-    [
-      ['every user sees every bucket', 'isAdmin(principal) || bucket.owner === user', 'true'],
-      ['a grant reveals buckets with a shorter name', 'resource.startsWith(`${name}/`)', 'resource.startsWith(name)'],
-    ],
-  ),
 ];

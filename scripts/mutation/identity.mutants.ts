@@ -39,7 +39,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/model/identity/identities.test.ts'],
     [
       ['an expired key is valid', 'key.expiresMs <= now', 'false'],
-      ['a new user inherits the keys of a deleted one', '|| getCanonicalId(user) !== (key.userId ?? key.user)', ''],
+      ['a new user inherits the keys of a deleted one', '|| getUserId(record) !== (key.userId ?? key.user)', ''],
       ['a user may take a reserved name', 'RESERVED_USER_NAMES.includes(name) ||', ''],
       ['a concurrent creation replaces a user', "user, { kind: 'absent' }", "user, { kind: 'none' }"],
       ["a user's key may have the ID of the root key", 'id === this.#deps.rootKey()?.id ||', ''],

@@ -17,7 +17,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a dry run creates', 'dryRun || (await create())', '(await create())'],
     ['a deleted key returns', '[toKeyRevocation(key.id), toUserRevocation(userId)]', '[toUserRevocation(userId)]'],
     ['a deleted user returns', '(await documents.read(toUserRevocation(user.id ?? user.name))) !== null', 'false'],
-    ['a namesake gets the keys', 'getCanonicalId(owner) === userId', 'true'],
+    ['a namesake gets the keys', 'getUserId(owner) === userId', 'true'],
     ['rules are not held', 'config === null', 'true'],
   ]),
   ...createMutants('src/model/bucket-replication/bucket-replication.ts', TESTS, [

@@ -10,7 +10,7 @@ import { S3Gateway } from '../support/s3-gateway.ts';
 import { buildSignedHeaders } from '../support/sign-request.ts';
 
 type Request = readonly [method: string, target: string, body: string];
-type Revocation = 'key' | 'grant' | 'role' | 'policy' | 'none';
+type Revocation = 'key' | 'grant' | 'role' | 'policy' | 'deny' | 'none';
 
 let gateway: S3Gateway;
 beforeAll(async () => {
@@ -89,6 +89,7 @@ async function sendWithRevocation(
   pendingRequest.write(body.slice(0, -1));
   await sleep(500);
   if (revocation === 'key') await gateway.identities.deleteKey(credential.id);
+  else if (revocation === 'deny') await gateway.identities.updateUser(name, { attach: ['deny-all'] });
   else if (revocation === 'policy') await gateway.send('DELETE', `/${name}?policy`);
   else await saveUser(revocation === 'grant' ? ['read'] : [...initialPermissions, 'read']);
   await Promise.race([outcome, sleep(5_000)]);
@@ -97,10 +98,12 @@ async function sendWithRevocation(
 }
 
 test('an in-flight request succeeds only if its access was not revoked', async () => {
+  const document = JSON.stringify({ Statement: { Effect: 'Deny', Action: 's3:*', Resource: '*' } });
+  await gateway.identities.policies.save({ name: 'deny-all', document });
   const operations = (Object.keys(REQUESTS) as (keyof typeof REQUESTS)[]).filter((name) => name !== 'PutUser');
   const cases = [
     ...operations.flatMap((operation) =>
-      (['key', 'grant', 'policy', 'none'] as const).map((revocation) => [operation, revocation] as const),
+      (['key', 'grant', 'policy', 'deny', 'none'] as const).map((revocation) => [operation, revocation] as const),
     ),
     ['PutUser', 'role'] as const,
   ];

@@ -10,7 +10,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { parseIdentityPolicy } from '../access/identity-policy.ts';
+import { deniesService, parseIdentityPolicy } from '../access/identity-policy.ts';
 import type { Policy } from '../access/policy-parser.ts';
 import { restrictUser, type User } from '../access/principal.ts';
 import type { Freshness, Identities, ResolvedAccessKey } from '../identity/identities.ts';
@@ -128,6 +128,8 @@ export class Sessions {
     if (typeof inlinePolicy === 'string') throw new SessionError('MalformedPolicyDocument', inlinePolicy);
     const resolved = await this.#resolveParent(parent, 'current');
     if (resolved === null) throw new SessionError('AccessDenied', 'The caller is unknown, disabled or not trusted.');
+    const policies = [resolved.user.policy ?? [], ...(resolved.user.sessionPolicies ?? [])].flat();
+    if (deniesService(policies, 'sts')) throw new SessionError('AccessDenied', 'A policy of the caller denies STS.');
     // Clients see the expiry in whole seconds.
     const expiresMs = Math.floor(Math.min(requestedExpiryMs, resolved.expiresMs ?? Infinity) / 1000) * 1000;
     const claims = { parent, userId: getUserId(resolved.user), name, expiresMs, policy, policyNames };

@@ -49,4 +49,24 @@ describeWithBrowser('console users', () => {
     await page.getByText('The sign-in link has expired').waitFor();
     expect(page.url()).toBe(`${fixture.url}#/`);
   });
+
+  test('a policy is attached to a group, and then cannot be deleted', async () => {
+    await page.getByRole('link', { name: 'Users' }).click();
+    for (const noun of ['policy', 'group']) {
+      await page.getByRole('button', { name: `Create ${noun}` }).click();
+      await page.getByLabel('Name').fill('readers');
+      if (noun === 'group') await page.getByRole('textbox', { name: 'Policies' }).fill('readers');
+      await page.getByRole('button', { name: 'Save' }).click();
+      await page.getByRole('button', { name: `Open ${noun} readers` }).waitFor();
+    }
+    await page.getByRole('button', { name: 'Edit ann' }).click();
+    await page.getByRole('textbox', { name: 'Groups' }).fill('readers');
+    await page.getByRole('button', { name: 'Save' }).click();
+    await page.getByText('1 grant, group readers').waitFor();
+    await page.getByRole('button', { name: 'Open policy readers' }).click();
+    expect(await page.getByLabel('Policy JSON').inputValue()).toContain('s3:GetObject');
+    await page.getByText('Delete this policy').click();
+    await page.getByRole('button', { name: 'Delete policy' }).click();
+    await page.getByText('still attached to: group readers').waitFor();
+  });
 });

@@ -1,0 +1,77 @@
+/** Mutants for identity policies, groups, grants and limits. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const UNIT = ['test/unit/model/access/identity-policy.test.ts'];
+const API = ['test/integration/identity-policies.test.ts'];
+const GRANTS = [...UNIT, 'test/unit/model/access/decision.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/model/access/decision.ts', UNIT, [
+    ['a Deny is ignored', "if (result === 'deny') return DENIED;", ''],
+    ['conditions on object tags are skipped', "if (result === 'unknown') return NEEDS_OBJECT;", ''],
+    ['a Deny in a limit is ignored', "limits.includes('deny') ||", ''],
+    ['a limit need not allow', "needsAllow && limits.includes('none')", 'false'],
+    ['a limit ignores object tags', "&& limits.includes('unknown')", '&& false'],
+  ]),
+  ...createMutants('src/model/access/grants.ts', GRANTS, [
+    ['a grant covers every key', '${bucket}/${prefix}`', '${bucket}/`'],
+    ['a grant covers every action', 'permissions.some((name) => rights.includes(name))', 'true'],
+    ['a prefix grant covers bucket settings', "return prefix === '' ?", 'return true ?'],
+    ['a prefix grant covers every listing', "[createLikeCondition('s3:prefix', prefixes)]", '[]'],
+    ['a grant on one bucket creates buckets', "select('administer').includes('')", "select('administer').length > 0"],
+    ['a backup user may overwrite unversioned objects', "'s3:DeleteObject'], IS_VERSIONED", "'s3:DeleteObject']"],
+    ['a backup user may change tags', "['s3:PutObjectTagging'], IS_UPLOAD_OPTION", "['s3:PutObjectTagging']"],
+    ['a backup user may delete versions', "...listActions('read')", "...listActions('read'), ...listActions('delete')"],
+  ]),
+  ...createMutants('src/model/access/principal.ts', UNIT, [
+    ['a limited principal keeps its roles', '(principal.sessionPolicies?.length ?? 0) > 0', 'false'],
+    ['denying an admin action keeps the roles', "deniesService(policy, 'admin') ||", ''],
+    ['a new limit spares requests in flight', '.every(isNoStricter)', '.every(() => true)'],
+    ['a new Deny spares requests in flight', '!hasStatements(previousPolicy, currentPolicy, true)', 'false'],
+    ['a removed Allow spares requests in flight', 'hasStatements(currentPolicy, previousPolicy, false) &&', ''],
+  ]),
+  ...createMutants('src/model/access/visibility.ts', UNIT, [
+    ['every user sees every bucket', 'owner === id || isShown(name)', 'true'],
+    ['a limit hides no bucket', '&& limits.every((isAllowed) => isAllowed(name))', ''],
+    [
+      'a grant reveals buckets with a shorter name',
+      'canExtend(pattern, `${ARN_PREFIX}${name}/`)',
+      'canExtend(pattern, ARN_PREFIX + name)',
+    ],
+  ]),
+  ...createMutants('src/model/access/identity-policy.ts', API, [
+    ['an unreadable policy is skipped', '? DENY_EVERYTHING : policy', '? [] : policy'],
+  ]),
+  ...createMutants('src/model/identity/policies.ts', API, [
+    ['a missing policy is skipped', '?? NO_ACCESS', '?? { policy: [], roles: [] }'],
+    ['an attached policy can be deleted', 'await this.#deps.listHolders(name)', '[]'],
+  ]),
+  ...createMutants('src/model/identity/groups.ts', API, [
+    ['a missing group is skipped', "ifMissing === 'deny' &&", 'false &&'],
+    ['a group with members can be deleted', 'await this.listMembers(name)', '[]'],
+    ['a disabled group allows', 'disabled.policy.filter(({ isDeny }) => isDeny)', 'disabled.policy'],
+    ['a disabled group denies nothing', 'disabled.policy.filter(({ isDeny }) => isDeny)', '[]'],
+  ]),
+  ...createMutants('src/model/identity/identities.ts', API, [
+    ['a disabled key is valid', 'key.isDisabled === true ||', ''],
+    ["a disabled user's key is valid", 'record.isDisabled || getUserId', 'getUserId'],
+    ['an inline policy is ignored', 'key.policy === undefined ? owner', 'true ? owner'],
+  ]),
+  ...createMutants('src/model/objects/authorizer.ts', API, [
+    ["an administrator's listing ignores a Deny", '&& !hasIdentityPolicies(query.principal)', ''],
+    ['a listing ignores a Deny outside buckets', '? unseen : []', '? [] : []'],
+  ]),
+  ...createMutants('src/model/config-backup/import-steps.ts', API, [
+    ['an import attaches a namesake', 'await checkReferences(identities, config, user)', 'null'],
+    ['an import revives a group', '(await documents.read(toGroupRevocation(group.name))) !== null', 'false'],
+  ]),
+  ...createMutants('src/api/s3/authorization.ts', API, [
+    ['conditions ignore the headers of a multipart upload', '|| hasIdentityPolicies(request.principal)', ''],
+  ]),
+  ...createMutants('src/model/sts/sessions.ts', ['test/unit/model/sts/sessions.test.ts'], [
+    ['a Deny on STS is ignored', "deniesService(policies, 'sts')", 'false'],
+  ]),
+  ...createMutants('src/api/v1/policy-routes.ts', API, [
+    ['a viewer may read policies', "requireRole('own', deps)", "requireRole('see', deps)"],
+  ]),
+];
