@@ -68,9 +68,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/s3/authorization.ts', API, [
     ['conditions ignore the headers of a multipart upload', '|| hasIdentityPolicies(request.principal)', ''],
   ]),
-  ...createMutants('src/model/sts/sessions.ts', ['test/unit/model/sts/sessions.test.ts'], [
-    ['a Deny on STS is ignored', "deniesService(policies, 'sts')", 'false'],
-  ]),
+  ...createMutants(
+    'src/model/sts/sessions.ts',
+    ['test/unit/model/sts/sessions.test.ts'],
+    [['a Deny on STS is ignored', "deniesService(policies, 'sts')", 'false']],
+  ),
   ...createMutants('src/api/v1/policy-routes.ts', API, [
     ['a viewer may read policies', "requireRole('own', deps)", "requireRole('see', deps)"],
   ]),

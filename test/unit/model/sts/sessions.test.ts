@@ -156,3 +156,12 @@ test('a token that would not fit in a header is not issued', async () => {
   const groups = Array.from({ length: 200 }, (_, i) => `${'g'.repeat(40)}${i}`);
   await expect(issue({ ...FEDERATED, groups })).rejects.toMatchObject({ code: 'PackedPolicyTooLarge' });
 });
+
+test('a Deny on STS in the policy of a key or of its user prevents new sessions', async () => {
+  const document = JSON.stringify({ Statement: { Effect: 'Deny', Action: 'sts:AssumeRole' } });
+  await identities.updateKey(KEY.id, { policy: document });
+  await expect(issue(KEY.id)).rejects.toMatchObject({ code: 'AccessDenied' });
+  await identities.policies.save({ name: 'no-sts', document });
+  await identities.updateUser('ann', { attach: ['no-sts'] });
+  await expect(issue(WEB_IDENTITY)).rejects.toMatchObject({ code: 'AccessDenied' });
+});
