@@ -1,7 +1,11 @@
 /** Bucket notifications through the gateway, with a real HTTP receiver. */
 import { hash } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import type { Credential } from '../../src/model/identity/identities.ts';
+import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 import { WebhookReceiver, type EventRecord } from '../support/webhook-receiver.ts';
 
@@ -87,6 +91,19 @@ describe('webhooks', () => {
     const before = await gateway.notifications.webhooks.list();
     expect((await callApi('PUT', `/v1/webhooks/${name}`, body)).status).toBe(status);
     expect(await gateway.notifications.webhooks.list()).toEqual(before);
+  });
+
+  test("a receiver's certificate is trusted only with its CA", async () => {
+    const server = createServer({ cert: CERTIFICATE, key: CERTIFICATE_KEY }, (_, res) => res.end());
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const endpoint = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    const statuses: number[] = [];
+    for (const ca of [CERTIFICATE, null]) {
+      await callApi('PUT', '/v1/webhooks/A', { endpoint, ca, replace: true });
+      statuses.push((await callApi('POST', '/v1/webhooks/A/test')).status);
+    }
+    server.close().closeAllConnections();
+    expect(statuses).toEqual([200, 409]);
   });
 
   test('a webhook can be removed only once no rule names it', async () => {

@@ -9,7 +9,11 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DeleteObjectCommand, ListObjectVersionsCommand, PutObjectCommand, type S3Client } from '@aws-sdk/client-s3';
-import { checkEvents, type ObservedChange, type ReceivedEvent } from '../../support/notification-oracle.ts';
+import {
+  checkEvents,
+  type ObservedChange,
+  type ReceivedEvent,
+} from '../../simulation/harness/s3/notification-oracle.ts';
 import { waitUntil } from '../../support/real-cluster.ts';
 import { WebhookReceiver } from '../../support/webhook-receiver.ts';
 import { requireProgram, run } from '../clients/installed.ts';
@@ -29,6 +33,7 @@ const receiver = await WebhookReceiver.start();
 const clients = site.urls.map((url) => createClient(url, site.rootKey));
 const acknowledged: ObservedChange[] = [];
 const env = {
+  HOME: directory,
   MC_CONFIG_DIR: path.join(directory, 'mc'),
   MC_HOST_dht: site.urls[0]?.replace('//', `//${site.rootKey}@`),
 };

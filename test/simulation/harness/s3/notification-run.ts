@@ -13,9 +13,8 @@ import { Notifications } from '../../../../src/model/notifications/notifications
 import { ObjectModel } from '../../../../src/model/object-model.ts';
 import type { OutboxEvent } from '../../../../src/model/records/records.ts';
 import { MemoryReplica } from '../../../support/memory-replica.ts';
-import { checkEvents, type ObservedChange, type ReceivedEvent } from '../../../support/notification-oracle.ts';
+import { checkEvents, type ObservedChange, type ReceivedEvent } from './notification-oracle.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
-import type { EventEnvelope } from '../../../support/webhook-receiver.ts';
 import type { SeedReport } from '../memory/register-run.ts';
 import { ProcessClock } from '../process-clock.ts';
 import { ProcessGate } from '../process-gate.ts';
@@ -36,6 +35,11 @@ interface Process {
   readonly registers: Registers;
   readonly exited: Promise<null>;
   readonly kill: () => void;
+}
+
+interface EventEnvelope {
+  readonly Key: string;
+  readonly Records: readonly { eventName: string; s3: { object: { versionId?: string; sequencer: string } } }[];
 }
 
 const BUCKET = 'bucket';
