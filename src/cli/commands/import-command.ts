@@ -11,6 +11,7 @@ import {
 import { createUsageError } from './exit-code.ts';
 import { importBuckets } from './import/bucket-import.ts';
 import { Endpoint } from './import/endpoint.ts';
+import { importIam } from './import/iam-import.ts';
 import { ImportReport } from './import/report.ts';
 import type { ImportOptions, ImportRun } from './import/run.ts';
 import { collectValues, createIntegerParser, parseNonEmpty } from './option-parsers.ts';
@@ -20,6 +21,8 @@ interface ImportFlags extends ImportOptions {
   readonly fromKeyFile?: string;
   readonly fromRegion: string;
   readonly sseCKeyFile?: string;
+  readonly iam?: string;
+  readonly iamRootUser?: string;
 }
 
 export function registerImportCommand(program: Command, context: CommandContext): void {
@@ -39,15 +42,31 @@ export function registerImportCommand(program: Command, context: CommandContext)
     .option('--no-lifecycle', 'do not copy lifecycle rules yet; use it until the last run')
     .option('--delete', 'delete imported versions that the source no longer has')
     .option('--verify-data', 'also compare the bytes of versions that an earlier run copied')
+    .option('--iam <file>', 'also import users, keys and policies from "mc admin cluster iam export"', parseNonEmpty)
+    .option('--iam-root-user <name>', "MinIO's root user (default: the source's access key)", parseNonEmpty)
     .option('--dry-run', 'print what would change')
-    .action(async (flags: ImportFlags) => {
-      const report = new ImportReport(context, flags.dryRun === true);
-      const run = await prepareRun(context, flags, report);
-      await report.track(() => importBuckets(run));
-    });
+    .action((flags: ImportFlags) => runImport(context, flags));
 }
 
-async function prepareRun(context: CommandContext, flags: ImportFlags, report: ImportReport): Promise<ImportRun> {
+async function runImport(context: CommandContext, flags: ImportFlags): Promise<void> {
+  const { iam, iamRootUser, dryRun = false } = flags;
+  if (iam === undefined && iamRootUser !== undefined) throw createUsageError('--iam-root-user requires --iam');
+  const report = new ImportReport(context, dryRun);
+  const isIamOnly = iam !== undefined && flags.from === undefined && flags.bucket === undefined;
+  const run = isIamOnly ? null : await prepareRun(context, flags, report);
+  const sourceRootUser = iamRootUser ?? run?.sourceKeyId;
+  await report.track(async () => {
+    // Users come first, because bucket policies can name them.
+    if (iam !== undefined) await importIam(context, iam, { dryRun, sourceRootUser }, report);
+    if (run !== null) await importBuckets(run);
+  });
+}
+
+async function prepareRun(
+  context: CommandContext,
+  flags: ImportFlags,
+  report: ImportReport,
+): Promise<ImportRun & { readonly sourceKeyId: string }> {
   if (flags.from === undefined) throw createUsageError('--from is required');
   const from = parseBaseUrl({ value: flags.from, source: '--from' });
   const gateways = resolveGatewayUrls(context);
@@ -58,6 +77,7 @@ async function prepareRun(context: CommandContext, flags: ImportFlags, report: I
     source: new Endpoint(context.deps, 'source', [from], { key, region: flags.fromRegion }),
     target: new Endpoint(context.deps, 'dht', gateways, { token: await resolveGatewayToken(context) }),
     customerKeys: await resolveCustomerKeys(context, flags.sseCKeyFile),
+    sourceKeyId: key.id,
     kmsKeys: new Set(),
     options: flags,
     report,

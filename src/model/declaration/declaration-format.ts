@@ -141,7 +141,7 @@ const policy = object({
 });
 
 const key = object({
-  accessKey: z.string().regex(KEY_ID, 'Expected 3 to 128 letters, digits and _ . -'),
+  accessKey: z.string().regex(KEY_ID, 'Expected 3 to 128 letters, digits and _ . @ -'),
   secretKeyFile: z.string('Expected the path of a file; a declaration contains no secrets').min(1).max(4096),
 });
 

@@ -23,6 +23,8 @@ export class ImportReport {
   readonly #problems: (Subject & { readonly reason: string })[] = [];
   /** Where the import is, for progress lines. */
   position = '';
+  /** Counts policies, groups, users and service accounts. Undefined without --iam. */
+  iam: { readonly created: number; readonly unchanged: number } | undefined;
 
   constructor(context: CommandContext, isDryRun: boolean) {
     this.#context = context;
@@ -50,7 +52,7 @@ export class ImportReport {
     };
     let timer = clock.after(PROGRESS_INTERVAL_MS, showProgress);
     await work().finally(() => timer.cancel());
-    const result = { dryRun: this.#isDryRun, ...this.totals, problems: this.#problems };
+    const result = { dryRun: this.#isDryRun, ...this.totals, iam: this.iam, problems: this.#problems };
     printResult(this.#context, result, [this.#summarize()]);
     const { failed } = this.totals;
     if (failed > 0)
@@ -59,8 +61,9 @@ export class ImportReport {
 
   #summarize(): string {
     const { buckets, settings, copied, bytes, updated, unchanged, deleted, failed } = this.totals;
+    const iam = this.iam ? `IAM entries created ${this.iam.created}, unchanged ${this.iam.unchanged}; ` : '';
     return (
-      `${this.#isDryRun ? 'dry run: ' : ''}buckets ${buckets}, settings ${settings}, ` +
+      `${this.#isDryRun ? 'dry run: ' : ''}${iam}buckets ${buckets}, settings ${settings}, ` +
       `versions copied ${copied} (${formatBytes(bytes)}), updated ${updated}, unchanged ${unchanged}, ` +
       `deleted ${deleted}, not imported ${failed}`
     );

@@ -1,0 +1,92 @@
+/** Mutants for MinIO's admin API and the import of its IAM export. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(
+    'src/compat/minio/admin/admin-api.ts',
+    ['test/unit/compat/minio/admin/admin-api.test.ts'],
+    [
+      ['any user may call the admin API', '!isAdmin(user) || isTemporary(user)', 'isTemporary(user)'],
+      ['temporary credentials may call the admin API', '!isAdmin(user) || isTemporary(user)', '!isAdmin(user)'],
+      ['the body need not match the signature', "hash('sha256', outcome.bytes, 'hex') !== sha256", 'false'],
+      ['an unsigned body passes authorization', "identity.isPresigned || payload?.kind !== 'hashed'", 'false'],
+      ['access is not rechecked after decryption', '!(await recheckRequestAccess(req))', 'false'],
+      ['concurrent calls are unbounded', 'this.#inFlight >= MAX_CONCURRENT_CALLS', 'false'],
+    ],
+  ),
+  ...createMutants(
+    'src/compat/minio/admin/body-cipher.ts',
+    ['test/unit/compat/minio/admin/admin-api.test.ts'],
+    [['keys are derived concurrently', 'new FairSemaphore(deps.clock, 1)', 'new FairSemaphore(deps.clock, 99)']],
+  ),
+  ...createMutants(
+    'src/compat/minio/admin/user-calls.ts',
+    ['test/unit/compat/minio/admin/admin-api.test.ts'],
+    [
+      ["a user takes over another user's key", '(key !== null && key.user !== name)', 'false'],
+      ['administrators can lock themselves out', 'name === caller.name', 'false'],
+    ],
+  ),
+  ...createMutants(
+    'src/compat/minio/admin/service-account-calls.ts',
+    ['test/unit/compat/minio/admin/admin-api.test.ts'],
+    [
+      [
+        'a service account loses its inline policy',
+        '{ policy, name, description, expiresMs:',
+        '{ name, description, expiresMs:',
+      ],
+      ['an edit removes the inline policy', 'policy: fields.newPolicy', 'policy: fields.newPolicy ?? null'],
+      ['any key is a service account', 'key === null || !isServiceAccount(key)', 'key === null'],
+    ],
+  ),
+  ...createMutants(
+    'src/compat/minio/admin/iam-import-route.ts',
+    ['test/unit/compat/minio/admin/iam-import.test.ts'],
+    [['an operator may import users', "requireRole('own', deps)", "requireRole('run', deps)"]],
+  ),
+  ...createMutants(
+    'src/compat/minio/admin/iam-import.ts',
+    ['test/unit/compat/minio/admin/iam-import.test.ts'],
+    [
+      ['a dry run imports', 'if (!this.#options.dryRun) await create?.();', 'await create?.();'],
+      ["a user escapes a policy's Deny", 'policies.isDenyLost || groups.isDenyLost', 'groups.isDenyLost'],
+      ["a user escapes a group's Deny", 'policies.isDenyLost || groups.isDenyLost', 'policies.isDenyLost'],
+      ['a group is imported without its Deny', 'if (isDenyLost) return', 'if (false) return'],
+      [
+        'a different policy of the same name is attached',
+        'canonicalizePolicy(existing.document) === canonicalizePolicy(document)',
+        'true',
+      ],
+      [
+        'a user with other permissions gets the key',
+        '!isDeepStrictEqual(fields, parseUserRecord({ value: user }))',
+        'false',
+      ],
+      ['a user with other keys gets the key', '(await identities.listUserKeys(name)).length > 0', 'false'],
+      ['a deleted key is imported again', '(await identities.isKeyRevoked(id))', 'false'],
+      ['an unknown parent is the root user', 'name === this.#options.sourceRootUser ||', 'true ||'],
+      ['a missing inline policy is no limit', "&& claims?.['sa-policy'] !== 'embedded-policy'", ''],
+      ['a redefined built-in policy is ignored', 'matchesBuiltIn(original, builtIn.document)', 'true'],
+    ],
+  ),
+  ...createMutants(
+    'src/compat/minio/admin/policy-translation.ts',
+    ['test/unit/compat/minio/admin/iam-import.test.ts'],
+    [
+      [
+        'an unsupported Deny is dropped',
+        '(isAllow(statement) ? reduceAllow(statement) : keep(statement))',
+        'reduceAllow(statement)',
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/compat/minio/admin/iam-export.ts',
+    ['test/unit/compat/minio/admin/iam-import.test.ts'],
+    [
+      ['decompression is unbounded', 'totalBytes > MAX_UNZIPPED_BYTES', 'false'],
+      ['checksums are ignored', 'crc32(data) !== entry.crc32', 'false'],
+    ],
+  ),
+];
