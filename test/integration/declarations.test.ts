@@ -1,4 +1,7 @@
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
+import { DeclarationNode, declareUser } from '../support/declaration-node.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 
 let gateway: S3Gateway;
@@ -22,4 +25,29 @@ test('only an administrator reads the status or validates a file', async () => {
   expect(await (await call(text)).json()).toMatchObject({ order: 'newer', entries: [{ action: 'create' }] });
   expect(await (await call(null)).json()).toMatchObject({ cluster: null, node: { state: 'off' } });
   expect((await call('revision: 1')).status).toBe(400);
+});
+
+test('an imported configuration keeps the revision, the managed records and the revoked secrets', async () => {
+  const fresh = await S3Gateway.start();
+  const connect = ({ registers }: S3Gateway) =>
+    new DeclarationNode(registers.connect(), new NodeClock(), new NodeRandom());
+  const post = async (to: S3Gateway, path: string, body: object): Promise<unknown> => {
+    const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+    return await (await to.sendWithToken('POST', `/v1/config/${path}`, { key, body: JSON.stringify(body) })).json();
+  };
+  const users = ['bert', 'carl'].map((name) => declareUser(name, { policies: ['readonly'] }));
+  const files = { users, secrets: { 'bert-key': 'secret-of-bert', 'carl-key': 'secret-of-carl' } };
+  try {
+    await connect(gateway).reconcile({ ...files, revision: 2, buckets: [{ name: 'site', anonymous: ['read'] }] });
+    await gateway.identities.deleteKey('carl-key');
+    await fresh.addUser('dora');
+    await post(fresh, 'import', { file: await post(gateway, 'export', {}) });
+    const node = connect(fresh);
+    expect(await node.reconcile({ ...files, revision: 1 })).toMatchObject({ state: 'older' });
+    const { detail } = await node.reconcile({ ...files, revision: 3, buckets: [{ name: 'site' }] });
+    expect(detail).toMatch(/^access-key carl-key: .* stays revoked/);
+    expect(node.changes).toMatchObject([{ name: 'site', fields: ['policy'] }]);
+  } finally {
+    await fresh.stop();
+  }
 });

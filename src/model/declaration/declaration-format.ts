@@ -7,6 +7,7 @@ import { USER_PERMISSIONS, type Action } from '../access/actions.ts';
 import { parseIdentityPolicy } from '../access/identity-policy.ts';
 import { parsePolicy } from '../access/policy.ts';
 import { RESERVED_USER_NAMES, ROLES } from '../access/principal.ts';
+import { MAX_WEB_IDENTITIES, PROVIDER_NAME, SUBJECT } from '../access/web-identity.ts';
 import { isBucketName, type BucketSettings, type ObjectLock } from '../buckets/bucket.ts';
 import type { LifecycleRule } from '../buckets/lifecycle-rules.ts';
 import { KEY_ID, USER_NAME } from '../identity/identities.ts';
@@ -150,6 +151,11 @@ const grant = object({
   rights: subsetOf(USER_PERMISSIONS).refine((rights) => rights.length > 0, 'Expected at least one permission'),
 });
 
+const webIdentity = object({
+  provider: z.string().regex(PROVIDER_NAME, 'Expected the name of an OIDC provider'),
+  subject: z.string().regex(SUBJECT, 'Expected 1 to 255 printable characters'),
+});
+
 const user = object({
   name: identityName.refine((name) => !RESERVED_USER_NAMES.includes(name), 'The name is reserved'),
   policies: names(MAX_ATTACHED_POLICIES),
@@ -159,6 +165,7 @@ const user = object({
   mayCreateBuckets: z.boolean().default(false),
   disabled: z.boolean().optional(),
   keys: z.array(key).max(100).default([]),
+  webIdentities: listOf(webIdentity, (it) => `${it.provider} ${it.subject}`, MAX_WEB_IDENTITIES).default([]),
 });
 
 const group = object({ name: recordName, policies: names(MAX_ATTACHED_POLICIES) });

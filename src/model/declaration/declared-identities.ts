@@ -1,10 +1,10 @@
 /** Reconciles users, groups and policies. Only records with `managedBy: 'declaration'` are changed or deleted. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Document, Documents } from '../documents/documents.ts';
 import { GROUP_PREFIX, POLICY_PREFIX, toUserRevocation, USER_PREFIX } from '../documents/reserved-names.ts';
 import { getUserId, type Identities } from '../identity/identities.ts';
 import { rejectIfInUse, type NamedRecord } from '../identity/named-records.ts';
 import { parseUserRecord, toStoredFields } from '../identity/user-record.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Declaration, DeclaredUser } from './declaration-format.ts';
 import { deleteKeysOf } from './declared-keys.ts';
 import { createConflict, type Pass, type Write } from './pass.ts';
@@ -68,9 +68,10 @@ export async function prunePolicies(deps: DeclaredIdentitiesDeps, pass: Pass, de
   });
 }
 
-function defineUser({ disabled, keys: _keys, ...user }: DeclaredUser): Definition {
+function defineUser({ disabled, keys: _keys, webIdentities, ...user }: DeclaredUser): Definition {
   const { name, policies, groups } = user;
-  return { kind: 'user', name, fields: toStoredFields({ ...user, isDisabled: disabled }), policies, groups };
+  const fields = { ...toStoredFields({ ...user, isDisabled: disabled }), webIdentities };
+  return { kind: 'user', name, fields, policies, groups };
 }
 
 async function planRecord(deps: DeclaredIdentitiesDeps, pass: Pass, definition: Definition): Promise<Write> {
@@ -85,7 +86,7 @@ async function planRecord(deps: DeclaredIdentitiesDeps, pass: Pass, definition: 
   return { action: 'create', isPartial: true, commit: () => createInert(deps, kind, name) };
 }
 
-/** A declared record with a conflict may be somebody else's, with other permissions than the file says. */
+/** A declared record with a conflict may have been created through the API, with other permissions. */
 async function requireReference(
   { identities }: DeclaredIdentitiesDeps,
   pass: Pass,

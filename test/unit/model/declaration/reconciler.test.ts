@@ -88,6 +88,15 @@ describe('revisions', () => {
     expect(await node.deps.identities.readUser('anna')).toMatchObject({ groups: ['team'], isDisabled: true });
   });
 
+  test('sets and removes the web identities of a user', async () => {
+    const readStored = async () => (await node.deps.documents.read(`${USER_PREFIX}anna`))?.value;
+    const webIdentities = [{ provider: 'kubernetes', subject: 'system:serviceaccount:apps:gallery' }];
+    await node.reconcile({ revision: 1, users: [{ name: 'anna', webIdentities }] });
+    expect(await readStored()).toMatchObject({ webIdentities });
+    await node.reconcile({ revision: 2, users: [{ name: 'anna' }] });
+    expect(await readStored()).toMatchObject({ webIdentities: [] });
+  });
+
   test('a dry run lists the changes and writes nothing', async () => {
     const plan = async ({ secrets: _secrets, ...declaration }: Files): Promise<string[]> => {
       const before = new Map(registers.entries);
@@ -171,7 +180,7 @@ describe('ownership', () => {
 });
 
 describe('secrets', () => {
-  test('a node that sees its file change rotates the key, and a lagging or restarted node does not undo that', async () => {
+  test('a changed file rotates the key, and a lagging or restarted node does not undo that', async () => {
     const lagging = startNode();
     for (const each of [node, lagging]) await each.reconcile(withSecret(1, 'first-secret'));
     await node.reconcile(withSecret(1, 'third-secret'));
