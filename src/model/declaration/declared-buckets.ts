@@ -80,7 +80,10 @@ async function planRelease(deps: DeclaredBucketsDeps, name: string): Promise<Wri
 
 async function swap({ buckets }: DeclaredBucketsDeps, read: Bucket, change: Partial<BucketSettings>): Promise<boolean> {
   let isUnchanged = false as boolean;
-  await buckets.update(read, ({ generation }) => ((isUnchanged = generation === read.generation) ? change : null));
+  await buckets.update(read, ({ generation }) => {
+    isUnchanged = generation === read.generation;
+    return isUnchanged ? change : null;
+  });
   return isUnchanged;
 }
 
