@@ -94,7 +94,7 @@ function rejectUnknownVariables(environment: Environment): void {
 
 /** Quotes a value for an error message, or redacts it if it may be a secret. */
 function formatValue(name: string, text = ''): string {
-  return /SECRET|TOKEN|PASSWORD/.test(name) ? `(${Buffer.byteLength(text)} bytes)` : `"${text}"`;
+  return /SECRET|TOKEN|PASSWORD|WEBHOOKS$/.test(name) ? `(${Buffer.byteLength(text)} bytes)` : `"${text}"`;
 }
 
 function parseValues(flags: ReadonlyMap<Setting, string>, environment: Environment): NodeSettings {

@@ -214,3 +214,10 @@ describe('settings schema', () => {
     );
   });
 });
+
+test('an invalid DHT_WEBHOOKS is not quoted, because it contains tokens', () => {
+  expect(parseSettings([], { DHT_WEBHOOKS: '{"authToken":"hunter2"}' })).toEqual({
+    kind: 'invalid',
+    message: 'invalid DHT_WEBHOOKS (23 bytes): expected a JSON array',
+  });
+});
