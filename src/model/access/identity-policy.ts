@@ -32,8 +32,7 @@ const OTHER_SERVICES = ['admin', 'kms', 'sts', 's3tables', 's3express'] as const
 export type OtherService = (typeof OTHER_SERVICES)[number];
 
 const MINIO_ACTIONS =
-  'DeleteBucketCors ForceDeleteBucket HeadBucket ListenBucketNotification ListenNotification PutObjectFanOut ' +
-  'ResetBucketReplicationState';
+  'DeleteBucketCors ForceDeleteBucket HeadBucket ListenNotification PutObjectFanOut ' + 'ResetBucketReplicationState';
 const S3_ACTIONS = [...KNOWN_ACTIONS, ...MINIO_ACTIONS.split(' ').map((name) => `s3:${name}`)].map((action) =>
   action.toLowerCase(),
 );

@@ -134,7 +134,7 @@ describe('dht', () => {
     [['rm'], "missing required argument 'keys'"],
     [['join'], "missing required argument 'seeds'"],
     [['status', 'x'], "too many arguments for 'status'"],
-    [['key', 'x'], "unknown command 'key x'; expected list, add, remove"],
+    [['key', 'x'], "unknown command 'key x'; expected list, add, set-policy"],
     [['kms', 'remove', 'a'], "unknown command 'kms remove'; expected list, add, rotate, disable, enable"],
     [['bucket', 'create', 'a'], "unknown command 'bucket create'"],
     [['user', 'delete', 'a'], "unknown command 'user delete'"],
@@ -822,6 +822,10 @@ describe('dht user', () => {
     grants: [{ resource: 'photos/', rights: ['read'] }],
     mayCreateBuckets: false,
     roles: [],
+    policies: [],
+    groups: [],
+    isDisabled: false,
+    managedBy: null,
   };
 
   beforeEach(() => {

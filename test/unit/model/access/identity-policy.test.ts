@@ -169,6 +169,8 @@ describe('evaluation', () => {
 });
 
 describe('grants', () => {
+  const ADMIN_ACTIONS = ['s3:PutReplicationConfiguration', 's3:ImportObject'];
+
   /** The documented meaning of a grant. */
   function isCovered(resource: string, permission: UserPermission, action: Action, name: string): boolean {
     const isListing = action.startsWith('s3:ListBucket');
@@ -184,7 +186,7 @@ describe('grants', () => {
       const mismatches: string[] = [];
       for (const permission of USER_PERMISSIONS) {
         const user = { ...ANNA, grants: [{ resource, rights: [permission] }] };
-        for (const action of RESOURCE_ACTIONS.filter((name) => name !== 's3:PutReplicationConfiguration'))
+        for (const action of RESOURCE_ACTIONS.filter((name) => !ADMIN_ACTIONS.includes(name)))
           for (const text of ['anna', 'a*b', 'b']) {
             const key = getResourceType(action) === 'object' ? text : null;
             const isGranted = evaluate(user, action, { key, conditionValues: () => [text] }) === 'granted';
