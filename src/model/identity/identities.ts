@@ -378,7 +378,7 @@ export class Identities {
   }
 
   async isRootKeyId(id: string): Promise<boolean> {
-    return id === this.#deps.rootKey()?.id || (await this.describeKey(id))?.user === ROOT;
+    return this.#deps.rootKey()?.id === id || (await this.describeKey(id))?.user === ROOT;
   }
 
   /** Whether a key with this ID has ever been deleted. */

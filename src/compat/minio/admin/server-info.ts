@@ -15,8 +15,8 @@ export const INFO_CALLS = {
 /** `mc stat` prints this for a bucket. dht does not count objects and versions separately. */
 async function describeUsage({ services: { store }, caller }: CallRequest) {
   const findUsage = await store.jobs.getAllUsage();
-  const summarize = async (bucket: Bucket) => {
-    const { bytes = 0, objects = 0 } = (await findUsage(bucket)) ?? {};
+  const summarize = (bucket: Bucket) => {
+    const { bytes = 0, objects = 0 } = findUsage(bucket) ?? {};
     return [bucket.name, { size: bytes, objectsCount: objects, versionsCount: objects }] as const;
   };
   const buckets = await store.buckets.listFor(caller, summarize, () => true);

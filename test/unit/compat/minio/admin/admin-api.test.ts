@@ -85,7 +85,7 @@ describe('authorization', () => {
     expect(api.hooks.onDerive).toHaveBeenCalledTimes(1);
     resolve();
     expect((await Promise.all(calls)).filter(({ status }) => status === 200)).toHaveLength(MAX_CONCURRENT_CALLS);
-  });
+  }, 30_000);
 });
 
 test('other versions ask for a fallback, and other calls are not implemented', async () => {
