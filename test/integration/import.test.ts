@@ -329,6 +329,27 @@ describe('dht import', () => {
     expect(await runImport(['--verify-data'])).toMatchObject({ exitCode: reason === 'BadDigest' ? 0 : 1 });
   });
 
+  test("aborts the uploads of an interrupted run, but not a client's", async () => {
+    await write(target, 'PUT', '');
+    await write(target, 'POST', '/interrupted?dht-import-uploads');
+    await write(target, 'POST', '/client?uploads');
+    expect(await runImport()).toMatchObject({ exitCode: 0 });
+    expect((await send(target, 'GET', '?uploads')).text.match(/<Key>\w+/g)).toEqual(['<Key>client']);
+  });
+
+  test('reports notifications, and lists a source that has no versioning API', async () => {
+    await write(source, 'PUT', '/a', 'data');
+    const notification = '<NotificationConfiguration><Queue>arn</Queue></NotificationConfiguration>';
+    const respond = (status: number, body: string) =>
+      Promise.resolve({ status, headers: new Map<string, string>(), body: Buffer.from(body) });
+    const intercept: HttpClient['send'] = (request) => {
+      const query = request.url.split(`${source.host}/${bucket}?`)[1] ?? '';
+      if (query.startsWith('notification')) return respond(200, notification);
+      return query.startsWith('version') ? respond(501, '') : http.send(request);
+    };
+    expect(await runImport([], { send: intercept })).toMatchObject({ copied: 1, ...failsWith('notifications') });
+  });
+
   test('keeps a setting that differs in dht', async () => {
     await write(target, 'PUT', '');
     await write(target, 'PUT', '?tagging', tagging('mine'));

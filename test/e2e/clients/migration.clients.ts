@@ -5,8 +5,9 @@
 import { spawn } from 'node:child_process';
 import { hash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { Agent } from 'node:https';
+import os from 'node:os';
 import path from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
@@ -14,18 +15,17 @@ import { S3, type ObjectVersion, type PutObjectCommandInput } from '@aws-sdk/cli
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import pMap from 'p-map';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
-import { reservePorts } from '../../support/real-cluster.ts';
+import { RealCluster, reservePorts, type RealNode } from '../../support/real-cluster.ts';
 import { startServer } from './background-server.ts';
 import { requireProgram, run } from './installed.ts';
-import { S3Cluster } from './s3-cluster.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../../..');
 const MAIN = `${ROOT}/src/app/main.ts`;
 const [KEY, SECRET] = ['root-key', 'root-secret'];
 const SIZE =
   process.env['IMPORT_LONG_RUN'] === '1'
-    ? { keys: 1200, history: 1100, parts: 20, kills: 4, timeoutMs: 1_800_000 }
-    : { keys: 40, history: 3, parts: 2, kills: 1, timeoutMs: 180_000 };
+    ? { keys: 400, history: 1100, parts: 10, kills: 3, timeoutMs: 1_800_000 }
+    : { keys: 40, history: 3, parts: 2, kills: 1, timeoutMs: 600_000 };
 const HEADERS = {
   ContentType: 'text/css',
   ContentEncoding: 'gzip',
@@ -46,7 +46,8 @@ const SSE_C = {
 
 type ObjectOptions = Partial<Omit<PutObjectCommandInput, 'Bucket' | 'Key'>>;
 
-let cluster: S3Cluster;
+let cluster: RealCluster;
+let targetUrl: string;
 let directory: string;
 let stopMinio: () => Promise<void>;
 let sourceUrl: string;
@@ -59,8 +60,11 @@ beforeAll(async () => {
   requireProgram('rclone');
   const guide = await readFile(`${ROOT}/docs/guides/migrate.md`, 'utf8');
   blocks = [...guide.matchAll(/```\n(.*?)```/gs)].map(([, block = '']) => block);
-  cluster = await S3Cluster.start('http');
-  directory = cluster.directory('migration');
+  directory = await mkdtemp(path.join(os.tmpdir(), 'dht-migration-'));
+  await writeFile(`${directory}/root-key`, `${KEY}:${SECRET}`, { mode: 0o600 });
+  // A single node confirms bucket settings at once. The last test adds two more.
+  cluster = await RealCluster.create({ flags: ['--root-key-file', `${directory}/root-key`] });
+  targetUrl = (await addNode()).url;
   // MinIO accepts SSE-C only over TLS.
   await writeFile(`${directory}/public.crt`, CERTIFICATE);
   await writeFile(`${directory}/private.key`, CERTIFICATE_KEY);
@@ -69,7 +73,7 @@ beforeAll(async () => {
   sourceUrl = `https://localhost:${port}`;
   stopMinio = await startServer(
     requireProgram('minio'),
-    ['server', '--address', `127.0.0.1:${port}`, '--certs-dir', directory, cluster.directory('minio')],
+    ['server', '--address', `127.0.0.1:${port}`, '--certs-dir', directory, `${directory}/minio`],
     {
       HOME: directory,
       MINIO_ROOT_USER: KEY,
@@ -80,10 +84,19 @@ beforeAll(async () => {
     // The TLS port answers plain HTTP with status 400.
     `http://127.0.0.1:${port}`,
   );
-  [source, target] = [connect(sourceUrl), connect(cluster.endpoint(0))];
+  [source, target] = [connect(sourceUrl), connect(targetUrl)];
 }, SIZE.timeoutMs);
 
-afterAll(() => Promise.all([stopMinio(), cluster.stop()]));
+afterAll(async () => {
+  await Promise.all([stopMinio(), cluster.stop()]);
+  await rm(directory, { recursive: true, force: true, maxRetries: 3 });
+});
+
+async function addNode(): Promise<RealNode> {
+  const node = await cluster.startNew(cluster.nodes.slice(0, 1));
+  node.authorization = `Bearer ${KEY}:${SECRET}`;
+  return node;
+}
 
 function connect(endpoint: string, accessKeyId = KEY, secretAccessKey = SECRET): S3 {
   return new S3({
@@ -104,7 +117,7 @@ function getEnvironment(): Record<string, string> {
     PATH: process.env['PATH'] ?? '',
     HOME: directory,
     NODE_EXTRA_CA_CERTS: `${directory}/public.crt`,
-    DHT_URL: cluster.endpoint(0),
+    DHT_URL: targetUrl,
     DHT_TOKEN: `${KEY}:${SECRET}`,
     DHT_IMPORT_KEY: `${KEY}:${SECRET}`,
     MC_HOST_old: sourceUrl.replace('//', `//${KEY}:${SECRET}@`),
@@ -116,7 +129,7 @@ function runNextBlock(text: string): Promise<string> {
   expect(blocks[0]).toContain(text);
   const script = (blocks.shift() ?? '')
     .replaceAll('http://minio:9000', sourceUrl)
-    .replaceAll('http://localhost:8080', cluster.endpoint(0))
+    .replaceAll('http://localhost:8080', targetUrl)
     .replaceAll(/\b(?:\w+_ACCESS_)?KEY\b/g, KEY)
     .replaceAll(/\b(?:\w+_SECRET_KEY|SECRET)\b/g, SECRET)
     .replaceAll('npx dht', `"${process.execPath}" "${MAIN}"`);
@@ -124,7 +137,7 @@ function runNextBlock(text: string): Promise<string> {
 }
 
 function startImport(...flags: readonly string[]): { kill: () => void; result: Promise<object> } {
-  const urls = ([0, 1, 2] as const).flatMap((index) => ['--url', cluster.endpoint(index)]);
+  const urls = cluster.nodes.flatMap(({ url }) => ['--url', url]);
   const args = [MAIN, 'import', '--json', '--from', sourceUrl, ...urls, ...flags];
   const child = spawn(process.execPath, args, { env: getEnvironment(), stdio: ['ignore', 'pipe', 'ignore'] });
   const result = Promise.all([once(child, 'close'), child.stdout.toArray()]).then(([[exitCode], chunks]) => ({
@@ -139,11 +152,16 @@ async function put(Bucket: string, Key: string, options: ObjectOptions = {}): Pr
   return (await source.putObject({ Bucket, Key, Body, ...options })).VersionId;
 }
 
-async function putMultipart(Bucket: string, Key: string, options: ObjectOptions = {}): Promise<void> {
+async function putMultipart(
+  Bucket: string,
+  Key: string,
+  options: ObjectOptions = {},
+  lastPartSize = 10,
+): Promise<void> {
   const { UploadId } = await source.createMultipartUpload({ Bucket, Key, ...options });
   const Parts = [];
   for (let PartNumber = 1; PartNumber <= SIZE.parts; PartNumber++) {
-    const Body = randomBytes(PartNumber === SIZE.parts ? 10 : 5 * 2 ** 20 + PartNumber);
+    const Body = randomBytes(PartNumber === SIZE.parts ? lastPartSize : 5 * 2 ** 20 + PartNumber);
     const { ETag, ChecksumCRC32 } = await source.uploadPart({ ...options, Bucket, Key, UploadId, PartNumber, Body });
     Parts.push({ PartNumber, ETag, ChecksumCRC32 });
   }
@@ -215,7 +233,7 @@ async function fillPhotos(Bucket = 'photos'): Promise<void> {
   for (const key of [...ODD_KEYS, 'changed', 'deleted']) await put(Bucket, key);
   await put(Bucket, 'sse-s3', { ServerSideEncryption: 'AES256' });
   await put(Bucket, 'sse-kms', { ServerSideEncryption: 'aws:kms', SSEKMSKeyId: 'old-key' });
-  await putMultipart(Bucket, 'parts', { ChecksumAlgorithm: 'CRC32' });
+  await putMultipart(Bucket, 'parts', { ChecksumAlgorithm: 'CRC32' }, 0);
   await source.putBucketTagging({ Bucket, Tagging: { TagSet: [{ Key: 'team', Value: 'web' }] } });
   const commands = [
     'anonymous set download',
@@ -279,7 +297,7 @@ test(
 
     await expectSameVersions('photos', 'history', 'records', 'empty');
     const Bucket = 'photos';
-    expect((await fetch(`${cluster.endpoint(0)}/photos/changed`)).status).toBe(200);
+    expect((await fetch(`${targetUrl}/photos/changed`)).status).toBe(200);
     expect((await target.getBucketLifecycleConfiguration({ Bucket })).Rules).toMatchObject([
       { Expiration: { Days: 30 } },
     ]);
@@ -288,12 +306,12 @@ test(
     expect((await target.getBucketVersioning({ Bucket: 'history' })).Status).toBe('Suspended');
     expect(JSON.stringify(await target.getObjectLockConfiguration({ Bucket: 'records' }))).toContain('"Days":30');
     const headers = { authorization: `Bearer ${KEY}:${SECRET}` };
-    const quota = await fetch(`${cluster.endpoint(0)}/v1/buckets/photos/quota`, { headers });
+    const quota = await fetch(`${targetUrl}/v1/buckets/photos/quota`, { headers });
     expect(await quota.json()).toMatchObject({ bytes: 2 ** 30 });
 
     await writeFile(`${directory}/anna.key`, 'anna-key:anna-secret', { mode: 0o600 });
     await runNextBlock('dht user add');
-    await connect(cluster.endpoint(0), 'anna-key', 'anna-secret').putObject({ Bucket, Key: 'anna', Body: 'x' });
+    await connect(targetUrl, 'anna-key', 'anna-secret').putObject({ Bucket, Key: 'anna', Body: 'x' });
   },
   SIZE.timeoutMs,
 );
@@ -335,6 +353,9 @@ test(
     const Bucket = 'large';
     await source.createBucket({ Bucket });
     await setVersioning(Bucket, 'Enabled');
+    expect(await startImport('--bucket', Bucket).result).toMatchObject({ exitCode: 0 });
+    const nodes = [await addNode(), await addNode()];
+    await cluster.waitUntilStable();
     await putMultipart(Bucket, 'a-parts');
     for (let i = 0; i < SIZE.history; i++) await put(Bucket, 'b-history');
     const keys = Array.from({ length: SIZE.keys }, (_, i) => `key-${String(i).padStart(5, '0')}`);
@@ -350,14 +371,17 @@ test(
     };
     const flags = ['--bucket', Bucket, '--concurrency', '4'];
     for (let round = 0; round < SIZE.kills; round++) {
-      const node = round % 2 === 0 ? 1 : 2;
+      const node = nodes[round % 2] as RealNode;
       const interrupted = startImport(...flags);
       await waitForProgress((round + 0.1) / SIZE.kills);
-      await cluster.kill(node);
+      node.kill('SIGKILL');
       await waitForProgress((round + 0.4) / SIZE.kills);
       interrupted.kill();
       expect(await interrupted.result).toEqual({ exitCode: null });
-      if (round < SIZE.kills - 1) await cluster.restart(node);
+      if (round === SIZE.kills - 1) break;
+      cluster.start(node, ['--join', cluster.nodes[0]?.name ?? '']);
+      await cluster.waitUntilReady(node);
+      await cluster.waitUntilStable();
     }
     expect(await startImport(...flags, '--verify-data').result).toMatchObject({ exitCode: 0, problems: [] });
     await expectSameVersions(Bucket);

@@ -1,4 +1,4 @@
-/** Imports buckets one after another, and the keys of each concurrently. */
+/** Creates the buckets, imports the keys of one bucket after another, and then applies the remaining settings. */
 import { getChildText, parseXml } from '../../../common/s3-client/xml-response.ts';
 import { CommandFailure, EXIT } from '../exit-code.ts';
 import { applySetting, copyQuota, copySetting, readSetting, reportUnportableSettings } from './bucket-settings.ts';
@@ -14,11 +14,27 @@ import type { SourceBucket } from './source-object.ts';
  */
 const LATE_SETTINGS = ['tagging', 'cors', 'encryption', 'ownershipControls', 'publicAccessBlock', 'policy'];
 
+interface PreparedBucket extends SourceBucket {
+  /** dht had the bucket before this run. */
+  readonly isInTarget: boolean;
+}
+
+/** Settings are copied for many buckets at once, because a cluster takes seconds to confirm each. */
 export async function importBuckets(run: ImportRun): Promise<void> {
-  for (const bucket of await findBuckets(run)) {
-    run.report.position = bucket;
-    await attempt(run, { bucket }, () => importBucket(run, bucket));
-  }
+  const { report } = run;
+  const prepared: PreparedBucket[] = [];
+  report.position = 'bucket settings';
+  await forEach(run, (await findBuckets(run)).values(), (bucket) =>
+    attempt(run, { bucket }, async () => void prepared.push(await prepareBucket(run, bucket))),
+  );
+  report.totals.buckets = prepared.length;
+  const complete = new Set<string>();
+  for (const bucket of prepared.toSorted((a, b) => (a.name < b.name ? -1 : 1)))
+    await attempt(run, { bucket: bucket.name }, async () => {
+      if (await importObjects(run, bucket)) complete.add(bucket.name);
+    });
+  report.position = 'bucket settings';
+  await forEach(run, prepared.values(), ({ name }) => finishBucket(run, name, !complete.has(name)));
 }
 
 /** Also checks both credentials, so that a wrong URL or key fails at once and changes nothing. */
@@ -38,10 +54,10 @@ async function findBuckets({ source, target, options }: ImportRun): Promise<read
   }
 }
 
-async function importBucket(run: ImportRun, name: string): Promise<void> {
+/** Returns whether all versions of the source were imported. */
+async function importObjects(run: ImportRun, bucket: PreparedBucket): Promise<boolean> {
   const { report, options } = run;
-  const { bucket, isInTarget } = await prepareBucket(run, name);
-  report.totals.buckets++;
+  const { name } = bucket;
   const failedBefore = report.totals.failed;
   let presentCount = 0;
   await forEach(run, listHistories(run, name), async (history) => {
@@ -49,19 +65,23 @@ async function importBucket(run: ImportRun, name: string): Promise<void> {
     const count = await importKey(run, bucket, history);
     presentCount += count;
   });
-  // Lifecycle rules would mistake an old version for the current one, and a quota would reject the rest.
-  const isIncomplete = report.totals.failed > failedBefore;
+  const isComplete = report.totals.failed === failedBefore;
   report.position = name;
   if (options.dryRun !== true) await abortLeftoverUploads(run, name);
-  if (isInTarget) await reconcileDeletions(run, bucket, presentCount);
+  if (bucket.isInTarget) await reconcileDeletions(run, bucket, presentCount);
+  return isComplete;
+}
+
+async function finishBucket(run: ImportRun, name: string, isIncomplete: boolean): Promise<void> {
   for (const setting of LATE_SETTINGS) await copySetting(run, name, setting);
+  // With versions missing, a quota could reject them, and lifecycle rules would take an old one for the current one.
   await copyQuota(run, name, isIncomplete);
-  if (options.lifecycle) await copySetting(run, name, 'lifecycle', isIncomplete);
+  if (run.options.lifecycle) await copySetting(run, name, 'lifecycle', isIncomplete);
   await reportUnportableSettings(run, name);
 }
 
 /** Creates the bucket with the settings that its versions need. Imported versions get no default retention. */
-async function prepareBucket(run: ImportRun, name: string): Promise<{ bucket: SourceBucket; isInTarget: boolean }> {
+async function prepareBucket(run: ImportRun, name: string): Promise<PreparedBucket> {
   const { source, target, options, report } = run;
   if (!/^[\w.-]+$/.test(name)) throw new ImportError('invalid bucket name');
   await retry(run, () => source.send('GET', { path: name, query: { 'max-keys': '1' } }));
@@ -73,7 +93,7 @@ async function prepareBucket(run: ImportRun, name: string): Promise<{ bucket: So
   if (versioning !== null) await copyVersioning(run, name, versioning);
   if (lock !== null)
     await attempt(run, { bucket: name, setting: 'object-lock' }, () => applySetting(run, name, 'object-lock', lock));
-  return { bucket: { name, isVersioned: versioning !== null, hasObjectLock: lock !== null }, isInTarget };
+  return { name, isVersioned: versioning !== null, hasObjectLock: lock !== null, isInTarget };
 }
 
 async function copyVersioning(run: ImportRun, bucket: string, document: Buffer): Promise<void> {
@@ -129,10 +149,9 @@ async function* holdBackLast<T>(items: AsyncIterable<T>): AsyncGenerator<T> {
 /** Visits items concurrently. After an error, it waits for the visits in flight and starts no more. */
 async function forEach<T>(
   { options }: ImportRun,
-  items: AsyncIterable<T>,
-  visit: (item: T) => Promise<void>,
+  iterator: AsyncIterator<T> | Iterator<T>,
+  visit: (item: T) => Promise<unknown>,
 ): Promise<void> {
-  const iterator = items[Symbol.asyncIterator]();
   const errors: unknown[] = [];
   const work = async (): Promise<void> => {
     while (errors.length === 0) {

@@ -54,9 +54,8 @@ export class ImportReport {
     await work().finally(() => timer.cancel());
     const result = { dryRun: this.#isDryRun, ...this.totals, iam: this.iam, problems: this.#problems };
     printResult(this.#context, result, [this.#summarize()]);
-    const { failed } = this.totals;
-    if (failed > 0)
-      throw new ReportedFailure(EXIT.ERROR, `the import is incomplete: see the ${failed} "not imported" lines above`);
+    if (this.totals.failed > 0)
+      throw new ReportedFailure(EXIT.ERROR, 'the import is incomplete; see "not imported" above');
   }
 
   #summarize(): string {

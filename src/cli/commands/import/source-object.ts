@@ -25,7 +25,7 @@ export interface SourceObject extends ListedVersion {
 }
 
 export const SSE_HEADER = 'x-amz-server-side-encryption';
-export const CHECKSUM_MODE = { 'x-amz-checksum-mode': 'ENABLED' };
+const CHECKSUM_MODE = { 'x-amz-checksum-mode': 'ENABLED' };
 const METADATA_HEADER =
   /^(?:x-amz-meta-|(?:content-(?:type|encoding|disposition|language)|cache-control|expires|x-amz-website-redirect-location)$)/;
 

@@ -1,9 +1,9 @@
 /** Streams the data of a version from the source to dht, and verifies it. */
 import { createHash, hash } from 'node:crypto';
 import pMap from 'p-map';
-import type { HttpResponse } from '../../../common/ports/http-client.ts';
+import type { HttpDownload, HttpResponse } from '../../../common/ports/http-client.ts';
 import { getChildText } from '../../../common/s3-client/xml-response.ts';
-import { ImportError, type Endpoint, type Fields, type Message } from './endpoint.ts';
+import { ImportError, isResponse, type Endpoint, type Fields, type Message } from './endpoint.ts';
 import { unquote } from './listing.ts';
 import { ensureKmsKey, retry, type ImportRun } from './run.ts';
 import { isEncrypted, pickMetadata, SSE_HEADER, toProtectionHeaders, type SourceObject } from './source-object.ts';
@@ -22,6 +22,7 @@ const MAX_PUT_BYTES = 5 * 2 ** 30;
 const MAX_PARTS = 10_000;
 const MIN_RANGE_BYTES = 64 * 2 ** 20;
 const PART_CONCURRENCY = 4;
+const EMPTY_SHA256 = hash('sha256', '');
 const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'SHA1', 'SHA256'];
 
 /**
@@ -45,6 +46,7 @@ export async function copyData(run: ImportRun, object: SourceObject, identity: F
 /** Reads the version back from dht. @param digests - The result of `copyData`. */
 export async function verifyData(run: ImportRun, object: SourceObject, digests: readonly string[]): Promise<void> {
   const verifyPart = async (expected: string, index: number): Promise<void> => {
+    if (expected === EMPTY_SHA256) return;
     const query = { versionId: object.versionId, ...(digests.length > 1 && { partNumber: String(index + 1) }) };
     if ((await retry(run, () => digestDownload(run.target, { ...object.request, query }))) !== expected)
       throw new ImportError('verification failed: the data in dht differs from the source');
@@ -164,13 +166,24 @@ function formatPart({ headers }: SentPart, index: number): string {
   return `<Part><PartNumber>${index + 1}</PartNumber><ETag>${headers.get('etag') ?? ''}</ETag>${element ?? ''}</Part>`;
 }
 
-async function pipe(run: ImportRun, object: SourceObject, selector: Selector, message: Message): Promise<SentPart> {
+async function openSource({ source }: ImportRun, object: SourceObject, selector: Selector): Promise<HttpDownload> {
   const { path, query, headers } = object.request;
-  const download = await run.source.download({
-    path,
-    query: { ...query, ...selector.query },
-    headers: { ...headers, ...selector.headers },
-  });
+  try {
+    return await source.download({
+      path,
+      query: { ...query, ...selector.query },
+      headers: { ...headers, ...selector.headers },
+    });
+  } catch (error) {
+    // MinIO cannot return an empty last part. If the part was not empty, dht rejects the total size.
+    if (selector.query === undefined || !isResponse(error, 416)) throw error;
+    const body = { next: () => Promise.resolve(null), cancel: () => undefined };
+    return { status: 206, headers: new Map([...object.headers, ['content-length', '0']]), body };
+  }
+}
+
+async function pipe(run: ImportRun, object: SourceObject, selector: Selector, message: Message): Promise<SentPart> {
+  const download = await openSource(run, object, selector);
   const digest = createHash('sha256');
   let sentBytes = 0;
   const next = async (): Promise<Buffer | null> => {
