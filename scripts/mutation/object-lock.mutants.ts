@@ -83,7 +83,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/api/s3/object-headers.ts',
     ['test/integration/s3-object-lock.test.ts'],
     [
-      ['PutObject drops the lock headers', '...parseLockHeaders(request, bucket)', 'retention: null, legalHold: null'],
+      ['PutObject drops the lock headers', '...lock', 'retention: null, legalHold: null'],
       ['a bucket without Object Lock accepts lock headers', 'bucket.objectLock === null', 'false'],
     ],
   ),

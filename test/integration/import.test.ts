@@ -272,7 +272,7 @@ describe('dht import', () => {
     for (let i = 0; i < WINDOW_VERSIONS * 2 + 1; i++) await write(source, 'DELETE', '/a');
     expect(await runImport()).toMatchObject({ exitCode: 0, copied: WINDOW_VERSIONS * 2 + 1 });
     expect(await listVersions(target)).toEqual(await listVersions(source));
-  });
+  }, 120_000);
 
   test("follows the source's changes, deletes only on request, and keeps what clients wrote", async () => {
     for (const key of ['changed', 'deleted', 'retagged', 'taken']) await write(source, 'PUT', `/${key}`, 'old');

@@ -27,7 +27,7 @@ export interface SourceObject extends ListedVersion {
 export const SSE_HEADER = 'x-amz-server-side-encryption';
 const CHECKSUM_MODE = { 'x-amz-checksum-mode': 'ENABLED' };
 const METADATA_HEADER =
-  /^(?:x-amz-meta-|(?:content-(?:type|encoding|disposition|language)|cache-control|expires|x-amz-website-redirect-location)$)/;
+  /^(?:x-amz-(?:meta|website)-|(?:content-(?:type|encoding|disposition|language)|cache-control|expires)$)/;
 
 export function addressVersion(bucket: SourceBucket, { key, versionId }: ListedVersion): SourceObject['request'] {
   const query = bucket.isVersioned || versionId !== 'null' ? { versionId } : {};
