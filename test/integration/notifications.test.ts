@@ -7,6 +7,7 @@ import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import type { Credential } from '../../src/model/identity/identities.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
+import { buildSignedHeaders } from '../support/sign-request.ts';
 import { WebhookReceiver, type EventRecord } from '../support/webhook-receiver.ts';
 
 const TOKEN = 'token-of-the-receiver';
@@ -279,6 +280,13 @@ describe('ListenBucketNotification', () => {
     const events = await listen(anna);
     await callApi('DELETE', `/v1/keys/${anna.id}`);
     await expect(events.next()).rejects.toThrow('terminated');
+  });
+
+  test('accepts the signature of mc watch, which leaves repeated parameters unsorted', async () => {
+    const query = 'events=s3%3AObjectRemoved%3A%2A&events=s3%3AObjectCreated%3A%2A';
+    const request = { method: 'GET', host: gateway.host, path: '/files', query, body: '', headers: {} };
+    const headers = buildSignedHeaders(ROOT_KEY, request);
+    expect((await gateway.sendWithToken('GET', `/files?${query}`, { headers })).status).toBe(200);
   });
 
   test('limits the listeners of one user', async () => {

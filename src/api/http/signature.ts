@@ -286,17 +286,24 @@ function* generateCanonicalRequests(
       return `${path.split('/').map(normalizeEncoding).join('/')}\n${query}`;
     },
   ];
+  // For ListenBucketNotification, minio-go signs the repeated parameter in the order sent instead of sorted by value.
+  if (parameters.some(({ name }) => name === 'events'))
+    targets.push(() => `${path}\n${buildCanonicalQuery(parameters, (text) => text, false)}`);
   for (const target of targets) {
     const head = `${method}\n${target()}\n`;
     for (const text of tails) for (const encoding of encodings) yield Buffer.from(head + text, encoding);
   }
 }
 
-function buildCanonicalQuery(parameters: readonly Parameter[], encode: (text: string) => string): string {
+function buildCanonicalQuery(
+  parameters: readonly Parameter[],
+  encode: (text: string) => string,
+  sortsValues = true,
+): string {
   if (parameters.length === 0) return '';
   return parameters
     .map(({ rawName, rawValue }) => [encode(rawName), encode(rawValue)] as const)
-    .sort(([a, x], [b, y]) => (a < b ? -1 : a > b ? 1 : x < y ? -1 : x > y ? 1 : 0))
+    .sort(([a, x], [b, y]) => (a < b ? -1 : a > b ? 1 : !sortsValues ? 0 : x < y ? -1 : x > y ? 1 : 0))
     .map(([name, value]) => `${name}=${value}`)
     .join('&');
 }
