@@ -164,7 +164,7 @@ async function fillBacklog(): Promise<void> {
 try {
   await site.start();
   for (const step of [configure, watch, writeUnderFaults, verify, fillBacklog]) await step();
-  await runMc('event', 'rm', `dht/${Bucket}`, ARN);
+  await runMc('event', 'rm', `dht/${Bucket}`, ARN, '--event', 'put,delete,get', '--prefix', 'key-');
   console.log(await site.runCli('webhook', 'rm', 'hook'));
 } finally {
   await Promise.all([site.crash(), receiver.stop()]);
