@@ -31,7 +31,7 @@ export async function apiFetch(path: string, init: RequestInit = {}): Promise<Re
     throw new ApiError(0, 'Cannot connect to the node.');
   }
   if (response.ok) return response;
-  if (response.status === 401 && path !== '/session') session.onExpired();
+  if (response.status === 401 && path !== '/session' && path !== '/oidc/session') session.onExpired();
   throw new ApiError(response.status, parseErrorMessage(await response.text(), response.status));
 }
 

@@ -41,6 +41,12 @@ function App(): JSX.Element | null {
         showErrorToast(failure);
       });
     }
+    if (location.pathname === '/oidc/callback') {
+      const query = location.search;
+      // The authorization code is single-use, so remove it from the URL.
+      history.replaceState(null, '', '/');
+      await sendJson('POST', '/oidc/session', { query }).catch((failure) => setLinkError(formatError(failure)));
+    }
     return await fetchJson<Session>('/session');
   };
   const hash = useHash();
@@ -53,6 +59,7 @@ function App(): JSX.Element | null {
   return value.user === null && !value.isOpen ? (
     <SignIn
       error={linkError}
+      providers={value.providers}
       onDone={() => {
         setLinkError('');
         reload();
@@ -63,7 +70,15 @@ function App(): JSX.Element | null {
   );
 }
 
-function SignIn({ error, onDone }: { readonly error: string; readonly onDone: () => void }): JSX.Element {
+function SignIn({
+  error,
+  providers,
+  onDone,
+}: Pick<Session, 'providers'> & { readonly error: string; readonly onDone: () => void }): JSX.Element {
+  const redirect = async (provider: string): Promise<void> => {
+    const { url } = await sendJson<{ readonly url: string }>('POST', '/oidc/start', { provider, origin });
+    location.assign(url);
+  };
   const signIn = async (fields: FormData): Promise<void> => {
     await sendJson('POST', '/session', { accessKey: fields.get('key'), secretKey: fields.get('secret') });
     onDone();
@@ -73,6 +88,10 @@ function SignIn({ error, onDone }: { readonly error: string; readonly onDone: ()
       <Logo />
       <h1>Sign in</h1>
       <ErrorMessage text={error} />
+      {providers.map(({ name, label }) => (
+        <ActionForm key={name} action={() => redirect(name)} label={`Continue with ${label}`} />
+      ))}
+      {providers.length > 0 && <p class="muted">Or use an access key.</p>}
       <ActionForm action={signIn} label="Sign in">
         <Field label="Access key" name="key" autocomplete="username" required autofocus />
         <Field label="Secret key" name="secret" type="password" autocomplete="current-password" required />

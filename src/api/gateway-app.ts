@@ -30,6 +30,7 @@ import { addKmsRoutes, type KmsRoutesDeps } from './v1/kms-routes.ts';
 import { addPolicyRoutes } from './v1/policy-routes.ts';
 import { addReplicationRoutes } from './v1/replication-routes.ts';
 import { addWebhookRoutes } from './v1/webhook-routes.ts';
+import { addTrustRoutes, type TrustRoutesDeps } from './v1/trust-routes.ts';
 import { addUserRoutes, type UserRoutesDeps } from './v1/user-routes.ts';
 
 export interface RouteHandler {
@@ -38,7 +39,14 @@ export interface RouteHandler {
 }
 
 export interface GatewayDeps
-  extends AdmissionDeps, OperationMetricsDeps, UserRoutesDeps, KmsRoutesDeps, DeclarationRoutesDeps, ConfigRoutesDeps {
+  extends
+    AdmissionDeps,
+    OperationMetricsDeps,
+    UserRoutesDeps,
+    TrustRoutesDeps,
+    KmsRoutesDeps,
+    DeclarationRoutesDeps,
+    ConfigRoutesDeps {
   /** Returns null while the node is starting. */
   readonly service: () => S3Service | null;
   /** Returns null while the node is starting. */
@@ -61,6 +69,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   const app = createExpressApp(deps.requestIds);
   addUserRoutes(app.router, deps);
   addPolicyRoutes(app.router, deps);
+  addTrustRoutes(app.router, deps);
   addKmsRoutes(app.router, deps);
   addConfigRoutes(app.router, deps);
   addDeclarationRoutes(app.router, deps);

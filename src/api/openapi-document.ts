@@ -651,6 +651,17 @@ const USER_AND_BUCKET_PATHS: Paths = {
       },
     },
   },
+  '/v1/users/{name}/trust': {
+    post: {
+      summary: 'Allow or forbid an OIDC subject to act as the user',
+      parameters: [USER_NAME],
+      requestBody: jsonBody(requests.trustBody),
+      responses: {
+        200: jsonResponse('The stored user.', 'User'),
+        404: problemResponse('The user or the provider does not exist.'),
+      },
+    },
+  },
   '/v1/keys': {
     get: {
       summary: 'List access keys',

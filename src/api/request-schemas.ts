@@ -10,6 +10,7 @@ import { MAX_REPLICATION_FACTOR, MAX_WEIGHT, MIN_WEIGHT } from '../common/domain
 import { USER_PERMISSIONS } from '../model/access/actions.ts';
 import { ROLES } from '../model/access/principal.ts';
 import { WEBHOOK_FIELDS } from '../common/domain/webhook.ts';
+import { PROVIDER_NAME, SUBJECT } from '../model/access/web-identity.ts';
 import { TARGET_FIELDS } from '../model/config-backup/exported-config.ts';
 import { RECORD_NAME } from '../model/identity/named-records.ts';
 import { isBucketName } from '../model/buckets/bucket.ts';
@@ -99,6 +100,12 @@ export const putUserBody = z
     mode: z.literal('create').optional().catch(undefined).describe('Fail if the user already exists.'),
   })
   .prefault({});
+
+export const trustBody = z.strictObject({
+  provider: z.string().regex(PROVIDER_NAME, 'Expected the name of an OIDC provider'),
+  subject: z.string().regex(SUBJECT, 'Expected 1 to 255 printable characters').describe('The "sub" claim.'),
+  trusted: z.boolean().describe('False removes the trust.'),
+});
 
 // Strict, because a misspelled `policy` would create an unrestricted key.
 export const createKeyBody = z
@@ -244,6 +251,9 @@ export const signInBody = z.union(
   [z.object({ link: z.string() }), z.object({ accessKey: z.string(), secretKey: z.string() })],
   'Specify accessKey and secretKey, or link',
 );
+
+export const startSsoBody = z.strictObject({ provider: z.string(), origin: z.string() });
+export const finishSsoBody = z.strictObject({ query: z.string() });
 
 export const shareLinkBody = z.looseObject({
   path: z.string().regex(/^\/[^?#\s]+$/, 'Expected /BUCKET/KEY, percent-encoded'),

@@ -138,6 +138,7 @@ describe('cross-site request protection', () => {
     ['gateway', 'GET', '/v1/users'],
     ['gateway', 'PUT', '/v1/users/:name'],
     ['gateway', 'POST', '/v1/users/:name/keys'],
+    ['gateway', 'POST', '/v1/users/:name/trust'],
     ['gateway', 'GET', '/v1/keys'],
     ['gateway', 'DELETE', '/v1/keys/:name'],
     ['gateway', 'PATCH', '/v1/keys/:name'],

@@ -389,7 +389,12 @@ test('no session is required when authentication is disabled', async () => {
   const service = Object.assign(new FakeNode(), { objects: new MemoryObjects() });
   const noAuthFixture = await HttpFixture.start({ service });
   const baseUrl = `http://127.0.0.1:${noAuthFixture.consolePort}`;
-  expect(await (await fetch(`${baseUrl}/session`)).json()).toEqual({ isOpen: true, user: null, mayRun: true });
+  expect(await (await fetch(`${baseUrl}/session`)).json()).toEqual({
+    isOpen: true,
+    user: null,
+    mayRun: true,
+    providers: [],
+  });
   expect((await fetch(`${baseUrl}/gateway/photos`, { method: 'PUT', headers: CSRF_HEADER })).status).toBe(200);
   expect((await fetch(`${baseUrl}/gateway/photos`, { method: 'PUT' })).status).toBe(403);
   const body = JSON.stringify({ member: 'localhost:7401' });
@@ -403,7 +408,12 @@ test('no session is required when authentication is disabled', async () => {
 test('an externally reachable console rejects cluster operations when authentication is disabled', async () => {
   const noAuthFixture = await HttpFixture.start({ isConsoleExposed: true });
   const baseUrl = `http://127.0.0.1:${noAuthFixture.consolePort}`;
-  expect(await (await fetch(`${baseUrl}/session`)).json()).toEqual({ isOpen: true, user: null, mayRun: false });
+  expect(await (await fetch(`${baseUrl}/session`)).json()).toEqual({
+    isOpen: true,
+    user: null,
+    mayRun: false,
+    providers: [],
+  });
   expect((await fetch(`${baseUrl}/admin/v1/ring`)).status).toBe(200);
   const body = JSON.stringify({ member: 'localhost:7401' });
   expect((await fetch(`${baseUrl}/admin/v1/ring/remove`, { method: 'POST', headers: CSRF_HEADER, body })).status).toBe(

@@ -20,6 +20,11 @@ import { BucketReplication } from '../../src/model/bucket-replication/bucket-rep
 import { Documents } from '../../src/model/documents/documents.ts';
 import { Identities, type Credential } from '../../src/model/identity/identities.ts';
 import { createTestNotifications } from '../support/test-notifications.ts';
+import { createOidcProviders } from '../../src/app/program/oidc-providers.ts';
+import { Federation } from '../../src/model/oidc/federation.ts';
+import { SsoSessions } from '../../src/model/oidc/sso-sessions.ts';
+import { Sessions } from '../../src/model/sts/sessions.ts';
+import type { SingleSignOnServices } from '../../src/api/console/single-sign-on.ts';
 import { createTestEncryption } from '../support/test-encryption.ts';
 import { ObjectModel } from '../../src/model/object-model.ts';
 import { createJobsOptions } from '../../src/model/jobs/jobs.ts';
@@ -75,6 +80,9 @@ export class HttpFixture {
   readonly auditLines: string[] = [];
   /** Assign to simulate token rotation. Has no effect unless the fixture was started with tokens. */
   tokens: readonly BearerToken[] = [];
+  /** Assigned by `start`. */
+  singleSignOn!: SingleSignOnServices;
+  identities!: Identities;
   readonly #servers: HttpServer[];
   readonly #undocumentedResponses = new Set<string>();
   readonly #routes = new Map<ApiPort, readonly string[]>();
@@ -142,6 +150,12 @@ export class HttpFixture {
       log,
       rootKey: () => rootKey,
     });
+    const federation = new Federation({ providers: createOidcProviders({ clock, log, meter }), identities });
+    const common = { keyring, clock, random: new NodeRandom() };
+    const findKey = (id: string): ReturnType<Identities['findKey']> => identities.findKey(id);
+    const sessions = new Sessions({ ...common, identities, findKey, trust: federation, meter }, 43_200);
+    fixture.identities = identities;
+    fixture.singleSignOn = { federation, sessions, ssoSessions: new SsoSessions({ ...common, documents }) };
     const http = new NodeHttpClient({ bytesMax: 2 ** 20 });
     const objects = {
       store,
@@ -167,6 +181,7 @@ export class HttpFixture {
       isAuthDisabled: () => tokens === null,
       gatewayTokens: () => fixture.tokens,
       findKey: async (id) => findTokenKey(id, fixture.tokens) ?? (await identities.findKey(id)),
+      sessions,
       wallNow: () => clock.wallNow(),
       operatorToken: () => adminToken,
       isAdminExposed: adminToken !== null,
@@ -187,6 +202,8 @@ export class HttpFixture {
         service: () => (fixture.isStarted ? objects : null),
         identities: () => (fixture.isStarted ? identities : null),
         kmsKeys: () => (fixture.isStarted ? kmsKeys : null),
+        sts: () => (fixture.isStarted ? fixture.singleSignOn : null),
+        oidcProviders: federation.providers,
         configBackup: () => null,
         declarations: () => null,
         getClientId: ({ socket }) => servers[0]?.getClientId(socket) ?? '',
@@ -221,6 +238,7 @@ export class HttpFixture {
         admin,
         signInLinks,
         documents,
+        singleSignOn: fixture.singleSignOn,
         random: new NodeRandom(),
       },
       {

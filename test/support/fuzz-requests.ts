@@ -94,6 +94,7 @@ export const PATHS: Readonly<Record<Port, readonly string[]>> = {
     '/v1/users',
     '/v1/users/:name',
     '/v1/users/:name/keys',
+    '/v1/users/:name/trust',
     '/v1/keys',
     '/v1/keys/:name',
     '/v1/policies',

@@ -22,6 +22,8 @@ import { RequestIds } from '../../src/api/http/request-ids.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { Identities, type Credential } from '../../src/model/identity/identities.ts';
 import type { KmsKeys } from '../../src/model/encryption/kms-keys.ts';
+import { createOidcProviders } from '../../src/app/program/oidc-providers.ts';
+import { Federation } from '../../src/model/oidc/federation.ts';
 import { Sessions } from '../../src/model/sts/sessions.ts';
 import { HttpServer } from '../../src/platform/runtime/http-server.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
@@ -191,6 +193,8 @@ export class S3Gateway {
       findAccessKey: key,
       sessions,
     };
+    const providers = createOidcProviders({ clock, log, meter: new RecordingMeter() });
+    const federation = new Federation({ providers, identities });
     const app = createGatewayApp(
       {
         clock,
@@ -200,7 +204,7 @@ export class S3Gateway {
         meter: new RecordingMeter(),
         hostBucket,
         service: () => service,
-        sts: () => service,
+        sts: () => ({ sessions, federation }),
         identities: () => identities,
         kmsKeys: () => kmsKeys,
         configBackup: () => configBackup,

@@ -31,7 +31,7 @@ export class TokenIssuer {
     if (path.endsWith('/keys'))
       return { keys: [{ ...this.#keys.publicKey.export({ format: 'jwk' }), kid: `key-${this.#generation}` }] };
     const endpoints = { authorization_endpoint: `${url}/authorize`, token_endpoint: `${url}/token` };
-    return { issuer: url, jwks_uri: `${url}/keys`, ...endpoints };
+    return { issuer: url, jwks_uri: `${url}/keys`, id_token_signing_alg_values_supported: ['ES256'], ...endpoints };
   }
 
   /**

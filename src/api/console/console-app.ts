@@ -17,6 +17,7 @@ import { encodeKeyPath } from '../../common/domain/url-path.ts';
 import { listRoles } from '../../model/access/principal.ts';
 import { mayCreateSomeBucket } from '../../model/access/visibility.ts';
 import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
+import { CALLBACK_PATH } from '../../model/oidc/provider.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -30,10 +31,11 @@ import { sendJson, sendProblem, sendText, addFallbackHandlers, createExpressApp 
 import type { RequestIds } from '../http/request-ids.ts';
 import { parseRequestTarget } from '../http/request-target.ts';
 import { buildPresignedQuery } from '../http/signature.ts';
-import { shareLinkBody, shareLinkExpiry, signInBody } from '../request-schemas.ts';
+import { finishSsoBody, shareLinkBody, shareLinkExpiry, signInBody, startSsoBody } from '../request-schemas.ts';
 import { parseQueryText } from '../v1/objects/object-name.ts';
 import type { SignInLinks } from './sign-in-links.ts';
 import { Sessions } from './sessions.ts';
+import { hasSsoCookie, SingleSignOn, type FederatedCaller, type SingleSignOnServices } from './single-sign-on.ts';
 
 export interface ConsoleDeps {
   readonly clock: Clock;
@@ -46,6 +48,7 @@ export interface ConsoleDeps {
   readonly gateway: RequestListener;
   readonly admin: RequestListener;
   readonly signInLinks: SignInLinks;
+  readonly singleSignOn: SingleSignOnServices;
 }
 
 export interface ConsoleOptions {
@@ -61,6 +64,8 @@ export interface ConsoleOptions {
   /** Whether the port is reachable from other machines. If so, operator actions always require credentials. */
   readonly isExposed: boolean;
 }
+
+type Caller = ResolvedAccessKey | FederatedCaller;
 
 const MAX_BODY_BYTES = 16 * 1024;
 /** A cross-origin page can send this header only after a CORS preflight, which this port never approves. */
@@ -78,6 +83,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     isAuthDisabled: () => access.isAuthDisabled,
     throttle: access.throttle,
   });
+  const sso = new SingleSignOn({ ...deps.singleSignOn, clock, random });
   const app = createExpressApp(requestIds);
   const page = options.page ?? NOT_BUILT_PAGE;
   const pageHeaders = { 'content-security-policy': buildContentSecurityPolicy(page), 'referrer-policy': 'no-referrer' };
@@ -85,7 +91,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   const plainPage = Buffer.from(page);
   const gzippedPage = gzipSync(plainPage);
 
-  app.get('/', (req, res) => {
+  app.get(['/', CALLBACK_PATH], (req, res) => {
     const acceptsGzip = /\bgzip\b/.test(String(req.headers['accept-encoding']));
     const headers = { ...pageHeaders, vary: 'accept-encoding', ...(acceptsGzip && { 'content-encoding': 'gzip' }) };
     sendText(res, 200, 'text/html; charset=utf-8', acceptsGzip ? gzippedPage : plainPage, requestIds.next(), headers);
@@ -98,30 +104,38 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     sendProblem(req, res, 'DHT_ERR_CROSS_SITE', detail, requestIds.next());
   });
 
+  const findCaller = async (req: IncomingMessage): Promise<Caller | null> => {
+    if (!hasSsoCookie(req)) return await sessions.authenticate(req);
+    const caller = await sso.authenticate(req);
+    if (caller === null && !access.isAuthDisabled) getAudit(req)?.recordInvalidSession();
+    return caller;
+  };
   const sendSession = async (
     req: IncomingMessage,
     res: ServerResponse,
-    key: ResolvedAccessKey | null,
+    caller: Caller | null,
     requestId: string,
     headers = {},
   ): Promise<void> => {
-    attachUser(req, key);
+    attachUser(req, caller);
     // In the public API, the operator role is named "run", and `isOpen` means that authentication is disabled.
     const mayRun = (await access.checkRole(req, 'run', requestId)).kind === 'allowed';
-    const user = key && {
-      name: key.user.name,
-      roles: listRoles(key.user),
-      mayCreateBuckets: mayCreateSomeBucket(key.user),
+    const user = caller && {
+      name: caller.user.name,
+      roles: listRoles(caller.user),
+      mayCreateBuckets: mayCreateSomeBucket(caller.user),
     };
-    const session: SessionJson = { isOpen: access.isAuthDisabled, user, mayRun };
+    const session: SessionJson = { isOpen: access.isAuthDisabled, user, mayRun, providers: sso.listProviders() };
     sendText(res, 200, 'application/json', JSON.stringify(session), requestId, headers);
   };
-  const attachUser = (req: IncomingMessage, key: ResolvedAccessKey | null): void => {
-    if (key !== null) access.markAuthenticated(req, key.user, async () => (await sessions.recheck(req))?.user);
-    recordKeyInAudit(req, key);
+  const attachUser = (req: IncomingMessage, caller: Caller | null): void => {
+    const reload = (): Promise<Caller | null> =>
+      caller !== null && 'parent' in caller ? sso.authenticate(req) : sessions.recheck(req);
+    if (caller !== null) access.markAuthenticated(req, caller.user, async () => (await reload())?.user);
+    recordCallerInAudit(req, caller);
     if (options.isExposed) access.markExposed(req);
   };
-  app.get('/session', async (req, res) => sendSession(req, res, await sessions.authenticate(req), requestIds.next()));
+  app.get('/session', async (req, res) => sendSession(req, res, await findCaller(req), requestIds.next()));
   app.post('/session', async (req, res) => {
     getAudit(req)?.set({ operation: 'ConsoleSignIn' });
     const body = validate(signInBody, await readJsonBody(req, res));
@@ -138,30 +152,43 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     }
     await sendSession(req, res, key, requestIds.next(), { 'set-cookie': sessions.createCookie(key, req) });
   });
+  app.post('/oidc/start', async (req, res) => {
+    getAudit(req)?.set({ operation: 'StartOidcSignIn' });
+    const { provider, origin } = validate(startSsoBody, await readJsonBody(req, res));
+    const { url, cookie } = await sso.start(req, provider, origin);
+    res.setHeader('set-cookie', cookie);
+    sendJson(res, 200, { url }, requestIds.next());
+  });
+  app.post('/oidc/session', async (req, res) => {
+    getAudit(req)?.set({ operation: 'ConsoleSignInByOidc' });
+    const { caller, cookies } = await sso.finish(req, validate(finishSsoBody, await readJsonBody(req, res)).query);
+    await sendSession(req, res, caller, requestIds.next(), { 'set-cookie': cookies });
+    deleteExpiredSessions();
+  });
   app.delete('/session', async (req, res) => {
     const requestId = requestIds.next();
     // The browser drops the cookie even if the revocation fails.
     res.setHeader('set-cookie', sessions.createCookie(null, req));
     getAudit(req)?.set({ operation: 'ConsoleSignOut' });
-    recordKeyInAudit(req, await sessions.revoke(req));
+    recordCallerInAudit(req, await (hasSsoCookie(req) ? sso : sessions).revoke(req));
     getAudit(req)?.finish({ requestId, status: 200 });
     await sendSession(req, res, null, requestId);
     deleteExpiredSessions();
   });
   let lastCleanupMs = -Infinity;
-  // Revocation lists are created only by sign-outs, so expired lists are also deleted on sign-out.
+  // Only sign-outs and single sign-ons create records, so they also delete the expired ones.
   const deleteExpiredSessions = (): void => {
     if (clock.wallNow() - lastCleanupMs < SESSION_CLEANUP_INTERVAL_MS) return;
     lastCleanupMs = clock.wallNow();
-    sessions.deleteExpired().catch((error: unknown) => {
+    Promise.all([sessions.deleteExpired(), sso.deleteExpired()]).catch((error: unknown) => {
       log.warn('Failed to delete expired console sessions', { detail: String(error) });
     });
   };
   app.post('/links', async (req, res) => {
     getAudit(req)?.set({ operation: 'CreateShareLink' });
-    const key = await sessions.authenticate(req);
-    recordKeyInAudit(req, key);
-    if (key === null && !access.isAuthDisabled)
+    const caller = await findCaller(req);
+    recordCallerInAudit(req, caller);
+    if (caller === null && !access.isAuthDisabled)
       throw new DhtError('DHT_ERR_UNAUTHORIZED', 'No valid session. Sign in again.');
     const body = validate(shareLinkBody, await readJsonBody(req, res));
     const object = parseSharedObject(body.path);
@@ -172,7 +199,8 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     const path = `/${object.bucket}/${encodeKeyPath(object.key)}`;
     let url = origin + path;
     // With authentication disabled, the URL needs no signature.
-    if (key !== null) {
+    if (caller !== null) {
+      const key = 'parent' in caller ? await sso.issueLinkCredentials(caller, seconds) : caller;
       const { host } = new URL(origin);
       url += `?${buildPresignedQuery(key, { path, host, region: options.region, seconds, nowMs: clock.wallNow() })}`;
     }
@@ -181,11 +209,11 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
 
   /** Forwards the request to another port's app as the session's user. */
   const forward = async (req: IncomingMessage, res: ServerResponse, target: RequestListener): Promise<void> => {
-    const key = await sessions.authenticate(req);
-    attachUser(req, key);
-    if (key === null && !access.isAuthDisabled)
+    const caller = await findCaller(req);
+    attachUser(req, caller);
+    if (caller === null && !access.isAuthDisabled)
       return sendProblem(req, res, 'DHT_ERR_UNAUTHORIZED', 'No valid session. Sign in again.', requestIds.next());
-    if (key !== null) {
+    if (caller !== null) {
       // A bucket's CORS rules must not let another origin read responses that the cookie authorized.
       delete req.headers.origin;
       // An object's own Cache-Control must not let a shared cache serve it to other users.
@@ -219,8 +247,13 @@ function toS3Target(url: string): string {
   return `/${bucket}/${encodeKeyPath(key)}${query === '' ? '' : `?${query}`}`;
 }
 
-function recordKeyInAudit(req: IncomingMessage, key: ResolvedAccessKey | null): void {
-  if (key !== null) getAudit(req)?.set({ user: key.user.name, accessKeyId: key.id });
+function recordCallerInAudit(req: IncomingMessage, caller: Caller | null): void {
+  if (caller === null) return;
+  const credential =
+    'parent' in caller
+      ? { provider: caller.parent.provider, subject: caller.parent.subject }
+      : { accessKeyId: caller.id };
+  getAudit(req)?.set({ user: caller.user.name, ...credential });
 }
 
 /** Parses a percent-encoded `/BUCKET/KEY`. */

@@ -4,11 +4,9 @@
  *
  * Signing out adds the session to its key's revocation list, which every request reads from a quorum. There is one
  * list of bounded size per access key. It is pruned on every write and deleted once all of its sessions have expired.
- *
- * @see [RFC 6265] "Set-Cookie"
  */
 import { createHmac } from 'node:crypto';
-import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import type { Documents } from '../../model/documents/documents.ts';
 import { REVOKED_SESSIONS_PREFIX } from '../../model/documents/reserved-names.ts';
 import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
@@ -17,8 +15,8 @@ import type { Random } from '../../common/ports/random.ts';
 import { findAndAuditKey } from '../http/authenticator.ts';
 import { getAudit } from '../http/audit-log.ts';
 import { isSameToken } from '../http/bearer-tokens.ts';
-import { getRemoteClient } from '../http/remote-client.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
+import { formatCookie, readCookie } from './cookies.ts';
 
 export interface SessionsDeps {
   readonly clock: Clock;
@@ -132,12 +130,8 @@ export class Sessions {
 
   /** Returns a Set-Cookie header that starts a session or, without a key, clears the cookie. */
   createCookie(key: ResolvedAccessKey | null, req: IncomingMessage): string {
-    const { headers } = req;
-    const value = key === null ? '' : this.#createCookieValue(key);
-    // X-Forwarded-Proto is accepted from any peer, because a forged value can only add the Secure flag.
-    const isSecure = getRemoteClient(req).scheme === 'https' || headers['x-forwarded-proto'] === 'https';
-    const flags = `Path=/; HttpOnly; SameSite=Strict; Max-Age=${key === null ? 0 : SESSION_SECONDS}`;
-    return `${getCookieName(headers)}=${value}; ${flags}${isSecure ? '; Secure' : ''}`;
+    if (key === null) return formatCookie(req, 'session');
+    return formatCookie(req, 'session', this.#createCookieValue(key), SESSION_SECONDS);
   }
 
   #createCookieValue(key: ResolvedAccessKey): string {
@@ -151,7 +145,7 @@ export class Sessions {
   }
 
   #auditInvalidCookie(req: IncomingMessage): void {
-    if (getCookieValue(req.headers) !== '' && !this.#deps.isAuthDisabled()) getAudit(req)?.recordInvalidSession();
+    if (readCookie(req, 'session') !== '' && !this.#deps.isAuthDisabled()) getAudit(req)?.recordInvalidSession();
   }
 
   /** Applies the sign-in rate limit. A throttled attempt is audited as a denial. */
@@ -168,7 +162,7 @@ export class Sessions {
     req: IncomingMessage,
     findKey: SessionsDeps['findKey'],
   ): Promise<{ key: ResolvedAccessKey; session: Session } | null> {
-    const [, keyId = '', expires = '', id = '', signature = ''] = COOKIE_VALUE.exec(getCookieValue(req.headers)) ?? [];
+    const [, keyId = '', expires = '', id = '', signature = ''] = COOKIE_VALUE.exec(readCookie(req, 'session')) ?? [];
     const session = { id, expiresMs: Number(expires) };
     const remainingMs = session.expiresMs - this.#deps.clock.wallNow();
     // A user who has the secret key can forge any expiry time. Revoking a far-future session could advance
@@ -197,20 +191,6 @@ function addRevocation(list: RevocationList, session: Session, nowMs: number): R
   const sessions = newestFirst.filter(({ expiresMs }) => expiresMs > nowMs).slice(0, MAX_REVOKED_SESSIONS);
   const newestPruned = newestFirst[sessions.length];
   return { revokedThroughMs: Math.max(list.revokedThroughMs, newestPruned?.expiresMs ?? 0), sessions };
-}
-
-function getCookieValue(headers: IncomingHttpHeaders): string {
-  const prefix = `${getCookieName(headers)}=`;
-  const cookie = headers.cookie?.split(/; */).find((pair) => pair.startsWith(prefix)) ?? '';
-  return cookie.slice(prefix.length);
-}
-
-/**
- * The name includes the port, because browsers share cookies between ports and another cluster may run on this host.
- */
-function getCookieName({ host = '' }: IncomingHttpHeaders): string {
-  const [port = ''] = /:\d+$/.exec(host) ?? [];
-  return port.replace(':', 'dht-session-') || 'dht-session';
 }
 
 /** The HMAC includes the access key's creation time, so that recreating a deleted key does not revive its sessions. */

@@ -28,6 +28,7 @@ const OPERATIONS: readonly (readonly [RegExp, string])[] = [
   [/^GET \/v1\/users\/(?<targetUser>[^/]+)$/, 'GetUser'],
   [/^PUT \/v1\/users\/(?<targetUser>[^/]+)$/, 'PutUser'],
   [/^DELETE \/v1\/users\/(?<targetUser>[^/]+)$/, 'DeleteUser'],
+  [/^POST \/v1\/users\/(?<targetUser>[^/]+)\/trust$/, 'ChangeUserTrust'],
   [/^GET \/v1\/keys$/, 'ListAccessKeys'],
   [/^POST \/v1\/users\/(?<targetUser>[^/]+)\/keys$/, 'CreateAccessKey'],
   [/^DELETE \/v1\/keys\/(?<targetAccessKeyId>[^/]+)$/, 'DeleteAccessKey'],

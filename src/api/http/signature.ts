@@ -402,7 +402,7 @@ export interface PresignRequest {
 
 /** Returns the query string of a presigned GET URL. */
 export function buildPresignedQuery(
-  { id, secret }: { readonly id: string; readonly secret: string },
+  { id, secret, token }: { readonly id: string; readonly secret: string; readonly token?: string },
   { path, host, region, seconds, nowMs }: PresignRequest,
 ): string {
   const timestamp = formatTimestamp(nowMs);
@@ -413,6 +413,7 @@ export function buildPresignedQuery(
     `X-Amz-Credential=${encodeURIComponent(`${id}/${scopeText}`)}`,
     `X-Amz-Date=${timestamp}`,
     `X-Amz-Expires=${seconds}`,
+    ...(token === undefined ? [] : [`X-Amz-Security-Token=${encodeURIComponent(token)}`]),
     'X-Amz-SignedHeaders=host',
   ].join('&');
   const canonical = Buffer.from(['GET', path, query, `host:${host}\n`, 'host', UNSIGNED].join('\n'));

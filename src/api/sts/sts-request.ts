@@ -1,6 +1,7 @@
 /** The parsed STS request that actions receive, and the parameters and result elements that they share. */
 import type { User } from '../../model/access/principal.ts';
 import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
+import type { Federation } from '../../model/oidc/federation.ts';
 import type { ResolvedSession, SessionRequest, Sessions } from '../../model/sts/sessions.ts';
 import type { SessionParent } from '../../model/sts/session-token.ts';
 import { describeSession } from '../http/credentials.ts';
@@ -10,6 +11,7 @@ import { StsError } from './sts-error.ts';
 
 export interface StsService {
   readonly sessions: Sessions;
+  readonly federation: Federation;
 }
 
 export interface Caller {

@@ -128,9 +128,10 @@ async function createKey(
   return { user: name, accessKey: id, secretKey: secret };
 }
 
-function toUserJson(user: UserRecord): UserJson {
+export function toUserJson(user: UserRecord): UserJson {
   const { name, id = name, grants, mayCreateBuckets, roles, policies, groups, isDisabled, managedBy = null } = user;
-  return { name, id, grants, mayCreateBuckets, roles, policies, groups, isDisabled, managedBy };
+  const trust = user.webIdentities && { webIdentities: user.webIdentities };
+  return { name, id, grants, mayCreateBuckets, roles, policies, groups, isDisabled, managedBy, ...trust };
 }
 
 function toKeyJson({ id, user, createdMs, expiresMs, lastUsedMs, ...attributes }: KeyView): KeyJson {

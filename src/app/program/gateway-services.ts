@@ -17,7 +17,8 @@ import { AuthRequirement } from '../../model/identity/auth-requirement.ts';
 import { Identities } from '../../model/identity/identities.ts';
 import type { Keyring } from '../../model/identity/keyring.ts';
 import { TokenRevocations } from '../../model/identity/token-revocations.ts';
-import type { Providers } from '../../model/oidc/providers.ts';
+import { Federation } from '../../model/oidc/federation.ts';
+import { SsoSessions } from '../../model/oidc/sso-sessions.ts';
 import { Sessions } from '../../model/sts/sessions.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -62,7 +63,8 @@ export interface GatewayServices extends S3Service {
   readonly tokenRevocations: TokenRevocations<BearerToken>;
   readonly keyring: Keyring;
   readonly kmsKeys: KmsKeys;
-  readonly oidcProviders: Providers;
+  readonly federation: Federation;
+  readonly ssoSessions: SsoSessions;
   readonly configBackup: ConfigBackup;
   readonly declarations: Declarations;
   readonly requestHistory: RequestHistory;
@@ -131,12 +133,20 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     isRootKeyRevoked: (key, freshness) => authRequirement.isRevoked(key, freshness),
     isTokenName: (name) => findTokenKey(name, tokens()) !== null,
   });
-  const oidcProviders = createOidcProviders({ clock, log, meter });
   const findAccessKey: Identities['findKey'] = async (id, freshness) =>
     (findTokenKey(id, tokens()) && findTokenKey(id, await tokenRevocations.listValid(freshness))) ??
     (await identities.findKey(id, freshness));
+  const federation = new Federation({ providers: createOidcProviders({ clock, log, meter }), identities });
   const sessions = new Sessions(
-    { keyring, identities, findKey: findAccessKey, clock, random: random.fork('temporary credentials'), meter },
+    {
+      keyring,
+      identities,
+      findKey: findAccessKey,
+      trust: federation,
+      clock,
+      random: random.fork('temporary credentials'),
+      meter,
+    },
     settings.stsMaxDuration,
   );
   const replication = new BucketReplication({
@@ -193,7 +203,8 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     tokenRevocations,
     keyring,
     kmsKeys,
-    oidcProviders,
+    federation,
+    ssoSessions: new SsoSessions({ documents, keyring, clock, random: random.fork('single sign-on') }),
     wrappingKeys,
     formerKeys,
     requestHistory: new RequestHistory(clock),

@@ -118,7 +118,7 @@ export async function serve(
     log,
     meter,
   });
-  await watchOidcProviders(settings, { clock, files, log }, services.oidcProviders);
+  await watchOidcProviders(settings, { clock, files, log }, services.federation.providers);
   const servers = await openServers(
     settings,
     { clock, random, log, meter, connections, version, tls, services, audit: audit?.log ?? null, supervisor, minio },

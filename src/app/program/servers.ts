@@ -276,7 +276,15 @@ function createApps(
   );
   const { documents } = store;
   const consoleApp = createConsoleApp(
-    { ...common, random: random.fork('console sessions'), documents, gateway, admin, signInLinks },
+    {
+      ...common,
+      random: random.fork('console sessions'),
+      documents,
+      gateway,
+      admin,
+      signInLinks,
+      singleSignOn: context.services,
+    },
     {
       page: readConsolePage(),
       publicUrl: settings.publicUrl,
@@ -308,6 +316,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
       requestHistory: services.requestHistory,
       service: () => (state.node === null ? null : service),
       sts: () => (state.node === null ? null : services),
+      oidcProviders: services.federation.providers,
       identities: () => (state.node === null ? null : services.identities),
       kmsKeys: () => (state.node === null ? null : services.kmsKeys),
       configBackup: () => (state.node === null ? null : services.configBackup),

@@ -15,6 +15,7 @@ import { NodeClient } from './node-client.ts';
 import { collectValues } from './option-parsers.ts';
 import { printNotice, printResult } from './output.ts';
 import { readPolicyFile, registerSwitches, send } from './policy-commands.ts';
+import { registerTrustCommands } from './trust-commands.ts';
 
 const PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'];
 /** Maps role names to the values that the API uses. The CLI also accepts the API values, as deprecated aliases. */
@@ -42,6 +43,7 @@ export function registerUserCommands(program: Command, context: CommandContext):
     .command('user')
     .description('manage users and their permissions')
     .option('--create-buckets', '(add only) allow the user to create and own buckets')
+    .option('--no-key', '(add only) create no access key, for a user that only OIDC subjects act as')
     .option(
       '--role <role>',
       '(add only) viewer, operator or admin (deprecated aliases: see, run, own); repeatable',
@@ -55,7 +57,7 @@ export function registerUserCommands(program: Command, context: CommandContext):
     .option('--policy <name>', 'attach a policy; repeatable', collectValues)
     .option('--group <name>', 'join a group; repeatable', collectValues)
     .action(async (name: string, { policy, group }: { policy?: string[]; group?: string[] }) => {
-      const flags = user.opts<{ createBuckets?: boolean; role?: readonly string[] }>();
+      const flags = user.opts<{ createBuckets?: boolean; key: boolean; role?: readonly string[] }>();
       await new NodeClient(context).callGateway('PUT', toUserPath(name), {
         mode: 'create',
         policies: policy,
@@ -63,7 +65,7 @@ export function registerUserCommands(program: Command, context: CommandContext):
         mayCreateBuckets: flags.createBuckets ?? false,
         roles: (flags.role ?? []).map((role) => API_ROLES.get(role) ?? role),
       });
-      await addKey(context, name, {});
+      if (flags.key) await addKey(context, name, {});
     });
   user
     .command('grant <name> <resource> <permissions>')
@@ -76,6 +78,7 @@ export function registerUserCommands(program: Command, context: CommandContext):
     .description('remove the grant on BUCKET, BUCKET/PREFIX or "*"')
     .action((name: string, target: string) => replaceGrant(new NodeClient(context), name, target, null));
   registerSwitches(user, context, 'users', 'a user, with all of its access keys and sessions');
+  registerTrustCommands(user, context);
   user
     .command('remove <name>')
     .description('delete a user and its access keys')
@@ -122,17 +125,20 @@ export function registerKeyCommands(program: Command, context: CommandContext): 
 async function listUsers(context: CommandContext): Promise<void> {
   const pages = await new NodeClient(context).getGatewayPages(userListSchema, '/v1/users');
   const users = pages.flatMap((page) => page.users);
-  const lines = users.map(({ name, grants, mayCreateBuckets, roles, policies, groups, isDisabled }) => {
-    const permissions = [
-      ...(isDisabled ? ['disabled'] : []),
-      ...roles.map((role) => `role ${[...API_ROLES].find(([, value]) => value === role)?.[0] ?? role}`),
-      ...(mayCreateBuckets ? ['can create buckets'] : []),
-      ...policies.map((policy) => `policy ${policy}`),
-      ...groups.map((group) => `group ${group}`),
-      ...grants.map(({ resource, rights }) => `${resource || '*'}: ${rights.join(',')}`),
-    ];
-    return `${name}  ${permissions.join('; ') || 'no permissions'}`;
-  });
+  const lines = users.map(
+    ({ name, grants, mayCreateBuckets, roles, policies, groups, isDisabled, webIdentities = [] }) => {
+      const permissions = [
+        ...(isDisabled ? ['disabled'] : []),
+        ...roles.map((role) => `role ${[...API_ROLES].find(([, value]) => value === role)?.[0] ?? role}`),
+        ...(mayCreateBuckets ? ['can create buckets'] : []),
+        ...policies.map((policy) => `policy ${policy}`),
+        ...groups.map((group) => `group ${group}`),
+        ...grants.map(({ resource, rights }) => `${resource || '*'}: ${rights.join(',')}`),
+        ...webIdentities.map(({ provider, subject }) => `trusts ${provider} ${subject}`),
+      ];
+      return `${name}  ${permissions.join('; ') || 'no permissions'}`;
+    },
+  );
   printResult(context, users, lines);
 }
 

@@ -40,6 +40,10 @@ export const userSchema = z.object({
   groups: strings,
   isDisabled: boolean,
   managedBy,
+  webIdentities: z
+    .array(z.object({ provider: string, subject: string }))
+    .optional()
+    .describe('The OIDC subjects that may act as the user. Absent if there are none. Changed only through /trust.'),
 });
 export type UserJson = InferJson<typeof userSchema>;
 
@@ -301,6 +305,7 @@ export const receiptSchema = z.object({
 export const sessionSchema = z.object({
   isOpen: boolean.describe('Whether authentication is disabled.'),
   mayRun: boolean.describe('Whether the caller may add and remove nodes.'),
+  providers: z.array(z.object({ name: string, label: string })).describe('For single sign-on.'),
   user: userSchema.pick({ name: true, roles: true, mayCreateBuckets: true }).nullable(),
 });
 export type SessionJson = InferJson<typeof sessionSchema>;

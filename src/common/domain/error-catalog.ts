@@ -189,6 +189,12 @@ export const ERRORS = {
     title: 'The node is not ready',
     remedy: 'Retry. /readyz reports what the node is waiting for.',
   },
+  DHT_ERR_PROVIDER_UNAVAILABLE: {
+    status: 503,
+    retryable: true,
+    title: 'The OIDC provider is unavailable',
+    remedy: 'Retry, or sign in with an access key. The message names the request to the provider that failed.',
+  },
   DHT_ERR_TOO_MANY_ATTEMPTS: {
     status: 429,
     retryable: true,

@@ -169,6 +169,10 @@ export const exportedConfigSchema = z.strictObject({
       roles: z.array(z.enum(ROLES)),
       policies: z.array(recordName).default([]),
       groups: z.array(recordName).default([]),
+      webIdentities: z
+        .array(z.strictObject({ provider: string, subject: string }))
+        .min(1)
+        .exactOptional(),
       isDisabled: boolean.default(false),
       managedBy,
     }),

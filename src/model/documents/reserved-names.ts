@@ -17,6 +17,7 @@
  *   restore/HASH           progress of the restore of a large object from its off-site copy
  *   revoked/...            deleted users, groups and access keys, which an import must not bring back
  *   revoked-sessions/ID    signed-out console sessions of an access key
+ *   sso-sessions/HASH      the groups and console sessions of an OIDC subject
  *   revoked-token/HASH     a gateway token that was removed from a tokens file
  *   snapshots/EPOCH        present once the restore from snapshots that created this epoch is complete
  *   provisioned/...        the users and access keys of --users-file that have been applied
@@ -48,6 +49,7 @@ export const RESYNC_PREFIX = `${SYSTEM_PREFIX}resync/`;
 export const REPLICATION_LEASE_PREFIX = `${SYSTEM_PREFIX}replication-lease/`;
 export const SNAPSHOT_RESTORE_PREFIX = `${SYSTEM_PREFIX}snapshots/`;
 export const REVOKED_SESSIONS_PREFIX = `${SYSTEM_PREFIX}revoked-sessions/`;
+export const SSO_SESSIONS_PREFIX = `${SYSTEM_PREFIX}sso-sessions/`;
 export const REVOKED_TOKEN_PREFIX = `${SYSTEM_PREFIX}revoked-token/`;
 export const PROVISIONED_PREFIX = `${SYSTEM_PREFIX}provisioned/`;
 export const DECLARATION_PREFIX = `${SYSTEM_PREFIX}declaration/`;

@@ -66,6 +66,10 @@ export class Groups {
     return this.#records.list(page);
   }
 
+  listNames(): Promise<readonly string[]> {
+    return this.#deps.documents.listNames(GROUP_PREFIX);
+  }
+
   /** Returns the names of the stored users in the group. Reads every user. */
   listMembers(name: string): Promise<readonly string[]> {
     return this.#deps.listMembers(name);

@@ -31,6 +31,7 @@ import { mergeRecord, type NamedRecord, type SaveMode } from './named-records.ts
 import { mergePermissions, Policies, type Permissions } from './policies.ts';
 import {
   changeGroups,
+  changeTrust,
   parseUserRecord,
   toStoredFields,
   type UserChange,
@@ -245,11 +246,13 @@ export class Identities {
     await this.policies.requireAll(changePolicies([], change));
     await this.groups.requireAll(changeGroups([], change));
     const apply = (document: Document): object => {
-      const { policies, groups, isDisabled } = parseUserRecord(document);
+      const record = parseUserRecord(document);
+      const { policies, groups, isDisabled } = record;
       return {
         ...(document.value as object),
         policies: changePolicies(policies, change),
         groups: changeGroups(groups, change),
+        webIdentities: changeTrust(record, change),
         isDisabled: change.isDisabled ?? isDisabled,
       };
     };

@@ -1,6 +1,8 @@
 /** The stored form of a user. It is not a principal, because its policies and groups are only names. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { USER_PERMISSIONS } from '../access/actions.ts';
 import { ROLES, type Grant, type User } from '../access/principal.ts';
+import { isSameWebIdentity, MAX_WEB_IDENTITIES, type WebIdentity } from '../access/web-identity.ts';
 import type { Document } from '../documents/documents.ts';
 import { changePolicies, type GroupChange } from './groups.ts';
 import { changeNames, type NamedRecord } from './named-records.ts';
@@ -11,6 +13,8 @@ export interface UserRecord extends NamedRecord, Pick<User, 'id' | 'grants' | 'm
   readonly groups: readonly string[];
   /** The credentials of a disabled user are rejected as if they did not exist. */
   readonly isDisabled: boolean;
+  /** The OIDC subjects that may act as this user. Absent if there are none. */
+  readonly webIdentities?: readonly WebIdentity[];
 }
 
 type OptionalField = 'policies' | 'groups' | 'isDisabled';
@@ -23,6 +27,8 @@ export type UserDefinition = Omit<UserRecord, 'id' | OptionalField> & {
 export interface UserChange extends GroupChange {
   readonly join?: readonly string[] | undefined;
   readonly leave?: readonly string[] | undefined;
+  readonly trust?: WebIdentity;
+  readonly untrust?: WebIdentity;
 }
 
 export const MAX_GROUPS_PER_USER = 20;
@@ -30,6 +36,7 @@ export const MAX_GROUPS_PER_USER = 20;
 export function parseUserRecord({ value }: Pick<Document, 'value'>): UserRecord {
   const stored = value as UserDefinition & Pick<UserRecord, 'id'>;
   const { name, id, grants, mayCreateBuckets, roles, policies = [], groups = [], isDisabled = false } = stored;
+  const { webIdentities = [] } = stored;
   return {
     name,
     ...(id !== undefined && { id }),
@@ -43,6 +50,7 @@ export function parseUserRecord({ value }: Pick<Document, 'value'>): UserRecord 
     policies,
     groups,
     isDisabled,
+    ...(webIdentities.length > 0 && { webIdentities }),
     ...(stored.managedBy && { managedBy: stored.managedBy }),
   };
 }
@@ -68,6 +76,15 @@ export function toStoredFields(definition: UserDefinition): NamedRecord & Partia
 
 export function changeGroups(names: readonly string[], { join = [], leave = [] }: UserChange): readonly string[] {
   return changeNames(names, { add: join, remove: leave }, 'groups for one user', MAX_GROUPS_PER_USER);
+}
+
+/** @throws DhtError DHT_ERR_REQUEST_INVALID for too many web identities. */
+export function changeTrust({ webIdentities = [] }: UserRecord, { trust, untrust }: UserChange): WebIdentity[] {
+  const others = webIdentities.filter((known) => ![trust, untrust].some((it) => it && isSameWebIdentity(known, it)));
+  if (trust === undefined) return others;
+  if (others.length >= MAX_WEB_IDENTITIES)
+    throw new DhtError('DHT_ERR_REQUEST_INVALID', `Too many trusted subjects (limit ${MAX_WEB_IDENTITIES}).`);
+  return [...others, trust];
 }
 
 /** Returns a type guard. Used to drop roles and permissions that only a newer release defines. */

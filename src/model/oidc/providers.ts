@@ -51,11 +51,11 @@ export class Providers {
    *
    * @throws OidcError
    */
-  verifyToken(token: string): Promise<VerifiedIdentity> {
-    return this.count(this.#findIssuer(token).then((provider) => provider.verifyToken(token)));
+  async verifyToken(token: string): Promise<VerifiedIdentity> {
+    return await (await this.#findIssuer(token)).verifyToken(token);
   }
 
-  /** Records the result of a verification in the metrics. */
+  /** Records the result of a verification, including the mapping to a user or groups, in the metrics. */
   async count<T>(verification: Promise<T>): Promise<T> {
     try {
       const value = await verification;

@@ -30,7 +30,8 @@ import {
 
 /** Decides which OIDC subjects are still trusted. It is consulted for every request, so it must not call a provider. */
 export interface WebIdentityTrust {
-  hasProvider(name: string): boolean;
+  /** Whether the provider is configured, and may vouch for this kind of parent. */
+  hasProvider(name: string, kind: SessionParent['kind']): boolean;
   isTrusted(user: User, parent: WebIdentityParent): boolean | Promise<boolean>;
 }
 
@@ -207,7 +208,7 @@ export class Sessions {
       const key = await findKey(parent.id, freshness);
       return key !== null && toKeyParent(key).fingerprint === parent.fingerprint ? key : null;
     }
-    if (trust?.hasProvider(parent.provider) !== true) return null;
+    if (trust?.hasProvider(parent.provider, parent.kind) !== true) return null;
     if (parent.kind === 'federated') return { user: await this.#createFederatedUser(parent) };
     const user = await identities.findUser(parent.user);
     return user !== null && (await trust.isTrusted(user, parent)) ? { user } : null;

@@ -18,18 +18,21 @@ export const BROWSER_PATH: string | null =
 export class ConsoleFixture {
   readonly cluster: RealCluster;
   readonly browser: Browser;
-  readonly #ports: readonly number[];
+  /** The console port of each node. */
+  readonly ports: readonly number[];
+  readonly #flags: readonly string[];
 
-  private constructor(cluster: RealCluster, browser: Browser, ports: readonly number[]) {
+  private constructor(cluster: RealCluster, browser: Browser, ports: readonly number[], flags: readonly string[]) {
     this.cluster = cluster;
     this.browser = browser;
-    this.#ports = ports;
+    this.ports = ports;
+    this.#flags = flags;
   }
 
-  static async start(nodeCount: number): Promise<ConsoleFixture> {
+  static async start(nodeCount: number, flags: readonly string[] = []): Promise<ConsoleFixture> {
     const cluster = await RealCluster.create();
     const browser = await chromium.launch({ executablePath: BROWSER_PATH ?? '', args: ['--no-sandbox'] });
-    const fixture = new ConsoleFixture(cluster, browser, await reservePorts(nodeCount));
+    const fixture = new ConsoleFixture(cluster, browser, await reservePorts(nodeCount), flags);
     try {
       for (let i = 0; i < nodeCount; i++) {
         const node = await cluster.add();
@@ -47,12 +50,12 @@ export class ConsoleFixture {
   startNode(node: RealNode): void {
     const [bootstrapNode] = this.cluster.nodes;
     const seeds = bootstrapNode === undefined || bootstrapNode === node ? [] : ['--join', bootstrapNode.name];
-    const flags = ['--console-port', String(this.#ports[node.index]), '--s3-domain', 's3.localhost'];
-    this.cluster.start(node, [...flags, ...seeds], null, ENVIRONMENT);
+    const flags = ['--console-port', String(this.ports[node.index]), '--s3-domain', 's3.localhost'];
+    this.cluster.start(node, [...flags, ...this.#flags, ...seeds], null, ENVIRONMENT);
   }
 
   get url(): string {
-    return `http://localhost:${this.#ports[0] ?? 0}/`;
+    return `http://localhost:${this.ports[0] ?? 0}/`;
   }
 
   /** Opens the sign-in page in a new browser context. */

@@ -52,7 +52,7 @@ class Fixture {
 
   /** Returns "valid", or the reason and message of the refusal. */
   verify(token = this.issuer.sign()): Promise<string> {
-    return this.providers.verifyToken(token).then(() => 'valid', describeRefusal);
+    return this.providers.count(this.providers.verifyToken(token)).then(() => 'valid', describeRefusal);
   }
 
   goDown(): void {
@@ -84,7 +84,6 @@ describe('token verification', () => {
     expect(await fixture.providers.verifyToken(token)).toEqual({ ...identity, name: 'app', groups: [] });
     fixture.configure({ nameClaim: 'email', groupsClaim: 'realm.roles' });
     expect(await fixture.providers.verifyToken(token)).toEqual({ ...identity, name: 'a@b', groups: ['r'] });
-    expect(fixture.meter.value('dht_oidc_verifications_total', { result: 'valid' })).toBe(2);
   });
 
   test.each<[Record<string, unknown>, Record<string, unknown>, RegExp]>([
@@ -116,6 +115,7 @@ describe('token verification', () => {
     const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
     const token = fixture.issuer.sign({}, { jwk: publicKey.export({ format: 'jwk' }) }, privateKey);
     expect(await fixture.verify(token)).toMatch(/^signature: .*does not match/);
+    expect(fixture.meter.value('dht_oidc_verifications_total', { result: 'signature' })).toBe(1);
   });
 
   test('rejects HMAC, even if the provider publishes the key', async () => {

@@ -1,0 +1,48 @@
+import { createMutants, type Mutant } from './mutant.ts';
+
+const UNIT = ['test/unit/model/oidc/providers.test.ts'];
+const HTTP = ['test/integration/single-sign-on.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/model/oidc/jwt.ts', UNIT, [
+    ['any algorithm is accepted', "algorithm === header['alg']", 'true'],
+    ['any audience is accepted', '[aud].flat().includes(candidate)', 'true'],
+    ['expired tokens are accepted', 'exp * 1000 + CLOCK_TOLERANCE_MS <= nowMs', 'false'],
+    ['tokens are accepted early', 'nbf * 1000 - CLOCK_TOLERANCE_MS > nowMs', 'false'],
+  ]),
+  ...createMutants('src/model/oidc/providers.ts', UNIT, [['any issuer is accepted', '&& issuer.value === iss', '']]),
+  ...createMutants('src/model/oidc/provider.ts', UNIT, [
+    ['signatures are not verified', 'await this.#verifySignature(token, header);', ''],
+    ['rotated keys are not fetched', 'await this.#keys.refresh()', 'cachedKeys'],
+    ['the discovery document may name another issuer', "metadata['issuer'] !== issuer", 'false'],
+  ]),
+  ...createMutants('src/model/oidc/remote-document.ts', UNIT, [
+    ['withdrawn keys stay valid', '< FRESH_MS', '< MAX_STALE_MS'],
+    ['keys outlast any outage', '< MAX_STALE_MS', '< Infinity'],
+    ['every bad token causes a fetch', '< COOLDOWN_MS', '< 0'],
+  ]),
+  ...createMutants('src/model/oidc/provider-client.ts', UNIT, [
+    ['keys are fetched over plain HTTP', '!isAllowedUrl(url, this.#config)', 'false'],
+  ]),
+  ...createMutants('src/model/access/web-identity.ts', HTTP, [
+    ['trust ignores the provider', 'a.provider === b.provider &&', ''],
+    ['trust ignores the subject', '&& a.subject === b.subject', ''],
+  ]),
+  ...createMutants('src/model/oidc/federation.ts', HTTP, [
+    ['sessions outlive their provider', 'provider !== undefined &&', 'provider === undefined ||'],
+    ['sessions outlive the groupsClaim', 'provider.config.groupsClaim !== undefined', 'true'],
+    ['a subject without a group signs in', 'if (groups.length === 0)', 'if (false)'],
+  ]),
+  ...createMutants('src/model/oidc/sso-sessions.ts', HTTP, [
+    ['console sessions never expire', 'expiresMs > nowMs', 'true'],
+    ['signing out does not revoke', 'id !== target.id', 'true'],
+    ['cookie signatures are ignored', 'return isValid ?', 'return true ?'],
+    ['live sessions are deleted', '|| this.#listLive(document.value).length > 0', ''],
+  ]),
+  ...createMutants('src/api/console/single-sign-on.ts', HTTP, [
+    ['a console session is permanent', 'restrictUser(user, { expiresMs: session.expiresMs })', 'user'],
+    ['a presigned URL outlives the session', 'seconds > maxSeconds', 'false'],
+    ['every sign-in has the same state', 'this.#deps.random.hex(SECRET_BYTES)', "'0'.repeat(64)"],
+  ]),
+  ...createMutants('src/api/v1/trust-routes.ts', HTTP, [['an operator can change the trust', "('own'", "('run'"]]),
+];

@@ -1,0 +1,33 @@
+/**
+ * The console's cookies.
+ *
+ * @see [RFC 6265] "Set-Cookie"
+ */
+import type { IncomingMessage } from 'node:http';
+import { getRemoteClient } from '../http/remote-client.ts';
+
+/** `sign-in` belongs to an OIDC sign-in that has not finished yet. */
+export type CookieKind = 'session' | 'sign-in';
+
+/** Returns "" if the cookie is missing. */
+export function readCookie(req: IncomingMessage, kind: CookieKind): string {
+  const prefix = `${getCookieName(req, kind)}=`;
+  const cookie = req.headers.cookie?.split(/; */).find((pair) => pair.startsWith(prefix)) ?? '';
+  return cookie.slice(prefix.length);
+}
+
+/** Returns a Set-Cookie header. Without a value, it clears the cookie. */
+export function formatCookie(req: IncomingMessage, kind: CookieKind, value = '', maxAgeSeconds = 0): string {
+  // X-Forwarded-Proto is accepted from any peer, because a forged value can only add the Secure flag.
+  const isSecure = getRemoteClient(req).scheme === 'https' || req.headers['x-forwarded-proto'] === 'https';
+  const flags = `Path=/; HttpOnly; SameSite=Strict; Max-Age=${maxAgeSeconds}`;
+  return `${getCookieName(req, kind)}=${value}; ${flags}${isSecure ? '; Secure' : ''}`;
+}
+
+/**
+ * The name includes the port, because browsers share cookies between ports and another cluster may run on this host.
+ */
+function getCookieName({ headers: { host = '' } }: IncomingMessage, kind: CookieKind): string {
+  const [port = ''] = /:\d+$/.exec(host) ?? [];
+  return `dht-${kind}${port.replace(':', '-')}`;
+}

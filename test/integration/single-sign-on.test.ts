@@ -1,0 +1,342 @@
+/** Tests AssumeRoleWithWebIdentity and console sign-in through OIDC, on two nodes that share a store. */
+import * as s3 from '@aws-sdk/client-s3';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
+import type { MonotonicMs, WallMs } from '../../src/common/domain/instant.ts';
+import { Documents } from '../../src/model/documents/documents.ts';
+import { SSO_SESSIONS_PREFIX } from '../../src/model/documents/reserved-names.ts';
+import { MAX_MAPPED_GROUPS } from '../../src/model/oidc/federation.ts';
+import { parseProviders } from '../../src/model/oidc/provider-config.ts';
+import { MAX_SESSIONS_PER_SUBJECT } from '../../src/model/oidc/sso-sessions.ts';
+import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { MemoryObjects } from '../support/memory-objects.ts';
+import { TokenIssuer } from '../support/token-issuer.ts';
+import { FakeNode } from './fake-node.ts';
+import { HttpFixture, readProblem } from './http-fixture.ts';
+
+const ROOT = { id: 'rootkey', secret: 'root-secret' };
+const CLIENT = { url: 'https://console.example', clientId: 'console', sessionSeconds: 7200 };
+const CACHE_MS = 5_000;
+
+class OffsetClock extends NodeClock {
+  offsetMs = 0;
+  wallOffsetMs = 0;
+
+  override wallNow(): WallMs {
+    return (super.wallNow() + this.wallOffsetMs) as WallMs;
+  }
+
+  override monotonicNow(): MonotonicMs {
+    return (super.monotonicNow() + this.offsetMs) as MonotonicMs;
+  }
+}
+
+const clock = new OffsetClock();
+const objects = new MemoryObjects();
+const issuer = new TokenIssuer();
+let stopIssuer: () => void;
+let first: HttpFixture;
+let second: HttpFixture;
+
+function configure(fields: object = {}): void {
+  const corp = { name: 'corp', issuer: issuer.url, audiences: ['dht'], groupsClaim: 'groups', console: CLIENT };
+  const other = { name: 'other', issuer: 'other', jwksUrl: `${issuer.url}/keys`, audiences: ['dht'] };
+  for (const node of [first, second])
+    node.singleSignOn.federation.providers.configure(parseProviders(JSON.stringify([{ ...corp, ...fields }, other])));
+}
+
+function callAsRoot(method: string, path: string, body?: object): Promise<Response> {
+  const headers = { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` };
+  return fetch(`http://127.0.0.1:${first.port}${path}`, { method, headers, body: body ? JSON.stringify(body) : null });
+}
+
+/** Also lets the caches expire. */
+async function change(method: string, path: string, body?: object): Promise<void> {
+  const response = await callAsRoot(method, path, body);
+  if (!response.ok) throw new Error(await response.text());
+  clock.offsetMs += CACHE_MS;
+}
+
+async function saveGroup(name: string, policies: readonly string[]): Promise<void> {
+  await first.identities.groups.save({ name, policies });
+  clock.offsetMs += CACHE_MS;
+}
+
+const setTrust = (trusted: boolean): Promise<void> =>
+  change('POST', '/v1/users/app/trust', { provider: 'corp', subject: 'app', trusted });
+
+const findAudit = (node: HttpFixture, operation: string): unknown =>
+  JSON.parse(node.auditLines.findLast((line) => line.includes(`"operation":"${operation}"`)) ?? 'null');
+
+beforeAll(async () => {
+  const start = (): Promise<HttpFixture> => {
+    const service = Object.assign(new FakeNode(), { objects });
+    return HttpFixture.start({ service, rootKey: ROOT, tokens: parseBearerTokens('ci:qXv7Rk2mZp9LwT4c'), clock });
+  };
+  [first, second] = [await start(), await start()];
+  await change('PUT', '/photos');
+  await change('PUT', '/photos/a', {});
+});
+
+beforeEach(async () => {
+  clock.wallOffsetMs = 0;
+  stopIssuer = await issuer.listen();
+  configure();
+  await saveGroup('readers', ['readonly']);
+});
+
+afterEach(() => stopIssuer());
+
+afterAll(() => Promise.all([first.stop(), second.stop()]));
+
+describe('AssumeRoleWithWebIdentity', () => {
+  async function assume(token: string, role: string | null = 'app', parameters = {}): Promise<Map<string, string>> {
+    const body = new URLSearchParams({
+      ...{ Action: 'AssumeRoleWithWebIdentity', Version: '2011-06-15', WebIdentityToken: token, ...parameters },
+      ...(role !== null && { RoleArn: `arn:aws:iam::123456789012:role/${role}` }),
+    });
+    const xml = await (await fetch(`http://127.0.0.1:${first.port}/`, { method: 'POST', body })).text();
+    return new Map([...xml.matchAll(/<(\w+)>([^<]*)</g)].map(([, name = '', text = '']) => [name, text]));
+  }
+
+  /** Reads and writes through the other node. Returns "ok" or an error code for each. */
+  async function probe(session: Map<string, string>): Promise<string[]> {
+    const [accessKeyId = '', secretAccessKey = '', sessionToken = ''] = [
+      'AccessKeyId',
+      'SecretAccessKey',
+      'SessionToken',
+    ].map((name) => session.get(name));
+    const credentials = { accessKeyId, secretAccessKey, sessionToken };
+    const endpoint = `http://127.0.0.1:${second.port}`;
+    const client = new s3.S3Client({ endpoint, region: 'us-east-1', forcePathStyle: true, credentials });
+    const results = await Promise.allSettled([
+      client.send(new s3.GetObjectCommand({ Bucket: 'photos', Key: 'a' })),
+      client.send(new s3.PutObjectCommand({ Bucket: 'photos', Key: 'b', Body: 'b' })),
+    ]);
+    client.destroy();
+    return results.map((result) => (result.status === 'fulfilled' ? 'ok' : (result.reason as Error).name));
+  }
+
+  const REVOKED = ['InvalidToken', 'InvalidToken'];
+
+  beforeEach(async () => {
+    await change('PUT', '/v1/users/app', { grants: [{ resource: 'photos/', rights: ['write'] }] });
+    await setTrust(true);
+  });
+
+  test('gives a trusted subject the permissions of the user, until the trust is removed', async () => {
+    const token = issuer.sign({ groups: ['readers'] });
+    const session = await assume(`${token}\n`);
+    expect(Object.fromEntries(session)).toMatchObject({ SubjectFromWebIdentityToken: 'app', Provider: issuer.url });
+    expect(await probe(session)).toEqual(['AccessDenied', 'ok']);
+    const audited = { user: 'app', provider: 'corp', subject: 'app', decision: 'allow' };
+    expect(findAudit(first, 'AssumeRoleWithWebIdentity')).toMatchObject(audited);
+    expect([...first.auditLines, ...first.logLines].join()).not.toContain(token.split('.')[2]);
+    await setTrust(false);
+    expect(findAudit(first, 'ChangeUserTrust')).toMatchObject({ targetUser: 'app', change: 'untrust corp app' });
+    expect([await probe(session), (await assume(token)).get('Code')]).toEqual([REVOKED, 'AccessDenied']);
+  });
+
+  test('keeps the trust when the permissions of the user are replaced', async () => {
+    await change('PUT', '/v1/users/app', { grants: [{ resource: 'photos/', rights: ['read'] }] });
+    expect(await probe(await assume(issuer.sign()))).toEqual(['ok', 'AccessDenied']);
+  });
+
+  test.each<[string, Record<string, unknown>, string | null, string]>([
+    ['another subject', { sub: 'App' }, 'app', 'AccessDenied'],
+    ['the same subject of another provider', { iss: 'other' }, 'app', 'AccessDenied'],
+    ['the root user', {}, 'root', 'AccessDenied'],
+    ['groups in place of trust', { sub: 'x', groups: ['readers', 'app'] }, 'app', 'AccessDenied'],
+    ['groups that do not exist', { groups: ['Readers', 'consoleAdmin'] }, null, 'AccessDenied'],
+    ['groups from a provider without groupsClaim', { iss: 'other', groups: ['readers'] }, null, 'AccessDenied'],
+    ['another audience', { aud: 'console' }, 'app', 'InvalidIdentityToken'],
+    ['an unknown issuer', { iss: 'x' }, 'app', 'InvalidIdentityToken'],
+    ['an expired token', { exp: 1 }, 'app', 'ExpiredTokenException'],
+  ])('refuses and audits %s', async (_case, claims, role, code) => {
+    expect((await assume(issuer.sign(claims), role)).get('Code')).toBe(code);
+    expect(findAudit(first, 'AssumeRoleWithWebIdentity')).toMatchObject({ decision: 'deny', error: code });
+  });
+
+  test.each(['', 'path/app', 'app\n'])('rejects the role %j', async (role) => {
+    expect((await assume(issuer.sign(), role)).get('Code')).toBe('ValidationError');
+  });
+
+  test.each([null, 'oidc/groups'])(
+    "the role %s has the groups' current policies, despite many groups",
+    async (role) => {
+      const groups = [...Array.from({ length: 1000 }, (_, i) => `unknown-group-${i}`), 'readers'];
+      const session = await assume(issuer.sign({ groups }), role);
+      expect(await probe(session)).toEqual(['ok', 'AccessDenied']);
+      await saveGroup('readers', ['writeonly']);
+      expect(await probe(session)).toEqual(['AccessDenied', 'ok']);
+      configure({ groupsClaim: undefined, console: undefined });
+      expect(await probe(session)).toEqual(REVOKED);
+    },
+  );
+
+  test('refuses too many groups rather than dropping one, which could have a Deny', async () => {
+    const groups = Array.from({ length: MAX_MAPPED_GROUPS + 1 }, (_, i) => `g${i}`);
+    for (const group of groups) await first.identities.groups.save({ name: group });
+    expect((await assume(issuer.sign({ groups }), null)).get('Message')).toContain('too many');
+  });
+
+  test('applies a session policy', async () => {
+    const Policy = JSON.stringify({ Statement: { Effect: 'Allow', Action: 's3:GetObject', Resource: '*' } });
+    expect(await probe(await assume(issuer.sign(), 'app', { Policy }))).toEqual(['AccessDenied', 'AccessDenied']);
+  });
+
+  test('sessions and access keys survive an outage of the provider, but sessions end with its removal', async () => {
+    const session = await assume(issuer.sign());
+    stopIssuer();
+    configure({ audiences: ['dht', 'discards the cached keys'] });
+    expect((await assume(issuer.sign())).get('Code')).toBe('IDPCommunicationError');
+    expect(await probe(session)).toEqual(['AccessDenied', 'ok']);
+    await change('GET', '/photos/a');
+    configure({ name: 'renamed' });
+    expect(await probe(session)).toEqual(REVOKED);
+  });
+
+  test.each<[string, object, number]>([
+    ['app', { provider: 'typo', subject: 'a', trusted: true }, 404],
+    ['missing', { provider: 'corp', subject: 'a', trusted: true }, 404],
+    ['app', { provider: 'corp', subject: '', trusted: true }, 400],
+    ['app', { provider: 'corp', subject: 'a' }, 400],
+    ['app', { provider: 'removed', subject: 'a', trusted: false }, 200],
+  ])('changing the trust of %s with %j returns %i', async (user, body, status) => {
+    expect((await callAsRoot('POST', `/v1/users/${user}/trust`, body)).status).toBe(status);
+  });
+
+  test('only an administrator can change the trust', async () => {
+    await change('PUT', '/v1/users/app', { roles: ['see', 'run'] });
+    await change('POST', '/v1/users/app/keys', { accessKey: 'app-key', secretKey: 'app-secret' });
+    const body = JSON.stringify({ provider: 'corp', subject: 'x', trusted: true });
+    const init = { method: 'POST', headers: { authorization: 'Bearer app-key:app-secret' }, body };
+    expect((await fetch(`http://127.0.0.1:${first.port}/v1/users/app/trust`, init)).status).toBe(401);
+  });
+});
+
+describe('console sign-in', () => {
+  function call(node: HttpFixture, cookie: string, method: string, path: string, body?: object): Promise<Response> {
+    const init = { method, headers: { 'x-console': '1', cookie }, body: body ? JSON.stringify(body) : null };
+    // A browser would see one host for both nodes, and the cookie names include its port.
+    init.headers.cookie = cookie.replace(/^(dht-[a-z-]+)\d+/, `$1${node.consolePort}`);
+    return fetch(`http://127.0.0.1:${node.consolePort}${path}`, init);
+  }
+
+  const getCookie = (response: Response): string => response.headers.getSetCookie()[0]?.split(';')[0] ?? '';
+  const read = async (cookie: string): Promise<number> =>
+    (await call(first, cookie, 'GET', '/gateway/photos/a')).status;
+
+  async function start(): Promise<{ cookie: string; parameters: URLSearchParams }> {
+    const response = await call(first, '', 'POST', '/oidc/start', { provider: 'corp', origin: CLIENT.url });
+    const { url } = (await response.json()) as { url: string };
+    return { cookie: getCookie(response), parameters: new URL(url).searchParams };
+  }
+
+  /** Starts on one node and finishes on the other. */
+  async function signIn(claims = {}, { header = {}, query = {}, cookie = '' } = {}): Promise<Response> {
+    const { parameters, cookie: ownCookie } = await start();
+    const iat = Math.floor(Date.now() / 1000);
+    const defaults = { aud: CLIENT.clientId, sub: 'ann', iat, nonce: parameters.get('nonce'), groups: ['readers'] };
+    const code = issuer.sign({ ...defaults, ...claims }, header);
+    const callback = new URLSearchParams({ code, state: parameters.get('state') ?? '', ...query });
+    return await call(second, cookie || ownCookie, 'POST', '/oidc/session', { query: `?${callback.toString()}` });
+  }
+
+  test('uses PKCE, and a state and a nonce that reveal neither the verifier nor the cookie', async () => {
+    const { cookie, parameters } = await start();
+    const expected = { redirect_uri: `${CLIENT.url}/oidc/callback`, code_challenge_method: 'S256' };
+    expect(Object.fromEntries(parameters)).toMatchObject(expected);
+    expect(parameters.toString()).not.toContain(cookie.split('.').at(-1));
+    expect(parameters.get('state')).not.toBe((await start()).parameters.get('state'));
+  });
+
+  test("has the groups' current policies on every node, until the user signs out", async () => {
+    const [cookie, otherCookie] = [getCookie(await signIn()), getCookie(await signIn())];
+    const audited = { user: 'corp:ann', provider: 'corp', subject: 'ann', decision: 'allow' };
+    expect(findAudit(second, 'ConsoleSignInByOidc')).toMatchObject(audited);
+    expect(await read(cookie)).toBe(200);
+    await saveGroup('readers', []);
+    expect(await read(cookie)).toBe(403);
+    await call(second, cookie, 'DELETE', '/session');
+    expect(findAudit(second, 'ConsoleSignOut')).toMatchObject(audited);
+    expect([await read(cookie), await read(otherCookie)]).toEqual([401, 403]);
+  });
+
+  test.each<[string, () => Promise<Response>, RegExp]>([
+    ['a wrong state', () => signIn({}, { query: { state: 'x' } }), /state/],
+    ['a wrong nonce', () => signIn({ nonce: 'x' }), /nonce/],
+    ["another browser's response", async () => signIn({}, { cookie: (await start()).cookie }), /state/],
+    ['a missing cookie', () => signIn({}, { cookie: 'a=b' }), /another browser/],
+    ['a wrong audience', () => signIn({ aud: 'dht' }), /aud/],
+    ['a wrong issuer', () => signIn({ iss: 'other' }), /iss/],
+    ['an unknown key', () => signIn({}, { header: { kid: 'x' } }), /signing key/],
+    ['a refusal', () => signIn({}, { query: { error: 'access_denied' } }), /access_denied/],
+    ['unknown groups', () => signIn({ groups: ['x'] }), /None of the groups/],
+  ])('fails for %s', async (_case, attempt, message) => {
+    const response = await attempt();
+    expect([response.status, getCookie(response)]).toEqual([401, '']);
+    expect((await readProblem(response)).detail).toMatch(message);
+    expect(findAudit(second, 'ConsoleSignInByOidc')).toMatchObject({ decision: 'deny' });
+  });
+
+  test('cannot start from another origin, with another provider, or during an outage', async () => {
+    const getStatus = async (provider: string, origin: string): Promise<number> =>
+      (await call(first, '', 'POST', '/oidc/start', { provider, origin })).status;
+    stopIssuer();
+    const statuses = [getStatus('corp', 'https://x'), getStatus('other', CLIENT.url), getStatus('corp', CLIENT.url)];
+    expect(await Promise.all(statuses)).toEqual([400, 404, 503]);
+  });
+
+  test('rejects a cookie with a wrong signature', async () => {
+    expect(await read(getCookie(await signIn()).replace(/[^.]+$/, 'A'.repeat(43)))).toBe(401);
+  });
+
+  test("ends when the provider's console client is removed", async () => {
+    const cookie = getCookie(await signIn());
+    configure({ console: undefined });
+    expect(await read(cookie)).toBe(401);
+  });
+
+  test('applies the groups of a new sign-in to older sessions, and keeps a limited number', async () => {
+    await saveGroup('guests', []);
+    const cookie = getCookie(await signIn());
+    for (let i = 1; i < MAX_SESSIONS_PER_SUBJECT; i++) await signIn({ groups: ['guests'] });
+    expect(await read(cookie)).toBe(403);
+    await signIn();
+    expect(await read(cookie)).toBe(401);
+  });
+
+  test('expires, after which only its own record is deleted', async () => {
+    const cookie = getCookie(await signIn());
+    clock.wallOffsetMs += CLIENT.sessionSeconds * 1000;
+    expect(await read(cookie)).toBe(401);
+    const liveCookie = getCookie(await signIn({ sub: 'bob' }));
+    await first.singleSignOn.ssoSessions.deleteExpired();
+    expect(await new Documents(objects).listNames(SSO_SESSIONS_PREFIX)).toHaveLength(1);
+    expect(await read(liveCookie)).toBe(200);
+  });
+
+  test('cannot create anything that outlives it, even as an administrator', async () => {
+    await saveGroup('readers', ['consoleAdmin']);
+    await change('PUT', '/v1/users/app', {});
+    const cookie = getCookie(await signIn());
+    expect((await call(first, cookie, 'GET', '/gateway/v1/users')).status).toBe(200);
+    for (const [method, path, body] of [
+      ['POST', '/gateway/v1/users/app/keys', {}],
+      ['PUT', '/gateway/v1/users/new', {}],
+      ['POST', '/gateway/v1/users/app/trust', { provider: 'corp', subject: 'ann', trusted: true }],
+      ['POST', '/gateway/?Action=AssumeRole&Version=2011-06-15', undefined],
+      ['POST', '/links', { path: '/photos/a', seconds: CLIENT.sessionSeconds + 1 }],
+    ] as const)
+      expect([path, (await call(first, cookie, method, path, body)).ok]).toEqual([path, false]);
+  });
+
+  test("creates presigned URLs that follow the groups' policies", async () => {
+    const response = await call(first, getCookie(await signIn()), 'POST', '/links', { path: '/photos/a', seconds: 60 });
+    const { url } = (await response.json()) as { url: string };
+    expect((await fetch(url)).status).toBe(200);
+    await saveGroup('readers', []);
+    expect((await fetch(url)).status).toBe(403);
+  });
+});
