@@ -124,7 +124,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   kube: {
     description:
-      'the long form of the chart tests, and a snapshot restore; needs Helm, kubectl, a cluster and DHT_TEST_IMAGE',
+      'the long chart tests, a snapshot restore and web identity; needs Helm, kubectl, a cluster and DHT_TEST_IMAGE',
     checkPrerequisites: () => {
       requireCommand('helm', 'version');
       requireCommand('kubectl', 'version', '--client');
@@ -132,6 +132,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
     commands: [
       [...JEST, '--selectProjects', 'kube'],
       [...JEST, 'snapshot-restore.kube'],
+      [...JEST, 'web-identity.kube'],
     ],
     environment: { KUBE_LONG_RUN: '1' },
   },
