@@ -11,7 +11,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['a new secret keeps the sessions', '[secret, createdMs]', '[createdMs]'],
     ['a recreated key revives its sessions', '[secret, createdMs]', '[secret]'],
     ['a recreated user inherits sessions', '|| getUserId(parent.user) !== claims.userId', ''],
-    ['a removed provider keeps its sessions', 'trust?.hasProvider(parent.provider) !== true', 'trust === undefined'],
+    [
+      'a removed provider keeps its sessions',
+      'trust?.hasProvider(parent.provider, parent.kind) !== true',
+      'trust === undefined',
+    ],
     ['trust is not rechecked', '&& (await trust.isTrusted(user, parent))', ''],
     ['a cached token is valid with any key ID', 'isWellFormed(id, token) ?', 'true ?'],
     ['a session without a policy is not temporary', 'return restrictUser(user, { expiresMs });', 'return user;'],

@@ -43,7 +43,7 @@ export const userSchema = z.object({
   webIdentities: z
     .array(z.object({ provider: string, subject: string }))
     .optional()
-    .describe('The OIDC subjects that may act as the user. Absent if there are none. Changed only through /trust.'),
+    .describe('The OIDC subjects that may act as the user. Absent if there are none. PUT does not change them.'),
 });
 export type UserJson = InferJson<typeof userSchema>;
 
