@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { createServer, request, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
-import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import Provider from 'oidc-provider';
 import type { Page } from 'playwright-core';
 import { BROWSER_PATH, ConsoleFixture, findA11yViolations, ROOT_CREDENTIALS } from './console-fixture.ts';
@@ -66,6 +66,8 @@ describeWithBrowser('console single sign-on', () => {
   }
 
   beforeAll(async () => {
+    // The provider warns about its development defaults.
+    jest.spyOn(console, 'warn').mockImplementation(() => undefined);
     // Different hosts, so that the redirect back to the console is cross-site.
     const issuer = `http://127.0.0.1:${await listen(providerServer)}`;
     consoleUrl = `http://localhost:${await listen(balancer)}`;
