@@ -298,7 +298,7 @@ export class HttpFixture {
       const { path } = parseRequestTarget(req.url ?? '');
       const route = path
         .replace(/^\/v1\/objects\/.*/s, '/v1/objects/{name}')
-        .replace(/^\/v1\/(users|keys|kms\/keys|buckets)\/[^/]+/, '/v1/$1/{name}');
+        .replace(/^\/v1\/(users|groups|policies|keys|kms\/keys|buckets)\/[^/]+/, '/v1/$1/{name}');
       const method = String(req.method).toLowerCase();
       const operation = paths[route]?.[method] ?? (method === 'head' ? paths[route]?.['get'] : undefined);
       res.on('finish', () => {

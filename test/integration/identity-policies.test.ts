@@ -92,7 +92,8 @@ test('s3:PutObject covers a multipart upload, and its conditions see the headers
   const { text } = await gateway.send('POST', '/photos/big?uploads', { credential: anna, headers });
   const target = `/photos/big?uploadId=${/<UploadId>(.*?)</.exec(text)?.[1]}`;
   const part = await gateway.send('PUT', `${target}&partNumber=1`, { credential: anna, body: 'data' });
-  const body = `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>${part.headers.etag}</ETag></Part></CompleteMultipartUpload>`;
+  const entry = `<Part><PartNumber>1</PartNumber><ETag>${part.headers.etag}</ETag></Part>`;
+  const body = `<CompleteMultipartUpload>${entry}</CompleteMultipartUpload>`;
   expect(await gateway.send('POST', target, { credential: anna, body })).toMatchObject({ status: 200, code: null });
 });
 

@@ -66,7 +66,7 @@ export function isTemporary(principal: Principal): boolean {
   return principal.kind === 'user' && principal.expiresMs !== undefined;
 }
 
-/** Returns the roles in effect. A principal with limits has none, nor has one who is denied an administrative action. */
+/** Returns the roles in effect. Limits, and a Deny on an administrative action, remove all of them. */
 export function listRoles(principal: Principal): readonly Role[] {
   if (principal.kind !== 'user' || (principal.sessionPolicies?.length ?? 0) > 0) return [];
   return listUnlimitedRoles(principal);

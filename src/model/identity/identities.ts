@@ -132,7 +132,7 @@ export class Identities {
     this.groups = new Groups({ documents, clock, policies: this.policies, listMembers });
   }
 
-  /** Returns the access key, or null if it does not exist, has expired, is a revoked root key, or it or its user is disabled. */
+  /** Returns null if the key is missing, expired, disabled or a revoked root key, or if its user is disabled. */
   async findKey(id: string, freshness: Freshness = 'current'): Promise<ResolvedAccessKey | null> {
     const root = this.#deps.rootKey();
     if (root !== null && root.id === id && (await this.#deps.isRootKeyRevoked?.(root, freshness)) !== true)
