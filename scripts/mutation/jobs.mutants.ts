@@ -91,7 +91,7 @@ export const MUTANTS: readonly Mutant[] = [
         "true ? { kind: 'delete' }",
       ],
       ['a trim clears the flags of other subscriptions', '!isClean || id !== subscription', '!isClean'],
-      ['a failed delivery is trimmed', 'events }).then(() => true)', 'events }).then(() => true, () => true)'],
+      ['a failed delivery is trimmed', 'subscription).then(() => true)', 'subscription).then(() => true, () => true)'],
     ],
   ),
 ];
