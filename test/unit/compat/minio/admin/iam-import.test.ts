@@ -9,7 +9,7 @@ import { createPolicy, createStatement, createZip, startAdminApi, type AdminFixt
 const FILES = ['policies', 'users', 'groups', 'svcaccts', 'user_mappings', 'group_mappings'];
 const UNSUPPORTED = { Condition: { StringEquals: { 'ldap:user': ['anna'] } } };
 const READ = createStatement('Allow', ['s3:GetObject', 's3:ListBucket']);
-const UNSUPPORTED_DENY = createPolicy(createStatement('Deny', ['s3:GetObject'], UNSUPPORTED));
+const UNSUPPORTED_DENY = createPolicy(READ, createStatement('Deny', ['s3:GetObject'], UNSUPPORTED));
 const DENY = createPolicy(createStatement('Deny', ['s3:GetObject']));
 const ANNA = { anna: { secretKey: 'secret-of-anna', status: 'enabled' } };
 const STAFF = { staff: { status: 'enabled', members: ['anna'] } };
