@@ -47,6 +47,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['an operator manages targets', "requireRole('own', deps)", "requireRole('run', deps)"],
   ]),
   ...createMutants('src/model/access/decision.ts', TESTS, [
-    ['a bucket owner configures replication', "if (action === 's3:PutReplicationConfiguration') return DENIED;", ''],
+    ['a bucket owner configures replication', "'s3:PutReplicationConfiguration',", ''],
   ]),
 ];

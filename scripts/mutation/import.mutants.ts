@@ -5,7 +5,7 @@ const TESTS = ['test/integration/import.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/access/decision.ts', TESTS, [
-    ['a user may import', "request.action === 's3:ImportObject'", 'false'],
+    ['a user may import', "'s3:ImportObject',", ''],
     [
       "an administrator's limited key may import",
       '&& !isAdmin(principal)',

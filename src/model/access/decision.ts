@@ -136,6 +136,14 @@ export type Decision =
 const DENIED: Decision = { kind: 'denied' };
 const NEEDS_OBJECT: Decision = { kind: 'needs-object' };
 
+/** No policy allows these, not even the limit of an administrator's key or session. */
+const ADMIN_ACTIONS: readonly Action[] = [
+  // Choosing version IDs, ETags and times can forge history.
+  's3:ImportObject',
+  // Replication writes with a target's access key, which may reach the backups of other users' buckets.
+  's3:PutReplicationConfiguration',
+];
+
 /** Always allowed for the bucket owner, so that a policy that denies everything can be removed. */
 const POLICY_ACTIONS: readonly Action[] = ['s3:GetBucketPolicy', 's3:PutBucketPolicy', 's3:DeleteBucketPolicy'];
 
@@ -145,8 +153,7 @@ const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectAcl', 's3:PutObjectTaggi
 /** Evaluates an access request. Performs no I/O. */
 export function decide(request: AccessRequest): Decision {
   const { principal } = request;
-  // Choosing version IDs, ETags and times can forge history, so not even an administrator's limited key may.
-  if (request.action === 's3:ImportObject' && !isAdmin(principal)) return DENIED;
+  if (ADMIN_ACTIONS.includes(request.action) && !isAdmin(principal)) return DENIED;
   if (principal.kind !== 'user') return decideByResource(request, false);
   const result = evaluateUser(principal, request);
   if (result === 'deny') return DENIED;
@@ -197,8 +204,6 @@ function toPolicyRequest(request: AccessRequest, bucket: string): PolicyRequest 
 /** @param isGranted - Whether the user's own policies allow the request. */
 function decideByResource(request: AccessRequest, isGranted: boolean): Decision {
   const { principal, action, settings } = request;
-  // Replication writes with a target's access key, which may reach the backups of other users' buckets.
-  if (action === 's3:PutReplicationConfiguration') return DENIED;
   const id = getCanonicalId(principal);
   // Deny anonymous clients instead of returning a misleading empty list.
   if (action === 's3:ListAllMyBuckets') return id === null ? DENIED : allow(request, 'user');

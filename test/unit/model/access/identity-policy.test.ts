@@ -135,6 +135,11 @@ describe('evaluation', () => {
     expect(hasRole(limit(createAdminUser('anna'), allow('*')), 'see')).toBe(false);
   });
 
+  test.each(['s3:PutReplicationConfiguration', 's3:ImportObject'] as const)('a limit never allows %s', (action) => {
+    const admin = createAdminUser('anna');
+    expect([admin, limit(admin, allow('s3:*'))].map((user) => evaluate(user, action))).toEqual(['granted', 'denied']);
+  });
+
   test('a Deny in the bucket policy overrides an identity policy', () => {
     const denial = parseStoredPolicy(toText(deny('s3:*', arn('photos/*'), { Principal: '*' })), 'photos');
     const settings = { ...BUCKET, policy: denial };
