@@ -261,3 +261,35 @@ test('an import restores policies and groups, but attaches no namesake and reviv
     await Promise.all([fresh.stop(), other.stop()]);
   }
 });
+
+test.each([
+  ['s3:PutBucketAcl', { 'x-amz-acl': 'public-read-write' }],
+  ['s3:PutBucketAcl', { 'x-amz-grant-read': 'id=root' }],
+  ['s3:PutBucketVersioning', { 'x-amz-bucket-object-lock-enabled': 'true' }],
+  ['s3:PutBucketObjectLockConfiguration', { 'x-amz-bucket-object-lock-enabled': 'true' }],
+  ['s3:PutBucketOwnershipControls', { 'x-amz-object-ownership': 'ObjectWriter' }],
+])('a Deny of %s and an inline policy apply to CreateBucket with %j', async (action, headers) => {
+  const create = async (name: string, credential: Credential, options: object = headers): Promise<number> =>
+    (await gateway.send('PUT', `/${name}`, { credential, headers: { ...options } })).status;
+  const mayCreate = { Effect: 'Allow', Action: 's3:CreateBucket', Resource: '*' };
+  await attach(mayCreate, { Effect: 'Deny', Action: action, Resource: arn('denied') });
+  const limited = { id: 'limited', secret: 'secret-of-limited' };
+  await change('POST', 'users/anna/keys', {
+    accessKey: limited.id,
+    secretKey: limited.secret,
+    policy: toText(mayCreate),
+  });
+  expect([await create('denied', anna), await create('other', limited)]).toEqual([403, 403]);
+  expect(await send('HEAD', '/denied', ROOT_KEY)).toBe(404);
+  expect([await create('other', anna), await create('denied', limited, { 'x-amz-acl': 'private' })]).toEqual([
+    200, 200,
+  ]);
+});
+
+test('a condition on the ACL applies to CreateBucket', async () => {
+  const statement = { Action: 's3:CreateBucket', Resource: '*' };
+  const Condition = { StringLike: { 's3:x-amz-acl': 'public-*' } };
+  await attach({ ...statement, Effect: 'Allow' }, { ...statement, Effect: 'Deny', Condition });
+  const options = { credential: anna, headers: { 'x-amz-acl': 'public-read' } };
+  expect([(await gateway.send('PUT', '/new', options)).status, await send('PUT', '/new')]).toEqual([403, 200]);
+});

@@ -18,7 +18,13 @@ const isAnyAction: ActionPredicate = () => true;
 const isObjectAction: ActionPredicate = (action) => getResourceType(action) === 'object';
 const isListAction = matchActions('s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads');
 const isUploadAction = matchActions('s3:PutObject');
-const isAclAction = matchActions('s3:PutObject', 's3:PutObjectAcl', 's3:PutObjectVersionAcl', 's3:PutBucketAcl');
+const isAclAction = matchActions(
+  's3:CreateBucket',
+  's3:PutObject',
+  's3:PutObjectAcl',
+  's3:PutObjectVersionAcl',
+  's3:PutBucketAcl',
+);
 const isTaggingAction = matchActions('s3:PutObject', 's3:PutObjectTagging', 's3:PutObjectVersionTagging');
 const isRetentionAction = matchActions('s3:PutObject', 's3:PutObjectRetention', 's3:BypassGovernanceRetention');
 

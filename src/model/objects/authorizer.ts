@@ -3,7 +3,7 @@ import { decide, type AccessRequest, type ObjectAccess, type Authorization } fro
 import { OBJECT_PERMISSIONS } from '../access/acl.ts';
 import type { Action } from '../access/actions.ts';
 import { EXISTING_TAG, type ConditionValues } from '../access/condition-keys.ts';
-import { hasIdentityPolicies, isAdmin, type Principal } from '../access/principal.ts';
+import { getCanonicalId, hasIdentityPolicies, isAdmin, type Principal } from '../access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
@@ -57,6 +57,13 @@ export class Authorizer {
   authorizeService(query: AccessQuery, bucket: string | null): Authorization | null {
     const decision = decide({ ...toAccessRequest(query, null, null, null), bucket });
     return decision.kind === 'granted' ? decision.authorization : null;
+  }
+
+  /** Whether the principal may perform the action as the owner of a bucket that it is about to create. */
+  isAllowedOnNewBucket(query: AccessQuery, bucket: string): boolean {
+    const owner = getCanonicalId(query.principal) ?? '';
+    const settings = { owner, acl: [], policy: null, publicAccessBlock: null, hasAcls: false, isVersioned: false };
+    return decide({ ...toAccessRequest(query, null, null, null), bucket, settings }).kind === 'granted';
   }
 
   /** Like `authorize`, for an object version that has already been read. `version` is null if it does not exist. */

@@ -1,9 +1,11 @@
 import { ModelError } from '../../../common/domain/model-error.ts';
+import { isPrivateAcl } from '../../../model/access/acl.ts';
+import type { Action } from '../../../model/access/actions.ts';
 import { isAdmin } from '../../../model/access/principal.ts';
 import { OBJECT_OWNERSHIPS } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { checkOwnership, hasAclHeaders, parseAclHeaders } from '../acl-document.ts';
-import type { S3Request } from '../s3-request.ts';
+import { accessDenied, type S3Request } from '../s3-request.ts';
 import { checkTags, MAX_BUCKET_TAGS, parseTags } from '../tag-document.ts';
 import { parseXml } from '../xml.ts';
 
@@ -29,6 +31,10 @@ export async function createBucket(request: S3Request): Promise<void> {
     throw new S3Error('NotImplemented', 'Only the global bucket namespace is supported.');
   const tags = configuration?.children.filter(({ name }) => name === 'Tags').flatMap(parseTags) ?? [];
   checkTags(tags, MAX_BUCKET_TAGS);
+  if (acl !== null && !isPrivateAcl(acl, owner)) authorizeSettings(request, 's3:PutBucketAcl');
+  if (ownership !== null) authorizeSettings(request, 's3:PutBucketOwnershipControls');
+  if (hasObjectLock) authorizeSettings(request, 's3:PutBucketVersioning', 's3:PutBucketObjectLockConfiguration');
+  if (tags.length > 0) authorizeSettings(request, 's3:PutBucketTagging');
   try {
     await store.buckets.create(
       bucket,
@@ -54,4 +60,18 @@ export async function createBucket(request: S3Request): Promise<void> {
       throw new S3Error('BucketAlreadyExists', 'The bucket already exists with a different ACL.');
   }
   request.respond(200, ['location', `/${bucket}`]);
+}
+
+/**
+ * An initial setting needs the same permission as a later change. Source: [S3] CreateBucket, "Permissions".
+ *
+ * @throws S3Error AccessDenied.
+ */
+function authorizeSettings(request: S3Request, ...actions: readonly Action[]): void {
+  const { store, principal, conditionValues, bucket, exchange } = request;
+  for (const action of actions) {
+    if (store.authorizer.isAllowedOnNewBucket({ principal, action, conditionValues }, bucket)) continue;
+    exchange.audit?.recordDecision(false, action);
+    throw accessDenied();
+  }
 }
