@@ -8,6 +8,7 @@ import { BUILT_IN_POLICIES, type PolicyRecord } from '../../../model/identity/po
 import { requireGroup, requireUser } from './accounts.ts';
 import { defineCall, noQuery, parseBody, type AdminCall, type CallRequest } from './admin-call.ts';
 import { AdminError } from './admin-error.ts';
+import { extendExclusions } from './policy-exclusions.ts';
 
 const nameQuery = z.strictObject({ name: z.string() });
 const associationBody = z
@@ -25,7 +26,7 @@ export const POLICY_CALLS = {
     query: nameQuery,
     run: async ({ services, query: { name }, body, audit }) => {
       audit({ targetPolicy: name });
-      const document = body.toString('utf8');
+      const document = extendExclusions(body.toString('utf8'));
       const policy = parseIdentityPolicy(document);
       if (typeof policy === 'string') throw new AdminError('XMinioMalformedIAMPolicy', policy);
       await services.identities.policies.save({ name, document });

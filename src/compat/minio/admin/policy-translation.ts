@@ -4,6 +4,7 @@
  */
 import { z } from 'zod';
 import { parseIdentityPolicy } from '../../../model/access/identity-policy.ts';
+import { extendExclusions } from './policy-exclusions.ts';
 
 export interface TranslatedPolicy {
   /** JSON. Null if nothing can be imported. */
@@ -95,7 +96,7 @@ function findError(statements: readonly Statement[]): string | null {
 
 /** MinIO expands policy variables even without a version. */
 function format(statements: readonly Statement[]): string {
-  return JSON.stringify({ Version: '2012-10-17', Statement: statements });
+  return extendExclusions(JSON.stringify({ Version: '2012-10-17', Statement: statements }));
 }
 
 /** Returns a form for comparisons. MinIO writes the lists of a policy in a different order in each export. */

@@ -13,13 +13,14 @@ import {
 } from './accounts.ts';
 import { accessKeyQuery, defineCall, noQuery, parseBody, type CallRequest } from './admin-call.ts';
 import { AdminError } from './admin-error.ts';
+import { extendExclusions } from './policy-exclusions.ts';
 
 const text = z.string().optional();
 const timestamp = z.iso.datetime({ offset: true }).nullish();
 /** The policy as JSON text. Null means that the key has all the permissions of its user. */
 const inlinePolicy = z
   .looseObject({})
-  .transform((policy) => (isEmptyPolicy(policy) ? null : JSON.stringify(policy)))
+  .transform((policy) => (isEmptyPolicy(policy) ? null : extendExclusions(JSON.stringify(policy))))
   .optional();
 
 const addBody = z.strictObject({

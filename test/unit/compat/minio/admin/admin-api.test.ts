@@ -262,3 +262,28 @@ test('fuzzed calls never cause an internal error', async () => {
   );
   await fc.assert(property, { numRuns: 400 });
 }, 60_000);
+
+describe('a policy excludes what it excludes in MinIO', () => {
+  const ALL = { Effect: 'Allow', Action: 's3:*', Resource: 'arn:aws:s3:::*' };
+  const objects = { Resource: 'arn:aws:s3:::photos/*' };
+  const own = { ...ALL, Effect: 'Deny', Resource: 'arn:aws:s3:::photos/${aws:username}' };
+
+  test.each([
+    ['DELETE /photos/a?versionId=null', createPolicy(ALL, { Effect: 'Deny', Action: 's3:DeleteObject', ...objects })],
+    ['GET /photos/a?versionId=null', createPolicy(ALL, { Effect: 'Deny', Action: ['s3:*Object'], ...objects })],
+    ['GET /photos/a?versionId=null', { Statement: { Effect: 'Allow', NotAction: 's3:GetObject', ...objects } }],
+    ['GET /photos', createPolicy(ALL, { ...ALL, Effect: 'Deny', ...objects })],
+    ['DELETE /photos?policy', createPolicy({ Effect: 'Allow', Action: 's3:*', NotResource: objects.Resource })],
+    ['PUT /photos/anna', { Statement: [ALL, own] }],
+  ])('%s, case %#', async (line, policy) => {
+    const [method = '', target = ''] = line.split(' ');
+    const send = async (credential: Credential) => (await api.gateway.send(method, target, { credential })).status;
+    await addUser(ANNA);
+    await attach('readwrite');
+    expect((await addAccount({ policy })).status).toBe(200);
+    expect(await send(ROBOT)).toBe(403);
+    expect((await api.call('PUT add-canned-policy?name=own', { body: policy })).status).toBe(200);
+    await api.call('PUT set-user-or-group-policy?isGroup=false&policyName=own&userOrGroup=anna');
+    expect(await send(ANNA)).toBe(403);
+  });
+});

@@ -241,3 +241,12 @@ describe('the ZIP file', () => {
     await fc.assert(property, { numRuns: 300 });
   });
 });
+
+test('an imported Deny of an object action also covers requests with a version ID', async () => {
+  const source = { policies: { deny: DENY }, users: ANNA, user_mappings: { anna: { policy: 'readwrite,deny' } } };
+  await runImport(source);
+  const credential = { id: 'anna', secret: ANNA.anna.secretKey };
+  expect((await api.gateway.send('GET', '/photos/a?versionId=null', { credential })).status).toBe(403);
+  expect(await tryObject('anna', 'PUT')).toBe(200);
+  expect(await runImport(source)).toEqual({ 'policy deny': 'unchanged', 'user anna': 'unchanged' });
+});

@@ -1,0 +1,52 @@
+/**
+ * Keeps the restrictions of a MinIO policy in force. MinIO authorizes a request with a version ID by the unversioned
+ * action, applies "BUCKET/*" to the bucket too, and expands variables in a policy of any version. dht follows AWS, so
+ * the same Deny would cover less.
+ */
+import { RESOURCE_ACTIONS, toVersionedAction } from '../../../model/access/actions.ts';
+import { parseIdentityPolicy } from '../../../model/access/identity-policy.ts';
+import type { JsonObject } from '../../../model/access/policy-parser.ts';
+import { matchesWildcard, parsePattern } from '../../../model/access/wildcard.ts';
+
+const ALL_OBJECTS = /^(arn:aws:s3:::[^/]+)\/\*+$/;
+
+/** Returns the JSON text unchanged if it is invalid, or if it already restricts as much as in MinIO. */
+export function extendExclusions(text: string): string {
+  if (typeof parseIdentityPolicy(text) === 'string') return text;
+  const original = JSON.parse(text) as JsonObject & { readonly Statement: JsonObject | JsonObject[] };
+  const { Statement: statements } = original;
+  const extended = JSON.stringify({
+    ...original,
+    ...(text.includes('${') && { Version: '2012-10-17' }),
+    Statement: Array.isArray(statements) ? statements.map(extendStatement) : extendStatement(statements),
+  });
+  return extended === JSON.stringify(original) ? text : extended;
+}
+
+function extendStatement(statement: JsonObject): JsonObject {
+  const prefix = statement['Effect'] === 'Deny' ? '' : 'Not';
+  const extend = (element: string, findImplied: (values: readonly string[]) => readonly string[]): JsonObject => {
+    const values = [statement[element] ?? []].flat().map(String);
+    const missing = new Set(findImplied(values)).difference(new Set(values));
+    return missing.size === 0 ? {} : { [element]: [...values, ...missing] };
+  };
+  return {
+    ...statement,
+    ...extend(`${prefix}Action`, findVersionedActions),
+    ...extend(`${prefix}Resource`, findBuckets),
+  };
+}
+
+function findVersionedActions(names: readonly string[]): readonly string[] {
+  const syntax = { hasWildcards: true, hasVariables: false };
+  const patterns = names.map((name) => parsePattern(name.toLowerCase(), syntax) ?? []);
+  const isNamed = (action: string): boolean =>
+    patterns.some((pattern) => matchesWildcard(pattern, action.toLowerCase()));
+  return RESOURCE_ACTIONS.filter(isNamed)
+    .map(toVersionedAction)
+    .filter((action) => !isNamed(action));
+}
+
+function findBuckets(resources: readonly string[]): readonly string[] {
+  return resources.flatMap((resource) => ALL_OBJECTS.exec(resource)?.[1] ?? []);
+}
