@@ -332,6 +332,14 @@ describe('console sign-in', () => {
       expect([path, (await call(first, cookie, method, path, body)).ok]).toEqual([path, false]);
   });
 
+  test('cannot create a presigned URL if a policy denies STS', async () => {
+    const document = JSON.stringify({ Statement: { Effect: 'Deny', Action: 'sts:*' } });
+    await change('PUT', '/v1/policies/no-sts', { document });
+    await saveGroup('readers', ['readonly', 'no-sts']);
+    const response = await call(first, getCookie(await signIn()), 'POST', '/links', { path: '/photos/a', seconds: 60 });
+    expect(response.status).toBe(403);
+  });
+
   test("creates presigned URLs that follow the groups' policies", async () => {
     const response = await call(first, getCookie(await signIn()), 'POST', '/links', { path: '/photos/a', seconds: 60 });
     const { url } = (await response.json()) as { url: string };

@@ -17,7 +17,7 @@ import type { ConsoleConfig } from '../../model/oidc/provider-config.ts';
 import type { Provider } from '../../model/oidc/provider.ts';
 import type { SsoSession, SsoSessions } from '../../model/oidc/sso-sessions.ts';
 import type { SessionCredentials } from '../../model/sts/session-token.ts';
-import { MIN_DURATION_SECONDS, type Sessions } from '../../model/sts/sessions.ts';
+import { MIN_DURATION_SECONDS, SessionError, type Sessions } from '../../model/sts/sessions.ts';
 import { getAudit } from '../http/audit-log.ts';
 import { invalidRequest } from '../http/json-requests.ts';
 import { formatCookie, readCookie } from './cookies.ts';
@@ -124,7 +124,8 @@ export class SingleSignOn {
         `With single sign-on, a URL cannot outlive the session. Choose at most ${Math.floor(maxSeconds / 60)} minutes.`,
       );
     const durationSeconds = Math.max(seconds, MIN_DURATION_SECONDS);
-    return await sessions.issue({ parent, name: 'console', durationSeconds, policy: null, policyNames: [] });
+    const request = { parent, name: 'console', durationSeconds, policy: null, policyNames: [] };
+    return await sessions.issue(request).catch(rethrowAsDhtError);
   }
 
   async #resolve(session: SsoSession): Promise<FederatedCaller | null> {
@@ -147,6 +148,7 @@ function readToken(req: IncomingMessage): string {
 }
 
 function rethrowAsDhtError(error: unknown): never {
+  if (error instanceof SessionError) throw new DhtError('DHT_ERR_FORBIDDEN', error.message);
   if (!(error instanceof OidcError)) throw error;
   const code = error.reason === 'unavailable' ? 'DHT_ERR_PROVIDER_UNAVAILABLE' : 'DHT_ERR_UNAUTHORIZED';
   throw new DhtError(code, error.message);
