@@ -11,6 +11,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['starts beside unknown files', 'entries.data.length > 0 && node === null', 'false'],
     ['starts beside the data of dht node', "names.includes('cluster-secret')", 'false'],
   ]),
+  ...createMutants(
+    `${SERVER}/server-volume.ts`,
+    ['test/unit/app/program/foreign-volume.test.ts'],
+    [['dht node starts beside the data of dht server', 'names.includes(DATA_DIRECTORY)', 'false']],
+  ),
   ...createMutants(`${SERVER}/server-plan.ts`, PLAN_TESTS, [
     ['starts without credentials', 'rootKey === null && !hasOwnKey', 'false'],
     ['starts empty under another name', 'node !== null && (', 'false && ('],

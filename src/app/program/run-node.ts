@@ -10,13 +10,17 @@ import { createLogSink } from '../../platform/runtime/log-output.ts';
 import { onHangUp } from '../../platform/runtime/process-signals.ts';
 import { needsSupervisor, supervise } from './drives/supervise.ts';
 import type { SupervisorLink } from './drives/supervisor-link.ts';
+import { rejectForeignVolumes } from './foreign-volume.ts';
 import { serve } from './serve.ts';
 
 /** Runs a node or, for several drives, their supervisor. */
 export async function runNode(settings: NodeSettings): Promise<void> {
-  if (!(await needsSupervisor(settings)))
-    return await runProcess(settings, { node: formatAddress(settings) }, (log) => serve(settings, log, null));
-  await runProcess(settings, { supervisor: settings.host }, (log) => supervise(settings, log));
+  const isSupervisor = await needsSupervisor(settings);
+  const fields = isSupervisor ? { supervisor: settings.host } : { node: formatAddress(settings) };
+  await runProcess(settings, fields, async (log) => {
+    await rejectForeignVolumes(settings);
+    await (isSupervisor ? supervise(settings, log) : serve(settings, log, null));
+  });
 }
 
 /** Runs the node of one drive, in a process that the supervisor has started. */

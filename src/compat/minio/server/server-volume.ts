@@ -27,11 +27,7 @@ type EntryKind = 'bucket' | 'invalid-name' | 'file' | 'data';
 /** @throws DhtError DHT_ERR_DATA_DIR_FOREIGN if the volume holds data of MinIO, of `dht node` or of unknown origin. */
 export async function inspectVolume(files: ServerFiles, directory: string): Promise<ServerVolume> {
   const names = await files.list(directory);
-  if (names.includes(MINIO_DIRECTORY))
-    rejectVolume(
-      `${directory} holds MinIO's data, which dht cannot read. Keep MinIO running on this volume, start dht on an ` +
-        `empty one, and copy the data with:\n\n  ${IMPORT_COMMAND}\n`,
-    );
+  rejectMinioVolume(directory, names);
   if (names.includes('cluster-secret') || names.includes('drives.json'))
     rejectVolume(`${directory} is a data directory of "dht node". Start it with: dht node --data-dir ${directory}`);
   const dataDirectory = posix.join(directory, DATA_DIRECTORY);
@@ -54,6 +50,25 @@ export async function inspectVolume(files: ServerFiles, directory: string): Prom
     ...warn('invalid-name', 'these directories are not valid bucket names'),
   ];
   return { dataDirectory, node, buckets: entries.bucket, warnings };
+}
+
+/**
+ * For `dht node`, which would not find the data of either server.
+ *
+ * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN if the directory's entries are those of MinIO or of `dht server`.
+ */
+export function rejectServerVolume(directory: string, names: readonly string[]): void {
+  rejectMinioVolume(directory, names);
+  if (names.includes(DATA_DIRECTORY))
+    rejectVolume(`${directory} is a volume of "dht server". Start it with: dht server ${directory}`);
+}
+
+function rejectMinioVolume(directory: string, names: readonly string[]): void {
+  if (names.includes(MINIO_DIRECTORY))
+    rejectVolume(
+      `${directory} holds MinIO's data, which dht cannot read. Keep MinIO running on this volume, start dht on an ` +
+        `empty one, and copy the data with:\n\n  ${IMPORT_COMMAND}\n`,
+    );
 }
 
 async function findNode(files: ServerFiles, dataDirectory: string): Promise<ServerVolume['node']> {

@@ -1,0 +1,23 @@
+import * as fs from 'node:fs';
+import { expect, test } from '@jest/globals';
+import { DEFAULT_SETTINGS } from '../../../../src/app/config/settings.ts';
+import { rejectForeignVolumes } from '../../../../src/app/program/foreign-volume.ts';
+import { directory } from '../../../support/program.ts';
+
+const check = (dataDir: string): Promise<void> => rejectForeignVolumes({ ...DEFAULT_SETTINGS, dataDir });
+
+test.each([
+  ['.dht', 'Start it with: dht server'],
+  ['.minio.sys', 'dht import'],
+])('a new node does not start empty beside %s', async (name, advice) => {
+  const volume = `${directory}/volume`;
+  await expect(check(volume)).resolves.toBeUndefined();
+  fs.mkdirSync(`${volume}/${name}/localhost_7400`, { recursive: true });
+  const error = { code: 'DHT_ERR_DATA_DIR_FOREIGN', message: expect.stringContaining(advice) };
+  await expect(check(volume)).rejects.toMatchObject(error);
+  await expect(check(`${directory}/other,${volume}`)).rejects.toMatchObject(error);
+  await expect(check(`${volume}/${name}`)).resolves.toBeUndefined();
+
+  fs.mkdirSync(`${volume}/localhost_7400`);
+  await expect(check(volume)).resolves.toBeUndefined();
+});
