@@ -110,6 +110,8 @@ async function resolveSettings(
   return {
     ...wanted,
     ...(versioning === 'enabled' && { versioning }),
+    // "objectLock: true" says nothing about a default retention, and removing one would leave new objects unprotected.
+    ...(wanted.objectLock?.default === null && { objectLock: current.objectLock ?? wanted.objectLock }),
     ...(policy !== undefined && { policyPrincipalIds: await resolvePolicy(deps, pass, name, policy, current) }),
   };
 }

@@ -226,6 +226,14 @@ describe('buckets', () => {
     });
   });
 
+  test('objectLock: true keeps a default retention', async () => {
+    const objectLock = { default: { mode: 'COMPLIANCE', unit: 'Years', count: 7 } } as const;
+    await declareBucket(1, { objectLock: true });
+    await node.deps.buckets.update('photos', () => ({ objectLock }));
+    await declareBucket(2, { objectLock: true });
+    expect(await readBucket()).toMatchObject({ objectLock });
+  });
+
   const RULE = { id: 'logs', prefix: 'logs/', expireDays: 30, noncurrentDays: 30, keepNoncurrent: 2 };
   test.each([
     [{ versioning: false }, 'never suspends'],
