@@ -39,6 +39,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/cli/commands/import/key-import.ts', TESTS, [
     ['deletions need no flag', 'run.options.delete !== true', 'false'],
     ['any 404 counts as a deletion', " && error.code === 'NoSuchVersion'", ''],
+    ['a failed verification deletes an earlier copy', '!this.#hasWritten || !(await', '!(await'],
     ['a gap does not stop the key', 'if (isBlocked) throw', 'if (false) throw'],
   ]),
 ];

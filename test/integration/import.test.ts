@@ -322,11 +322,72 @@ describe('dht import', () => {
     ['BadDigest', {}],
     ['verification failed', { 'x-amz-server-side-encryption': 'AES256' }],
   ])('reports data that is damaged on its way (%s)', async (reason, headers) => {
-    await write(source, 'PUT', '/a', 'data', headers);
+    await write(source, 'PUT', '?versioning', VERSIONING);
+    const id = await write(source, 'PUT', '/a', 'data', headers);
+    await write(source, 'DELETE', '/a');
     const upload: HttpClient['upload'] = (request) =>
       http.upload({ ...request, source: { next: async () => (await request.source.next())?.fill(0) ?? null } });
-    expect(await runImport([], { upload })).toMatchObject(failsWith(reason));
-    expect(await runImport(['--verify-data'])).toMatchObject({ exitCode: reason === 'BadDigest' ? 0 : 1 });
+    expect(await runImport([], { upload })).toMatchObject(failsWith(reason, 'older'));
+    expect(await listVersions(target)).toEqual([]);
+    expect(await runImport()).toMatchObject({ exitCode: 0, copied: 2 });
+    expect((await send(target, 'GET', `/a?versionId=${id}`)).text).toBe('data');
+  });
+
+  test('keeps a version from an earlier run that fails --verify-data', async () => {
+    await write(source, 'PUT', '/a', 'data');
+    await runImport();
+    const download: HttpClient['download'] = async (request) => {
+      const response = await http.download(request);
+      const next = async () => (await response.body.next())?.fill(0) ?? null;
+      return request.url.includes(source.host) ? { ...response, body: { next, cancel: () => undefined } } : response;
+    };
+    expect(await runImport(['--verify-data'], { download })).toMatchObject(failsWith('verification failed'));
+    expect((await send(target, 'GET', '/a')).text).toBe('data');
+  });
+
+  test.each([
+    ['Version', 'DeleteMarker'],
+    ['DeleteMarker', 'Version'],
+  ])('keeps the order if the source lists every %s before every %s', async (...names) => {
+    await write(source, 'PUT', '?versioning', VERSIONING);
+    const histories = { a: 'DELETE', b: 'PUT DELETE PUT', c: 'PUT PUT DELETE' };
+    let year = 2000;
+    for (const [key, methods] of Object.entries(histories))
+      for (const method of methods.split(' ')) {
+        const time = { 'x-amz-dht-last-modified': inYear(++year) };
+        const path = `/${key}?dht-import&versionId=v${year}`;
+        if (method === 'DELETE') await write(source, 'POST', path, '', time);
+        else await write(source, 'PUT', path, '', { ...time, 'x-amz-dht-etag': 'etag' });
+      }
+    const sendGrouped: HttpClient['send'] = async (request) => {
+      const response = await http.send(request);
+      if (!request.url.includes(`${source.host}/${bucket}?versions`)) return response;
+      const text = response.body.toString();
+      const entries = names.flatMap((name) => text.match(new RegExp(`<${name}>.*?</${name}>`, 'g')) ?? []);
+      return { ...response, body: Buffer.from(`<ListVersionsResult>${entries.join('')}</ListVersionsResult>`) };
+    };
+    expect(await runImport([], { send: sendGrouped })).toMatchObject({ exitCode: 0, copied: 7 });
+    expect(await listVersions(target)).toEqual(await listVersions(source));
+  });
+
+  test.each(['policy', 'lifecycle'])('reports a %s that the source has removed', async (setting) => {
+    const statement = { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: `arn:aws:s3:::${bucket}/*` };
+    const policy = JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
+    await write(source, 'PUT', `?${setting}`, setting === 'policy' ? policy : LIFECYCLE);
+    expect(await runImport()).toMatchObject({ exitCode: 0, settings: 1 });
+    await write(source, 'DELETE', `?${setting}`);
+    expect(await runImport(['--delete'])).toMatchObject(failsWith('the source has none'));
+  });
+
+  test('holds back the lifecycle rules while dht has a delete marker that the source has removed', async () => {
+    await write(source, 'PUT', '?versioning', VERSIONING);
+    await write(source, 'PUT', '/a', 'restored');
+    const id = await write(source, 'DELETE', '/a');
+    await runImport();
+    await write(source, 'DELETE', `/a?versionId=${id}`);
+    await write(source, 'PUT', '?lifecycle', LIFECYCLE);
+    expect(await runImport()).toMatchObject(failsWith('pass --delete', 'once all'));
+    expect(await runImport(['--delete'])).toMatchObject({ exitCode: 0, deleted: 1, settings: 1 });
   });
 
   test("aborts the uploads of an interrupted run, but not a client's", async () => {

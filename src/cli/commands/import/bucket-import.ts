@@ -54,7 +54,7 @@ async function findBuckets({ source, target, options }: ImportRun): Promise<read
   }
 }
 
-/** Returns whether all versions of the source were imported. */
+/** Returns whether dht now has all versions of the source, and none that the source has deleted. */
 async function importObjects(run: ImportRun, bucket: PreparedBucket): Promise<boolean> {
   const { report, options } = run;
   const { name } = bucket;
@@ -65,11 +65,10 @@ async function importObjects(run: ImportRun, bucket: PreparedBucket): Promise<bo
     const count = await importKey(run, bucket, history);
     presentCount += count;
   });
-  const isComplete = report.totals.failed === failedBefore;
   report.position = name;
   if (options.dryRun !== true) await abortLeftoverUploads(run, name);
   if (bucket.isInTarget) await reconcileDeletions(run, bucket, presentCount);
-  return isComplete;
+  return report.totals.failed === failedBefore;
 }
 
 async function finishBucket(run: ImportRun, name: string, isIncomplete: boolean): Promise<void> {

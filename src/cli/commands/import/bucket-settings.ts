@@ -12,6 +12,9 @@ const UNPORTABLE_SETTINGS = {
   logging: "use dht's audit log instead",
 };
 
+/** These are reported even if only dht has them, because they could expose or expire what the source does not. */
+const RISKY_SETTINGS = ['policy', 'lifecycle'];
+
 const minioQuotaSchema = z.object({ quota: z.number().default(0), size: z.number().default(0) });
 const quotaSchema = z.object({ bytes: z.number().nullable() });
 
@@ -49,7 +52,11 @@ export async function applySetting(run: ImportRun, bucket: string, name: string,
 export async function copySetting(run: ImportRun, bucket: string, name: string, isDeferred = false): Promise<void> {
   await attempt(run, { bucket, setting: name }, async () => {
     const document = await readSetting(run, run.source, bucket, name);
-    if (document === null) return;
+    if (document === null) {
+      if (RISKY_SETTINGS.includes(name) && (await readSetting(run, run.target, bucket, name)) !== null)
+        throw new ImportError('the source has none, but dht has one, which is kept');
+      return;
+    }
     if (isDeferred && (await readSetting(run, run.target, bucket, name)) === null) throw createDeferredError();
     await applySetting(run, bucket, name, document);
   });

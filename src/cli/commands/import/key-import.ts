@@ -17,7 +17,7 @@ import {
   type SourceBucket,
   type SourceObject,
 } from './source-object.ts';
-import { copyData, digestDownload, verifyData } from './transfer.ts';
+import { copyData, digestDownload, hasSameData } from './transfer.ts';
 
 /** Returns the number of the source's versions that dht has. */
 export async function importKey(run: ImportRun, bucket: SourceBucket, history: History): Promise<number> {
@@ -157,7 +157,23 @@ class VersionImport {
     if (differences.length > 0) throw new ImportError(`verification failed: ${differences.join(', ')}`);
     if (this.#digests === null && !this.#hasWritten && run.options.verifyData !== true) return;
     const digests = this.#digests ?? [await retry(run, () => digestDownload(run.source, object.request))];
-    await verifyData(run, object, digests);
+    if (await hasSameData(run, object, digests)) return;
+    const isKept = !this.#hasWritten || !(await this.#rollBack());
+    const advice = isKept ? 'that copy is kept, and only --verify-data reports it' : 'run the command again';
+    throw new ImportError(`verification failed: the data in dht differs from the source; ${advice}`);
+  }
+
+  /** Deletes a damaged copy, which the next run would take for a good one. Returns false if dht refuses. */
+  async #rollBack(): Promise<boolean> {
+    const run = this.#run;
+    try {
+      await retry(run, () => run.target.send('DELETE', addressImport(this.#listed)));
+    } catch (error) {
+      if (error instanceof ImportError) return false;
+      throw error;
+    }
+    this.isPresent = this.isSuperseded = false;
+    return true;
   }
 }
 

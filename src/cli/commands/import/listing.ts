@@ -9,6 +9,7 @@ export interface ListedVersion {
   /** "null" for an unversioned object. */
   readonly versionId: string;
   readonly isMarker: boolean;
+  readonly isLatest: boolean;
   /** Unix milliseconds. A listing is more precise than the Last-Modified header. */
   readonly modifiedMs: number;
   readonly size: number;
@@ -84,7 +85,7 @@ export async function* listVersions(
   try {
     for await (const page of pages) {
       hasPages = true;
-      yield* parseEntries(bucket, page);
+      yield* interleaveMarkers(parseEntries(bucket, page));
     }
   } catch (error) {
     // Some servers have no versioning at all.
@@ -144,8 +145,27 @@ function parseEntries(bucket: string, page: XmlElement): ListedVersion[] {
         throw new ImportError('the listing has an entry without a key, time or size');
       const versionId = getChildText(entry, 'VersionId') || 'null';
       const etag = unquote(getChildText(entry, 'ETag'));
-      return { bucket, key, versionId, isMarker: entry.name === 'DeleteMarker', modifiedMs, size, etag };
+      const isLatest = getChildText(entry, 'IsLatest') === 'true';
+      return { bucket, key, versionId, isMarker: entry.name === 'DeleteMarker', isLatest, modifiedMs, size, etag };
     });
+}
+
+/** Some servers list the versions of a page before its delete markers, or the reverse. This merges the two lists. */
+function interleaveMarkers(entries: readonly ListedVersion[]): readonly ListedVersion[] {
+  const isMarker = entries[0]?.isMarker;
+  const split = entries.findIndex((entry) => entry.isMarker !== isMarker);
+  if (split < 0 || entries.findLastIndex((entry) => entry.isMarker === isMarker) > split) return entries;
+  const second = entries.slice(split);
+  const merged = entries.slice(0, split).flatMap((entry) => {
+    const count = second.findIndex((other) => !precedes(other, entry));
+    return [...second.splice(0, count < 0 ? second.length : count), entry];
+  });
+  return [...merged, ...second];
+}
+
+function precedes(a: ListedVersion, b: ListedVersion): boolean {
+  if (a.key !== b.key) return Buffer.compare(Buffer.from(a.key), Buffer.from(b.key)) < 0;
+  return a.isLatest === b.isLatest ? a.modifiedMs > b.modifiedMs : a.isLatest;
 }
 
 function decodeKey(page: XmlElement, key: string): string {

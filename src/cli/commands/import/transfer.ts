@@ -44,14 +44,13 @@ export async function copyData(run: ImportRun, object: SourceObject, identity: F
 }
 
 /** Reads the version back from dht. @param digests - The result of `copyData`. */
-export async function verifyData(run: ImportRun, object: SourceObject, digests: readonly string[]): Promise<void> {
-  const verifyPart = async (expected: string, index: number): Promise<void> => {
-    if (expected === EMPTY_SHA256) return;
+export async function hasSameData(run: ImportRun, object: SourceObject, digests: readonly string[]): Promise<boolean> {
+  const isSamePart = async (expected: string, index: number): Promise<boolean> => {
+    if (expected === EMPTY_SHA256) return true;
     const query = { versionId: object.versionId, ...(digests.length > 1 && { partNumber: String(index + 1) }) };
-    if ((await retry(run, () => digestDownload(run.target, { ...object.request, query }))) !== expected)
-      throw new ImportError('verification failed: the data in dht differs from the source');
+    return (await retry(run, () => digestDownload(run.target, { ...object.request, query }))) === expected;
   };
-  await pMap(digests, verifyPart, { concurrency: PART_CONCURRENCY });
+  return !(await pMap(digests, isSamePart, { concurrency: PART_CONCURRENCY })).includes(false);
 }
 
 /** Returns the SHA-256 of a response body in hex. */
