@@ -116,6 +116,7 @@ const pureCryptoNames = [
   'pbkdf2Sync',
   'scryptSync',
   'timingSafeEqual',
+  'X509Certificate',
   'getHashes',
   'Hash',
   'Hmac',

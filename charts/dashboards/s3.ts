@@ -125,7 +125,8 @@ function buildReplicationRow(): Row {
         unit: 's',
         limit: 900,
         description:
-          'Age of the oldest change that has not reached its target or webhook. Excludes keys whose owner is down, and objects ' +
+          'Age of the oldest change that has not reached its target or webhook. ' +
+          'Excludes keys whose owner is down, and objects ' +
           'that the backfill has not reached. If it keeps growing, check the target. The console names the bucket.',
         queries: [query(`max by (job) (${outbox('dht_jobs_backlog_age_seconds')})`, '{{job}}')],
       }),

@@ -1,4 +1,7 @@
-/** Converts lifecycle, CORS and notification rules between XML and form values. Unsupported settings are written back unchanged. */
+/**
+ * Converts lifecycle, CORS and notification rules between XML and form values. Unsupported settings are written back
+ * unchanged.
+ */
 import { ApiError, apiFetch, escapeXml, parseXml, getElementText } from './api.ts';
 import { toBucketUrl } from './objects.ts';
 

@@ -35,11 +35,11 @@ export const OPENID_PROTOCOL: OpenIdProtocol = {
   async redeemCode(redemption) {
     const client = await import('openid-client');
     const configuration = await createConfiguration(redemption, redemption.clientSecret);
-    let sendError: unknown = null;
+    let sendError: Error | null = null;
     const send = toFetch(redemption.send);
     configuration[client.customFetch] = (url, options) =>
       send(url, options).catch((error: unknown) => {
-        sendError = error;
+        if (error instanceof Error) sendError = error;
         throw error;
       });
     const rethrow = (error: unknown): never => {
