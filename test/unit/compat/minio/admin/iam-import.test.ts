@@ -228,6 +228,12 @@ describe('the ZIP file', () => {
     await expect(readIamExport(zip)).rejects.toThrow(message);
   });
 
+  test('is rejected if a checksum does not match', async () => {
+    const zip = createZip(files);
+    const checksumOffset = zip.indexOf('PK\x01\x02') + 16;
+    await expect(readIamExport(zip.fill(0, checksumOffset, checksumOffset + 4))).rejects.toThrow('checksum');
+  });
+
   test('is rejected, or read unchanged, after any byte is damaged', async () => {
     const zip = createZip(files);
     const expected = await readIamExport(zip);
