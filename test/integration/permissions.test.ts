@@ -304,7 +304,8 @@ test('the user and access key routes require the admin role', async () => {
   for (const route of routes) {
     const [method = '', path = ''] = route.split(' ');
     const target = path.replace(':name', path.includes('keys/') ? 'outsider-key' : 'outsider');
-    const init = method === 'GET' || method === 'DELETE' ? {} : { body: '{}' };
+    const body = path.endsWith('/trust') ? { provider: 'corp', subject: 'app', trusted: false } : {};
+    const init = method === 'GET' || method === 'DELETE' ? {} : { body: JSON.stringify(body) };
     for (const key of [...UNAUTHORIZED_CREDENTIALS, credentialWithOnly('administer')])
       await expectDenied(method, target, init, key);
     expect((await gateway.sendWithToken(method, target, { ...init, key: ROOT })).status).toBeLessThan(300);
