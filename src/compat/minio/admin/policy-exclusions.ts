@@ -7,10 +7,9 @@ import { RESOURCE_ACTIONS, toVersionedAction } from '../../../model/access/actio
 import { parseIdentityPolicy } from '../../../model/access/identity-policy.ts';
 import type { JsonObject } from '../../../model/access/policy-parser.ts';
 import { matchesWildcard, parsePattern } from '../../../model/access/wildcard.ts';
+import { addBucketResources } from './bucket-resources.ts';
 
-const ALL_OBJECTS = /^(arn:aws:s3:::[^/]+)\/\*+$/;
-
-/** Returns the JSON text unchanged if it is invalid, or if it already restricts as much as in MinIO. */
+/** Returns the JSON text unchanged if it is invalid, or if it needs no addition. */
 export function extendExclusions(text: string): string {
   if (typeof parseIdentityPolicy(text) === 'string') return text;
   const original = JSON.parse(text) as JsonObject & { readonly Statement: JsonObject | JsonObject[] };
@@ -20,21 +19,14 @@ export function extendExclusions(text: string): string {
     ...(text.includes('${') && { Version: '2012-10-17' }),
     Statement: Array.isArray(statements) ? statements.map(extendStatement) : extendStatement(statements),
   });
-  return extended === JSON.stringify(original) ? text : extended;
+  return addBucketResources(extended === JSON.stringify(original) ? text : extended);
 }
 
 function extendStatement(statement: JsonObject): JsonObject {
-  const prefix = statement['Effect'] === 'Deny' ? '' : 'Not';
-  const extend = (element: string, findImplied: (values: readonly string[]) => readonly string[]): JsonObject => {
-    const values = [statement[element] ?? []].flat().map(String);
-    const missing = new Set(findImplied(values)).difference(new Set(values));
-    return missing.size === 0 ? {} : { [element]: [...values, ...missing] };
-  };
-  return {
-    ...statement,
-    ...extend(`${prefix}Action`, findVersionedActions),
-    ...extend(`${prefix}Resource`, findBuckets),
-  };
+  const element = statement['Effect'] === 'Deny' ? 'Action' : 'NotAction';
+  const names = [statement[element] ?? []].flat().map(String);
+  const missing = findVersionedActions(names);
+  return missing.length === 0 ? statement : { ...statement, [element]: [...names, ...missing] };
 }
 
 function findVersionedActions(names: readonly string[]): readonly string[] {
@@ -45,8 +37,4 @@ function findVersionedActions(names: readonly string[]): readonly string[] {
   return RESOURCE_ACTIONS.filter(isNamed)
     .map(toVersionedAction)
     .filter((action) => !isNamed(action));
-}
-
-function findBuckets(resources: readonly string[]): readonly string[] {
-  return resources.flatMap((resource) => ALL_OBJECTS.exec(resource)?.[1] ?? []);
 }
