@@ -411,6 +411,42 @@ describe('dht import', () => {
     expect(await runImport([], { send: intercept })).toMatchObject({ copied: 1, ...failsWith('notifications') });
   });
 
+  test('fails if MinIO counts more keys than it lists, and warns even if it does not', async () => {
+    await write(source, 'PUT', '/a', 'data');
+    const asMinio = (objectsCount: number): Partial<HttpClient> => ({
+      send: (request) => {
+        const body = Buffer.from(JSON.stringify({ bucketsUsageInfo: { [bucket]: { objectsCount } } }));
+        const isMinioRoute = request.url.includes(`${source.host}/minio/`);
+        return isMinioRoute ? Promise.resolve({ status: 200, headers: new Map(), body }) : http.send(request);
+      },
+    });
+    const warnings = [expect.stringContaining('MinIO does not list')];
+    expect(await runImport([], asMinio(2))).toMatchObject({ copied: 1, ...failsWith('counted 2 keys') });
+    expect(await runImport([], asMinio(1))).toMatchObject({ exitCode: 0, warnings });
+    expect(await runImport()).toMatchObject({ exitCode: 0, warnings: [] });
+    await write(source, 'DELETE', '/a');
+    expect(await runImport(['--delete'], asMinio(1))).toMatchObject({ exitCode: 0, deleted: 1 });
+  });
+
+  test('reports an object ACL until dht has one, without holding back the lifecycle rules', async () => {
+    await write(source, 'PUT', '?lifecycle', LIFECYCLE);
+    await write(source, 'PUT', '/private', 'data');
+    await write(source, 'PUT', '/shared', 'data', { 'x-amz-acl': 'authenticated-read' });
+    expect(await runImport()).toMatchObject({ copied: 2, ...failsWith('without its ACL') });
+    await write(target, 'PUT', '/shared?acl', '', { 'x-amz-acl': 'authenticated-read' });
+    expect(await runImport()).toMatchObject({ exitCode: 0 });
+  });
+
+  test('reports an encryption context, and does not ask MinIO for object ACLs', async () => {
+    await write(source, 'PUT', '/a', 'data', { 'x-amz-acl': 'authenticated-read' });
+    const added = Object.entries({ server: 'MinIO', 'x-amz-server-side-encryption-context': 'eyJhIjoiYiJ9' });
+    const intercept: HttpClient['send'] = async (request) => {
+      const response = await http.send(request);
+      return { ...response, headers: new Map([...response.headers, ...added]) };
+    };
+    expect(await runImport([], { send: intercept })).toMatchObject({ copied: 1, ...failsWith('encryption context') });
+  });
+
   test('keeps a setting that differs in dht', async () => {
     await write(target, 'PUT', '');
     await write(target, 'PUT', '?tagging', tagging('mine'));

@@ -79,6 +79,8 @@ beforeAll(async () => {
       MINIO_ROOT_USER: KEY,
       MINIO_ROOT_PASSWORD: SECRET,
       MINIO_BROWSER: 'off',
+      // A key count from before a deletion would be reported as unlisted keys.
+      _MINIO_SCANNER: 'off',
       MINIO_KMS_SECRET_KEY: `old-key:${randomBytes(32).toString('base64')}`,
     },
     // The TLS port answers plain HTTP with status 400.

@@ -5,6 +5,7 @@ import { applySetting, copyQuota, copySetting, readSetting, reportUnportableSett
 import { ImportError, isResponse } from './endpoint.ts';
 import { importKey, reconcileDeletion, toSubject } from './key-import.ts';
 import { listHistories, listUploads, listVersions } from './listing.ts';
+import { readKeyCounts, reportHiddenKeys, type KeyCounts } from './omissions.ts';
 import { attempt, retry, type ImportRun } from './run.ts';
 import type { SourceBucket } from './source-object.ts';
 
@@ -28,10 +29,11 @@ export async function importBuckets(run: ImportRun): Promise<void> {
     attempt(run, { bucket }, async () => void prepared.push(await prepareBucket(run, bucket))),
   );
   report.totals.buckets = prepared.length;
+  const keyCounts = await readKeyCounts(run);
   const complete = new Set<string>();
   for (const bucket of prepared.toSorted((a, b) => (a.name < b.name ? -1 : 1)))
     await attempt(run, { bucket: bucket.name }, async () => {
-      if (await importObjects(run, bucket)) complete.add(bucket.name);
+      if (await importObjects(run, bucket, keyCounts)) complete.add(bucket.name);
     });
   report.position = 'bucket settings';
   await forEach(run, prepared.values(), ({ name }) => finishBucket(run, name, !complete.has(name)));
@@ -55,20 +57,24 @@ async function findBuckets({ source, target, options }: ImportRun): Promise<read
 }
 
 /** Returns whether dht now has all versions of the source, and none that the source has deleted. */
-async function importObjects(run: ImportRun, bucket: PreparedBucket): Promise<boolean> {
+async function importObjects(run: ImportRun, bucket: PreparedBucket, keyCounts: KeyCounts): Promise<boolean> {
   const { report, options } = run;
   const { name } = bucket;
-  const failedBefore = report.totals.failed;
+  const failedBefore = report.blockingProblemCount;
+  const deletedBefore = report.totals.deleted;
   let presentCount = 0;
+  let keyCount = 0;
   await forEach(run, listHistories(run, name), async (history) => {
     report.position = `${name}/${history.key}`;
+    keyCount++;
     const count = await importKey(run, bucket, history);
     presentCount += count;
   });
   report.position = name;
   if (options.dryRun !== true) await abortLeftoverUploads(run, name);
   if (bucket.isInTarget) await reconcileDeletions(run, bucket, presentCount);
-  return report.totals.failed === failedBefore;
+  reportHiddenKeys(run, keyCounts, name, keyCount + report.totals.deleted - deletedBefore);
+  return report.blockingProblemCount === failedBefore;
 }
 
 async function finishBucket(run: ImportRun, name: string, isIncomplete: boolean): Promise<void> {

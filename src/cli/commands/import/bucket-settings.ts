@@ -114,14 +114,14 @@ function createDeferredError(): ImportError {
   return new ImportError('it is applied once all versions of the bucket are imported');
 }
 
-function ignoreStatus(...statuses: readonly number[]): (error: unknown) => null {
+export function ignoreStatus(...statuses: readonly number[]): (error: unknown) => null {
   return (error) => {
     if (isResponse(error, ...statuses)) return null;
     throw error;
   };
 }
 
-function parseJson<T>(schema: z.ZodType<T>, body: Buffer): T | null {
+export function parseJson<T>(schema: z.ZodType<T>, body: Buffer): T | null {
   try {
     return schema.parse(JSON.parse(body.toString()));
   } catch {

@@ -6,6 +6,7 @@ import {
 } from '../../../common/domain/import-state.ts';
 import { ImportError, isResponse, type Fields, type Message } from './endpoint.ts';
 import { readOldestFirst, type History, type ListedVersion } from './listing.ts';
+import { reportUnportableAttributes } from './omissions.ts';
 import type { Subject } from './report.ts';
 import { attempt, retry, type ImportRun } from './run.ts';
 import {
@@ -78,6 +79,7 @@ class VersionImport {
     const run = this.#run;
     const { object, isUpdated } = await retry(run, () => this.#synchronize(isBlocked));
     if (object !== null && !(this.#hasWritten && run.options.dryRun === true)) await this.#verify(object);
+    if (object !== null) await reportUnportableAttributes(run, toSubject(object), object);
     run.report.totals[this.#hasWritten ? 'copied' : isUpdated ? 'updated' : 'unchanged']++;
   }
 

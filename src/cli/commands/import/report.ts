@@ -21,6 +21,9 @@ export class ImportReport {
   readonly #context: CommandContext;
   readonly #isDryRun: boolean;
   readonly #problems: (Subject & { readonly reason: string })[] = [];
+  /** Printed with the result. They do not make the command fail. */
+  readonly warnings: string[] = [];
+  #omissionCount = 0;
   /** Where the import is, for progress lines. */
   position = '';
   /** Counts policies, groups, users and service accounts. Undefined without --iam. */
@@ -35,6 +38,16 @@ export class ImportReport {
   addProblem(subject: Subject, reason: string): void {
     if (this.totals.failed++ < MAX_LISTED_PROBLEMS) this.#problems.push({ ...subject, reason });
     printNotice(this.#context.deps.terminal, `not imported: ${formatSubject(subject)}: ${reason}`);
+  }
+
+  /** Records a problem that leaves the imported histories complete, and therefore holds back no setting. */
+  addOmission(subject: Subject, reason: string): void {
+    this.#omissionCount++;
+    this.addProblem(subject, reason);
+  }
+
+  get blockingProblemCount(): number {
+    return this.totals.failed - this.#omissionCount;
   }
 
   /** Prints a change that a dry run would make. */
@@ -52,8 +65,9 @@ export class ImportReport {
     };
     let timer = clock.after(PROGRESS_INTERVAL_MS, showProgress);
     await work().finally(() => timer.cancel());
-    const result = { dryRun: this.#isDryRun, ...this.totals, iam: this.iam, problems: this.#problems };
-    printResult(this.#context, result, [this.#summarize()]);
+    const { warnings } = this;
+    const result = { dryRun: this.#isDryRun, ...this.totals, iam: this.iam, problems: this.#problems, warnings };
+    printResult(this.#context, result, [this.#summarize(), ...warnings.map((text) => `warning: ${text}`)]);
     if (this.totals.failed > 0)
       throw new ReportedFailure(EXIT.ERROR, 'the import is incomplete; see "not imported" above');
   }
