@@ -70,6 +70,7 @@ describeWithBrowser('console bucket settings', () => {
   });
 
   test('creates and removes lifecycle rules, and preserves rules that the form does not support', async () => {
+    await goHome();
     await createBucket(page, 'logs');
     await requestSubresource(
       'logs',
