@@ -28,6 +28,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['claims the keys of a virtual host', "hostBucket(req) !== ''", 'false'],
   ]),
   ...createMutants('src/compat/minio/health-routes.ts', ROUTE_TESTS, [
-    ['answers a signed read of an object', 'req.headers.authorization !== undefined', 'false'],
+    ['handles a signed read of an object', 'req.headers.authorization !== undefined', 'false'],
   ]),
 ];

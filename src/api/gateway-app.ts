@@ -54,7 +54,7 @@ export interface GatewayDeps
   /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
   readonly hostBucket: (req: IncomingMessage) => string;
   /** Creates the routes that imitate another server (src/compat). They take precedence over S3. */
-  readonly createCompatRoutes?: (admission: Admission, metrics: OperationMetrics) => RouteHandler;
+  readonly createCompatRoutes?: (metrics: OperationMetrics) => RouteHandler;
 }
 
 export type GatewayOptions = AdmissionOptions & ObjectRoutesOptions & { readonly version: string };
@@ -64,7 +64,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   const admission = new Admission(deps, metrics, options);
   const objects = new ObjectRoutes({ admission, store: () => deps.service()?.store ?? null }, options);
   const s3 = new S3Routes({ ...deps, admission });
-  const compat = deps.createCompatRoutes?.(admission, metrics);
+  const compat = deps.createCompatRoutes?.(metrics);
   const sts = new StsRoutes({ ...deps, admission, sts: () => deps.sts?.() ?? null });
   const app = createExpressApp(deps.requestIds);
   addUserRoutes(app.router, deps);

@@ -64,8 +64,6 @@ const TEXT_FIELDS = [
   'targetPolicy',
   'targetAccessKeyId',
   'expiration',
-  'targetGroup',
-  'targetPolicy',
   'targetKmsKey',
   'replicationTarget',
   'webhook',

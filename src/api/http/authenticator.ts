@@ -4,9 +4,9 @@
  *
  * A request may present an access key (as an AWS signature or in plain form, and with a session token if it is
  * temporary), a token from the gateway tokens file, or the operator token derived from the cluster secret. A cluster
- * without any keys has authentication disabled:
- * all requests are allowed except cross-site ones (cross-site.ts), and invalid credentials are ignored. The cross-site
- * check also applies to Basic credentials, which browsers attach automatically.
+ * without any keys has authentication disabled: all requests are allowed except cross-site ones (cross-site.ts), and
+ * invalid credentials are ignored. The cross-site check also applies to Basic credentials, which browsers attach
+ * automatically.
  */
 import type { IncomingMessage } from 'node:http';
 import {

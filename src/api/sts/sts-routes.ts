@@ -12,7 +12,6 @@ import type { Authenticator } from '../http/authenticator.ts';
 import { collectBody, discardBody, hasRequestBody } from '../http/body-collector.ts';
 import { isConsoleRequest } from '../http/console-request.ts';
 import type { Exchange } from '../http/exchange.ts';
-import { hasDuplicateHost } from '../http/express-app.ts';
 import { S3_BUCKET_ROUTE } from '../http/gateway-metrics.ts';
 import { getRawQueryValue, parseRequestTarget } from '../http/request-target.ts';
 import { serializeXml, type XmlNode } from '../s3/xml.ts';
@@ -46,7 +45,7 @@ export class StsRoutes {
 
   /** Returns false if the request is not for STS. */
   tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
-    if (!isStsRequest(req) || hasDuplicateHost(req) || this.#deps.hostBucket(req) !== '') return false;
+    if (!isStsRequest(req) || this.#deps.hostBucket(req) !== '') return false;
     // Requests that the console forwards carry a cookie, which must never yield credentials.
     if (isConsoleRequest(req)) return false;
     this.#deps.admission.begin(req, res, {

@@ -1,6 +1,7 @@
 /** Reads the webhooks of DHT_WEBHOOKS and --webhooks-file. */
 import { z } from 'zod';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { parseJsonSetting } from '../../common/domain/json-setting.ts';
 import { webhookDefinitionSchema, type WebhookDefinition } from '../../common/domain/webhook.ts';
 import type { NodeSettings } from '../config/settings.ts';
 
@@ -19,16 +20,5 @@ export async function loadDeclaredWebhooks(
 }
 
 function parseWebhooks(source: string, text: string | null): readonly WebhookDefinition[] {
-  if (text === null) return [];
-  let json: unknown;
-  try {
-    json = JSON.parse(text);
-  } catch {
-    // The SyntaxError quotes the input, which may contain a token.
-    throw new DhtError('DHT_ERR_SETTING_INVALID', `invalid ${source}: not valid JSON`);
-  }
-  const { success, data, error } = z.array(webhookDefinitionSchema).safeParse(json);
-  if (success) return data;
-  const problems = error.issues.map(({ path, message }) => `${z.core.toDotPath(path)} ${message}`.trim());
-  throw new DhtError('DHT_ERR_SETTING_INVALID', `invalid ${source}: ${problems.join('; ')}`);
+  return text === null ? [] : parseJsonSetting(source, z.array(webhookDefinitionSchema), text);
 }

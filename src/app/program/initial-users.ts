@@ -5,6 +5,7 @@
 import { z } from 'zod';
 import type { User } from '../../model/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { createSettingError, parseJsonSetting } from '../../common/domain/json-setting.ts';
 import { parseUser } from '../../api/v1/user-routes.ts';
 import type { Credential, Identities } from '../../model/identity/identities.ts';
 import { deriveKey } from '../../model/identity/key-wrapping.ts';
@@ -38,26 +39,12 @@ type Markers = readonly [string, ...string[]];
 
 /** @throws DhtError DHT_ERR_SETTING_INVALID. The message never includes a secret. */
 export function parseInitialUsers(text: string): readonly InitialUser[] {
-  const createSettingError = (detail: string): DhtError =>
-    new DhtError('DHT_ERR_SETTING_INVALID', `invalid --users-file: ${detail}`);
-  let json: unknown;
-  try {
-    json = JSON.parse(text);
-  } catch {
-    // The SyntaxError quotes the input, which may contain a secret.
-    throw createSettingError('not valid JSON');
-  }
-  const result = usersFileSchema.safeParse(json);
-  if (!result.success)
-    throw createSettingError(
-      result.error.issues.map(({ path, message }) => `${z.core.toDotPath(path)} ${message}`.trim()).join('; '),
-    );
-  return result.data.map(({ name, keys, ...fields }) => {
+  return parseJsonSetting('--users-file', usersFileSchema, text).map(({ name, keys, ...fields }) => {
     try {
       const credentials = keys.map(({ accessKey, secretKey }) => ({ id: accessKey, secret: secretKey }));
       return { user: parseUser(name, fields), keys: credentials };
     } catch (error) {
-      throw error instanceof DhtError ? createSettingError(`${name}: ${error.message}`) : error;
+      throw error instanceof DhtError ? createSettingError('--users-file', `${name}: ${error.message}`) : error;
     }
   });
 }

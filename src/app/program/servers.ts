@@ -321,7 +321,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
       kmsKeys: () => (state.node === null ? null : services.kmsKeys),
       configBackup: () => (state.node === null ? null : services.configBackup),
       declarations: () => (state.node === null ? null : services.declarations),
-      createCompatRoutes: (_admission, metrics) => createMinioRoutes(context, access, metrics),
+      createCompatRoutes: (metrics) => createMinioRoutes(context, access, metrics),
       // The console forwards requests to this app, so the socket may belong to the gateway or the console server.
       getClientId: ({ socket }) => servers.reduce((client, server) => client || server.getClientId(socket), ''),
     },

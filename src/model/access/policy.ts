@@ -17,7 +17,6 @@ import { getCanonicalId, getPrincipalName, type Principal } from './principal.ts
 import { matchesWildcard, type Budget, type Variable } from './wildcard.ts';
 
 export type { ConditionValues } from './condition-keys.ts';
-export { parseIdentityPolicy } from './identity-policy.ts';
 export { parsePolicy, parseStoredPolicy, type Policy, type PrincipalIds } from './policy-parser.ts';
 
 /** `unknown`: the result depends on a condition value that is not known yet. */

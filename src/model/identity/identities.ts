@@ -535,7 +535,7 @@ function invalidRequestError(detail: string): DhtError {
   return new DhtError('DHT_ERR_REQUEST_INVALID', detail);
 }
 
-export function getUserId({ id, name }: UserRecord): string {
+export function getUserId({ id, name }: Pick<User, 'id' | 'name'>): string {
   return id ?? name;
 }
 

@@ -4,7 +4,7 @@
  * @see docs/guides/single-sign-on.md
  */
 import { z } from 'zod';
-import { DhtError } from '../../common/domain/error-catalog.ts';
+import { parseJsonSetting } from '../../common/domain/json-setting.ts';
 import { isLoopback } from '../../common/domain/node-address.ts';
 import { PROVIDER_NAME } from '../access/web-identity.ts';
 
@@ -65,16 +65,7 @@ const providersSchema = z
 
 /** @throws DhtError DHT_ERR_SETTING_INVALID */
 export function parseProviders(json: string): readonly ProviderConfig[] {
-  let value: unknown;
-  try {
-    value = JSON.parse(json);
-  } catch {
-    throw createSettingError('not valid JSON');
-  }
-  const { success, data, error } = providersSchema.safeParse(value);
-  if (success) return data;
-  const issues = error.issues.map(({ path, message }) => `${z.core.toDotPath(path)} ${message}`.trim());
-  throw createSettingError(issues.join('; '));
+  return parseJsonSetting('--oidc-providers-file', providersSchema, json);
 }
 
 /** Anyone who can alter a provider's responses can forge its tokens, so plain HTTP needs loopback or an opt-in. */
@@ -98,8 +89,4 @@ function findInconsistency(provider: ProviderConfig): string | null {
 
 function areDistinct(values: readonly string[]): boolean {
   return new Set(values).size === values.length;
-}
-
-function createSettingError(detail: string): DhtError {
-  return new DhtError('DHT_ERR_SETTING_INVALID', `invalid --oidc-providers-file: ${detail}`);
 }

@@ -13,7 +13,7 @@ import type { Random } from '../../common/ports/random.ts';
 import { deniesService, parseIdentityPolicy } from '../access/identity-policy.ts';
 import type { Policy } from '../access/policy-parser.ts';
 import { restrictUser, type User } from '../access/principal.ts';
-import type { Freshness, Identities, ResolvedAccessKey } from '../identity/identities.ts';
+import { getUserId, type Freshness, type Identities, type ResolvedAccessKey } from '../identity/identities.ts';
 import type { Keyring } from '../identity/keyring.ts';
 import {
   decodeSession,
@@ -239,10 +239,6 @@ export class Sessions {
 
 export function toKeyParent({ id, secret, createdMs }: ResolvedAccessKey): KeyParent {
   return { kind: 'key', id, fingerprint: hash('sha256', JSON.stringify([secret, createdMs]), 'base64url') };
-}
-
-function getUserId({ id, name }: User): string {
-  return id ?? name;
 }
 
 /** Returns the statements, or an error message. */

@@ -83,7 +83,7 @@ beforeAll(async () => {
       _MINIO_SCANNER: 'off',
       MINIO_KMS_SECRET_KEY: `old-key:${randomBytes(32).toString('base64')}`,
     },
-    // The TLS port answers plain HTTP with status 400.
+    // The TLS port rejects plain HTTP with status 400.
     `http://127.0.0.1:${port}`,
   );
   [source, target] = [connect(sourceUrl), connect(targetUrl)];

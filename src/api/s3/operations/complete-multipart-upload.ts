@@ -35,14 +35,7 @@ async function completeFromDocument(
   document: Buffer,
 ): Promise<void> {
   const { uploads } = request.store;
-  const completion = {
-    parts: parseParts(await parseXmlBody(request, document, 'CompleteMultipartUpload')),
-    size: parseObjectSize(request),
-    checksum: parseChecksumHeader(request),
-    checksumType: parseChecksumType(request),
-    customerKey: parseCustomerKey(request),
-    isClientWaiting: request.exchange.isClientWaiting,
-  };
+  const completion = await parseCompletion(request, document);
   const upload = await uploads.find(authz, getUploadId(request));
   if (upload !== null) await authorizeCompletion(request, await request.reloadBucket(bucket), upload);
   const precondition = parseWritePrecondition(request, upload && (await uploads.revealPrecondition(upload)));
@@ -66,7 +59,19 @@ async function completeFromDocument(
   );
 }
 
-export function parseObjectSize(request: S3Request): number | null {
+/** Parses the list of parts, and the headers that describe the whole object. */
+export async function parseCompletion(request: S3Request, document: Buffer) {
+  return {
+    parts: parseParts(await parseXmlBody(request, document, 'CompleteMultipartUpload')),
+    size: parseObjectSize(request),
+    checksum: parseChecksumHeader(request),
+    checksumType: parseChecksumType(request),
+    customerKey: parseCustomerKey(request),
+    isClientWaiting: request.exchange.isClientWaiting,
+  };
+}
+
+function parseObjectSize(request: S3Request): number | null {
   const text = request.header('x-amz-mp-object-size');
   if (text === null) return null;
   if (!/^\d{1,15}$/.test(text))
@@ -75,7 +80,7 @@ export function parseObjectSize(request: S3Request): number | null {
 }
 
 /** @throws S3Error MalformedXML, InvalidArgument, InvalidPartOrder */
-export function parseParts(root: XmlElement): RequestedPart[] {
+function parseParts(root: XmlElement): RequestedPart[] {
   const parts = root.childrenNamed('Part').map(parsePart);
   if (parts.length === 0) throw malformedXml('at least one Part is required');
   if (parts.length > MAX_PARTS)

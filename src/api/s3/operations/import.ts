@@ -12,20 +12,15 @@ import type { Precondition } from '../../../model/transaction/guards.ts';
 import type { ImportedIdentity } from '../../../model/transaction/plans.ts';
 import type { Upload } from '../../../model/uploads/upload-records.ts';
 import { S3Error } from '../../http/s3-error.ts';
-import {
-  parseChecksumHeader,
-  parseChecksumTrailer,
-  parseChecksumType,
-  parseExpectedChecksum,
-} from '../checksum-headers.ts';
+import { parseChecksumTrailer, parseExpectedChecksum } from '../checksum-headers.ts';
 import { parseIsoDate } from '../dates.ts';
-import { parseCustomerKey, parseEncryptionRequest } from '../encryption-headers.ts';
+import { parseEncryptionRequest } from '../encryption-headers.ts';
 import { parseLockHeaders, parseObjectHeaders } from '../object-headers.ts';
 import { checkVersionId, parseVersionId, updateProtection } from '../object-version.ts';
 import { invalidArgument, type S3Request } from '../s3-request.ts';
 import { checkTags, parseTagQuery, TAGS_HEADER } from '../tag-document.ts';
-import { parseXmlBody, withUploadBody } from '../upload-body.ts';
-import { MAX_COMPLETION_BYTES, parseObjectSize, parseParts } from './complete-multipart-upload.ts';
+import { withUploadBody } from '../upload-body.ts';
+import { MAX_COMPLETION_BYTES, parseCompletion } from './complete-multipart-upload.ts';
 import { MAX_PUT_BYTES } from './put-object.ts';
 
 const TIME_HEADER = 'x-amz-dht-last-modified';
@@ -75,15 +70,7 @@ export async function completeImportUpload(request: S3Request, authz: Authorizat
   const imported = { ...parseIdentity(request), etag: parseEtag(request) };
   const document = await request.readBody(MAX_COMPLETION_BYTES, parseChecksumTrailer(request));
   await request.exchange.runBulkWrite('parts', async () => {
-    const completion = {
-      parts: parseParts(await parseXmlBody(request, document, 'CompleteMultipartUpload')),
-      size: parseObjectSize(request),
-      checksum: parseChecksumHeader(request),
-      checksumType: parseChecksumType(request),
-      customerKey: parseCustomerKey(request),
-      isClientWaiting: request.exchange.isClientWaiting,
-      imported,
-    };
+    const completion = { ...(await parseCompletion(request, document)), imported };
     await writeOnce(request, authz, imported, async (precondition) => {
       const { id } = await getImportUpload(request, authz);
       await request.store.uploads.complete(authz, id, { ...completion, precondition });

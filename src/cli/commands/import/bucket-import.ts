@@ -2,7 +2,7 @@
 import { getChildText, parseXml } from '../../../common/s3-client/xml-response.ts';
 import { CommandFailure, EXIT } from '../exit-code.ts';
 import { applySetting, copyQuota, copySetting, readSetting, reportUnportableSettings } from './bucket-settings.ts';
-import { ImportError, isResponse } from './endpoint.ts';
+import { ignoreStatus, ImportError, isResponse } from './endpoint.ts';
 import { importKey, reconcileDeletion, toSubject } from './key-import.ts';
 import { listHistories, listUploads, listVersions } from './listing.ts';
 import { readKeyCounts, reportHiddenKeys, type KeyCounts } from './omissions.ts';
@@ -112,22 +112,14 @@ async function copyVersioning(run: ImportRun, bucket: string, document: Buffer):
 }
 
 async function hasBucket({ target }: ImportRun, name: string): Promise<boolean> {
-  try {
-    await target.send('GET', { path: name, query: { location: '' } });
-    return true;
-  } catch (error) {
-    if (isResponse(error, 404)) return false;
-    throw error;
-  }
+  return (await target.send('GET', { path: name, query: { location: '' } }).catch(ignoreStatus(404))) !== null;
 }
 
 /** Aborts the uploads that this or an interrupted run left open. dht refuses to abort those of clients this way. */
 async function abortLeftoverUploads(run: ImportRun, bucket: string): Promise<void> {
   await forEach(run, listUploads(run, bucket), async ({ key, id }) => {
     const message = { path: `${bucket}/${key}`, query: { 'dht-import-upload': id } };
-    await retry(run, () => run.target.send('DELETE', message)).catch((error: unknown) => {
-      if (!isResponse(error, 400, 404)) throw error;
-    });
+    await retry(run, () => run.target.send('DELETE', message)).catch(ignoreStatus(400, 404));
   });
 }
 

@@ -1,7 +1,7 @@
 /** Copies the settings of a bucket. A setting that dht already has is never replaced. */
 import { z } from 'zod';
 import { getChildText, parseXml, type XmlElement } from '../../../common/s3-client/xml-response.ts';
-import { ImportError, isResponse, type Endpoint } from './endpoint.ts';
+import { ignoreStatus, ImportError, isResponse, type Endpoint } from './endpoint.ts';
 import { attempt, ensureKmsKey, retry, type ImportRun } from './run.ts';
 
 /** These are only reported, because they name resources of the source or have no equivalent. */
@@ -112,13 +112,6 @@ async function readMinioQuota({ source }: ImportRun, bucket: string): Promise<nu
 
 function createDeferredError(): ImportError {
   return new ImportError('it is applied once all versions of the bucket are imported');
-}
-
-export function ignoreStatus(...statuses: readonly number[]): (error: unknown) => null {
-  return (error) => {
-    if (isResponse(error, ...statuses)) return null;
-    throw error;
-  };
 }
 
 export function parseJson<T>(schema: z.ZodType<T>, body: Buffer): T | null {

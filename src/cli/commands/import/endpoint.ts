@@ -52,6 +52,14 @@ export function isResponse(error: unknown, ...statuses: readonly number[]): erro
   return error instanceof ImportError && statuses.includes(error.status ?? 0);
 }
 
+/** Returns a rejection handler that yields null for these statuses. */
+export function ignoreStatus(...statuses: readonly number[]): (error: unknown) => null {
+  return (error) => {
+    if (isResponse(error, ...statuses)) return null;
+    throw error;
+  };
+}
+
 /** Every method throws ImportError. */
 export class Endpoint {
   readonly #deps: Pick<CommandDeps, 'http' | 'clock'>;

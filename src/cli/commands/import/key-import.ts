@@ -206,7 +206,7 @@ async function isInSource({ source }: ImportRun, bucket: SourceBucket, listed: L
     return true;
   } catch (error) {
     if (isResponse(error, 404) && error.code === 'NoSuchVersion') return false;
-    // Some servers answer a request for a delete marker with NoSuchKey too.
+    // Some servers also return NoSuchKey for a delete marker.
     if (isResponse(error, 404) && error.code === 'NoSuchKey') return error.isDeleteMarker;
     // An SSE-C object, a delete marker, or an empty object.
     if (isResponse(error, 400, 405, 416)) return true;

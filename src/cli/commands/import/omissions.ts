@@ -1,7 +1,7 @@
 /** Reports what an import cannot carry over although every listed version was copied. */
 import { z } from 'zod';
-import { ignoreStatus, parseJson } from './bucket-settings.ts';
-import { ImportError, type Endpoint } from './endpoint.ts';
+import { parseJson } from './bucket-settings.ts';
+import { ignoreStatus, ImportError, type Endpoint } from './endpoint.ts';
 import type { Subject } from './report.ts';
 import { retry, type ImportRun } from './run.ts';
 import { SSE_HEADER, type SourceObject } from './source-object.ts';

@@ -1,7 +1,7 @@
 import type { Clock } from '../../../common/ports/clock.ts';
 import { sleep } from '../command-context.ts';
 import { CommandFailure, EXIT } from '../exit-code.ts';
-import { ImportError, isResponse, type Endpoint } from './endpoint.ts';
+import { ignoreStatus, ImportError, type Endpoint } from './endpoint.ts';
 import type { ImportReport, Subject } from './report.ts';
 
 export interface ImportOptions {
@@ -73,9 +73,7 @@ export async function ensureKmsKey({ target, kmsKeys }: ImportRun, sourceKeyId: 
   if (name === '' || sourceKeyId.endsWith('aws/s3')) return 'aws/s3';
   if (kmsKeys.has(name)) return name;
   const request = { headers: { 'content-type': 'application/json' }, body: Buffer.from('{}') };
-  await target.send('PUT', { path: `v1/kms/keys/${name}`, ...request }).catch((error: unknown) => {
-    if (!isResponse(error, 409)) throw error;
-  });
+  await target.send('PUT', { path: `v1/kms/keys/${name}`, ...request }).catch(ignoreStatus(409));
   kmsKeys.add(name);
   return name;
 }

@@ -50,12 +50,14 @@ function translateStatement(statement: JsonObject): readonly [JsonObject, ...Jso
 
 function listBucketActions(statement: JsonObject): readonly string[] {
   const isNegated = 'NotAction' in statement;
-  const patterns = toStrings(statement[isNegated ? 'NotAction' : 'Action']).map((name) =>
-    parsePattern(name.toLowerCase(), { hasWildcards: true, hasVariables: false }),
-  );
-  const isNamed = (action: string): boolean =>
-    patterns.some((pattern) => pattern !== null && matchesWildcard(pattern, action.toLowerCase()));
+  const isNamed = createActionMatcher(toStrings(statement[isNegated ? 'NotAction' : 'Action']));
   return BUCKET_ACTIONS.filter((action) => isNamed(action) !== isNegated);
+}
+
+/** Returns a test for whether any of the action names, which may have wildcards, matches an action. */
+export function createActionMatcher(names: readonly string[]): (action: string) => boolean {
+  const patterns = names.map((name) => parsePattern(name.toLowerCase(), { hasWildcards: true, hasVariables: false }));
+  return (action) => patterns.some((pattern) => pattern !== null && matchesWildcard(pattern, action.toLowerCase()));
 }
 
 function toStrings(value: unknown): readonly string[] {

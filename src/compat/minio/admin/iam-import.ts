@@ -1,6 +1,6 @@
 /**
  * Creates the policies, groups, users and service accounts of an IAM export. It never changes an existing one, so it
- * can be repeated, and nobody gets more access than they had in MinIO.
+ * can be repeated, and no user gets more permissions than in MinIO.
  *
  * Each entry is decided from the export and the cluster alone, so that the pages need no state between them.
  */

@@ -6,8 +6,7 @@
 import { RESOURCE_ACTIONS, toVersionedAction } from '../../../model/access/actions.ts';
 import { parseIdentityPolicy } from '../../../model/access/identity-policy.ts';
 import type { JsonObject } from '../../../model/access/policy-parser.ts';
-import { matchesWildcard, parsePattern } from '../../../model/access/wildcard.ts';
-import { addBucketResources } from './bucket-resources.ts';
+import { addBucketResources, createActionMatcher } from './bucket-resources.ts';
 
 /** Returns the JSON text unchanged if it is invalid, or if it needs no addition. */
 export function extendExclusions(text: string): string {
@@ -30,10 +29,7 @@ function extendStatement(statement: JsonObject): JsonObject {
 }
 
 function findVersionedActions(names: readonly string[]): readonly string[] {
-  const syntax = { hasWildcards: true, hasVariables: false };
-  const patterns = names.map((name) => parsePattern(name.toLowerCase(), syntax) ?? []);
-  const isNamed = (action: string): boolean =>
-    patterns.some((pattern) => matchesWildcard(pattern, action.toLowerCase()));
+  const isNamed = createActionMatcher(names);
   return RESOURCE_ACTIONS.filter(isNamed)
     .map(toVersionedAction)
     .filter((action) => !isNamed(action));

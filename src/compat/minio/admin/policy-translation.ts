@@ -9,7 +9,7 @@ import { extendExclusions } from './policy-exclusions.ts';
 export interface TranslatedPolicy {
   /** JSON. Null if nothing can be imported. */
   readonly document: string | null;
-  /** Whether the original may deny something, so that nobody may be active without it. */
+  /** Whether the original may have a Deny statement. If so, its users must not be enabled without it. */
   readonly hasDeny: boolean;
   /** What was dropped, and why. */
   readonly problems: readonly string[];
