@@ -1,12 +1,15 @@
 /** Caches a provider's discovery document or signing keys. Clients cannot cause more than one fetch per cooldown. */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import { OidcError } from './oidc-error.ts';
 
 /** A withdrawn key is accepted for this long. */
 export const FRESH_MS = 5 * 60_000;
 /** How long the last document is used while the provider is down. */
 export const MAX_STALE_MS = 24 * 3600_000;
 export const COOLDOWN_MS = 5_000;
+/** Anyone can send a token, and a waiting request occupies one of the slots that access keys need too. */
+export const MAX_WAITERS = 64;
 
 export class RemoteDocument<T> {
   readonly #clock: Clock;
@@ -14,6 +17,7 @@ export class RemoteDocument<T> {
   #cached: { readonly value: T; readonly loadedAt: MonotonicMs } | null = null;
   /** `endedAt` is null while the fetch is in flight. */
   #attempt: { readonly result: Promise<T>; readonly endedAt: MonotonicMs | null } | null = null;
+  #waiterCount = 0;
 
   constructor(clock: Clock, load: () => Promise<T>) {
     this.#clock = clock;
@@ -31,9 +35,17 @@ export class RemoteDocument<T> {
     }
   }
 
-  /** Fetches the document. During a fetch and its cooldown, repeats the outcome of that fetch. */
+  /**
+   * Fetches the document. During a fetch and its cooldown, repeats the outcome of that fetch.
+   *
+   * @throws OidcError if too many callers are waiting for the fetch.
+   */
   refresh(): Promise<T> {
     const last = this.#attempt;
+    if (last?.endedAt === null && ++this.#waiterCount > MAX_WAITERS)
+      return Promise.reject(
+        new OidcError('unavailable', `Too many requests are waiting for the provider (limit ${MAX_WAITERS}).`),
+      );
     if (last !== null && (last.endedAt === null || this.#getAgeMs(last.endedAt) < COOLDOWN_MS)) return last.result;
     const result: Promise<T> = this.#load()
       .then((value) => {
@@ -42,6 +54,7 @@ export class RemoteDocument<T> {
       })
       .finally(() => (this.#attempt = { result, endedAt: this.#clock.monotonicNow() }));
     this.#attempt = { result, endedAt: null };
+    this.#waiterCount = 1;
     return result;
   }
 
