@@ -303,7 +303,7 @@ test.each([
 test('the longest policy fits in a token, and longer inputs are rejected', async () => {
   const Policy = buildPolicy('s3:GetObject', 'data/in/*').padEnd(2048, '\n');
   expect(await sendS3(await assumeRole(ROOT_KEY, { Policy }), 'GET', '/data/in/a')).toBe('200');
-  for (const suffix of [`Policy=${encodeURIComponent(Policy)}+`, `RoleArn=${'x'.repeat(50_000)}`])
+  for (const suffix of [`Policy=${encodeURIComponent(Policy)}+`, `RoleArn=${'x'.repeat(90_000)}`])
     expect((await callSts(ROOT_KEY, `${ASSUME_ROLE}&${suffix}`)).outcome).toBe('ValidationError');
 });
 

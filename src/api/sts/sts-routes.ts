@@ -31,7 +31,7 @@ const VERSION = '2011-06-15';
 const NAMESPACE = `https://sts.amazonaws.com/doc/${VERSION}/`;
 const FORM_TYPE = /^application\/x-www-form-urlencoded\s*(?:;|$)/i;
 /** Fits a web identity token and a percent-encoded session policy of the maximum lengths. */
-const MAX_BODY_BYTES = 48 * 1024;
+const MAX_BODY_BYTES = 80 * 1024;
 const SIGNATURE_PARAMETER = /^X-Amz-(?:Algorithm|Credential|Date|Expires|SignedHeaders|Signature|Security-Token)$/;
 /** Only a name of this form is quoted in an error, because a malformed request can turn a token into a name. */
 const QUOTABLE_NAME = /^[\w.-]{1,39}$/;
