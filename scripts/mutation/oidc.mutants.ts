@@ -20,6 +20,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['withdrawn keys stay valid', '< FRESH_MS', '< MAX_STALE_MS'],
     ['keys outlast any outage', '< MAX_STALE_MS', '< Infinity'],
     ['every bad token causes a fetch', '< COOLDOWN_MS', '< 0'],
+    ['any number of requests waits for a provider', '> MAX_WAITERS', '> Infinity'],
   ]),
   ...createMutants('src/model/oidc/provider-client.ts', UNIT, [
     ['keys are fetched over plain HTTP', '!isAllowedUrl(url, this.#config)', 'false'],
@@ -32,6 +33,10 @@ export const MUTANTS: readonly Mutant[] = [
     ['sessions outlive their provider', 'provider !== undefined &&', 'provider === undefined ||'],
     ['sessions outlive the groupsClaim', 'provider.config.groupsClaim !== undefined', 'true'],
     ['a subject without a group signs in', 'if (groups.length === 0)', 'if (false)'],
+    ['a subject with only disabled groups signs in', '!(await this.#identities.groups.hasEnabled(groups))', 'false'],
+  ]),
+  ...createMutants('src/model/sts/sessions.ts', HTTP, [
+    ['sessions outlive their last group', 'await identities.groups.hasEnabled(parent.groups)', 'true'],
   ]),
   ...createMutants('src/model/oidc/sso-sessions.ts', HTTP, [
     ['console sessions never expire', 'expiresMs > nowMs', 'true'],

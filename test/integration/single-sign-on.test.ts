@@ -180,6 +180,26 @@ describe('AssumeRoleWithWebIdentity', () => {
     expect((await assume(issuer.sign({ groups }), null)).get('Message')).toContain('too many');
   });
 
+  test('needs the name and groups claims only for the permissions of groups', async () => {
+    configure({ nameClaim: 'email' });
+    expect(await probe(await assume(issuer.sign({ groups: [{}] })))).toEqual(['AccessDenied', 'ok']);
+    expect((await assume(issuer.sign({ groups: ['readers'] }), null)).get('Message')).toContain('"email" claim');
+  });
+
+  test('accepts a token of the maximum length', async () => {
+    const token = issuer.sign({ padding: 'x'.repeat(48_000) });
+    expect((await assume(token)).get('SubjectFromWebIdentityToken')).toBe('app');
+  });
+
+  test('a user who is created again inherits neither the trust nor the sessions', async () => {
+    const session = await assume(issuer.sign());
+    await change('DELETE', '/v1/users/app');
+    await change('PUT', '/v1/users/app', {});
+    expect((await assume(issuer.sign())).get('Code')).toBe('AccessDenied');
+    await setTrust(true);
+    expect(await probe(session)).toEqual(REVOKED);
+  });
+
   test('applies a session policy', async () => {
     const Policy = JSON.stringify({ Statement: { Effect: 'Allow', Action: 's3:GetObject', Resource: '*' } });
     expect(await probe(await assume(issuer.sign(), 'app', { Policy }))).toEqual(['AccessDenied', 'AccessDenied']);
@@ -296,6 +316,19 @@ describe('console sign-in', () => {
     const cookie = getCookie(await signIn());
     configure({ console: undefined });
     expect(await read(cookie)).toBe(401);
+  });
+
+  test.each<[string, object | undefined, RegExp]>([
+    ['PATCH', { isDisabled: true }, /are disabled/],
+    ['DELETE', undefined, /None of the groups/],
+  ])('loses even its own buckets after %s of its last group', async (method, body, message) => {
+    const [group, bucket] = [`builders-${method}`, `/gateway/own-${method.toLowerCase()}`];
+    await saveGroup(group, ['readwrite']);
+    const cookie = getCookie(await signIn({ groups: [group] }));
+    expect((await call(first, cookie, 'PUT', bucket)).status).toBe(200);
+    await change(method, `/v1/groups/${group}`, body);
+    expect((await call(first, cookie, 'PUT', `${bucket}/a`, {})).status).toBe(401);
+    expect((await readProblem(await signIn({ groups: [group] }))).detail).toMatch(message);
   });
 
   test('applies the groups of a new sign-in to older sessions, and keeps a limited number', async () => {

@@ -137,15 +137,24 @@ export class Groups {
 
   /** Merges the permissions of groups. */
   async resolve(names: readonly string[], ifMissing: 'deny' | 'skip'): Promise<Permissions> {
-    const find = async (name: string): Promise<GroupRecord | 'absent'> =>
-      (RECORD_NAME.test(name) ? await this.#cache.get(GROUP_PREFIX + name) : null) ?? 'absent';
-    const found = await Promise.all([...new Set(names)].map(find));
+    const found = await this.#findAll(names);
     const groups = found.filter((group) => group !== 'absent');
     if (ifMissing === 'deny' && groups.length < found.length) return NO_ACCESS;
     const resolve = (isDisabled: boolean): Promise<Permissions> =>
       this.#deps.policies.resolve(groups.flatMap((group) => (group.isDisabled === isDisabled ? group.policies : [])));
     const [enabled, disabled] = await Promise.all([resolve(false), resolve(true)]);
     return mergePermissions([enabled, { policy: disabled.policy.filter(({ isDeny }) => isDeny), roles: [] }]);
+  }
+
+  /** Whether at least one of the groups exists and is enabled. */
+  async hasEnabled(names: readonly string[]): Promise<boolean> {
+    return (await this.#findAll(names)).some((group) => group !== 'absent' && !group.isDisabled);
+  }
+
+  #findAll(names: readonly string[]): Promise<readonly (GroupRecord | 'absent')[]> {
+    const find = async (name: string): Promise<GroupRecord | 'absent'> =>
+      (RECORD_NAME.test(name) ? await this.#cache.get(GROUP_PREFIX + name) : null) ?? 'absent';
+    return Promise.all([...new Set(names)].map(find));
   }
 }
 

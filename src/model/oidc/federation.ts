@@ -49,9 +49,10 @@ export class Federation implements WebIdentityTrust {
   /**
    * Keeps only the groups that exist here, because a provider may list thousands.
    *
-   * @throws OidcError if none exists, or too many do.
+   * @throws OidcError if none exists, none is enabled, or too many exist.
    */
-  async mapToGroups({ provider, subject, name, groups: asserted }: VerifiedIdentity): Promise<FederatedParent> {
+  async mapToGroups({ provider, subject, readProfile }: VerifiedIdentity): Promise<FederatedParent> {
+    const { name, groups: asserted } = readProfile();
     const existing = new Set(asserted.length === 0 ? [] : await this.#identities.groups.listNames());
     const groups = [...new Set(asserted)].filter((group) => existing.has(group));
     const owner = `${quote(name)} of provider "${provider}"`;
@@ -61,6 +62,8 @@ export class Federation implements WebIdentityTrust {
       throw new OidcError('denied', `None of the groups of ${owner} exists in this cluster: ${quote(asserted)}.`);
     if (groups.length > MAX_MAPPED_GROUPS)
       throw new OidcError('denied', `${owner} is in too many of this cluster's groups (limit ${MAX_MAPPED_GROUPS}).`);
+    if (!(await this.#identities.groups.hasEnabled(groups)))
+      throw new OidcError('denied', `The groups of ${owner} are disabled in this cluster: ${quote(groups)}.`);
     return { kind: 'federated', provider, subject, name, groups };
   }
 }

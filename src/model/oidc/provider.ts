@@ -31,12 +31,21 @@ export interface ProviderDeps extends ProviderClientDeps {
   readonly requests: Counter;
 }
 
-export interface VerifiedIdentity extends WebIdentity {
-  readonly issuer: string;
-  readonly audience: string;
+export interface Profile {
   readonly name: string;
   /** As the provider asserts them. Empty unless it has a `groupsClaim`. */
   readonly groups: readonly string[];
+}
+
+export interface VerifiedIdentity extends WebIdentity {
+  readonly issuer: string;
+  readonly audience: string;
+  /**
+   * Only federated users need a profile. The token of a service account often has no name claim.
+   *
+   * @throws OidcError
+   */
+  readonly readProfile: () => Profile;
 }
 
 /** The path of the redirect URI, below the console's URL. */
@@ -75,7 +84,7 @@ export class Provider {
   /** Verifies a token for AssumeRoleWithWebIdentity. */
   async verifyToken(token: string): Promise<VerifiedIdentity> {
     const { claims, ...identity } = await this.#verify(token, this.config.audiences);
-    return { ...identity, ...this.#readProfile(claims) };
+    return { ...identity, readProfile: () => this.#readProfile(claims) };
   }
 
   /**
@@ -119,7 +128,7 @@ export class Provider {
     const isComplete = [nameClaim, groupsClaim].every((name) => findClaim(claims, name) !== undefined);
     const hasUserInfo = 'userinfo_endpoint' in flow.metadata;
     const userInfo = isComplete || !hasUserInfo ? {} : await redeemed.fetchUserInfo(identity.subject);
-    return { ...identity, ...this.#readProfile({ ...userInfo, ...claims }) };
+    return { ...identity, readProfile: () => this.#readProfile({ ...userInfo, ...claims }) };
   }
 
   async #createFlow({ url, clientId }: ConsoleConfig, secret: string): Promise<CodeFlow> {
@@ -139,7 +148,7 @@ export class Provider {
   async #verify(
     token: string,
     audiences: readonly string[],
-  ): Promise<Omit<VerifiedIdentity, 'name' | 'groups'> & { readonly claims: JsonObject }> {
+  ): Promise<Omit<VerifiedIdentity, 'readProfile'> & { readonly claims: JsonObject }> {
     const { header, claims } = decodeJwt(token);
     const issuer = await this.getIssuer();
     await this.#verifySignature(token, header);
@@ -163,7 +172,7 @@ export class Provider {
       throw new OidcError('signature', `The token's signature does not match the keys of provider "${name}".`);
   }
 
-  #readProfile(claims: JsonObject): Pick<VerifiedIdentity, 'name' | 'groups'> {
+  #readProfile(claims: JsonObject): Profile {
     const { nameClaim, groupsClaim } = this.config;
     const groups = groupsClaim === undefined ? [] : readGroupsClaim(claims, groupsClaim);
     return { name: readNameClaim(claims, nameClaim), groups };

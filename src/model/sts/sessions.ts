@@ -209,7 +209,11 @@ export class Sessions {
       return key !== null && toKeyParent(key).fingerprint === parent.fingerprint ? key : null;
     }
     if (trust?.hasProvider(parent.provider, parent.kind) !== true) return null;
-    if (parent.kind === 'federated') return { user: await this.#createFederatedUser(parent) };
+    // Without a group, the user would still have full access to their own buckets.
+    if (parent.kind === 'federated')
+      return (await identities.groups.hasEnabled(parent.groups))
+        ? { user: await this.#createFederatedUser(parent) }
+        : null;
     const user = await identities.findUser(parent.user);
     return user !== null && (await trust.isTrusted(user, parent)) ? { user } : null;
   }

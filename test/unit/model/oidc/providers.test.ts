@@ -7,7 +7,7 @@ import { OidcError } from '../../../../src/model/oidc/oidc-error.ts';
 import { parseProviders } from '../../../../src/model/oidc/provider-config.ts';
 import { MAX_CONCURRENT_SIGN_INS } from '../../../../src/model/oidc/provider.ts';
 import { Providers } from '../../../../src/model/oidc/providers.ts';
-import { COOLDOWN_MS, FRESH_MS, MAX_STALE_MS } from '../../../../src/model/oidc/remote-document.ts';
+import { COOLDOWN_MS, FRESH_MS, MAX_STALE_MS, MAX_WAITERS } from '../../../../src/model/oidc/remote-document.ts';
 import { OPENID_PROTOCOL } from '../../../../src/platform/runtime/openid-protocol.ts';
 import { fc } from '../../../support/property-testing.ts';
 import { RecordingMeter } from '../../../support/recording-meter.ts';
@@ -52,7 +52,8 @@ class Fixture {
 
   /** Returns "valid", or the reason and message of the refusal. */
   verify(token = this.issuer.sign()): Promise<string> {
-    return this.providers.count(this.providers.verifyToken(token)).then(() => 'valid', describeRefusal);
+    const profile = this.providers.verifyToken(token).then(({ readProfile }) => readProfile());
+    return this.providers.count(profile).then(() => 'valid', describeRefusal);
   }
 
   goDown(): void {
@@ -81,9 +82,10 @@ describe('token verification', () => {
     const fixture = new Fixture();
     const token = fixture.issuer.sign({ aud: ['x', 'dht'], email: 'a@b', groups: ['g'], realm: { roles: ['r'] } });
     const identity = { provider: 'corp', issuer: CONFIG.issuer, subject: 'app', audience: 'dht' };
-    expect(await fixture.providers.verifyToken(token)).toEqual({ ...identity, name: 'app', groups: [] });
+    const { readProfile, ...verified } = await fixture.providers.verifyToken(token);
+    expect([verified, readProfile()]).toEqual([identity, { name: 'app', groups: [] }]);
     fixture.configure({ nameClaim: 'email', groupsClaim: 'realm.roles' });
-    expect(await fixture.providers.verifyToken(token)).toEqual({ ...identity, name: 'a@b', groups: ['r'] });
+    expect((await fixture.providers.verifyToken(token)).readProfile()).toEqual({ name: 'a@b', groups: ['r'] });
   });
 
   test.each<[Record<string, unknown>, Record<string, unknown>, RegExp]>([
@@ -207,6 +209,27 @@ describe('signing keys', () => {
     await new Promise(setImmediate);
     for (const fire of fixture.timers) fire();
     expect(await result).toMatch(/^unavailable: .*timed out/);
+  });
+
+  test('are awaited by a limited number of requests, and the others use the last keys', async () => {
+    const fixture = new Fixture();
+    const token = fixture.issuer.sign();
+    const verifyBehindOthers = async (): Promise<string> => {
+      const { respond } = fixture;
+      fixture.respond = () => null;
+      const others = Array.from({ length: MAX_WAITERS }, () => fixture.verify(token));
+      const result = await fixture.verify(token);
+      fixture.respond = respond;
+      await new Promise(setImmediate);
+      for (const fire of fixture.timers) fire();
+      await Promise.all(others);
+      return result;
+    };
+    expect(await verifyBehindOthers()).toMatch(/^unavailable: Too many requests are waiting/);
+    fixture.elapsedMs += COOLDOWN_MS;
+    expect(await fixture.verify()).toBe('valid');
+    fixture.elapsedMs += FRESH_MS;
+    expect(await verifyBehindOthers()).toBe('valid');
   });
 
   test("of Kubernetes are fetched with the pod's current token, which also names the issuer", async () => {

@@ -143,6 +143,7 @@ test('an untrusted web identity gets no session', async () => {
 });
 
 test('a federated session has the current permissions of its groups, and a name of its own', async () => {
+  await identities.groups.save({ name: 'staff' });
   const { id, token, user } = await issue(FEDERATED);
   expect(user).toMatchObject({ name: 'idp:a%2Fb@x', roles: [], policy: [] });
   await identities.groups.save({ name: 'staff', policies: ['diagnostics'] });
@@ -154,6 +155,7 @@ test('a federated session has the current permissions of its groups, and a name 
 
 test('a token that would not fit in a header is not issued', async () => {
   const groups = Array.from({ length: 200 }, (_, i) => `${'g'.repeat(40)}${i}`);
+  await identities.groups.save({ name: groups[0] ?? '' });
   await expect(issue({ ...FEDERATED, groups })).rejects.toMatchObject({ code: 'PackedPolicyTooLarge' });
 });
 
