@@ -56,6 +56,7 @@ const SLOW_TESTS = [
 /** Run by `npm run test:release`, not by CI. */
 const RELEASE_TESTS = [
   'test/deploy/kube/web-identity.kube.ts',
+  'test/deploy/kube/declaration.kube.ts',
   'test/deploy/kube/minio-compat.kube.ts',
   'test/deploy/kube/snapshot-restore.kube.ts',
   'test/simulation/must-fail/shrinking.test.ts',

@@ -124,7 +124,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   kube: {
     description:
-      'the long chart tests, a snapshot restore and web identity; needs Helm, kubectl, a cluster and DHT_TEST_IMAGE',
+      'long chart tests, snapshots, web identity and declarations; needs Helm, kubectl, a cluster and DHT_TEST_IMAGE',
     checkPrerequisites: () => {
       requireCommand('helm', 'version');
       requireCommand('kubectl', 'version', '--client');
@@ -133,6 +133,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       [...JEST, '--selectProjects', 'kube'],
       [...JEST, 'snapshot-restore.kube'],
       [...JEST, 'web-identity.kube'],
+      [...JEST, 'declaration.kube'],
     ],
     environment: { KUBE_LONG_RUN: '1' },
   },
