@@ -36,6 +36,9 @@ export const MUTANTS: readonly Mutant[] = [
     ["a client's upload is aborted", 'upload.protection.origin === undefined', 'false'],
     ['a replay replaces the null version', '!isSame(current)', 'true'],
   ]),
+  ...createMutants('src/cli/commands/import/hidden-keys.ts', TESTS, [
+    ['a failed search for hidden keys counts as none', 'drives.length === 0', 'false'],
+  ]),
   ...createMutants('src/cli/commands/import/key-import.ts', TESTS, [
     ['deletions need no flag', 'run.options.delete !== true', 'false'],
     ['any 404 counts as a deletion', " && error.code === 'NoSuchVersion'", ''],

@@ -1,4 +1,5 @@
 /** The import operations, and `dht import` between two gateways. migration.clients.ts imports from a real MinIO. */
+import { createCipheriv } from 'node:crypto';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { OPERATIONS } from '../../src/api/s3/s3-operations.ts';
 import type { CommandDeps } from '../../src/cli/commands/command-context.ts';
@@ -11,6 +12,7 @@ import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { fc } from '../support/property-testing.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
+import { createZip } from '../unit/compat/minio/admin/admin-fixture.ts';
 
 type Fields = Record<string, string>;
 
@@ -411,21 +413,49 @@ describe('dht import', () => {
     expect(await runImport([], { send: intercept })).toMatchObject({ copied: 1, ...failsWith('notifications') });
   });
 
-  test('fails if MinIO counts more keys than it lists, and warns even if it does not', async () => {
-    await write(source, 'PUT', '/a', 'data');
-    const asMinio = (objectsCount: number): Partial<HttpClient> => ({
+  describe('from MinIO', () => {
+    /** @param inspect - Responds to inspect-data with a status, or with the matches of a pattern on two drives. */
+    const asMinio = (inspect: (pattern: string) => number | readonly string[]): Partial<HttpClient> => ({
       send: (request) => {
-        const body = Buffer.from(JSON.stringify({ bucketsUsageInfo: { [bucket]: { objectsCount } } }));
-        const isMinioRoute = request.url.includes(`${source.host}/minio/`);
-        return isMinioRoute ? Promise.resolve({ status: 200, headers: new Map(), body }) : http.send(request);
+        const { pathname, searchParams } = new URL(request.url);
+        if (!pathname.startsWith('/minio/')) return http.send(request);
+        const result = pathname.endsWith('inspect-data') ? inspect(searchParams.get('file') ?? '') : 200;
+        const headers = new Map<string, string>();
+        if (typeof result === 'number') return Promise.resolve({ status: result, headers, body: Buffer.alloc(0) });
+        const matches = result.map((path) => path.replace(':', `/${bucket}/`));
+        const files = [...matches, '/d1/.minio.sys/format.json', '/d2/.minio.sys/format.json'];
+        const key = Buffer.alloc(32);
+        const cipher = createCipheriv('aes-256-gcm', key, Buffer.of(0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0));
+        const data = [cipher.update(createZip(files.map((file) => [file, '']))), cipher.final(), cipher.getAuthTag()];
+        return Promise.resolve({ status: 200, headers, body: Buffer.concat([Buffer.of(1), key, ...data]) });
       },
     });
-    const warnings = [expect.stringContaining('MinIO does not list')];
-    expect(await runImport([], asMinio(2))).toMatchObject({ copied: 1, ...failsWith('counted 2 keys') });
-    expect(await runImport([], asMinio(1))).toMatchObject({ exitCode: 0, warnings });
-    expect(await runImport()).toMatchObject({ exitCode: 0, warnings: [] });
-    await write(source, 'DELETE', '/a');
-    expect(await runImport(['--delete'], asMinio(1))).toMatchObject({ exitCode: 0, deleted: 1 });
+
+    test.each<[string, Record<string, string[]>, string[]]>([
+      ['a data directory', {}, []],
+      ['a key in another erasure set', { 'a/*/xl.meta': ['/d2:a/b/xl.meta'] }, []],
+      ['a child', { 'a/*/xl.meta': ['/d1:a/b__XLDIR__/xl.meta'] }, ['a/b/']],
+      ['a descendant', { 'a/*/*/*': ['/d1:a/b/c/d/'], 'a/**/xl.meta': ['/d1:a/b/c/d/xl.meta'] }, ['a/b/c/d']],
+      ['a descendant that MinIO cannot name', { 'a/*/*/*': ['/d1:a/b/c/d/'] }, ['a/b/c/d/']],
+    ])('reports the hidden keys if a key has %s', async (_, matches, keys) => {
+      await write(source, 'PUT', '/a', 'data');
+      const client = asMinio((pattern) =>
+        pattern === 'a/*' ? ['/d1:a/xl.meta', '/d1:a/b/'] : (matches[pattern] ?? []),
+      );
+      const problems = keys.map((key) => ({ key }));
+      expect(await runImport([], client)).toMatchObject({ exitCode: keys.length, copied: 1, problems });
+    });
+
+    test.each<[string, number | string[], number]>([
+      ['is denied', 403, 1],
+      ['finds nothing', [], 2],
+      ['returns no archive', 200, 2],
+    ])('fails if the search for hidden keys %s, unless it is skipped', async (_, result, failed) => {
+      for (const key of ['a', 'b']) await write(source, 'PUT', `/${key}`, 'data');
+      const client = asMinio(() => result);
+      expect(await runImport([], client)).toMatchObject({ exitCode: 1, copied: 2, failed });
+      expect(await runImport(['--no-inspect'], client)).toMatchObject({ exitCode: 0 });
+    });
   });
 
   test('reports an object ACL until dht has one, without holding back the lifecycle rules', async () => {
@@ -442,7 +472,7 @@ describe('dht import', () => {
     const added = Object.entries({ server: 'MinIO', 'x-amz-server-side-encryption-context': 'eyJhIjoiYiJ9' });
     const intercept: HttpClient['send'] = async (request) => {
       const response = await http.send(request);
-      return { ...response, headers: new Map([...response.headers, ...added]) };
+      return request.method === 'HEAD' ? { ...response, headers: new Map([...response.headers, ...added]) } : response;
     };
     expect(await runImport([], { send: intercept })).toMatchObject({ copied: 1, ...failsWith('encryption context') });
   });

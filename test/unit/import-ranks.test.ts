@@ -216,7 +216,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   sax: ['api', 's3Client'],
   undici: ['runtime'],
   yaml: ['declaration'],
-  yauzl: ['minio'],
+  yauzl: ['minio', 'commands'],
   zod: [
     'declaration',
     'domain',

@@ -79,8 +79,6 @@ beforeAll(async () => {
       MINIO_ROOT_USER: KEY,
       MINIO_ROOT_PASSWORD: SECRET,
       MINIO_BROWSER: 'off',
-      // A key count from before a deletion would be reported as unlisted keys.
-      _MINIO_SCANNER: 'off',
       MINIO_KMS_SECRET_KEY: `old-key:${randomBytes(32).toString('base64')}`,
     },
     // The TLS port rejects plain HTTP with status 400.
@@ -335,6 +333,19 @@ test(
   },
   SIZE.timeoutMs,
 );
+
+test('names the keys that MinIO does not list', async () => {
+  await source.createBucket({ Bucket: 'nested' });
+  const hidden = ['[a*/b', '[a*/c/d/e', '[a*/f/', 'g\\h/i\\j'];
+  for (const key of ['[a*', 'g\\h', ...hidden]) await put('nested', key);
+  await put('nested', 'large\\file', { Body: randomBytes(2 ** 18) });
+  expect(await startImport('--bucket', 'nested', '--concurrency', '1').result).toMatchObject({
+    exitCode: 1,
+    copied: 3,
+    failed: hidden.length,
+    problems: expect.arrayContaining(hidden.map((key) => expect.objectContaining({ key }))),
+  });
+});
 
 test('migrates from a local directory', async () => {
   await mkdir(`${directory}/holiday`);

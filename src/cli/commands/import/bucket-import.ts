@@ -3,9 +3,9 @@ import { getChildText, parseXml } from '../../../common/s3-client/xml-response.t
 import { CommandFailure, EXIT } from '../exit-code.ts';
 import { applySetting, copyQuota, copySetting, readSetting, reportUnportableSettings } from './bucket-settings.ts';
 import { ignoreStatus, ImportError, isResponse } from './endpoint.ts';
+import { HiddenKeyFinder } from './hidden-keys.ts';
 import { importKey, reconcileDeletion, toSubject } from './key-import.ts';
 import { listHistories, listUploads, listVersions } from './listing.ts';
-import { readKeyCounts, reportHiddenKeys, type KeyCounts } from './omissions.ts';
 import { attempt, retry, type ImportRun } from './run.ts';
 import type { SourceBucket } from './source-object.ts';
 
@@ -25,18 +25,19 @@ export async function importBuckets(run: ImportRun): Promise<void> {
   const { report } = run;
   const prepared: PreparedBucket[] = [];
   report.position = 'bucket settings';
-  await forEach(run, (await findBuckets(run)).values(), (bucket) =>
-    attempt(run, { bucket }, async () => void prepared.push(await prepareBucket(run, bucket))),
+  const names = await findBuckets(run);
+  const isMinio = await hasMinioRoutes(run);
+  await forEach(run, names.values(), (bucket) =>
+    attempt(run, { bucket }, async () => void prepared.push(await prepareBucket(run, bucket, isMinio))),
   );
   report.totals.buckets = prepared.length;
-  const keyCounts = await readKeyCounts(run);
   const complete = new Set<string>();
   for (const bucket of prepared.toSorted((a, b) => (a.name < b.name ? -1 : 1)))
     await attempt(run, { bucket: bucket.name }, async () => {
-      if (await importObjects(run, bucket, keyCounts)) complete.add(bucket.name);
+      if (await importObjects(run, bucket)) complete.add(bucket.name);
     });
   report.position = 'bucket settings';
-  await forEach(run, prepared.values(), ({ name }) => finishBucket(run, name, !complete.has(name)));
+  await forEach(run, prepared.values(), (bucket) => finishBucket(run, bucket, !complete.has(bucket.name)));
 }
 
 /** Also checks both credentials, so that a wrong URL or key fails at once and changes nothing. */
@@ -56,40 +57,50 @@ async function findBuckets({ source, target, options }: ImportRun): Promise<read
   }
 }
 
+async function hasMinioRoutes(run: ImportRun): Promise<boolean> {
+  try {
+    await retry(run, () => run.source.send('GET', { path: 'minio/health/live' }));
+    return true;
+  } catch (error) {
+    if (error instanceof ImportError) return false;
+    throw error;
+  }
+}
+
 /** Returns whether dht now has all versions of the source, and none that the source has deleted. */
-async function importObjects(run: ImportRun, bucket: PreparedBucket, keyCounts: KeyCounts): Promise<boolean> {
+async function importObjects(run: ImportRun, bucket: PreparedBucket): Promise<boolean> {
   const { report, options } = run;
   const { name } = bucket;
   const failedBefore = report.blockingProblemCount;
-  const deletedBefore = report.totals.deleted;
+  const hiddenKeys = new HiddenKeyFinder(run, bucket);
   let presentCount = 0;
-  let keyCount = 0;
   await forEach(run, listHistories(run, name), async (history) => {
     report.position = `${name}/${history.key}`;
-    keyCount++;
+    await hiddenKeys.reportKeysBelow(history.key);
     const count = await importKey(run, bucket, history);
     presentCount += count;
   });
   report.position = name;
   if (options.dryRun !== true) await abortLeftoverUploads(run, name);
   if (bucket.isInTarget) await reconcileDeletions(run, bucket, presentCount);
-  reportHiddenKeys(run, keyCounts, name, keyCount + report.totals.deleted - deletedBefore);
   return report.blockingProblemCount === failedBefore;
 }
 
-async function finishBucket(run: ImportRun, name: string, isIncomplete: boolean): Promise<void> {
+async function finishBucket(run: ImportRun, { name, isMinio }: SourceBucket, isIncomplete: boolean): Promise<void> {
   for (const setting of LATE_SETTINGS) await copySetting(run, name, setting);
   // With versions missing, a quota could reject them, and lifecycle rules would take an old one for the current one.
-  await copyQuota(run, name, isIncomplete);
+  if (isMinio) await copyQuota(run, name, isIncomplete);
   if (run.options.lifecycle) await copySetting(run, name, 'lifecycle', isIncomplete);
   await reportUnportableSettings(run, name);
 }
 
 /** Creates the bucket with the settings that its versions need. Imported versions get no default retention. */
-async function prepareBucket(run: ImportRun, name: string): Promise<PreparedBucket> {
+async function prepareBucket(run: ImportRun, name: string, isMinioServer: boolean): Promise<PreparedBucket> {
   const { source, target, options, report } = run;
   if (!/^[\w.-]+$/.test(name)) throw new ImportError('invalid bucket name');
-  await retry(run, () => source.send('GET', { path: name, query: { 'max-keys': '1' } }));
+  const { headers } = await retry(run, () => source.send('GET', { path: name, query: { 'max-keys': '1' } }));
+  // A proxy may block MinIO's own routes, or replace this header.
+  const isMinio = isMinioServer || headers.get('server') === 'MinIO';
   const versioning = await readSetting(run, source, name, 'versioning');
   const lock = await readSetting(run, source, name, 'object-lock');
   const isInTarget = await retry(run, () => hasBucket(run, name));
@@ -98,7 +109,7 @@ async function prepareBucket(run: ImportRun, name: string): Promise<PreparedBuck
   if (versioning !== null) await copyVersioning(run, name, versioning);
   if (lock !== null)
     await attempt(run, { bucket: name, setting: 'object-lock' }, () => applySetting(run, name, 'object-lock', lock));
-  return { name, isVersioned: versioning !== null, hasObjectLock: lock !== null, isInTarget };
+  return { name, isVersioned: versioning !== null, hasObjectLock: lock !== null, isMinio, isInTarget };
 }
 
 async function copyVersioning(run: ImportRun, bucket: string, document: Buffer): Promise<void> {

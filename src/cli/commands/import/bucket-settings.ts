@@ -102,8 +102,6 @@ async function change(run: ImportRun, bucket: string, setting: string, write: ()
 
 /** Returns the limit in bytes, or 0 if there is none. */
 async function readMinioQuota({ source }: ImportRun, bucket: string): Promise<number> {
-  const isMinio = await source.send('GET', { path: 'minio/health/live' }).catch(ignoreStatus(301, 400, 403, 404, 501));
-  if (isMinio === null) return 0;
   const message = { path: 'minio/admin/v3/get-bucket-quota', query: { bucket } };
   const response = await source.send('GET', message).catch(ignoreStatus(404, 501));
   const limits = response && parseJson(minioQuotaSchema, response.body);
@@ -114,7 +112,7 @@ function createDeferredError(): ImportError {
   return new ImportError('it is applied once all versions of the bucket are imported');
 }
 
-export function parseJson<T>(schema: z.ZodType<T>, body: Buffer): T | null {
+function parseJson<T>(schema: z.ZodType<T>, body: Buffer): T | null {
   try {
     return schema.parse(JSON.parse(body.toString()));
   } catch {

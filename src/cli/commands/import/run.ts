@@ -8,6 +8,7 @@ export interface ImportOptions {
   readonly bucket?: readonly string[];
   readonly concurrency: number;
   readonly lifecycle: boolean;
+  readonly inspect: boolean;
   readonly delete?: boolean;
   readonly verifyData?: boolean;
   readonly dryRun?: boolean;

@@ -12,6 +12,7 @@ export interface SourceBucket {
   readonly name: string;
   readonly isVersioned: boolean;
   readonly hasObjectLock: boolean;
+  readonly isMinio: boolean;
 }
 
 export type Protection = Pick<NonNullable<StoredVersionJson['object']>, 'tags' | 'retention' | 'legalHold'>;
