@@ -266,6 +266,14 @@ describe('ListenBucketNotification', () => {
     expect((await events.next()).done).toBe(true);
   });
 
+  test('omits the changes of another bucket that has a listener', async () => {
+    await gateway.send('PUT', '/other');
+    const events = await listen(ROOT_KEY);
+    await gateway.sendWithToken('GET', LISTEN.replace('files', 'other'), { key: toBearer(ROOT_KEY) });
+    for (const path of ['/other/secret', '/files/a']) await gateway.send('PUT', path);
+    expect((await events.next()).value).toMatchObject({ s3: { object: { key: 'a' } } });
+  });
+
   test('requires the permission to list the whole bucket', async () => {
     const partial = await gateway.addUser('partial', [{ resource: 'files/a', rights: ['list', 'read'] }]);
     const writer = await gateway.addUser('writer', [{ resource: 'files/', rights: ['write'] }]);
