@@ -39,7 +39,12 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/cli/commands/import/hidden-keys.ts', TESTS, [
     ['a failed search for hidden keys counts as none', 'drives.length === 0', 'false'],
   ]),
+  ...createMutants('src/cli/commands/import/bucket-import.ts', TESTS, [
+    ['a policy exposes an incomplete history', 'isIncomplete || !hasPublicAccessBlock', '!hasPublicAccessBlock'],
+    ['a policy precedes Block Public Access', 'isIncomplete || !hasPublicAccessBlock', 'isIncomplete'],
+  ]),
   ...createMutants('src/cli/commands/import/key-import.ts', TESTS, [
+    ['an interrupted copy is never read back', '!isCheckedOnWrite(object)', 'false'],
     ['deletions need no flag', 'run.options.delete !== true', 'false'],
     ['any 404 counts as a deletion', " && error.code === 'NoSuchVersion'", ''],
     ['a failed verification deletes an earlier copy', '!this.#hasWritten || !(await', '!(await'],

@@ -4,6 +4,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/g
 import { OPERATIONS } from '../../src/api/s3/s3-operations.ts';
 import type { CommandDeps } from '../../src/cli/commands/command-context.ts';
 import { runCommandLine } from '../../src/cli/commands/command-line.ts';
+import { CommandFailure, EXIT } from '../../src/cli/commands/exit-code.ts';
 import { WINDOW_VERSIONS } from '../../src/cli/commands/import/listing.ts';
 import { NoResponseError, type HttpClient } from '../../src/common/ports/http-client.ts';
 import { encodeComponent } from '../../src/common/s3-client/signing.ts';
@@ -228,6 +229,7 @@ describe('dht import', () => {
     flags: readonly string[] = [],
     client: Partial<HttpClient> = {},
     token = ROOT,
+    selection = ['--bucket', bucket],
   ): Promise<object> {
     let output = '';
     const clock = new NodeClock();
@@ -242,7 +244,7 @@ describe('dht import', () => {
       clock: Object.assign(new NodeClock(), { after: (ms: number, call: () => void) => clock.after(ms / 1000, call) }),
     } as unknown as CommandDeps;
     const environment = { DHT_URL: `http://${target.host}`, DHT_TOKEN: token, DHT_IMPORT_KEY: ROOT };
-    const argv = ['import', '--json', '--from', `http://${source.host}`, '--bucket', bucket, ...flags];
+    const argv = ['import', '--json', '--from', `http://${source.host}`, ...selection, ...flags];
     const exitCode = await runCommandLine(argv, deps, { environment, program: [], version: '', nodeFlags: [] });
     return { exitCode, ...(JSON.parse(output) as object) };
   }
@@ -333,6 +335,58 @@ describe('dht import', () => {
     expect(await listVersions(target)).toEqual([]);
     expect(await runImport()).toMatchObject({ exitCode: 0, copied: 2 });
     expect((await send(target, 'GET', `/a?versionId=${id}`)).text).toBe('data');
+  });
+
+  test('reads back the copy that an interrupted run left unverified, and no other', async () => {
+    for (const key of ['a', 'b'])
+      await write(source, 'PUT', `/${key}`, key, { 'x-amz-server-side-encryption': 'AES256' });
+    const upload: HttpClient['upload'] = async (request) => {
+      if (request.url.includes('/a?')) return await http.upload(request);
+      await http.upload({ ...request, source: { next: async () => (await request.source.next())?.fill(0) ?? null } });
+      throw new CommandFailure(EXIT.ERROR, 'killed');
+    };
+    expect(await runImport(['--concurrency', '1'], { upload })).toMatchObject({ error: { message: 'killed' } });
+    const paths = new Set<string>();
+    const download: HttpClient['download'] = (request) => {
+      paths.add(new URL(request.url).pathname);
+      return http.download(request);
+    };
+    expect(await runImport([], { download })).toMatchObject(failsWith('verification failed'));
+    expect([...paths]).toEqual([`/${bucket}/b`]);
+  });
+
+  test.each(['dht-import', 'publicAccessBlock'])(
+    'applies only the denials of a policy while %s fails',
+    async (name) => {
+      const statement = { Principal: '*', Action: 's3:GetObject', Resource: `arn:aws:s3:::${bucket}/*` };
+      const denial = { ...statement, Effect: 'Deny', Resource: `arn:aws:s3:::${bucket}/secret` };
+      const policy = { Version: '2012-10-17', Statement: [{ ...statement, Effect: 'Allow' }, denial] };
+      await write(source, 'PUT', '?policy', JSON.stringify(policy));
+      await write(source, 'PUT', '?versioning', VERSIONING);
+      await write(source, 'PUT', '/a', 'deleted');
+      await write(source, 'DELETE', '/a');
+      const failMarker: HttpClient['send'] = (request) =>
+        request.url.includes(`?${name}=`) && (request.method === 'POST' || name !== 'dht-import')
+          ? Promise.resolve({ status: 403, headers: new Map(), body: Buffer.alloc(0) })
+          : http.send(request);
+      const readPolicy = async (): Promise<unknown> => JSON.parse((await send(target, 'GET', '?policy')).text);
+      for (const settings of [2, 0])
+        expect(await runImport([], { send: failMarker })).toMatchObject({ settings, ...failsWith('403', 'once all') });
+      expect(await readPolicy()).toEqual({ ...policy, Statement: [denial] });
+      expect(await runImport()).toMatchObject({ exitCode: 0 });
+      expect(await readPolicy()).toEqual(policy);
+    },
+  );
+
+  test('warns of a bucket that the source has deleted', async () => {
+    await runImport();
+    const body = Buffer.from('<ListAllMyBucketsResult><Buckets/></ListAllMyBucketsResult>');
+    const listNone: HttpClient['send'] = (request) =>
+      request.url.endsWith(`${source.host}/`)
+        ? Promise.resolve({ status: 200, headers: new Map(), body })
+        : http.send(request);
+    const warnings = expect.arrayContaining([expect.stringContaining(`only dht has the bucket ${bucket};`)]);
+    expect(await runImport([], { send: listNone }, ROOT, [])).toMatchObject({ exitCode: 0, warnings });
   });
 
   test('keeps a version from an earlier run that fails --verify-data', async () => {

@@ -5,15 +5,15 @@ import { applySetting, copyQuota, copySetting, readSetting, reportUnportableSett
 import { ignoreStatus, ImportError, isResponse } from './endpoint.ts';
 import { HiddenKeyFinder } from './hidden-keys.ts';
 import { importKey, reconcileDeletion, toSubject } from './key-import.ts';
-import { listHistories, listUploads, listVersions } from './listing.ts';
+import { listBuckets, listHistories, listUploads, listVersions } from './listing.ts';
 import { attempt, retry, type ImportRun } from './run.ts';
 import type { SourceBucket } from './source-object.ts';
+import { abortUpload } from './transfer.ts';
 
-/**
- * Applied after the objects. Default encryption would encrypt versions that are not encrypted in the source, and a
- * policy would let clients read an old version while it is still the current one.
- */
-const LATE_SETTINGS = ['tagging', 'cors', 'encryption', 'ownershipControls', 'publicAccessBlock', 'policy'];
+/** Applied after the objects. Default encryption would encrypt versions that are not encrypted in the source. */
+const LATE_SETTINGS = ['tagging', 'cors', 'encryption', 'ownershipControls'];
+/** Bounds the memory for the keys that an interrupted run may have left unverified. */
+const MAX_UNVERIFIED_KEYS = 10_000;
 
 interface PreparedBucket extends SourceBucket {
   /** dht had the bucket before this run. */
@@ -26,6 +26,7 @@ export async function importBuckets(run: ImportRun): Promise<void> {
   const prepared: PreparedBucket[] = [];
   report.position = 'bucket settings';
   const names = await findBuckets(run);
+  if (run.options.bucket === undefined) await warnOfOtherBuckets(run, names);
   const isMinio = await hasMinioRoutes(run);
   await forEach(run, names.values(), (bucket) =>
     attempt(run, { bucket }, async () => void prepared.push(await prepareBucket(run, bucket, isMinio))),
@@ -48,13 +49,21 @@ async function findBuckets({ source, target, options }: ImportRun): Promise<read
       if (!isResponse(error, 400, 404, 409, 501)) throw error;
     });
     if (options.bucket !== undefined) return [...new Set(options.bucket)];
-    const root = await source.sendForXml('ListAllMyBucketsResult', 'GET', { path: '' });
-    const buckets = root.children.find(({ name }) => name === 'Buckets')?.children ?? [];
-    return buckets.map((bucket) => getChildText(bucket, 'Name'));
+    return await listBuckets(source);
   } catch (error) {
     if (!(error instanceof ImportError)) throw error;
     throw new CommandFailure(error.isTransient ? EXIT.UNAVAILABLE : EXIT.ERROR, error.message);
   }
+}
+
+/** Only a warning, because dht does not record where a bucket came from. */
+async function warnOfOtherBuckets(run: ImportRun, sourceBuckets: readonly string[]): Promise<void> {
+  await attempt(run, { setting: "dht's list of buckets" }, async () => {
+    const known = new Set(sourceBuckets);
+    for (const name of await retry(run, () => listBuckets(run.target)))
+      if (!known.has(name))
+        run.report.warnings.push(`only dht has the bucket ${name}; if the source deleted it, delete it in dht too`);
+  });
 }
 
 async function hasMinioRoutes(run: ImportRun): Promise<boolean> {
@@ -74,10 +83,16 @@ async function importObjects(run: ImportRun, bucket: PreparedBucket): Promise<bo
   const failedBefore = report.blockingProblemCount;
   const hiddenKeys = new HiddenKeyFinder(run, bucket);
   let presentCount = 0;
+  const unverifiedKeys = bucket.isInTarget ? await findUnverifiedKeys(run, name) : new Set<string>();
   await forEach(run, listHistories(run, name), async (history) => {
     report.position = `${name}/${history.key}`;
     await hiddenKeys.reportKeysBelow(history.key);
-    const count = await importKey(run, bucket, history);
+    const count = await importKey(
+      run,
+      bucket,
+      history,
+      options.verifyData === true || (unverifiedKeys?.has(history.key) ?? true),
+    );
     presentCount += count;
   });
   report.position = name;
@@ -88,7 +103,10 @@ async function importObjects(run: ImportRun, bucket: PreparedBucket): Promise<bo
 
 async function finishBucket(run: ImportRun, { name, isMinio }: SourceBucket, isIncomplete: boolean): Promise<void> {
   for (const setting of LATE_SETTINGS) await copySetting(run, name, setting);
-  // With versions missing, a quota could reject them, and lifecycle rules would take an old one for the current one.
+  const hasPublicAccessBlock = await copySetting(run, name, 'publicAccessBlock');
+  // With versions or delete markers missing, a policy would expose an old version as the current one, lifecycle rules
+  // would treat it as such, and a quota could reject the missing ones.
+  await copySetting(run, name, 'policy', isIncomplete || !hasPublicAccessBlock);
   if (isMinio) await copyQuota(run, name, isIncomplete);
   if (run.options.lifecycle) await copySetting(run, name, 'lifecycle', isIncomplete);
   await reportUnportableSettings(run, name);
@@ -126,12 +144,16 @@ async function hasBucket({ target }: ImportRun, name: string): Promise<boolean> 
   return (await target.send('GET', { path: name, query: { location: '' } }).catch(ignoreStatus(404))) !== null;
 }
 
+/** An open upload marks a copy that may not have been read back. Returns null if there are too many to track. */
+async function findUnverifiedKeys(run: ImportRun, bucket: string): Promise<ReadonlySet<string> | null> {
+  const keys = new Set<string>();
+  for await (const { key } of listUploads(run, bucket)) if (keys.add(key).size > MAX_UNVERIFIED_KEYS) return null;
+  return keys;
+}
+
 /** Aborts the uploads that this or an interrupted run left open. dht refuses to abort those of clients this way. */
 async function abortLeftoverUploads(run: ImportRun, bucket: string): Promise<void> {
-  await forEach(run, listUploads(run, bucket), async ({ key, id }) => {
-    const message = { path: `${bucket}/${key}`, query: { 'dht-import-upload': id } };
-    await retry(run, () => run.target.send('DELETE', message)).catch(ignoreStatus(400, 404));
-  });
+  await forEach(run, listUploads(run, bucket), ({ key, id }) => abortUpload(run, `${bucket}/${key}`, id));
 }
 
 /** Looks for versions that the source has deleted, unless the number of versions in dht shows that there are none. */

@@ -16,6 +16,9 @@ const UNPORTABLE_SETTINGS = {
 const RISKY_SETTINGS = ['policy', 'lifecycle'];
 
 const minioQuotaSchema = z.object({ quota: z.number().default(0), size: z.number().default(0) });
+const policySchema = z.looseObject({
+  Statement: z.preprocess((value) => [value].flat(), z.array(z.looseObject({ Effect: z.string() }))),
+});
 const quotaSchema = z.object({ bytes: z.number().nullable() });
 
 /** Returns the document of a bucket subresource, or null if it is not set. */
@@ -38,9 +41,8 @@ export async function readSetting(
 export async function applySetting(run: ImportRun, bucket: string, name: string, document: Buffer): Promise<void> {
   const existing = await readSetting(run, run.target, bucket, name);
   if (existing !== null && describe(name, existing) === describe(name, document)) return;
-  // Object Lock without a default retention is only the precondition for one.
-  const isIncomplete = name === 'object-lock' && existing?.includes('<Rule>') === false;
-  if (existing !== null && !isIncomplete) throw new ImportError('dht has a different setting, which is kept');
+  if (existing !== null && !isInterim(name, existing, document))
+    throw new ImportError('dht has a different setting, which is kept');
   await change(run, bucket, name, async () => {
     const keyId = name === 'encryption' ? /<KMSMasterKeyID>([^<]+)</.exec(document.toString())?.[1] : undefined;
     const body =
@@ -49,17 +51,40 @@ export async function applySetting(run: ImportRun, bucket: string, name: string,
   });
 }
 
-export async function copySetting(run: ImportRun, bucket: string, name: string, isDeferred = false): Promise<void> {
-  await attempt(run, { bucket, setting: name }, async () => {
+/**
+ * Returns false after reporting the setting.
+ *
+ * @param isDeferred - Holds the setting back, except for the Deny statements of a policy.
+ */
+export function copySetting(run: ImportRun, bucket: string, name: string, isDeferred = false): Promise<boolean> {
+  return attempt(run, { bucket, setting: name }, async () => {
     const document = await readSetting(run, run.source, bucket, name);
     if (document === null) {
       if (RISKY_SETTINGS.includes(name) && (await readSetting(run, run.target, bucket, name)) !== null)
         throw new ImportError('the source has none, but dht has one, which is kept');
       return;
     }
-    if (isDeferred && (await readSetting(run, run.target, bucket, name)) === null) throw createDeferredError();
-    await applySetting(run, bucket, name, document);
+    const existing = isDeferred ? await readSetting(run, run.target, bucket, name) : null;
+    if (!isDeferred || (existing !== null && !isInterim(name, existing, document)))
+      return await applySetting(run, bucket, name, document);
+    const denials = name === 'policy' ? pickDenials(document) : null;
+    if (denials !== null) await applySetting(run, bucket, name, denials);
+    if (denials === null || describe(name, denials) !== describe(name, document)) throw createDeferredError();
   });
+}
+
+/** Returns whether dht's setting is only a step toward the source's, and may be replaced by it. */
+function isInterim(name: string, existing: Buffer, document: Buffer): boolean {
+  if (name === 'object-lock') return !existing.includes('<Rule>');
+  const denials = name === 'policy' ? pickDenials(document) : null;
+  return denials !== null && describe(name, denials) === describe(name, existing);
+}
+
+/** Returns a policy with only the Deny statements, or null if there are none. */
+function pickDenials(document: Buffer): Buffer | null {
+  const policy = parseJson(policySchema, document);
+  const statements = policy?.Statement.filter(({ Effect }) => Effect === 'Deny') ?? [];
+  return statements.length === 0 ? null : Buffer.from(JSON.stringify({ ...policy, Statement: statements }));
 }
 
 /** Copies MinIO's hard quota. Other servers have no such API. */
@@ -109,7 +134,7 @@ async function readMinioQuota({ source }: ImportRun, bucket: string): Promise<nu
 }
 
 function createDeferredError(): ImportError {
-  return new ImportError('it is applied once all versions of the bucket are imported');
+  return new ImportError('it is applied once all other problems of the bucket are resolved');
 }
 
 function parseJson<T>(schema: z.ZodType<T>, body: Buffer): T | null {

@@ -18,10 +18,19 @@ import {
   type SourceBucket,
   type SourceObject,
 } from './source-object.ts';
-import { copyData, digestDownload, hasSameData } from './transfer.ts';
+import { abortUpload, copyData, createUpload, digestDownload, hasSameData, isCheckedOnWrite } from './transfer.ts';
 
-/** Returns the number of the source's versions that dht has. */
-export async function importKey(run: ImportRun, bucket: SourceBucket, history: History): Promise<number> {
+/**
+ * Returns the number of the source's versions that dht has.
+ *
+ * @param verifiesData - Also compares the bytes of the versions that an earlier run copied.
+ */
+export async function importKey(
+  run: ImportRun,
+  bucket: SourceBucket,
+  history: History,
+  verifiesData: boolean,
+): Promise<number> {
   let presentCount = 0;
   let previousId: string | null = null;
   // Once a newer version is imported, an older one can no longer be, so a gap stops the key.
@@ -29,7 +38,7 @@ export async function importKey(run: ImportRun, bucket: SourceBucket, history: H
   await attempt(run, { bucket: bucket.name, key: history.key }, async () => {
     for await (const listed of readOldestFirst(run, history)) {
       const version = new VersionImport(run, bucket, listed, previousId);
-      await attempt(run, toSubject(listed), () => version.run(isBlocked));
+      await attempt(run, toSubject(listed), () => version.run(isBlocked, verifiesData));
       isBlocked ||= !version.isPresent && !version.isSuperseded;
       if (!version.isPresent) continue;
       presentCount++;
@@ -67,6 +76,8 @@ class VersionImport {
   #hasWritten = false;
   /** Of the parts that this run copied. */
   #digests: readonly string[] | null = null;
+  /** An empty upload that stays open until the copy is read back, so that the next run knows if this one is killed. */
+  #pendingId: string | null = null;
 
   constructor(run: ImportRun, bucket: SourceBucket, listed: ListedVersion, previousId: string | null) {
     this.#run = run;
@@ -75,10 +86,11 @@ class VersionImport {
     this.#previousId = previousId;
   }
 
-  async run(isBlocked: boolean): Promise<void> {
+  async run(isBlocked: boolean, verifiesData: boolean): Promise<void> {
     const run = this.#run;
     const { object, isUpdated } = await retry(run, () => this.#synchronize(isBlocked));
-    if (object !== null && !(this.#hasWritten && run.options.dryRun === true)) await this.#verify(object);
+    if (object !== null && !(this.#hasWritten && run.options.dryRun === true)) await this.#verify(object, verifiesData);
+    if (object !== null && this.#pendingId !== null) await abortUpload(run, object.request.path, this.#pendingId);
     if (object !== null) await reportUnportableAttributes(run, toSubject(object), object);
     run.report.totals[this.#hasWritten ? 'copied' : isUpdated ? 'updated' : 'unchanged']++;
   }
@@ -122,6 +134,7 @@ class VersionImport {
       'x-amz-dht-last-modified': new Date(listed.modifiedMs).toISOString(),
       ...(this.#previousId !== null && { 'x-amz-dht-previous-version-id': this.#previousId }),
     };
+    if (object !== null && !isCheckedOnWrite(object)) this.#pendingId ??= await createUpload(run, object.request.path);
     if (object === null) await run.target.send('POST', { ...addressImport(listed), headers });
     else this.#digests = await copyData(run, object, headers);
   }
@@ -141,7 +154,7 @@ class VersionImport {
   }
 
   /** Compares what a client of dht gets with what the source returned. */
-  async #verify(object: SourceObject): Promise<void> {
+  async #verify(object: SourceObject, verifiesData: boolean): Promise<void> {
     const run = this.#run;
     const request = { ...object.request, query: { versionId: object.versionId } };
     const { headers } = await retry(run, () => run.target.send('HEAD', request));
@@ -157,7 +170,7 @@ class VersionImport {
       else if (!hasSameProtection(object, version)) differences.push('tags or lock');
     }
     if (differences.length > 0) throw new ImportError(`verification failed: ${differences.join(', ')}`);
-    if (this.#digests === null && !this.#hasWritten && run.options.verifyData !== true) return;
+    if (!this.#hasWritten && !verifiesData) return;
     const digests = this.#digests ?? [await retry(run, () => digestDownload(run.source, object.request))];
     if (await hasSameData(run, object, digests)) return;
     const isKept = !this.#hasWritten || !(await this.#rollBack());

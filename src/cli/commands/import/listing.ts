@@ -96,6 +96,12 @@ export async function* listVersions(
   }
 }
 
+export async function listBuckets(endpoint: Endpoint): Promise<string[]> {
+  const root = await endpoint.sendForXml('ListAllMyBucketsResult', 'GET', { path: '' });
+  const buckets = root.children.find(({ name }) => name === 'Buckets')?.children ?? [];
+  return buckets.map((bucket) => getChildText(bucket, 'Name'));
+}
+
 /** Yields the incomplete multipart uploads in dht. */
 export async function* listUploads(run: ImportRun, bucket: string): AsyncGenerator<{ key: string; id: string }> {
   const pages = listPages(run, run.target, 'ListMultipartUploadsResult', bucket, { uploads: '' }, (page) => ({

@@ -3,7 +3,7 @@ import { createHash, hash } from 'node:crypto';
 import pMap from 'p-map';
 import type { HttpDownload, HttpResponse } from '../../../common/ports/http-client.ts';
 import { getChildText } from '../../../common/s3-client/xml-response.ts';
-import { ImportError, isResponse, type Endpoint, type Fields, type Message } from './endpoint.ts';
+import { ignoreStatus, ImportError, isResponse, type Endpoint, type Fields, type Message } from './endpoint.ts';
 import { unquote } from './listing.ts';
 import { ensureKmsKey, retry, type ImportRun } from './run.ts';
 import { isEncrypted, pickMetadata, SSE_HEADER, toProtectionHeaders, type SourceObject } from './source-object.ts';
@@ -43,6 +43,23 @@ export async function copyData(run: ImportRun, object: SourceObject, identity: F
   return [(await pipe(run, object, {}, { path: request.path, ...message })).sha256];
 }
 
+/** Returns whether dht rejects damaged data of this version before it commits. */
+export function isCheckedOnWrite({ etag, headers, size }: SourceObject): boolean {
+  return !isEncrypted(headers) && /^[0-9a-f]{32}$/.test(etag) && size <= MAX_PUT_BYTES;
+}
+
+/** Returns the upload ID. */
+export async function createUpload({ target }: ImportRun, path: string, headers: Fields = {}): Promise<string> {
+  const message = { path, query: { 'dht-import-uploads': '' }, headers };
+  return getChildText(await target.sendForXml('InitiateMultipartUploadResult', 'POST', message), 'UploadId');
+}
+
+/** Does nothing if the upload has ended or belongs to a client. */
+export async function abortUpload(run: ImportRun, path: string, id: string): Promise<void> {
+  const message = { path, query: { 'dht-import-upload': id } };
+  await retry(run, () => run.target.send('DELETE', message)).catch(ignoreStatus(400, 404));
+}
+
 /** Reads the version back from dht. @param digests - The result of `copyData`. */
 export async function hasSameData(run: ImportRun, object: SourceObject, digests: readonly string[]): Promise<boolean> {
   const isSamePart = async (expected: string, index: number): Promise<boolean> => {
@@ -79,11 +96,11 @@ async function buildObjectHeaders(run: ImportRun, { headers, protection, request
 }
 
 /** Returns the source's digests of the whole object, with which dht rejects damaged data before it commits. */
-function pickDigests({ etag, headers }: SourceObject): Fields {
+function pickDigests(object: SourceObject): Fields {
+  const { etag, headers } = object;
   const checksum = findChecksum(headers);
-  const isMd5 = !isEncrypted(headers) && /^[0-9a-f]{32}$/.test(etag);
   return {
-    ...(isMd5 && { 'content-md5': Buffer.from(etag, 'hex').toString('base64') }),
+    ...(isCheckedOnWrite(object) && { 'content-md5': Buffer.from(etag, 'hex').toString('base64') }),
     ...(checksum?.type === 'FULL_OBJECT' && { [checksum.header]: checksum.value }),
   };
 }
@@ -132,9 +149,7 @@ async function copyParts(
   // Only CRCs can be combined into a checksum of the whole object.
   const type = checksum?.algorithm.startsWith('SHA') === true ? 'COMPOSITE' : (checksum?.type ?? '');
   const checksumHeaders = checksum && { 'x-amz-checksum-algorithm': checksum.algorithm, 'x-amz-checksum-type': type };
-  const creation = { path, query: { 'dht-import-uploads': '' }, headers: { ...objectHeaders, ...checksumHeaders } };
-  const created = await run.target.sendForXml('InitiateMultipartUploadResult', 'POST', creation);
-  const uploadId = getChildText(created, 'UploadId');
+  const uploadId = await createUpload(run, path, { ...objectHeaders, ...checksumHeaders });
   const copyPart = (selector: Selector, index: number): Promise<SentPart> => {
     const message = { path, query: { uploadId, partNumber: String(index + 1) }, headers: customerKey };
     return retry(run, () => pipe(run, object, selector, message));
