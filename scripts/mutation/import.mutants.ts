@@ -2,6 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/import.test.ts'];
+const SIMULATION = ['test/simulation/cluster/import.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/access/decision.ts', TESTS, [
@@ -26,6 +27,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/transaction/plans.ts', TESTS, [
     ['an edited null version is replaced', 'if (victim !== null) requireUnedited(victim);', ''],
     ["a client's edit is not recorded", "target.protection.origin === 'imported' &&", 'false &&'],
+  ]),
+  ...createMutants('src/model/transaction/plans.ts', SIMULATION, [
+    ['a stale import is not ordered', 'checkImportOrder(current, imported);', ''],
+    ['a replayed null version becomes current', 'victim !== null && victim !== current', 'false'],
+    ['a version is imported twice', '(yield* findVersion(head, versionId)) !== null', 'false'],
   ]),
   ...createMutants('src/model/uploads/uploads.ts', TESTS, [
     ['a client completes an import upload', 'upload.protection.origin !== undefined && imported === null', 'false'],

@@ -21,6 +21,16 @@ export function checkImportOrder(
     throw createConflict('A newer version of this key was already imported.');
 }
 
+/**
+ * A null version moves to the top when it is replaced. If the source's times are out of order, the current version's
+ * time does not reveal a replayed request.
+ *
+ * @throws ModelError OperationAborted unless the replacement is newer than the noncurrent null version.
+ */
+export function checkNullReplacement(noncurrent: Version, modifiedMs: number): void {
+  if (modifiedMs <= noncurrent.modifiedMs) throw createConflict('A newer version of this key was already imported.');
+}
+
 /** @throws ModelError OperationAborted unless the version is exactly as an import left it. */
 export function requireUnedited(version: Version): void {
   if (getImportOrigin(version) !== 'imported') throw createConflict('A client wrote or changed this version.');

@@ -23,7 +23,7 @@ import { checkMetadataSize } from '../records/record-codec.ts';
 import type { Head, PendingChange, UploadState } from '../records/records.ts';
 import { toAliasRow, toVersionRow } from '../records/row-names.ts';
 import { isWellFormedVersionId, NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
-import { checkImportOrder, requireUnedited } from './import-rules.ts';
+import { checkImportOrder, checkNullReplacement, requireUnedited } from './import-rules.ts';
 import { hasImportedId, hasOwnBody, type KeyRegisters } from './key-registers.ts';
 
 export type Plan<T> = Generator<(key: KeyRegisters, ciphers: Ciphers) => Promise<unknown>, T, unknown>;
@@ -104,6 +104,7 @@ export function* planAdd(context: PlanContext, operation: AddOperation): Plan<Ch
   const victim = isNull ? yield* findVersion(head, NULL_VERSION_ID) : null;
   if (imported !== null && getImportOrigin(draft) !== null) {
     checkImportOrder(current, imported);
+    if (victim !== null && victim !== current) checkNullReplacement(victim, imported.modifiedMs);
     if (victim !== null) requireUnedited(victim);
   }
   const deletions = victim === null ? [] : yield* destroy(context, victim, refs, 'none');
