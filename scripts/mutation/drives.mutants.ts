@@ -25,7 +25,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['a node writes to a bare mount point', 'await rejectIfUnmounted(this.#dataDirectory, this.#directoryId);', ''],
     ['the manifest is written to a bare mount point', 'await rejectIfUnmounted(directory, directoryId);', ''],
   ]),
-  ...createMutants('src/app/program/drives/former-drive.ts', DIRECTORY_TESTS, [
-    ['a former drive starts empty', '!entries.includes(MANIFEST_FILE)', 'true'],
-  ]),
+  ...createMutants(
+    'src/app/program/foreign-volume.ts',
+    ['test/unit/app/program/foreign-volume.test.ts'],
+    [['a former drive starts empty', 'names.includes(MANIFEST_FILE)', 'false']],
+  ),
 ];

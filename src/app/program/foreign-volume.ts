@@ -1,20 +1,42 @@
-/** Stops `dht node` from starting empty, and without MinIO's root credentials, on a volume of `dht server` or MinIO. */
+/** Stops `dht node` from starting empty beside the data of MinIO, of `dht server` or of a drive's own node. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { formatAddress } from '../../common/domain/node-address.ts';
 import { rejectServerVolume } from '../../compat/minio/server/server-volume.ts';
-import { listNodeDirectories } from '../../platform/runtime/drive-files.ts';
+import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
+import { listNodeDirectories, MANIFEST_FILE, readManifestText } from '../../platform/runtime/drive-files.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeDisk } from '../../platform/runtime/node-disk.ts';
 import { withFileTimeout } from '../../platform/runtime/read-timeout.ts';
+import { hasIdentityFile } from '../../storage/volume/identity-file.ts';
 import { listDataDirectories } from '../config/data-directories.ts';
 import type { NodeSettings } from '../config/settings.ts';
+import { parseManifest } from './drives/drive-plan.ts';
 import { DRIVE_TIMEOUT_MS } from './drives/drive.ts';
 
-/** @throws DhtError DHT_ERR_DATA_DIR_FOREIGN, unless a node already has data of its own in that directory. */
-export async function rejectForeignVolumes({ dataDir }: NodeSettings): Promise<void> {
+/**
+ * @param isSupervisor - A supervisor finds the node of each drive itself.
+ * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN
+ */
+export async function rejectForeignVolumes(settings: NodeSettings, isSupervisor: boolean): Promise<void> {
   const check = async (directory: string): Promise<void> => {
     const listing = withFileTimeout(new NodeDisk().list(directory), new NodeClock(), DRIVE_TIMEOUT_MS, directory);
     // The node itself reports an unusable directory.
     const names = await listing.catch((): string[] => []);
     if (listNodeDirectories(names).length === 0) rejectServerVolume(directory, names);
+    if (!isSupervisor && names.includes(MANIFEST_FILE)) await rejectFormerDrive(settings, names);
   };
-  await Promise.all(listDataDirectories(dataDir).map(check));
+  await Promise.all(listDataDirectories(settings.dataDir).map(check));
+}
+
+/** Nodes may share an ordinary data directory, but one with a manifest belongs to a single node. */
+async function rejectFormerDrive(settings: NodeSettings, names: readonly string[]): Promise<void> {
+  const { dataDir } = settings;
+  if (await hasIdentityFile(new NodeDisk(), getNodeDirectory(dataDir, settings))) return;
+  const manifest = parseManifest(await readManifestText(dataDir).catch(() => null));
+  throw new DhtError(
+    'DHT_ERR_DATA_DIR_FOREIGN',
+    `${dataDir} is a drive that holds ${listNodeDirectories(names).join(', ') || MANIFEST_FILE}, but this node is ` +
+      `named ${formatAddress(settings)} and would start empty. To serve the drive, start with its previous --host ` +
+      `and --port${manifest === null ? '' : ` ${manifest.basePort}`}. To add a node, use a different --data-dir`,
+  );
 }

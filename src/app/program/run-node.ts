@@ -18,7 +18,7 @@ export async function runNode(settings: NodeSettings): Promise<void> {
   const isSupervisor = await needsSupervisor(settings);
   const fields = isSupervisor ? { supervisor: settings.host } : { node: formatAddress(settings) };
   await runProcess(settings, fields, async (log) => {
-    await rejectForeignVolumes(settings);
+    await rejectForeignVolumes(settings, isSupervisor);
     await (isSupervisor ? supervise(settings, log) : serve(settings, log, null));
   });
 }

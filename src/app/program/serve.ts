@@ -38,7 +38,6 @@ import {
   watchInstallationTokens,
   loadRootKey,
 } from './credentials.ts';
-import { rejectFormerDrive } from './drives/former-drive.ts';
 import type { SupervisorLink } from './drives/supervisor-link.ts';
 import { loadInstallation, monitorInstallation, resolveZone } from './installation.ts';
 import { getEffectiveConnectionLimits } from './limits.ts';
@@ -157,7 +156,6 @@ export async function serve(
     handshakesMax: connections.handshakes,
   });
   const disk = supervisor === null ? new NodeDisk() : new DriveDisk(settings.dataDir, supervisor.directoryId);
-  if (supervisor === null) await rejectFormerDrive(disk, settings);
   const node = await startNode(
     { ...settings, bootstrapExpect },
     { clock, random, log, meter, connections, installation, secret, services, network, disk },

@@ -4,7 +4,7 @@ import { DEFAULT_SETTINGS } from '../../../../src/app/config/settings.ts';
 import { rejectForeignVolumes } from '../../../../src/app/program/foreign-volume.ts';
 import { directory } from '../../../support/program.ts';
 
-const check = (dataDir: string): Promise<void> => rejectForeignVolumes({ ...DEFAULT_SETTINGS, dataDir });
+const check = (dataDir: string): Promise<void> => rejectForeignVolumes({ ...DEFAULT_SETTINGS, dataDir }, true);
 
 test.each([
   ['.dht', 'Start it with: dht server'],
@@ -20,4 +20,19 @@ test.each([
 
   fs.mkdirSync(`${volume}/localhost_7400`);
   await expect(check(volume)).resolves.toBeUndefined();
+});
+
+test('nodes may share a data directory, but a drive serves only the node that it holds', async () => {
+  const checkNode = (port: number, host = 'localhost'): Promise<void> =>
+    rejectForeignVolumes({ ...DEFAULT_SETTINGS, dataDir: directory, host, port }, false);
+  fs.mkdirSync(`${directory}/localhost_7402`);
+  fs.writeFileSync(`${directory}/localhost_7402/node.json`, '');
+  await expect(checkNode(7500)).resolves.toBeUndefined();
+
+  fs.writeFileSync(`${directory}/drives.json`, '');
+  fs.mkdirSync(`${directory}/localhost_7500`);
+  await expect(checkNode(7402)).resolves.toBeUndefined();
+  await expect(checkNode(7500)).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DIR_FOREIGN' });
+  await expect(checkNode(7402, 'other')).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DIR_FOREIGN' });
+  await expect(check(directory)).resolves.toBeUndefined();
 });
