@@ -1,6 +1,6 @@
 /** Parses the command line of `minio server`. */
 import { parseArgs } from 'node:util';
-import { GUIDE, rejectSetting } from './server-error.ts';
+import { GUIDE, IMPORT_COMMAND, rejectSetting } from './server-error.ts';
 
 export const SERVER_HELP = `Usage: dht server [OPTION...] DIRECTORY
 
@@ -99,13 +99,13 @@ export function selectDirectory(directories: readonly string[]): string {
   if (directories.some((each) => /^https?:\/\//i.test(each)))
     rejectSetting(
       'distributed MinIO arguments (http://...) are not supported. Start a cluster with "dht node --join" or the ' +
-        `Helm chart, and copy the data with "dht import"; see ${GUIDE}`,
+        `Helm chart, and copy the data with "${IMPORT_COMMAND}"; see ${GUIDE}`,
     );
   if (directories.length > 1 || /\{.*\.\.\..*\}/.test(directory))
     rejectSetting(
       'several drives are not supported, because dht has no erasure coding. One directory provides every feature, ' +
         'including versioning and Object Lock. To replicate across drives, run "dht node --data-dir A,B,C" on empty ' +
-        `directories; see ${GUIDE}`,
+        `directories. Copy MinIO's data with "${IMPORT_COMMAND}"; see ${GUIDE}`,
     );
   if (directory.includes(',')) rejectSetting(`the directory "${directory}" must not contain a comma`);
   return directory;

@@ -1,5 +1,4 @@
 /** Reads MinIO's environment variables, and accounts for every one that `dht server` does not use. */
-import { parseEnv } from 'node:util';
 import { GUIDE, rejectSetting } from './server-error.ts';
 import { readText, type ServerFiles } from './server-files.ts';
 
@@ -23,19 +22,25 @@ const UNSUPPORTED: readonly (readonly [RegExp, string])[] = [
   [
     /^MINIO_(?:KMS|SSE)_/,
     'encryption is built in and needs no KMS. Its master key is protected by the cluster secret, which is stored on ' +
-      'the volume unless DHT_CLUSTER_SECRET_FILE is set',
+      'the volume unless DHT_CLUSTER_SECRET_FILE is set. Create named keys with "dht kms add"',
   ],
   [/^MINIO_IDENTITY_OPENID_/, 'configure the provider in DHT_OIDC_PROVIDERS_FILE'],
   [/^MINIO_(?:IDENTITY|POLICY|IAM|ETCD)_/, 'dht stores users and evaluates policies itself'],
   [/^MINIO_AUDIT_/, 'write the audit log to a file or standard output with DHT_AUDIT_LOG'],
   [/^MINIO_NOTIFY_/, 'only webhook targets without client certificates are supported'],
-  [/^MINIO_(?:STS_DURATION|BROWSER_SESSION_DURATION)$/, 'the maximum session duration is not configurable'],
+  [/^MINIO_STS_DURATION$/, 'limit the lifetime of temporary credentials with DHT_STS_MAX_DURATION, in seconds'],
+  [/^MINIO_BROWSER_SESSION_DURATION$/, 'a console session ends after 12 hours'],
   [/^MINIO_(?:USERNAME|GROUPNAME|UID|GID)$/, 'set the user of the container instead'],
   [/^MINIO_CERT_PASSWD$/, 'provide an unencrypted private.key'],
   [/^MINIO_WORM$/, 'use Object Lock'],
   [/^MINIO_INTERFACE$/, 'bind an address with --address HOST:PORT'],
   [/^MINIO_CONFIG$/, 'use flags and environment variables'],
 ];
+
+const ALTERNATIVES: Readonly<Record<string, string>> = {
+  MINIO_DEFAULT_BUCKETS: '; list the buckets in DHT_BUCKETS',
+  MINIO_API_REQUESTS_MAX: '; see DHT_HTTP_REQUESTS_MAX',
+};
 
 export class ServerEnvironment {
   /** Without empty variables and service links. */
@@ -51,7 +56,7 @@ export class ServerEnvironment {
   /** As in MinIO, the variables in MINIO_CONFIG_ENV_FILE take precedence. */
   static async load(environment: Environment, files: ServerFiles): Promise<ServerEnvironment> {
     const file = environment['MINIO_CONFIG_ENV_FILE'] ?? '';
-    const overrides = file === '' ? {} : parseEnv(await readText(files, file, 'MINIO_CONFIG_ENV_FILE'));
+    const overrides = file === '' ? {} : parseEnvFile(await readText(files, file, 'MINIO_CONFIG_ENV_FILE'));
     return new ServerEnvironment({ ...environment, ...overrides });
   }
 
@@ -83,12 +88,23 @@ export class ServerEnvironment {
     });
     if (problems.length > 0)
       rejectSetting(`${problems.join('. ')}. Remove the variable to start without its effect; see ${GUIDE}`);
-    return names.map((name) => `${name} has no effect`);
+    return names.map((name) => `${name} has no effect${ALTERNATIVES[name] ?? ''}`);
   }
 
   #isFeatureOff(name: string): boolean {
     return /_(?:ENABLE(?:_\w+)?|AUTO_ENCRYPTION|WORM)$/.test(name) && OFF.test(this.variables[name] ?? '');
   }
+}
+
+/** Unlike in a dotenv file, a value is literal apart from enclosing quotes: "#" and "\n" may be part of a password. */
+function parseEnvFile(text: string): Environment {
+  const entries = text.split('\n').flatMap((line, i): [string, string][] => {
+    if (/^\s*(?:#|$)/.test(line)) return [];
+    const [, name, value = ''] = /^(?:export\s+)?(\w+)=(.*)$/.exec(line.trim()) ?? [];
+    if (name === undefined) rejectSetting(`invalid line ${i + 1} in MINIO_CONFIG_ENV_FILE: expected NAME=VALUE`);
+    return [[name, value.replace(/^(["'])(.*)\1$/, '$2')]];
+  });
+  return Object.fromEntries(entries);
 }
 
 function isServiceLink(name: string, value: string): boolean {

@@ -125,7 +125,7 @@ function readConsoleAddress(inputs: Inputs, gateway: ListenAddress): ListenAddre
  */
 function translateIdentity({ node }: ServerVolume, { port }: ListenAddress, variables: Environment): Environment {
   const isDefaultPort = port === DEFAULT_PORT;
-  const peerPort = isDefaultPort ? DEFAULT_PEER_PORT : DERIVED_PEER_PORTS.first + (port % DERIVED_PEER_PORTS.count);
+  const peerPort = isDefaultPort ? DEFAULT_PEER_PORT : derivePeerPort(port);
   const name = {
     DHT_HOST: variables['DHT_HOST'] ?? node?.host ?? 'localhost',
     DHT_PORT: variables['DHT_PORT'] ?? String(node?.port ?? peerPort),
@@ -134,6 +134,12 @@ function translateIdentity({ node }: ServerVolume, { port }: ListenAddress, vari
   if (node !== null && (name.DHT_HOST.replaceAll(':', '-') !== node.host || Number(name.DHT_PORT) !== node.port))
     rejectSetting(`the volume belongs to the node ${node.host}:${node.port}; remove DHT_HOST and DHT_PORT`);
   return { ...name, DHT_ADMIN_PORT: variables['DHT_ADMIN_PORT'] ?? (isDefaultPort ? undefined : '0') };
+}
+
+function derivePeerPort(gatewayPort: number): number {
+  const { first, count } = DERIVED_PEER_PORTS;
+  const port = first + (gatewayPort % count);
+  return port === gatewayPort ? port - count : port;
 }
 
 function translateVariables({ flags, environment, warnings }: Inputs): Environment {

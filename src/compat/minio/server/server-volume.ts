@@ -2,7 +2,7 @@
 import { posix } from 'node:path';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { isBucketName } from '../../../model/buckets/bucket.ts';
-import { GUIDE } from './server-error.ts';
+import { GUIDE, IMPORT_COMMAND } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';
 
 /** The node's data directory within the volume. No bucket can have this name. */
@@ -11,7 +11,6 @@ const MINIO_DIRECTORY = '.minio.sys';
 const NODE_DIRECTORY = /^(.+)_(\d{1,5})$/;
 /** Files that only keep an empty directory in version control, or that a file manager leaves behind. */
 const PLACEHOLDERS = ['.gitkeep', '.keep', '.gitignore', '.DS_Store'];
-const IMPORT_COMMAND = 'dht import --from http://minio:9000';
 const MAX_LISTED_NAMES = 10;
 
 export interface ServerVolume {
@@ -38,7 +37,7 @@ export async function inspectVolume(files: ServerFiles, directory: string): Prom
   // A stray file must not keep a node from serving the data that it already has.
   if (entries.data.length > 0 && node === null)
     rejectVolume(
-      `${directory} has directories that are not empty (${formatNames(entries.data)}), and dht does not serve files ` +
+      `${directory} has directories that are not empty or not readable (${formatNames(entries.data)}), and dht does not serve files ` +
         `in place. Start dht on an empty volume, and upload them with "dht put -r" or, from MinIO, with ` +
         `"${IMPORT_COMMAND}"`,
     );
@@ -85,7 +84,9 @@ async function classifyEntry(files: ServerFiles, directory: string, name: string
   const path = posix.join(directory, name);
   // A dangling symbolic link counts as a file.
   if (!(await files.isDirectory(path).catch(() => false))) return 'file';
-  if ((await files.list(path)).some((entry) => !PLACEHOLDERS.includes(entry) && entry !== 'lost+found')) return 'data';
+  // An unreadable directory may hold data.
+  const entries = await files.list(path).catch(() => null);
+  if (entries?.every((entry) => PLACEHOLDERS.includes(entry) || entry === 'lost+found') !== true) return 'data';
   return isBucketName(name) ? 'bucket' : 'invalid-name';
 }
 

@@ -18,7 +18,9 @@ function createFiles(tree: Tree): ServerFiles {
     Object.keys(tree).flatMap((path) => (path.startsWith(`${directory}/`) ? [path.slice(directory.length + 1)] : []));
   return {
     list: (directory) =>
-      Promise.resolve([...new Set(listBelow(directory).flatMap((path) => path.split('/')[0] || []))]),
+      directory.endsWith('/unreadable')
+        ? Promise.reject(new Error('EACCES'))
+        : Promise.resolve([...new Set(listBelow(directory).flatMap((path) => path.split('/')[0] || []))]),
     isDirectory: (path) => Promise.resolve(listBelow(path).length > 0),
     read: (path) =>
       path in tree ? Promise.resolve(Buffer.from(tree[path] ?? '')) : Promise.reject(new Error('ENOENT')),
@@ -56,6 +58,10 @@ describe('the command line', () => {
     expect(settings).toMatchObject({ httpPort: 9100, consolePort: 9101, port: 29_100, adminPort: 0 });
   });
 
+  test('the peer port differs from an S3 port in its own range', async () => {
+    expect((await plan('/data --address :29000')).settings).toMatchObject({ httpPort: 29_000, port: 19_000 });
+  });
+
   test('binds the console to its own interface, or by default to that of the gateway', async () => {
     expect((await plan('/data --console-address 127.0.0.1:9001')).options.consoleListen).toBe('127.0.0.1');
     expect((await plan('/data --address [::1]:9000')).options.consoleListen).toBe('::1');
@@ -65,7 +71,7 @@ describe('the command line', () => {
   test.each([
     ['', 'missing directory'],
     ['/data{1...4}', 'several drives'],
-    ['/a /b', 'several drives'],
+    ['/a /b', 'dht import --from http://minio:9000'],
     ['http://minio{1...4}/data', 'distributed MinIO'],
     ['/a,b', 'comma'],
     ['/data --address 9000', 'invalid --address'],
@@ -115,6 +121,17 @@ describe('the root key', () => {
     const load = (text: string) => plan('/data', { MINIO_CONFIG_ENV_FILE: '/env' }, { '/env': text });
     expect((await load('export MINIO_ROOT_USER="admin"\n')).rootKey?.id).toBe('admin');
     await expect(load('MINIO_KMS_AUTO_ENCRYPTION=on')).rejects.toThrow('MINIO_KMS_AUTO_ENCRYPTION');
+    await expect(load('# comment\r\n\nhunter2')).rejects.toThrow(/^invalid line 3 in \w+: expected NAME=VALUE$/);
+  });
+
+  test.each([
+    ['password#2024', 'password#2024'],
+    ['"pass\\nword=" \r', 'pass\\nword='],
+    ["'it's a secret'", "it's a secret"],
+    ['`password`', '`password`'],
+  ])('is taken literally from %s in MINIO_CONFIG_ENV_FILE', async (value, secret) => {
+    const files = { '/env': `MINIO_ROOT_PASSWORD=${value}\n` };
+    expect((await plan('/data', { MINIO_CONFIG_ENV_FILE: '/env' }, files)).rootKey?.secret).toBe(secret);
   });
 });
 
@@ -240,16 +257,18 @@ describe('the volume', () => {
   test.each([
     [{ '/data/.minio.sys/format.json': '' }, '\n  dht import --from http://minio:9000\n'],
     [{ '/data/.minio.sys/format.json': '', ...USED_VOLUME }, "holds MinIO's data"],
-    [{ '/data/photos/a.jpg': '' }, 'not empty (photos)'],
+    [{ '/data/photos/a.jpg': '' }, 'not empty or not readable (photos)'],
+    [{ '/data/unreadable/': '' }, 'not readable (unreadable)'],
     [{ '/data/cluster-secret': '' }, 'dht node --data-dir /data'],
     [{ '/data/.dht/localhost_7401/node.json': '', ...USED_VOLUME }, 'several nodes'],
   ])('is refused with %j', async (tree, message) => {
     await expect(plan('/data', {}, tree)).rejects.toThrow(message);
   });
 
-  test('that is in use is served despite a directory that is not empty, with a warning', async () => {
-    const { settings, warnings } = await plan('/data', {}, { ...USED_VOLUME, '/data/photos/a.jpg': '' });
-    expect([settings.buckets, warnings]).toEqual([[], [expect.stringContaining('not served in /data: photos')]]);
+  test('that is in use is served despite a directory that is not empty or unreadable, with a warning', async () => {
+    const tree = { ...USED_VOLUME, '/data/photos/a.jpg': '', '/data/unreadable/': '' };
+    const { settings, warnings } = await plan('/data', {}, tree);
+    expect([settings.buckets, warnings]).toEqual([[], [expect.stringContaining('in /data: photos, unreadable')]]);
   });
 
   test('determines the name of the node, whatever the address', async () => {
