@@ -31,6 +31,7 @@ export const MUTANTS: readonly Mutant[] = [
     [
       ['rotation: a revoked root key becomes current', '|| revoked.includes(fingerprint)', ''],
       ['rotation: a restart forgets the revoked root keys', 'this.#save(JSON.stringify(this.#revocations));', ''],
+      ['rotation: any node may reuse a revoked root key', 'mayReuseRootKey?.() !== true', 'false'],
       ['rotation: the root key needs no quorum', "freshness === 'current' ?", 'false ?'],
     ],
   ),

@@ -24,6 +24,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${SERVER}/server-environment.ts`, PLAN_TESTS, [
     ['ignores security settings', 'problems.length > 0', 'false'],
   ]),
+  ...createMutants(
+    'src/app/program/gateway-services.ts',
+    ['test/unit/app/program/gateway-services.test.ts'],
+    [['a member of a cluster reuses a revoked root key', ' && startedNode()?.isSingleNode === true', '']],
+  ),
   ...createMutants('src/compat/minio/minio-routes.ts', ROUTE_TESTS, [
     ['claims the keys of a virtual host', "hostBucket(req) !== ''", 'false'],
   ]),

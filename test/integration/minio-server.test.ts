@@ -56,7 +56,7 @@ async function expectDefaultCors(host: string): Promise<void> {
   expect(await sendPreflight(host, '/minio/a')).toBeNull();
 }
 
-test('a server keeps its data when the credentials change, and refuses revoked ones', async () => {
+test('a server keeps its data when the credentials change and change back', async () => {
   fs.mkdirSync(path.join(directory, 'data/minio'), { recursive: true });
   const variables = { DHT_PORT: String(await reservePortRange(1)), MINIO_PROMETHEUS_AUTH_TYPE: 'public' };
   const first = startServer(FIRST_KEY, variables);
@@ -82,8 +82,10 @@ test('a server keeps its data when the credentials change, and refuses revoked o
   expect(await second.exit).toBe(0);
 
   const third = startServer(FIRST_KEY);
-  expect(await third.exit).toBe(2);
-  expect(third.stderr).toContain('these root credentials were replaced earlier');
+  host = await waitUntilLive(third);
+  expect(await (await send(host, FIRST_KEY, 'GET /minio/health/live')).text()).toBe('object');
+  expect((await send(host, SECOND_KEY, 'GET /minio/health/live')).status).toBe(403);
+  expect(third.stderr).not.toContain('"level":"error"');
 }, 120_000);
 
 test("a volume with MinIO's data is left unchanged", async () => {

@@ -47,6 +47,8 @@ export interface GatewayServicesDeps {
   readonly tokens: () => readonly BearerToken[];
   /** The webhooks from the node's settings. Defaults to none. */
   readonly declaredWebhooks?: readonly WebhookDefinition[];
+  /** Whether a single node may return to a root key that was replaced, as MinIO does. Defaults to false. */
+  readonly mayReuseRootKey?: boolean;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -90,6 +92,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     random: random.fork('root key'),
     log,
     rootKey,
+    mayReuseRootKey: () => deps.mayReuseRootKey === true && startedNode()?.isSingleNode === true,
   });
   const tokenRevocations = new TokenRevocations({ documents, localReplica, clock, log, tokens });
   const formerKeys = (): readonly Buffer[] =>

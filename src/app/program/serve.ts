@@ -109,6 +109,7 @@ export async function serve(
     audit: audit?.log ?? null,
     tokens: () => tokens.current ?? [],
     declaredWebhooks: await loadDeclaredWebhooks(settings, files),
+    mayReuseRootKey: minio !== null,
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
     clusterSecret: () => secret,
@@ -187,10 +188,7 @@ export async function serve(
 
   const dropSecondSecret = (): void => network.dropSecondSecret();
   const provisioning = { services, initialUsers, hasSecret: secret !== null, whenUpgraded, dropSecondSecret };
-  const onProvisioned = (): void => {
-    if (minio !== null && services.authRequirement.isRootKeyRevoked) exitWithRevokedRootKey(log);
-    state.isProvisioned = true;
-  };
+  const onProvisioned = (): void => void (state.isProvisioned = true);
   startBackgroundWork(settings, node, { ...provisioning, onProvisioned }, { clock, log });
   const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
   onSignal = (signal) => {
@@ -200,17 +198,6 @@ export async function serve(
   };
   void node.whenTerminated.then((termination) => supervisor?.reportTermination(termination));
   await exitWhenStopped(node, { installation, shutdown, servers, audit, log });
-}
-
-/** A member of a cluster keeps serving with the current root key, but a single server would have none. */
-function exitWithRevokedRootKey(log: Log): void {
-  log.error('Node failed to start', {
-    code: 'DHT_ERR_SETTING_INVALID',
-    detail:
-      'these root credentials were replaced earlier, which revoked them permanently. Start with the current ones or ' +
-      'with a new password; no data is affected',
-  });
-  exitProcess(EXIT.USAGE);
 }
 
 async function loadUsersFile({ usersFile }: NodeSettings, files: SettingFiles): Promise<readonly InitialUser[]> {

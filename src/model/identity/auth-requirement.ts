@@ -28,6 +28,11 @@ export interface AuthRequirementDeps {
   readonly log: Log;
   /** The root key in this node's configuration. */
   readonly rootKey: Credential | null;
+  /**
+   * Whether `rootKey` becomes the current key even if it was revoked. This is safe only for the sole member of a
+   * cluster: on any other node, the key may be an outdated setting. Defaults to false.
+   */
+  readonly mayReuseRootKey?: () => boolean;
 }
 
 /** Stores the root key for the nodes that are started without one. */
@@ -119,9 +124,7 @@ export class AuthRequirement {
     // A record of release 0.2 has no fingerprint, so the shared key is the only trace of the previous root key.
     const legacyKey = current === undefined && root !== null ? await sharing?.readSharedRootKey(root) : null;
     const legacy = legacyKey ? this.#getFingerprint(legacyKey, salt) : undefined;
-    const record = await this.#update((stored) =>
-      rotate(mergeRevocations(this.#applyImported(stored), this.#revocations), fingerprint, legacy),
-    );
+    const record = await this.#update((stored) => rotate(this.#resolveRevocations(stored), fingerprint, legacy));
     this.#apply(record);
     await this.#lastSave;
     if (record.current !== fingerprint || this.#isRootKeyRevoked) return;
@@ -182,6 +185,15 @@ export class AuthRequirement {
     return rootKey !== null && lists.some(({ salt, revoked }) => revoked.includes(this.#getFingerprint(rootKey, salt)));
   }
 
+  /** Returns the record with the revocations that apply on this node. */
+  #resolveRevocations(stored: AuthRecord): AuthRecord {
+    const { rootKey, mayReuseRootKey } = this.#deps;
+    const record = mergeRevocations(this.#applyImported(stored), this.#revocations);
+    const { salt, revoked = [] } = record;
+    if (rootKey === null || salt === undefined || mayReuseRootKey?.() !== true) return record;
+    return { ...record, revoked: revoked.filter((each) => each !== this.#getFingerprint(rootKey, salt)) };
+  }
+
   /** Revokes the configured key if an imported list does. The current key is exempt, or the import would lock out. */
   #applyImported(record: AuthRecord): AuthRecord {
     const { rootKey } = this.#deps;
@@ -240,12 +252,13 @@ export class AuthRequirement {
 
   #apply(record: AuthRecord): void {
     const { rootKey, log } = this.#deps;
-    const { salt, revoked = [] } = mergeRevocations(this.#applyImported(record), this.#revocations);
+    const { salt, revoked = [] } = this.#resolveRevocations(record);
     this.#isRequired = true;
     this.#revocations = { ...(salt !== undefined && { salt }), revoked };
     this.#save(JSON.stringify(this.#revocations));
-    if (rootKey === null || !this.#isListed(rootKey) || this.#isRootKeyRevoked) return;
-    this.#isRootKeyRevoked = true;
+    const wasRevoked = this.#isRootKeyRevoked;
+    this.#isRootKeyRevoked = rootKey !== null && this.#isListed(rootKey);
+    if (rootKey === null || !this.#isRootKeyRevoked || wasRevoked) return;
     log.error('The configured root key has been revoked', {
       accessKeyId: rootKey.id,
       detail: 'restart this node with the current root key, or with a new one; see docs/operations/credentials.md',

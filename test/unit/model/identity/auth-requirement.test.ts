@@ -24,9 +24,9 @@ beforeEach(() => {
 });
 
 /** Pass the `localReplica` of an earlier node to restart that node. */
-function createNode(rootKey: Credential | null, localReplica = new MemoryReplica(registers)) {
+function createNode(rootKey: Credential | null, localReplica = new MemoryReplica(registers), mayReuse = false) {
   const deps = { documents: new Documents(registers), clock, random: new NodeRandom(), log: new RecordingLog() };
-  const requirement = new AuthRequirement({ ...deps, localReplica, rootKey });
+  const requirement = new AuthRequirement({ ...deps, localReplica, rootKey, mayReuseRootKey: () => mayReuse });
   const identities = new Identities({
     ...deps,
     keyring: createTestEncryption(registers).keyring,
@@ -62,6 +62,15 @@ describe.each([
       expect([await node.accepts(OLD), await node.accepts(next)]).toEqual([false, true]);
     expect(restarted.log.lines.filter(({ level }) => level === 'error')).toHaveLength(1);
     expect((await rotated.identities.listKeys()).items.map(({ id }) => id)).toEqual([next.id]);
+  });
+
+  test('a node that may reuse keys returns to the old key, which revokes the new one', async () => {
+    const { localReplica } = await startNode(OLD);
+    await startNode(next, localReplica);
+    const returned = await startNode(OLD, localReplica, true);
+    for (const node of [returned, createNode(null), createNode(OLD, localReplica), await startNode(next)])
+      expect([await node.accepts(OLD), await node.accepts(next)]).toEqual([true, false]);
+    expect(returned.log.lines).toEqual([]);
   });
 
   test('the key that release 0.2 stored is revoked', async () => {
