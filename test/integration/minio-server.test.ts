@@ -4,6 +4,7 @@ import * as fs from 'node:fs';
 import * as path from 'node:path';
 import { promisify } from 'node:util';
 import { expect, test } from '@jest/globals';
+import aws4 from 'aws4';
 import { directory, Program, waitUntil } from '../support/program.ts';
 import { buildSignedHeaders, type SigningKey } from '../support/sign-request.ts';
 import { reservePortRange } from '../support/real-cluster.ts';
@@ -56,6 +57,25 @@ async function expectDefaultCors(host: string): Promise<void> {
   expect(await sendPreflight(host, '/minio/a')).toBeNull();
 }
 
+/** On AWS, this policy would deny the listing and allow the deletion. */
+async function expectMinioSessionPolicy(host: string): Promise<void> {
+  const Resource = 'arn:aws:s3:::minio/*';
+  const Statement = [
+    { Effect: 'Allow', Action: 's3:*', Resource },
+    { Effect: 'Deny', Action: 's3:DeleteObject', Resource },
+  ];
+  const parameters = { Action: 'AssumeRole', Version: '2011-06-15', Policy: JSON.stringify({ Statement }) };
+  const body = new URLSearchParams(parameters).toString();
+  const credentials = { accessKeyId: FIRST_KEY.id, secretAccessKey: FIRST_KEY.secret };
+  const headers = aws4.sign({ service: 'sts', host, path: '/', body }, credentials).headers as Record<string, string>;
+  const xml = await (await fetch(`http://${host}/`, { method: 'POST', headers, body })).text();
+  const read = (name: string): string => new RegExp(`<${name}>([^<]*)`).exec(xml)?.[1] ?? '';
+  const key = { id: read('AccessKeyId'), secret: read('SecretAccessKey') };
+  const token = { 'x-amz-security-token': read('SessionToken') };
+  expect((await send(host, key, 'GET /minio', undefined, token)).status).toBe(200);
+  expect((await send(host, key, 'DELETE /minio/a?versionId=null', undefined, token)).status).toBe(403);
+}
+
 test('a server keeps its data when the credentials change and change back', async () => {
   fs.mkdirSync(path.join(directory, 'data/minio'), { recursive: true });
   const variables = { DHT_PORT: String(await reservePortRange(1)), MINIO_PROMETHEUS_AUTH_TYPE: 'public' };
@@ -65,6 +85,7 @@ test('a server keeps its data when the credentials change and change back', asyn
   expect((await send(host, FIRST_KEY, 'PUT /minio/health/live', 'object', encrypted)).status).toBe(200);
   expect(await (await fetch(`http://${host}/minio/v2/metrics/cluster`)).text()).toContain('dht_node_info');
   await expectDefaultCors(host);
+  await expectMinioSessionPolicy(host);
   // Init scripts seed a bucket only if `mc mb` succeeds.
   expect((await send(host, FIRST_KEY, 'PUT /minio')).status).toBe(409);
   const env = { ...process.env, MC_HOST_local: `http://user:password@${host}` };

@@ -12,6 +12,8 @@ import { StsError } from './sts-error.ts';
 export interface StsService {
   readonly sessions: Sessions;
   readonly federation: Federation;
+  /** Rewrites a session policy that is in another server's dialect. It must return an invalid policy unchanged. */
+  readonly translateSessionPolicy?: (json: string) => string;
 }
 
 export interface Caller {
@@ -88,7 +90,8 @@ export async function issueSession(
   parent: SessionParent,
   options: SessionOptions,
 ): Promise<readonly XmlNode[]> {
-  const session = await service.sessions.issue({ ...options, parent });
+  const policy = options.policy && (service.translateSessionPolicy?.(options.policy) ?? options.policy);
+  const session = await service.sessions.issue({ ...options, policy, parent });
   const { id, secret, token, user, claims } = session;
   const expiration = new Date(claims.expiresMs).toISOString().replace('.000', '');
   exchange.audit?.set({ user: user.name, ...describeSession(claims), targetAccessKeyId: id, expiration });

@@ -26,6 +26,7 @@ import type { OperationMetrics } from '../../api/http/operation-metrics.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { AdminServices } from '../../compat/minio/admin/admin-call.ts';
 import { createLazyAdminApi } from '../../compat/minio/admin/lazy-admin-api.ts';
+import { extendExclusions } from '../../compat/minio/admin/policy-exclusions.ts';
 import { deriveArgon2Key } from '../../platform/runtime/node-argon2.ts';
 import type { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
@@ -303,7 +304,11 @@ function createGateway(context: AppContext, access: Authenticator): App {
   const service = {
     ...services,
     throttle,
-    ...(context.minio && { defaultCors: context.minio.defaultCors, rejectsExistingBucket: true }),
+    ...(context.minio && {
+      defaultCors: context.minio.defaultCors,
+      rejectsExistingBucket: true,
+      translateSessionPolicy: extendExclusions,
+    }),
   };
   return createGatewayApp(
     {
@@ -315,7 +320,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
       hostBucket,
       requestHistory: services.requestHistory,
       service: () => (state.node === null ? null : service),
-      sts: () => (state.node === null ? null : services),
+      sts: () => (state.node === null ? null : service),
       oidcProviders: services.federation.providers,
       identities: () => (state.node === null ? null : services.identities),
       kmsKeys: () => (state.node === null ? null : services.kmsKeys),
