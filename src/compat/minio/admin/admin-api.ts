@@ -22,6 +22,7 @@ import { BodyCipher, type BodyCipherDeps } from './body-cipher.ts';
 import { GROUP_CALLS } from './group-calls.ts';
 import { addIamImportRoute } from './iam-import-route.ts';
 import { POLICY_CALLS } from './policy-calls.ts';
+import { QUOTA_CALLS } from './quota-calls.ts';
 import { INFO_CALLS } from './server-info.ts';
 import { SERVICE_ACCOUNT_CALLS } from './service-account-calls.ts';
 import { USER_CALLS } from './user-calls.ts';
@@ -36,7 +37,14 @@ export interface AdminApiDeps extends BodyCipherDeps {
 
 /** Keyed by method and the path that follows the API version. */
 export const CALLS: ReadonlyMap<string, AdminCall> = new Map(
-  Object.entries({ ...INFO_CALLS, ...USER_CALLS, ...SERVICE_ACCOUNT_CALLS, ...POLICY_CALLS, ...GROUP_CALLS }),
+  Object.entries({
+    ...INFO_CALLS,
+    ...USER_CALLS,
+    ...SERVICE_ACCOUNT_CALLS,
+    ...POLICY_CALLS,
+    ...GROUP_CALLS,
+    ...QUOTA_CALLS,
+  }),
 );
 
 const CALL_PATH = /^\/minio\/admin\/v(\d+)\/(.*)$/s;

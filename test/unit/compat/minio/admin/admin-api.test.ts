@@ -232,10 +232,25 @@ describe('policies and groups', () => {
   });
 });
 
+test('a quota sets and clears the limit on bytes, and keeps the limit on objects', async () => {
+  const { buckets } = api.gateway.store;
+  const set = (body: object, bucket = 'photos') => api.call(`PUT set-bucket-quota?bucket=${bucket}`, { body });
+  await set({ quota: 10, size: 0, rate: 0, requests: 0, quotatype: 'hard' });
+  expect((await api.gateway.send('PUT', '/photos/b', { body: 'b'.repeat(11) })).text).toContain('QuotaExceeded');
+  for (const body of [{ size: -1 }, { rate: 1 }, { quotatype: 'fifo' }]) expect((await set(body)).status).toBe(400);
+  expect((await set({ size: 1 }, 'missing')).code).toBe('NoSuchBucket');
+  expect((await api.call('GET get-bucket-quota?bucket=photos')).result).toMatchObject({ size: 10, quotatype: 'hard' });
+  await set({ size: 0 });
+  expect((await buckets.get('photos')).quota).toBeNull();
+  await buckets.update(await buckets.get('photos'), () => ({ quota: { bytes: 1, objects: 5 } }));
+  await set({ size: 0 });
+  expect((await buckets.get('photos')).quota).toEqual({ bytes: null, objects: 5 });
+});
+
 test('fuzzed calls never cause an internal error', async () => {
   await addUser(ANNA);
   await addAccount();
-  const words = 'anna robot root readonly enabled off true 2 __proto__ , / \0 é 2999-01-01T00:00:00Z'.split(' ');
+  const words = 'anna photos robot root readonly enabled off true 2 __proto__ , / \0 é 2999-01-01T00:00:00Z'.split(' ');
   const text = fc.constantFrom(...words, '', 'x'.repeat(2000));
   const value = fc.oneof(text, text, fc.array(text), fc.constant(READ_POLICY), fc.jsonValue({ maxDepth: 2 }));
   const optional = (...names: string[]) =>
@@ -246,6 +261,7 @@ test('fuzzed calls never cause an internal error', async () => {
     fc.record({ group: text, members: fc.array(text, { maxLength: 2 }), isRemove: fc.boolean() }),
     optional('targetUser', 'accessKey', 'secretKey', 'policy', 'expiration'),
     optional('newSecretKey', 'newPolicy', 'newStatus', 'newName', 'newExpiration'),
+    optional('size', 'quota', 'quotatype'),
     fc.uint8Array({ maxLength: 80, size: 'max' }).map((bytes) => Buffer.from(bytes)),
   );
   const property = fc.asyncProperty(

@@ -1,0 +1,42 @@
+/** `mc quota`. MinIO limits only bytes, so a limit on objects is kept. */
+import { z } from 'zod';
+import { defineCall, parseBody } from './admin-call.ts';
+
+const bucketQuery = z.strictObject({ bucket: z.string() });
+/** 0 means no limit. */
+const byteLimit = z.int().nonnegative().default(0);
+const unsupportedLimit = z.literal(0, 'Only a size limit is supported').optional();
+const quotaBody = z.strictObject({
+  size: byteLimit,
+  /** The size, in older clients. */
+  quota: byteLimit,
+  quotatype: z.literal('hard').optional(),
+  rate: unsupportedLimit,
+  requests: unsupportedLimit,
+});
+
+export const QUOTA_CALLS = {
+  'GET get-bucket-quota': defineCall({
+    operation: 'GetBucketQuota',
+    query: bucketQuery,
+    run: async ({ services: { store }, query }) => {
+      const size = (await store.buckets.get(query.bucket)).quota?.bytes ?? null;
+      return size === null ? {} : { size, quota: size, quotatype: 'hard' };
+    },
+  }),
+  'PUT set-bucket-quota': defineCall({
+    operation: 'PutBucketQuota',
+    query: bucketQuery,
+    run: async ({ services: { store }, query: { bucket }, body, audit }) => {
+      audit({ bucket });
+      const limits = parseBody(quotaBody, body);
+      const bytes = limits.size || limits.quota || null;
+      await store.buckets.update(await store.buckets.get(bucket), ({ quota }) => {
+        const objects = quota?.objects ?? null;
+        return { quota: bytes === null && objects === null ? null : { bytes, objects } };
+      });
+      // Not awaited, because computing the usage of a large bucket takes minutes.
+      if (bytes !== null) void store.jobs.recountUsage(bucket);
+    },
+  }),
+};
