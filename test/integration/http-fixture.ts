@@ -15,6 +15,8 @@ import { encodeRawProblem } from '../../src/api/http/problem.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';
 import { isApiPath, parseRequestTarget } from '../../src/api/http/request-target.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
+import { createLazyAdminApi } from '../../src/compat/minio/admin/lazy-admin-api.ts';
+import { MinioRoutes } from '../../src/compat/minio/minio-routes.ts';
 import { PromMeter } from '../../src/platform/metrics/prom-meter.ts';
 import { BucketReplication } from '../../src/model/bucket-replication/bucket-replication.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
@@ -194,11 +196,28 @@ export class HttpFixture {
       },
     });
     const deps = { node, clock, log, requestIds, access: authenticator };
+    const hostBucket = createHostBucketResolver('s3.test');
+    const fetchCluster = () => Promise.resolve((service ?? fixture.node).ring());
+    const minioAdmin = {
+      ...deps,
+      random: new NodeRandom(),
+      services: () => ({ identities, store, clock, fetchCluster, region: 'us-east-1', version: '0', uptimeSeconds: 1 }),
+      // The fuzzer has no credentials, and fails on the resulting status 500.
+      deriveArgon2Key: () => Promise.reject(new Error('Unexpected key derivation')),
+    };
     const gateway = createGatewayApp(
       {
         ...deps,
         meter,
-        hostBucket: createHostBucketResolver('s3.test'),
+        hostBucket,
+        createCompatRoutes: (metrics) =>
+          new MinioRoutes({
+            clock,
+            hostBucket,
+            isReady: () => fixture.isStarted,
+            fetchClusterHealth: fetchCluster,
+            serveAdmin: createLazyAdminApi(minioAdmin, metrics),
+          }),
         service: () => (fixture.isStarted ? objects : null),
         identities: () => (fixture.isStarted ? identities : null),
         kmsKeys: () => (fixture.isStarted ? kmsKeys : null),

@@ -1,5 +1,6 @@
 /** Seeded generator of fuzzed HTTP requests. Most are nearly valid, so that they get past the parser. */
 import { createHash } from 'node:crypto';
+import { IAM_IMPORT_PATH } from '../../src/common/domain/api-types.ts';
 import { MAX_INLINE_BODY_BYTES, MAX_NAME_BYTES } from '../../src/common/domain/limits.ts';
 import { chance, pick, type SimRandom } from '../simulation/harness/sim-random.ts';
 
@@ -123,6 +124,9 @@ export const PATHS: Readonly<Record<Port, readonly string[]>> = {
     '/v1/buckets/:name/rights',
     '/v1/buckets/:name/quota',
     '/v1/buckets/:name/owner',
+    '/minio/health/live',
+    '/minio/health/cluster',
+    '/minio/admin/v3/info',
     '/',
     '/photos',
     '/photos/a.jpg',
@@ -282,6 +286,20 @@ const STS_PARAMETERS: Readonly<Record<string, readonly string[]>> = {
   WebIdentityToken: ['a.b.c', 'e30.e30.'],
   Version: ['2011-06-15'],
 };
+const MINIO_CALLS = [
+  ...['GET health/live', 'HEAD health/ready', 'GET health/cluster?maintenance=true', 'GET health/cluster/read'],
+  ...['PUT admin/v3/add-user?accessKey=a', 'PUT admin/v3/add-service-account', 'GET admin/v3/list-users'],
+  ...['POST admin/v4/idp/builtin/policy/attach', 'GET admin/v3/%', `POST ${IAM_IMPORT_PATH.replace('/minio/', '')}`],
+];
+const FORGED_SIGNATURE = [
+  'Authorization: AWS4-HMAC-SHA256 Credential=root/20231114/us-east-1/s3/aws4_request, ' +
+    `SignedHeaders=host;x-amz-content-sha256;x-amz-date, Signature=${'0'.repeat(64)}`,
+  'X-Amz-Date: 20231114T221320Z',
+  `X-Amz-Content-Sha256: ${'0'.repeat(64)}`,
+];
+/** Around the ends of the salt, the header, the first tag and the first fragment, and the limit on a body. */
+const CIPHERTEXT_LENGTHS = [0, 32, 33, 41, 56, 57, 58, 200, 16_441, 16_442, 16_457, 65_536, 65_537];
+const CIPHER_ID_OFFSET = 32;
 const FORM_PARTS = [
   'Content-Disposition: form-data; name="f"; filename="a"\r\n\r\nfile',
   'Content-Disposition: form-data; name="f"; filename="%22%0D%0A\\"\r\nContent-Type: a/b\r\n\r\n',
@@ -309,6 +327,7 @@ const JSON_BODIES = [
 /** Generates one request, possibly truncated. */
 export function generateFuzzedRequest(random: SimRandom, port: Port): Buffer {
   if (port === 'gateway' && chance(random, 0.04)) return generateStsRequest(random);
+  if (port === 'gateway' && chance(random, 0.05)) return generateMinioRequest(random);
   const method = pick(random, chance(random, 0.05) ? UNUSUAL_METHODS : METHODS[port]);
   const headers: string[] = chance(random, 0.98) ? ['Host: x'] : [];
   for (let remaining = chance(random, 0.5) ? 0 : 1 + random.intBelow(3); remaining > 0; remaining--) {
@@ -361,6 +380,24 @@ export function generateStsForm(random: SimRandom): string {
     return `${name}=${chance(random, 0.3) ? pick(random, VALUES) : validValue}`;
   });
   return [`Action=${pick(random, STS_ACTIONS)}`, 'Version=2011-06-15', ...parts].join('&');
+}
+
+function generateMinioRequest(random: SimRandom): Buffer {
+  const [method = '', target = ''] = pick(random, MINIO_CALLS).split(' ');
+  const name = pick(random, Object.keys(HEADERS));
+  const otherHeader = `${name}: ${pick(random, HEADERS[name] ?? [])}`;
+  const headers = ['Host: x', ...pick(random, [[], [], FORGED_SIGNATURE, [otherHeader]])];
+  const hasBody = chance(random, method.startsWith('P') ? 0.95 : 0.1);
+  const body = hasBody ? frameBody(random, generateCiphertext(random).toString('latin1'), headers) : '';
+  const line = `${method} /minio/${target}${generateQuery(random)} HTTP/1.1`;
+  return Buffer.from([line, ...headers, '', body].join('\r\n'), 'latin1');
+}
+
+/** Generates a body that resembles an encrypted one of MinIO's admin API, but is never authentic. */
+export function generateCiphertext(random: SimRandom): Buffer {
+  const body = Buffer.alloc(pick(random, CIPHERTEXT_LENGTHS), random.hex(64), 'hex');
+  if (body.length > CIPHER_ID_OFFSET) body[CIPHER_ID_OFFSET] = pick(random, [0, 0, 1, 2, 3, 255]);
+  return body;
 }
 
 function generatePath(random: SimRandom, port: Port, isForm: boolean): string {

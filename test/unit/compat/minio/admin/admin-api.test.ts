@@ -2,6 +2,8 @@ import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { CALLS, MAX_CONCURRENT_CALLS } from '../../../../../src/compat/minio/admin/admin-api.ts';
 import type { Credential } from '../../../../../src/model/identity/identities.ts';
+import { SimRandom } from '../../../../simulation/harness/sim-random.ts';
+import { generateCiphertext } from '../../../../support/fuzz-requests.ts';
 import { fc } from '../../../../support/property-testing.ts';
 import { ROOT_KEY } from '../../../../support/s3-gateway.ts';
 import { buildPresignedQuery } from '../../../../support/sign-request.ts';
@@ -278,6 +280,16 @@ test('fuzzed calls never cause an internal error', async () => {
   );
   await fc.assert(property, { numRuns: 400 });
 }, 60_000);
+
+test('a malformed encrypted body is rejected after at most one key derivation', async () => {
+  const random = new SimRandom('ciphertext');
+  for (let i = 0; i < 100; i++) {
+    const onDerive = (api.hooks.onDerive = jest.fn());
+    const { status } = await api.call('PUT add-service-account', { body: generateCiphertext(random) });
+    expect([i, status, onDerive.mock.calls.length <= 1]).toEqual([i, 400, true]);
+  }
+  expect((await api.identities.listKeys()).items).toEqual([]);
+});
 
 describe('a policy excludes what it excludes in MinIO', () => {
   const ALL = { Effect: 'Allow', Action: 's3:*', Resource: 'arn:aws:s3:::*' };
