@@ -13,6 +13,13 @@ export const MUTANTS: readonly Mutant[] = [
     to: "'/v1/activity/replication', 'see'",
   },
   {
+    file: 'src/api/admin/activity-routes.ts',
+    tests: ['test/integration/gateway-authentication.test.ts'],
+    name: 'a viewer can list the webhooks with a backlog',
+    from: "'/v1/activity/webhooks', 'own'",
+    to: "'/v1/activity/webhooks', 'see'",
+  },
+  {
     file: 'src/model/fsck/results.ts',
     tests: ['test/unit/model/fsck/results.test.ts'],
     name: 'a shallow check clears the damage that a deep check found',

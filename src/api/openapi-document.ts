@@ -92,6 +92,7 @@ const SCHEMAS = {
   FsckSummary: api.fsckSummarySchema,
   Activity: api.activitySchema,
   ReplicationLag: api.replicationLagSchema,
+  WebhookLag: api.webhookLagSchema,
   Listing: api.listPageSchema,
   User: api.userSchema,
   UserList: api.userListSchema,
@@ -784,6 +785,12 @@ const STATUS_PATHS: Paths = {
     get: {
       summary: 'Get the lag of each replicated bucket (requires the admin role, "own")',
       responses: { 200: jsonResponse('The replicated buckets.', 'ReplicationLag') },
+    },
+  },
+  '/v1/activity/webhooks': {
+    get: {
+      summary: 'Get the backlog of each webhook (requires the admin role, "own")',
+      responses: { 200: jsonResponse('The webhooks with undelivered events.', 'WebhookLag') },
     },
   },
   '/v1/fsck/summary': {

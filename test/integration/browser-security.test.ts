@@ -179,6 +179,7 @@ describe('cross-site request protection', () => {
     ['admin', 'GET', '/v1/fsck'],
     ['admin', 'GET', '/v1/activity'],
     ['admin', 'GET', '/v1/activity/replication'],
+    ['admin', 'GET', '/v1/activity/webhooks'],
     ['admin', 'GET', '/v1/fsck/summary'],
     ['admin', 'GET', '/v1/fsck/results'],
     ['admin', 'POST', '/v1/fsck/results'],

@@ -265,7 +265,8 @@ export class FakeNode implements NodeService {
 
   fetchActivity(): ReturnType<NodeService['fetchActivity']> {
     const backlogs = [{ bucket: 'secret-bucket', items: 2, ageMs: 3000 }];
-    return Promise.resolve({ requests: [], backlogs, missingNodes: [] });
+    const webhookBacklogs = [1000, 5000].map((ageMs) => ({ webhook: 'secret-hook', items: 2, ageMs }));
+    return Promise.resolve({ requests: [], backlogs, webhookBacklogs, missingNodes: [] });
   }
 
   capacity(): Promise<CapacityView> {

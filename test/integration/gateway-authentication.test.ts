@@ -183,6 +183,7 @@ describe('admin port with bearer tokens', () => {
     '/v1/fsck',
     '/v1/activity',
     '/v1/activity/replication',
+    '/v1/activity/webhooks',
     '/v1/fsck/summary',
     '/v1/fsck/results',
     '/v1/ring/capacity',
@@ -263,6 +264,11 @@ describe('admin port with bearer tokens', () => {
     expect(JSON.stringify(bodies)).not.toContain('secret');
     expect(await getStatus('/v1/activity/replication', bearer(ANNA_TOKEN))).toBe(401);
     expect(await getStatus('/v1/activity/replication', bearer(OPERATOR_TOKEN))).toBe(200);
+    expect(await getStatus('/v1/activity/webhooks', bearer(ANNA_TOKEN))).toBe(401);
+    const { webhooks } = (await (await fixture.fetchAdmin('/v1/activity/webhooks', bearer(OPERATOR_TOKEN))).json()) as {
+      webhooks: unknown;
+    };
+    expect(webhooks).toEqual([{ name: 'secret-hook', pendingKeys: 4, lagSeconds: 5 }]);
   });
 
   test('shows object keys and digests only to administrators', async () => {

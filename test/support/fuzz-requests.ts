@@ -144,6 +144,7 @@ export const PATHS: Readonly<Record<Port, readonly string[]>> = {
     '/v1/fsck',
     '/v1/activity',
     '/v1/activity/replication',
+    '/v1/activity/webhooks',
     '/v1/fsck/summary',
     '/v1/fsck/results',
     '/v1/ring/capacity',

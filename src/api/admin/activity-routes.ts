@@ -1,6 +1,11 @@
 /** Cluster-wide figures for the console. Only the admin role may see the names of buckets. */
 import type { Router } from 'express';
-import type { FsckResultsJson, FsckSummaryJson, ReplicationLagJson } from '../../common/domain/api-types.ts';
+import type {
+  FsckResultsJson,
+  FsckSummaryJson,
+  ReplicationLagJson,
+  WebhookLagJson,
+} from '../../common/domain/api-types.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { createAdminUser, ROOT_USER } from '../../model/access/principal.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
@@ -33,6 +38,7 @@ export function addActivityRoutes(router: Router, deps: ActivityRoutesDeps): voi
   const fetchActivity = (): Promise<ClusterActivity> => requireStarted(deps.node()).fetchActivity();
   addRoute('/v1/activity', 'see', async () => buildActivityView(await fetchActivity(), clock.wallNow()));
   addRoute('/v1/activity/replication', 'own', async () => await listReplicationLag(store, await fetchActivity()));
+  addRoute('/v1/activity/webhooks', 'own', async () => listWebhookLag(await fetchActivity()));
   addRoute('/v1/fsck/summary', 'see', async () => redactResults(await store.fsckResults.read()));
 }
 
@@ -47,6 +53,11 @@ async function listReplicationLag(store: ObjectModel, activity: ClusterActivity)
     target === undefined ? [] : [{ name, target, ...addBacklogs(backlogs.get(name) ?? []) }],
   );
   return { buckets: buckets.sort((a, b) => b.lagSeconds - a.lagSeconds), missingNodes: activity.missingNodes };
+}
+
+function listWebhookLag({ webhookBacklogs, missingNodes }: ClusterActivity): WebhookLagJson {
+  const byWebhook = Map.groupBy(webhookBacklogs, ({ webhook }) => webhook);
+  return { webhooks: Array.from(byWebhook, ([name, backlogs]) => ({ name, ...addBacklogs(backlogs) })), missingNodes };
 }
 
 function redactResults({ lastRun, lastFullRun, damaged }: FsckResultsJson): FsckSummaryJson {

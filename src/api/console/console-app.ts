@@ -14,7 +14,7 @@ import type { SessionJson } from '../../common/domain/api-types.ts';
 import type { Documents } from '../../model/documents/documents.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { encodeKeyPath } from '../../common/domain/url-path.ts';
-import { listRoles } from '../../model/access/principal.ts';
+import { isTemporary, listRoles } from '../../model/access/principal.ts';
 import { mayCreateSomeBucket } from '../../model/access/visibility.ts';
 import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
 import { CALLBACK_PATH } from '../../model/oidc/provider.ts';
@@ -124,6 +124,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
       name: caller.user.name,
       roles: listRoles(caller.user),
       mayCreateBuckets: mayCreateSomeBucket(caller.user),
+      isTemporary: isTemporary(caller.user),
     };
     const session: SessionJson = { isOpen: access.isAuthDisabled, user, mayRun, providers: sso.listProviders() };
     sendText(res, 200, 'application/json', JSON.stringify(session), requestId, headers);

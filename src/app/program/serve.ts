@@ -333,6 +333,7 @@ async function startNode(
     getActivity: () => ({
       requests: services.requestHistory.listSamples(),
       backlogs: services.store.jobs.listReplicationBacklogs(),
+      webhookBacklogs: services.store.jobs.listWebhookBacklogs(),
     }),
     readChanges: (feed: string, cursor: number) => services.store.changeFeed.read(feed, cursor),
     rules: ALL_RULES,

@@ -1,9 +1,10 @@
-/** What each node keeps in memory about its recent requests and its replication backlog, for the console. */
+/** What each node keeps in memory about its recent requests and its delivery backlogs, for the console. */
 
 export const ACTIVITY_INTERVAL_MS = 15_000;
 export const ACTIVITY_INTERVAL_COUNT = 60;
 /** A node reports the buckets with the highest lag. */
 export const MAX_BACKLOG_BUCKETS = 1000;
+export const MAX_BACKLOG_WEBHOOKS = 100;
 /** Upper bounds of the request latency histograms. */
 export const LATENCY_BOUNDS_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
 
@@ -27,7 +28,15 @@ export interface ReplicationBacklog {
   readonly ageMs: number;
 }
 
+/** The keys, in one node's own token ranges, whose events have not reached a webhook. */
+export interface WebhookBacklog {
+  readonly webhook: string;
+  readonly items: number;
+  readonly ageMs: number;
+}
+
 export interface NodeActivity {
   readonly requests: readonly RequestSample[];
   readonly backlogs: readonly ReplicationBacklog[];
+  readonly webhookBacklogs: readonly WebhookBacklog[];
 }

@@ -306,7 +306,10 @@ export const sessionSchema = z.object({
   isOpen: boolean.describe('Whether authentication is disabled.'),
   mayRun: boolean.describe('Whether the caller may add and remove nodes.'),
   providers: z.array(z.object({ name: string, label: string })).describe('For single sign-on.'),
-  user: userSchema.pick({ name: true, roles: true, mayCreateBuckets: true }).nullable(),
+  user: userSchema
+    .pick({ name: true, roles: true, mayCreateBuckets: true })
+    .extend({ isTemporary: boolean.describe('True with single sign-on, which cannot make administrative changes.') })
+    .nullable(),
 });
 export type SessionJson = InferJson<typeof sessionSchema>;
 
@@ -650,6 +653,14 @@ export const replicationLagSchema = z.object({
   missingNodes,
 });
 export type ReplicationLagJson = InferJson<typeof replicationLagSchema>;
+
+export const webhookLagSchema = z.object({
+  webhooks: z
+    .array(lagSchema.extend({ name: string, pendingKeys: count.describe('Keys with undelivered events.') }))
+    .describe('Only those with undelivered events.'),
+  missingNodes,
+});
+export type WebhookLagJson = InferJson<typeof webhookLagSchema>;
 
 export const previewSchema = z.object({
   /** The node to add or remove. */

@@ -2,7 +2,12 @@
  * The object model's background jobs. Crash recovery, the outbox and garbage collection find their work through the
  * `work` bit of local registers. Lifecycle rules, usage and the orphan check share one scan of the node's own ranges.
  */
-import { MAX_BACKLOG_BUCKETS, type ReplicationBacklog } from '../../common/domain/activity.ts';
+import {
+  MAX_BACKLOG_BUCKETS,
+  MAX_BACKLOG_WEBHOOKS,
+  type ReplicationBacklog,
+  type WebhookBacklog,
+} from '../../common/domain/activity.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -14,6 +19,7 @@ import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
 import { REPLICATION_SUBSCRIPTION } from '../buckets/replication-rules.ts';
 import { readAllUsage, readUsage, type UsageLookup } from '../buckets/usage.ts';
+import { getWebhookName } from '../buckets/notification-rules.ts';
 import type { Documents } from '../documents/documents.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import { UploadCollector } from '../uploads/upload-collector.ts';
@@ -132,10 +138,24 @@ export class Jobs {
   /** Returns the unreplicated changes in this node's own ranges, for the buckets with the highest lag. */
   listReplicationBacklogs(): ReplicationBacklog[] {
     return this.#sweepers
-      .flatMap((sweeper) => [...sweeper.getBacklogs(REPLICATION_SUBSCRIPTION)])
+      .flatMap((sweeper) => [...(sweeper.getBacklogs().get(REPLICATION_SUBSCRIPTION) ?? [])])
       .map(([bucket, { items, ageMs }]) => ({ bucket, items, ageMs: Math.round(ageMs) }))
       .sort((a, b) => b.ageMs - a.ageMs)
       .slice(0, MAX_BACKLOG_BUCKETS);
+  }
+
+  /** Returns the undelivered changes in this node's own ranges, for the webhooks with the highest lag. */
+  listWebhookBacklogs(): WebhookBacklog[] {
+    return this.#sweepers
+      .flatMap((sweeper) => [...sweeper.getBacklogs()])
+      .flatMap(([subscription, buckets]) => {
+        const webhook = getWebhookName(subscription);
+        const items = buckets.values().reduce((sum, backlog) => sum + backlog.items, 0);
+        const ageMs = buckets.values().reduce((max, backlog) => Math.max(max, Math.round(backlog.ageMs)), 0);
+        return webhook === null ? [] : [{ webhook, items, ageMs }];
+      })
+      .sort((a, b) => b.ageMs - a.ageMs)
+      .slice(0, MAX_BACKLOG_WEBHOOKS);
   }
 
   /** Tries for a few seconds to deliver the events of a bucket that has no objects. Never rejects. */

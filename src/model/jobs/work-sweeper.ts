@@ -104,9 +104,9 @@ export class WorkSweeper {
       this.#queues.set(job as WorkJob, new TaskQueue(deps.clock, concurrency));
   }
 
-  /** Returns the undelivered changes of a subscription in this node's own ranges by bucket, as of the last sweep. */
-  getBacklogs(subscription: string): ReadonlyMap<string, Backlog> {
-    return this.#sweptDeliveries.get(subscription) ?? new Map<string, Backlog>();
+  /** Returns the undelivered changes in this node's own ranges by subscription and bucket, as of the last sweep. */
+  getBacklogs(): ReadonlyMap<string, ReadonlyMap<string, Backlog>> {
+    return this.#sweptDeliveries;
   }
 
   /** Sweeps until the sleeper is stopped. */

@@ -155,8 +155,8 @@ export class RequestRouter implements RequestHandler {
       case 'peers':
         return this.#deps.listPeers(from);
       case 'activity': {
-        const { requests = [], backlogs = [] } = this.#deps.getActivity?.() ?? {};
-        return { kind: 'activity-reply', backlogs, body: requests };
+        const { requests = [], backlogs = [], webhookBacklogs = [] } = this.#deps.getActivity?.() ?? {};
+        return { kind: 'activity-reply', backlogs, webhookBacklogs, body: requests };
       }
       case 'changes': {
         const { cursor = 0, changes = [] } = this.#deps.readChanges?.(request.feed, request.cursor) ?? {};

@@ -1,4 +1,4 @@
-/** Collects the recent requests and the replication backlog of all members, and adds them up. */
+/** Collects the recent requests and the delivery backlogs of all members, and adds them up. */
 import {
   ACTIVITY_INTERVAL_COUNT,
   ACTIVITY_INTERVAL_MS,
@@ -33,6 +33,7 @@ export async function fetchActivity(
   return {
     requests: replies.flatMap((reply) => reply?.body ?? []),
     backlogs: replies.flatMap((reply) => reply?.backlogs ?? []),
+    webhookBacklogs: replies.flatMap((reply) => reply?.webhookBacklogs ?? []),
     missingNodes: layout.members.filter((_, i) => replies[i] === null).map(({ name }) => name),
   };
 }
@@ -61,7 +62,7 @@ export function buildActivityView({ requests, backlogs, missingNodes }: ClusterA
 }
 
 /** Each key is counted only by its owner, so the members' backlogs do not overlap. */
-export function addBacklogs(backlogs: readonly ReplicationBacklog[]): LagJson {
+export function addBacklogs(backlogs: readonly Pick<ReplicationBacklog, 'items' | 'ageMs'>[]): LagJson {
   return {
     pendingKeys: backlogs.reduce((sum, { items }) => sum + items, 0),
     lagSeconds: backlogs.reduce((max, { ageMs }) => Math.max(max, ageMs), 0) / 1000,

@@ -1,5 +1,10 @@
-/** Messages that report a node's recent requests and replication backlog, for display to operators. */
-import { ACTIVITY_INTERVAL_COUNT, LATENCY_BOUNDS_SECONDS, MAX_BACKLOG_BUCKETS } from '../../common/domain/activity.ts';
+/** Messages that report a node's recent requests and delivery backlogs, for display to operators. */
+import {
+  ACTIVITY_INTERVAL_COUNT,
+  LATENCY_BOUNDS_SECONDS,
+  MAX_BACKLOG_BUCKETS,
+  MAX_BACKLOG_WEBHOOKS,
+} from '../../common/domain/activity.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 
@@ -8,6 +13,7 @@ const MAX_OPERATIONS = 100;
 const name = field.text(64);
 
 const backlog = field.struct({ bucket: name, items: field.u64, ageMs: field.u64 });
+const webhookBacklog = field.struct({ webhook: name, items: field.u64, ageMs: field.u64 });
 const sample = field.struct({
   operation: name,
   interval: field.u64,
@@ -22,6 +28,7 @@ export const ACTIVITY_MESSAGES = defineMessages({
     type: 0xb5,
     fields: {
       backlogs: field.list(backlog, MAX_BACKLOG_BUCKETS, 18),
+      webhookBacklogs: field.list(webhookBacklog, MAX_BACKLOG_WEBHOOKS, 18),
       /** The request samples. */
       body: field.bodyList(sample, MAX_OPERATIONS * ACTIVITY_INTERVAL_COUNT, 22, 96),
     },

@@ -15,7 +15,7 @@ test("adds up the members' histograms instead of averaging their percentiles", (
   slow.record('PutObject', 200, 60);
   const requests = [...fast.listSamples(), ...slow.listSamples()];
   const backlogs = [4000, 9000].map((ageMs) => ({ bucket: 'photos', items: 2, ageMs }));
-  const view = buildActivityView({ requests, backlogs, missingNodes: ['c'] }, nowMs);
+  const view = buildActivityView({ requests, backlogs, webhookBacklogs: [], missingNodes: ['c'] }, nowMs);
   expect(view.all.total).toMatchObject({ requests: 100, clientErrors: 1, serverErrors: 1, p99Seconds: 2.5 });
   expect(view.all.total.p50Seconds).toBeCloseTo(0.0038, 4);
   expect(view.all.intervals.slice(-3)).toMatchObject([{ p50Seconds: null }, { requests: 98 }, { requests: 2 }]);

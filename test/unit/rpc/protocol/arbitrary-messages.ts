@@ -478,6 +478,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   'activity-reply': fc.record({
     kind: literal('activity-reply'),
     backlogs: list(fc.record({ bucket: fc.string(), items: u64, ageMs: u64 })),
+    webhookBacklogs: list(fc.record({ webhook: fc.string(), items: u64, ageMs: u64 })),
     body: list(
       fc.record({
         operation: fc.string(),
