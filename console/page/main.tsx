@@ -12,7 +12,8 @@ import { Users } from './users.tsx';
 import { Cluster } from './cluster.tsx';
 import { UploadTray } from './upload-tray.tsx';
 import { UploadQueue } from './uploads.ts';
-import { ActionForm, Field, ErrorMessage, useRequest } from './widgets.tsx';
+import { Webhooks } from './webhooks.tsx';
+import { ActionForm, Field, ErrorMessage, IsTemporary, useRequest } from './widgets.tsx';
 
 function useHash(): string {
   const [hash, setHash] = useState(location.hash);
@@ -66,7 +67,9 @@ function App(): JSX.Element | null {
       }}
     />
   ) : (
-    <Console key={value.user?.name} {...value} hash={hash} onSignOut={reload} />
+    <IsTemporary.Provider value={value.user?.isTemporary ?? false}>
+      <Console key={value.user?.name} {...value} hash={hash} onSignOut={reload} />
+    </IsTemporary.Provider>
   );
 }
 
@@ -122,7 +125,7 @@ function Console({
   // Maps URL routes to navigation labels. The API names of the admin and viewer roles are "own" and "see".
   const views = {
     files: 'Buckets',
-    ...(hasRole('own') && { people: 'Users' }),
+    ...(hasRole('own') && { people: 'Users', webhooks: 'Webhooks' }),
     ...(hasRole('see') && { ring: 'Cluster', metrics: 'Metrics' }),
   };
   const [, route = '', ...parts] = hash.split('/');
@@ -159,6 +162,7 @@ function Console({
       </header>
       <main>
         {view === 'people' && <Users />}
+        {view === 'webhooks' && <Webhooks />}
         {view === 'ring' && <Cluster isOperator={isOperator} />}
         {view === 'metrics' && <Metrics isAdmin={hasRole('own')} />}
         {view === 'files' &&

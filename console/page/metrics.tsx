@@ -39,7 +39,7 @@ function usePolling<T>(load: () => Promise<T>, intervalMs: number): Polled<T> {
   return request;
 }
 
-function useAdminApi<T>(path: string, intervalMs = POLL_INTERVAL_MS): Polled<T> {
+export function useAdminApi<T>(path: string, intervalMs = POLL_INTERVAL_MS): Polled<T> {
   return usePolling(() => fetchJson<T>(`/admin/v1/${path}`), intervalMs);
 }
 

@@ -1,6 +1,6 @@
 /** Object details panel: preview, presigned URL, properties, tags, versions and rename. */
 import type { JSX } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
+import { useContext, useEffect, useState } from 'preact/hooks';
 import { apiFetch, toObjectUrl, toResourcePath, sendJson } from './api.ts';
 import { formatBytes, formatDate, getBaseName } from './formats.ts';
 import { showToast, showErrorToast } from './toast.tsx';
@@ -16,7 +16,16 @@ import {
   type Tag,
   type Version,
 } from './objects.ts';
-import { ActionForm, CopyField, Dialog, Field, ErrorMessage, useRequest, getFormValue } from './widgets.tsx';
+import {
+  ActionForm,
+  CopyField,
+  Dialog,
+  Field,
+  ErrorMessage,
+  IsTemporary,
+  useRequest,
+  getFormValue,
+} from './widgets.tsx';
 
 interface DetailsProps {
   readonly bucket: string;
@@ -139,8 +148,14 @@ const EXPIRY_OPTIONS = [
   ['1 day', 24 * 3600],
   ['7 days', 7 * 24 * 3600],
 ] as const;
+/** With single sign-on, a URL cannot outlive the session, which lasts 12 hours at most. */
+const TEMPORARY_EXPIRY_OPTIONS = [
+  ['10 minutes', 600],
+  ['1 hour', 3600],
+] as const;
 
 function Share({ bucket, objectKey }: { readonly bucket: string; readonly objectKey: string }): JSX.Element {
+  const options = useContext(IsTemporary) ? TEMPORARY_EXPIRY_OPTIONS : EXPIRY_OPTIONS;
   const [url, setUrl] = useState('');
   const createUrl = async (fields: FormData): Promise<void> => {
     const path = toResourcePath(bucket, objectKey);
@@ -157,7 +172,7 @@ function Share({ bucket, objectKey }: { readonly bucket: string; readonly object
         <label class="field">
           <span>Anyone with the URL can download this object for</span>
           <select name="seconds">
-            {EXPIRY_OPTIONS.map(([label, seconds]) => (
+            {options.map(([label, seconds]) => (
               <option key={seconds} value={seconds}>
                 {label}
               </option>

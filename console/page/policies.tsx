@@ -1,6 +1,6 @@
 /** The sections of the Users view that manage groups and identity policies. */
 import type { ComponentChildren, JSX } from 'preact';
-import { useState } from 'preact/hooks';
+import { useContext, useState } from 'preact/hooks';
 import type {
   GroupDetailsJson,
   GroupJson,
@@ -9,8 +9,9 @@ import type {
   PolicyListJson,
 } from '../../src/common/domain/api-types.ts';
 import { apiFetch, fetchJson, sendJson } from './api.ts';
+import { DeclaredLabel, DeclaredWarning } from './declaration.tsx';
 import { showErrorToast } from './toast.tsx';
-import { ActionForm, Dialog, ErrorMessage, Field, getFormValue, useRequest } from './widgets.tsx';
+import { ActionForm, Dialog, ErrorMessage, Field, getFormValue, IsTemporary, useRequest } from './widgets.tsx';
 
 type Collection = 'groups' | 'policies';
 
@@ -61,7 +62,9 @@ export function Groups(): JSX.Element {
       title="Groups"
       noun="group"
       error={pages.error}
-      rows={(pages.value ?? []).flatMap(({ groups }) => groups).map((group) => [group.name, summarize(group)])}
+      rows={(pages.value ?? [])
+        .flatMap(({ groups }) => groups)
+        .map((group) => ({ ...group, summary: summarize(group) }))}
       onCreate={() => setEdited(NEW_GROUP)}
       onOpen={(name) => fetchJson<GroupDetailsJson>(toPath('groups', name)).then(setEdited)}
     >
@@ -94,7 +97,7 @@ export function Policies(): JSX.Element {
       title="Policies"
       noun="policy"
       error={pages.error}
-      rows={policies.map(({ name, isBuiltIn }) => [name, isBuiltIn ? 'built-in' : ''])}
+      rows={policies.map((policy) => ({ ...policy, summary: policy.isBuiltIn ? 'built-in' : '' }))}
       onCreate={() => setEdited(NEW_POLICY)}
       onOpen={(name) => fetchJson<PolicyJson>(toPath('policies', name)).then(setEdited)}
     >
@@ -132,26 +135,30 @@ function Section(props: {
   readonly title: string;
   readonly noun: string;
   readonly error: string;
-  readonly rows: readonly (readonly [name: string, summary: string])[];
+  readonly rows: readonly (Pick<GroupJson, 'name' | 'managedBy'> & { readonly summary: string })[];
   readonly onCreate: () => void;
   readonly onOpen: (name: string) => Promise<void>;
   readonly children: ComponentChildren;
 }): JSX.Element {
   const { title, noun } = props;
+  const isReadOnly = useContext(IsTemporary);
   return (
     <section aria-label={title}>
       <div class="toolbar">
         <h2>{title}</h2>
-        <button type="button" onClick={props.onCreate}>
-          Create {noun}
-        </button>
+        {!isReadOnly && (
+          <button type="button" onClick={props.onCreate}>
+            Create {noun}
+          </button>
+        )}
       </div>
       <ErrorMessage text={props.error} />
       <ul class="users">
-        {props.rows.map(([name, summary]) => (
+        {props.rows.map(({ name, managedBy, summary }) => (
           <li key={name} class="card">
             <header>
               <strong>{name}</strong>
+              <DeclaredLabel managedBy={managedBy} />
               <small>{summary}</small>
               <button
                 type="button"
@@ -180,6 +187,7 @@ function RecordDialog(props: {
   const { collection, record, onClose } = props;
   const noun = collection === 'groups' ? 'group' : 'policy';
   const isNew = record.name === '';
+  const isReadOnly = useContext(IsTemporary);
   const finish = (): void => {
     onClose();
     props.onChange();
@@ -192,12 +200,12 @@ function RecordDialog(props: {
   const remove = (): Promise<void> => apiFetch(toPath(collection, record.name), { method: 'DELETE' }).then(finish);
   return (
     <Dialog title={isNew ? `Create ${noun}` : record.name} onClose={onClose}>
-      <ActionForm action={save} label="Save">
+      <DeclaredWarning managedBy={record.managedBy} noun={noun} />
+      <ActionForm action={save} label="Save" isReadOnly={isReadOnly}>
         {isNew && <Field label="Name" name="name" required maxLength={128} />}
-        {record.managedBy !== null && <p>A declaration manages this {noun} and may overwrite your changes.</p>}
         {props.children}
       </ActionForm>
-      {!isNew && (
+      {!isNew && !isReadOnly && (
         <details>
           <summary>Delete this {noun}</summary>
           <ActionForm action={remove} label={`Delete ${noun}`} isDanger />

@@ -1,6 +1,6 @@
 /** Management of users, permissions and access keys. */
 import type { JSX } from 'preact';
-import { useState } from 'preact/hooks';
+import { useContext, useState } from 'preact/hooks';
 import type {
   GrantJson as Grant,
   KeyJson as Key,
@@ -10,10 +10,21 @@ import type {
   UserListJson,
 } from '../../src/common/domain/api-types.ts';
 import { apiFetch, fetchJson, sendJson } from './api.ts';
+import { DeclarationStatus, DeclaredLabel, DeclaredWarning } from './declaration.tsx';
 import { formatCount, formatDate } from './formats.ts';
 import { getFormList, Groups, Policies } from './policies.tsx';
 import { showToast, showErrorToast } from './toast.tsx';
-import { ActionForm, CopyField, Dialog, Field, ErrorMessage, useRequest, getFormValue } from './widgets.tsx';
+import { TrustForm, WebIdentities } from './web-identities.tsx';
+import {
+  ActionForm,
+  CopyField,
+  Dialog,
+  Field,
+  ErrorMessage,
+  IsTemporary,
+  useRequest,
+  getFormValue,
+} from './widgets.tsx';
 
 /** Bucket permissions. `rights` is the API's field name for them. */
 const PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'] as const;
@@ -53,6 +64,8 @@ async function listKeys(users: readonly User[]): Promise<readonly Key[]> {
 }
 
 export function Users(): JSX.Element {
+  const isReadOnly = useContext(IsTemporary);
+  const openLabel = isReadOnly ? 'View' : 'Edit';
   // The cursors that led to the current page.
   const [cursors, setCursors] = useState<readonly string[]>([]);
   const users = useRequest(() => listUsers(cursors.at(-1)), [cursors]);
@@ -82,10 +95,19 @@ export function Users(): JSX.Element {
     <section aria-labelledby="users">
       <div class="toolbar">
         <h1 id="users">Users</h1>
-        <button type="button" class="primary" onClick={() => setEditedUser(NEW_USER)}>
-          Create user
-        </button>
+        {!isReadOnly && (
+          <button type="button" class="primary" onClick={() => setEditedUser(NEW_USER)}>
+            Create user
+          </button>
+        )}
       </div>
+      {isReadOnly && (
+        <p class="card notice">
+          With single sign-on, this page is read-only, because a change here could grant access that outlasts your
+          session. To make changes, sign in with an access key.
+        </p>
+      )}
+      <DeclarationStatus />
       <ErrorMessage text={users.error || keys.error} />
       {users.value?.users.length === 0 && cursors.length === 0 && (
         <p class="empty">No users. Create a user to issue access keys.</p>
@@ -95,19 +117,22 @@ export function Users(): JSX.Element {
           <li key={user.name} class="card">
             <header>
               <strong>{user.name}</strong>
+              <DeclaredLabel managedBy={user.managedBy} />
               <small>{summarizePermissions(user)}</small>
-              <button type="button" aria-label={`Edit ${user.name}`} onClick={() => setEditedUser(user)}>
-                Edit
+              <button type="button" aria-label={`${openLabel} ${user.name}`} onClick={() => setEditedUser(user)}>
+                {openLabel}
               </button>
-              <button
-                type="button"
-                aria-label={`Create access key for ${user.name}`}
-                onClick={() => {
-                  createKey(user.name).catch(showErrorToast);
-                }}
-              >
-                Create access key
-              </button>
+              {!isReadOnly && (
+                <button
+                  type="button"
+                  aria-label={`Create access key for ${user.name}`}
+                  onClick={() => {
+                    createKey(user.name).catch(showErrorToast);
+                  }}
+                >
+                  Create access key
+                </button>
+              )}
             </header>
             <ul>
               {getUserKeys(user.name).map(({ accessKey, created, lastUsed, isDisabled, policy }) => (
@@ -119,24 +144,29 @@ export function Users(): JSX.Element {
                     {policy !== null && ', limited by an inline policy'}
                     {isDisabled && ', disabled'}
                   </small>
-                  <button
-                    type="button"
-                    class="plain"
-                    aria-label={`${isDisabled ? 'Enable' : 'Disable'} access key ${accessKey}`}
-                    onClick={() => switchKey(accessKey, !isDisabled)}
-                  >
-                    {isDisabled ? 'Enable' : 'Disable'}
-                  </button>
-                  <button
-                    type="button"
-                    class="plain danger"
-                    aria-label={`Delete access key ${accessKey}`}
-                    onClick={() => deleteKey(accessKey)}
-                  >
-                    Delete
-                  </button>
+                  {!isReadOnly && (
+                    <>
+                      <button
+                        type="button"
+                        class="plain"
+                        aria-label={`${isDisabled ? 'Enable' : 'Disable'} access key ${accessKey}`}
+                        onClick={() => switchKey(accessKey, !isDisabled)}
+                      >
+                        {isDisabled ? 'Enable' : 'Disable'}
+                      </button>
+                      <button
+                        type="button"
+                        class="plain danger"
+                        aria-label={`Delete access key ${accessKey}`}
+                        onClick={() => deleteKey(accessKey)}
+                      >
+                        Delete
+                      </button>
+                    </>
+                  )}
                 </li>
               ))}
+              <WebIdentities user={user} onChange={users.reload} />
             </ul>
           </li>
         ))}
@@ -205,6 +235,7 @@ function UserForm({
   readonly onCreateKey: (user: string) => Promise<void>;
 }): JSX.Element {
   const isNew = user.name === '';
+  const isReadOnly = useContext(IsTemporary);
   const [grants, setGrants] = useState(() =>
     user.grants.map((grant) => ({ ...grant, resource: grant.resource || '*' })),
   );
@@ -234,7 +265,8 @@ function UserForm({
     setGrants(grants.map((existing, i) => (i === index ? grant : existing)));
   return (
     <Dialog title={isNew ? 'Create user' : user.name} onClose={onClose}>
-      <ActionForm action={save} label={isNew ? 'Create user and access key' : 'Save'}>
+      <DeclaredWarning managedBy={user.managedBy} noun="user" />
+      <ActionForm action={save} label={isNew ? 'Create user and access key' : 'Save'} isReadOnly={isReadOnly}>
         {isNew && (
           <Field
             label="User name"
@@ -291,11 +323,14 @@ function UserForm({
             ))}
           </fieldset>
         ))}
-        <button type="button" onClick={() => setGrants([...grants, { resource: '', rights: ['list', 'read'] }])}>
-          Add grant
-        </button>
+        {!isReadOnly && (
+          <button type="button" onClick={() => setGrants([...grants, { resource: '', rights: ['list', 'read'] }])}>
+            Add grant
+          </button>
+        )}
       </ActionForm>
-      {!isNew && (
+      {!isNew && !isReadOnly && <TrustForm user={user} onChange={onChange} />}
+      {!isNew && !isReadOnly && (
         <details>
           <summary>Delete this user</summary>
           <ActionForm action={deleteUser} label="Delete user" isDanger>

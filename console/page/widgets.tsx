@@ -1,7 +1,10 @@
 /** Shared UI components and hooks. */
-import type { ComponentChildren, JSX, TargetedEvent } from 'preact';
+import { createContext, type ComponentChildren, type JSX, type TargetedEvent } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { formatError } from './api.ts';
+
+/** Whether the user signed in with single sign-on. Such a session cannot make administrative changes. */
+export const IsTemporary = createContext(false);
 
 const ICONS = {
   folder: 'M3 6a2 2 0 0 1 2-2h4l2 2h8a2 2 0 0 1 2 2v9a2 2 0 0 1-2 2H5a2 2 0 0 1-2-2z',
@@ -85,6 +88,7 @@ export function ActionForm({
   label,
   children,
   isDanger = false,
+  isReadOnly = false,
   busyText = '',
   doneText = '',
 }: {
@@ -92,6 +96,8 @@ export function ActionForm({
   readonly label: string;
   readonly children?: ComponentChildren;
   readonly isDanger?: boolean;
+  /** Disables the fields and omits the submit button. */
+  readonly isReadOnly?: boolean;
   /** Status text while the action is running. */
   readonly busyText?: string;
   /** Status text after the action succeeds. */
@@ -110,6 +116,12 @@ export function ActionForm({
       .catch((failure: unknown) => setError(formatError(failure)))
       .finally(() => setBusy(false));
   };
+  if (isReadOnly)
+    return (
+      <fieldset disabled class="read-only">
+        {children}
+      </fieldset>
+    );
   return (
     <form onSubmit={onSubmit} onInput={() => setDone(false)} onClickCapture={() => setDone(false)}>
       {children}

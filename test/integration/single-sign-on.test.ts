@@ -355,6 +355,7 @@ describe('console sign-in', () => {
     await change('PUT', '/v1/users/app', {});
     const cookie = getCookie(await signIn());
     expect((await call(first, cookie, 'GET', '/gateway/v1/users')).status).toBe(200);
+    expect(await (await call(first, cookie, 'GET', '/session')).json()).toMatchObject({ user: { isTemporary: true } });
     for (const [method, path, body] of [
       ['POST', '/gateway/v1/users/app/keys', {}],
       ['PUT', '/gateway/v1/users/new', {}],

@@ -52,7 +52,7 @@ describeWithBrowser('console bucket settings', () => {
     await section.getByText('Saved.').waitFor();
   };
 
-  test('creates and removes notification rules', async () => {
+  test("creates and removes notification rules, and shows the webhook's backlog", async () => {
     await request('/inbox', { method: 'PUT' });
     await request('/v1/webhooks/hook', { method: 'PUT', body: '{"endpoint": "http://127.0.0.1:1"}' });
     const section = await openSettings('inbox', 'Event notifications');
@@ -62,6 +62,17 @@ describeWithBrowser('console bucket settings', () => {
     await section.getByLabel('Object deleted').check();
     await save(section);
     expect(await requestSubresource('inbox', 'notification')).toMatch(/hook:webhook.*Created.*Removed.*suffix.*\.jpg/);
+    await request('/inbox/a.jpg', { method: 'PUT', body: 'a' });
+    await goHome();
+    // The page refreshes the backlog only every ten seconds.
+    const backlogUrl = `${fixture.url}admin/v1/activity/webhooks`;
+    while (!(await (await page.request.get(backlogUrl)).text()).includes('"hook"')) await page.waitForTimeout(200);
+    await page.getByRole('link', { name: 'Webhooks' }).click();
+    await page.getByText('Used by inbox').waitFor();
+    await page.getByText('Events of 1 key waiting').waitFor();
+    await page.getByRole('button', { name: 'Send test event' }).click();
+    await page.getByText('Webhook hook failed the test').waitFor();
+    expect(await findA11yViolations(page)).toEqual([]);
     await openSettings('inbox', 'Event notifications');
     expect(await section.getByLabel('Key suffix').inputValue()).toBe('.jpg');
     await section.getByRole('button', { name: 'Remove' }).click();

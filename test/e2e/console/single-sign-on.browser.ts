@@ -18,14 +18,14 @@ async function listen(server: Server): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-/** The provider's development pages accept any password. Only ann is in the group "readers". */
+/** The provider's development pages accept any password. Only ann is in the group "readers", and only eve in "admins". */
 function createProvider(issuer: string, consoleUrl: string): Provider {
   return new Provider(issuer, {
     clients: [{ ...CLIENT, redirect_uris: [`${consoleUrl}/oidc/callback`] }],
     claims: { profile: ['groups'], email: ['email'] },
     pkce: { required: () => true },
     findAccount: (_context, sub) => {
-      const groups = [...OTHER_GROUPS, ...(sub === 'ann' ? ['readers'] : [])];
+      const groups = [...OTHER_GROUPS, ...(sub === 'ann' ? ['readers'] : []), ...(sub === 'eve' ? ['admins'] : [])];
       return { accountId: sub, claims: () => ({ sub, email: `${sub}@example.org`, groups }) };
     },
   });
@@ -102,6 +102,39 @@ describeWithBrowser('console single sign-on', () => {
     await page.getByRole('button', { name: 'Sign out' }).click();
     await page.getByRole('heading', { name: 'Sign in' }).waitFor();
     expect([await listBuckets(), await listBuckets()]).toEqual([401, 401]);
+  });
+
+  test('an administrator trusts a subject with an access key, and only views it with single sign-on', async () => {
+    await callGateway('PUT', '/v1/groups/admins', { policies: ['consoleAdmin'] });
+    await callGateway('PUT', '/v1/users/app', {});
+    await callGateway('POST', '/v1/users/app/keys', {});
+    const rootPage = await fixture.openSignedIn();
+    await rootPage.getByRole('link', { name: 'Users' }).click();
+    await rootPage.getByRole('button', { name: 'Edit app' }).click();
+    await rootPage.getByText('Trust a web identity').click();
+    await rootPage.getByLabel('Provider').fill('corp');
+    await rootPage.getByLabel('Subject').fill('build-agent');
+    await rootPage.getByRole('button', { name: 'Trust', exact: true }).click();
+    await rootPage.getByText('Trusted.').waitFor();
+    await rootPage.keyboard.press('Escape');
+
+    const page = await signIn('eve');
+    await page.getByRole('link', { name: 'Users' }).click();
+    for (const text of ['this page is read-only', 'build-agent', 'never used', 'readers'])
+      await page.getByText(text).waitFor();
+    expect(new Set(await page.getByRole('main').getByRole('button').allInnerTexts())).toEqual(
+      new Set(['View', 'Open']),
+    );
+    for (const name of ['View app', 'Open group admins']) {
+      await page.getByRole('button', { name }).click();
+      const dialog = page.getByRole('dialog');
+      expect(await dialog.getByRole('textbox', { name: 'Policies' }).isDisabled()).toBe(true);
+      expect(await dialog.locator('button:not([aria-label=Close])').count()).toBe(0);
+      await page.keyboard.press('Escape');
+    }
+
+    await rootPage.getByRole('button', { name: 'Remove web identity build-agent' }).click();
+    await rootPage.getByText('Trusted web identity').waitFor({ state: 'detached' });
   });
 
   test('a user without a matching group is told why', async () => {

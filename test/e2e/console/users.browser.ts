@@ -1,20 +1,40 @@
 /** Tests user management and switching between users in one browser session. */
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Page } from 'playwright-core';
-import { BROWSER_PATH, ConsoleFixture, createBucket, ROOT_CREDENTIALS, signIn } from './console-fixture.ts';
+import {
+  BROWSER_PATH,
+  ConsoleFixture,
+  createBucket,
+  findA11yViolations,
+  ROOT_CREDENTIALS,
+  signIn,
+} from './console-fixture.ts';
 
 const describeWithBrowser = BROWSER_PATH === null ? describe.skip : describe;
+const DECLARATION = {
+  revision: 7,
+  groups: [{ name: 'staff' }],
+  users: [{ name: 'gallery' }, { name: 'broken', policies: ['missing'] }],
+};
 
 describeWithBrowser('console users', () => {
   let fixture: ConsoleFixture;
   let page: Page;
+  let directory: string;
 
   beforeAll(async () => {
-    fixture = await ConsoleFixture.start(1);
+    directory = await mkdtemp(`${tmpdir()}/dht-console-`);
+    await writeFile(`${directory}/declaration.json`, JSON.stringify(DECLARATION));
+    fixture = await ConsoleFixture.start(1, ['--declaration-file', `${directory}/declaration.json`]);
     page = await fixture.openSignedIn();
   });
 
-  afterAll(() => fixture.stop());
+  afterAll(async () => {
+    await fixture.stop();
+    await rm(directory, { recursive: true });
+  });
 
   test("a user with a bucket grant sees that bucket and cannot open the admin's Users view", async () => {
     await createBucket(page, 'photos');
@@ -68,5 +88,17 @@ describeWithBrowser('console users', () => {
     await page.getByText('Delete this policy').click();
     await page.getByRole('button', { name: 'Delete policy' }).click();
     await page.getByText('still attached to: group readers').waitFor();
+  });
+
+  test('shows the state of the declaration, and which records it manages', async () => {
+    await page.reload();
+    await page.getByText(/^Revision 7 was applied on .*, with 1 conflict/).waitFor();
+    await page.getByText(/^Conflict in user broken: .*missing/).waitFor();
+    for (const name of ['Open group staff', 'Edit gallery']) await page.getByRole('button', { name }).waitFor();
+    const declared = page.getByRole('listitem').filter({ hasText: 'declared' }).locator('strong');
+    expect(await declared.allInnerTexts()).toEqual(['gallery', 'staff']);
+    expect(await findA11yViolations(page)).toEqual([]);
+    await page.getByRole('button', { name: 'Edit gallery' }).click();
+    await page.getByText('The declaration manages this user').waitFor();
   });
 });

@@ -1,0 +1,67 @@
+/** Webhooks page: the destinations of bucket notifications, their backlog, and test events. */
+import type { JSX } from 'preact';
+import { useContext } from 'preact/hooks';
+import type { WebhookLagJson, WebhookListJson } from '../../src/common/domain/api-types.ts';
+import { fetchJson, sendJson } from './api.ts';
+import { formatCount, formatDuration } from './formats.ts';
+import { useAdminApi } from './metrics.tsx';
+import { ActionForm, ErrorMessage, IsTemporary, useRequest } from './widgets.tsx';
+
+const WEBHOOKS_PATH = '/gateway/v1/webhooks';
+/** Events normally arrive within a second. */
+const DELAYED_SECONDS = 60;
+
+export function Webhooks(): JSX.Element {
+  const isTemporary = useContext(IsTemporary);
+  const { value, error } = useRequest(() => fetchJson<WebhookListJson>(WEBHOOKS_PATH), []);
+  const lag = useAdminApi<WebhookLagJson>('activity/webhooks');
+  const missingNodes = lag.value?.missingNodes ?? [];
+  return (
+    <section aria-labelledby="webhooks">
+      <div class="toolbar">
+        <h1 id="webhooks">Webhooks</h1>
+      </div>
+      <ErrorMessage text={error || lag.error} />
+      {missingNodes.length > 0 && (
+        <ErrorMessage text={`No reply from ${missingNodes.join(', ')}. The backlog covers only the other nodes.`} />
+      )}
+      {value?.webhooks.length === 0 && <p class="empty">No webhooks.</p>}
+      <ul class="users">
+        {value?.webhooks.map(({ name, arn, endpoint, buckets }) => (
+          <li key={name} class="card">
+            <header>
+              <strong>{name}</strong>
+              <small>{endpoint}</small>
+              {lag.value !== null && <Backlog {...lag.value} name={name} />}
+            </header>
+            <p>
+              <code>{arn}</code> <small>{buckets.length === 0 ? 'Not in use' : `Used by ${buckets.join(', ')}`}</small>
+            </p>
+            <ActionForm
+              action={() => sendJson('POST', `${WEBHOOKS_PATH}/${encodeURIComponent(name)}/test`, {})}
+              label="Send test event"
+              busyText="Sending…"
+              doneText="The receiver accepted the event."
+              isReadOnly={isTemporary}
+            />
+          </li>
+        ))}
+      </ul>
+      <p class="muted">
+        Register a webhook with <code>dht webhook add</code>, then add rules in a bucket’s settings.
+        {isTemporary && ' To send a test event, sign in with an access key.'}
+      </p>
+    </section>
+  );
+}
+
+function Backlog({ name, webhooks }: WebhookLagJson & { readonly name: string }): JSX.Element {
+  const backlog = webhooks.find((webhook) => webhook.name === name);
+  if (backlog === undefined) return <span class="muted">No events waiting</span>;
+  const { pendingKeys, lagSeconds } = backlog;
+  return (
+    <span class={`state ${lagSeconds >= DELAYED_SECONDS ? 'bad' : 'new'}`}>
+      Events of {formatCount(pendingKeys, 'key')} waiting, the oldest for {formatDuration(lagSeconds)}
+    </span>
+  );
+}
