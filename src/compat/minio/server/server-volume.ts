@@ -37,9 +37,9 @@ export async function inspectVolume(files: ServerFiles, directory: string): Prom
   // A stray file must not keep a node from serving the data that it already has.
   if (entries.data.length > 0 && node === null)
     rejectVolume(
-      `${directory} has directories that are not empty or not readable (${formatNames(entries.data)}), and dht does not serve files ` +
-        `in place. Start dht on an empty volume, and upload them with "dht put -r" or, from MinIO, with ` +
-        `"${IMPORT_COMMAND}"`,
+      `${directory} has directories that are not empty or not readable (${formatNames(entries.data)}), and dht ` +
+        `does not serve files in place. Start dht on an empty volume, and upload them with "dht put -r" or, from ` +
+        `MinIO, with "${IMPORT_COMMAND}"`,
     );
   const warn = (kind: EntryKind, text: string): string[] =>
     entries[kind].length === 0 ? [] : [`${text} in ${directory}: ${formatNames(entries[kind])}`];
