@@ -33,9 +33,16 @@ export const MUTANTS: readonly Mutant[] = [
     ['a foreign record is changed', 'document !== null && !isManaged(document)', 'false'],
     ['a foreign record is deleted', 'document === null || !isManaged(document)', 'document === null'],
     ['a foreign policy is attached', 'pass.hasConflict({ kind, name })', 'false'],
-    ['a deletion is unconditional', "{ kind: 'version', versions: [read.version] }", "{ kind: 'none' }"],
-    ['a group with members is deleted', 'listHolders(members)', '[]'],
-    ['an attached policy is deleted', 'it.policies.includes(name)', 'false'],
+    [
+      'a group deletion is unconditional',
+      'groups.deleteIf(name, ifUnchanged(document))',
+      "groups.deleteIf(name, { kind: 'none' })",
+    ],
+    [
+      'a policy deletion is unconditional',
+      'policies.deleteIf(name, ifUnchanged(document))',
+      "policies.deleteIf(name, { kind: 'none' })",
+    ],
     ['a user is created with permissions', 'roles: [], managedBy', "roles: [], policies: ['readonly'], managedBy"],
   ]),
   ...createMutants(`${DIRECTORY}/declared-keys.ts`, TESTS, [
@@ -45,11 +52,13 @@ export const MUTANTS: readonly Mutant[] = [
     ['any node rotates a secret', 'stored !== this.#agreed.get(id)', 'false'],
     ['a revoked secret returns', '() => true)).length > 0', '() => true)).length > 9'],
     ['an invalid secret is stored', 'validateSecret(secret);', ''],
-    [
-      'a key deletion is unconditional',
-      "{ kind: 'version', versions: [version] }))) return",
-      "{ kind: 'none' }))) return",
-    ],
+  ]),
+  ...createMutants('src/model/identity/identities.ts', TESTS, [
+    ['a user deletion is unconditional', 'ifUnchanged(document))', "{ kind: 'none' })"],
+  ]),
+  ...createMutants('src/model/identity/access-key-store.ts', TESTS, [
+    ['a key deletion is unconditional', 'key, ifUnchanged(document)', "key, { kind: 'none' }"],
+    ['the deletion of an orphan hits its successor', '|| parseKey(document).userId !== userId', ''],
   ]),
   ...createMutants(`${DIRECTORY}/declared-buckets.ts`, TESTS, [
     ['turning versioning off is ignored', "versioning === 'off' &&", 'false &&'],

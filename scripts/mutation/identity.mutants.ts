@@ -59,7 +59,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['deleting a user deletes the keys of a new one', '(key.userId ?? key.user) !== currentId', 'true'],
       ['deleting a user deletes the index entries of a new one', 'if (currentId !== null) return;', ''],
       ["a stale index entry exposes another user's key", 'key.user === user', 'true'],
-      ['a deleted key stays cached', 'this.#cache.invalidate(KEY_PREFIX + id); if (key !== null)', 'if (key !== null)'],
+      ['a deleted key stays cached', 'this.#cache.invalidate(KEY_PREFIX + key.id); if (isDeleted)', 'if (isDeleted)'],
     ],
   ),
   ...createMutants(

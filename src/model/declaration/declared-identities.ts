@@ -1,12 +1,11 @@
 /** Reconciles users, groups and policies. Only records with `managedBy: 'declaration'` are changed or deleted. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { Document, Documents } from '../documents/documents.ts';
-import { GROUP_PREFIX, POLICY_PREFIX, toUserRevocation, USER_PREFIX } from '../documents/reserved-names.ts';
-import { getUserId, type Identities } from '../identity/identities.ts';
+import { ifUnchanged, type Document, type Documents } from '../documents/documents.ts';
+import { GROUP_PREFIX, POLICY_PREFIX, USER_PREFIX } from '../documents/reserved-names.ts';
+import type { Identities } from '../identity/identities.ts';
 import { rejectIfInUse, type NamedRecord } from '../identity/named-records.ts';
-import { parseUserRecord, toStoredFields } from '../identity/user-record.ts';
+import { toStoredFields } from '../identity/user-record.ts';
 import type { Declaration, DeclaredUser } from './declaration-format.ts';
-import { deleteKeysOf } from './declared-keys.ts';
 import { createConflict, type Pass, type Write } from './pass.ts';
 
 export interface DeclaredIdentitiesDeps {
@@ -25,6 +24,7 @@ interface Definition {
 }
 
 const PREFIXES = { policy: POLICY_PREFIX, group: GROUP_PREFIX, user: USER_PREFIX } as const;
+const SECTIONS = { policy: 'policies', group: 'groups', user: 'users' } as const;
 const managedBy = 'declaration';
 const INERT_POLICY = '{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}';
 
@@ -38,34 +38,15 @@ export async function applyIdentities(deps: DeclaredIdentitiesDeps, pass: Pass, 
     await pass.converge({ kind: definition.kind, name: definition.name }, () => planRecord(deps, pass, definition));
 }
 
-export async function pruneUsers(deps: DeclaredIdentitiesDeps, pass: Pass, { users }: Declaration): Promise<void> {
-  await prune(deps, pass, 'user', users, (name, document) => {
-    const id = getUserId(parseUserRecord(document));
-    return Promise.resolve(async () => {
-      await deps.documents.write(toUserRevocation(id), {}, { kind: 'absent' }, { freesSpace: true });
-      if (!(await removeIfUnchanged(deps, 'user', name, document))) return false;
-      await deleteKeysOf(deps, name, id);
-      return true;
-    });
-  });
+export async function pruneUsers(deps: DeclaredIdentitiesDeps, pass: Pass, declared: Declaration): Promise<void> {
+  await prune(deps, pass, 'user', declared, (_name, document) => deps.identities.deleteUserIfUnchanged(document));
 }
 
 /** Deletes groups and policies, unless they are in use: their Deny statements would stop applying. */
 export async function prunePolicies(deps: DeclaredIdentitiesDeps, pass: Pass, declared: Declaration): Promise<void> {
-  const { identities } = deps;
-  // A dry run has not detached anything from the records that it manages.
-  const listHolders = (records: readonly NamedRecord[]): string[] =>
-    records.filter((record) => !pass.isDryRun || record.managedBy !== managedBy).map(({ name }) => name);
-  await prune(deps, pass, 'group', declared.groups, async (name, document) => {
-    const members = (await identities.listUsers()).items.filter(({ groups }) => groups.includes(name));
-    rejectIfInUse('The group still has members', listHolders(members));
-    return () => removeIfUnchanged(deps, 'group', name, document);
-  });
-  await prune(deps, pass, 'policy', declared.policies, async (name, document) => {
-    const records = [...(await identities.listUsers()).items, ...(await identities.groups.list()).items];
-    rejectIfInUse('The policy is still attached to', listHolders(records.filter((it) => it.policies.includes(name))));
-    return () => removeIfUnchanged(deps, 'policy', name, document);
-  });
+  const { groups, policies } = deps.identities;
+  await prune(deps, pass, 'group', declared, (name, document) => groups.deleteIf(name, ifUnchanged(document)));
+  await prune(deps, pass, 'policy', declared, (name, document) => policies.deleteIf(name, ifUnchanged(document)));
 }
 
 function defineUser({ disabled, keys: _keys, webIdentities, ...user }: DeclaredUser): Definition {
@@ -116,27 +97,41 @@ async function createInert(
   }
 }
 
-/** @param planDeletion - Returns the commit of the deletion, or throws a conflict. */
+/** @param deleteRecord - Returns false if the record has changed, or throws a conflict. */
 async function prune(
-  { documents }: DeclaredIdentitiesDeps,
+  { documents, identities }: DeclaredIdentitiesDeps,
   pass: Pass,
   kind: Kind,
-  declared: readonly { readonly name: string }[],
-  planDeletion: (name: string, document: Document) => Promise<Write['commit']>,
+  declared: Declaration,
+  deleteRecord: (name: string, document: Document) => Promise<boolean>,
 ): Promise<void> {
-  const kept = new Set(declared.map(({ name }) => name));
+  const kept = new Set(declared[SECTIONS[kind]].map(({ name }) => name));
   for (const name of await documents.listNames(PREFIXES[kind])) {
     if (kept.has(name)) continue;
     await pass.converge({ kind, name }, async () => {
       const document = await documents.read(PREFIXES[kind] + name);
       if (document === null || !isManaged(document)) return null;
-      return { action: 'delete', commit: await planDeletion(name, document) };
+      if (pass.isDryRun && kind !== 'user')
+        rejectIfInUse(`The ${kind} ${name} is still used by`, await predictHolders(identities, declared, kind, name));
+      return { action: 'delete', commit: () => deleteRecord(name, document) };
     });
   }
 }
 
-function removeIfUnchanged(deps: DeclaredIdentitiesDeps, kind: Kind, name: string, read: Document): Promise<boolean> {
-  return deps.documents.remove(PREFIXES[kind] + name, { kind: 'version', versions: [read.version] });
+/** Returns the users and groups that would refer to a policy or group once the declaration is applied. */
+async function predictHolders(
+  identities: Identities,
+  declared: Declaration,
+  kind: 'policy' | 'group',
+  name: string,
+): Promise<string[]> {
+  const stored = [...(await identities.listUsers()).items, ...(await identities.groups.list()).items];
+  const records: readonly Omit<Definition, 'kind' | 'fields'>[] = [
+    ...stored.filter((record) => record.managedBy !== managedBy),
+    ...declared.users,
+    ...declared.groups,
+  ];
+  return records.filter((record) => record[SECTIONS[kind]]?.includes(name)).map((record) => record.name);
 }
 
 function isManaged({ value }: Document): boolean {

@@ -4,9 +4,9 @@
  */
 import type { Clock } from '../../common/ports/clock.ts';
 import { ROOT_USER } from '../access/principal.ts';
-import type { Document, Documents } from '../documents/documents.ts';
-import { KEY_PREFIX, toKeyRevocation, toSecretRevocation } from '../documents/reserved-names.ts';
-import { toEntryName, type StoredKey } from '../identity/access-key-store.ts';
+import { ifUnchanged, type Document } from '../documents/documents.ts';
+import { KEY_PREFIX, toSecretRevocation } from '../documents/reserved-names.ts';
+import { INERT_REVISION, type StoredKey } from '../identity/access-key-store.ts';
 import {
   getUserId,
   toSecretContext,
@@ -29,8 +29,6 @@ export interface DeclaredKeysDeps extends PassDeps {
   readonly clock: Clock;
 }
 
-/** The revision of a key that has been created, but is still expired. */
-const INERT = 0;
 const MAC_LABEL = 'declared key';
 
 export class DeclaredKeys {
@@ -44,7 +42,7 @@ export class DeclaredKeys {
 
   /** Deletes the declared keys that have left the declaration, or have moved to another user. */
   async prune(pass: Pass, declaration: Declaration): Promise<void> {
-    const { documents } = this.#deps;
+    const { documents, identities } = this.#deps;
     const owners = mapOwners(declaration);
     for (const id of await documents.listNames(KEY_PREFIX))
       await pass.converge({ kind: 'access-key', name: id }, async () => {
@@ -52,7 +50,7 @@ export class DeclaredKeys {
         if (document === null) return null;
         const { declared, user } = document.value as StoredKey;
         if (declared === undefined || owners.get(id) === user) return null;
-        return { action: 'delete', commit: () => deleteIfUnchanged(documents, document) };
+        return { action: 'delete', commit: () => identities.deleteKeyIfUnchanged(document, 'undeclared') };
       });
   }
 
@@ -87,11 +85,13 @@ export class DeclaredKeys {
     const owner = await identities.readUser(user);
     if (owner?.managedBy !== 'declaration') throw createConflict(`Its user ${user} has been deleted.`);
     const userId = getUserId(owner);
-    if (document !== null && key?.userId !== userId) return planOrphanDeletion(documents, document);
+    // A key outlives its user if `dht user remove` was interrupted.
+    if (document !== null && key?.userId !== userId)
+      return { action: 'delete', isPartial: true, commit: () => identities.deleteKeyIfUnchanged(document, 'orphaned') };
     if (key?.declared?.revision === revision) return null;
     const credential = await this.#requireSecret(id, secrets);
     if (document !== null) return await this.#planSecret(document, credential, revision);
-    const declared = { revision: INERT, secretMac: await this.#computeMac(credential) };
+    const declared = { revision: INERT_REVISION, secretMac: await this.#computeMac(credential) };
     const inert = { ...credential, user, userId, createdMs: this.#deps.clock.wallNow(), expiresMs: 0, declared };
     return { action: 'create', isPartial: true, commit: () => identities.importKey(inert) };
   }
@@ -114,12 +114,12 @@ export class DeclaredKeys {
     this.#agreed.set(id, secrets.get(id) ?? stored);
   }
 
-  async #planSecret({ value, version }: Document, credential: Credential, revision: number): Promise<Write> {
+  async #planSecret(document: Document, credential: Credential, revision: number): Promise<Write> {
     const { documents, keyring } = this.#deps;
-    const key = value as StoredKey;
+    const key = document.value as StoredKey;
     const context = toSecretContext(key.id);
     const isSame = (await keyring.decrypt(key.secret, context)) === credential.secret;
-    const isInert = key.declared?.revision === INERT;
+    const isInert = key.declared?.revision === INERT_REVISION;
     const updated: StoredKey = {
       ...key,
       ...(!isSame && { secret: await keyring.encrypt(credential.secret, context) }),
@@ -132,7 +132,7 @@ export class DeclaredKeys {
       fields,
       // The next plan confirms that the key has this revision.
       isPartial: true,
-      commit: () => documents.write(KEY_PREFIX + key.id, updated, { kind: 'version', versions: [version] }),
+      commit: () => documents.write(KEY_PREFIX + key.id, updated, ifUnchanged(document)),
     };
   }
 
@@ -152,39 +152,6 @@ export class DeclaredKeys {
   async #computeMac({ id, secret }: Credential): Promise<string> {
     return (await this.#deps.keyring.derive('encrypt', MAC_LABEL, id, secret)).toString('hex');
   }
-}
-
-/** Deletes the keys that the deletion of the user with this canonical ID has invalidated. */
-export async function deleteKeysOf(
-  { documents, identities }: Pick<DeclaredKeysDeps, 'documents' | 'identities'>,
-  user: string,
-  userId: string,
-): Promise<void> {
-  for (const { id } of await identities.listUserKeys(user)) {
-    const document = await documents.read(KEY_PREFIX + id);
-    if (document !== null && (document.value as StoredKey).userId === userId)
-      await deleteIfUnchanged(documents, document);
-  }
-}
-
-/** A key that was in effect outlives its user only if `dht user remove` was interrupted, so this revokes it. */
-function planOrphanDeletion(documents: Documents, document: Document): Write {
-  const { declared } = document.value as StoredKey;
-  const commit = async (): Promise<boolean> => {
-    if (declared !== undefined && declared.revision !== INERT)
-      await documents.write(toSecretRevocation(declared.secretMac), {}, { kind: 'absent' }, { freesSpace: true });
-    return await deleteIfUnchanged(documents, document);
-  };
-  return { action: 'delete', isPartial: true, commit };
-}
-
-/** Unlike a deletion through the API, this does not revoke the secret, so that the key can be declared again. */
-async function deleteIfUnchanged(documents: Documents, { value, version }: Document): Promise<boolean> {
-  const key = value as StoredKey;
-  await documents.write(toKeyRevocation(key.id), {}, { kind: 'absent' }, { freesSpace: true });
-  if (!(await documents.remove(KEY_PREFIX + key.id, { kind: 'version', versions: [version] }))) return false;
-  await documents.remove(toEntryName(key), { kind: 'none' });
-  return true;
 }
 
 /** Maps access key IDs to user names. */

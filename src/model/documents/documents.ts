@@ -26,6 +26,11 @@ export interface Document {
 export type DocumentCondition =
   { readonly kind: 'none' | 'absent' } | { readonly kind: 'version'; readonly versions: readonly Ballot[] };
 
+/** Holds until the document is written or deleted. */
+export function ifUnchanged({ version }: Document): DocumentCondition {
+  return { kind: 'version', versions: [version] };
+}
+
 export interface DocumentWriteOptions {
   /** Omits the document from `listNames`. */
   readonly isHidden?: boolean;

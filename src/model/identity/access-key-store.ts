@@ -6,7 +6,14 @@ import pMap from 'p-map';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-cache.ts';
-import type { Document, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
+import {
+  ifUnchanged,
+  type Document,
+  type DocumentCondition,
+  type DocumentPage,
+  type Documents,
+  type NamePage,
+} from '../documents/documents.ts';
 import { KEY_PREFIX, toKeyRevocation, toSecretRevocation, USER_KEY_PREFIX } from '../documents/reserved-names.ts';
 
 /** The optional properties of an access key. All property names are part of the stored format. */
@@ -43,6 +50,12 @@ export interface AccessKeyStoreDeps {
   readonly clock: Clock;
   readonly log: Log;
 }
+
+/** A key whose user was deleted is `orphaned`. One that has left the declaration is `undeclared`, and may return. */
+export type KeyDeletionReason = 'orphaned' | 'undeclared';
+
+/** The `declared.revision` of a key that has been created, but is still expired. */
+export const INERT_REVISION = 0;
 
 /** Minimum interval between updates of a key's last-used time. */
 const LAST_USED_INTERVAL_MS = 3600_000;
@@ -114,15 +127,16 @@ export class AccessKeyStore {
   }
 
   async delete(id: string): Promise<void> {
-    const { documents } = this.#deps;
     const key = await this.read(id);
-    // Otherwise, the next revision of the declaration would bring the key back.
-    if (key?.declared !== undefined)
-      await documents.write(toSecretRevocation(key.declared.secretMac), {}, { kind: 'absent' }, { freesSpace: true });
-    if (key !== null) await documents.write(toKeyRevocation(id), {}, { kind: 'absent' }, { freesSpace: true });
-    if (key !== null) await documents.remove(KEY_PREFIX + id, { kind: 'none' });
-    this.#cache.invalidate(KEY_PREFIX + id);
-    if (key !== null) await documents.remove(toEntryName(key), { kind: 'none' });
+    if (key === null) this.#cache.invalidate(KEY_PREFIX + id);
+    else await this.#delete(key, { kind: 'none' }, true);
+  }
+
+  /** Returns false if the key has changed since it was read. */
+  deleteIfUnchanged(document: Document, reason: KeyDeletionReason): Promise<boolean> {
+    const key = parseKey(document);
+    // A stale node can leave an inert key behind, whose secret no administrator has revoked.
+    return this.#delete(key, ifUnchanged(document), reason === 'orphaned' && key.declared?.revision !== INERT_REVISION);
   }
 
   /** Deletes the keys of a deleted user. Spares those of a new user who has taken the name since. */
@@ -132,7 +146,7 @@ export class AccessKeyStore {
     // Read the user after the keys, because the owner of a key is created before it.
     const currentId = await findCurrentUserId();
     const orphans = keys.filter((key) => (key.userId ?? key.user) !== currentId);
-    await pMap(orphans, ({ id }) => this.delete(id), { concurrency: DELETE_CONCURRENCY });
+    await pMap(orphans, (key) => this.#deleteOrphan(key), { concurrency: DELETE_CONCURRENCY });
     // An entry without a key may belong to a key that the new user is creating.
     if (currentId !== null) return;
     const indexed = new Set(keys.map(toEntryName));
@@ -145,6 +159,27 @@ export class AccessKeyStore {
     if (!isUseDue(lastUsedMs, nowMs) || this.#unrecordedUses.has(id)) return;
     this.#unrecordedUses.set(id, nowMs);
     if (this.#unrecordedUses.size === 1) void this.#writeUses();
+  }
+
+  /** A new user may have created a key with the same ID since the orphan was read. */
+  async #deleteOrphan({ id, userId }: StoredKey): Promise<void> {
+    for (;;) {
+      const document = await this.#deps.documents.read(KEY_PREFIX + id);
+      if (document === null || parseKey(document).userId !== userId) return;
+      if (await this.deleteIfUnchanged(document, 'orphaned')) return;
+    }
+  }
+
+  /** @param revokesSecret - Keeps the next revision of the declaration from bringing the key back. */
+  async #delete(key: StoredKey, condition: DocumentCondition, revokesSecret: boolean): Promise<boolean> {
+    const { documents } = this.#deps;
+    if (revokesSecret && key.declared !== undefined)
+      await documents.write(toSecretRevocation(key.declared.secretMac), {}, { kind: 'absent' }, { freesSpace: true });
+    await documents.write(toKeyRevocation(key.id), {}, { kind: 'absent' }, { freesSpace: true });
+    const isDeleted = await documents.remove(KEY_PREFIX + key.id, condition);
+    this.#cache.invalidate(KEY_PREFIX + key.id);
+    if (isDeleted) await documents.remove(toEntryName(key), { kind: 'none' });
+    return isDeleted;
   }
 
   async #writeUses(): Promise<void> {

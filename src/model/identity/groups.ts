@@ -2,7 +2,7 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-cache.ts';
-import type { DocumentPage, Documents, NamePage } from '../documents/documents.ts';
+import type { DocumentCondition, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
 import { GROUP_PREFIX, toGroupRevocation } from '../documents/reserved-names.ts';
 import {
   changeNames,
@@ -122,12 +122,20 @@ export class Groups {
    * @throws DhtError DHT_ERR_CONFLICT if the group has members, because its Deny statements would stop applying.
    */
   async delete(name: string, { dryRun = false } = {}): Promise<void> {
-    rejectIfInUse(`The group ${name} still has members`, await this.listMembers(name));
-    if (dryRun || (await this.read(name)) === null) return;
+    await (dryRun ? this.#rejectIfInUse(name) : this.deleteIf(name, { kind: 'none' }));
+  }
+
+  /** Like `delete`, but returns false if the condition fails. */
+  async deleteIf(name: string, condition: DocumentCondition): Promise<boolean> {
+    await this.#rejectIfInUse(name);
+    if ((await this.read(name)) === null) return condition.kind !== 'version';
     // An import must not bring the group back, because it gives federated users permissions by its name alone.
     await this.#deps.documents.write(toGroupRevocation(name), {}, { kind: 'absent' }, { freesSpace: true });
-    await this.#records.remove(name);
-    this.#cache.invalidate(GROUP_PREFIX + name);
+    return await this.#records.remove(name, condition).finally(() => this.#cache.invalidate(GROUP_PREFIX + name));
+  }
+
+  async #rejectIfInUse(name: string): Promise<void> {
+    rejectIfInUse(`The group ${name} still has members`, await this.listMembers(name));
   }
 
   /** @throws DhtError DHT_ERR_NOT_FOUND unless every group exists. */

@@ -18,12 +18,19 @@ import {
 } from '../access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-cache.ts';
-import type { Document, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
+import {
+  ifUnchanged,
+  type Document,
+  type DocumentCondition,
+  type DocumentPage,
+  type Documents,
+  type NamePage,
+} from '../documents/documents.ts';
 import { toKeyRevocation, toUserRevocation, USER_ID_PREFIX, USER_PREFIX } from '../documents/reserved-names.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { AccessKeyStore, type KeyAttributes, type StoredKey } from './access-key-store.ts';
+import { AccessKeyStore, type KeyAttributes, type KeyDeletionReason, type StoredKey } from './access-key-store.ts';
 import { changePolicies, Groups } from './groups.ts';
 import { pickAttributes, validateAttributes, type KeyAttributeChange } from './key-attributes.ts';
 import type { Keyring, StoredSecret } from './keyring.ts';
@@ -290,21 +297,27 @@ export class Identities {
   async deleteUser(name: string): Promise<void> {
     if (!USER_NAME.test(name)) return;
     if (name === ROOT) throw rootKeyDeletionError();
-    const deleted = await this.readUser(name);
+    await this.#deleteUser(name, await this.readUser(name), { kind: 'none' });
+  }
+
+  /** Like `deleteUser`, but returns false if the user has changed since it was read. */
+  deleteUserIfUnchanged(document: Document): Promise<boolean> {
+    const user = parseUserRecord(document);
+    return this.#deleteUser(user.name, user, ifUnchanged(document));
+  }
+
+  async #deleteUser(name: string, deleted: UserRecord | null, condition: DocumentCondition): Promise<boolean> {
+    const { documents } = this.#deps;
     if (deleted !== null)
-      await this.#deps.documents.write(
-        toUserRevocation(deleted.id ?? name),
-        {},
-        { kind: 'absent' },
-        { freesSpace: true },
-      );
+      await documents.write(toUserRevocation(getUserId(deleted)), {}, { kind: 'absent' }, { freesSpace: true });
     // Delete the user before the keys, because that invalidates all of the user's keys at once.
-    await this.#deps.documents.remove(USER_PREFIX + name, { kind: 'none' });
+    if (!(await documents.remove(USER_PREFIX + name, condition))) return false;
     this.#users.invalidate(USER_PREFIX + name);
     await this.#keys.deleteByUser(name, async () => {
       const user = await this.readUser(name);
       return user && getUserId(user);
     });
+    return true;
   }
 
   /** Lists the keys of all users in ID order. */
@@ -421,6 +434,11 @@ export class Identities {
     const isRoot = key === null ? id === this.#deps.rootKey()?.id : key.user === ROOT;
     if (isRoot && (await this.findKey(id)) !== null) throw rootKeyDeletionError();
     await this.#keys.delete(id);
+  }
+
+  /** Returns false if the key has changed since it was read. */
+  deleteKeyIfUnchanged(document: Document, reason: KeyDeletionReason): Promise<boolean> {
+    return this.#keys.deleteIfUnchanged(document, reason);
   }
 
   async exportKeys(): Promise<PortableKey[]> {

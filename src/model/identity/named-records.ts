@@ -1,6 +1,6 @@
 /** Stores the records of one kind, identity policies or groups, by name. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { Document, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
+import type { Document, DocumentCondition, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
 
 /** Excludes "," and "/", which separate names in lists and paths. */
 export const RECORD_NAME = /^[A-Za-z0-9][\w+=.@:-]{0,127}$/;
@@ -64,8 +64,9 @@ export class NamedRecords<T extends NamedRecord> {
     return (await this.#documents.update(this.#kind.prefix + name, apply)) as T | null;
   }
 
-  async remove(name: string): Promise<void> {
-    if (RECORD_NAME.test(name)) await this.#documents.remove(this.#kind.prefix + name, { kind: 'none' });
+  /** Returns false if the condition fails. */
+  async remove(name: string, condition: DocumentCondition): Promise<boolean> {
+    return !RECORD_NAME.test(name) || (await this.#documents.remove(this.#kind.prefix + name, condition));
   }
 
   async #insert(record: T): Promise<T | null> {

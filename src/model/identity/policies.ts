@@ -5,7 +5,7 @@ import { DENY_EVERYTHING, parseIdentityPolicy, parseStoredIdentityPolicy } from 
 import type { Policy } from '../access/policy-parser.ts';
 import type { Role } from '../access/principal.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-cache.ts';
-import type { Document, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
+import type { Document, DocumentCondition, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
 import { POLICY_PREFIX } from '../documents/reserved-names.ts';
 import { NamedRecords, rejectIfInUse, type NamedRecord, type SaveMode } from './named-records.ts';
 
@@ -94,11 +94,18 @@ export class Policies {
    * @throws DhtError DHT_ERR_CONFLICT if the policy is attached, because its Deny statements would stop applying.
    */
   async delete(name: string, { dryRun = false } = {}): Promise<void> {
+    await (dryRun ? this.#checkDeletable(name) : this.deleteIf(name, { kind: 'none' }));
+  }
+
+  /** Like `delete`, but returns false if the condition fails. */
+  async deleteIf(name: string, condition: DocumentCondition): Promise<boolean> {
+    await this.#checkDeletable(name);
+    return await this.#records.remove(name, condition).finally(() => this.#cache.invalidate(POLICY_PREFIX + name));
+  }
+
+  async #checkDeletable(name: string): Promise<void> {
     rejectBuiltIn(name);
     rejectIfInUse(`The policy ${name} is still attached to`, await this.#deps.listHolders(name));
-    if (dryRun) return;
-    await this.#records.remove(name);
-    this.#cache.invalidate(POLICY_PREFIX + name);
   }
 
   /** @throws DhtError DHT_ERR_NOT_FOUND unless every policy exists. */

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { Registers } from '../../../../src/common/domain/register-update.ts';
 import { parseDeclaration } from '../../../../src/model/declaration/declaration-format.ts';
 import { readRevision } from '../../../../src/model/declaration/revision-record.ts';
-import { USER_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
+import { REVOKED_PREFIX, USER_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 import { allow, DeclarationNode, declareUser, type Files } from '../../../support/declaration-node.ts';
@@ -97,6 +97,33 @@ describe('revisions', () => {
     expect(await readStored()).toMatchObject({ webIdentities: [] });
   });
 
+  test('a deletion leaves the same records as one through the API, and takes effect at once', async () => {
+    const listRecords = async (remove: () => Promise<unknown>): Promise<string[]> => {
+      reset();
+      await node.reconcile({ ...FULL, revision: 1 });
+      const { identities } = node.deps;
+      await identities.createKey('anna', { credential: { id: 'extra', secret: 'from-the-api' }, expiresMs: null });
+      const readCached = async () => [
+        await identities.findKey('anna-key'),
+        await identities.findUser('anna'),
+        (await identities.resolveGroups(['team'])).policy,
+      ];
+      await readCached();
+      await remove();
+      expect(await readCached()).toEqual([null, null, []]);
+      // Only a deletion through the API revokes a declared secret.
+      const names = registers.listLiveKeys().filter((name) => !name.startsWith(`${REVOKED_PREFIX}secret/`));
+      return names.map((name) => name.replace(/[\da-f]{64}/, 'ID')).sort();
+    };
+    const expected = await listRecords(async () => {
+      await node.deps.identities.deleteUser('anna');
+      await node.deps.identities.groups.delete('team');
+      await node.deps.identities.policies.delete('custom');
+    });
+    expect(expected).toContain(`${REVOKED_PREFIX}group/team`);
+    expect(await listRecords(() => node.reconcile({ ...MINIMAL, revision: 2 }))).toEqual(expected);
+  });
+
   test('a dry run lists the changes and writes nothing', async () => {
     const plan = async ({ secrets: _secrets, ...declaration }: Files): Promise<string[]> => {
       const before = new Map(registers.entries);
@@ -179,6 +206,15 @@ describe('ownership', () => {
   });
 });
 
+test.each(['the API', 'the declaration'])('a dry run reports what a user of %s still needs', async (source) => {
+  await node.reconcile({ ...FULL, revision: 1 });
+  const bert = { name: 'bert', groups: ['team'], policies: ['custom'] };
+  if (source === 'the API') await node.deps.identities.saveUser({ ...bert, ...NO_PERMISSIONS }, 'create');
+  const declaration = { ...MINIMAL, revision: 2, users: source === 'the API' ? [] : [bert] };
+  const { entries } = await node.reconciler.plan(parseDeclaration(JSON.stringify(declaration)));
+  expect(entries.filter(({ action }) => action === 'conflict').map(({ name }) => name)).toEqual(['team', 'custom']);
+});
+
 describe('secrets', () => {
   test('a changed file rotates the key, and a lagging or restarted node does not undo that', async () => {
     const lagging = startNode();
@@ -190,6 +226,21 @@ describe('secrets', () => {
     expect(await lagging.reconcile(withSecret(1, 'third-secret'))).toMatchObject({ state: 'applied' });
     await startNode().reconcile(withSecret(2, 'fourth-secret'));
     expect(await readSecret()).toBe('fourth-secret');
+  });
+
+  test('a paused deletion of a user spares a key that has been declared again', async () => {
+    await node.reconcile({ ...FULL, revision: 1 });
+    const connection = registers.connect();
+    let isPaused = false;
+    const update: Registers['update'] = async (request) => {
+      if (!isPaused && request.name.startsWith(`${REVOKED_PREFIX}secret/`)) {
+        isPaused = true;
+        await node.reconcile(withSecret(2, 'second-secret'));
+      }
+      return await connection.update(request);
+    };
+    await startNode({ ...connection, update }).deps.identities.deleteUser('anna');
+    expect(await readSecret()).toBe('second-secret');
   });
 
   test.each([{}, { 'anna-key': '' }])('keeps the stored secret if the file has %j', async (secrets) => {
