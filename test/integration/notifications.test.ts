@@ -222,6 +222,15 @@ describe('delivery', () => {
     expect(await deliver()).toEqual(['/a s3:ObjectCreated:Put files/a']);
   });
 
+  test('gives up on a receiver that keeps sending informational responses', async () => {
+    await putRules(toRule('A', [CREATED]));
+    await gateway.send('PUT', '/files/a');
+    receiver.getStatus = () => 102;
+    expect(await (await callApi('POST', '/v1/webhooks/A/test', {})).text()).toContain('informational responses');
+    receiver.getStatus = () => 200;
+    expect(await deliver()).toEqual(['/a s3:ObjectCreated:Put files/a']);
+  });
+
   test('keeps the events of a webhook that is missing', async () => {
     await putRules(toRule('A', [CREATED]));
     await gateway.send('PUT', '/files/a');

@@ -24,13 +24,14 @@ export interface EventEnvelope {
 
 export class WebhookReceiver {
   readonly requests: { path: string; authorization: string | undefined; body: EventEnvelope }[] = [];
-  /** Null closes the connection without a response. */
+  /** Null closes the connection without a response. 102 is repeated, and has no final response. */
   getStatus: (path: string) => number | null = () => 200;
   readonly #server: Server = createServer((req, res) => {
     const { url: path = '', headers } = req;
     const respond = (body: unknown): void => {
       const status = this.getStatus(path);
       if (status === null) return void res.destroy();
+      if (status === 102) return void res.socket?.write('HTTP/1.1 102 Processing\r\n\r\n'.repeat(10));
       if (status < 300) this.requests.push({ path, authorization: headers.authorization, body: body as EventEnvelope });
       res.writeHead(status, { location: '/elsewhere' }).end();
     };

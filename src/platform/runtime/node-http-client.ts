@@ -16,6 +16,8 @@ export interface NodeHttpClientOptions {
   readonly connect?: buildConnector.BuildOptions;
 }
 
+const MAX_INFORMATIONAL_RESPONSES = 2;
+
 /** HttpClient on undici's dispatcher API. Unlike `fetch`, that API does not normalize dot segments in paths. */
 export class NodeHttpClient implements HttpClient {
   readonly #options: NodeHttpClientOptions;
@@ -75,9 +77,10 @@ export class NodeHttpClient implements HttpClient {
     };
     const agent = await (this.#agent ??= this.#createAgent());
     const timeouts = { headersTimeout: idleTimeoutMs, bodyTimeout: idleTimeoutMs };
+    const options = { ...timeouts, onInfo: createInformationalLimit() };
     // undici accepts async iterables as bodies, although its types omit them.
     const response = await agent
-      .request({ origin, path: path || '/', method, headers, body: body as Readable | null, ...timeouts })
+      .request({ origin, path: path || '/', method, headers, body: body as Readable | null, ...options })
       .catch(rethrow);
     const chunks: AsyncIterator<Buffer, undefined> = response.body[Symbol.asyncIterator]();
     // Errors surface in `next`. Without a listener, an error on an unread body would crash the process.
@@ -127,6 +130,14 @@ export class NodeHttpClient implements HttpClient {
     // In TLS 1.3 a server rejects a missing client certificate after the handshake, but before it reads the request.
     return !this.#connectErrors.has(error) && !/^UND_ERR_INVALID_ARG$|^ERR_SSL_.*CERTIFICATE/.test(error.code ?? '');
   }
+}
+
+/** Each 1xx response restarts undici's header timeout, so a server could otherwise keep a request open forever. */
+function createInformationalLimit(): () => void {
+  let count = 0;
+  return () => {
+    if (++count > MAX_INFORMATIONAL_RESPONSES) throw new Error('too many informational responses');
+  };
 }
 
 function describeError(error: Error): string {
