@@ -9,7 +9,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['an unversioned delete is rejected', 'run(guard, true)', 'run(guard, false)'],
       ['a delete marker is accepted', 'run(guard, false)', 'run(guard, true)'],
       ['a version delete is rejected', 'freesSpace: true', 'freesSpace: false'],
-      ['revoking access to an object is rejected', '{ plan, event, freesSpace }', '{ plan, event }'],
+      ['revoking access to an object is rejected', '{ plan, event, freesSpace,', '{ plan, event,'],
     ],
   ),
   ...createMutants(
@@ -23,7 +23,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['every commit is accepted', 'body: body ?? null, freesSpace,', 'body: body ?? null, freesSpace: true,'],
       ['the row writes of a delete are rejected', 'request.name, request.freesSpace', 'request.name'],
       ['a purge is rejected', 'freesSpace: true,', 'freesSpace: false,'],
-      ['an outbox backlog blocks deletes', '&& !freesSpace', ''],
+      ['an outbox backlog blocks deletes', '(!freesSpace ||', '(true ||'],
     ],
   ),
   ...createMutants(

@@ -3,6 +3,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/notifications.test.ts'];
 const SIMULATION = ['test/simulation/must-fail/notification-rules.test.ts'];
+const OUTBOX = ['test/unit/model/jobs/outbox.test.ts'];
 const DIRECTORY = 'src/model/notifications';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -28,6 +29,12 @@ export const MUTANTS: readonly Mutant[] = [
     ['an SSE-C ETag is sent', "content.encryption?.kind === 'sse-c' ? '' : content.etag", 'content.etag'],
     ['SSE-C metadata is sent', "|| added.content.encryption?.kind === 'sse-c'", ''],
   ]),
+  ...createMutants('src/model/transaction/transaction.ts', OUTBOX, [
+    ['tagging grows the backlog without bound', '|| obeysBacklogLimit', ''],
+  ]),
+  ...createMutants('src/model/jobs/work-sweeper.ts', OUTBOX, [
+    ['a slow webhook takes the slots of the others', 'key = `${job}/${subscription}`', 'key = job'],
+  ]),
   ...createMutants(`${DIRECTORY}/webhook-consumer.ts`, TESTS, [
     ['a missing webhook loses events', "throw new WebhookError('the webhook is not registered')", 'return'],
     ['a failed batch starts over', 'if (accepted.size > 0)', 'if (false)'],
@@ -37,6 +44,12 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(`${DIRECTORY}/notifications.ts`, SIMULATION, [
     ['rules are acknowledged before every node has them', 'buckets.updateOnAllNodes(', 'buckets.update('],
+  ]),
+  ...createMutants(`${DIRECTORY}/webhook-consumer.ts`, SIMULATION, [
+    ['the events of a key are sent in reverse', 'of events.filter(', 'of events.toReversed().filter('],
+  ]),
+  ...createMutants(`${DIRECTORY}/event-record.ts`, SIMULATION, [
+    ['the sequencer does not increase', 'seq.toUpperCase()', "'0'"],
   ]),
   ...createMutants(`${DIRECTORY}/webhook-client.ts`, SIMULATION, [
     ['an error status counts as a delivery', 'response.status > 299', 'false'],

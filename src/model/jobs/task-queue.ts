@@ -1,6 +1,6 @@
 /**
  * Runs the tasks of one job with bounded concurrency. Tasks are grouped in lanes, which take turns and back off
- * separately, so that a bucket or consumer that fails does not delay the others.
+ * separately, so that a bucket that fails does not delay the others.
  *
  * The queue may refuse or drop any task, because every sweep of the work index offers all due tasks again, in name
  * order. A lane that had to refuse tasks resumes where it stopped, so those with later names do not starve.
@@ -59,6 +59,11 @@ export class TaskQueue {
   constructor(clock: Clock, concurrency: number) {
     this.#clock = clock;
     this.#concurrency = concurrency;
+  }
+
+  /** Whether the queue has no tasks, and no lane is backing off. */
+  get isIdle(): boolean {
+    return this.#lanes.size === 0;
   }
 
   offer(task: QueuedTask): void {

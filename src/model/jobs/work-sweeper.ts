@@ -37,7 +37,7 @@ export interface Work {
 }
 
 export interface WorkSource {
-  /** The maximum number of concurrent tasks of each job. */
+  /** The maximum number of concurrent tasks of each job and subscription. */
   readonly concurrency: Partial<Record<WorkJob, number>>;
   /** Ascending ranges of register names. Both bounds are exclusive. */
   readonly ranges: readonly (readonly [after: string, before: string | null])[];
@@ -85,7 +85,8 @@ export class WorkSweeper {
   readonly #deps: WorkSweeperDeps;
   readonly #source: WorkSource;
   readonly #options: JobsOptions;
-  readonly #queues = new Map<WorkJob, TaskQueue>();
+  /** By job and subscription, so that a slow consumer cannot use up the slots of the others. */
+  readonly #queues = new Map<string, TaskQueue>();
   readonly #items = new Map<string, Item>();
   readonly #throttle: Throttle;
   #sweepCount = 0;
@@ -100,8 +101,6 @@ export class WorkSweeper {
     this.#source = source;
     this.#options = options;
     this.#throttle = createThrottle(deps.sleeper, PAGE_SIZE, THROTTLE_PAUSE_MS);
-    for (const [job, concurrency] of Object.entries(source.concurrency))
-      this.#queues.set(job as WorkJob, new TaskQueue(deps.clock, concurrency));
   }
 
   /** Returns the undelivered changes in this node's own ranges by subscription and bucket, as of the last sweep. */
@@ -150,10 +149,12 @@ export class WorkSweeper {
     this.#events = new Map();
     for await (const [entry, rank] of this.#listEntries(this.#throttle)) await this.#visit(entry, rank);
     for (const [name, { lastSweep }] of this.#items) if (lastSweep !== sweep) this.#items.delete(name);
-    for (const [job, queue] of this.#queues) {
+    for (const [key, queue] of this.#queues) {
       queue.endSweep();
-      this.#deps.metrics.setBacklog(job, this.#backlogs.get(job) ?? { items: 0, ageMs: 0 });
+      if (queue.isIdle) this.#queues.delete(key);
     }
+    for (const job of Object.keys(this.#source.concurrency) as WorkJob[])
+      this.#deps.metrics.setBacklog(job, this.#backlogs.get(job) ?? { items: 0, ageMs: 0 });
     this.#sweptDeliveries = this.#deliveries;
     void this.#source.onEvents?.(this.#events);
   }
@@ -190,10 +191,17 @@ export class WorkSweeper {
       if (clock.monotonicNow() < schedule.notBefore + takeoverDelayMs) continue;
       // One offer per delay, even if it is refused. Otherwise all replicas would work through the same backlog.
       if (rank > 0) schedule.notBefore = clock.monotonicNow();
-      const { job, bucket, subscription = '', id } = schedule.task;
+      const { bucket, id } = schedule.task;
       const run = (): Promise<boolean> => this.#runTask(schedule, rank > 0);
-      this.#queues.get(job)?.offer({ lane: `${bucket}/${subscription}`, id, name: entry.name, run });
+      this.#getQueue(schedule.task).offer({ lane: bucket, id, name: entry.name, run });
     }
+  }
+
+  #getQueue({ job, subscription = '' }: Task): TaskQueue {
+    const key = `${job}/${subscription}`;
+    const queue = this.#queues.get(key) ?? new TaskQueue(this.#deps.clock, this.#source.concurrency[job] ?? 1);
+    this.#queues.set(key, queue);
+    return queue;
   }
 
   /** Returns the state of a work item, or null if this sweep skips it. */

@@ -9,6 +9,7 @@ import type { Authorization } from '../access/decision.ts';
 import { getCanonicalId } from '../access/principal.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
+import { matchesFilter } from '../buckets/notification-rules.ts';
 import type { Quotas } from '../buckets/quotas.ts';
 import { NO_STORAGE } from '../buckets/usage.ts';
 import type { Ciphers, EncryptionRequest, ObjectCipher } from '../encryption/object-cipher.ts';
@@ -225,6 +226,7 @@ export class Objects {
     const guard = createGuard(authz, null, 'version');
     const { buckets, quotas } = this.#deps;
     const bucket = await findAuthorizedBucket(buckets, authz);
+    const obeysBacklogLimit = (bucket?.notifications ?? []).some((rule) => matchesFilter(rule, authz.key ?? '', event));
     // The plan can run several times, and only its last run commits.
     const growth = { latest: 0, reserved: 0 };
     const commit = await withReservation(quotas, bucket, { amount: NO_STORAGE }, (reservation) => {
@@ -236,7 +238,7 @@ export class Objects {
         return set;
       };
       const plan: TransactionRequest['plan'] = (context) => planProtect(context, versionId, guard, changeWithinQuota);
-      return this.#run(authz, bucket, { plan, event, freesSpace });
+      return this.#run(authz, bucket, { plan, event, freesSpace, obeysBacklogLimit });
     });
     if (commit !== null && bucket !== null)
       quotas.release(bucket, { ...NO_STORAGE, metadataBytes: growth.reserved - growth.latest });

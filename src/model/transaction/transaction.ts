@@ -70,6 +70,8 @@ export interface TransactionRequest {
   readonly identity?: WriteIdentity | null;
   /** The change frees space or revokes access, so neither a full disk nor an outbox backlog blocks it. */
   readonly freesSpace?: boolean;
+  /** Applies the backlog limit despite `freesSpace`, to a change that can queue events over and over. */
+  readonly obeysBacklogLimit?: boolean;
   readonly isClientWaiting?: IsClientWaiting | undefined;
 }
 
@@ -160,9 +162,10 @@ class Transaction {
   }
 
   async run(): Promise<Commit | null> {
-    const { name, bucket, body = null, freesSpace = false } = this.#request;
+    const { name, bucket, body = null, freesSpace = false, obeysBacklogLimit = false } = this.#request;
     try {
-      if (bucket !== null && bucket.subscriptions.length > 0 && !freesSpace) await this.#deps.checkBacklog(bucket);
+      if (bucket !== null && bucket.subscriptions.length > 0 && (!freesSpace || obeysBacklogLimit))
+        await this.#deps.checkBacklog(bucket);
       const commit = await this.#deps.registers.serialize(name, (onConflict) => this.#commit(onConflict));
       if (commit !== null) await this.#confirmBucket(commit);
       if (commit !== null) this.#notifyListeners(commit);

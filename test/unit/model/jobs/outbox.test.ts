@@ -1,5 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
-import type { BucketSettings, Subscription } from '../../../../src/model/buckets/bucket.ts';
+import {
+  toNotificationSettings,
+  type BucketSettings,
+  type Subscription,
+} from '../../../../src/model/buckets/bucket.ts';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import type { Delivery } from '../../../../src/model/jobs/outbox.ts';
@@ -170,6 +174,21 @@ describe('a consumer that is down', () => {
     expect([down.sizes.filter(Boolean), down.sizes.length, listWork(fixture)]).toEqual([range(201).slice(1), 300, []]);
   });
 
+  test('does not delay another one, however many buckets it has', async () => {
+    const fixture = await setUp([SECOND]);
+    const node = new JobNode(fixture).start();
+    const healthy = new Consumer(SECOND, node);
+    new Consumer(FIRST, node).behave = hang;
+    for (const bucket of range(8).map((i) => `down-${i}`)) {
+      await fixture.node.buckets.create(bucket, { owner: 'owner', subscriptions: [FIRST] }, true);
+      for (const key of range(8)) await fixture.node.objects.put(authorizeOwner(bucket, String(key)), buildPut(''));
+    }
+    await fixture.advance(1_500);
+    await write(fixture, 0, 1);
+    await fixture.advance(1_500);
+    expect(healthy.sizes).toEqual([0]);
+  });
+
   test('does not make another one read its segments again', async () => {
     const fixture = await setUp([FIRST, SECOND]);
     const node = new JobNode(fixture).start();
@@ -216,6 +235,24 @@ describe('a consumer that is down', () => {
     consumer.behave = succeed;
     await fixture.advance(MINUTE_MS);
     await put();
+  });
+
+  test('slows down the changes of metadata that would add to a full backlog', async () => {
+    const rule = { id: '', webhook: 'A', arn: '', events: ['s3:ObjectTagging:*'], prefix: '', suffix: '' };
+    const fixture = await StoreFixture.create(toNotificationSettings({ subscriptions: [] }, [rule]));
+    const { jobs, model } = new JobNode(fixture, { maxBacklogEvents: 1 });
+    const update = (event: 'ObjectTagging:Put' | 'ObjectAcl:Put'): Promise<unknown> =>
+      model.objects.updateProtection(authorizeOwner(BUCKET, 'a'), null, {
+        event,
+        freesSpace: true,
+        change: () => ({}),
+      });
+    await write(fixture, 0, 1);
+    await update('ObjectTagging:Put');
+    await update('ObjectTagging:Put');
+    await jobs.runDueWork();
+    await expect(update('ObjectTagging:Put')).rejects.toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
+    await update('ObjectAcl:Put');
   });
 
   test('stops slowing down writes once the node that reported its backlog is gone', async () => {
