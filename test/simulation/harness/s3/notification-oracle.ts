@@ -36,6 +36,18 @@ export function checkEvents({ acknowledged, versions, received, isSelected }: Ev
   ];
 }
 
+/** Ties the sequencers to the order of the changes. `versions` must list each key's versions newest first. */
+export function checkVersionOrder({ versions, received }: EventHistory): string[] {
+  const sequencers = new Map(received.map((event) => [describe(event), event.sequencer]));
+  const sent = versions.filter((version) => sequencers.has(describe(version)));
+  const getSequencer = (version: ObservedChange): string => sequencers.get(describe(version)) ?? '';
+  return sent.flatMap((version, i) => {
+    const newer = sent[i - 1];
+    const isInOrder = newer?.key !== version.key || getSequencer(version) < getSequencer(newer);
+    return isInOrder ? [] : [`${describe(version)} has no lower sequencer than the next version`];
+  });
+}
+
 function checkSequencers(received: readonly ReceivedEvent[]): string[] {
   const problems: string[] = [];
   const [byEvent, lastByKey] = [new Map<string, string>(), new Map<string, string>()];

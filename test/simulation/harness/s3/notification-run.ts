@@ -13,7 +13,7 @@ import { Notifications } from '../../../../src/model/notifications/notifications
 import { ObjectModel } from '../../../../src/model/object-model.ts';
 import type { OutboxEvent } from '../../../../src/model/records/records.ts';
 import { MemoryReplica } from '../../../support/memory-replica.ts';
-import { checkEvents, type ObservedChange, type ReceivedEvent } from './notification-oracle.ts';
+import { checkEvents, checkVersionOrder, type ObservedChange, type ReceivedEvent } from './notification-oracle.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
 import type { SeedReport } from '../memory/register-run.ts';
 import { ProcessClock } from '../process-clock.ts';
@@ -244,7 +244,8 @@ class NotificationRun {
     const isJpgUpload = ({ key, eventName }: ObservedChange): boolean => key === KEYS[0] && eventName.endsWith('Put');
     for (const [webhook, received] of this.#received) {
       const isSelected = webhook === 'jpg' ? isJpgUpload : () => true;
-      const [problem] = checkEvents({ acknowledged: this.#acknowledged, versions, received, isSelected });
+      const history = { acknowledged: this.#acknowledged, versions, received, isSelected };
+      const [problem] = [...checkEvents(history), ...checkVersionOrder(history)];
       if (problem !== undefined) this.#sim.fail(`I32: webhook ${webhook}: ${problem}`);
     }
   }
