@@ -147,7 +147,8 @@ async function fillBacklog(): Promise<void> {
     const keys = Array.from({ length: KEY_COUNT }, (_, i) => `key-${i}`);
     const results = await Promise.allSettled(keys.map((key, i) => write(getClient(i), key)));
     await sleep(acknowledged.length - first > BACKLOG_LIMIT ? 500 : 0);
-    return results.every((result) => result.status === 'rejected' && (result.reason as Error).name === 'SlowDown');
+    const isBacklogError = (error: unknown): boolean => /^SlowDown: .*undelivered events/.test(String(error));
+    return results.every((result) => result.status === 'rejected' && isBacklogError(result.reason));
   };
   await waitUntil(isRejected, TIMEOUT_MS, 'writes fail with SlowDown');
   console.log(`writes failed with SlowDown at a backlog of ${acknowledged.length - first} (limit ${BACKLOG_LIMIT})`);
