@@ -23,7 +23,7 @@ const IMPORTED = { ...PLAIN_OBJECT, protection: { ...PLAIN_OBJECT.protection, or
 const HISTORY = [
   { kind: 'put', versionId: 'null', modifiedMs: 1_000, previousId: null },
   { kind: 'put', versionId: 'null', modifiedMs: 5_000, previousId: null },
-  { kind: 'multipart', versionId: 'v1', modifiedMs: 2_000, previousId: 'null' },
+  { kind: 'multipart', versionId: 'v1', modifiedMs: 3_000, previousId: 'null' },
   { kind: 'marker', versionId: 'v2', modifiedMs: 2_000, previousId: 'v1' },
   { kind: 'put', versionId: 'v3', modifiedMs: 6_000, previousId: 'v2' },
 ] as const;
