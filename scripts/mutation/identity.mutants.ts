@@ -85,7 +85,12 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/model/documents/document-cache.ts',
     ['test/unit/model/identity/identities.test.ts'],
-    [['a read from before a change is cached', 'if (this.#pendingReads.get(name) !== read) return value;', '']],
+    [['a read from before a change is cached', 'if (this.#pendingReads.get(name)?.result !== read) return value;', '']],
+  ),
+  ...createMutants(
+    'src/model/documents/document-cache.ts',
+    ['test/unit/model/documents/document-cache.test.ts'],
+    [['callers share a read of any age', '&& elapsedMs(pending.readAt, readAt) < this.#options.maxAgeMs', '']],
   ),
   ...createMutants(
     'src/model/documents/documents.ts',

@@ -41,6 +41,11 @@ interface Entry<T> {
   readonly readAt: MonotonicMs;
 }
 
+interface PendingRead<T> {
+  readonly result: Promise<T | null>;
+  readonly readAt: MonotonicMs;
+}
+
 export class DocumentCache<T> {
   readonly #documents: Documents;
   readonly #clock: Clock;
@@ -48,7 +53,7 @@ export class DocumentCache<T> {
   readonly #options: DocumentCacheOptions & { readonly absentValue?: T };
   /** Entry ages use the injected clock, because the library's TTL option would start a real timer. */
   readonly #entries: LRUCache<string, Entry<T>>;
-  readonly #pendingReads = new Map<string, Promise<T | null>>();
+  readonly #pendingReads = new Map<string, PendingRead<T>>();
   /** The result shared by all callers that arrived while a read was in flight. */
   readonly #sharedReads = new Map<string, Promise<T | null>>();
   readonly #queue: (() => void)[] = [];
@@ -89,25 +94,28 @@ export class DocumentCache<T> {
 
   #read(name: string): Promise<T | null> {
     const pending = this.#pendingReads.get(name);
-    if (pending !== undefined) return this.#awaitPendingRead(name, pending);
     const readAt = this.#clock.monotonicNow();
+    // The result of a read is as old as its start, however late it arrives, for example after a process pause.
+    if (pending !== undefined && elapsedMs(pending.readAt, readAt) < this.#options.maxAgeMs)
+      return this.#awaitPendingRead(name, pending.result);
+    this.#sharedReads.delete(name);
     const isThrottled = this.#options.maxConcurrentMisses !== undefined && !this.#entries.has(name);
     const read = (isThrottled ? this.#readThrottled(name) : this.#documents.read(name)).then(
       (document) => {
         const value = document === null ? (this.#options.absentValue ?? null) : this.#parse(document);
-        // Invalidated during the read, so the result may predate the change.
-        if (this.#pendingReads.get(name) !== read) return value;
+        // Invalidated or superseded during the read, so the result may predate the change.
+        if (this.#pendingReads.get(name)?.result !== read) return value;
         this.#pendingReads.delete(name);
         this.#entries.delete(name);
         if (value !== null) this.#entries.set(name, { value, readAt }, { size: document?.byteCount || 1 });
         return value;
       },
       (error: unknown) => {
-        if (this.#pendingReads.get(name) === read) this.#pendingReads.delete(name);
+        if (this.#pendingReads.get(name)?.result === read) this.#pendingReads.delete(name);
         throw error;
       },
     );
-    this.#pendingReads.set(name, read);
+    this.#pendingReads.set(name, { result: read, readAt });
     return read;
   }
 
