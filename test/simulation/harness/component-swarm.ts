@@ -13,9 +13,9 @@ import { runRestoreSimulation } from './s3/restore-run.ts';
 import { runS3Cluster } from './s3/s3-cluster-run.ts';
 import { runNotificationSimulation } from './s3/notification-run.ts';
 import { runS3Simulation } from './s3/s3-run.ts';
+import { runSessionSimulation } from './s3/session-run.ts';
 
-export type Component = 'registers' | 'layouts' | 'membership' | 's3' | 's3-ring' | 'restore' | 'notifications';
-export const COMPONENTS: readonly Component[] = [
+export const COMPONENTS = [
   'registers',
   'layouts',
   'membership',
@@ -23,7 +23,9 @@ export const COMPONENTS: readonly Component[] = [
   's3-ring',
   'restore',
   'notifications',
-];
+  'sessions',
+] as const;
+export type Component = (typeof COMPONENTS)[number];
 
 export interface ComponentRun {
   /** Null if the run passed. */
@@ -41,6 +43,8 @@ export async function runComponent(component: Component, seed: number): Promise<
       return runS3Simulation(seed);
     case 'notifications':
       return runNotificationSimulation(seed);
+    case 'sessions':
+      return runSessionSimulation(seed);
     case 's3-ring':
       return runS3Cluster(seed);
     case 'restore':
