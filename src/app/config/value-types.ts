@@ -125,7 +125,7 @@ export const SECRET: ValueType<string> = {
   allowedValues: `${MIN_CLUSTER_SECRET_BYTES} to ${MAX_SECRET_BYTES} bytes of text`,
 };
 
-export const ACCESS_KEY = matching('TEXT', /^[\w.-]{3,128}$/, '3 to 128 letters, digits, underscores, dots or hyphens');
+export const ACCESS_KEY = matching('TEXT', /^[\w.@-]{3,128}$/, '3 to 128 letters, digits and _ . @ -');
 
 export const SECRET_KEY = matching(
   'TEXT',

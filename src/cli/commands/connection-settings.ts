@@ -10,8 +10,9 @@ const DEFAULT_GATEWAY_URL = 'http://localhost:8080';
 const DEFAULT_ADMIN_URL = 'http://localhost:9464';
 /** Large enough for the gateway's token file, which lists all users. */
 const MAX_FILE_BYTES = 1024 * 1024;
-/** Matches TOKEN, ACCESS_KEY:SECRET_KEY, or the first NAME:TOKEN line of a token file. */
-const TOKEN_PATTERN = /^(?:([A-Za-z0-9._-]+):[ \t]*)?([\x21-\x39\x3b-\x7e]+)[ \t\r]*(\n|$)/;
+/** Matches TOKEN, ACCESS_KEY:SECRET_KEY, or the first NAME:TOKEN line of a token file. A secret may contain ":". */
+const TOKEN_PATTERN =
+  /^(?:([\x21-\x39\x3b-\x7e]+):[ \t]*)?((?<=[: \t])[\x21-\x7e]+|[\x21-\x39\x3b-\x7e]+)[ \t\r]*(\n|$)/;
 /** Matches ACCESS_KEY:SECRET_KEY:SESSION_TOKEN. */
 const SESSION_PATTERN = /^(ASIA\w{16}:[\w-]+):([\w-]+)$/;
 

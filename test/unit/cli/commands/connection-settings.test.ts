@@ -49,7 +49,15 @@ describe.each([['ls'], ['canary', '--clean', '--api=v1']])('token handling in dh
     },
   );
 
-  test.each([`${TOKEN}\n${TOKEN}`, `ci:${TOKEN}ä`, 'two words', 'naïve', 'a\0b'])(
+  test.each(['ann@example.org:secret-key', 'ann+root:secret-key', 'ann:a:secret:key'])(
+    'accepts the access key %j, as the server does',
+    async (key) => {
+      expect(await run(args, { DHT_TOKEN: key })).toBe(EXIT.OK);
+      expect(getLastAuthorization()).toBe(`Bearer ${key}`);
+    },
+  );
+
+  test.each([`${TOKEN}\n${TOKEN}`, 'no-secret:', ':no-id', `ci:${TOKEN}ä`, 'two words', 'naïve', 'a\0b'])(
     'rejects the invalid token %j without sending or printing it',
     async (text) => {
       adapters.inputFiles.set('t', Buffer.from(text));
