@@ -73,6 +73,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/model/sts/sessions.test.ts'],
     [['a Deny on STS is ignored', "deniesService(policies, 'sts')", 'false']],
   ),
+  ...createMutants('src/api/s3/operations/create-bucket.ts', API, [
+    ['CreateBucket sets tags without permission', "authorizeSettings(request, 's3:PutBucketTagging')", ''],
+  ]),
   ...createMutants('src/api/v1/policy-routes.ts', API, [
     ['a viewer may read policies', "requireRole('own', deps)", "requireRole('see', deps)"],
   ]),

@@ -286,6 +286,18 @@ test.each([
   ]);
 });
 
+test('a Deny of s3:PutBucketTagging applies to CreateBucket with tags', async () => {
+  const body =
+    '<CreateBucketConfiguration><Tags><Tag><Key>a</Key><Value>b</Value></Tag></Tags></CreateBucketConfiguration>';
+  const create = async (name: string): Promise<number> =>
+    (await gateway.send('PUT', `/${name}`, { credential: anna, body })).status;
+  await attach(
+    { Effect: 'Allow', Action: 's3:CreateBucket', Resource: '*' },
+    { Effect: 'Deny', Action: 's3:PutBucketTagging', Resource: arn('denied') },
+  );
+  expect([await create('denied'), await create('other'), await send('PUT', '/denied')]).toEqual([403, 200, 200]);
+});
+
 test('a condition on the ACL applies to CreateBucket', async () => {
   const statement = { Action: 's3:CreateBucket', Resource: '*' };
   const Condition = { StringLike: { 's3:x-amz-acl': 'public-*' } };
