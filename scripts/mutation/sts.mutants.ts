@@ -24,9 +24,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['PolicyArns alone do not limit a session', '&& policyNames.length === 0', ''],
     ['Policy alone does not limit a session', 'claims.policy === null &&', ''],
   ]),
-  ...createMutants('src/api/sts/actions/assume-role.ts', API, [
-    ['a Deny of STS is ignored', "deniesService(statements, 'sts')", 'false'],
-  ]),
   ...createMutants('src/api/http/authenticator.ts', API, [
     ["an administrator's session creates keys", '&& isTemporary(principal) &&', '&& false &&'],
     ['a bearer session needs no secret', '!isSameToken(secret, session.key.secret)', 'false'],

@@ -138,7 +138,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   restore: MODEL_WRITES,
   export: [...MODEL_WRITES, 'objects'],
   bucketReplication: [...MODEL_WRITES, 's3Client', 'identity', 'objects', 'jobs'],
-  notifications: [...MODEL_WRITES, 'identity', 'jobs'],
+  notifications: [...MODEL_WRITES, 's3Client', 'identity', 'jobs'],
   model: [...MODEL_WRITES, 'objects', 'jobs', 'fsck'],
   configBackup: [...MODEL_BASE, 'identity', 'buckets', 'bucketReplication', 'notifications'],
   declaration: [...MODEL_BASE, 'identity', 'buckets'],

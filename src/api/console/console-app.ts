@@ -34,7 +34,7 @@ import { buildPresignedQuery } from '../http/signature.ts';
 import { finishSsoBody, shareLinkBody, shareLinkExpiry, signInBody, startSsoBody } from '../request-schemas.ts';
 import { parseQueryText } from '../v1/objects/object-name.ts';
 import type { SignInLinks } from './sign-in-links.ts';
-import { Sessions } from './sessions.ts';
+import { ConsoleSessions } from './sessions.ts';
 import { hasSsoCookie, SingleSignOn, type FederatedCaller, type SingleSignOnServices } from './single-sign-on.ts';
 
 export interface ConsoleDeps {
@@ -75,7 +75,7 @@ const NOT_BUILT_PAGE = '<!doctype html><title>dht</title><p>The console is not b
 
 export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): RequestListener {
   const { access, requestIds, clock, random, documents, log } = deps;
-  const sessions = new Sessions({
+  const sessions = new ConsoleSessions({
     clock,
     random,
     documents,

@@ -18,7 +18,7 @@ import { isSameToken } from '../http/bearer-tokens.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 import { formatCookie, readCookie } from './cookies.ts';
 
-export interface SessionsDeps {
+export interface ConsoleSessionsDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly documents: Documents;
@@ -48,10 +48,10 @@ const SESSION_ID_BYTES = 16;
 const MAX_REVOKED_SESSIONS = 100;
 const COOKIE_VALUE = /^([\w-]{1,200})\.(\d{1,16})\.([\da-f]{32})\.([\w-]{43})$/;
 
-export class Sessions {
-  readonly #deps: SessionsDeps;
+export class ConsoleSessions {
+  readonly #deps: ConsoleSessionsDeps;
 
-  constructor(deps: SessionsDeps) {
+  constructor(deps: ConsoleSessionsDeps) {
     this.#deps = deps;
   }
 
@@ -71,7 +71,10 @@ export class Sessions {
     return this.#findSessionKey(req, this.#deps.findKey);
   }
 
-  async #findSessionKey(req: IncomingMessage, findKey: SessionsDeps['findKey']): Promise<ResolvedAccessKey | null> {
+  async #findSessionKey(
+    req: IncomingMessage,
+    findKey: ConsoleSessionsDeps['findKey'],
+  ): Promise<ResolvedAccessKey | null> {
     const cookie = await this.#verifyCookie(req, findKey);
     if (cookie === null) return null;
     const document = await this.#deps.documents.read(REVOKED_SESSIONS_PREFIX + cookie.key.id);
@@ -160,7 +163,7 @@ export class Sessions {
 
   async #verifyCookie(
     req: IncomingMessage,
-    findKey: SessionsDeps['findKey'],
+    findKey: ConsoleSessionsDeps['findKey'],
   ): Promise<{ key: ResolvedAccessKey; session: Session } | null> {
     const [, keyId = '', expires = '', id = '', signature = ''] = COOKIE_VALUE.exec(readCookie(req, 'session')) ?? [];
     const session = { id, expiresMs: Number(expires) };

@@ -1,4 +1,5 @@
 /** The JSON of an event, with MinIO's names. Source: [S3] "Event message structure". */
+import { encodeComponent } from '../../common/s3-client/signing.ts';
 import { HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import { isProtectedEtag, type Ciphers } from '../encryption/object-cipher.ts';
@@ -66,7 +67,8 @@ async function describeObject(
   const eTag = isProtectedEtag(stored) ? await ciphers.revealEtag(`${bucket.name}/${key}`, stored) : stored;
   const headers = metadata?.user.map(([name, value]) => [capitalize(`x-amz-meta-${name}`), value] as const) ?? [];
   return {
-    key: escapeKey(key),
+    // Query escaping, as in AWS's events.
+    key: encodeComponent(key).replaceAll('%20', '+'),
     ...(content !== null && { size: content.size }),
     ...(eTag !== '' && { eTag }),
     ...(metadata && {
@@ -76,13 +78,6 @@ async function describeObject(
     ...(versionId !== NULL_VERSION_ID && { versionId }),
     sequencer: seq.toUpperCase(),
   };
-}
-
-/** Query escaping: a space becomes "+", and only unreserved characters stay. */
-function escapeKey(key: string): string {
-  return encodeURIComponent(key)
-    .replace(/[!'()*]/g, (character) => `%${character.charCodeAt(0).toString(16).toUpperCase()}`)
-    .replaceAll('%20', '+');
 }
 
 function capitalize(header: string): string {

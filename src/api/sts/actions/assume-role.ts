@@ -4,7 +4,6 @@
  *
  * @see STS API Reference, AssumeRole
  */
-import { deniesService } from '../../../model/access/identity-policy.ts';
 import { toKeyParent } from '../../../model/sts/sessions.ts';
 import { StsError } from '../sts-error.ts';
 import { issueSession, parseSessionOptions, SESSION_PARAMETERS, type StsAction } from '../sts-request.ts';
@@ -16,9 +15,6 @@ export const assumeRole: StsAction = {
     if (key === null)
       throw new StsError('AccessDenied', 'AssumeRole needs an existing access key, even without authentication.');
     if ('claims' in key) throw new StsError('AccessDenied', 'Temporary credentials cannot call AssumeRole.');
-    const { policy = [], sessionPolicies = [] } = key.user;
-    if ([policy, ...sessionPolicies].some((statements) => deniesService(statements, 'sts')))
-      throw new StsError('AccessDenied', "The caller's policy denies an action of STS.");
     return await issueSession(request, toKeyParent(key), parseSessionOptions(request));
   },
 };

@@ -1,5 +1,6 @@
 /** Copies the settings of a bucket. A setting that dht already has is never replaced. */
 import { z } from 'zod';
+import { canonicalizePolicy } from '../../../common/domain/canonical-policy.ts';
 import { getChildText, parseXml, type XmlElement } from '../../../common/s3-client/xml-response.ts';
 import { ignoreStatus, ImportError, isResponse, type Endpoint } from './endpoint.ts';
 import { attempt, ensureKmsKey, retry, type ImportRun } from './run.ts';
@@ -147,7 +148,7 @@ function parseJson<T>(schema: z.ZodType<T>, body: Buffer): T | null {
 
 /** Returns a text that is equal for equivalent documents of different servers, and empty for an empty document. */
 function describe(name: string, document: Buffer): string {
-  if (name === 'policy') return describeJson(parseJson(z.unknown(), document));
+  if (name === 'policy') return canonicalizePolicy(JSON.stringify(parseJson(z.unknown(), document)));
   const root = parseXml(document);
   if (root === null && document.length > 0) throw new ImportError(`the ${name} document is not XML`);
   // A server that does not know a subresource may list the bucket instead.
@@ -164,14 +165,4 @@ function describeXml(element: XmlElement): string[] {
   if (name === 'Tag') return [`Tag(${getChildText(element, 'Key')}=${getChildText(element, 'Value')})`];
   const values = children.flatMap(describeXml).toSorted();
   return name.endsWith('Rule') && values.length > 0 ? [`(${values.join()})`] : values;
-}
-
-/** MinIO returns the actions and resources of a policy in a different order each time. */
-function describeJson(value: unknown): string {
-  if (Array.isArray(value)) return `[${value.map(describeJson).toSorted().join()}]`;
-  if (typeof value !== 'object' || value === null) return JSON.stringify(value);
-  return `{${Object.entries(value)
-    .map(([name, item]) => `${name}:${describeJson(item)}`)
-    .toSorted()
-    .join()}}`;
 }

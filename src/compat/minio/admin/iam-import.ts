@@ -6,6 +6,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { IamImportJson } from '../../../common/domain/api-types.ts';
+import { canonicalizePolicy } from '../../../common/domain/canonical-policy.ts';
 import { DhtError, type ErrorCode } from '../../../common/domain/error-catalog.ts';
 import { changePolicies } from '../../../model/identity/groups.ts';
 import { USER_NAME, validateCredential, type Credential } from '../../../model/identity/identities.ts';
@@ -16,7 +17,7 @@ import { changeGroups, parseUserRecord, type UserDefinition } from '../../../mod
 import { createRootStandIn, isEmptyPolicy, NO_PERMISSIONS, parseExpiration, ROOT_STAND_IN } from './accounts.ts';
 import type { AdminServices } from './admin-call.ts';
 import type { ExportedServiceAccount, IamExport } from './iam-export.ts';
-import { canonicalizePolicy, matchesBuiltIn, translatePolicy } from './policy-translation.ts';
+import { matchesBuiltIn, translatePolicy } from './policy-translation.ts';
 
 type Entry = IamImportJson['entries'][number];
 

@@ -1,0 +1,15 @@
+/** Returns a form for comparisons. MinIO writes the lists of a policy in a different order each time. */
+export function canonicalizePolicy(text: string): string {
+  const sort = (value: unknown): unknown => {
+    if (typeof value !== 'object' || value === null) return value;
+    if (!Array.isArray(value))
+      return Object.fromEntries(
+        Object.entries(value)
+          .map(([name, item]) => [name, sort(item)] as const)
+          .toSorted(([a], [b]) => (a < b ? -1 : 1)),
+      );
+    const items = value.map(sort).toSorted((a, b) => (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1));
+    return items.length === 1 ? items[0] : items;
+  };
+  return JSON.stringify(sort(JSON.parse(text)));
+}
