@@ -154,7 +154,7 @@ export class NodeClient {
   /** Sends a signed STS request, with retries, and returns its Result element. */
   async callSts(action: string, parameters: Readonly<Record<string, string>>): Promise<XmlElement> {
     const credentials = await this.#getCredentials();
-    const [id = '', secret] = credentials?.token.split(':') ?? [];
+    const [, id = '', secret] = /^([^:]*):(.*)$/.exec(credentials?.token ?? '') ?? [];
     if (credentials === null || secret === undefined)
       throw createUsageError('this command needs an access key; set DHT_TOKEN=ACCESS_KEY:SECRET_KEY');
     const query = new URLSearchParams({ Action: action, Version: STS_VERSION, ...parameters }).toString();
