@@ -44,6 +44,19 @@ describeIfHelm('rendering', () => {
     expect(parseProviders(json).map(({ name }) => name)).toEqual(['corp', 'kubernetes']);
   });
 
+  test.each<[object, string]>([
+    [{ issuer: undefined }, 'needs an issuer'],
+    [{ audiences: [] }, 'audiences'],
+    [{ console: { url: 'https://console.example', clientId: 'c' } }, 'groupsClaim'],
+    [{ groupsClaim: 'groups', console: { url: 'https://console.example/', clientId: 'c' } }, 'url'],
+    [{ issuer: 'http://keycloak.auth.svc' }, 'allowHttp'],
+    [{ name: 'kubernetes' }, 'two providers'],
+  ])('rejects an OIDC provider with %j, with which a node would not start', (fields, message) => {
+    const providers = [{ name: 'corp', issuer: 'https://login.example', audiences: ['dht'], ...fields }];
+    const oidc = JSON.stringify({ kubernetes: { enabled: true }, providers });
+    expect(() => renderOrThrow(['--set-json', `oidc=${oidc}`])).toThrow(message);
+  });
+
   test('writes a declaration that a node accepts, and that changes without changing the pods', () => {
     const renderWith = (...args: string[]) => {
       const text = renderOrThrow(['--values', path.join(CHART, 'ci/everything-values.yaml'), ...args]);
