@@ -53,5 +53,5 @@ export function DeclaredWarning(props: {
   readonly noun: string;
 }): JSX.Element | null {
   if (props.managedBy === null) return null;
-  return <p class="warn">The declaration manages this {props.noun}. Its next revision reverts changes made here.</p>;
+  return <p class="warn">The declaration manages this {props.noun}. Its next revision can revert changes made here.</p>;
 }

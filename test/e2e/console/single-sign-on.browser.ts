@@ -18,7 +18,7 @@ async function listen(server: Server): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-/** The provider's development pages accept any password. Only ann is in the group "readers", and only eve in "admins". */
+/** The provider's development pages accept any password. Only ann is in "readers", and only eve in "admins". */
 function createProvider(issuer: string, consoleUrl: string): Provider {
   return new Provider(issuer, {
     clients: [{ ...CLIENT, redirect_uris: [`${consoleUrl}/oidc/callback`] }],
