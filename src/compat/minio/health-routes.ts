@@ -18,8 +18,8 @@ import type { RingView } from '../../node/status/node-service.ts';
 export const LIVENESS_STARTUP_MS = 20_000;
 /** Fewer replicas have no quorum while one of them is down. */
 const MIN_FAULT_TOLERANT_REPLICAS = 3;
-/** The parameters that MinIO's clients send. Any other one, such as a signature or a version ID, implies S3. */
-const HEALTH_QUERY = /^(?:(?:maintenance|distributed)=(?:true|false)(?:&|$))*$/;
+/** These parameters address an object in a bucket named "minio". Others, such as a cache buster, are ignored. */
+const S3_QUERY = /(?:^|&)(?:X-Amz-Signature|Signature|versionId)=/;
 
 export type ClusterHealth = Pick<RingView, 'health' | 'causes' | 'replicas'> & { readonly members: readonly unknown[] };
 
@@ -55,7 +55,7 @@ export class HealthRoutes {
     const { path, query } = parseRequestTarget(req.url ?? '');
     const check = this.#checks.get(path);
     if (check === undefined || (req.method !== 'GET' && req.method !== 'HEAD')) return false;
-    if (req.headers.authorization !== undefined || !HEALTH_QUERY.test(query) || hasRequestBody(req)) return false;
+    if (req.headers.authorization !== undefined || S3_QUERY.test(query) || hasRequestBody(req)) return false;
     const respond = (status: number): void =>
       void res.writeHead(status, { 'content-length': 0, 'cache-control': 'no-store' }).end();
     Promise.resolve(check(query)).then(respond, () => respond(503));
@@ -76,7 +76,7 @@ export class HealthRoutes {
   async #checkCluster(isAvailable: (cluster: ClusterHealth) => boolean, query: string): Promise<number> {
     const cluster = this.#isReady() ? await this.#fetchClusterHealth() : null;
     if (cluster === null || !isAvailable(cluster)) return 503;
-    return query.includes('maintenance=true') && !toleratesNodeOutage(cluster) ? 412 : 200;
+    return query.split('&').includes('maintenance=true') && !toleratesNodeOutage(cluster) ? 412 : 200;
   }
 }
 
