@@ -4,7 +4,7 @@ import type { Clock } from '../common/ports/clock.ts';
 import type { DigestWorkers } from '../common/ports/digest-workers.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
-import { Buckets } from './buckets/buckets.ts';
+import { Buckets, type BucketsDeps } from './buckets/buckets.ts';
 import { Quotas } from './buckets/quotas.ts';
 import { Documents } from './documents/documents.ts';
 import type { Ciphers } from './encryption/object-cipher.ts';
@@ -19,7 +19,7 @@ import { Transactions } from './transaction/transaction.ts';
 import { UploadData } from './uploads/upload-data.ts';
 import { Uploads } from './uploads/uploads.ts';
 
-export interface ObjectModelDeps extends JobsEnvironment {
+export interface ObjectModelDeps extends JobsEnvironment, Pick<BucketsDeps, 'bucketDefaults'> {
   readonly registers: Registers;
   readonly ciphers: Ciphers;
   readonly clock: Clock;

@@ -378,6 +378,22 @@ describe('dht import', () => {
     },
   );
 
+  test('replaces the Block Public Access setting of dht server only with a stricter one', async () => {
+    const block = (server: typeof source, ...flags: string[]) => {
+      const elements = flags.map((flag) => `<${flag}>true</${flag}>`).join('');
+      const body = `<PublicAccessBlockConfiguration>${elements}</PublicAccessBlockConfiguration>`;
+      return write(server, 'PUT', '?publicAccessBlock', body);
+    };
+    await runImport();
+    await block(target, 'IgnorePublicAcls');
+    await block(source, 'BlockPublicAcls');
+    expect(await runImport()).toMatchObject(failsWith('different setting'));
+    await block(source, 'BlockPublicAcls', 'IgnorePublicAcls');
+    expect(await runImport()).toMatchObject({ exitCode: 0 });
+    await block(source, 'IgnorePublicAcls');
+    expect(await runImport()).toMatchObject(failsWith('different setting'));
+  });
+
   test('warns of a bucket that the source has deleted', async () => {
     await runImport();
     const body = Buffer.from('<ListAllMyBucketsResult><Buckets/></ListAllMyBucketsResult>');

@@ -76,6 +76,16 @@ async function expectMinioSessionPolicy(host: string): Promise<void> {
   expect((await send(host, key, 'DELETE /minio/a?versionId=null', undefined, token)).status).toBe(403);
 }
 
+async function expectPublicAclsIgnored(host: string): Promise<void> {
+  const acl = { 'x-amz-acl': 'public-read' };
+  for (const pathname of ['/created', '/created/a', '/minio/public']) {
+    expect((await send(host, FIRST_KEY, `PUT ${pathname}`, undefined, acl)).status).toBe(200);
+    expect((await fetch(`http://${host}${pathname}`)).status).toBe(403);
+  }
+  await send(host, FIRST_KEY, 'DELETE /created?publicAccessBlock=');
+  expect((await fetch(`http://${host}/created/a`)).status).toBe(200);
+}
+
 test('a server keeps its data when the credentials change and change back', async () => {
   fs.mkdirSync(path.join(directory, 'data/minio'), { recursive: true });
   const variables = { DHT_PORT: String(await reservePortRange(1)), MINIO_PROMETHEUS_AUTH_TYPE: 'public' };
@@ -86,6 +96,7 @@ test('a server keeps its data when the credentials change and change back', asyn
   expect(await (await fetch(`http://${host}/minio/v2/metrics/cluster`)).text()).toContain('dht_node_info');
   await expectDefaultCors(host);
   await expectMinioSessionPolicy(host);
+  await expectPublicAclsIgnored(host);
   // Init scripts seed a bucket only if `mc mb` succeeds.
   expect((await send(host, FIRST_KEY, 'PUT /minio')).status).toBe(409);
   const env = { ...process.env, MC_HOST_local: `http://user:password@${host}` };

@@ -30,13 +30,13 @@ import { BucketMetrics } from '../../model/jobs/bucket-metrics.ts';
 import { createJobsOptions } from '../../model/jobs/jobs.ts';
 import { Notifications } from '../../model/notifications/notifications.ts';
 import type { WebhookDefinition } from '../../common/domain/webhook.ts';
-import { ObjectModel } from '../../model/object-model.ts';
+import { ObjectModel, type ObjectModelDeps } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
 import { DigestWorkerPool } from '../../platform/runtime/digest-worker-pool.ts';
 import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
 import { createOidcProviders } from './oidc-providers.ts';
 
-export interface GatewayServicesDeps {
+export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaults'> {
   /** Returns null until the node has started. */
   readonly node: () => DhtNode | null;
   /** Whether a migration or restore is in progress, during which clients and jobs must not access the registers. */
@@ -119,6 +119,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
       localReplica,
       isSingleNode,
       getRecoveryEpoch: () => startedNode()?.recoveryEpoch ?? 0,
+      bucketDefaults: deps.bucketDefaults,
       ciphers,
       digestWorkers: new DigestWorkerPool(log, { threadsMax: settings.hashThreads }),
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),

@@ -79,6 +79,16 @@ const INITIAL_STATE = {
   operatorToken: null,
 };
 
+/** MinIO ignores `x-amz-acl: public-read`, which many applications send by default. Their objects must stay private. */
+const MINIO_BUCKET_DEFAULTS = {
+  publicAccessBlock: {
+    blockPublicAcls: false,
+    ignorePublicAcls: true,
+    blockPublicPolicy: false,
+    restrictPublicBuckets: false,
+  },
+};
+
 /** @param minio - Null unless the command is `dht server`. */
 export async function serve(
   parsedSettings: NodeSettings,
@@ -110,6 +120,7 @@ export async function serve(
     tokens: () => tokens.current ?? [],
     declaredWebhooks: await loadDeclaredWebhooks(settings, files),
     mayReuseRootKey: minio !== null,
+    bucketDefaults: minio === null ? {} : MINIO_BUCKET_DEFAULTS,
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
     clusterSecret: () => secret,

@@ -57,6 +57,8 @@ export interface BucketsDeps {
   readonly getRecoveryEpoch: () => number;
   /** Tries to deliver the bucket's waiting events, which would otherwise block DeleteBucket. */
   readonly flushOutbox: (bucket: Bucket) => Promise<void>;
+  /** Settings that a new bucket gets unless its creator specifies them. */
+  readonly bucketDefaults?: Partial<BucketSettings> | undefined;
 }
 
 /** A name refers to whichever bucket currently has it. A `Bucket` never refers to a later bucket of the same name. */
@@ -207,8 +209,8 @@ export class Buckets {
         'BucketAlreadyExists',
         `Objects already exist under ${name}/. Only an administrator can create a bucket over them.`,
       );
-    const isCreated =
-      isAvailable && (await this.#insert(name, { ...newBucket(settings.owner), ...settings }, existing));
+    const initial = { ...newBucket(settings.owner), ...this.#deps.bucketDefaults, ...settings };
+    const isCreated = isAvailable && (await this.#insert(name, initial, existing));
     this.#cache.invalidate(BUCKET_PREFIX + name);
     if (isCreated) return;
     throw (await this.find(name))?.owner === settings.owner

@@ -15,6 +15,7 @@ const UNPORTABLE_SETTINGS = {
 
 /** These are reported even if only dht has them, because they could expose or expire what the source does not. */
 const RISKY_SETTINGS = ['policy', 'lifecycle'];
+const IGNORES_PUBLIC_ACLS = 'IgnorePublicAcls>true';
 
 const minioQuotaSchema = z.object({ quota: z.number().default(0), size: z.number().default(0) });
 const policySchema = z.looseObject({
@@ -77,6 +78,14 @@ export function copySetting(run: ImportRun, bucket: string, name: string, isDefe
 /** Returns whether dht's setting is only a step toward the source's, and may be replaced by it. */
 function isInterim(name: string, existing: Buffer, document: Buffer): boolean {
   if (name === 'object-lock') return !existing.includes('<Rule>');
+  // `dht server` creates buckets with IgnorePublicAcls.
+  if (name === 'publicAccessBlock')
+    return (
+      existing
+        .toString()
+        .match(/\w+>true/g)
+        ?.join() === IGNORES_PUBLIC_ACLS && document.includes(IGNORES_PUBLIC_ACLS)
+    );
   const denials = name === 'policy' ? pickDenials(document) : null;
   return denials !== null && describe(name, denials) === describe(name, existing);
 }
