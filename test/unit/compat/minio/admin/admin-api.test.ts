@@ -303,6 +303,13 @@ describe('a policy excludes what it excludes in MinIO', () => {
     ['GET /photos', createPolicy(ALL, { ...ALL, Effect: 'Deny', ...objects })],
     ['DELETE /photos?policy', createPolicy({ Effect: 'Allow', Action: 's3:*', NotResource: objects.Resource })],
     ['PUT /photos/anna', { Statement: [ALL, own] }],
+    ['PUT /photos/anna', createPolicy(ALL, { ...own, Resource: 'arn:aws:s3:::photos/${aws:userid}' })],
+    [
+      'GET /photos/a',
+      createPolicy(ALL, { ...ALL, Effect: 'Deny', Condition: { StringEquals: { 'aws:userid': 'anna' } } }),
+    ],
+    ['PUT /photos?acl', createPolicy(ALL, { ...ALL, Effect: 'Deny', Action: 's3:PutBucketPolicy' })],
+    ['DELETE /photos?publicAccessBlock', createPolicy({ Effect: 'Allow', NotAction: 's3:*Policy', ...objects })],
   ])('%s, case %#', async (line, policy) => {
     const [method = '', target = ''] = line.split(' ');
     const send = async (credential: Credential) => (await api.gateway.send(method, target, { credential })).status;
