@@ -79,7 +79,7 @@ async function applyKey(deps: InitialUsersDeps, user: string, credential: Creden
   const stored = await identities.readKey(credential.id);
   if (stored === null) await ignoreConflict(identities.createKey(user, { credential, expiresMs: null }));
   else if (stored.user === user && (await hasAny(documents, await listKeyMarkers(deps, stored))))
-    await identities.replaceSecret(stored, credential.secret);
+    await ignoreConflict(identities.replaceSecret(stored, credential.secret));
 }
 
 async function hasAny(documents: Documents, markers: Markers): Promise<boolean> {

@@ -384,11 +384,14 @@ export class Identities {
   /**
    * Replaces the secret of a key, unless it has been deleted or no longer has the previous secret.
    *
-   * @throws DhtError DHT_ERR_REQUEST_INVALID
+   * @throws DhtError DHT_ERR_REQUEST_INVALID, or DHT_ERR_CONFLICT for a declared key.
    */
   async replaceSecret({ id, secret: previousSecret }: Credential, secret: string): Promise<void> {
     validateSecret(secret);
-    const key = await this.#keys.read(id);
+    const key = secret === previousSecret ? null : await this.#keys.read(id);
+    // The next revision would bring back the previous secret, which may have leaked.
+    if (key?.declared !== undefined)
+      throw new DhtError('DHT_ERR_CONFLICT', `Access key ${id} is declared. Change its secretKeyFile instead.`);
     if (key !== null && (await this.#decryptSecret(key)) === previousSecret)
       await this.#keys.replaceSecret(key, await this.#deps.keyring.encrypt(secret, toSecretContext(id)));
   }

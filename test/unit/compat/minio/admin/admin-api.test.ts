@@ -1,6 +1,7 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { CALLS, MAX_CONCURRENT_CALLS } from '../../../../../src/compat/minio/admin/admin-api.ts';
+import { KEY_PREFIX } from '../../../../../src/model/documents/reserved-names.ts';
 import type { Credential } from '../../../../../src/model/identity/identities.ts';
 import { SimRandom } from '../../../../simulation/harness/sim-random.ts';
 import { generateCiphertext } from '../../../../support/fuzz-requests.ts';
@@ -159,6 +160,17 @@ describe('service accounts', () => {
     expect(await tryObject(changed)).toBe(403);
     expect((await api.call('DELETE delete-service-account?accessKey=robot')).status).toBe(204);
     expect((await api.call('GET info-service-account?accessKey=robot')).status).toBe(404);
+  });
+
+  test('a declared secret cannot be replaced, because the next revision would bring it back', async () => {
+    await addAccount();
+    const declared = { revision: 1, secretMac: '' };
+    for (const { id } of [ANNA, ROBOT])
+      await api.gateway.store.documents.update(KEY_PREFIX + id, ({ value }) => ({ ...(value as object), declared }));
+    expect((await update({ newSecretKey: 'another-secret', newStatus: 'off' })).status).toBe(409);
+    expect((await addUser({ ...ANNA, secret: 'another-secret' })).status).toBe(409);
+    expect((await addUser(ANNA)).status).toBe(200);
+    expect([await tryObject(ANNA), await tryObject(ROBOT)]).toEqual([200, 200]);
   });
 
   test('invalid input changes nothing', async () => {
