@@ -135,11 +135,18 @@ async function updateServiceAccount(request: KeyRequest): Promise<void> {
     expiresMs: typeof newExpiration === 'string' ? parseFutureExpiration(request, newExpiration) : undefined,
   };
   validateAttributes(change);
-  const changed = Object.entries({ ...change, secret: secret || undefined }).filter(([, value]) => value !== undefined);
-  request.audit({ change: changed.map(([name]) => name).join(', ') });
+  request.audit({ change: describeChange({ ...change, secret: secret || undefined }) });
   const key = secret === '' ? null : await identities.readKey(id);
   if (key !== null) await identities.replaceSecret(key, secret);
   await identities.updateKey(id, change);
+}
+
+/** Omits string values, which may be secret or long. */
+function describeChange(fields: object): string {
+  return Object.entries(fields)
+    .filter(([, value]) => value !== undefined)
+    .map(([name, value]) => (typeof value === 'string' ? name : `${name}=${String(value)}`))
+    .join(' ');
 }
 
 /** Temporary credentials are never listed, because they are not stored. */

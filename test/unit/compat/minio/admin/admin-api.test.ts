@@ -158,6 +158,7 @@ describe('service accounts', () => {
     expect([await tryObject(ROBOT), await tryObject(changed, 'PUT')]).toEqual([403, 200]);
     await update({ newStatus: 'off' });
     expect(await tryObject(changed)).toBe(403);
+    expect(api.auditEntries.slice(-2)).toMatchObject([{ change: 'policy=null secret' }, { change: 'isDisabled=true' }]);
     expect((await api.call('DELETE delete-service-account?accessKey=robot')).status).toBe(204);
     expect((await api.call('GET info-service-account?accessKey=robot')).status).toBe(404);
   });
