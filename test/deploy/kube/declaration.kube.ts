@@ -10,7 +10,7 @@ import {
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import type { V1Pod } from '@kubernetes/client-node';
 import { randomBytes } from 'node:crypto';
-import { CHART, HELM } from '../chart/chart-files.ts';
+import { CHART } from '../chart/chart-files.ts';
 import {
   buildImageArguments,
   findMissingPrerequisite,
