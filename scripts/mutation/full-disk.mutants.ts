@@ -23,7 +23,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['every commit is accepted', 'body: body ?? null, freesSpace,', 'body: body ?? null, freesSpace: true,'],
       ['the row writes of a delete are rejected', 'request.name, request.freesSpace', 'request.name'],
       ['a purge is rejected', 'freesSpace: true,', 'freesSpace: false,'],
-      ['an outbox backlog blocks deletes', '(!freesSpace ||', '(true ||'],
+      ['an outbox backlog blocks deletes', 'obeysBacklogLimit = !freesSpace', 'obeysBacklogLimit = true'],
     ],
   ),
   ...createMutants(

@@ -29,8 +29,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['an SSE-C ETag is sent', "content.encryption?.kind === 'sse-c' ? '' : content.etag", 'content.etag'],
     ['SSE-C metadata is sent', "|| added.content.encryption?.kind === 'sse-c'", ''],
   ]),
-  ...createMutants('src/model/transaction/transaction.ts', OUTBOX, [
-    ['tagging grows the backlog without bound', '|| obeysBacklogLimit', ''],
+  ...createMutants('src/model/objects/objects.ts', OUTBOX, [
+    ['tagging grows the backlog without bound', 'run(change, queuesEvent)', 'run(change, false)'],
+    ['a full backlog blocks a change without an event', 'run(change, queuesEvent)', 'run(change, true)'],
+    ['repeated holds grow the backlog without bound', "&& before.legalHold !== 'ON'", ''],
+    ['repeated ACLs grow the backlog without bound', 'countGrants(acl) <', 'countGrants(acl) <='],
   ]),
   ...createMutants('src/model/jobs/work-sweeper.ts', OUTBOX, [
     ['a slow webhook takes the slots of the others', 'key = `${job}/${subscription}`', 'key = job'],

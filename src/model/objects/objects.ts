@@ -226,7 +226,7 @@ export class Objects {
     const guard = createGuard(authz, null, 'version');
     const { buckets, quotas } = this.#deps;
     const bucket = await findAuthorizedBucket(buckets, authz);
-    const obeysBacklogLimit = (bucket?.notifications ?? []).some((rule) => matchesFilter(rule, authz.key ?? '', event));
+    const queuesEvent = (bucket?.notifications ?? []).some((rule) => matchesFilter(rule, authz.key ?? '', event));
     // The plan can run several times, and only its last run commits.
     const growth = { latest: 0, reserved: 0 };
     const commit = await withReservation(quotas, bucket, { amount: NO_STORAGE }, (reservation) => {
@@ -237,8 +237,10 @@ export class Objects {
         growth.reserved = Math.max(growth.latest, growth.reserved);
         return set;
       };
-      const plan: TransactionRequest['plan'] = (context) => planProtect(context, versionId, guard, changeWithinQuota);
-      return this.#run(authz, bucket, { plan, event, freesSpace, obeysBacklogLimit });
+      return runProtectionWrite(changeWithinQuota, queuesEvent, (planChange, obeysBacklogLimit) => {
+        const plan: TransactionRequest['plan'] = (context) => planProtect(context, versionId, guard, planChange);
+        return this.#run(authz, bucket, { plan, event, freesSpace, obeysBacklogLimit });
+      });
     });
     if (commit !== null && bucket !== null)
       quotas.release(bucket, { ...NO_STORAGE, metadataBytes: growth.reserved - growth.latest });
@@ -405,6 +407,35 @@ async function runMarkerWrite(
       if (current === null || context.head.nullSeq === null) throw error;
     }, true);
   }
+}
+
+/**
+ * A full backlog blocks a change that would add to it, but a receiver's outage must not prevent a legal hold or a
+ * revocation. Their events are bounded, because repeating or undoing them is blocked.
+ */
+async function runProtectionWrite(
+  change: ProtectionUpdate['change'],
+  queuesEvent: boolean,
+  run: (change: ProtectionUpdate['change'], obeysBacklogLimit: boolean) => Promise<Commit | null>,
+): Promise<Commit | null> {
+  try {
+    return await run(change, queuesEvent);
+  } catch (error) {
+    if (!queuesEvent || !(error instanceof DhtError) || error.code !== 'DHT_ERR_OVERLOADED') throw error;
+    return await run((version) => {
+      const set = change(version);
+      if (!isRestriction(version.protection, set)) throw error;
+      return set;
+    }, false);
+  }
+}
+
+/** Whether the change places a legal hold, or leaves fewer grants to others than the owner. */
+function isRestriction(before: ObjectProtection, { legalHold, owner, acl }: Partial<ObjectProtection>): boolean {
+  if (acl === undefined) return legalHold === 'ON' && before.legalHold !== 'ON';
+  const countGrants = (grants: ObjectProtection['acl']): number =>
+    grants?.filter(({ grantee }) => !('user' in grantee) || grantee.user !== owner).length ?? 0;
+  return countGrants(acl) < countGrants(before.acl);
 }
 
 export function getDeletionEvent({ current }: Change): 'Delete' | 'DeleteMarkerCreated' {

@@ -68,9 +68,9 @@ export interface TransactionRequest {
   readonly body?: StagedBody | null;
   /** Lets a client's retry find the result of its earlier attempt. */
   readonly identity?: WriteIdentity | null;
-  /** The change frees space or revokes access, so neither a full disk nor an outbox backlog blocks it. */
+  /** The change frees space or revokes access, so a full disk does not block it. */
   readonly freesSpace?: boolean;
-  /** Applies the backlog limit despite `freesSpace`, to a change that can queue events over and over. */
+  /** Whether a full outbox backlog blocks the change. By default it does, unless the change frees space. */
   readonly obeysBacklogLimit?: boolean;
   readonly isClientWaiting?: IsClientWaiting | undefined;
 }
@@ -162,9 +162,9 @@ class Transaction {
   }
 
   async run(): Promise<Commit | null> {
-    const { name, bucket, body = null, freesSpace = false, obeysBacklogLimit = false } = this.#request;
+    const { name, bucket, body = null, freesSpace = false, obeysBacklogLimit = !freesSpace } = this.#request;
     try {
-      if (bucket !== null && bucket.subscriptions.length > 0 && (!freesSpace || obeysBacklogLimit))
+      if (bucket !== null && bucket.subscriptions.length > 0 && obeysBacklogLimit)
         await this.#deps.checkBacklog(bucket);
       const commit = await this.#deps.registers.serialize(name, (onConflict) => this.#commit(onConflict));
       if (commit !== null) await this.#confirmBucket(commit);

@@ -1,4 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
+import { expandAcl, type CannedAcl } from '../../../../src/model/access/acl.ts';
 import {
   toNotificationSettings,
   type BucketSettings,
@@ -7,6 +8,8 @@ import {
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import type { Delivery } from '../../../../src/model/jobs/outbox.ts';
+import type { ObjectProtection } from '../../../../src/model/records/object-version.ts';
+import type { EventType } from '../../../../src/model/records/records.ts';
 import type { ObjectModel } from '../../../../src/model/object-model.ts';
 import { getTablePrefix } from '../../../../src/model/records/row-names.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
@@ -237,22 +240,48 @@ describe('a consumer that is down', () => {
     await put();
   });
 
-  test('slows down the changes of metadata that would add to a full backlog', async () => {
-    const rule = { id: '', webhook: 'A', arn: '', events: ['s3:ObjectTagging:*'], prefix: '', suffix: '' };
-    const fixture = await StoreFixture.create(toNotificationSettings({ subscriptions: [] }, [rule]));
-    const { jobs, model } = new JobNode(fixture, { maxBacklogEvents: 1 });
-    const update = (event: 'ObjectTagging:Put' | 'ObjectAcl:Put'): Promise<unknown> =>
-      model.objects.updateProtection(authorizeOwner(BUCKET, 'a'), null, {
-        event,
-        freesSpace: true,
-        change: () => ({}),
-      });
-    await write(fixture, 0, 1);
-    await update('ObjectTagging:Put');
-    await update('ObjectTagging:Put');
-    await jobs.runDueWork();
-    await expect(update('ObjectTagging:Put')).rejects.toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
-    await update('ObjectAcl:Put');
+  describe('with a full backlog', () => {
+    const OVERLOADED = { code: 'DHT_ERR_OVERLOADED' };
+    type Update = (event: EventType, set: Partial<ObjectProtection>, freesSpace?: boolean) => Promise<unknown>;
+
+    /** The object is public, and the bucket's rule selects its creation and `events`. */
+    async function fillBacklog(events: string[]): Promise<Update> {
+      const rule = { id: '', webhook: 'A', arn: '', events: ['s3:ObjectCreated:*', ...events], prefix: '', suffix: '' };
+      const fixture = await StoreFixture.create(toNotificationSettings({ subscriptions: [] }, [rule]));
+      const { jobs, model } = new JobNode(fixture, { maxBacklogEvents: 1 });
+      const update: Update = (event, set, freesSpace = false) =>
+        model.objects.updateProtection(authorizeOwner(BUCKET, 'a'), null, { event, freesSpace, change: () => set });
+      await write(fixture, 0, 2);
+      await update('ObjectAcl:Put', toAcl('public-read'));
+      await jobs.runDueWork();
+      return update;
+    }
+
+    const toAcl = (canned: CannedAcl): Partial<ObjectProtection> => ({
+      owner: 'owner',
+      acl: expandAcl(canned, 'owner', 'owner'),
+    });
+
+    test('rejects the changes of metadata that would add to it, and no others', async () => {
+      const update = await fillBacklog(['s3:ObjectTagging:*']);
+      await expect(update('ObjectTagging:Put', { tags: [] }, true)).rejects.toMatchObject(OVERLOADED);
+      await update('ObjectAcl:Put', toAcl('public-read-write'), true);
+      await update('ObjectRetention:Put', { retention: null });
+    });
+
+    test('places a legal hold, but neither repeats nor lifts it', async () => {
+      const update = await fillBacklog(['s3:ObjectLegalHold:Put']);
+      await update('ObjectLegalHold:Put', { legalHold: 'ON' });
+      for (const legalHold of ['ON', 'OFF'] as const)
+        await expect(update('ObjectLegalHold:Put', { legalHold }, true)).rejects.toMatchObject(OVERLOADED);
+    });
+
+    test('revokes a grant, but neither repeats that nor adds one', async () => {
+      const update = await fillBacklog(['s3:ObjectAcl:Put']);
+      await update('ObjectAcl:Put', toAcl('private'), true);
+      for (const canned of ['private', 'public-read'] as const)
+        await expect(update('ObjectAcl:Put', toAcl(canned), true)).rejects.toMatchObject(OVERLOADED);
+    });
   });
 
   test('stops slowing down writes once the node that reported its backlog is gone', async () => {
