@@ -50,15 +50,18 @@ class Lane {
 export class TaskQueue {
   readonly #clock: Clock;
   readonly #concurrency: number;
+  readonly #getShare: () => number;
   readonly #lanes = new Map<string, Lane>();
   /** The lanes that can start a task, in round-robin order. */
   readonly #ready = new Set<Lane>();
   #running = 0;
   #queued = 0;
 
-  constructor(clock: Clock, concurrency: number) {
+  /** @param getShare - The fraction of its concurrency and capacity that the queue may use now. */
+  constructor(clock: Clock, concurrency: number, getShare: () => number) {
     this.#clock = clock;
     this.#concurrency = concurrency;
+    this.#getShare = getShare;
   }
 
   /** Whether the queue has no tasks, and no lane is backing off. */
@@ -72,7 +75,7 @@ export class TaskQueue {
     lane.isOffered = true;
     if (lane.ids.has(task.id) || (lane.resumeAfter !== null && compareNames(task.name, lane.resumeAfter) <= 0)) return;
     lane.hasRefused ||=
-      lane.waiting.length >= MAX_LANE_LENGTH || this.#queued >= MAX_QUEUED_TASKS || this.#isPaused(lane);
+      lane.waiting.length >= MAX_LANE_LENGTH || this.#queued >= this.#scale(MAX_QUEUED_TASKS) || this.#isPaused(lane);
     if (lane.hasRefused) return;
     lane.resumeAfter = task.name;
     lane.ids.add(task.id);
@@ -99,7 +102,7 @@ export class TaskQueue {
   #startTasks(changed: Lane): void {
     this.#ready.add(changed);
     for (const lane of this.#ready) {
-      if (this.#running >= this.#concurrency) return;
+      if (this.#running >= this.#scale(this.#concurrency)) return;
       this.#ready.delete(lane);
       const task = lane.hasFreeSlot ? lane.waiting.shift() : undefined;
       if (task === undefined) continue;
@@ -129,6 +132,10 @@ export class TaskQueue {
     lane.resumeAfter = lane.lastStarted;
     lane.hasRefused = true;
     this.#dropWaiting(lane);
+  }
+
+  #scale(limit: number): number {
+    return Math.max(1, Math.floor(limit * this.#getShare()));
   }
 
   #isPaused(lane: Lane): boolean {

@@ -80,6 +80,8 @@ const THROTTLE_PAUSE_MS = 50;
 const MAX_RETRY_DELAY_MS = 60_000;
 /** Bounds `runAll` if other writers keep adding work. */
 const MAX_ROUNDS = 32;
+/** Any more queues divide the limits of this many, which bounds a node's connections and memory. */
+const MAX_FULL_QUEUES = 4;
 
 export class WorkSweeper {
   readonly #deps: WorkSweeperDeps;
@@ -199,7 +201,9 @@ export class WorkSweeper {
 
   #getQueue({ job, subscription = '' }: Task): TaskQueue {
     const key = `${job}/${subscription}`;
-    const queue = this.#queues.get(key) ?? new TaskQueue(this.#deps.clock, this.#source.concurrency[job] ?? 1);
+    const getShare = (): number => (subscription === '' ? 1 : Math.min(1, MAX_FULL_QUEUES / this.#queues.size));
+    const queue =
+      this.#queues.get(key) ?? new TaskQueue(this.#deps.clock, this.#source.concurrency[job] ?? 1, getShare);
     this.#queues.set(key, queue);
     return queue;
   }

@@ -192,6 +192,24 @@ describe('a consumer that is down', () => {
     expect(healthy.sizes).toEqual([0]);
   });
 
+  test('shares a limited number of deliveries with the others that are down', async () => {
+    const subscriptions = range(10).map((i): Subscription => ({ id: `down-${i}`, kind: 'events' }));
+    const fixture = await setUp([SECOND]);
+    const node = new JobNode(fixture).start();
+    const healthy = new Consumer(SECOND, node);
+    const consumers = subscriptions.map((subscription) => new Consumer(subscription, node));
+    for (const consumer of consumers) consumer.behave = hang;
+    for (const bucket of range(8).map((i) => `down-${i}`)) {
+      await fixture.node.buckets.create(bucket, { owner: 'owner', subscriptions }, true);
+      for (const key of range(8)) await fixture.node.objects.put(authorizeOwner(bucket, String(key)), buildPut(''));
+    }
+    await fixture.advance(1_500);
+    await write(fixture, 0, 1);
+    await fixture.advance(1_500);
+    expect(consumers.reduce((sum, { attempts }) => sum + attempts, 0)).toBeLessThanOrEqual(256);
+    expect(healthy.sizes).toEqual([0]);
+  });
+
   test('does not make another one read its segments again', async () => {
     const fixture = await setUp([FIRST, SECOND]);
     const node = new JobNode(fixture).start();
