@@ -199,6 +199,20 @@ describe('delivery', () => {
     });
   });
 
+  test("includes the object's standard headers, as MinIO does, unless they are too large", async () => {
+    await putRules(toRule('A', [CREATED]));
+    const standard = { 'content-type': 'text/plain', 'cache-control': 'no-cache', 'content-language': 'en' };
+    const other = { expires: 'Tue, 01 Jan 2030 00:00:00 GMT', 'x-amz-website-redirect-location': '/b' };
+    await gateway.send('PUT', '/files/a', { headers: { ...standard, ...other } });
+    const large = { 'content-disposition': 'x'.repeat(4_096), 'x-amz-meta-a': 'b' };
+    await gateway.send('PUT', '/files/a', { headers: { ...standard, ...large } });
+    await deliver();
+    expect(receiver.records.map(({ s3 }) => s3.object.userMetadata)).toEqual([
+      standard,
+      { 'content-type': 'text/plain', 'X-Amz-Meta-A': 'b' },
+    ]);
+  });
+
   test('reveals neither the ETag nor the metadata of an SSE-C object', async () => {
     await putRules(toRule('A', [CREATED]));
     const key = Buffer.alloc(32, 1);

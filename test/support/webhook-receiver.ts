@@ -12,6 +12,7 @@ export interface EventRecord {
       readonly sequencer: string;
       readonly versionId?: string;
       readonly size?: number;
+      readonly userMetadata?: Readonly<Record<string, string>>;
     };
   };
 }

@@ -73,7 +73,7 @@ async function describeObject(
     ...(eTag !== '' && { eTag }),
     ...(metadata && {
       contentType: metadata.contentType,
-      userMetadata: { ...Object.fromEntries(headers), 'content-type': metadata.contentType },
+      userMetadata: { ...Object.fromEntries(headers), ...metadata.headers, 'content-type': metadata.contentType },
     }),
     ...(versionId !== NULL_VERSION_ID && { versionId }),
     sequencer: seq.toUpperCase(),

@@ -54,7 +54,7 @@ export interface ChangeEvent {
   /** The canonical user ID of the requester, or null for an anonymous client. */
   readonly principal: string | null;
   /** Only for a new object that a webhook is waiting for. */
-  readonly metadata?: Pick<ObjectMetadata, 'contentType' | 'user'>;
+  readonly metadata?: Pick<ObjectMetadata, 'contentType' | 'user'> & Partial<Pick<ObjectMetadata, 'headers'>>;
 }
 
 export interface OutboxEvent extends ChangeEvent {

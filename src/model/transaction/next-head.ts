@@ -19,6 +19,8 @@ export interface EventSource {
 const MAX_HEAD_EVENT_BYTES = 8 * 1024;
 /** Bytes of JSON. Keeps a head with one more event within the size limit of a record. */
 const MAX_EVENT_METADATA_BYTES = 4 * 1024;
+/** The standard headers that MinIO reports as user metadata. */
+const EVENT_HEADERS = ['cache-control', 'content-disposition', 'content-encoding', 'content-language'];
 
 export function isOutboxFull({ events }: Head): boolean {
   return events.length > 0 && Buffer.byteLength(JSON.stringify(events)) >= MAX_HEAD_EVENT_BYTES;
@@ -81,8 +83,11 @@ export function describeChange(
 function selectMetadata({ notifications = [] }: Bucket, added: Version | null): Pick<ChangeEvent, 'metadata'> {
   if (notifications.length === 0 || added?.kind !== 'object' || added.content.encryption?.kind === 'sse-c') return {};
   const { contentType, user } = added.metadata;
-  const fits = Buffer.byteLength(JSON.stringify(user)) <= MAX_EVENT_METADATA_BYTES;
-  return { metadata: { contentType, user: fits ? user : [] } };
+  const headers = Object.entries(added.metadata.headers).filter(([name]) => EVENT_HEADERS.includes(name));
+  const fits = (value: unknown): boolean => Buffer.byteLength(JSON.stringify(value)) <= MAX_EVENT_METADATA_BYTES;
+  const metadata = { contentType, user: fits(user) ? user : [] };
+  const hasHeaders = headers.length > 0 && fits([metadata.user, headers]);
+  return { metadata: hasHeaders ? { ...metadata, headers: Object.fromEntries(headers) } : metadata };
 }
 
 export function assignIdentity({ draft, isNull, prev, imported }: NewVersion, ballot: Ballot): Version {
