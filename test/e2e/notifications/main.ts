@@ -74,8 +74,10 @@ async function fillBacklog(): Promise<void> {
     const keys = Array.from({ length: KEY_COUNT }, (_, i) => `${PREFIX}${i}`);
     const results = await Promise.allSettled(keys.map((key, i) => events.write(events.getClient(i), key)));
     await sleep(acknowledged.length - first > BACKLOG_LIMIT ? 500 : 0);
-    const isBacklogError = (error: unknown): boolean => /^SlowDown: .*undelivered events/.test(String(error));
-    return results.every((result) => result.status === 'rejected' && isBacklogError(result.reason));
+    const isBacklogError = (error: string): boolean => /^SlowDown: .*undelivered events/.test(error);
+    const errors = results.flatMap((result) => (result.status === 'rejected' ? [String(result.reason)] : []));
+    for (const error of new Set(errors)) if (!isBacklogError(error)) console.log(`a write failed with ${error}`);
+    return errors.filter(isBacklogError).length === keys.length;
   };
   await waitUntil(isRejected, TIMEOUT_MS, 'writes fail with SlowDown');
   console.log(`writes failed with SlowDown at a backlog of ${acknowledged.length - first} (limit ${BACKLOG_LIMIT})`);
