@@ -73,7 +73,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/model/sts/sessions.test.ts'],
     [['a Deny on STS is ignored', "deniesService(policies, 'sts')", 'false']],
   ),
+  ...createMutants('src/model/objects/authorizer.ts', API, [
+    ['any creator may choose initial settings', 'getNewBucketOwner(query.principal)', "query.principal.id ?? ''"],
+  ]),
   ...createMutants('src/api/s3/operations/create-bucket.ts', API, [
+    ['a policy makes the creator an owner', 'getNewBucketOwner(principal);', 'request.user;'],
     ['CreateBucket sets tags without permission', "authorizeSettings(request, 's3:PutBucketTagging')", ''],
   ]),
   ...createMutants('src/api/v1/policy-routes.ts', API, [

@@ -98,12 +98,30 @@ test('s3:PutObject covers a multipart upload, and its conditions see the headers
 });
 
 test('CreateBucket is authorized by name, and ListBuckets can be denied', async () => {
-  await attach({ Effect: 'Allow', Action: 's3:CreateBucket', Resource: arn('${aws:username}-*') }, READ_PHOTOS);
+  const Action = ['s3:CreateBucket', 's3:ListBucket'];
+  await attach({ Effect: 'Allow', Action, Resource: arn('${aws:username}-*') }, READ_PHOTOS);
   expect([await send('PUT', '/anna-1'), await send('PUT', '/bert-1')]).toEqual([200, 403]);
   const { text } = await gateway.send('GET', '/', { credential: anna });
   expect([...text.matchAll(/<Name>(.*?)</g)].map(([, name]) => name)).toEqual(['anna-1', 'photos']);
   await attach({ Effect: 'Deny', Action: 's3:ListAllMyBuckets', Resource: '*' });
   expect([await send('GET', '/'), await getStatus('GET', 'buckets', undefined, anna)]).toEqual([403, 403]);
+});
+
+test('creating a bucket under a policy gives no access beyond that policy', async () => {
+  await attach({ Effect: 'Allow', Action: ['s3:CreateBucket', 's3:PutObject'], Resource: '*' });
+  expect([await send('PUT', '/inbox'), await send('PUT', '/inbox'), await send('PUT', '/inbox/a')]).toEqual([
+    200, 200, 200,
+  ]);
+  expect([await send('GET', '/inbox/a'), await send('DELETE', '/inbox?policy')]).toEqual([403, 403]);
+  const options = { credential: anna, headers: { 'x-amz-acl': 'public-read' } };
+  expect((await gateway.send('PUT', '/public', options)).status).toBe(403);
+});
+
+test('the creator of a bucket loses access with the admin role', async () => {
+  await change('PATCH', 'users/anna', { attach: ['consoleAdmin'] });
+  expect(await send('PUT', '/reports')).toBe(200);
+  await change('PATCH', 'users/anna', { detach: ['consoleAdmin'] });
+  expect(await send('GET', '/reports')).toBe(403);
 });
 
 test('a /v1 listing omits what a policy denies, even to an administrator', async () => {
@@ -264,7 +282,7 @@ test('an import restores policies and groups, but attaches no namesake and reviv
 
 test.each([
   ['s3:PutBucketAcl', { 'x-amz-acl': 'public-read-write' }],
-  ['s3:PutBucketAcl', { 'x-amz-grant-read': 'id=root' }],
+  ['s3:PutBucketAcl', { 'x-amz-grant-read': 'id=anna' }],
   ['s3:PutBucketVersioning', { 'x-amz-bucket-object-lock-enabled': 'true' }],
   ['s3:PutBucketObjectLockConfiguration', { 'x-amz-bucket-object-lock-enabled': 'true' }],
   ['s3:PutBucketOwnershipControls', { 'x-amz-object-ownership': 'ObjectWriter' }],
@@ -272,7 +290,7 @@ test.each([
   const create = async (name: string, credential: Credential, options: object = headers): Promise<number> =>
     (await gateway.send('PUT', `/${name}`, { credential, headers: { ...options } })).status;
   const mayCreate = { Effect: 'Allow', Action: 's3:CreateBucket', Resource: '*' };
-  await attach(mayCreate, { Effect: 'Deny', Action: action, Resource: arn('denied') });
+  await attach({ ...mayCreate, Action: 's3:*' }, { Effect: 'Deny', Action: action, Resource: arn('denied') });
   const limited = { id: 'limited', secret: 'secret-of-limited' };
   await change('POST', 'users/anna/keys', {
     accessKey: limited.id,
@@ -292,7 +310,7 @@ test('a Deny of s3:PutBucketTagging applies to CreateBucket with tags', async ()
   const create = async (name: string): Promise<number> =>
     (await gateway.send('PUT', `/${name}`, { credential: anna, body })).status;
   await attach(
-    { Effect: 'Allow', Action: 's3:CreateBucket', Resource: '*' },
+    { Effect: 'Allow', Action: 's3:*', Resource: '*' },
     { Effect: 'Deny', Action: 's3:PutBucketTagging', Resource: arn('denied') },
   );
   expect([await create('denied'), await create('other'), await send('PUT', '/denied')]).toEqual([403, 200, 200]);
@@ -301,7 +319,7 @@ test('a Deny of s3:PutBucketTagging applies to CreateBucket with tags', async ()
 test('a condition on the ACL applies to CreateBucket', async () => {
   const statement = { Action: 's3:CreateBucket', Resource: '*' };
   const Condition = { StringLike: { 's3:x-amz-acl': 'public-*' } };
-  await attach({ ...statement, Effect: 'Allow' }, { ...statement, Effect: 'Deny', Condition });
+  await attach({ ...statement, Effect: 'Allow', Action: 's3:*' }, { ...statement, Effect: 'Deny', Condition });
   const options = { credential: anna, headers: { 'x-amz-acl': 'public-read' } };
   expect([(await gateway.send('PUT', '/new', options)).status, await send('PUT', '/new')]).toEqual([403, 200]);
 });

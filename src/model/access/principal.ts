@@ -25,7 +25,7 @@ export interface User {
   /** The canonical user ID. Absent for built-in principals and gateway tokens, whose ID is their name. */
   readonly id?: string;
   readonly grants: readonly Grant[];
-  /** The creator of a bucket becomes its owner. */
+  /** Allows creating buckets of any name, and owning them. */
   readonly mayCreateBuckets: boolean;
   /** Use `hasRole` to test for a role. */
   readonly roles: readonly Role[];
@@ -127,6 +127,14 @@ export function getCanonicalId(principal: Principal): string | null {
 }
 
 export const ROOT_USER = 'root';
+
+/**
+ * Returns the canonical ID that owns the buckets which the principal creates. As with an AWS account, that is root for
+ * most users: ownership would exceed the policy that allowed the creation, and outlast it.
+ */
+export function getNewBucketOwner(principal: Principal): string {
+  return principal.kind === 'user' && principal.mayCreateBuckets ? (principal.id ?? principal.name) : ROOT_USER;
+}
 
 /** Names of built-in principals, which may own buckets and objects. */
 export const RESERVED_USER_NAMES: readonly string[] = [ROOT_USER, 'operator', 'anonymous', 'lifecycle'];

@@ -3,7 +3,7 @@ import { decide, type AccessRequest, type ObjectAccess, type Authorization } fro
 import { OBJECT_PERMISSIONS } from '../access/acl.ts';
 import type { Action } from '../access/actions.ts';
 import { EXISTING_TAG, type ConditionValues } from '../access/condition-keys.ts';
-import { getCanonicalId, hasIdentityPolicies, isAdmin, type Principal } from '../access/principal.ts';
+import { getNewBucketOwner, hasIdentityPolicies, isAdmin, type Principal } from '../access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
@@ -59,9 +59,9 @@ export class Authorizer {
     return decision.kind === 'granted' ? decision.authorization : null;
   }
 
-  /** Whether the principal may perform the action as the owner of a bucket that it is about to create. */
+  /** Whether the principal may perform the action on a bucket that it is about to create. */
   isAllowedOnNewBucket(query: AccessQuery, bucket: string): boolean {
-    const owner = getCanonicalId(query.principal) ?? '';
+    const owner = getNewBucketOwner(query.principal);
     const settings = { owner, acl: [], policy: null, publicAccessBlock: null, hasAcls: false, isVersioned: false };
     return decide({ ...toAccessRequest(query, null, null, null), bucket, settings }).kind === 'granted';
   }

@@ -209,7 +209,7 @@ export class Sessions {
       return key !== null && toKeyParent(key).fingerprint === parent.fingerprint ? key : null;
     }
     if (trust?.hasProvider(parent.provider, parent.kind) !== true) return null;
-    // Without a group, the user would still have full access to their own buckets.
+    // Without a group, the user would still have what ACLs and bucket policies allow to any authenticated user.
     if (parent.kind === 'federated')
       return (await identities.groups.hasEnabled(parent.groups))
         ? { user: await this.#createFederatedUser(parent) }

@@ -1,7 +1,7 @@
 import { ModelError } from '../../../common/domain/model-error.ts';
 import { isPrivateAcl } from '../../../model/access/acl.ts';
 import type { Action } from '../../../model/access/actions.ts';
-import { isAdmin } from '../../../model/access/principal.ts';
+import { getNewBucketOwner, isAdmin } from '../../../model/access/principal.ts';
 import { OBJECT_OWNERSHIPS } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { checkOwnership, hasAclHeaders, parseAclHeaders } from '../acl-document.ts';
@@ -18,7 +18,7 @@ export async function createBucket(request: S3Request): Promise<void> {
   const location = configuration?.childText('LocationConstraint') ?? null;
   if (location !== null && location !== '' && !/^[a-z0-9-]{1,64}$/i.test(location))
     throw new S3Error('InvalidLocationConstraint', 'The specified location-constraint is not valid');
-  const owner = request.user;
+  const owner = getNewBucketOwner(principal);
   const acl = hasAclHeaders(request) ? await parseAclHeaders(request, owner, owner) : null;
   const ownershipHeader = request.header('x-amz-object-ownership');
   const ownership =
