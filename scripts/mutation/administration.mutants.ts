@@ -3,6 +3,11 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
+    'src/model/access/decision.ts',
+    ['test/integration/v1-buckets.test.ts'],
+    [['a bucket owner changes the quota', "'s3:PutBucketQuota',", '']],
+  ),
+  ...createMutants(
     'src/api/v1/bucket-routes.ts',
     [
       'test/integration/v1-buckets.test.ts',

@@ -136,16 +136,6 @@ describe.each<readonly [string, Case]>([
     { method: 'POST', target: () => '/v1/objects?prefix=photos/', permission: 'write', init: { body: createForm() } },
   ],
   ['GET quota', { method: 'GET', target: () => '/v1/buckets/photos/quota', permission: 'administer' }],
-  [
-    'PUT quota',
-    {
-      method: 'PUT',
-      target: () => '/v1/buckets/photos/quota',
-      permission: 'administer',
-      init: { body: '{"bytes":9}' },
-    },
-  ],
-  ['DELETE quota', { method: 'DELETE', target: () => '/v1/buckets/photos/quota', permission: 'administer' }],
 ])('%s', (_name, { method, target, permission, init = {} }) => {
   test(`requires the ${permission} permission`, async () => {
     for (const key of [...UNAUTHORIZED_CREDENTIALS, credentialWithout(permission)])
@@ -156,9 +146,14 @@ describe.each<readonly [string, Case]>([
   });
 });
 
-test.each(['PUT', 'DELETE'])('no permission allows %s ?replication', async (method) => {
+test.each([
+  ['PUT', '/photos?replication', {}],
+  ['DELETE', '/photos?replication', {}],
+  ['PUT', '/v1/buckets/photos/quota', { body: '{"bytes":9}' }],
+  ['DELETE', '/v1/buckets/photos/quota', {}],
+])('no permission allows %s %s', async (method, target, init) => {
   for (const key of [...UNAUTHORIZED_CREDENTIALS, credentialWithOnly('administer')])
-    await expectDenied(method, '/photos?replication', {}, key);
+    await expectDenied(method, target, init, key);
 });
 
 test('CopyObject and UploadPartCopy require read permission on the source', async () => {

@@ -86,19 +86,14 @@ test('a transfer requires an administrator, and a bucket and user that exist', a
   expect(await getReadStatus(anna)).toBe(200);
 });
 
-test.each([
-  ['PUT', 'Get', 403],
-  ['DELETE', 'Get', 403],
-  ['PUT', 'Put', 200],
-  ['DELETE', 'Put', 204],
-])('%s of a quota with only s3:%sBucketQuota returns %i', async (method, verb, status) => {
-  const credential = await gateway.addUser('bert', [{ resource: 'photos/', rights: ['administer'] }]);
-  const Action = verb === 'Get' ? 's3:PutBucketQuota' : 's3:GetBucketQuota';
-  const Statement = [{ Effect: 'Deny', Principal: '*', Action, Resource: 'arn:aws:s3:::photos' }];
-  const policy = JSON.stringify({ Version: '2012-10-17', Statement });
-  expect((await gateway.send('PUT', '/photos?policy', { body: policy })).status).toBe(204);
-  const body = method === 'PUT' ? '{"bytes":1}' : '';
-  expect((await gateway.send(method, '/v1/buckets/photos/quota', { credential, body })).status).toBe(status);
+test.each(['PUT', 'DELETE'])('the owner of a bucket cannot %s its quota', async (method) => {
+  const quota = { bytes: 100, objects: null };
+  await gateway.store.buckets.update('photos', () => ({ quota }));
+  const body = method === 'PUT' ? '{"bytes":1000}' : '';
+  expect((await gateway.send('GET', '/v1/buckets/photos/quota', { credential: anna })).status).toBe(200);
+  const { status, text } = await gateway.send(method, '/v1/buckets/photos/quota', { credential: anna, body });
+  expect([status, text]).toEqual([403, expect.stringContaining('admin role')]);
+  expect(await gateway.store.buckets.get('photos')).toMatchObject({ quota });
 });
 
 test.each(['PUT', 'DELETE'])(
@@ -115,7 +110,7 @@ test.each(['PUT', 'DELETE'])(
       await update(target, change);
     };
     const body = method === 'PUT' ? '{"bytes":1}' : '';
-    expect((await gateway.send(method, '/v1/buckets/photos/quota', { credential: anna, body })).status).toBe(404);
+    expect((await gateway.send(method, '/v1/buckets/photos/quota', { body })).status).toBe(404);
     expect(await store.buckets.get('photos')).toMatchObject({ quota });
   },
 );

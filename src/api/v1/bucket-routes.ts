@@ -15,6 +15,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { getRequiredPermission, type Action } from '../../model/access/actions.ts';
+import { ADMIN_ACTIONS } from '../../model/access/decision.ts';
 import type { ConditionValues } from '../../model/access/condition-keys.ts';
 import {
   ANONYMOUS,
@@ -127,11 +128,12 @@ async function authorize({ store, caller, name, req }: BucketRequest, action: Ac
   const bucket = await store.buckets.findUncached(name);
   const authz = await store.authorizer.authorize({ ...caller, action }, bucket, null);
   getAudit(req)?.recordDecision(authz !== null, action);
-  if (authz === null)
-    throw new DhtError(
-      'DHT_ERR_FORBIDDEN',
-      `Access denied: requires ${getRequiredPermission(action)} permission on the bucket.`,
-    );
+  if (authz === null) {
+    const required = ADMIN_ACTIONS.includes(action)
+      ? 'the admin role'
+      : `${getRequiredPermission(action)} permission on the bucket`;
+    throw new DhtError('DHT_ERR_FORBIDDEN', `Access denied: requires ${required}.`);
+  }
   if (bucket === null) throw new DhtError('DHT_ERR_NOT_FOUND', 'The bucket does not exist.');
   return bucket;
 }

@@ -137,11 +137,13 @@ const DENIED: Decision = { kind: 'denied' };
 const NEEDS_OBJECT: Decision = { kind: 'needs-object' };
 
 /** No policy allows these, not even the limit of an administrator's key or session. */
-const ADMIN_ACTIONS: readonly Action[] = [
+export const ADMIN_ACTIONS: readonly Action[] = [
   // Choosing version IDs, ETags and times can forge history.
   's3:ImportObject',
   // Replication writes with a target's access key, which may reach the backups of other users' buckets.
   's3:PutReplicationConfiguration',
+  // A quota limits the users of a bucket, including its owner.
+  's3:PutBucketQuota',
 ];
 
 /** Always allowed for the bucket owner, so that a policy that denies everything can be removed. */

@@ -174,7 +174,7 @@ describe('evaluation', () => {
 });
 
 describe('grants', () => {
-  const ADMIN_ACTIONS = ['s3:PutReplicationConfiguration', 's3:ImportObject'];
+  const ADMIN_ACTIONS = ['s3:PutReplicationConfiguration', 's3:PutBucketQuota', 's3:ImportObject'];
 
   /** The documented meaning of a grant. */
   function isCovered(resource: string, permission: UserPermission, action: Action, name: string): boolean {
