@@ -67,6 +67,15 @@ async function verify(): Promise<void> {
   console.log(`${changes} changes, ${receiver.records.length} deliveries; none is missing, invented or out of order`);
 }
 
+/** An event counts toward the backlog until its removal is committed, which can be a retry later than its delivery. */
+async function waitForEmptyBacklog(): Promise<void> {
+  const countEvents = async (): Promise<number> => {
+    const counts = await Promise.all(site.cluster.nodes.map((node) => node.readMetric('dht_jobs_outbox_events')));
+    return counts.reduce((sum, count) => sum + count);
+  };
+  await waitUntil(async () => (await sleep(500).then(countEvents)) === 0, TIMEOUT_MS, 'the backlog is empty');
+}
+
 async function fillBacklog(): Promise<void> {
   receiver.getStatus = () => 503;
   const first = acknowledged.length;
@@ -81,6 +90,7 @@ async function fillBacklog(): Promise<void> {
   };
   await waitUntil(isRejected, TIMEOUT_MS, 'writes fail with SlowDown');
   console.log(`writes failed with SlowDown at a backlog of ${acknowledged.length - first} (limit ${BACKLOG_LIMIT})`);
+  assert.ok(acknowledged.length - first > BACKLOG_LIMIT);
   receiver.getStatus = () => 200;
   await verify();
   const isAccepted = (): Promise<boolean> =>
@@ -93,7 +103,7 @@ async function fillBacklog(): Promise<void> {
 
 try {
   await events.start();
-  for (const step of [configure, watch, writeUnderFaults, verify, fillBacklog]) await step();
+  for (const step of [configure, watch, writeUnderFaults, verify, waitForEmptyBacklog, fillBacklog]) await step();
   await runMc('event', 'rm', `dht/${BUCKET}`, ARN, '--event', 'put,delete,get', '--prefix', PREFIX);
   console.log(await site.runCli('webhook', 'rm', 'hook'));
 } finally {
