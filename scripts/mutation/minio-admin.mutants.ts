@@ -52,6 +52,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['a dry run imports', 'if (!this.#options.dryRun) await create?.();', 'await create?.();'],
       ["a user escapes a policy's Deny", 'policies.isDenyLost || groups.isDenyLost', 'groups.isDenyLost'],
       ["a user escapes a group's Deny", 'policies.isDenyLost || groups.isDenyLost', 'policies.isDenyLost'],
+      ['a member of a disabled group is enabled', '!isEnabled || disabledGroup !== undefined', '!isEnabled'],
       ['a group is imported without its Deny', 'if (isDenyLost) return', 'if (false) return'],
       [
         'a different policy of the same name is attached',

@@ -487,7 +487,9 @@ describe('dht import', () => {
     /** @param inspect - Responds to inspect-data with a status, or with the matches of a pattern on two drives. */
     const asMinio = (inspect: (pattern: string) => number | readonly string[]): Partial<HttpClient> => ({
       send: (request) => {
-        const { pathname, searchParams } = new URL(request.url);
+        const { host, pathname, searchParams } = new URL(request.url);
+        if (host === source.host && searchParams.has('publicAccessBlock'))
+          return Promise.resolve({ status: 501, headers: new Map(), body: Buffer.alloc(0) });
         if (!pathname.startsWith('/minio/')) return http.send(request);
         const result = pathname.endsWith('inspect-data') ? inspect(searchParams.get('file') ?? '') : 200;
         const headers = new Map<string, string>();
@@ -525,6 +527,64 @@ describe('dht import', () => {
       const client = asMinio(() => result);
       expect(await runImport([], client)).toMatchObject({ exitCode: 1, copied: 2, failed });
       expect(await runImport(['--no-inspect'], client)).toMatchObject({ exitCode: 0 });
+    });
+
+    const importSettings = (): Promise<object> =>
+      runImport(
+        [],
+        asMinio(() => 501),
+      );
+    const getAnonymously = async (path: string): Promise<number> =>
+      (await fetch(`http://${target.host}/${bucket}${path}`)).status;
+    const putPolicy = (...statements: readonly object[]): Promise<string> => {
+      const base = { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: `arn:aws:s3:::${bucket}/*` };
+      const policy = { Version: '2012-10-17', Statement: statements.map((elements) => ({ ...base, ...elements })) };
+      return write(source, 'PUT', '?policy', JSON.stringify(policy));
+    };
+
+    test("a bucket policy's Deny also covers requests with a version ID", async () => {
+      await putPolicy({ Action: 's3:Get*' }, { Effect: 'Deny', Resource: `arn:aws:s3:::${bucket}/secret` });
+      for (const key of ['open', 'secret']) await write(source, 'PUT', `/${key}`, 'data');
+      expect(await importSettings()).toMatchObject({ exitCode: 0 });
+      expect(await Promise.all(['/open', '/secret?versionId=null'].map(getAnonymously))).toEqual([200, 403]);
+      expect(await importSettings()).toMatchObject({ exitCode: 0, settings: 0 });
+    });
+
+    test.each([
+      ['carl', { Principal: { AWS: ['arn:aws:iam:::user/carl'] } }],
+      ['dora', { Condition: { StringEquals: { 'aws:username': 'dora' } } }],
+    ])('a bucket policy grants nothing to the user %s, as in MinIO', async (name, elements) => {
+      await source.addUser(name);
+      const credential = await target.addUser(name);
+      await putPolicy(elements, { Resource: `arn:aws:s3:::${bucket}/open` });
+      for (const key of ['open', 'secret']) await write(source, 'PUT', `/${key}`, 'data');
+      expect(await importSettings()).toMatchObject(failsWith('only to anonymous'));
+      expect((await target.send('GET', `/${bucket}/secret`, { credential })).status).toBe(403);
+      expect(await getAnonymously('/open')).toBe(200);
+    });
+
+    test('an upload with a public ACL stays private, as in MinIO', async () => {
+      expect(await importSettings()).toMatchObject({ exitCode: 0 });
+      await write(target, 'PUT', '/a', 'data', { 'x-amz-acl': 'public-read' });
+      expect(await getAnonymously('/a')).toBe(403);
+    });
+
+    test("another dht is not taken for MinIO, although it has MinIO's routes", async () => {
+      const sendAsDht: HttpClient['send'] = (request) =>
+        (request.url.includes('/minio/') ? asMinio(() => 501).send?.(request) : null) ?? http.send(request);
+      expect(await runImport([], { send: sendAsDht })).toMatchObject({ exitCode: 0, settings: 0 });
+    });
+
+    test("keeps dht's own Block Public Access settings", async () => {
+      const block = '<BlockPublicAcls>true</BlockPublicAcls>';
+      await write(target, 'PUT', '');
+      await write(
+        target,
+        'PUT',
+        '?publicAccessBlock',
+        `<PublicAccessBlockConfiguration>${block}</PublicAccessBlockConfiguration>`,
+      );
+      expect(await importSettings()).toMatchObject({ exitCode: 0, settings: 0 });
     });
   });
 

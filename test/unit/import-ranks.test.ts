@@ -163,7 +163,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   metrics: ['domain', 'ports'],
   runtime: ['domain', 'encoding', 'ports', 'pacing'],
   config: ['domain', 'ports', 'access'],
-  commands: ['domain', 'ports', 's3Client', 'canary'],
+  commands: ['domain', 'ports', 'access', 's3Client', 'canary'],
   minio: [...upToRank(17), 'api'],
   program: upToRank(19),
   main: upToRank(20),

@@ -101,14 +101,15 @@ async function importObjects(run: ImportRun, bucket: PreparedBucket): Promise<bo
   return report.blockingProblemCount === failedBefore;
 }
 
-async function finishBucket(run: ImportRun, { name, isMinio }: SourceBucket, isIncomplete: boolean): Promise<void> {
-  for (const setting of LATE_SETTINGS) await copySetting(run, name, setting);
-  const hasPublicAccessBlock = await copySetting(run, name, 'publicAccessBlock');
+async function finishBucket(run: ImportRun, bucket: SourceBucket, isIncomplete: boolean): Promise<void> {
+  const { name, isMinio } = bucket;
+  for (const setting of LATE_SETTINGS) await copySetting(run, bucket, setting);
+  const hasPublicAccessBlock = await copySetting(run, bucket, 'publicAccessBlock');
   // With versions or delete markers missing, a policy would expose an old version as the current one, lifecycle rules
   // would treat it as such, and a quota could reject the missing ones.
-  await copySetting(run, name, 'policy', isIncomplete || !hasPublicAccessBlock);
+  await copySetting(run, bucket, 'policy', isIncomplete || !hasPublicAccessBlock);
   if (isMinio) await copyQuota(run, name, isIncomplete);
-  if (run.options.lifecycle) await copySetting(run, name, 'lifecycle', isIncomplete);
+  if (run.options.lifecycle) await copySetting(run, bucket, 'lifecycle', isIncomplete);
   await reportUnportableSettings(run, name);
 }
 
@@ -119,6 +120,7 @@ async function prepareBucket(run: ImportRun, name: string, isMinioServer: boolea
   const { headers } = await retry(run, () => source.send('GET', { path: name, query: { 'max-keys': '1' } }));
   // A proxy may block MinIO's own routes, or replace this header.
   const isMinio = isMinioServer || headers.get('server') === 'MinIO';
+  const hasMinioAccessRules = isMinio && !(await retry(run, () => supportsPublicAccessBlock(run, name)));
   const versioning = await readSetting(run, source, name, 'versioning');
   const lock = await readSetting(run, source, name, 'object-lock');
   const isInTarget = await retry(run, () => hasBucket(run, name));
@@ -127,7 +129,14 @@ async function prepareBucket(run: ImportRun, name: string, isMinioServer: boolea
   if (versioning !== null) await copyVersioning(run, name, versioning);
   if (lock !== null)
     await attempt(run, { bucket: name, setting: 'object-lock' }, () => applySetting(run, name, 'object-lock', lock));
-  return { name, isVersioned: versioning !== null, hasObjectLock: lock !== null, isMinio, isInTarget };
+  return {
+    name,
+    isVersioned: versioning !== null,
+    hasObjectLock: lock !== null,
+    isMinio,
+    hasMinioAccessRules,
+    isInTarget,
+  };
 }
 
 async function copyVersioning(run: ImportRun, bucket: string, document: Buffer): Promise<void> {
@@ -138,6 +147,17 @@ async function copyVersioning(run: ImportRun, bucket: string, document: Buffer):
   await attempt(run, subject, () => applySetting(run, bucket, 'versioning', body));
   if (/<ExcludedPrefixes>|<ExcludeFolders>true|<MfaDelete>Enabled/.test(document.toString()))
     run.report.addProblem(subject, 'dht supports neither excluded prefixes and folders nor MFA delete');
+}
+
+/** Tells dht from MinIO. */
+async function supportsPublicAccessBlock({ source }: ImportRun, name: string): Promise<boolean> {
+  try {
+    const { body } = await source.send('GET', { path: name, query: { publicAccessBlock: '' } });
+    return parseXml(body)?.name === 'PublicAccessBlockConfiguration';
+  } catch (error) {
+    if (!(error instanceof ImportError) || error.isTransient) throw error;
+    return error.code === 'NoSuchPublicAccessBlockConfiguration';
+  }
 }
 
 async function hasBucket({ target }: ImportRun, name: string): Promise<boolean> {

@@ -2,8 +2,10 @@
 import { z } from 'zod';
 import { canonicalizePolicy } from '../../../common/domain/canonical-policy.ts';
 import { getChildText, parseXml, type XmlElement } from '../../../common/s3-client/xml-response.ts';
+import { addImpliedActions } from '../../../model/access/implied-actions.ts';
 import { ignoreStatus, ImportError, isResponse, type Endpoint } from './endpoint.ts';
 import { attempt, ensureKmsKey, retry, type ImportRun } from './run.ts';
+import type { SourceBucket } from './source-object.ts';
 
 /** These are only reported, because they name resources of the source or have no equivalent. */
 const UNPORTABLE_SETTINGS = {
@@ -16,6 +18,12 @@ const UNPORTABLE_SETTINGS = {
 /** These are reported even if only dht has them, because they could expose or expire what the source does not. */
 const RISKY_SETTINGS = ['policy', 'lifecycle'];
 const IGNORES_PUBLIC_ACLS = 'IgnorePublicAcls>true';
+
+/** MinIO accepts and ignores ACLs, so applications may have been uploading private objects as public-read. */
+const IGNORE_PUBLIC_ACLS = Buffer.from(
+  '<PublicAccessBlockConfiguration><IgnorePublicAcls>true</IgnorePublicAcls></PublicAccessBlockConfiguration>',
+);
+const USER_CONDITION_KEY = /["{]aws:(?:username|userid|principaltype)["}]/i;
 
 const minioQuotaSchema = z.object({ quota: z.number().default(0), size: z.number().default(0) });
 const policySchema = z.looseObject({
@@ -58,9 +66,10 @@ export async function applySetting(run: ImportRun, bucket: string, name: string,
  *
  * @param isDeferred - Holds the setting back, except for the Deny statements of a policy.
  */
-export function copySetting(run: ImportRun, bucket: string, name: string, isDeferred = false): Promise<boolean> {
+export function copySetting(run: ImportRun, source: SourceBucket, name: string, isDeferred = false): Promise<boolean> {
+  const bucket = source.name;
   return attempt(run, { bucket, setting: name }, async () => {
-    const document = await readSetting(run, run.source, bucket, name);
+    const document = await readSourceSetting(run, source, name);
     if (document === null) {
       if (RISKY_SETTINGS.includes(name) && (await readSetting(run, run.target, bucket, name)) !== null)
         throw new ImportError('the source has none, but dht has one, which is kept');
@@ -73,6 +82,33 @@ export function copySetting(run: ImportRun, bucket: string, name: string, isDefe
     if (denials !== null) await applySetting(run, bucket, name, denials);
     if (denials === null || describe(name, denials) !== describe(name, document)) throw createDeferredError();
   });
+}
+
+/** Returns the document that allows no more in dht than the source does, or null if none is needed. */
+async function readSourceSetting(run: ImportRun, bucket: SourceBucket, name: string): Promise<Buffer | null> {
+  const document = await readSetting(run, run.source, bucket.name, name);
+  if (!bucket.hasMinioAccessRules) return document;
+  if (name === 'policy' && document !== null) return translateMinioPolicy(run, bucket.name, document);
+  if (name !== 'publicAccessBlock' || document !== null) return document;
+  return (await readSetting(run, run.target, bucket.name, name)) === null ? IGNORE_PUBLIC_ACLS : null;
+}
+
+function translateMinioPolicy(run: ImportRun, bucket: string, document: Buffer): Buffer | null {
+  const policy = parseJson(policySchema, document);
+  if (policy === null) throw new ImportError('source: the policy is malformed');
+  const statements = policy.Statement.filter(
+    (statement) =>
+      statement.Effect === 'Deny' ||
+      (JSON.stringify(statement['Principal'] ?? null).includes('"*"') &&
+        !USER_CONDITION_KEY.test(JSON.stringify(statement))),
+  );
+  if (statements.length < policy.Statement.length)
+    run.report.addOmission(
+      { bucket, setting: 'policy' },
+      'its Allow statements for users are dropped, because MinIO applies a bucket policy only to anonymous clients',
+    );
+  if (statements.length === 0) return null;
+  return Buffer.from(JSON.stringify({ ...policy, Statement: statements.map(addImpliedActions) }));
 }
 
 /** Returns whether dht's setting is only a step toward the source's, and may be replaced by it. */

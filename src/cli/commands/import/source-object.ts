@@ -12,7 +12,10 @@ export interface SourceBucket {
   readonly name: string;
   readonly isVersioned: boolean;
   readonly hasObjectLock: boolean;
+  /** Also true for dht, which has MinIO's routes. */
   readonly isMinio: boolean;
+  /** ACLs have no effect, and the bucket policy applies only to anonymous clients. */
+  readonly hasMinioAccessRules: boolean;
 }
 
 export type Protection = Pick<NonNullable<StoredVersionJson['object']>, 'tags' | 'retention' | 'legalHold'>;

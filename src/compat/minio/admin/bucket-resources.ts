@@ -4,8 +4,8 @@
  */
 import { getResourceType, KNOWN_ACTIONS } from '../../../model/access/actions.ts';
 import { parseIdentityPolicy } from '../../../model/access/identity-policy.ts';
+import { createActionMatcher } from '../../../model/access/implied-actions.ts';
 import { ARN_PREFIX, parseStatements, type JsonObject } from '../../../model/access/policy-parser.ts';
-import { matchesWildcard, parsePattern } from '../../../model/access/wildcard.ts';
 
 const BUCKET_ACTIONS = KNOWN_ACTIONS.filter((action) => getResourceType(action) !== 'object');
 /** Captures the part before the character that matches the slash. */
@@ -52,12 +52,6 @@ function listBucketActions(statement: JsonObject): readonly string[] {
   const isNegated = 'NotAction' in statement;
   const isNamed = createActionMatcher(toStrings(statement[isNegated ? 'NotAction' : 'Action']));
   return BUCKET_ACTIONS.filter((action) => isNamed(action) !== isNegated);
-}
-
-/** Returns a test for whether any of the action names, which may have wildcards, matches an action. */
-export function createActionMatcher(names: readonly string[]): (action: string) => boolean {
-  const patterns = names.map((name) => parsePattern(name.toLowerCase(), { hasWildcards: true, hasVariables: false }));
-  return (action) => patterns.some((pattern) => pattern !== null && matchesWildcard(pattern, action.toLowerCase()));
 }
 
 function toStrings(value: unknown): readonly string[] {

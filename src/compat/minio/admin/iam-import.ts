@@ -182,7 +182,11 @@ export class IamImport {
         user: { name, ...NO_PERMISSIONS, isDisabled: true },
         problems: [...problems, 'The user is disabled and has no policies or groups.'],
       };
-    const isDisabled = this.#source['users.json'].get(name)?.status !== 'enabled';
+    const isEnabled = this.#source['users.json'].get(name)?.status === 'enabled';
+    const [disabledGroup] = memberships.find(([, { status }]) => status !== 'enabled') ?? [];
+    if (isEnabled && disabledGroup !== undefined)
+      problems.push(`The user is disabled: MinIO denies everything to members of the disabled group ${disabledGroup}.`);
+    const isDisabled = !isEnabled || disabledGroup !== undefined;
     const attached = { policies: changePolicies(policies.names, {}), groups: changeGroups(groups.names, {}) };
     return { user: { name, ...NO_PERMISSIONS, ...attached, isDisabled }, problems };
   }

@@ -26,6 +26,8 @@ type Statement = z.infer<typeof statementSchema>;
 
 /** In dht, only roles allow these. */
 const ADMIN_ACTION = /^(?:admin|kms):/;
+/** In MinIO, the principal type of a service account is "AssumedRole". */
+const INCOMPATIBLE_KEY = /["{](aws:principaltype)["}]/i;
 const ALL_BUCKETS = 'arn:aws:s3:::*';
 
 export function translatePolicy(original: unknown): TranslatedPolicy {
@@ -90,7 +92,10 @@ function isS3Action(action: string): boolean {
 }
 
 function findError(statements: readonly Statement[]): string | null {
-  const policy = parseIdentityPolicy(format(statements));
+  const text = format(statements);
+  const key = INCOMPATIBLE_KEY.exec(text)?.[1];
+  if (key !== undefined) return `The condition key "${key}" has other values in dht.`;
+  const policy = parseIdentityPolicy(text);
   return typeof policy === 'string' ? policy : null;
 }
 

@@ -256,3 +256,30 @@ test('an imported Deny of an object action also covers requests with a version I
   expect(await tryObject('anna', 'PUT')).toBe(200);
   expect(await runImport(source)).toEqual({ 'policy deny': 'unchanged', 'user anna': 'unchanged' });
 });
+
+test('a member of a disabled group is disabled, because MinIO denies them everything', async () => {
+  const groups = { staff: { ...STAFF.staff, status: 'disabled' } };
+  const source = { users: ANNA, groups, svcaccts: { robot: ROBOT }, user_mappings: { anna: { policy: 'readwrite' } } };
+  expect(await runImport(source)).toMatchObject({ 'user anna': 'created with problems' });
+  expect([await tryObject('anna'), await tryObject('robot')]).toEqual([403, 403]);
+  expect(await api.identities.readUser('anna')).toMatchObject({ policies: ['readwrite'], groups: ['staff'] });
+});
+
+test.each([
+  ['Deny', { Condition: { StringEquals: { 'aws:principaltype': ['AssumedRole'] } } }],
+  ['Allow', { Condition: { StringNotEquals: { 'aws:principaltype': ['AssumedRole'] } } }],
+] as const)('%s with %j is unsupported, because the key has other values in dht', async (effect, elements) => {
+  const policies = { odd: createPolicy(createStatement(effect, ['s3:GetObject'], elements)) };
+  const mappings = { anna: { policy: effect === 'Deny' ? 'readwrite,odd' : 'odd' } };
+  const source = { policies, users: ANNA, svcaccts: { robot: ROBOT }, user_mappings: mappings };
+  expect(await runImport(source)).toMatchObject({ 'policy odd': 'skipped with problems' });
+  expect(await tryObject('robot')).toBe(403);
+});
+
+test('an imported Deny of s3:PutBucketPolicy also covers the bucket ACL', async () => {
+  const policies = { deny: createPolicy(createStatement('Deny', ['s3:PutBucketPolicy'])) };
+  await runImport({ policies, users: ANNA, user_mappings: { anna: { policy: 'readwrite,deny' } } });
+  const request = { credential: { id: 'anna', secret: ANNA.anna.secretKey }, headers: { 'x-amz-acl': 'public-read' } };
+  expect((await api.gateway.send('PUT', '/photos?acl', request)).status).toBe(403);
+  expect((await api.gateway.send('DELETE', '/photos?publicAccessBlock', request)).status).toBe(403);
+});

@@ -1,0 +1,28 @@
+/** Maps an action of a MinIO policy to the other actions that it covers there, but not on AWS or in dht. */
+import { RESOURCE_ACTIONS, toVersionedAction, type Action } from './actions.ts';
+import type { JsonObject } from './policy-parser.ts';
+import { matchesWildcard, parsePattern } from './wildcard.ts';
+
+/** In MinIO, only the policy can open a bucket to others. */
+const BUCKET_ACCESS_ACTIONS: readonly Action[] = [
+  's3:PutBucketAcl',
+  's3:PutBucketOwnershipControls',
+  's3:PutBucketPublicAccessBlock',
+];
+
+/** Extends the Action of a Deny, or the NotAction of an Allow. The result never allows more than the original. */
+export function addImpliedActions(statement: JsonObject): JsonObject {
+  const element = statement['Effect'] === 'Deny' ? 'Action' : 'NotAction';
+  const names = [statement[element] ?? []].flat().map(String);
+  const isNamed = createActionMatcher(names);
+  const missing = RESOURCE_ACTIONS.filter(isNamed)
+    .flatMap((action) => (action === 's3:PutBucketPolicy' ? BUCKET_ACCESS_ACTIONS : toVersionedAction(action)))
+    .filter((action) => !isNamed(action));
+  return missing.length === 0 ? statement : { ...statement, [element]: [...names, ...missing] };
+}
+
+/** Returns a test for whether any of the action names, which may have wildcards, matches an action. */
+export function createActionMatcher(names: readonly string[]): (action: string) => boolean {
+  const patterns = names.map((name) => parsePattern(name.toLowerCase(), { hasWildcards: true, hasVariables: false }));
+  return (action) => patterns.some((pattern) => pattern !== null && matchesWildcard(pattern, action.toLowerCase()));
+}
