@@ -355,6 +355,19 @@ describe('dht import', () => {
     expect([...paths]).toEqual([`/${bucket}/b`]);
   });
 
+  test('keeps failing on a copy that could not be read back, and then differs', async () => {
+    await write(source, 'PUT', '/a', 'data', { 'x-amz-server-side-encryption': 'AES256' });
+    const upload: HttpClient['upload'] = (request) =>
+      http.upload({ ...request, source: { next: async () => (await request.source.next())?.fill(0) ?? null } });
+    const download: HttpClient['download'] = (request) =>
+      request.url.includes(target.host) ? Promise.reject(new NoResponseError('reset', true)) : http.download(request);
+    expect(await runImport([], { upload, download })).toMatchObject(failsWith('reset'));
+    for (let i = 0; i < 2; i++) expect(await runImport()).toMatchObject(failsWith('verification failed'));
+    await write(target, 'DELETE', '/a');
+    expect(await runImport()).toMatchObject({ exitCode: 0, copied: 1 });
+    expect((await send(target, 'GET', '?uploads')).text).not.toContain('<Key>');
+  });
+
   test.each(['dht-import', 'publicAccessBlock'])(
     'applies only the denials of a policy while %s fails',
     async (name) => {

@@ -80,6 +80,7 @@ async function prepareRun(
     customerKeys: await resolveCustomerKeys(context, flags.sseCKeyFile),
     sourceKeyId: key.id,
     kmsKeys: new Set(),
+    unverifiedBuckets: new Set(),
     options: flags,
     report,
   };

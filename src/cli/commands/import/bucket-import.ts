@@ -96,7 +96,8 @@ async function importObjects(run: ImportRun, bucket: PreparedBucket): Promise<bo
     presentCount += count;
   });
   report.position = name;
-  if (options.dryRun !== true) await abortLeftoverUploads(run, name);
+  // Without its open upload, the next run would take an unverified copy for a good one.
+  if (options.dryRun !== true && !run.unverifiedBuckets.has(name)) await abortLeftoverUploads(run, name);
   if (bucket.isInTarget) await reconcileDeletions(run, bucket, presentCount);
   return report.blockingProblemCount === failedBefore;
 }

@@ -89,7 +89,11 @@ class VersionImport {
   async run(isBlocked: boolean, verifiesData: boolean): Promise<void> {
     const run = this.#run;
     const { object, isUpdated } = await retry(run, () => this.#synchronize(isBlocked));
-    if (object !== null && !(this.#hasWritten && run.options.dryRun === true)) await this.#verify(object, verifiesData);
+    if (object !== null && !(this.#hasWritten && run.options.dryRun === true))
+      await this.#verify(object, verifiesData).catch((error: unknown) => {
+        if (this.isPresent) run.unverifiedBuckets.add(object.bucket);
+        throw error;
+      });
     if (object !== null && this.#pendingId !== null) await abortUpload(run, object.request.path, this.#pendingId);
     if (object !== null) await reportUnportableAttributes(run, toSubject(object), object);
     run.report.totals[this.#hasWritten ? 'copied' : isUpdated ? 'updated' : 'unchanged']++;
@@ -174,7 +178,9 @@ class VersionImport {
     const digests = this.#digests ?? [await retry(run, () => digestDownload(run.source, object.request))];
     if (await hasSameData(run, object, digests)) return;
     const isKept = !this.#hasWritten || !(await this.#rollBack());
-    const advice = isKept ? 'that copy is kept, and only --verify-data reports it' : 'run the command again';
+    const advice = isKept
+      ? 'that copy is kept, and later runs may need --verify-data to report it'
+      : 'run the command again';
     throw new ImportError(`verification failed: the data in dht differs from the source; ${advice}`);
   }
 

@@ -22,6 +22,8 @@ export interface ImportRun {
   readonly customerKeys: readonly Buffer[];
   /** The KMS keys that are known to exist in dht. */
   readonly kmsKeys: Set<string>;
+  /** The buckets with a copy that failed verification and was kept. */
+  readonly unverifiedBuckets: Set<string>;
   readonly options: ImportOptions;
   readonly report: ImportReport;
 }
