@@ -174,7 +174,10 @@ async function change(run: ImportRun, bucket: string, setting: string, write: ()
 /** Returns the limit in bytes, or 0 if there is none. */
 async function readMinioQuota({ source }: ImportRun, bucket: string): Promise<number> {
   const message = { path: 'minio/admin/v3/get-bucket-quota', query: { bucket } };
-  const response = await source.send('GET', message).catch(ignoreStatus(404, 501));
+  const response = await source.send('GET', message).catch((error: unknown) => {
+    if (isResponse(error, 403)) throw new ImportError('the source refuses to read it; allow admin:GetBucketQuota');
+    return ignoreStatus(404, 501)(error);
+  });
   const limits = response && parseJson(minioQuotaSchema, response.body);
   return limits === null ? 0 : limits.size || limits.quota;
 }
