@@ -33,8 +33,8 @@ export const MUTANTS: readonly Mutant[] = [
     [
       [
         'a service account loses its inline policy',
-        '{ policy, name, description, expiresMs:',
-        '{ name, description, expiresMs:',
+        '{ policy, name, description, expiresMs,',
+        '{ name, description, expiresMs,',
       ],
       ['an edit removes the inline policy', 'policy: fields.newPolicy', 'policy: fields.newPolicy ?? null'],
       ['any key is a service account', 'key === null || !isServiceAccount(key)', 'key === null'],
@@ -70,6 +70,11 @@ export const MUTANTS: readonly Mutant[] = [
       ['a missing inline policy is no limit', "&& claims?.['sa-policy'] !== 'embedded-policy'", ''],
       ['a redefined built-in policy is ignored', 'matchesBuiltIn(original, builtIn.document)', 'true'],
     ],
+  ),
+  ...createMutants(
+    'src/compat/minio/admin/policy-exclusions.ts',
+    ['test/unit/compat/minio/admin/admin-api.test.ts'],
+    [['an Allow of DeleteObject covers versions', "[...names, 's3:GetObjectVersion']", "[...names, 's3:*Version']"]],
   ),
   ...createMutants(
     'src/compat/minio/admin/policy-translation.ts',

@@ -4,7 +4,7 @@
  * Deny would cover less.
  */
 import { parseIdentityPolicy } from '../../../model/access/identity-policy.ts';
-import { addImpliedActions } from '../../../model/access/implied-actions.ts';
+import { addImpliedActions, createActionMatcher } from '../../../model/access/implied-actions.ts';
 import type { JsonObject } from '../../../model/access/policy-parser.ts';
 import { addBucketResources } from './bucket-resources.ts';
 
@@ -19,7 +19,21 @@ export function extendExclusions(text: string): string {
   const extended = JSON.stringify({
     ...original,
     ...(text.includes('${') && { Version: '2012-10-17' }),
-    Statement: Array.isArray(statements) ? statements.map(addImpliedActions) : addImpliedActions(statements),
+    Statement: Array.isArray(statements) ? statements.map(extendStatement) : extendStatement(statements),
   }).replace(USER_ID, 'aws:username');
   return addBucketResources(extended === JSON.stringify(original) ? text : extended);
+}
+
+function extendStatement(statement: JsonObject): JsonObject {
+  return statement['Effect'] === 'Allow' && 'Action' in statement
+    ? allowVersionReads(statement)
+    : addImpliedActions(statement);
+}
+
+/** `mc cp` and `mc cat` read the current version by its ID, which MinIO allows with s3:GetObject. */
+function allowVersionReads(statement: JsonObject): JsonObject {
+  const names = [statement['Action']].flat().map(String);
+  const isNamed = createActionMatcher(names);
+  if (!isNamed('s3:GetObject') || isNamed('s3:GetObjectVersion')) return statement;
+  return { ...statement, Action: [...names, 's3:GetObjectVersion'] };
 }

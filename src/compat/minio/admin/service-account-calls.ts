@@ -23,10 +23,18 @@ const inlinePolicy = z
   .transform((policy) => (isEmptyPolicy(policy) ? null : extendExclusions(JSON.stringify(policy))))
   .optional();
 
+/** MinIO's Python SDK sends null to request generated credentials. */
+const credentialPart = z
+  .string()
+  .nullish()
+  .transform((value) => value ?? '');
+const keyStatus = z.enum(['on', 'off', 'enabled', 'disabled']).optional();
+
 const addBody = z.strictObject({
   targetUser: text,
-  accessKey: text,
-  secretKey: text,
+  accessKey: credentialPart,
+  secretKey: credentialPart,
+  status: keyStatus,
   policy: inlinePolicy,
   name: text,
   description: text,
@@ -37,7 +45,7 @@ const addBody = z.strictObject({
 const updateBody = z.strictObject({
   newSecretKey: text,
   newPolicy: inlinePolicy,
-  newStatus: z.enum(['on', 'off', 'enabled', 'disabled']).optional(),
+  newStatus: keyStatus,
   newName: text,
   newDescription: text,
   newExpiration: timestamp,
@@ -101,9 +109,10 @@ type KeyRequest = CallRequest<z.infer<typeof accessKeyQuery>>;
 async function addServiceAccount(request: CallRequest): Promise<object> {
   const { identities } = request.services;
   const body = parseBody(addBody, request.body);
-  const { accessKey = '', secretKey = '', policy, name, description = body.comment } = body;
+  const { accessKey, secretKey, policy, name, description = body.comment } = body;
   const credential = accessKey === '' && secretKey === '' ? null : { id: accessKey, secret: secretKey };
-  const attributes = { policy, name, description, expiresMs: parseFutureExpiration(request, body.expiration) };
+  const expiresMs = parseFutureExpiration(request, body.expiration);
+  const attributes = { policy, name, description, expiresMs, isDisabled: isOff(body.status) };
   if (credential !== null) validateCredential(credential);
   validateAttributes(attributes);
   const parent = await findParent(request, body.targetUser);
@@ -119,7 +128,11 @@ async function addServiceAccount(request: CallRequest): Promise<object> {
   if (parent === ROOT_STAND_IN) await createRootStandIn(identities);
   const { id, secret } = await identities.createKey(parent, { credential, ...attributes });
   request.audit({ targetAccessKeyId: id });
-  return { credentials: { accessKey: id, secretKey: secret, expiration: formatExpiration(attributes.expiresMs) } };
+  return { credentials: { accessKey: id, secretKey: secret, expiration: formatExpiration(expiresMs) } };
+}
+
+function isOff(status: z.infer<typeof keyStatus>): boolean | undefined {
+  return status && ['off', 'disabled'].includes(status);
 }
 
 /** An omitted policy is kept. Some MinIO releases remove it, which lifts the restriction. */
@@ -131,7 +144,7 @@ async function updateServiceAccount(request: KeyRequest): Promise<void> {
     policy: fields.newPolicy,
     name: fields.newName,
     description: fields.newDescription,
-    isDisabled: newStatus && ['off', 'disabled'].includes(newStatus),
+    isDisabled: isOff(newStatus),
     expiresMs: typeof newExpiration === 'string' ? parseFutureExpiration(request, newExpiration) : undefined,
   };
   validateAttributes(change);

@@ -174,6 +174,13 @@ describe('service accounts', () => {
     expect([await tryObject(ANNA), await tryObject(ROBOT)]).toEqual([200, 200]);
   });
 
+  test("accepts the request of MinIO's Python SDK, which has null keys and a status", async () => {
+    const generated = await addAccount({ status: 'enabled', accessKey: null, secretKey: null });
+    expect(generated.result).toMatchObject({ credentials: { secretKey: expect.any(String) } });
+    expect((await addAccount({ status: 'disabled' })).status).toBe(200);
+    expect(await tryObject(ROBOT)).toBe(403);
+  });
+
   test('invalid input changes nothing', async () => {
     const invalid = [{ policy: { Statement: [{}] } }, { expiration: '2001-01-01T00:00:00Z' }, { limit: 1 }];
     for (const fields of [...invalid, { accessKey: 'anna' }, { accessKey: ROOT_KEY.id }, { secretKey: '' }])
@@ -217,7 +224,9 @@ describe('policies and groups', () => {
     expect((await attach('read', { group: 'missing' })).code).toBe('XMinioAdminNoSuchGroup');
     expect((await api.call('PUT add-canned-policy?name=bad', { body: {} })).code).toBe('XMinioMalformedIAMPolicy');
     expect((await api.call('DELETE remove-canned-policy?name=read')).code).toBe('XMinioIAMPolicyInUse');
-    expect((await api.call('GET info-canned-policy?name=read&v=2')).result['Policy']).toEqual(READ_POLICY);
+    expect((await api.call('GET info-canned-policy?name=read&v=2')).result['Policy']).toEqual(
+      createPolicy(createStatement('Allow', ['s3:GetObject', 's3:GetObjectVersion'])),
+    );
     await attach('read', undefined, 'detach');
     expect(await tryObject(ANNA)).toBe(403);
     expect((await api.call('DELETE remove-canned-policy?name=read')).status).toBe(200);
@@ -334,4 +343,18 @@ describe('a policy excludes what it excludes in MinIO', () => {
     await api.call('PUT set-user-or-group-policy?isGroup=false&policyName=own&userOrGroup=anna');
     expect(await send(ANNA)).toBe(403);
   });
+});
+
+test('an Allow of s3:GetObject covers reading by version ID, which mc cp does, and no other version action', async () => {
+  const policy = createPolicy(createStatement('Allow', ['s3:GetObject', 's3:DeleteObject']));
+  await addUser(ANNA);
+  await api.call('PUT add-canned-policy?name=own', { body: policy });
+  await attach('own');
+  await addAccount({ policy });
+  const send = async (method: string, credential: Credential) =>
+    (await api.gateway.send(method, '/photos/a?versionId=null', { credential })).status;
+  for (const key of [ANNA, ROBOT]) expect([await send('GET', key), await send('DELETE', key)]).toEqual([200, 403]);
+  await api.call('PUT add-canned-policy?name=deny', { body: createPolicy(createStatement('Deny', ['s3:GetObject'])) });
+  await attach('deny');
+  expect(await send('GET', ANNA)).toBe(403);
 });
