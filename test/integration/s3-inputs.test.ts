@@ -59,6 +59,7 @@ const CUSTOMER_KEY = {
 describe('writes', () => {
   test.each<[string, string, Headers, string, string]>([
     ['PUT', '/a', { 'x-amz-write-offset-bytes': '10' }, 'NotImplemented', 'tail'],
+    ['PUT', '/a', { 'x-amz-meta-snowball-auto-extract': 'true' }, 'NotImplemented', 'archive'],
     ['PUT', '/a', { 'content-range': 'bytes 10-13/14' }, 'InvalidArgument', 'tail'],
     ['PUT', '/a', { 'if-unmodified-since': PAST }, 'NotImplemented', 'tail'],
     ['PUT', '/a', { 'x-amz-if-match-size': '1' }, 'NotImplemented', 'tail'],

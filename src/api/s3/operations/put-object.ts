@@ -1,5 +1,6 @@
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
+import { S3Error } from '../../http/s3-error.ts';
 import { authorizePrecondition } from '../authorization.ts';
 import { buildChecksumHeaders, parseExpectedChecksum } from '../checksum-headers.ts';
 import { parseWritePrecondition } from '../conditions.ts';
@@ -10,8 +11,10 @@ import { withUploadBody } from '../upload-body.ts';
 
 /** The S3 limit for a single PUT. Larger objects require a multipart upload. */
 export const MAX_PUT_BYTES = 5 * 2 ** 30;
+const AUTO_EXTRACT_HEADER = 'x-amz-meta-snowball-auto-extract';
 
 export async function putObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
+  if (authz.action !== 's3:ImportObject') rejectArchiveExtraction(request);
   const precondition = parseWritePrecondition(request);
   await authorizePrecondition(request, authz, bucket, precondition);
   const { metadata, protection } = await parseObjectHeaders(request, authz, bucket);
@@ -28,4 +31,12 @@ export async function putObject(request: S3Request, authz: Authorization, bucket
     ...buildChecksumHeaders(checksum),
     ...buildNewVersionHeaders(request, bucket, result.version),
   ]);
+}
+
+/** MinIO's SDKs upload a batch of objects as one archive. Storing it would acknowledge objects that do not exist. */
+function rejectArchiveExtraction(request: S3Request): void {
+  if (request.header(AUTO_EXTRACT_HEADER) !== 'true') return;
+  throw new S3Error('NotImplemented', 'Snowball archives are not extracted. Upload each object separately.', {
+    details: { Header: AUTO_EXTRACT_HEADER },
+  });
 }
