@@ -1,6 +1,8 @@
 /** Runs `dht server` as a process, and the scripts of the minio-compat image against it. */
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
 import * as fs from 'node:fs';
+import { createServer, type AddressInfo } from 'node:net';
 import * as path from 'node:path';
 import { promisify } from 'node:util';
 import { expect, test } from '@jest/globals';
@@ -119,6 +121,17 @@ test('a server keeps its data when the credentials change and change back', asyn
   expect((await send(host, SECOND_KEY, 'GET /minio/health/live')).status).toBe(403);
   expect(third.stderr).not.toContain('"level":"error"');
 }, 120_000);
+
+test.each(['--address', '--console-address'])('names %s if its port is in use', async (flag) => {
+  const occupant = createServer().listen(0, '127.0.0.1').unref();
+  await once(occupant, 'listening');
+  const address = `127.0.0.1:${(occupant.address() as AddressInfo).port}`;
+  const environment = { HOME: directory, MINIO_ROOT_USER: FIRST_KEY.id, MINIO_ROOT_PASSWORD: FIRST_KEY.secret };
+  const server = new Program(['server', '--address', '127.0.0.1:0', flag, address, 'data'], environment);
+  expect(await server.exit).toBe(1);
+  occupant.close();
+  expect(server.stderr).toContain(`use ${flag} to choose another port`);
+});
 
 test("a volume with MinIO's data is left unchanged", async () => {
   fs.mkdirSync(path.join(directory, 'data/.minio.sys'), { recursive: true });

@@ -137,7 +137,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   const apps = createApps(context, () => supervisor?.ports.httpPort ?? gateway.port);
 
   const gateway: HttpServer = await withPortHint(
-    '--http-port',
+    deps.minio === null ? '--http-port' : '--address',
     startClientServer(context, apps.gateway, {
       ...bind(httpListen, settings.httpPort),
       connectionsMax: connections.gateway,
@@ -156,8 +156,11 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   const consoleListen = getConsoleInterface(context);
   const startConsole = (host: string, port: number): Promise<HttpServer> =>
     startClientServer(context, apps.console, { ...bind(host, port), connectionsMax: connections.console, tls });
+  const consoleFlag = deps.minio === null ? '--console-port' : '--console-address';
   const consoleServer =
-    consoleListen === null ? null : await bindConsolePort(settings, (port) => startConsole(consoleListen, port));
+    consoleListen === null
+      ? null
+      : await bindConsolePort(settings, (port) => startConsole(consoleListen, port), consoleFlag);
   const startProbes = (port: number): Promise<HttpServer> =>
     startServer(context, apps.probes, { host: listen, port, connectionsMax: connections.probes, tls: null });
   const probes =
@@ -174,11 +177,12 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   };
 }
 
-export function bindConsolePort<T>({ consolePort }: NodeSettings, bind: (port: number) => Promise<T>): Promise<T> {
-  return withPortHint(
-    '--console-port',
-    consolePort === 0 ? bind(PREFERRED_CONSOLE_PORT).catch(() => bind(0)) : bind(consolePort),
-  );
+export function bindConsolePort<T>(
+  { consolePort }: NodeSettings,
+  bind: (port: number) => Promise<T>,
+  flag = '--console-port',
+): Promise<T> {
+  return withPortHint(flag, consolePort === 0 ? bind(PREFERRED_CONSOLE_PORT).catch(() => bind(0)) : bind(consolePort));
 }
 
 /** Returns null if the console is off. */

@@ -225,8 +225,8 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
     '',
     ...formatTable([['NODE', 'STATE', 'LIVENESS', 'KEY', 'OWNS', 'STORES', 'VOTER', 'ZONE', 'MACHINE'], ...rows]),
     '',
-    `Layout ${ring.epoch} (${ring.phase}), ${members.length} nodes, replication factor ${ring.replicationFactor}, ` +
-      `M = ${ring.M}.`,
+    `Layout ${ring.epoch} (${ring.phase}), ${members.length} ${members.length === 1 ? 'node' : 'nodes'}, ` +
+      `replication factor ${ring.replicationFactor}, M = ${ring.M}.`,
     `Token ranges: ${ranges.healthy} of ${ranges.total} healthy, ${ranges.degraded} degraded, ` +
       `${ranges.unavailable} unavailable.`,
     ...formatUsableCapacity(ring.usableCapacity ?? null),

@@ -76,7 +76,7 @@ async function prepareRun(
   return {
     clock: context.deps.clock,
     source: new Endpoint(context.deps, 'source', [from], { key, region: flags.fromRegion }),
-    target: new Endpoint(context.deps, 'dht', gateways, { token: await resolveGatewayToken(context) }),
+    target: new Endpoint(context.deps, 'destination', gateways, { token: await resolveGatewayToken(context) }),
     customerKeys: await resolveCustomerKeys(context, flags.sseCKeyFile),
     sourceKeyId: key.id,
     kmsKeys: new Set(),

@@ -212,7 +212,7 @@ async function readState({ target, options }: ImportRun, listed: ListedVersion):
   try {
     return importStateSchema.parse(JSON.parse((await target.send('GET', addressImport(listed))).body.toString()));
   } catch (error) {
-    if (!(error instanceof ImportError)) throw new ImportError('dht: this release does not support imports');
+    if (!(error instanceof ImportError)) throw new ImportError('destination: this release does not support imports');
     if (options.dryRun === true && error.code === 'NoSuchBucket') return { version: null, current: null };
     throw error;
   }

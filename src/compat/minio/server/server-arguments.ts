@@ -14,7 +14,8 @@ Options:
   --json                         log JSON lines, even on a terminal
 
 MINIO_ROOT_USER and MINIO_ROOT_PASSWORD are required. Each empty directory in DIRECTORY becomes a bucket. The DHT_*
-variables of "dht node" apply too. See ${GUIDE}.
+variables of "dht node" apply too. Other dht commands reach the server with DHT_URL=http://localhost:9000 and
+DHT_TOKEN=USER:PASSWORD. See ${GUIDE}.
 `;
 
 const VALUE_FLAGS = ['address', 'console-address', 'certs-dir', 'config-dir'];
@@ -79,7 +80,8 @@ function validateFlag(name: string, rawName: string, value: string | undefined):
   if (advice !== undefined) rejectSetting(`${rawName} is not supported: ${advice}`);
   if (SWITCHES.includes(name))
     return /^(?:true|false)$/.test(value ?? 'true') ? (value ?? 'true') : rejectSetting(`${rawName} takes no value`);
-  if (!VALUE_FLAGS.includes(name)) rejectSetting(`unknown flag ${rawName}; see dht server --help`);
+  if (!VALUE_FLAGS.includes(name))
+    rejectSetting(`unknown flag ${rawName}; see dht server --help. Pass the settings of "dht node" as DHT_* variables`);
   return value === undefined || /^(?:-|$)/.test(value) ? rejectSetting(`${rawName} requires a value`) : value;
 }
 

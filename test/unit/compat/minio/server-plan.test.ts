@@ -79,6 +79,7 @@ describe('the command line', () => {
     ['/data --address --quiet', '--address requires a value'],
     ['/data --sftp=address=:8022', '--sftp is not supported'],
     ['/data --adress :1', 'unknown flag --adress'],
+    ['/data --declaration-file a.yaml', 'as DHT_* variables'],
   ])('rejects "%s"', async (commandLine, message) => {
     await expect(plan(commandLine)).rejects.toThrow(message);
   });
