@@ -337,7 +337,7 @@ test('the CLI creates and uses a session, and the audit log names its parent', a
     { ...session, operation: 'AssumeRole', decision: 'deny', accessKeyId: AccessKeyId },
     { ...session, operation: 'DeleteObject', decision: 'deny', accessKeyId: AccessKeyId },
   ]);
-  await gateway.addUser('bob');
-  await gateway.identities.createKey('bob', { credential: { id: 'bob@x', secret: 'a:secret:key' }, expiresMs: null });
-  expect(await run('bob@x:a:secret:key', 'sts', 'whoami')).toBe('arn:aws:iam::000000000000:user/bob\n');
+  await gateway.addUser('eve');
+  await gateway.identities.createKey('eve', { credential: { id: 'eve@x', secret: 'a:secret:key' }, expiresMs: null });
+  expect(await run('eve@x:a:secret:key', 'sts', 'whoami')).toBe('arn:aws:iam::000000000000:user/eve\n');
 });
