@@ -33,6 +33,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['tagging grows the backlog without bound', 'run(change, queuesEvent)', 'run(change, false)'],
     ['a full backlog blocks a change without an event', 'run(change, queuesEvent)', 'run(change, true)'],
     ['repeated holds grow the backlog without bound', "&& before.legalHold !== 'ON'", ''],
+    [
+      'repeated deletes grow the backlog without bound',
+      "NULL_VERSION_ID))?.kind !== 'object'",
+      'NULL_VERSION_ID)) === null',
+    ],
     ['repeated ACLs grow the backlog without bound', 'countGrants(acl) <', 'countGrants(acl) <='],
   ]),
   ...createMutants('src/model/jobs/work-sweeper.ts', OUTBOX, [

@@ -25,6 +25,7 @@ import type {
 } from '../records/object-version.ts';
 import { checkMetadataSize, measureMetadata } from '../records/record-codec.ts';
 import type { EventType } from '../records/records.ts';
+import { NULL_VERSION_ID } from '../records/seq.ts';
 import {
   getDeclaredSize,
   protectDigests,
@@ -47,6 +48,7 @@ import {
   type Precondition,
 } from '../transaction/guards.ts';
 import {
+  findVersion,
   planAdd,
   planDelete,
   planDeleteVersion,
@@ -390,8 +392,8 @@ export class Objects {
 }
 
 /**
- * A delete marker frees nothing, and so may bypass the capacity limits only if it replaces the null version. Otherwise
- * deleting missing keys could use up the space that is reserved for deletes.
+ * A delete marker may bypass the capacity limits only if it replaces an object, which must be the null version.
+ * Otherwise repeated deletes could use up the space that is reserved for deletes, and queue events without bound.
  */
 async function runMarkerWrite(
   { versioning }: Bucket,
@@ -404,7 +406,7 @@ async function runMarkerWrite(
     if (versioning !== 'suspended' || !(error instanceof DhtError) || !CAPACITY_ERRORS.has(error.code)) throw error;
     return await run(function* (current, context) {
       yield* guard(current, context);
-      if (current === null || context.head.nullSeq === null) throw error;
+      if ((yield* findVersion(context.head, NULL_VERSION_ID))?.kind !== 'object') throw error;
     }, true);
   }
 }

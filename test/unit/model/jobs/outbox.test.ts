@@ -302,6 +302,16 @@ describe('a consumer that is down', () => {
     });
   });
 
+  test('lets a delete marker pass a full backlog only if it replaces an object', async () => {
+    const fixture = await setUp([FIRST], { versioning: 'suspended' });
+    const { jobs, model } = new JobNode(fixture, { maxBacklogEvents: 1 });
+    const remove = (): Promise<unknown> => model.objects.delete(authorizeOwner(BUCKET, 'a'), {});
+    await write(fixture, 0, 2);
+    await jobs.runDueWork();
+    await remove();
+    await expect(remove()).rejects.toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
+  });
+
   test('stops slowing down writes once the node that reported its backlog is gone', async () => {
     const fixture = await setUp([FIRST]);
     const { jobs } = new JobNode(fixture, { maxBacklogEvents: 1 });

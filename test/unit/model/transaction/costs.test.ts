@@ -134,6 +134,15 @@ describe('full disks', () => {
     expect(await fixture.listVersionBodies()).toEqual(['versioned']);
   });
 
+  test('reject a delete marker whose null version is already gone, with versioning suspended', async () => {
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    await fixture.put('versioned');
+    await fixture.configure({ versioning: 'suspended' });
+    await fixture.deleteVersion(await fixture.put('null'));
+    fixture.registers.isFull = true;
+    await expect(fixture.delete()).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+  });
+
   test('accept revoking access to versions and buckets', async () => {
     const fixture = await StoreFixture.create({ versioning: 'enabled' });
     const acl = [{ grantee: { user: 'bob' }, permission: 'READ' }] as const;
