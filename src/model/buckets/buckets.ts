@@ -277,7 +277,9 @@ export class Buckets {
     const name = getTargetName(target);
     const { documents, clock, flushOutbox } = this.#deps;
     const cached = await this.find(name);
-    if (cached !== null && cached.subscriptions.length > 0) await flushOutbox(cached);
+    // The events of removed notification rules wait until a delivery discards them.
+    if (cached !== null && (cached.subscriptions.length > 0 || cached.notifications !== undefined))
+      await flushOutbox(cached);
     await this.update(target, () => ({ state: 'closing' }));
     const closing = await documents.read(BUCKET_PREFIX + name);
     const bucket = closing && parseBucket(closing);

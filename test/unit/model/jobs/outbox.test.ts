@@ -362,6 +362,16 @@ describe('a deleted bucket', () => {
     expect([consumer.sizes.length, mirror.deliveries.length]).toEqual([51, 1]);
   });
 
+  test('discards the events of notification rules that were just removed', async () => {
+    const rule = { id: '', webhook: 'A', arn: '', events: ['s3:ObjectCreated:*'], prefix: '', suffix: '' };
+    const fixture = await StoreFixture.create(toNotificationSettings({ subscriptions: [] }, [rule]));
+    await write(fixture, 0, 50);
+    await fixture.delete();
+    await fixture.node.buckets.update(BUCKET, (bucket) => toNotificationSettings(bucket, []));
+    await fixture.node.buckets.delete(BUCKET);
+    expect(listWork(fixture)).toEqual([]);
+  });
+
   test.each([
     ['an event in a head', FIRST, false],
     ['a latest-state flag', MIRROR, false],
