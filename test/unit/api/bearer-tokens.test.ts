@@ -1,6 +1,9 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import { parseBearerTokens, findTokenKey } from '../../../src/api/http/bearer-tokens.ts';
+import { decide } from '../../../src/model/access/decision.ts';
+import { parseStoredPolicy } from '../../../src/model/access/policy.ts';
+import { ANONYMOUS, ROOT_USER } from '../../../src/model/access/principal.ts';
 
 const TOKEN = 'k3vQz8LmXw2RtB7n';
 
@@ -33,6 +36,24 @@ describe('parseBearerTokens', () => {
     });
     expect(findTokenKey('anna', tokens)).toMatchObject({ secret: `${TOKEN}2`, user: { name: 'anna', roles: ['see'] } });
     expect(findTokenKey('bert', tokens)).toBeNull();
+  });
+
+  test.each([
+    ['web', 'web', 'granted'],
+    ['web', ROOT_USER, 'denied'],
+    [ROOT_USER, ROOT_USER, 'denied'],
+  ])('the token "%s" removing a Deny from a bucket of %s is %s', (name, owner, kind) => {
+    const deny = { Effect: 'Deny', Principal: '*', Action: 's3:*', Resource: 'arn:aws:s3:::photos' };
+    const policy = parseStoredPolicy(JSON.stringify({ Statement: [deny] }), 'photos');
+    const decision = decide({
+      principal: findTokenKey(name, parseBearerTokens(`${name}:${TOKEN}`))?.user ?? ANONYMOUS,
+      action: 's3:DeleteBucketPolicy',
+      bucket: 'photos',
+      key: null,
+      settings: { owner, acl: [], policy, publicAccessBlock: null, hasAcls: true, isVersioned: false },
+      conditionValues: () => [],
+    });
+    expect(decision.kind).toBe(kind);
   });
 
   test('allows several tokens for one name', () => {
