@@ -28,7 +28,8 @@ export function toStatusError(response: HttpResponse, origin: string, mayHaveApp
   if (problem === null) return parseS3Error(response) ?? toProxyError(response, origin, mayHaveApplied);
   const { code, title, detail, requestId, retryable } = problem;
   const summary = [title, detail].filter((part) => part !== '').join(': ') || `HTTP status ${response.status}`;
-  const message = `${summary} (${code}, request ${requestId || '?'})`;
+  const hint = code === 'DHT_ERR_UNAUTHORIZED' ? ' Check DHT_TOKEN.' : '';
+  const message = `${summary}${hint} (${code}, request ${requestId || '?'})`;
   return new HttpStatusError(toExitCode(response.status, problem), message, retryable, problem, response);
 }
 
