@@ -229,7 +229,8 @@ export class IamImport {
         ? name
         : skip(`Its user ${name} was not imported.`);
     if (name === this.#options.sourceRootUser || (await identities.isRootKeyId(name))) return ROOT_STAND_IN;
-    return skip(`Its user ${name} is neither in the export nor the root user. ${EXTERNAL_IDENTITY}`);
+    const advice = "If that is MinIO's root user, name it with --iam-root-user.";
+    return skip(`Its user ${name} is not in the export. ${advice} ${EXTERNAL_IDENTITY}`);
   }
 
   /** Returns null if the key can be created, and the outcome "unchanged" if it exists with this secret and user. */

@@ -207,6 +207,12 @@ test('everything that cannot be carried over is listed, across pages', async () 
   expect((await api.identities.listKeys()).items.map(({ id }) => id)).toEqual(['anna']);
 });
 
+test('a service account with an unknown user names the option for the root user', async () => {
+  const zip = createZip(toFiles({ users: {}, svcaccts: { robot: ROBOT } })).toString('base64');
+  const { entries } = iamImportSchema.parse(await (await post({ zip, offset: 0 })).json());
+  expect(entries).toMatchObject([{ outcome: 'skipped', problems: [expect.stringContaining('--iam-root-user')] }]);
+});
+
 test('only an administrator may import', async () => {
   await api.identities.saveUser({ name: 'olga', grants: [], mayCreateBuckets: true, roles: ['see', 'run'] }, 'create');
   const operator = await api.identities.createKey('olga', { credential: null, expiresMs: null });
