@@ -42,6 +42,9 @@ export const MUTANTS: readonly Mutant[] = [
     ["a client's upload is aborted", 'upload.protection.origin === undefined', 'false'],
     ['a replay replaces the null version', '!isSame(current)', 'true'],
   ]),
+  ...createMutants('src/cli/commands/import/transfer.ts', TESTS, [
+    ['a wrong part is stored', 'size > 0 && offset !== end', 'false'],
+  ]),
   ...createMutants('src/cli/commands/import/hidden-keys.ts', TESTS, [
     ['a failed search for hidden keys counts as none', 'drives.length === 0', 'false'],
   ]),

@@ -271,6 +271,35 @@ describe('dht import', () => {
     expect(await runImport()).toMatchObject({ exitCode: 0, copied: 0, unchanged: 3, settings: 0 });
   });
 
+  test.each([
+    ['InvalidPartNumber', true],
+    ['the first part', true],
+    ['InvalidRange', false],
+  ])('never stores wrong data if the source returns %s for the second part', async (response, isCopied) => {
+    const created = await send(source, 'POST', '/a?dht-import-uploads', '', {
+      'x-amz-server-side-encryption': 'AES256',
+    });
+    const id = /<UploadId>(.*?)</.exec(created.text)?.[1] ?? '';
+    let parts = '';
+    for (const number of [1, 2]) {
+      const { headers } = await send(source, 'PUT', `/a?partNumber=${number}&uploadId=${id}`, `part ${number};`);
+      parts += `<Part><PartNumber>${number}</PartNumber><ETag>${String(headers.etag)}</ETag></Part>`;
+    }
+    const completion = `<CompleteMultipartUpload>${parts}</CompleteMultipartUpload>`;
+    const identity = { 'x-amz-dht-last-modified': inYear(2020), 'x-amz-dht-etag': 'abc-2' };
+    await write(source, 'POST', `/a?dht-import-upload=${id}&versionId=null`, completion, identity);
+    const download: HttpClient['download'] = (request) => {
+      if (!request.url.includes(source.host) || !request.url.includes('partNumber=2')) return http.download(request);
+      const url = request.url.replace('partNumber=2', 'partNumber=1');
+      if (response === 'the first part')
+        return http.download({ ...request, url, headers: { authorization: `Bearer ${ROOT}` } });
+      const next = (): Promise<Buffer> => Promise.resolve(Buffer.from(`<Error><Code>${response}</Code></Error>`));
+      return Promise.resolve({ status: 416, headers: new Map(), body: { next, cancel: () => undefined } });
+    };
+    expect(await runImport([], { download })).toMatchObject({ exitCode: isCopied ? 0 : 1 });
+    expect(await send(target, 'GET', '/a')).toMatchObject(isCopied ? { text: 'part 1;part 2;' } : { status: 404 });
+  });
+
   test('copies a key with more versions than it keeps in memory, in order', async () => {
     await write(source, 'PUT', '?versioning', VERSIONING);
     for (let i = 0; i < WINDOW_VERSIONS * 2 + 1; i++) await write(source, 'DELETE', '/a');

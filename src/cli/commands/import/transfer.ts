@@ -14,9 +14,15 @@ type Selector = Pick<Message, 'query' | 'headers'>;
 interface SentPart {
   /** Of the bytes that the source returned, in hex. */
   readonly sha256: string;
+  /** Where the source says that these bytes start in the object. */
+  readonly offset: number;
+  readonly size: number;
   /** The response headers of dht. */
   readonly headers: HttpResponse['headers'];
 }
+
+/** If an upload skipped a part number, MinIO rejects some parts, and SeaweedFS returns the wrong ones. */
+class PartLayoutError extends ImportError {}
 
 const MAX_PUT_BYTES = 5 * 2 ** 30;
 const MAX_PARTS = 10_000;
@@ -33,8 +39,13 @@ const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'SHA1', 'SHA256'];
 export async function copyData(run: ImportRun, object: SourceObject, identity: Fields): Promise<string[]> {
   const headers = await buildObjectHeaders(run, object);
   const commit = { ...identity, 'x-amz-dht-etag': object.etag };
-  const selectors = await findParts(run, object);
-  if (selectors !== null) return await copyParts(run, object, selectors, headers, commit);
+  try {
+    const parts = await findParts(run, object);
+    if (parts !== null) return await copyParts(run, object, parts, headers, commit);
+  } catch (error) {
+    if (!(error instanceof PartLayoutError)) throw error;
+  }
+  if (object.size > MAX_PUT_BYTES) return await copyParts(run, object, splitIntoRanges(object.size), headers, commit);
   const { versionId, request } = object;
   const message = {
     query: { 'dht-import': '', versionId },
@@ -117,20 +128,21 @@ function findChecksum(
   return null;
 }
 
-/** Returns the source's own parts if it reveals them, or null if a single PUT will do. */
+/** Returns the source's own parts, or null if it has none or does not reveal them. */
 async function findParts({ source }: ImportRun, { etag, size, request }: SourceObject): Promise<Selector[] | null> {
-  if (/-\d+$/.test(etag) && size > 0) {
-    const response = await source
-      .send('HEAD', { ...request, query: { ...request.query, partNumber: '1' } })
-      .catch((error: unknown) => {
-        if (error instanceof ImportError && !error.isTransient) return null;
-        throw error;
-      });
-    const count = Number(response?.headers.get('x-amz-mp-parts-count'));
-    if (count >= 1 && count <= MAX_PARTS)
-      return Array.from({ length: count }, (_, index) => ({ query: { partNumber: String(index + 1) } }));
-  }
-  if (size <= MAX_PUT_BYTES) return null;
+  if (!/-\d+$/.test(etag) || size === 0) return null;
+  const response = await source
+    .send('HEAD', { ...request, query: { ...request.query, partNumber: '1' } })
+    .catch((error: unknown) => {
+      if (error instanceof ImportError && !error.isTransient) return null;
+      throw error;
+    });
+  const count = Number(response?.headers.get('x-amz-mp-parts-count'));
+  if (!(count >= 1 && count <= MAX_PARTS)) return null;
+  return Array.from({ length: count }, (_, index) => ({ query: { partNumber: String(index + 1) } }));
+}
+
+function splitIntoRanges(size: number): Selector[] {
   const partSize = Math.max(MIN_RANGE_BYTES, Math.ceil(size / MAX_PARTS));
   return Array.from({ length: Math.ceil(size / partSize) }, (_, index) => ({
     headers: { range: `bytes=${index * partSize}-${Math.min((index + 1) * partSize, size) - 1}` },
@@ -155,6 +167,7 @@ async function copyParts(
     return retry(run, () => pipe(run, object, selector, message));
   };
   const parts = await pMap(selectors, copyPart, { concurrency: PART_CONCURRENCY });
+  checkContiguous(parts);
   if (selectors[0]?.query !== undefined) checkMultipartEtag(object, parts);
   const completion = {
     path,
@@ -164,6 +177,15 @@ async function copyParts(
   };
   await retry(run, () => run.target.send('POST', completion));
   return parts.map(({ sha256 }) => sha256);
+}
+
+/** For an encrypted object, nothing else would reveal a wrong part. */
+function checkContiguous(parts: readonly SentPart[]): void {
+  let end = 0;
+  for (const { offset, size } of parts) {
+    if (size > 0 && offset !== end) throw new PartLayoutError('source: the parts are not contiguous');
+    end += size;
+  }
 }
 
 function checkMultipartEtag({ etag, headers }: SourceObject, parts: readonly SentPart[]): void {
@@ -189,6 +211,7 @@ async function openSource({ source }: ImportRun, object: SourceObject, selector:
       headers: { ...headers, ...selector.headers },
     });
   } catch (error) {
+    if (isResponse(error, 400, 416) && error.code.startsWith('InvalidPart')) throw new PartLayoutError(error.message);
     // MinIO cannot return an empty last part. If the part was not empty, dht rejects the total size.
     if (selector.query === undefined || !isResponse(error, 416)) throw error;
     const body = { next: () => Promise.resolve(null), cancel: () => undefined };
@@ -215,7 +238,8 @@ async function pipe(run: ImportRun, object: SourceObject, selector: Selector, me
     if (!Number.isSafeInteger(size) || (Object.keys(selector).length === 0 && size !== object.size))
       throw new ImportError('source: the response does not have the length of the object');
     const response = await run.target.upload(message, { next }, size);
-    return { sha256: digest.digest('hex'), headers: response.headers };
+    const offset = Number(/^bytes (\d+)-/.exec(download.headers.get('content-range') ?? '')?.[1] ?? 0);
+    return { sha256: digest.digest('hex'), offset, size, headers: response.headers };
   } catch (error) {
     run.report.totals.bytes -= sentBytes;
     throw error;
