@@ -17,6 +17,8 @@ export function addImpliedActions(statement: JsonObject): JsonObject {
   const isNamed = createActionMatcher(names);
   const missing = RESOURCE_ACTIONS.filter(isNamed)
     .flatMap((action) => (action === 's3:PutBucketPolicy' ? BUCKET_ACCESS_ACTIONS : toVersionedAction(action)))
+    // In MinIO, s3:GetObjectVersion also matches s3:GetObject, but a wildcard for it does not.
+    .concat(names.includes('s3:GetObjectVersion') ? ['s3:GetObject'] : [])
     .filter((action) => !isNamed(action));
   return missing.length === 0 ? statement : { ...statement, [element]: [...names, ...missing] };
 }

@@ -26,8 +26,8 @@ type Statement = z.infer<typeof statementSchema>;
 
 /** In dht, only roles allow these. */
 const ADMIN_ACTION = /^(?:admin|kms):/;
-/** In MinIO, the principal type of a service account is "AssumedRole". */
-const INCOMPATIBLE_KEY = /["{](aws:principaltype)["}]/i;
+/** In MinIO, the principal type of a service account is "AssumedRole", and a missing version ID is "". */
+const INCOMPATIBLE_KEY = /["{](aws:principaltype|s3:versionid)["}]/i;
 const ALL_BUCKETS = 'arn:aws:s3:::*';
 
 export function translatePolicy(original: unknown): TranslatedPolicy {

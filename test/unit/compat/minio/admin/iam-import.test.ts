@@ -263,6 +263,17 @@ test('an imported Deny of an object action also covers requests with a version I
   expect(await runImport(source)).toEqual({ 'policy deny': 'unchanged', 'user anna': 'unchanged' });
 });
 
+test.each([
+  createStatement('Deny', ['s3:GetObjectVersion']),
+  { Effect: 'Allow', NotAction: ['s3:GetObjectVersion'], Resource: ['arn:aws:s3:::*'] },
+])('%j also excludes the current version, as in MinIO', async (statement) => {
+  const mappings = { anna: { policy: 'NotAction' in statement ? 'odd' : 'readwrite,odd' } };
+  const source = { policies: { odd: createPolicy(statement) }, users: ANNA, user_mappings: mappings };
+  await runImport(source);
+  expect([await tryObject('anna', 'PUT'), await tryObject('anna')]).toEqual([200, 403]);
+  expect(await runImport(source)).toEqual({ 'policy odd': 'unchanged', 'user anna': 'unchanged' });
+});
+
 test('a member of a disabled group is disabled, because MinIO denies them everything', async () => {
   const groups = { staff: { ...STAFF.staff, status: 'disabled' } };
   const source = { users: ANNA, groups, svcaccts: { robot: ROBOT }, user_mappings: { anna: { policy: 'readwrite' } } };
@@ -274,6 +285,8 @@ test('a member of a disabled group is disabled, because MinIO denies them everyt
 test.each([
   ['Deny', { Condition: { StringEquals: { 'aws:principaltype': ['AssumedRole'] } } }],
   ['Allow', { Condition: { StringNotEquals: { 'aws:principaltype': ['AssumedRole'] } } }],
+  ['Deny', { Condition: { StringEquals: { 's3:versionid': [''] } } }],
+  ['Allow', { Condition: { StringNotEquals: { 's3:versionid': [''] } } }],
 ] as const)('%s with %j is unsupported, because the key has other values in dht', async (effect, elements) => {
   const policies = { odd: createPolicy(createStatement(effect, ['s3:GetObject'], elements)) };
   const mappings = { anna: { policy: effect === 'Deny' ? 'readwrite,odd' : 'odd' } };
