@@ -177,7 +177,7 @@ function notImplementedError(name: string): AdminError {
   const call = JSON.stringify(name.slice(0, MAX_ECHOED_LENGTH));
   return new AdminError(
     'NotImplemented',
-    `The admin call ${call} is not implemented. This server is dht, which supports "mc admin" info, user, ` +
-      'accesskey, group and policy. See "dht help" for everything else',
+    `The admin call ${call} is not implemented. This server is dht, which supports only the calls in ` +
+      'docs/guides/mc-admin.md. See "dht help" for everything else',
   );
 }
