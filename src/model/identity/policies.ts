@@ -38,7 +38,7 @@ export const NO_ACCESS: Permissions = { policy: DENY_EVERYTHING, roles: [] };
 const BUILT_INS = new Map([
   defineBuiltIn('consoleAdmin', ['admin:*', 'kms:*', 's3:*'], ['own']),
   defineBuiltIn('diagnostics', ['admin:Prometheus', 'admin:ServerInfo'], ['see']),
-  defineBuiltIn('readonly', ['s3:GetBucketLocation', 's3:GetObject'], []),
+  defineBuiltIn('readonly', ['s3:GetBucketLocation', 's3:GetObject', 's3:GetObjectVersion'], []),
   defineBuiltIn('readwrite', ['s3:*'], []),
   defineBuiltIn('writeonly', ['s3:PutObject'], []),
 ]);

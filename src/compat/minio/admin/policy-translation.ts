@@ -51,7 +51,8 @@ export function matchesBuiltIn(original: unknown, builtInDocument: string): bool
     Object.keys(rest).length === 0 &&
     (Resource.includes(ALL_BUCKETS) || Action?.some(isS3Action) === false);
   const listActions = (list: readonly Statement[]): string[] => list.flatMap(({ Action = [] }) => Action);
-  const actions = listActions(statements);
+  const named = listActions(statements);
+  const actions = named.includes('s3:GetObject') ? [...named, 's3:GetObjectVersion'] : named;
   const expected = listActions(documentSchema.parse(JSON.parse(builtInDocument)).Statement ?? []);
   return (
     statements.every(isPlain) &&

@@ -358,3 +358,9 @@ test('an Allow of s3:GetObject covers reading by version ID, which mc cp does, a
   await attach('deny');
   expect(await send('GET', ANNA)).toBe(403);
 });
+
+test('the readonly policy covers reading by version ID, as in MinIO', async () => {
+  await addUser(ANNA);
+  await attach('readonly');
+  expect((await api.gateway.send('GET', '/photos/a?versionId=null', { credential: ANNA })).status).toBe(200);
+});
