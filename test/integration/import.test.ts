@@ -605,6 +605,18 @@ describe('dht import', () => {
       expect(await getAnonymously('/open')).toBe(200);
     });
 
+    test.each([
+      [{ StringEquals: { 'aws:username': [''] } }, 1],
+      [{ StringLike: { 'aws:username': '*' } }, 1],
+      [{ Null: { 'aws:Referer': 'false' } }, 1],
+      [{ StringNotLike: { 'aws:Referer': 'https://example.com/*' } }, 0],
+    ])('a Deny with %j keeps objects private, as in MinIO', async (Condition, exitCode) => {
+      await putPolicy({}, { Effect: 'Deny', Condition });
+      await write(source, 'PUT', '/secret', 'data');
+      expect(await importSettings()).toMatchObject({ exitCode });
+      expect(await getAnonymously('/secret')).toBe(403);
+    });
+
     test('an upload with a public ACL stays private, as in MinIO', async () => {
       expect(await importSettings()).toMatchObject({ exitCode: 0 });
       await write(target, 'PUT', '/a', 'data', { 'x-amz-acl': 'public-read' });

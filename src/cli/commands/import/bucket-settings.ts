@@ -24,7 +24,10 @@ const IGNORE_PUBLIC_ACLS = Buffer.from(
   '<PublicAccessBlockConfiguration><IgnorePublicAcls>true</IgnorePublicAcls></PublicAccessBlockConfiguration>',
 );
 const USER_CONDITION_KEY = /["{]aws:(?:username|userid|principaltype)["}]/i;
+/** If a request lacks one of these, its value is "" in MinIO, but absent in dht. */
+const EMPTY_CONDITION_KEY = /^(?:aws:(?:referer|useragent|username|userid)|s3:versionid)$/i;
 
+const conditionsSchema = z.record(z.string(), z.record(z.string(), z.unknown())).catch({});
 const minioQuotaSchema = z.object({ quota: z.number().default(0), size: z.number().default(0) });
 const policySchema = z.looseObject({
   Statement: z.preprocess((value) => [value].flat(), z.array(z.looseObject({ Effect: z.string() }))),
@@ -108,7 +111,19 @@ function translateMinioPolicy(run: ImportRun, bucket: string, document: Buffer):
       'its Allow statements for users are dropped, because MinIO applies a bucket policy only to anonymous clients',
     );
   if (statements.length === 0) return null;
+  if (statements.some((statement) => testsEmptyValue(statement['Condition'])))
+    throw new ImportError('a condition tests for an empty or missing value, which dht evaluates differently');
   return Buffer.from(JSON.stringify({ ...policy, Statement: statements.map(addImpliedActions) }));
+}
+
+function testsEmptyValue(conditions: unknown): boolean {
+  return Object.entries(conditionsSchema.parse(conditions)).some(([operator, tests]) =>
+    Object.entries(tests).some(
+      ([key, values]) =>
+        EMPTY_CONDITION_KEY.test(key) &&
+        (operator === 'Null' || [values].flat().some((value) => /^\**$/.test(String(value)))),
+    ),
+  );
 }
 
 /** Returns whether dht's setting is only a step toward the source's, and may be replaced by it. */
