@@ -7,7 +7,7 @@ import type { Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { USAGE_PREFIX } from '../../common/domain/partition.ts';
-import type { RegisterChange, Registers, RegisterState } from '../../common/domain/register-update.ts';
+import type { RegisterChange, Registers, RegisterState, UpdateRequest } from '../../common/domain/register-update.ts';
 import { decodeRow, encodeRow } from '../records/record-codec.ts';
 import { scanRecords } from '../records/scan.ts';
 import type { Seq } from '../records/seq.ts';
@@ -105,12 +105,13 @@ export async function updateValue<T extends object>(
   registers: Pick<Registers, 'update'>,
   name: string,
   change: (value: T | null) => T | null,
+  options: Pick<UpdateRequest, 'freesSpace'> = {},
 ): Promise<void> {
   const apply = ({ record }: RegisterState): RegisterChange => {
     const value = change(record?.kind === 'object' ? decodeRow<T>(record) : null);
     return value === null ? { kind: 'keep' } : { ...encodeRow(value), isHidden: true };
   };
-  const outcome = await registers.update({ name, opId: null, isIdempotent: true, change: apply });
+  const outcome = await registers.update({ ...options, name, opId: null, isIdempotent: true, change: apply });
   if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
 }
 

@@ -84,10 +84,12 @@ export class OutboxBacklog {
     const nodeId = localReplica.getOwnership()?.nodeId ?? '';
     if (events > 0) this.#published.set(bucket, { events, at: clock.monotonicNow() });
     const own = events > 0 ? [{ nodeId, events, countedMs: clock.wallNow() }] : [];
-    await updateValue<BacklogRecord>(registers, BACKLOG_PREFIX + bucket, (record) => {
+    const setShare = (record: BacklogRecord | null): BacklogRecord => {
       const shares = [...own, ...this.#getLiveShares(record).filter((share) => share.nodeId !== nodeId)];
       return { shares: shares.sort((a, b) => b.events - a.events).slice(0, MAX_SHARES + 1) };
-    });
+    };
+    // A full disk accepts changes of tags and ACLs. Only the limit keeps their events from using up its reserve.
+    await updateValue(registers, BACKLOG_PREFIX + bucket, setShare, { freesSpace: true });
     if (events === 0) this.#published.delete(bucket);
     this.#totals.delete(bucket);
   }

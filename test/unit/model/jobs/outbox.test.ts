@@ -312,6 +312,21 @@ describe('a consumer that is down', () => {
     await expect(remove()).rejects.toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
   });
 
+  test('keeps limiting the backlog on a full disk, which still accepts deletes', async () => {
+    const fixture = await setUp([FIRST]);
+    const { jobs, model } = new JobNode(fixture, { maxBacklogEvents: 1 });
+    const bucket = await fixture.peer.buckets.get(BUCKET);
+    await write(fixture, 0, 2);
+    fixture.registers.isFull = true;
+    await jobs.runDueWork();
+    await expect(jobs.checkBacklog(bucket)).rejects.toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
+    await model.objects.delete(authorizeOwner(BUCKET, 'a'), {});
+    const consumer = new Consumer(FIRST, model);
+    await jobs.runDueWork();
+    await jobs.checkBacklog(bucket);
+    expect([consumer.sizes.length, listWork(fixture)]).toEqual([3, []]);
+  });
+
   test('stops slowing down writes once the node that reported its backlog is gone', async () => {
     const fixture = await setUp([FIRST]);
     const { jobs } = new JobNode(fixture, { maxBacklogEvents: 1 });
