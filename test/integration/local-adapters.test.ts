@@ -558,6 +558,14 @@ describe('NodeLocalFiles', () => {
     expect(await joiningNodeSecret).toBe(generatedSecret);
   });
 
+  test.each([false, true])('removes the temporary secret of a killed process (linked: %s)', async (isLinked) => {
+    fs.mkdirSync('data');
+    for (const name of ['cluster-secret.1.part', 'cluster-secret.old', ...(isLinked ? ['cluster-secret'] : [])])
+      fs.writeFileSync(`data/${name}`, 'secret');
+    await loadLocalSecret({ files, random: new NodeRandom(), log: silentLog }, { dataDir: 'data', isJoining: false });
+    expect(fs.readdirSync('data').sort()).toEqual(['cluster-secret', 'cluster-secret.old']);
+  });
+
   test('createSecret sets mode 0600 and never overwrites', async () => {
     await files.createSecret('s', 'one');
     await files.createSecret('s', 'two');

@@ -5,7 +5,7 @@
  * A node with a secret cannot communicate with a node without one. To add a secret to an existing cluster, all nodes
  * must be stopped and restarted with the same file.
  */
-import { readdir } from 'node:fs/promises';
+import { readdir, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
@@ -51,6 +51,7 @@ export async function loadLocalSecret(
     secret = await read();
   }
   if (secret !== null) {
+    await removeTempFiles(dataDir);
     log.info('Using the cluster secret from the data directory', { file });
     return secret;
   }
@@ -60,6 +61,7 @@ export async function loadLocalSecret(
   }
   await files.makeDirectory(dataDir);
   await files.createSecret(file, `${random.hex(SECRET_BYTES)}\n`);
+  await removeTempFiles(dataDir);
   log.info('Generated a cluster secret', {
     file,
     detail:
@@ -67,6 +69,12 @@ export async function loadLocalSecret(
       '--cluster-secret-file FILE',
   });
   return await read();
+}
+
+/** Removes what a killed `createSecret` left behind. Best effort, because the directory may be read-only. */
+async function removeTempFiles(dataDir: string): Promise<void> {
+  for (const name of await readdir(dataDir).catch(() => []))
+    if (/^cluster-secret\.\d+\.part$/.test(name)) await rm(join(dataDir, name)).catch(() => undefined);
 }
 
 function getJoinAdvice(file: string): LogFields {

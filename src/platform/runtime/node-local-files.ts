@@ -69,10 +69,11 @@ export class NodeLocalFiles implements LocalFiles {
     await fs.writeFile(tempFile, text, { mode: 0o600, flush: true });
     try {
       await fs.link(tempFile, file);
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'EEXIST') return;
-      // The file system does not support hard links.
-      await fs.writeFile(file, text, { flag: 'wx', mode: 0o600, flush: true });
+    } catch {
+      // The file exists, or the file system does not support hard links.
+      await fs.writeFile(file, text, { flag: 'wx', mode: 0o600, flush: true }).catch((error: NodeJS.ErrnoException) => {
+        if (error.code !== 'EEXIST') throw error;
+      });
     } finally {
       await fs.rm(tempFile, { force: true });
     }
