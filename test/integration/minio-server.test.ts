@@ -133,6 +133,25 @@ test.each(['--address', '--console-address'])('names %s if its port is in use', 
   expect(server.stderr).toContain(`use ${flag} to choose another port`);
 });
 
+test('names the variable of an internal port that is in use, while it can still be changed', async () => {
+  const port = await reservePortRange(2);
+  const occupant = createServer().listen(port, '127.0.0.1').unref();
+  await once(occupant, 'listening');
+  const getError = async (variables: Record<string, string>): Promise<string> => {
+    const server = startServer(FIRST_KEY, variables);
+    expect(await server.exit).not.toBe(0);
+    return server.stderr;
+  };
+  const [busy, free] = [String(port), String(port + 1)];
+  expect(await getError({ DHT_PORT: free, DHT_ADMIN_PORT: free })).toContain('DHT_PORT and DHT_ADMIN_PORT are both');
+  expect(await getError({ DHT_PORT: free, DHT_ADMIN_PORT: busy })).toContain('use DHT_ADMIN_PORT to choose another');
+  expect(await getError({ DHT_PORT: busy })).toContain('use DHT_PORT to choose another port');
+  expect(fs.readdirSync(path.join(directory, 'data/.dht'))).toEqual(['cluster-secret']);
+  fs.mkdirSync(path.join(directory, `data/.dht/localhost_${busy}`));
+  expect(await getError({})).toContain('the volume keeps its first peer port');
+  occupant.close();
+}, 60_000);
+
 test("a volume with MinIO's data is left unchanged", async () => {
   fs.mkdirSync(path.join(directory, 'data/.minio.sys'), { recursive: true });
   const server = startServer(FIRST_KEY);

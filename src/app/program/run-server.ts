@@ -2,7 +2,7 @@
 import { EXIT } from '../../cli/commands/exit-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
-import { parseServerArguments, SERVER_HELP } from '../../compat/minio/server/server-arguments.ts';
+import { parseServerArguments, SERVER_HELP, translatePortFlags } from '../../compat/minio/server/server-arguments.ts';
 import { rejectSetting } from '../../compat/minio/server/server-error.ts';
 import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
 import { planServer, type ServerPlan } from '../../compat/minio/server/server-plan.ts';
@@ -44,7 +44,9 @@ function createServerFiles(): ServerFiles {
 
 function toSettings({ environment, rootKey }: ServerPlan): NodeSettings {
   const outcome = parseSettings([], environment);
-  if (outcome.kind !== 'settings')
-    return rejectSetting(`${outcome.kind === 'invalid' ? outcome.message : ''} (after translating MinIO's settings)`);
+  if (outcome.kind !== 'settings') {
+    const message = outcome.kind === 'invalid' ? translatePortFlags(outcome.message) : '';
+    return rejectSetting(`${message} (after translating MinIO's settings)`);
+  }
   return { ...outcome.settings, ...(rootKey && { rootAccessKey: rootKey.id, rootSecretKey: rootKey.secret }) };
 }

@@ -15,6 +15,7 @@ import type { NodeTermination } from '../../node/lifecycle/node-options.ts';
 import { rejectChangedHostName } from '../../node/lifecycle/previous-identity.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
+import { checkPortIsFree } from '../../platform/runtime/bind-server.ts';
 import { deriveAdminToken, type ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import type { ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
 import { DriveDisk } from '../../platform/runtime/drive-files.ts';
@@ -48,7 +49,14 @@ import { watchOidcProviders } from './oidc-providers.ts';
 import { loadDeclaredWebhooks } from './declared-webhooks.ts';
 import { createGatewayServices, type GatewayServices } from './gateway-services.ts';
 import { openAudit, type Audit } from './audit.ts';
-import { isAuthDisabled, withPortHint, openServers, type ServerState, type Servers } from './servers.ts';
+import {
+  isAuthDisabled,
+  withPortAdvice,
+  withPortHint,
+  openServers,
+  type ServerState,
+  type Servers,
+} from './servers.ts';
 import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
 import { createInitialUsers, parseInitialUsers, type InitialUser } from './initial-users.ts';
 import { GracefulShutdown } from './graceful-shutdown.ts';
@@ -170,7 +178,7 @@ export async function serve(
   const disk = supervisor === null ? new NodeDisk() : new DriveDisk(settings.dataDir, supervisor.directoryId);
   const node = await startNode(
     { ...settings, bootstrapExpect },
-    { clock, random, log, meter, connections, installation, secret, services, network, disk },
+    { clock, random, log, meter, connections, installation, secret, services, network, disk, minio },
     state,
   );
   node.setPorts(ports);
@@ -323,11 +331,12 @@ interface StartDeps {
   readonly services: GatewayServices;
   readonly network: NodeNetwork;
   readonly disk: NodeDisk;
+  readonly minio: ServerOptions | null;
 }
 
 async function startNode(
   settings: NodeSettings,
-  { clock, random, log, meter, connections, installation, secret, services, network, disk }: StartDeps,
+  { clock, random, log, meter, connections, installation, secret, services, network, disk, minio }: StartDeps,
   state: ServerState,
 ): Promise<DhtNode> {
   const transportSecret = settings.insecureTransport ? null : secret;
@@ -358,7 +367,12 @@ async function startNode(
   await rejectChangedHostName(deps.disk, options);
   const onBlocked = (detail: string | null): void => void (state.blockedReason = detail);
   const onRestoreProgress = (detail: string | null): void => void (state.waitReason = detail);
-  return await withPortHint('--port', DhtNode.start(deps, options, onBlocked, onRestoreProgress));
+  const start = (): Promise<DhtNode> => DhtNode.start(deps, options, onBlocked, onRestoreProgress);
+  if (minio === null) return await withPortHint('--port', start());
+  // The node records its port in the volume before it binds it.
+  if (minio.isNewVolume)
+    await withPortHint('DHT_PORT', checkPortIsFree(getBindInterfaces(settings).listen, settings.port));
+  return await withPortAdvice('the volume keeps its first peer port, so stop the process that uses it', start());
 }
 
 /** Logs when the node becomes ready, and warns about common reasons why it does not. */

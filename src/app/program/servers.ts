@@ -21,6 +21,7 @@ import { applyForwardedHeaders } from '../../api/http/remote-client.ts';
 import { RequestIds } from '../../api/http/request-ids.ts';
 import { SignInThrottle } from '../../api/http/sign-in-throttle.ts';
 import { MinioRoutes, reserveMinioHost } from '../../compat/minio/minio-routes.ts';
+import { translatePortFlags } from '../../compat/minio/server/server-arguments.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
 import type { OperationMetrics } from '../../api/http/operation-metrics.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
@@ -133,11 +134,12 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   const { listen, httpListen, adminListen } = getBindInterfaces(settings);
   // A supervised node listens only on ephemeral loopback ports. Authorization still follows the configured interfaces.
   const bind = (host: string, port: number) => (supervisor === null ? { host, port } : { host: LOOPBACK, port: 0 });
+  const toSetting = (flag: string): string => (deps.minio === null ? flag : translatePortFlags(flag));
   const context = createContext(settings, deps, state);
   const apps = createApps(context, () => supervisor?.ports.httpPort ?? gateway.port);
 
   const gateway: HttpServer = await withPortHint(
-    deps.minio === null ? '--http-port' : '--address',
+    toSetting('--http-port'),
     startClientServer(context, apps.gateway, {
       ...bind(httpListen, settings.httpPort),
       connectionsMax: connections.gateway,
@@ -145,7 +147,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
     }),
   );
   const admin = await withPortHint(
-    '--admin-port',
+    toSetting('--admin-port'),
     startClientServer(
       context,
       apps.admin,
@@ -156,15 +158,14 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   const consoleListen = getConsoleInterface(context);
   const startConsole = (host: string, port: number): Promise<HttpServer> =>
     startClientServer(context, apps.console, { ...bind(host, port), connectionsMax: connections.console, tls });
-  const consoleFlag = deps.minio === null ? '--console-port' : '--console-address';
   const consoleServer =
     consoleListen === null
       ? null
-      : await bindConsolePort(settings, (port) => startConsole(consoleListen, port), consoleFlag);
+      : await bindConsolePort(settings, (port) => startConsole(consoleListen, port), toSetting('--console-port'));
   const startProbes = (port: number): Promise<HttpServer> =>
     startServer(context, apps.probes, { host: listen, port, connectionsMax: connections.probes, tls: null });
   const probes =
-    settings.probePort === null ? null : await withPortHint('--probe-port', startProbes(settings.probePort));
+    settings.probePort === null ? null : await withPortHint(toSetting('--probe-port'), startProbes(settings.probePort));
 
   const ports = { httpPort: gateway.port, adminPort: admin.port, consolePort: consoleServer?.port ?? 0 };
   return {
@@ -402,10 +403,13 @@ function startServer({ requestIds }: AppContext, app: App, listener: Listener): 
 }
 
 /** Adds the name of the port's flag to an EADDRINUSE error. */
-export async function withPortHint<T>(flag: string, start: Promise<T>): Promise<T> {
+export function withPortHint<T>(flag: string, start: Promise<T>): Promise<T> {
+  return withPortAdvice(`use ${flag} to choose another port`, start);
+}
+
+export async function withPortAdvice<T>(advice: string, start: Promise<T>): Promise<T> {
   return start.catch((error: unknown) => {
-    if (error instanceof Error && getErrnoCode(error) === 'EADDRINUSE')
-      error.message += `; use ${flag} to choose another port`;
+    if (error instanceof Error && getErrnoCode(error) === 'EADDRINUSE') error.message += `; ${advice}`;
     throw error;
   });
 }

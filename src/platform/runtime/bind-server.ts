@@ -5,7 +5,7 @@
  * its addresses that is local. IPv4 is tried first, because peers prefer it when connecting (name-resolver.ts).
  */
 import { lookup } from 'node:dns/promises';
-import { isIP, type Server } from 'node:net';
+import { createServer, isIP, type Server } from 'node:net';
 import { getErrnoCode } from './error-code.ts';
 
 /** The address family is unsupported, or the address is not local. */
@@ -28,6 +28,15 @@ export async function bindServer(server: Server, host: string, port: number): Pr
     }
   }
   throw Object.assign(new Error(`cannot listen on ${host}: it has no address`), { code: 'ENOTFOUND' });
+}
+
+/** Binds the port and releases it again. @throws Error as `bindServer` does. */
+export async function checkPortIsFree(host: string, port: number): Promise<void> {
+  const server = createServer((socket) => socket.destroy());
+  await bindServer(server, host, port);
+  await new Promise((resolve) => {
+    server.close(resolve);
+  });
 }
 
 async function resolveBindAddresses(host: string): Promise<readonly string[]> {

@@ -3,9 +3,8 @@
  * on a port: /proc/net/tcp maps the port to a socket inode, and the links in /proc/PID/fd map the inode to a process.
  */
 import * as fs from 'node:fs/promises';
-import { createServer } from 'node:net';
 import type { BusyPort, LocalPorts } from '../../common/ports/local-ports.ts';
-import { bindServer } from './bind-server.ts';
+import { checkPortIsFree } from './bind-server.ts';
 import { getErrnoCode } from './error-code.ts';
 
 const TCP_LISTEN_STATE = '0A';
@@ -23,12 +22,8 @@ export class NodeLocalPorts implements LocalPorts {
 }
 
 async function tryBind(port: number): Promise<string | null> {
-  const server = createServer();
   try {
-    await bindServer(server, 'localhost', port);
-    await new Promise((resolve) => {
-      server.close(resolve);
-    });
+    await checkPortIsFree('localhost', port);
     return null;
   } catch (error) {
     return String(getErrnoCode(error));

@@ -34,6 +34,15 @@ const UNSUPPORTED_FLAGS = new Map([
   ['interface', 'bind an address with --address HOST:PORT'],
 ]);
 
+/** What sets each port of `dht node` under `dht server`. */
+const PORT_SETTINGS = new Map([
+  ['--port', 'DHT_PORT'],
+  ['--http-port', '--address'],
+  ['--admin-port', 'DHT_ADMIN_PORT'],
+  ['--console-port', '--console-address'],
+  ['--probe-port', 'DHT_PROBE_PORT'],
+]);
+
 export interface ServerArguments {
   readonly directories: readonly string[];
   /** By long name, without dashes. A switch has the value "true" or "false". */
@@ -61,6 +70,11 @@ export function parseServerArguments(args: readonly string[]): ServerArguments |
     else flags.set(name, validateFlag(name, rawName, value));
   }
   return { directories, flags, warnings };
+}
+
+/** Replaces the port flags of `dht node` in a message, because `dht server` rejects them. */
+export function translatePortFlags(message: string): string {
+  return message.replace(/--[\w-]+/g, (flag) => PORT_SETTINGS.get(flag) ?? flag);
 }
 
 function tokenize(args: readonly string[]): NonNullable<ReturnType<typeof parseArgs>['tokens']> {

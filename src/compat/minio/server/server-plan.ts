@@ -27,6 +27,8 @@ export interface ServerOptions {
   readonly defaultCors: readonly CorsRule[];
   /** Whether the gateway port serves the metrics without authentication. */
   readonly hasPublicMetrics: boolean;
+  /** No node has run on the volume, so its peer port can still be chosen. */
+  readonly isNewVolume: boolean;
 }
 
 export interface ServerPlan {
@@ -72,6 +74,7 @@ export async function planServer(
     consoleListen: webConsole && (webConsole.host ?? httpListen),
     defaultCors: readDefaultCors(environment),
     hasPublicMetrics: readMetricsAccess(inputs),
+    isNewVolume: volume.node === null,
   };
   inputs.warnings.push(...environment.reviewUnused());
   return { environment: mergeVariables(inputs, translated), rootKey, options, warnings: inputs.warnings };
