@@ -9,7 +9,7 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { USER_PERMISSIONS } from '../../model/access/actions.ts';
-import { createAdminUser, ROOT_USER, type User } from '../../model/access/principal.ts';
+import { createAdminUser, RESERVED_USER_NAMES, type User } from '../../model/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isGuessable } from '../../common/domain/guessable-secret.ts';
 import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
@@ -105,8 +105,8 @@ export function createTokenUser(name: string): User {
   return {
     kind: 'user',
     name,
-    // With its name as its ID, this token would own root's buckets, and could remove a Deny from their policies.
-    ...(name === ROOT_USER && { id: `token:${name}` }),
+    // With its name as its ID, this token would own the buckets of a built-in principal, and could remove their Deny.
+    ...(RESERVED_USER_NAMES.includes(name) && { id: `token:${name}` }),
     grants: TOKEN_GRANTS,
     mayCreateBuckets: true,
     roles: ['see'],

@@ -42,6 +42,8 @@ describe('parseBearerTokens', () => {
     ['web', 'web', 'granted'],
     ['web', ROOT_USER, 'denied'],
     [ROOT_USER, ROOT_USER, 'denied'],
+    ['anonymous', 'anonymous', 'denied'],
+    ['operator', 'operator', 'denied'],
   ])('the token "%s" removing a Deny from a bucket of %s is %s', (name, owner, kind) => {
     const deny = { Effect: 'Deny', Principal: '*', Action: 's3:*', Resource: 'arn:aws:s3:::photos' };
     const policy = parseStoredPolicy(JSON.stringify({ Statement: [deny] }), 'photos');
