@@ -183,6 +183,8 @@ async function listAccounts({ services }: CallRequest, user: string): Promise<re
 
 /** Returns the name of the dht user for a MinIO user, who defaults to the caller. Only ROOT_STAND_IN may be missing. */
 async function findParent({ services: { identities }, caller }: CallRequest, name = ''): Promise<string> {
+  // The root key's ID can also be the name of a user, whose service accounts must not be administrators.
+  if (name !== '' && (await identities.readUser(name)) !== null) return name;
   const isRoot = name === '' ? caller.name === ROOT_USER : await identities.isRootKeyId(name);
   return isRoot ? ROOT_STAND_IN : (await requireUser(identities, name || caller.name)).name;
 }

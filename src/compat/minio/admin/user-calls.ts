@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { validateCredential } from '../../../model/identity/identities.ts';
 import type { UserRecord } from '../../../model/identity/user-record.ts';
-import { NO_PERMISSIONS, requireUser } from './accounts.ts';
+import { NO_PERMISSIONS, requireUser, ROOT_STAND_IN } from './accounts.ts';
 import {
   accessKeyQuery,
   defineCall,
@@ -58,7 +58,9 @@ async function addUser({ services: { identities }, query: { accessKey: name }, b
   const { secretKey: secret, status } = parseBody(addUserBody, body);
   validateCredential({ id: name, secret });
   const key = await identities.readKey(name);
-  if ((key !== null && key.user !== name) || (await identities.isRootKeyId(name)) || identities.isReservedName(name))
+  // MinIO has no ROOT_STAND_IN, so a script that adds this name expects a new user, not an administrator.
+  const isReserved = name === ROOT_STAND_IN || identities.isReservedName(name) || (await identities.isRootKeyId(name));
+  if (isReserved || (key !== null && key.user !== name))
     throw new AdminError('XMinioAdminInvalidArgument', 'The access key is reserved or belongs to another user');
   const isDisabled = status === 'disabled';
   const existing = await identities.readUser(name);

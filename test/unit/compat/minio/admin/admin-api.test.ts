@@ -207,6 +207,20 @@ describe('service accounts', () => {
       'minio-root': { serviceAccounts: [{ accessKey: 'robot', expiration: '1970-01-01T00:00:00.000Z' }] },
     });
   });
+
+  test('adding a user cannot claim the administrator behind those accounts', async () => {
+    const claim = { id: 'minio-root', secret: 'secret-of-tenant' };
+    expect((await addUser(claim)).status).toBe(400);
+    await addAccount({ targetUser: ROOT_KEY.id });
+    expect((await addUser(claim)).status).toBe(400);
+    expect(await tryObject(claim)).toBe(403);
+  });
+
+  test("a user who is named like the root key gets a service account without root's permissions", async () => {
+    await api.identities.saveUser({ name: ROOT_KEY.id, grants: [], mayCreateBuckets: false, roles: [] }, 'create');
+    expect((await addAccount({ targetUser: ROOT_KEY.id })).status).toBe(200);
+    expect(await tryObject(ROBOT)).toBe(403);
+  });
 });
 
 describe('policies and groups', () => {
