@@ -3,13 +3,14 @@
  * permanent marker, so that a restart does not undo a later change or deletion.
  */
 import { z } from 'zod';
-import type { User } from '../../model/access/principal.ts';
+import type { Grant, User } from '../../model/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { createSettingError, parseJsonSetting } from '../../common/domain/json-setting.ts';
 import { parseUser } from '../../api/v1/user-routes.ts';
 import type { Credential, Identities } from '../../model/identity/identities.ts';
 import { deriveKey } from '../../model/identity/key-wrapping.ts';
 import type { Keyring } from '../../model/identity/keyring.ts';
+import type { UserRecord } from '../../model/identity/user-record.ts';
 import type { Documents } from '../../model/documents/documents.ts';
 import { PROVISIONED_PREFIX } from '../../model/documents/reserved-names.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -60,17 +61,35 @@ export async function createInitialUsers(deps: InitialUsersDeps, users: readonly
     await applyOnce(documents, [`${PROVISIONED_PREFIX}user/${user.name}`], async () => {
       if ((await identities.readUser(user.name)) === null) await ignoreConflict(identities.saveUser(user, 'create'));
     });
-    if ((await identities.readUser(user.name)) === null) {
+    const storedUser = await identities.readUser(user.name);
+    if (storedUser === null) {
       log.warn('Ignoring a deleted user in --users-file', { user: user.name });
       continue;
     }
     for (const key of keys) {
+      // The name may belong to someone else, such as an administrator.
+      if (exceedsEntry(storedUser, user) && (await identities.readKey(key.id)) === null) {
+        const fields = { user: user.name, accessKeyId: key.id };
+        log.warn('Ignoring an access key in --users-file, because its user has more permissions than listed', fields);
+        continue;
+      }
       await applyOnce(documents, await listKeyMarkers(deps, key), () => applyKey(deps, user.name, key));
       const stored = await identities.readKey(key.id);
       if (stored?.user !== user.name || stored.secret !== key.secret)
         log.warn('Ignoring a deleted or changed access key in --users-file', { user: user.name, accessKeyId: key.id });
     }
   }
+}
+
+function exceedsEntry(stored: UserRecord, entry: User): boolean {
+  const isListed = ({ resource, rights }: Grant): boolean =>
+    rights.every((right) => entry.grants.some((grant) => grant.resource === resource && grant.rights.includes(right)));
+  return (
+    !stored.grants.every(isListed) ||
+    !stored.roles.every((role) => entry.roles.includes(role)) ||
+    (stored.mayCreateBuckets && !entry.mayCreateBuckets) ||
+    stored.policies.length + stored.groups.length > 0
+  );
 }
 
 /** Creates the key, or rotates its secret if the stored one also came from the file. */

@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import { Documents } from '../../../../src/model/documents/documents.ts';
 import { Identities } from '../../../../src/model/identity/identities.ts';
 import { Keyring } from '../../../../src/model/identity/keyring.ts';
+import type { UserRecord } from '../../../../src/model/identity/user-record.ts';
 import {
   createInitialUsers,
   parseInitialUsers,
@@ -50,6 +51,19 @@ describe('--users-file', () => {
     await createInitialUsers(deps, parseInitialUsers(USERS_JSON));
     expect(await identities.findUser('anna')).toMatchObject({ grants: [] });
     expect((await identities.listUserKeys('anna')).map(({ id }) => id)).toEqual([ANNA_KEY.accessKey]);
+  });
+
+  test.each<Partial<UserRecord>>([
+    { roles: ['own'] },
+    { mayCreateBuckets: true },
+    { policies: ['readwrite'] },
+    { grants: [{ resource: 'photos/', rights: ['write'] }] },
+    { grants: [{ resource: 'private/', rights: ['read'] }] },
+  ])('creates no key for an existing user with %j, which the entry lacks', async (permissions) => {
+    const user = { name: 'anna', grants: [], mayCreateBuckets: false, roles: [], ...permissions };
+    await identities.saveUser(user, 'create');
+    await startNode();
+    expect(await identities.listUserKeys('anna')).toEqual([]);
   });
 
   test('does not recreate a deleted user, and still applies later entries', async () => {
