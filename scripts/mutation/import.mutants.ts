@@ -45,6 +45,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/cli/commands/import/transfer.ts', TESTS, [
     ['a wrong part is stored', 'size > 0 && offset !== end', 'false'],
   ]),
+  ...createMutants('src/cli/commands/import/listing.ts', TESTS, [
+    ['an unencoded marker skips keys', 'marker === lastKey', 'false'],
+    ['a history is imported in reverse', 'if (history.isMisordered)', 'if (false)'],
+  ]),
   ...createMutants('src/cli/commands/import/hidden-keys.ts', TESTS, [
     ['a failed search for hidden keys counts as none', 'drives.length === 0', 'false'],
   ]),

@@ -525,6 +525,55 @@ describe('dht import', () => {
     expect(await runImport([], { send: intercept })).toMatchObject({ copied: 1, ...failsWith('notifications') });
   });
 
+  describe('from a server that deviates from S3', () => {
+    /** Rewrites the source's version listings, which have pages of `pageSize` entries. */
+    const editListing = (edit: (page: string) => string, pageSize = 1000): Partial<HttpClient> => ({
+      send: async (request) => {
+        if (!request.url.includes(`${source.host}/${bucket}?versions`)) return await http.send(request);
+        const url = `${request.url.replace('&max-keys=1', '')}&max-keys=${pageSize}`;
+        const response = await http.send({ ...request, url, headers: { authorization: `Bearer ${ROOT}` } });
+        return { ...response, body: Buffer.from(edit(response.body.toString())) };
+      },
+    });
+    const editEntries = (edit: (entries: string[]) => string[]): Partial<HttpClient> =>
+      editListing((page) => {
+        const entries = edit(page.match(/<(Version|DeleteMarker)>.*?<\/\1>/g) ?? []);
+        return `<ListVersionsResult>${entries.join('')}</ListVersionsResult>`;
+      });
+
+    test.each<[string, (page: string) => string]>([
+      ['are correct', (page) => page],
+      ['are not URL-encoded, as in Ceph', (page) => page.replace(/(?<=<NextKeyMarker>)[^<]*/, decodeURIComponent)],
+      ['have no version ID', (page) => page.replace(/<NextVersionIdMarker>.*?<\/NextVersionIdMarker>/, '')],
+    ])('copies every version if the markers %s', async (_, edit) => {
+      await write(source, 'PUT', '?versioning', VERSIONING);
+      for (const key of ['a%3A1', 'a%3A2', 'a%3A2', 'b']) await write(source, 'PUT', `/${encodeComponent(key)}`, key);
+      expect(await runImport([], editListing(edit, 1))).toMatchObject({ exitCode: 0, copied: 4 });
+      expect(await listVersions(target)).toEqual(await listVersions(source));
+    });
+
+    test('refuses a history that is listed oldest first', async () => {
+      await write(source, 'PUT', '?versioning', VERSIONING);
+      for (const data of ['old', 'new']) await write(source, 'PUT', '/a', data);
+      const client = editEntries((entries) => entries.toReversed());
+      expect(await runImport([], client)).toMatchObject({ copied: 0, ...failsWith('newest first') });
+    });
+
+    test.each([
+      ['a version', [0, 1, 0, 2]],
+      ['a key', [0, 1, 2, 1]],
+    ])('keeps the order and finds deletions if the listing repeats %s', async (_, order) => {
+      await write(source, 'PUT', '?versioning', VERSIONING);
+      const deletedId = await write(source, 'PUT', '/deleted', 'data');
+      await runImport();
+      await write(source, 'DELETE', `/deleted?versionId=${deletedId}`);
+      for (const key of ['a', 'a', 'b']) await write(source, 'PUT', `/${key}`, 'data');
+      const client = editEntries((entries) => order.map((index) => entries[index] ?? ''));
+      expect(await runImport(['--delete', '--concurrency', '1'], client)).toMatchObject({ exitCode: 0, deleted: 1 });
+      expect(await listVersions(target)).toEqual(await listVersions(source));
+    });
+  });
+
   describe('from MinIO', () => {
     /** @param inspect - Responds to inspect-data with a status, or with the matches of a pattern on two drives. */
     const asMinio = (inspect: (pattern: string) => number | readonly string[]): Partial<HttpClient> => ({

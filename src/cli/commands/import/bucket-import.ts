@@ -83,9 +83,13 @@ async function importObjects(run: ImportRun, bucket: PreparedBucket): Promise<bo
   const failedBefore = report.blockingProblemCount;
   const hiddenKeys = new HiddenKeyFinder(run, bucket);
   let presentCount = 0;
+  let greatestKey = '';
   const unverifiedKeys = bucket.isInTarget ? await findUnverifiedKeys(run, name) : new Set<string>();
   await forEach(run, listHistories(run, name), async (history) => {
     report.position = `${name}/${history.key}`;
+    // A key that is listed twice must not count twice, or it would conceal a deleted one.
+    const isNew = history.key > greatestKey;
+    if (isNew) greatestKey = history.key;
     await hiddenKeys.reportKeysBelow(history.key);
     const count = await importKey(
       run,
@@ -93,7 +97,7 @@ async function importObjects(run: ImportRun, bucket: PreparedBucket): Promise<bo
       history,
       options.verifyData === true || (unverifiedKeys?.has(history.key) ?? true),
     );
-    presentCount += count;
+    if (isNew) presentCount += count;
   });
   report.position = name;
   // Without its open upload, the next run would take an unverified copy for a good one.

@@ -25,6 +25,8 @@ export interface History {
   readonly boundaries: string[];
   /** Newest first. */
   window: ListedVersion[];
+  /** The source marks a version other than the first as the latest. */
+  isMisordered: boolean;
 }
 
 export const WINDOW_VERSIONS = 250;
@@ -36,8 +38,14 @@ export async function* listHistories(run: ImportRun, bucket: string): AsyncGener
   for await (const version of listVersions(run, run.source, bucket)) {
     if (history?.key !== version.key) {
       if (history !== null) yield history;
-      history = { bucket, key: version.key, boundaries: [], window: [] };
+      history = { bucket, key: version.key, boundaries: [], window: [], isMisordered: false };
     }
+    // The pages of some servers overlap.
+    if (
+      history.window.some((other) => other.versionId === version.versionId && other.modifiedMs === version.modifiedMs)
+    )
+      continue;
+    history.isMisordered ||= version.isLatest && history.window.length > 0;
     const last = history.window[WINDOW_VERSIONS - 1];
     if (last !== undefined) {
       history.boundaries.push(last.versionId);
@@ -49,6 +57,8 @@ export async function* listHistories(run: ImportRun, bucket: string): AsyncGener
 }
 
 export async function* readOldestFirst(run: ImportRun, history: History): AsyncGenerator<ListedVersion> {
+  if (history.isMisordered)
+    throw new ImportError('the source does not list its versions newest first, or they changed during the import');
   yield* history.window.toReversed();
   for (let index = history.boundaries.length - 1; index >= 0; index--)
     yield* (await relistWindow(run, history, index)).toReversed();
@@ -77,10 +87,7 @@ export async function* listVersions(
   bucket: string,
   filter: Fields = {},
 ): AsyncGenerator<ListedVersion> {
-  const pages = listPages(run, endpoint, 'ListVersionsResult', bucket, { versions: '', ...filter }, (page) => ({
-    'key-marker': decodeKey(page, getChildText(page, 'NextKeyMarker')),
-    'version-id-marker': getChildText(page, 'NextVersionIdMarker'),
-  }));
+  const pages = listPages(run, endpoint, 'ListVersionsResult', bucket, { versions: '', ...filter }, getVersionMarkers);
   let hasPages = false;
   try {
     for await (const page of pages) {
@@ -91,7 +98,14 @@ export async function* listVersions(
     // Some servers have no versioning at all.
     if (hasPages || !isResponse(error, 501)) throw error;
     const next = (page: XmlElement): Fields => ({ 'continuation-token': getChildText(page, 'NextContinuationToken') });
-    for await (const page of listPages(run, endpoint, 'ListBucketResult', bucket, { 'list-type': '2' }, next))
+    for await (const page of listPages(
+      run,
+      endpoint,
+      'ListBucketResult',
+      bucket,
+      { 'list-type': '2', ...filter },
+      next,
+    ))
       yield* parseEntries(bucket, page);
   }
 }
@@ -138,6 +152,18 @@ async function* listPages(
     if (isStuck || emptyPages > MAX_EMPTY_PAGES) throw new ImportError('the listing does not advance');
     markers = next;
   }
+}
+
+/** A wrong marker would silently skip versions. */
+function getVersionMarkers(page: XmlElement): Fields {
+  const last = page.children.findLast(({ name }) => name === 'Version' || name === 'DeleteMarker');
+  const lastKey = last && decodeKey(page, getChildText(last, 'Key'));
+  const lastId = last === undefined ? '' : getChildText(last, 'VersionId').replace(/^null$/, '');
+  const marker = getChildText(page, 'NextKeyMarker');
+  // Ceph URL-encodes the keys, but not the marker.
+  const key = marker === lastKey ? marker : decodeKey(page, marker);
+  const versionId = getChildText(page, 'NextVersionIdMarker') || (key === lastKey ? lastId : '');
+  return { 'key-marker': key, 'version-id-marker': versionId };
 }
 
 function parseEntries(bucket: string, page: XmlElement): ListedVersion[] {
