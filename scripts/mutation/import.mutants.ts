@@ -60,6 +60,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['an interrupted copy is never read back', '!isCheckedOnWrite(object)', 'false'],
     ['deletions need no flag', 'run.options.delete !== true', 'false'],
     ['any 404 counts as a deletion', " && error.code === 'NoSuchVersion'", ''],
+    ['a listed version is deleted', 'await isListed(run, listed)', 'false'],
     ['a failed verification deletes an earlier copy', '!this.#hasWritten || !(await', '!(await'],
     ['a gap does not stop the key', 'if (isBlocked) throw', 'if (false) throw'],
   ]),

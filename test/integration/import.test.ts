@@ -572,6 +572,20 @@ describe('dht import', () => {
       expect(await runImport(['--delete', '--concurrency', '1'], client)).toMatchObject({ exitCode: 0, deleted: 1 });
       expect(await listVersions(target)).toEqual(await listVersions(source));
     });
+
+    test.each(['NoSuchKey', 'NoSuchVersion'])('keeps listed versions for which GET returns %s', async (code) => {
+      await write(source, 'PUT', '?versioning', VERSIONING);
+      await write(source, 'PUT', '/a', 'deleted');
+      await write(source, 'DELETE', '/a');
+      const id = await write(source, 'PUT', '/b', 'data');
+      await runImport();
+      await write(source, 'DELETE', `/b?versionId=${id}`);
+      const next = (): Promise<Buffer> => Promise.resolve(Buffer.from(`<Error><Code>${code}</Code></Error>`));
+      const download: HttpClient['download'] = () =>
+        Promise.resolve({ status: 404, headers: new Map(), body: { next, cancel: () => undefined } });
+      expect(await runImport(['--delete'], { download })).toMatchObject({ exitCode: 0, deleted: 1 });
+      expect(await listVersions(target)).toEqual(await listVersions(source));
+    });
   });
 
   describe('from MinIO', () => {

@@ -5,7 +5,7 @@ import {
   type StoredVersionJson,
 } from '../../../common/domain/import-state.ts';
 import { ImportError, isResponse, type Fields, type Message } from './endpoint.ts';
-import { readOldestFirst, type History, type ListedVersion } from './listing.ts';
+import { isListed, readOldestFirst, type History, type ListedVersion } from './listing.ts';
 import { reportUnportableAttributes } from './omissions.ts';
 import type { Subject } from './report.ts';
 import { attempt, retry, type ImportRun } from './run.ts';
@@ -53,6 +53,8 @@ export async function reconcileDeletion(run: ImportRun, bucket: SourceBucket, li
   const { version } = await retry(run, () => readState(run, listed));
   if (version === null || version.origin === 'client' || (await retry(run, () => isInSource(run, bucket, listed))))
     return;
+  // Some servers return the same error for a delete marker or an unreadable version as for a missing one.
+  if (await isListed(run, listed)) return;
   if (version.origin === 'edited') throw new ImportError('the source deleted it, but a client has changed it in dht');
   if (run.options.delete !== true) throw new ImportError('the source deleted it; pass --delete to delete it in dht');
   run.report.preview('delete', toSubject(listed));

@@ -110,6 +110,15 @@ export async function* listVersions(
   }
 }
 
+/** Returns whether the source lists this version. */
+export async function isListed(run: ImportRun, { bucket, key, versionId }: ListedVersion): Promise<boolean> {
+  for await (const version of listVersions(run, run.source, bucket, { prefix: key })) {
+    if (version.key !== key) break;
+    if (version.versionId === versionId) return true;
+  }
+  return false;
+}
+
 export async function listBuckets(endpoint: Endpoint): Promise<string[]> {
   const root = await endpoint.sendForXml('ListAllMyBucketsResult', 'GET', { path: '' });
   const buckets = root.children.find(({ name }) => name === 'Buckets')?.children ?? [];
