@@ -586,6 +586,52 @@ describe('dht import', () => {
       expect(await runImport(['--delete'], { download })).toMatchObject({ exitCode: 0, deleted: 1 });
       expect(await listVersions(target)).toEqual(await listVersions(source));
     });
+
+    const respondTo = (query: RegExp, status: number, code: string): Partial<HttpClient> => ({
+      send: (request) =>
+        request.url.includes(source.host) && query.test(request.url)
+          ? Promise.resolve({ status, headers: new Map(), body: Buffer.from(`<Error><Code>${code}</Code></Error>`) })
+          : http.send(request),
+    });
+
+    test.each<[string, number, Fields]>([
+      ['object-lock', 404, retain('COMPLIANCE', 2100)],
+      ['retention', 501, retain('COMPLIANCE', 2100)],
+      ['legal-hold', 501, { 'x-amz-object-lock-legal-hold': 'ON' }],
+      ['tagging', 501, { 'x-amz-tagging': 'k=v' }],
+    ])('reports a version that would lose its tags or lock if ?%s returns %i', async (name, status, headers) => {
+      bucket += '-locked';
+      await write(source, 'PUT', '', '', WITH_LOCK);
+      await write(source, 'PUT', '/a', 'data', headers);
+      const client = respondTo(new RegExp(`[?&]${name}=`), status, 'Unavailable');
+      expect(await runImport([], client)).toMatchObject({ copied: 0, ...failsWith('tags or a lock') });
+    });
+
+    test('reports metadata that the source omits', async () => {
+      await write(source, 'PUT', '/a', 'data');
+      const intercept: HttpClient['send'] = async (request) => {
+        const response = await http.send(request);
+        return { ...response, headers: new Map([...response.headers, ['x-amz-missing-meta', '1']]) };
+      };
+      expect(await runImport([], { send: intercept })).toMatchObject({ copied: 1, ...failsWith('metadata') });
+    });
+
+    test("accepts Ceph's error for a version without a lock", async () => {
+      bucket += '-locked';
+      await write(source, 'PUT', '', '', WITH_LOCK);
+      await write(source, 'PUT', '/a', 'data');
+      const client = respondTo(/retention=|legal-hold=/, 404, 'ObjectLockConfigurationNotFoundError');
+      expect(await runImport([], client)).toMatchObject({ exitCode: 0, copied: 1 });
+    });
+
+    test.each([
+      [/\?versioning=/, 200, 'InternalError'],
+      [/\?versions=/, 501, 'NotImplemented'],
+    ])('fails for a versioned bucket if %s returns %i %s', async (query, status, code) => {
+      await write(source, 'PUT', '?versioning', VERSIONING);
+      for (const data of ['old', 'new']) await write(source, 'PUT', '/a', data);
+      expect(await runImport([], respondTo(query, status, code))).toMatchObject({ copied: 0, ...failsWith(code) });
+    });
   });
 
   describe('from MinIO', () => {

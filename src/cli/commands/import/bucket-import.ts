@@ -127,6 +127,9 @@ async function prepareBucket(run: ImportRun, name: string, isMinioServer: boolea
   const isMinio = isMinioServer || headers.get('server') === 'MinIO';
   const hasMinioAccessRules = isMinio && !(await retry(run, () => supportsPublicAccessBlock(run, name)));
   const versioning = await readSetting(run, source, name, 'versioning');
+  // Otherwise the listing would fall back to the current versions alone.
+  if (versioning?.includes('<Status>Enabled') === true)
+    await retry(run, () => source.send('GET', { path: name, query: { versions: '', 'max-keys': '1' } }));
   const lock = await readSetting(run, source, name, 'object-lock');
   const isInTarget = await retry(run, () => hasBucket(run, name));
   if (!isInTarget) report.preview('create', { bucket: name });

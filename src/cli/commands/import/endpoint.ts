@@ -27,6 +27,8 @@ type Credential = { readonly key: AccessKey; readonly region: string } | { reado
 const IDLE_TIMEOUT_MS = 120_000;
 const MAX_ERROR_LENGTH = 300;
 const UNHEALTHY_MS = 10_000;
+/** S3 can report an error after it has sent the status 200. */
+const ERROR_DOCUMENT = /^\s*(?:<\?xml[^>]*>\s*)?<Error[\s>]/;
 
 /** Something cannot be carried over. The message contains no secret. */
 export class ImportError extends Error {
@@ -144,7 +146,7 @@ export class Endpoint {
 
   #check(response: HttpResponse): HttpResponse {
     const { status, body } = response;
-    if (status < 300) return response;
+    if (status < 300 && !ERROR_DOCUMENT.test(body.toString('latin1', 0, MAX_ERROR_LENGTH))) return response;
     const root = parseXml(body);
     const code = root?.name === 'Error' ? getChildText(root, 'Code') : '';
     const detail = root === null || code === '' ? `status ${status}` : `${getChildText(root, 'Message')} (${code})`;

@@ -11,6 +11,8 @@ export async function reportUnportableAttributes(
 ): Promise<void> {
   if (object.headers.has(`${SSE_HEADER}-context`))
     run.report.addOmission(subject, 'it is copied without its KMS encryption context, which dht does not support');
+  if (Number(object.headers.get('x-amz-missing-meta')) > 0)
+    run.report.addOmission(subject, 'it is copied without the metadata that the source cannot return in HTTP headers');
   // MinIO has no object ACLs.
   if (object.headers.get('server') === 'MinIO') return;
   try {

@@ -30,6 +30,8 @@ export interface SourceObject extends ListedVersion {
 
 export const SSE_HEADER = 'x-amz-server-side-encryption';
 const CHECKSUM_MODE = { 'x-amz-checksum-mode': 'ENABLED' };
+/** Of AWS and of Ceph. */
+const NO_LOCK_CODES = ['NoSuchObjectLockConfiguration', 'ObjectLockConfigurationNotFoundError'];
 const METADATA_HEADER =
   /^(?:x-amz-(?:meta|website)-|(?:content-(?:type|encoding|disposition|language)|cache-control|expires)$)/;
 
@@ -51,7 +53,19 @@ export async function readSourceObject(
   if (!isSameContent || Math.abs(Date.parse(headers.get('last-modified') ?? '') - listed.modifiedMs) >= 1000)
     throw new ImportError('it changed in the source during the import; run the command again');
   const size = Number(headers.get('content-length') ?? listed.size);
-  return { ...listed, etag, size, request, headers, protection: await readProtection(run, bucket, address) };
+  const protection = await readProtection(run, bucket, address);
+  if (isIncomplete(protection, headers))
+    throw new ImportError('it has tags or a lock that the source does not return on request');
+  return { ...listed, etag, size, request, headers, protection };
+}
+
+/** Returns whether HeadObject reveals tags or a lock that their own requests reported as unset or unsupported. */
+function isIncomplete({ tags, retention, legalHold }: Protection, headers: HttpResponse['headers']): boolean {
+  return (
+    (tags.length === 0 && Number(headers.get('x-amz-tagging-count')) > 0) ||
+    (retention === null && (headers.get('x-amz-object-lock-mode') ?? '') !== '') ||
+    (legalHold !== 'ON' && headers.get('x-amz-object-lock-legal-hold') === 'ON')
+  );
 }
 
 export function isEncrypted(headers: HttpResponse['headers']): boolean {
@@ -112,7 +126,7 @@ async function readProtection(
     source
       .sendForXml(rootName, 'GET', { ...address, query: { ...address.query, [subresource]: '' } })
       .catch((error: unknown) => {
-        const isUnset = error instanceof ImportError && error.code === 'NoSuchObjectLockConfiguration';
+        const isUnset = error instanceof ImportError && NO_LOCK_CODES.includes(error.code);
         if (isUnset || isResponse(error, 501)) return null;
         throw error;
       });
