@@ -289,6 +289,12 @@ describe('ListenBucketNotification', () => {
     expect((await events.next()).done).toBe(true);
   });
 
+  test('does not encode keys, unlike a webhook', async () => {
+    const events = await listen(ROOT_KEY);
+    await gateway.send('PUT', '/files/a%20b/%C3%BC%2B%2541');
+    expect((await events.next()).value).toMatchObject({ s3: { object: { key: 'a b/ü+%41' } } });
+  });
+
   test('omits the changes of another bucket that has a listener', async () => {
     await gateway.send('PUT', '/other');
     const events = await listen(ROOT_KEY);

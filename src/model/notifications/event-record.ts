@@ -18,6 +18,8 @@ export interface EventContext {
   readonly key: string;
   /** The ID of the rule that selects the event, or "". */
   readonly configurationId: string;
+  /** Webhooks get the key with query escaping, as in AWS's events. MinIO's clients expect a listener's key as it is. */
+  readonly encodesKey: boolean;
 }
 
 /** @throws DhtError if a user or the keyring cannot be read. */
@@ -59,7 +61,7 @@ async function getRequester({ getDisplayName }: EventRecordDeps, { type, princip
 
 async function describeObject(
   { ciphers }: EventRecordDeps,
-  { bucket, key }: EventContext,
+  { bucket, key, encodesKey }: EventContext,
   { type, object, metadata, versionId, seq }: ChangeEvent,
 ): Promise<object> {
   const content = /^(?:ObjectRemoved|LifecycleExpiration):/.test(type) ? null : object;
@@ -67,8 +69,7 @@ async function describeObject(
   const eTag = isProtectedEtag(stored) ? await ciphers.revealEtag(`${bucket.name}/${key}`, stored) : stored;
   const headers = metadata?.user.map(([name, value]) => [capitalize(`x-amz-meta-${name}`), value] as const) ?? [];
   return {
-    // Query escaping, as in AWS's events.
-    key: encodeComponent(key).replaceAll('%20', '+'),
+    key: encodesKey ? encodeComponent(key).replaceAll('%20', '+') : key,
     ...(content !== null && { size: content.size }),
     ...(eTag !== '' && { eTag }),
     ...(metadata && {

@@ -81,7 +81,7 @@ export class Listeners {
       .sort((a, b) => (a.event.seq < b.event.seq ? -1 : 1));
     const records: object[] = [];
     for (const { key, event } of changes)
-      records.push(await buildEventRecord(this.#deps, { bucket, key, configurationId: '' }, event));
+      records.push(await buildEventRecord(this.#deps, { bucket, key, configurationId: '', encodesKey: false }, event));
     return records;
   }
 }

@@ -78,7 +78,7 @@ export class WebhookConsumer {
       // The webhook may be declared on other nodes only, so its absence is no reason to discard the event.
       if (webhook === null) throw new WebhookError('the webhook is not registered');
       const configurationId = findNotificationRule(bucket, name, key, event.type)?.id ?? '';
-      const record = await buildEventRecord(this.#deps, { bucket, key, configurationId }, event);
+      const record = await buildEventRecord(this.#deps, { bucket, key, configurationId, encodesKey: true }, event);
       await client.post(webhook, { EventName: `s3:${event.type}`, Key: `${bucket.name}/${key}`, Records: [record] });
       this.#requests.add(1, { result: 'delivered' });
     } catch (error) {
