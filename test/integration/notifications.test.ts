@@ -326,6 +326,12 @@ describe('ListenBucketNotification', () => {
     expect((await gateway.sendWithToken('GET', `/files?${query}`, { headers })).status).toBe(200);
   });
 
+  test('accepts the bucket events that mc mirror --watch adds, but only next to others', async () => {
+    const query = 'events=s3:BucketCreated:*&events=s3:BucketRemoved:*';
+    await expect(listen(ROOT_KEY, `&${query}`)).resolves.toBeDefined();
+    expect((await gateway.sendWithToken('GET', `/files?${query}`, { key: toBearer(ROOT_KEY) })).status).toBe(400);
+  });
+
   test('limits the listeners of one user', async () => {
     await Promise.all(Array.from({ length: 32 }, () => listen(ROOT_KEY)));
     await expect(listen(ROOT_KEY)).rejects.toThrow('status 503');

@@ -8,16 +8,16 @@ const IMPOSSIBLE_EVENTS = new Set([
   ...['*', 'Post', 'Completed', 'Delete'].map((name) => `s3:ObjectRestore:${name}`),
   ...['s3:ObjectTransition:*', 's3:LifecycleTransition', 's3:IntelligentTiering', 's3:ReducedRedundancyLostObject'],
 ]);
-/** MinIO's events for reads are never sent, but `mc event add` and `mc watch` include them by default. */
-const READ_EVENT = /^s3:ObjectAccessed:(?:\*|Get|Head)$/;
+/** MinIO's events for reads and buckets are never sent, but `mc` includes them by default. */
+const UNSENT_EVENT = /^s3:(?:ObjectAccessed:(?:\*|Get|Head)|Bucket(?:Created|Removed):\*)$/;
 
 /** @throws S3Error InvalidArgument */
 export function checkEventFilter({ events, prefix, suffix }: EventFilter): void {
   for (const name of events)
-    if (expandEventName(name).length === 0 && !IMPOSSIBLE_EVENTS.has(name) && !READ_EVENT.test(name))
+    if (expandEventName(name).length === 0 && !IMPOSSIBLE_EVENTS.has(name) && !UNSENT_EVENT.test(name))
       throw invalidArgument('Event', name, 'The event is not supported for notifications.');
-  if (events.every((name) => READ_EVENT.test(name)))
-    throw invalidArgument('Event', events.join(), 'Reads cause no events. Select at least one type of change.');
+  if (events.every((name) => UNSENT_EVENT.test(name)))
+    throw invalidArgument('Event', events.join(), 'Only changes to objects cause events. Select at least one.');
   for (const [name, value] of Object.entries({ prefix, suffix }))
     if (Buffer.byteLength(value) > MAX_OBJECT_KEY_BYTES)
       throw invalidArgument(name, value, `The ${name} is limited to ${MAX_OBJECT_KEY_BYTES} bytes.`);
