@@ -153,6 +153,13 @@ describe('PutBucketNotificationConfiguration', () => {
     expect((await gateway.send('GET', '/files?notification')).text).toContain('<Id>kept</Id>');
   });
 
+  test('lets mc event add --ignore-existing ignore a repeated rule, but no other overlap', async () => {
+    const rule = toRule('A', [CREATED], { prefix: 'a' }, 'first');
+    const ignored = 'filtering rule defined with overlapping prefixes, overlapping suffixes, or overlapping';
+    expect((await putRules(rule + toRule('A', [CREATED], { prefix: 'a' }))).text).toContain(ignored);
+    expect((await putRules(rule + toRule('A', [CREATED]))).text).toContain('ambiguously defined');
+  });
+
   test('requires the administer permission', async () => {
     const writer = await gateway.addUser('writer', [{ resource: 'files/', rights: ['list', 'read', 'write'] }]);
     const manager = await gateway.addUser('manager', [{ resource: 'files/', rights: ['administer'] }]);

@@ -1,5 +1,6 @@
 /** Source: [S3] PutBucketNotificationConfiguration, "Object key name filtering". */
 import { hash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import { formatWebhookArn, parseWebhookArn } from '../../../common/domain/webhook.ts';
 import { expandEventName, type NotificationRule } from '../../../model/buckets/notification-rules.ts';
 import { S3Error } from '../../http/s3-error.ts';
@@ -13,6 +14,10 @@ const MAX_ID_LENGTH = 255;
 const MAX_WEBHOOKS = 10;
 /** All bucket settings share one size-limited record. */
 const MAX_CONFIG_BYTES = 16 * 1024;
+/** `mc event add --ignore-existing` reports success if an error contains exactly the second sentence. */
+const DUPLICATE_RULE_MESSAGE =
+  'The rule already exists. An object key name filtering rule defined with overlapping prefixes, overlapping ' +
+  'suffixes, or overlapping combinations of prefixes and suffixes for the same event types.';
 
 export const getBucketNotificationConfiguration = createGetHandler(({ notifications = [] }) => [
   'NotificationConfiguration',
@@ -59,6 +64,7 @@ function checkRules(rules: readonly NotificationRule[]): void {
     throw new S3Error('InvalidArgument', `A bucket can send events to at most ${MAX_WEBHOOKS} webhooks.`);
   for (const [index, a] of rules.entries())
     for (const b of rules.slice(0, index)) {
+      if (isDeepStrictEqual({ ...a, id: b.id }, b)) throw new S3Error('InvalidArgument', DUPLICATE_RULE_MESSAGE);
       if (isOverlapping(a, b))
         throw new S3Error(
           'InvalidArgument',
