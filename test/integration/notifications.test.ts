@@ -140,6 +140,8 @@ describe('PutBucketNotificationConfiguration', () => {
     ['an unknown filter', toRule('A', [CREATED], { infix: 'a' }), 'InvalidArgument'],
     ['two prefixes', toRule('A', [CREATED], { prefix: 'a', Prefix: 'b' }), 'InvalidArgument'],
     ['a long suffix', toRule('A', [CREATED], { suffix: 'a'.repeat(1025) }), 'InvalidArgument'],
+    ['a wildcard in the prefix', toRule('A', [CREATED], { prefix: 'users/*/' }), 'InvalidArgument'],
+    ['a wildcard in the suffix', toRule('A', [CREATED], { suffix: '*.jpg' }), 'InvalidArgument'],
     ['a repeated ID', toRule('A', [CREATED], {}, 'x') + toRule('B', [CREATED], {}, 'x'), 'InvalidArgument'],
     [
       'overlapping rules',

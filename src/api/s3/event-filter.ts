@@ -18,7 +18,10 @@ export function checkEventFilter({ events, prefix, suffix }: EventFilter): void 
       throw invalidArgument('Event', name, 'The event is not supported for notifications.');
   if (events.every((name) => UNSENT_EVENT.test(name)))
     throw invalidArgument('Event', events.join(), 'Only changes to objects cause events. Select at least one.');
-  for (const [name, value] of Object.entries({ prefix, suffix }))
+  for (const [name, value] of Object.entries({ prefix, suffix })) {
     if (Buffer.byteLength(value) > MAX_OBJECT_KEY_BYTES)
       throw invalidArgument(name, value, `The ${name} is limited to ${MAX_OBJECT_KEY_BYTES} bytes.`);
+    // MinIO expands it. Matching it literally would silently select nothing.
+    if (value.includes('*')) throw invalidArgument(name, value, `The ${name} cannot contain the wildcard "*".`);
+  }
 }
