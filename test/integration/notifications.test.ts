@@ -279,8 +279,10 @@ describe('ListenBucketNotification', () => {
   async function listen(credential: Credential, query = ''): Promise<AsyncGenerator<EventRecord, void>> {
     const { body, status } = await gateway.sendWithToken('GET', LISTEN + query, { key: toBearer(credential) });
     if (status !== 200 || body === null) throw new Error(`status ${status}`);
+    // Locks the body at once. Otherwise fetch cancels it when the response is garbage collected.
+    const chunks = body.pipeThrough(new TextDecoderStream());
     return (async function* () {
-      for await (const text of body.pipeThrough(new TextDecoderStream()))
+      for await (const text of chunks)
         for (const line of text.trim().split('\n')) yield* (JSON.parse(line) as { Records: EventRecord[] }).Records;
     })();
   }
