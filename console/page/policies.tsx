@@ -73,6 +73,7 @@ export function Groups(): JSX.Element {
           collection="groups"
           record={edited}
           toBody={(fields) => ({ policies: getFormList(fields, 'policies'), isDisabled: fields.has('disabled') })}
+          toChange={(fields) => toGroupChange(edited, fields)}
           onClose={() => setEdited(null)}
           onChange={pages.reload}
         >
@@ -86,6 +87,16 @@ export function Groups(): JSX.Element {
       )}
     </Section>
   );
+}
+
+/** Returns only what was edited, so that saving does not undo a change made since the dialog opened. */
+function toGroupChange(group: GroupJson, fields: FormData): object {
+  const policies = getFormList(fields, 'policies');
+  return {
+    attach: policies.filter((name) => !group.policies.includes(name)),
+    detach: group.policies.filter((name) => !policies.includes(name)),
+    ...(fields.has('disabled') !== group.isDisabled && { isDisabled: !group.isDisabled }),
+  };
 }
 
 export function Policies(): JSX.Element {
@@ -180,6 +191,8 @@ function RecordDialog(props: {
   readonly collection: Collection;
   readonly record: Pick<GroupJson, 'name' | 'managedBy'>;
   readonly toBody: (fields: FormData) => object;
+  /** If given, an existing record is saved with PATCH. */
+  readonly toChange?: (fields: FormData) => object;
   readonly onClose: () => void;
   readonly onChange: () => void;
   readonly children: ComponentChildren;
@@ -194,7 +207,8 @@ function RecordDialog(props: {
   };
   const save = async (fields: FormData): Promise<void> => {
     const path = toPath(collection, isNew ? getFormValue(fields, 'name') : record.name);
-    await sendJson('PUT', path, { ...props.toBody(fields), ...(isNew && { mode: 'create' }) });
+    if (!isNew && props.toChange !== undefined) await sendJson('PATCH', path, props.toChange(fields));
+    else await sendJson('PUT', path, { ...props.toBody(fields), ...(isNew && { mode: 'create' }) });
     finish();
   };
   const remove = (): Promise<void> => apiFetch(toPath(collection, record.name), { method: 'DELETE' }).then(finish);

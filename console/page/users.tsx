@@ -77,6 +77,11 @@ export function Users(): JSX.Element {
     setCreatedKey(await sendJson<NewKey>('POST', `${USERS_PATH}/${encodeURIComponent(user)}/keys`, {}));
     keys.reload();
   };
+  const openUser = (name: string): void => {
+    fetchJson<User>(`${USERS_PATH}/${encodeURIComponent(name)}`)
+      .then(setEditedUser)
+      .catch(showErrorToast);
+  };
   const getUserKeys = (user: string): readonly Key[] => (keys.value ?? []).filter((key) => key.user === user);
   const deleteKey = (id: string): void => {
     apiFetch(`${KEYS_PATH}/${encodeURIComponent(id)}`, { method: 'DELETE' })
@@ -119,7 +124,7 @@ export function Users(): JSX.Element {
               <strong>{user.name}</strong>
               <DeclaredLabel managedBy={user.managedBy} />
               <small>{summarizePermissions(user)}</small>
-              <button type="button" aria-label={`${openLabel} ${user.name}`} onClick={() => setEditedUser(user)}>
+              <button type="button" aria-label={`${openLabel} ${user.name}`} onClick={() => openUser(user.name)}>
                 {openLabel}
               </button>
               {!isReadOnly && (
@@ -250,7 +255,7 @@ function UserForm({
       policies: getFormList(fields, 'policies'),
       groups: getFormList(fields, 'groups'),
       isDisabled: fields.has('disabled'),
-      ...(isNew && { mode: 'create' }),
+      ...(isNew ? { mode: 'create' } : { version: user.version }),
     });
     onClose();
     onChange();

@@ -52,6 +52,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['a disabled group allows', 'disabled.policy.filter(({ isDeny }) => isDeny)', 'disabled.policy'],
     ['a disabled group denies nothing', 'disabled.policy.filter(({ isDeny }) => isDeny)', '[]'],
   ]),
+  ...createMutants(
+    'src/model/identity/identities.ts',
+    ['test/integration/v1-users.test.ts'],
+    [['an outdated user is saved', 'getUserVersion(parseUserRecord(document)) !== version', 'false']],
+  ),
   ...createMutants('src/model/identity/identities.ts', API, [
     ['a disabled key is valid', 'key.isDisabled === true ||', ''],
     ["a disabled user's key is valid", 'record.isDisabled || getUserId', 'getUserId'],

@@ -616,8 +616,8 @@ const USER_AND_BUCKET_PATHS: Paths = {
       requestBody: jsonBody(requests.putUserBody),
       responses: {
         200: jsonResponse('The stored user.', 'User'),
-        404: problemResponse('A policy or group does not exist.'),
-        409: problemResponse('The user already exists.'),
+        404: problemResponse('A policy or group does not exist, or the user with the given version does not.'),
+        409: problemResponse('The user already exists, or does not have the given version.'),
       },
     },
     patch: {

@@ -98,7 +98,9 @@ export const putUserBody = z
     groups: recordNames.optional().describe('If omitted, the memberships stay.'),
     isDisabled: z.boolean().optional().describe('If omitted, the status stays.'),
     mode: z.literal('create').optional().catch(undefined).describe('Fail if the user already exists.'),
+    version: z.string().optional().describe('From GET. Fail if the user has since been changed or deleted.'),
   })
+  .refine(({ mode, version }) => mode === undefined || version === undefined, 'Specify mode or version, not both')
   .prefault({});
 
 export const trustBody = z.strictObject({

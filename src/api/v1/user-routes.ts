@@ -6,7 +6,7 @@ import type { KeyJson, KeyListJson, NewKeyJson, UserJson, UserListJson } from '.
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { User } from '../../model/access/principal.ts';
 import type { Identities, KeyView } from '../../model/identity/identities.ts';
-import type { UserRecord } from '../../model/identity/user-record.ts';
+import { getUserVersion, type UserRecord } from '../../model/identity/user-record.ts';
 import type { Authenticator } from '../http/authenticator.ts';
 import { getAudit } from '../http/audit-log.ts';
 import { jsonMiddleware, validate, validateQuery, type JsonRequest } from '../http/json-requests.ts';
@@ -66,16 +66,21 @@ async function listUsers(identities: Identities, { req }: JsonRequest<unknown>):
 async function getUser(identities: Identities, { name }: JsonRequest<unknown>): Promise<UserJson> {
   const user = await identities.readUser(name);
   if (user === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${name} does not exist.`);
-  return toUserJson(user);
+  return { ...toUserJson(user), version: getUserVersion(user) };
 }
 
 async function putUser(
   identities: Identities,
-  { req, name, body: { mode, ...permissions } }: JsonRequest<z.infer<typeof putUserBody>>,
+  { req, name, body: { mode, version, ...permissions } }: JsonRequest<z.infer<typeof putUserBody>>,
 ): Promise<UserJson> {
   const { policies, groups, isDisabled } = permissions;
   auditChange(req, { policies, groups, isDisabled });
-  return toUserJson(await identities.saveUser({ name, ...permissions }, mode ?? 'any'));
+  const user = { name, ...permissions };
+  return toUserJson(
+    await (version === undefined
+      ? identities.saveUser(user, mode ?? 'any')
+      : identities.saveUserIfUnchanged(user, version)),
+  );
 }
 
 async function patchUser(

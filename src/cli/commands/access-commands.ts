@@ -25,6 +25,8 @@ const API_ROLES = new Map([
   ['admin', 'own'],
 ]);
 const MAX_KEY_FILE_BYTES = 4096;
+/** One of the concurrent commands for a user succeeds in each round. */
+const MAX_GRANT_ATTEMPTS = 32;
 
 interface NewKeyFlags {
   readonly expires?: string;
@@ -192,14 +194,22 @@ async function replaceGrant(
   target: string,
   permissions: GrantJson['rights'] | null,
 ): Promise<void> {
-  const user = await client.callGatewayJson(userSchema, 'GET', toUserPath(userName));
   const resource = toResource(target);
-  const grants: GrantJson[] = user.grants.filter((existing) => existing.resource !== resource);
-  if (permissions !== null) grants.push({ resource, rights: permissions });
-  else if (grants.length === user.grants.length)
-    throw new CommandFailure(EXIT.ABSENT, `user ${userName} has no grant on ${target}; see "dht user list"`);
-  const { mayCreateBuckets, roles } = user;
-  await client.callGateway('PUT', toUserPath(userName), { grants, mayCreateBuckets, roles });
+  for (let attempt = 1; ; attempt++) {
+    const user = await client.callGatewayJson(userSchema, 'GET', toUserPath(userName));
+    const grants: GrantJson[] = user.grants.filter((existing) => existing.resource !== resource);
+    if (permissions !== null) grants.push({ resource, rights: permissions });
+    else if (grants.length === user.grants.length && attempt === 1)
+      throw new CommandFailure(EXIT.ABSENT, `user ${userName} has no grant on ${target}; see "dht user list"`);
+    const { mayCreateBuckets, roles, version } = user;
+    try {
+      await client.callGateway('PUT', toUserPath(userName), { grants, mayCreateBuckets, roles, version });
+      return;
+    } catch (error) {
+      const isConflict = error instanceof CommandFailure && error.code === 'DHT_ERR_CONFLICT';
+      if (!isConflict || attempt === MAX_GRANT_ATTEMPTS) throw error;
+    }
+  }
 }
 
 /** Converts BUCKET, BUCKET/PREFIX or "*" to the path prefix that a grant stores. */

@@ -44,6 +44,7 @@ export const userSchema = z.object({
     .array(z.object({ provider: string, subject: string }))
     .optional()
     .describe('The OIDC subjects that may act as the user. Absent if there are none. PUT does not change them.'),
+  version: string.optional().describe('Only from a GET of one user. Pass it to PUT to detect concurrent changes.'),
 });
 export type UserJson = InferJson<typeof userSchema>;
 

@@ -39,6 +39,7 @@ import { mergePermissions, Policies, type Permissions } from './policies.ts';
 import {
   changeGroups,
   changeTrust,
+  getUserVersion,
   parseUserRecord,
   toStoredFields,
   type UserChange,
@@ -245,6 +246,25 @@ export class Identities {
   }
 
   /**
+   * Replaces the permissions of an existing user, so that a read-modify-write cannot undo a concurrent revocation.
+   *
+   * @param version - From `getUserVersion`.
+   * @throws DhtError DHT_ERR_CONFLICT if the user has another version, DHT_ERR_NOT_FOUND for a missing user, policy or
+   *   group.
+   */
+  async saveUserIfUnchanged(definition: UserDefinition, version: string): Promise<UserRecord> {
+    const { name } = definition;
+    const fields = toStoredFields(definition);
+    await this.policies.requireAll(fields.policies ?? []);
+    await this.groups.requireAll(fields.groups ?? []);
+    return await this.#updateRecord(name, (document) => {
+      if (getUserVersion(parseUserRecord(document)) !== version)
+        throw new DhtError('DHT_ERR_CONFLICT', `User ${name} has changed since it was loaded. Reload it and retry.`);
+      return mergeRecord('user', document.value as UserRecord, fields);
+    });
+  }
+
+  /**
    * Applies the change atomically. It takes effect on every node within five seconds.
    *
    * @throws DhtError DHT_ERR_NOT_FOUND for a missing user, policy or group, DHT_ERR_REQUEST_INVALID for too many.
@@ -252,7 +272,7 @@ export class Identities {
   async updateUser(name: string, change: UserChange): Promise<UserRecord> {
     await this.policies.requireAll(changePolicies([], change));
     await this.groups.requireAll(changeGroups([], change));
-    const apply = (document: Document): object => {
+    return await this.#updateRecord(name, (document) => {
       const record = parseUserRecord(document);
       const { policies, groups, isDisabled } = record;
       return {
@@ -262,7 +282,10 @@ export class Identities {
         webIdentities: changeTrust(record, change),
         isDisabled: change.isDisabled ?? isDisabled,
       };
-    };
+    });
+  }
+
+  async #updateRecord(name: string, apply: (document: Document) => object): Promise<UserRecord> {
     try {
       const value = USER_NAME.test(name) ? await this.#deps.documents.update(USER_PREFIX + name, apply) : null;
       if (value === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${name} does not exist.`);

@@ -1,4 +1,5 @@
 /** The stored form of a user. It is not a principal, because its policies and groups are only names. */
+import { hash } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { USER_PERMISSIONS } from '../access/actions.ts';
 import { ROLES, type Grant, type User } from '../access/principal.ts';
@@ -72,6 +73,12 @@ export function toStoredFields(definition: UserDefinition): NamedRecord & Partia
     ...(isDisabled !== undefined && { isDisabled }),
     ...(managedBy && { managedBy }),
   };
+}
+
+/** Returns a digest of the user's ID and of every field that a definition can replace. */
+export function getUserVersion(user: UserRecord): string {
+  const { id, grants, mayCreateBuckets, roles, policies, groups, isDisabled } = user;
+  return hash('sha256', JSON.stringify([id, grants, mayCreateBuckets, roles, policies, groups, isDisabled]));
 }
 
 export function changeGroups(names: readonly string[], { join = [], leave = [] }: UserChange): readonly string[] {

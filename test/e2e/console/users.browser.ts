@@ -90,6 +90,23 @@ describeWithBrowser('console users', () => {
     await page.getByText('still attached to: group readers').waitFor();
   });
 
+  test('saving a group or a user does not undo a concurrent change', async () => {
+    const headers = { authorization: `Bearer ${ROOT_CREDENTIALS.id}:${ROOT_CREDENTIALS.secret}` };
+    const disable = (path: string): Promise<Response> =>
+      fetch(`${fixture.cluster.nodes[0]?.url}/v1/${path}`, { method: 'PATCH', headers, body: '{"isDisabled":true}' });
+    await page.reload();
+    await page.getByRole('button', { name: 'Open group readers' }).click();
+    await page.getByRole('textbox', { name: 'Policies' }).fill('readers, readonly');
+    await disable('groups/readers');
+    await page.getByRole('button', { name: 'Save' }).click();
+    await page.getByText('disabled, readers, readonly').waitFor();
+    await page.getByRole('button', { name: 'Edit ann' }).click();
+    await page.getByRole('textbox', { name: 'Groups' }).waitFor();
+    await disable('users/ann');
+    await page.getByRole('button', { name: 'Save' }).click();
+    await page.getByText('User ann has changed').waitFor();
+  });
+
   test('shows the state of the declaration, and which records it manages', async () => {
     await page.reload();
     await page.getByText(/^Revision 7 was applied on .*, with 1 conflict/).waitFor();

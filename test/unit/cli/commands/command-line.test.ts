@@ -888,6 +888,18 @@ describe('dht user', () => {
     expect(adapters.stderr).toMatch(/deleted anna, but could not check for buckets/);
   });
 
+  test('revoke starts over if the user is changed concurrently', async () => {
+    const logs = { resource: 'logs/', rights: ['read'] };
+    const responses = [
+      jsonResponse(200, { ...anna, grants: [...anna.grants, logs], roles: ['own'], version: '1' }),
+      jsonResponse(409, { code: 'DHT_ERR_CONFLICT' }),
+      jsonResponse(200, { ...anna, version: '2' }),
+    ];
+    adapters.handler = () => responses.shift() ?? jsonResponse(200, anna);
+    expect(await run(['user', 'revoke', 'anna', 'photos'])).toBe(EXIT.OK);
+    expect(JSON.parse(String(adapters.requests.at(-1)?.body))).toMatchObject({ grants: [], roles: [], version: '2' });
+  });
+
   test('revoke exits with 4 if there is no such grant', async () => {
     expect(await run(['user', 'revoke', 'anna', 'photso'])).toBe(EXIT.ABSENT);
     expect(await run(['user', 'revoke', 'anna', 'photos'])).toBe(EXIT.OK);

@@ -1,0 +1,45 @@
+/** Conditional updates of users through /v1. */
+import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import type { UserJson } from '../../src/common/domain/api-types.ts';
+import { S3Gateway } from '../support/s3-gateway.ts';
+
+const PATH = '/v1/users/anna';
+let gateway: S3Gateway;
+
+const send = async (method: string, body?: object, path = PATH): Promise<number> =>
+  (await gateway.send(method, path, body && { body: JSON.stringify(body) })).status;
+const getUser = async (): Promise<UserJson> => JSON.parse((await gateway.send('GET', PATH)).text) as UserJson;
+
+beforeEach(async () => {
+  gateway = await S3Gateway.start();
+  await send('PUT', {}, '/v1/groups/staff');
+  const grants = [{ resource: 'photos/', rights: ['read'] }];
+  await send('PUT', { grants, mayCreateBuckets: true, roles: ['own'], policies: ['readwrite'], groups: ['staff'] });
+});
+afterEach(() => gateway.stop());
+
+test('PUT with a version does not undo a later revocation', async () => {
+  const revocations = [
+    { grants: [] },
+    { mayCreateBuckets: false },
+    { roles: [] },
+    { policies: [] },
+    { groups: [] },
+    { isDisabled: true },
+  ];
+  for (const revocation of revocations) {
+    const loaded = await getUser();
+    expect(await send('PUT', { ...loaded, ...revocation })).toBe(200);
+    expect(await send('PUT', loaded)).toBe(409);
+    expect(await getUser()).toMatchObject(revocation);
+  }
+});
+
+test('PUT with a version neither recreates a deleted user nor changes a new user of that name', async () => {
+  const loaded = await getUser();
+  await send('DELETE');
+  expect(await send('PUT', loaded)).toBe(404);
+  expect(await send('PUT', { ...loaded, mode: 'create' })).toBe(400);
+  expect(await send('PUT', { ...loaded, version: undefined })).toBe(200);
+  expect(await send('PUT', loaded)).toBe(409);
+});
