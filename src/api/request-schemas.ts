@@ -3,7 +3,7 @@
  * permissions are named `rights` and the admin role is named "own".
  */
 import { z } from 'zod';
-import { configFileSchema } from '../common/domain/api-types.ts';
+import { configFileSchema, userSchema } from '../common/domain/api-types.ts';
 import { MAX_FILES_PAGE_SIZE, MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../common/domain/limits.ts';
 import { parseAddress } from '../common/domain/node-address.ts';
 import { MAX_REPLICATION_FACTOR, MAX_WEIGHT, MIN_WEIGHT } from '../common/domain/topology.ts';
@@ -46,13 +46,13 @@ const pageSize = (max: number) =>
 /** Any JSON object, or an empty body. */
 export const anyObject = z.looseObject({}).prefault({});
 
-const grant = z.object({
+const GRANT_FIELDS = {
   resource: z
     .string()
     .regex(/^$|\//, 'Expected BUCKET/, BUCKET/PREFIX, or "" for all buckets')
     .describe('BUCKET/, BUCKET/PREFIX, or "" for all buckets.'),
   rights: subsetOf(USER_PERMISSIONS, 1),
-});
+};
 
 const recordNames = z.array(z.string().regex(RECORD_NAME, 'Expected the name of a policy or group')).max(100);
 const createMode = z.literal('create').optional().describe('Fail if the name is taken.');
@@ -89,16 +89,28 @@ export const dryRunQuery = z.object({
   dryRun: z.enum(['true', 'false']).optional().describe('Only check that the request would succeed.'),
 });
 
+/** An entry of --users-file. Unknown fields are dropped, because release 0.2 started with them. */
+export const initialUserSchema = z.object({
+  grants: z.array(z.object(GRANT_FIELDS)).max(MAX_GRANTS).default([]),
+  mayCreateBuckets: z.boolean().default(false),
+  roles: subsetOf(ROLES).prefault([]),
+});
+
+const responseField = z.unknown().optional().describe('Ignored, so that a GET response can be sent back.');
+
 export const putUserBody = z
-  .object({
-    grants: z.array(grant).max(MAX_GRANTS).default([]),
-    mayCreateBuckets: z.boolean().default(false),
-    roles: subsetOf(ROLES).prefault([]),
+  .strictObject({
+    ...initialUserSchema.shape,
+    grants: z.array(z.strictObject(GRANT_FIELDS)).max(MAX_GRANTS).default([]),
     policies: recordNames.optional().describe('If omitted, the attached policies stay.'),
     groups: recordNames.optional().describe('If omitted, the memberships stay.'),
     isDisabled: z.boolean().optional().describe('If omitted, the status stays.'),
-    mode: z.literal('create').optional().catch(undefined).describe('Fail if the user already exists.'),
+    mode: createMode,
     version: z.string().optional().describe('From GET. Fail if the user has since been changed or deleted.'),
+    webIdentities: userSchema.shape.webIdentities.describe('From GET. Fail if the user has other web identities.'),
+    name: responseField,
+    id: responseField,
+    managedBy: responseField,
   })
   .refine(({ mode, version }) => mode === undefined || version === undefined, 'Specify mode or version, not both')
   .prefault({});
@@ -128,10 +140,10 @@ export const createKeyBody = z
 const quotaLimit = z.int().min(0).nullable().default(null).describe('Null for no limit.');
 
 export const putQuotaBody = z
-  .object({ bytes: quotaLimit, objects: quotaLimit })
+  .strictObject({ bytes: quotaLimit, objects: quotaLimit, used: responseField })
   .refine(({ bytes, objects }) => bytes !== null || objects !== null, 'Specify bytes, objects, or both');
 
-export const putOwnerBody = z.object({ user: z.string().describe('The name of the new owner.') });
+export const putOwnerBody = z.strictObject({ user: z.string().describe('The name of the new owner.') });
 
 export const putTargetBody = z.strictObject({
   endpoint: TARGET_FIELDS.endpoint,

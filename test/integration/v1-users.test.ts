@@ -43,3 +43,29 @@ test('PUT with a version neither recreates a deleted user nor changes a new user
   expect(await send('PUT', { ...loaded, version: undefined })).toBe(200);
   expect(await send('PUT', loaded)).toBe(409);
 });
+
+test('PUT rejects a field that it would ignore, and changes nothing', async () => {
+  const loaded = await getUser();
+  const bodies = [
+    { disabled: true },
+    { mode: 'Create' },
+    { grants: [{ resource: 'photos/', prefix: 'public/', rights: ['read'] }] },
+    { webIdentities: [{ provider: 'corp', subject: 'anna' }] },
+  ];
+  for (const body of bodies) expect([body, await send('PUT', body)]).toEqual([body, 400]);
+  expect(await getUser()).toEqual(loaded);
+});
+
+test('PUT accepts the web identities that GET returned, but does not pretend to remove them', async () => {
+  await gateway.identities.updateUser('anna', { trust: { provider: 'corp', subject: 'anna' } });
+  const loaded = await getUser();
+  expect(await send('PUT', { ...loaded, webIdentities: [] })).toBe(400);
+  expect(await send('PUT', loaded)).toBe(200);
+});
+
+test('the owner and the quota of a bucket reject unknown fields', async () => {
+  await send('PUT', undefined, '/photos');
+  expect(await send('PUT', { user: 'anna', dryRun: true }, '/v1/buckets/photos/owner')).toBe(400);
+  expect(await send('PUT', { size: 1, objects: 1 }, '/v1/buckets/photos/quota')).toBe(400);
+  expect(await send('PUT', { bytes: 1, objects: null, used: null }, '/v1/buckets/photos/quota')).toBe(200);
+});

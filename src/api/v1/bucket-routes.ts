@@ -215,8 +215,8 @@ async function getQuota(request: BucketRequest): Promise<QuotaJson> {
 async function putQuota(request: BucketRequest): Promise<QuotaJson> {
   const { store, name, body } = request;
   const bucket = await authorize(request, 's3:PutBucketQuota');
-  const limits = validate(putQuotaBody, body);
-  await store.buckets.update(bucket, () => ({ quota: limits }));
+  const { bytes, objects } = validate(putQuotaBody, body);
+  await store.buckets.update(bucket, () => ({ quota: { bytes, objects } }));
   // Not awaited, because computing the usage of a large bucket takes minutes.
   void store.jobs.recountUsage(name);
   return await describeQuota(request, await store.buckets.get(name));

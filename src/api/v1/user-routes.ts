@@ -1,15 +1,15 @@
 /** Routes for users and access keys. All require the admin role, which the public API calls "own". */
 import type { IncomingMessage } from 'node:http';
+import { isDeepStrictEqual } from 'node:util';
 import type { Router } from 'express';
 import type { z } from 'zod';
 import type { KeyJson, KeyListJson, NewKeyJson, UserJson, UserListJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { User } from '../../model/access/principal.ts';
 import type { Identities, KeyView } from '../../model/identity/identities.ts';
 import { getUserVersion, type UserRecord } from '../../model/identity/user-record.ts';
 import type { Authenticator } from '../http/authenticator.ts';
 import { getAudit } from '../http/audit-log.ts';
-import { jsonMiddleware, validate, validateQuery, type JsonRequest } from '../http/json-requests.ts';
+import { invalidRequest, jsonMiddleware, validateQuery, type JsonRequest } from '../http/json-requests.ts';
 import { requireRole } from '../http/express-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 import {
@@ -45,18 +45,6 @@ export function addUserRoutes(router: Router, deps: UserRoutesDeps): void {
   router.delete('/v1/keys/:name', adminOnly, deleteKey);
 }
 
-/**
- * Builds a user from a definition in the format of PUT /v1/users/NAME.
- *
- * @throws DhtError DHT_ERR_REQUEST_INVALID
- */
-export function parseUser(name: string, definition: unknown): User {
-  const { grants, mayCreateBuckets, roles, policies, groups, isDisabled } = validate(putUserBody, definition);
-  if ((policies ?? groups ?? isDisabled) !== undefined)
-    throw new DhtError('DHT_ERR_REQUEST_INVALID', 'policies, groups and isDisabled need a declaration or the API.');
-  return { kind: 'user', name, grants, mayCreateBuckets, roles };
-}
-
 async function listUsers(identities: Identities, { req }: JsonRequest<unknown>): Promise<UserListJson> {
   const { cursor, limit } = validateQuery(pageQuery, req);
   const { items, next } = await identities.listUsers({ after: cursor, limit });
@@ -71,11 +59,13 @@ async function getUser(identities: Identities, { name }: JsonRequest<unknown>): 
 
 async function putUser(
   identities: Identities,
-  { req, name, body: { mode, version, ...permissions } }: JsonRequest<z.infer<typeof putUserBody>>,
+  { req, name, body }: JsonRequest<z.infer<typeof putUserBody>>,
 ): Promise<UserJson> {
-  const { policies, groups, isDisabled } = permissions;
+  const { mode, version, webIdentities, grants, mayCreateBuckets, roles, policies, groups, isDisabled } = body;
   auditChange(req, { policies, groups, isDisabled });
-  const user = { name, ...permissions };
+  if (webIdentities && !isDeepStrictEqual(webIdentities, (await identities.readUser(name))?.webIdentities ?? []))
+    throw invalidRequest('webIdentities differs from the stored list. Change it with POST /v1/users/NAME/trust.');
+  const user = { name, grants, mayCreateBuckets, roles, policies, groups, isDisabled };
   return toUserJson(
     await (version === undefined
       ? identities.saveUser(user, mode ?? 'any')

@@ -6,7 +6,8 @@ import { z } from 'zod';
 import type { Grant, User } from '../../model/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { createSettingError, parseJsonSetting } from '../../common/domain/json-setting.ts';
-import { parseUser } from '../../api/v1/user-routes.ts';
+import { invalidRequest, validate } from '../../api/http/json-requests.ts';
+import { initialUserSchema } from '../../api/request-schemas.ts';
 import type { Credential, Identities } from '../../model/identity/identities.ts';
 import { deriveKey } from '../../model/identity/key-wrapping.ts';
 import type { Keyring } from '../../model/identity/keyring.ts';
@@ -15,11 +16,11 @@ import type { Documents } from '../../model/documents/documents.ts';
 import { PROVISIONED_PREFIX } from '../../model/documents/reserved-names.ts';
 import type { Log } from '../../common/ports/log.ts';
 
-/** `parseUser` validates the remaining fields, as it does for the users API. */
+/** `parseUser` validates the remaining fields. */
 const usersFileSchema = z.array(
   z.looseObject({
     name: z.string(),
-    keys: z.array(z.object({ accessKey: z.string(), secretKey: z.string() })).default([]),
+    keys: z.array(z.looseObject({ accessKey: z.string(), secretKey: z.string() })).default([]),
   }),
 );
 
@@ -33,6 +34,8 @@ export interface InitialUsersDeps {
 export interface InitialUser {
   readonly user: User;
   readonly keys: readonly Credential[];
+  /** The names of the unknown fields of the entry and its keys. */
+  readonly ignoredFields: readonly string[];
 }
 
 /** This cluster's marker of an entry, followed by those that an import may have brought from other clusters. */
@@ -43,11 +46,21 @@ export function parseInitialUsers(text: string): readonly InitialUser[] {
   return parseJsonSetting('--users-file', usersFileSchema, text).map(({ name, keys, ...fields }) => {
     try {
       const credentials = keys.map(({ accessKey, secretKey }) => ({ id: accessKey, secret: secretKey }));
-      return { user: parseUser(name, fields), keys: credentials };
+      const ignoredFields = [
+        ...Object.keys(fields).filter((field) => !Object.hasOwn(initialUserSchema.shape, field)),
+        ...keys.flatMap(({ accessKey: _id, secretKey: _secret, ...others }) => Object.keys(others)),
+      ];
+      return { user: parseUser(name, fields), keys: credentials, ignoredFields };
     } catch (error) {
       throw error instanceof DhtError ? createSettingError('--users-file', `${name}: ${error.message}`) : error;
     }
   });
+}
+
+function parseUser(name: string, fields: Readonly<Record<string, unknown>>): User {
+  if (['policies', 'groups', 'isDisabled'].some((field) => field in fields))
+    throw invalidRequest('policies, groups and isDisabled need a declaration or the API.');
+  return { kind: 'user', name, ...validate(initialUserSchema, fields) };
 }
 
 /**
@@ -57,7 +70,9 @@ export function parseInitialUsers(text: string): readonly InitialUser[] {
  */
 export async function createInitialUsers(deps: InitialUsersDeps, users: readonly InitialUser[]): Promise<void> {
   const { identities, documents, log } = deps;
-  for (const { user, keys } of users) {
+  for (const { user, keys, ignoredFields } of users) {
+    if (ignoredFields.length > 0)
+      log.warn('Ignoring unknown fields in --users-file', { user: user.name, fields: ignoredFields.join(', ') });
     await applyOnce(documents, [`${PROVISIONED_PREFIX}user/${user.name}`], async () => {
       if ((await identities.readUser(user.name)) === null) await ignoreConflict(identities.saveUser(user, 'create'));
     });

@@ -98,7 +98,18 @@ describe('--users-file', () => {
     expect(await findSecret()).toBe(credential.secret);
   });
 
+  test('loads an entry with unknown fields, as release 0.2 did, and warns', async () => {
+    const grants = [{ resource: 'photos/', rights: ['read'], note: 'x' }];
+    const entry = { name: 'anna', mode: 'any', disabled: true, grants, keys: [{ ...ANNA_KEY, expires: '2020' }] };
+    const warnings: unknown[] = [];
+    const log = { ...silentLog, warn: (_message: string, fields?: object) => void warnings.push(fields) };
+    await createInitialUsers({ ...deps, log }, parseInitialUsers(JSON.stringify([entry])));
+    expect(await findSecret()).toBe(ANNA_KEY.secretKey);
+    expect(warnings).toEqual([{ user: 'anna', fields: 'mode, disabled, expires' }]);
+  });
+
   test.each([
+    ['[{"name":"anna","isDisabled":true}]', 'need a declaration'],
     ['{', 'not valid JSON'],
     ['{}', 'expected array'],
     ['[{}]', '[0].name'],
