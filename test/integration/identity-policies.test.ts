@@ -1,4 +1,5 @@
 /** Identity policies, groups and inline policies, from the /v1 routes to their effect on S3 and /v1 requests. */
+import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import type { ConfigImportJson, PolicyListJson } from '../../src/common/domain/api-types.ts';
 import type { MonotonicMs } from '../../src/common/domain/instant.ts';
@@ -7,6 +8,7 @@ import { Documents } from '../../src/model/documents/documents.ts';
 import { GROUP_PREFIX, POLICY_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import type { Credential } from '../../src/model/identity/identities.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
+import { encodeForm, FORM_TYPE } from '../support/raw-request.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 
 let gateway: S3Gateway;
@@ -95,6 +97,46 @@ test('s3:PutObject covers a multipart upload, and its conditions see the headers
   const entry = `<Part><PartNumber>1</PartNumber><ETag>${part.headers.etag}</ETag></Part>`;
   const body = `<CompleteMultipartUpload>${entry}</CompleteMultipartUpload>`;
   expect(await gateway.send('POST', target, { credential: anna, body })).toMatchObject({ status: 200, code: null });
+});
+
+test('s3:x-amz-content-sha256 has the value that the signature covers, on every API', async () => {
+  const Condition = { StringEquals: { 's3:x-amz-content-sha256': 'UNSIGNED-PAYLOAD' } };
+  await attach({ Effect: 'Allow', Action: 's3:*', Resource: '*' }, { ...NO_PHOTOS, Condition });
+  const unsigned = { 'x-amz-content-sha256': 'UNSIGNED-PAYLOAD' };
+  const getSignedStatus = async (method: string, target: string, init: object): Promise<number> =>
+    (await gateway.send(method, target, { credential: anna, ...init })).status;
+  for (const path of ['/photos/a', '/v1/objects/photos/a']) {
+    expect(await getSignedStatus('PUT', path, { body: 'data' })).toBe(200);
+    expect(await getSignedStatus('PUT', path, { body: 'data', headers: unsigned })).toBe(403);
+  }
+  for (const target of ['/v1/objects/photos/a', '/v1/objects?prefix=photos%2F', '/v1/buckets/photos/quota']) {
+    expect(await getSignedStatus('GET', target, {})).toBe(200);
+    expect(await getSignedStatus('GET', target, { headers: unsigned })).toBe(403);
+  }
+  expect(await getStatus('GET', 'objects/photos/a', undefined, anna)).toBe(200);
+  expect(await getStatus('PUT', 'objects/photos/a', {}, anna)).toBe(403);
+  const form = encodeForm(Object.entries({ key: 'a', 'x-amz-content-sha256': hash('sha256', 'other') }));
+  const headers = { ...unsigned, 'content-type': FORM_TYPE };
+  expect(await getSignedStatus('POST', '/logs', { body: form, headers })).toBe(204);
+  expect(await getSignedStatus('POST', '/photos', { body: form, headers })).toBe(403);
+});
+
+test('an unverified x-amz-content-sha256 header satisfies no condition', async () => {
+  const headers = { 'x-amz-content-sha256': hash('sha256', 'approved') };
+  const Condition = { StringEquals: { 's3:x-amz-content-sha256': headers['x-amz-content-sha256'] } };
+  const body = toText({
+    Effect: 'Allow',
+    Principal: '*',
+    Action: 's3:PutObject',
+    Resource: arn('photos/*'),
+    Condition,
+  });
+  await gateway.send('DELETE', '/photos?publicAccessBlock');
+  expect((await gateway.send('PUT', '/photos?policy', { body })).status).toBe(204);
+  for (const path of ['/photos/a', '/v1/objects/photos/a']) {
+    expect((await gateway.send('PUT', path, { credential: anna, body: 'approved' })).status).toBe(200);
+    expect((await fetch(`http://${gateway.host}${path}`, { method: 'PUT', headers, body: 'other' })).ok).toBe(false);
+  }
 });
 
 test('CreateBucket is authorized by name, and ListBuckets can be denied', async () => {

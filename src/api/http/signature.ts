@@ -67,7 +67,7 @@ interface Parameter {
 /** Most clients sign the header bytes they send. Some send Latin-1 but sign the same text as UTF-8. */
 const HEADER_ENCODINGS = ['latin1', 'utf8'] as const;
 const ALGORITHM = 'AWS4-HMAC-SHA256';
-const UNSIGNED = 'UNSIGNED-PAYLOAD';
+export const UNSIGNED = 'UNSIGNED-PAYLOAD';
 const STREAMING = /^STREAMING-(?:AWS4-HMAC-SHA256-PAYLOAD|UNSIGNED-PAYLOAD)(?:-TRAILER)?$/;
 const MAX_SKEW_MS = 15 * 60_000;
 const MAX_PRESIGNED_SECONDS = 7 * 24 * 3600;

@@ -185,7 +185,7 @@ export class S3Request {
   /** The request's values for policy condition keys. */
   readonly conditionValues: ConditionValues = (name) => {
     this.#s3ConditionValues ??= createS3ConditionValues(this, () => this.exchange.wallNow());
-    return createConditionValues(this.exchange, this.#s3ConditionValues)(name);
+    return createConditionValues(this.exchange, this.identity.payload, this.#s3ConditionValues)(name);
   };
 
   /**

@@ -116,7 +116,8 @@ async function authenticate({ access, requestIds, clock }: BucketRoutesDeps, req
   access.beginAudit(req);
   const identity = await access.authenticate(req, requestIds.next());
   if (identity.kind === 'accepted' && identity.principal !== ANONYMOUS) {
-    const conditionValues = createConditionValues({ req, wallNow: () => clock.wallNow() }, () => undefined);
+    const exchange = { req, wallNow: () => clock.wallNow() };
+    const conditionValues = createConditionValues(exchange, identity.payload, () => undefined);
     return { principal: identity.principal, conditionValues };
   }
   const { code, detail } = identity.kind === 'rejected' ? identity : rejectMissingCredentials();

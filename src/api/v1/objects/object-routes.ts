@@ -196,11 +196,11 @@ const ACTIONS: Readonly<Record<string, Action | undefined>> = {
 /** Builds the principal and policy condition values. `extraValues` are condition keys specific to the operation. */
 function describeCaller(
   exchange: Exchange,
-  { principal }: RequestIdentity,
+  { principal, payload }: RequestIdentity,
   extraValues: Readonly<Record<string, string | undefined>> = {},
 ): Omit<AccessQuery, 'action'> {
   const getExtraValues = (key: string): readonly string[] => (extraValues[key] === undefined ? [] : [extraValues[key]]);
-  return { principal, conditionValues: createConditionValues(exchange, getExtraValues) };
+  return { principal, conditionValues: createConditionValues(exchange, payload, getExtraValues) };
 }
 
 function authorize(
