@@ -160,6 +160,10 @@ describe('PutBucketNotificationConfiguration', () => {
     const ignored = 'filtering rule defined with overlapping prefixes, overlapping suffixes, or overlapping';
     expect((await putRules(rule + toRule('A', [CREATED], { prefix: 'a' }))).text).toContain(ignored);
     expect((await putRules(rule + toRule('A', [CREATED]))).text).toContain('ambiguously defined');
+    const events = [CREATED, 's3:ObjectRemoved:*'];
+    const respelled = toRule('A', events.toReversed()).replace('sqs::', 'sqs:us-east-1:');
+    expect((await putRules(toRule('A', events) + respelled)).text).toContain(ignored);
+    expect((await putRules(toRule('A', [CREATED]) + respelled)).text).toContain('ambiguously defined');
   });
 
   test('requires the administer permission', async () => {

@@ -64,7 +64,7 @@ function checkRules(rules: readonly NotificationRule[]): void {
     throw new S3Error('InvalidArgument', `A bucket can send events to at most ${MAX_WEBHOOKS} webhooks.`);
   for (const [index, a] of rules.entries())
     for (const b of rules.slice(0, index)) {
-      if (isDeepStrictEqual({ ...a, id: b.id }, b)) throw new S3Error('InvalidArgument', DUPLICATE_RULE_MESSAGE);
+      if (isDuplicate(a, b)) throw new S3Error('InvalidArgument', DUPLICATE_RULE_MESSAGE);
       if (isOverlapping(a, b))
         throw new S3Error(
           'InvalidArgument',
@@ -73,6 +73,17 @@ function checkRules(rules: readonly NotificationRule[]): void {
         );
       if (a.id === b.id) throw invalidArgument('Id', a.id, 'Rule IDs must be unique.');
     }
+}
+
+/** Ignores the IDs, the order of the events and the region in the ARN. */
+function isDuplicate(a: NotificationRule, b: NotificationRule): boolean {
+  const normalize = ({ webhook, events, prefix, suffix }: NotificationRule) => [
+    webhook,
+    new Set(events),
+    prefix,
+    suffix,
+  ];
+  return isDeepStrictEqual(normalize(a), normalize(b));
 }
 
 /** Unlike on AWS, rules for different destinations may overlap, because there is no SNS to fan events out. */
