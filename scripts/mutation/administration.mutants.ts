@@ -32,8 +32,8 @@ export const MUTANTS: readonly Mutant[] = [
       ],
       [
         'setting a quota needs only the permission to read it',
-        "'s3:PutBucketQuota'); const limits",
-        "'s3:GetBucketQuota'); const limits",
+        "'s3:PutBucketQuota'); const { bytes",
+        "'s3:GetBucketQuota'); const { bytes",
       ],
       [
         'removing a quota needs only the permission to read it',
@@ -42,8 +42,8 @@ export const MUTANTS: readonly Mutant[] = [
       ],
       [
         'a quota is set on a re-created bucket',
-        'update(bucket, () => ({ quota: limits }))',
-        'update(name, () => ({ quota: limits }))',
+        'update(bucket, () => ({ quota: { bytes, objects } }))',
+        'update(name, () => ({ quota: { bytes, objects } }))',
       ],
       [
         'a quota is removed from a re-created bucket',
