@@ -68,7 +68,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/model/config-backup/import-steps.ts', API, [
     ['an import attaches a namesake', 'await checkReferences(identities, config, user)', 'null'],
-    ['an import revives a group', '(await documents.read(toGroupRevocation(group.name))) !== null', 'false'],
+    ['an import revives a group', 'await identities.groups.isRevoked(group.name)', 'false'],
   ]),
   ...createMutants('src/api/s3/authorization.ts', API, [
     ['conditions ignore the headers of a multipart upload', '|| hasIdentityPolicies(request.principal)', ''],

@@ -10,7 +10,6 @@ import {
   GROUP_PREFIX,
   POLICY_PREFIX,
   REVOKED_TOKEN_PREFIX,
-  toGroupRevocation,
   toKeyRevocation,
   toUserRevocation,
   USER_PREFIX,
@@ -122,7 +121,7 @@ function planGroup({ documents, identities }: ImportDeps, group: Item<'groups'>,
     check: async () => {
       const existing = await identities.groups.read(group.name);
       if (existing !== null) return compare(existing, group);
-      if ((await documents.read(toGroupRevocation(group.name))) !== null) return REVOKED;
+      if (await identities.groups.isRevoked(group.name)) return REVOKED;
       return await checkReferences(identities, config, { policies: group.policies, groups: [] });
     },
     create: () => documents.write(GROUP_PREFIX + group.name, group, { kind: 'absent' }),

@@ -24,6 +24,8 @@ export interface GroupRecord extends NamedRecord {
 export interface GroupChange {
   readonly attach?: readonly string[] | undefined;
   readonly detach?: readonly string[] | undefined;
+  /** Detaches every policy that is not in `attach`. */
+  readonly detachOthers?: true;
   readonly isDisabled?: boolean | undefined;
 }
 
@@ -134,6 +136,11 @@ export class Groups {
     return await this.#records.remove(name, condition).finally(() => this.#cache.invalidate(GROUP_PREFIX + name));
   }
 
+  /** Whether a group of this name has ever been deleted. */
+  async isRevoked(name: string): Promise<boolean> {
+    return (await this.#deps.documents.read(toGroupRevocation(name))) !== null;
+  }
+
   async #rejectIfInUse(name: string): Promise<void> {
     rejectIfInUse(`The group ${name} still has members`, await this.listMembers(name));
   }
@@ -166,8 +173,14 @@ export class Groups {
   }
 }
 
-export function changePolicies(names: readonly string[], { attach = [], detach = [] }: GroupChange): readonly string[] {
-  return changeNames(names, { add: attach, remove: detach }, 'attached policies', MAX_ATTACHED_POLICIES);
+export function changePolicies(names: readonly string[], change: GroupChange): readonly string[] {
+  const { attach = [], detach = [], detachOthers } = change;
+  return changeNames(
+    detachOthers ? [] : names,
+    { add: attach, remove: detach },
+    'attached policies',
+    MAX_ATTACHED_POLICIES,
+  );
 }
 
 function groupNotFound(name: string): DhtError {

@@ -2,6 +2,7 @@
  * Maps MinIO's accounts to dht's. A MinIO user is a user with an access key whose ID is the user's name. Every other
  * key of a user is a service account.
  */
+import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { ROOT_USER } from '../../../model/access/principal.ts';
 import type { GroupRecord } from '../../../model/identity/groups.ts';
 import type { Identities, KeyView } from '../../../model/identity/identities.ts';
@@ -19,8 +20,12 @@ export function isServiceAccount({ id, user }: KeyView): boolean {
 
 /** Creates ROOT_STAND_IN unless it exists. An existing user keeps the permissions that an administrator gave it. */
 export async function createRootStandIn(identities: Identities): Promise<void> {
-  if ((await identities.readUser(ROOT_STAND_IN)) === null)
-    await identities.saveUser({ name: ROOT_STAND_IN, ...NO_PERMISSIONS, policies: ['consoleAdmin'] }, 'any');
+  if ((await identities.readUser(ROOT_STAND_IN)) !== null) return;
+  try {
+    await identities.saveUser({ name: ROOT_STAND_IN, ...NO_PERMISSIONS, policies: ['consoleAdmin'] }, 'create');
+  } catch (error) {
+    if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_CONFLICT') throw error;
+  }
 }
 
 export async function requireUser(identities: Identities, name: string): Promise<UserRecord> {

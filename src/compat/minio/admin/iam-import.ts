@@ -142,6 +142,8 @@ export class IamImport {
     const isDisabled = this.#source['groups.json'].get(name)?.status !== 'enabled';
     const group = { name, policies: changePolicies(names, {}), isDisabled };
     const existing = await groups.read(name);
+    if (existing === null && (await groups.isRevoked(name)))
+      return { ...base, ...skip('The group was deleted in dht, and stays deleted.') };
     if (existing === null) return { ...base, outcome: 'created', problems, create: () => groups.save(group, 'create') };
     const isSame = isDeepStrictEqual({ ...group, ...existing }, { ...existing, ...group });
     return { ...base, ...(isSame ? { outcome: 'unchanged', problems } : conflict('group')) };

@@ -92,7 +92,9 @@ async function setPolicies(request: CallRequest<z.infer<typeof setPolicyQuery>>)
   const { policyName, userOrGroup, isGroup } = request.query;
   const holder = await findHolder(request, userOrGroup, isGroup === 'true');
   const attach = splitNames(policyName);
-  await holder.update({ attach, detach: holder.policies.filter((name) => !attach.includes(name)) });
+  // `detach` is for the audit log. It may already be outdated.
+  const detach = holder.policies.filter((name) => !attach.includes(name));
+  await holder.update({ attach, detach, detachOthers: true });
 }
 
 interface PolicyHolder {

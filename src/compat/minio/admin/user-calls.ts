@@ -1,6 +1,6 @@
 /** `mc admin user`. */
 import { z } from 'zod';
-import { validateCredential } from '../../../model/identity/identities.ts';
+import { getUserId, validateCredential } from '../../../model/identity/identities.ts';
 import type { UserRecord } from '../../../model/identity/user-record.ts';
 import { NO_PERMISSIONS, requireUser, ROOT_STAND_IN } from './accounts.ts';
 import {
@@ -57,19 +57,18 @@ async function addUser({ services: { identities }, query: { accessKey: name }, b
   audit({ targetUser: name, targetAccessKeyId: name });
   const { secretKey: secret, status } = parseBody(addUserBody, body);
   validateCredential({ id: name, secret });
-  const key = await identities.readKey(name);
+  const key = await identities.exportKey(name);
   // MinIO has no ROOT_STAND_IN, so a script that adds this name expects a new user, not an administrator.
   const isReserved = name === ROOT_STAND_IN || identities.isReservedName(name) || (await identities.isRootKeyId(name));
   if (isReserved || (key !== null && key.user !== name))
     throw new AdminError('XMinioAdminInvalidArgument', 'The access key is reserved or belongs to another user');
   const isDisabled = status === 'disabled';
   const existing = await identities.readUser(name);
-  if (existing === null) {
-    // Finish an interrupted deletion, whose remaining key would otherwise take the ID.
-    if (key !== null) await identities.deleteKey(name);
-    await identities.saveUser({ name, ...NO_PERMISSIONS, isDisabled }, 'create');
-  }
-  if (existing !== null && key !== null) await identities.replaceSecret(key, secret);
+  const isOwnKey = key !== null && existing !== null && (key.userId ?? name) === getUserId(existing);
+  // Finish an interrupted deletion, whose remaining key is invalid and would otherwise take the ID.
+  if (key !== null && !isOwnKey) await identities.deleteKey(name);
+  if (existing === null) await identities.saveUser({ name, ...NO_PERMISSIONS, isDisabled }, 'create');
+  if (isOwnKey) await identities.replaceSecret(key, secret);
   else await identities.createKey(name, { credential: { id: name, secret }, expiresMs: null });
   // This comes last, so that the previous secret of a disabled user never works again.
   if (existing !== null && existing.isDisabled !== isDisabled) await identities.updateUser(name, { isDisabled });

@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
+import { createRootStandIn, NO_PERMISSIONS, ROOT_STAND_IN } from '../../../../../src/compat/minio/admin/accounts.ts';
 import { CALLS, MAX_CONCURRENT_CALLS } from '../../../../../src/compat/minio/admin/admin-api.ts';
 import { KEY_PREFIX } from '../../../../../src/model/documents/reserved-names.ts';
 import type { Credential } from '../../../../../src/model/identity/identities.ts';
@@ -253,6 +254,17 @@ describe('policies and groups', () => {
     expect((await api.call('GET user-info?accessKey=anna')).result['policyName']).toBe('read,readonly');
   });
 
+  test('the older call also replaces a policy that is attached concurrently', async () => {
+    const { identities } = api;
+    const updateUser = identities.updateUser.bind(identities);
+    jest.spyOn(identities, 'updateUser').mockImplementationOnce(async (name, change) => {
+      await updateUser(name, { attach: ['readwrite'], detach: ['read'] });
+      return await updateUser(name, change);
+    });
+    await api.call('PUT set-user-or-group-policy?isGroup=false&policyName=read&userOrGroup=anna');
+    expect((await api.call('GET user-info?accessKey=anna')).result['policyName']).toBe('read');
+  });
+
   test('members have the policies of an enabled group', async () => {
     expect((await updateGroup(['anna', 'missing'])).code).toBe('XMinioAdminNoSuchUser');
     expect((await api.call('GET groups')).result).toEqual([]);
@@ -357,6 +369,23 @@ describe('a policy excludes what it excludes in MinIO', () => {
     await api.call('PUT set-user-or-group-policy?isGroup=false&policyName=own&userOrGroup=anna');
     expect(await send(ANNA)).toBe(403);
   });
+});
+
+test('adding a user replaces the key of a deleted user of that name', async () => {
+  await addUser(ANNA);
+  const orphan = await api.identities.exportKey(ANNA.id);
+  await api.identities.deleteUser('anna');
+  await api.identities.saveUser({ name: 'anna', ...NO_PERMISSIONS }, 'create');
+  if (orphan !== null) await api.identities.importKey(orphan);
+  expect((await addUser(ANNA)).status).toBe(200);
+  expect(await api.identities.findKey(ANNA.id)).toMatchObject(ANNA);
+});
+
+test('creating the stand-in for root does not overwrite one that was just created', async () => {
+  await api.identities.saveUser({ name: ROOT_STAND_IN, ...NO_PERMISSIONS }, 'create');
+  jest.spyOn(api.identities, 'readUser').mockResolvedValueOnce(null);
+  await createRootStandIn(api.identities);
+  expect(await api.identities.readUser(ROOT_STAND_IN)).toMatchObject({ policies: [] });
 });
 
 test('an Allow of s3:GetObject covers reading by version ID, which mc cp does, and no other version action', async () => {

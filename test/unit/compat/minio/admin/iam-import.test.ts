@@ -93,6 +93,14 @@ describe('a complete export', () => {
     });
     expect(await api.identities.readUser('b@example.com')).toBeNull();
   });
+
+  test('does not bring back a deleted group, which would give federated users its policies', async () => {
+    await listOutcomes({});
+    await api.identities.updateUser('anna', { leave: ['staff'] });
+    await api.identities.groups.delete('staff');
+    expect(await runImport(source)).toMatchObject({ 'group staff': 'skipped with problems' });
+    expect(await api.identities.groups.read('staff')).toBeNull();
+  });
 });
 
 test.each<[string, Export]>([
