@@ -121,7 +121,7 @@ export function Policies(): JSX.Element {
         <RecordDialog
           collection="policies"
           record={edited}
-          toBody={(fields) => ({ document: getFormValue(fields, 'document') })}
+          toBody={(fields) => ({ document: getFormValue(fields, 'document'), version: edited.version })}
           onClose={() => setEdited(null)}
           onChange={pages.reload}
         >

@@ -542,7 +542,8 @@ const POLICY_PATHS: Paths = {
       requestBody: jsonBody(requests.putPolicyBody),
       responses: {
         200: jsonResponse('The stored policy.', 'Policy'),
-        409: problemResponse('The policy already exists, or there are too many.'),
+        404: problemResponse('The policy with the given version does not exist.'),
+        409: problemResponse('The policy already exists or does not have the given version, or there are too many.'),
       },
     },
     delete: {

@@ -56,10 +56,20 @@ const GRANT_FIELDS = {
 
 const recordNames = z.array(z.string().regex(RECORD_NAME, 'Expected the name of a policy or group')).max(100);
 const createMode = z.literal('create').optional().describe('Fail if the name is taken.');
+const PRECONDITION_FIELDS = {
+  mode: createMode,
+  version: z.string().optional().describe('From GET. Fail if the record has since been changed or deleted.'),
+};
+const HAS_ONE_PRECONDITION = [
+  ({ mode, version }: { mode?: unknown; version?: unknown }) => mode === undefined || version === undefined,
+  'Specify mode or version, not both',
+] as const;
 const policyText = z.string('Expected the policy as a string of JSON');
 const expiry = z.string().transform(Date.parse).pipe(z.number('Expected a timestamp such as 2027-01-31T00:00:00Z'));
 
-export const putPolicyBody = z.strictObject({ document: policyText, mode: createMode });
+export const putPolicyBody = z
+  .strictObject({ document: policyText, ...PRECONDITION_FIELDS })
+  .refine(...HAS_ONE_PRECONDITION);
 
 export const putGroupBody = z
   .strictObject({ policies: recordNames.exactOptional(), isDisabled: z.boolean().exactOptional(), mode: createMode })
@@ -105,14 +115,13 @@ export const putUserBody = z
     policies: recordNames.optional().describe('If omitted, the attached policies stay.'),
     groups: recordNames.optional().describe('If omitted, the memberships stay.'),
     isDisabled: z.boolean().optional().describe('If omitted, the status stays.'),
-    mode: createMode,
-    version: z.string().optional().describe('From GET. Fail if the user has since been changed or deleted.'),
+    ...PRECONDITION_FIELDS,
     webIdentities: userSchema.shape.webIdentities.describe('From GET. Fail if the user has other web identities.'),
     name: responseField,
     id: responseField,
     managedBy: responseField,
   })
-  .refine(({ mode, version }) => mode === undefined || version === undefined, 'Specify mode or version, not both')
+  .refine(...HAS_ONE_PRECONDITION)
   .prefault({});
 
 export const trustBody = z.strictObject({

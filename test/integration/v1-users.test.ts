@@ -1,6 +1,6 @@
-/** Conditional updates of users through /v1. */
+/** Conditional updates and input validation of users and policies in /v1. */
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import type { UserJson } from '../../src/common/domain/api-types.ts';
+import type { PolicyJson, UserJson } from '../../src/common/domain/api-types.ts';
 import { S3Gateway } from '../support/s3-gateway.ts';
 
 const PATH = '/v1/users/anna';
@@ -68,4 +68,26 @@ test('the owner and the quota of a bucket reject unknown fields', async () => {
   expect(await send('PUT', { user: 'anna', dryRun: true }, '/v1/buckets/photos/owner')).toBe(400);
   expect(await send('PUT', { size: 1, objects: 1 }, '/v1/buckets/photos/quota')).toBe(400);
   expect(await send('PUT', { bytes: 1, objects: null, used: null }, '/v1/buckets/photos/quota')).toBe(200);
+});
+
+test('PUT of a policy with a version undoes neither a later edit nor a deletion', async () => {
+  const path = '/v1/policies/own';
+  const toText = (Action: string): string =>
+    JSON.stringify({ Version: '2012-10-17', Statement: [{ Effect: 'Allow', Action, Resource: '*' }] });
+  await send('PUT', { document: toText('s3:*') }, path);
+  const { document, version } = JSON.parse((await gateway.send('GET', path)).text) as PolicyJson;
+  expect(await send('PUT', { document: toText('s3:GetObject'), version }, path)).toBe(200);
+  expect(await send('PUT', { document, version }, path)).toBe(409);
+  expect(await gateway.identities.policies.read('own')).toMatchObject({ document: toText('s3:GetObject') });
+  await send('DELETE', undefined, path);
+  expect(await send('PUT', { document, version }, path)).toBe(404);
+  expect(await send('PUT', { document, version, mode: 'create' }, path)).toBe(400);
+});
+
+test('DELETE rejects a dry run that it does not support, or that is misspelled', async () => {
+  const { id } = await gateway.identities.createKey('anna', { credential: null, expiresMs: null });
+  await send('PUT', {}, '/v1/groups/empty');
+  for (const path of [`/v1/keys/${id}?dryRun=true`, `${PATH}?dryRun=true`, '/v1/groups/empty?dry-run=true'])
+    expect([path, await send('DELETE', undefined, path)]).toEqual([path, 400]);
+  expect(await gateway.identities.findKey(id)).not.toBeNull();
 });

@@ -8,7 +8,7 @@ import { toDhtError } from './problem.ts';
 import { getAudit, createDisconnectResult } from './audit-log.ts';
 import { sendJson } from './express-app.ts';
 import type { RequestIds } from './request-ids.ts';
-import { getRawQueryValue, parseRequestTarget } from './request-target.ts';
+import { checkUnknownParameters, getRawQueryValue, parseRequestTarget } from './request-target.ts';
 import { collectSignedBody } from './signed-body.ts';
 
 export const MAX_JSON_BYTES = 64 * 1024;
@@ -97,6 +97,12 @@ export function validateQuery<T>(schema: z.ZodType<T> & { readonly shape: object
   const { query } = parseRequestTarget(req.url ?? '');
   const entries = Object.keys(schema.shape).map((name) => [name, getRawQueryValue(query, name) ?? undefined]);
   return validate(schema, Object.fromEntries(entries));
+}
+
+/** For deletions, which must not go ahead if the client asked for a dry run that would be ignored. */
+export function rejectUnknownParameters(req: IncomingMessage, validNames: readonly string[]): void {
+  const problem = checkUnknownParameters(parseRequestTarget(req.url ?? '').query, validNames);
+  if (problem !== null) throw invalidRequest(validNames.length === 0 ? 'Query parameters are not supported.' : problem);
 }
 
 export function invalidRequest(detail: string): DhtError {

@@ -11,10 +11,15 @@ import type {
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { GroupRecord } from '../../model/identity/groups.ts';
 import type { Identities } from '../../model/identity/identities.ts';
-import { BUILT_IN_POLICIES, isBuiltInPolicy, type PolicyRecord } from '../../model/identity/policies.ts';
+import {
+  BUILT_IN_POLICIES,
+  getPolicyVersion,
+  isBuiltInPolicy,
+  type PolicyRecord,
+} from '../../model/identity/policies.ts';
 import { getAudit } from '../http/audit-log.ts';
 import { requireRole } from '../http/express-app.ts';
-import { jsonMiddleware, validateQuery, type JsonRequest } from '../http/json-requests.ts';
+import { jsonMiddleware, rejectUnknownParameters, validateQuery, type JsonRequest } from '../http/json-requests.ts';
 import { anyObject, dryRunQuery, pageQuery, patchGroupBody, putGroupBody, putPolicyBody } from '../request-schemas.ts';
 import { auditChange, type UserRoutesDeps } from './user-routes.ts';
 
@@ -44,14 +49,17 @@ async function listPolicies({ policies }: Identities, { req }: JsonRequest<unkno
 async function getPolicy({ policies }: Identities, { name }: JsonRequest<unknown>): Promise<PolicyJson> {
   const policy = await policies.read(name);
   if (policy === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Policy ${name} does not exist.`);
-  return toPolicyJson(policy);
+  return { ...toPolicyJson(policy), version: getPolicyVersion(policy) };
 }
 
 async function putPolicy(
   { policies }: Identities,
-  { name, body: { document, mode } }: JsonRequest<z.infer<typeof putPolicyBody>>,
+  { name, body: { document, mode, version } }: JsonRequest<z.infer<typeof putPolicyBody>>,
 ): Promise<PolicyJson> {
-  return toPolicyJson(await policies.save({ name, document }, mode));
+  const policy = { name, document };
+  return toPolicyJson(
+    await (version === undefined ? policies.save(policy, mode) : policies.saveIfUnchanged(policy, version)),
+  );
 }
 
 function deletePolicy({ policies }: Identities, request: JsonRequest<unknown>): Promise<void> {
@@ -91,6 +99,7 @@ function deleteGroup({ groups }: Identities, request: JsonRequest<unknown>): Pro
 }
 
 function parseDryRun({ req }: JsonRequest<unknown>): { readonly dryRun: boolean } {
+  rejectUnknownParameters(req, ['dryRun']);
   const dryRun = validateQuery(dryRunQuery, req).dryRun === 'true';
   if (dryRun) getAudit(req)?.set({ change: 'dry run' });
   return { dryRun };

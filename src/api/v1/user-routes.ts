@@ -9,7 +9,13 @@ import type { Identities, KeyView } from '../../model/identity/identities.ts';
 import { getUserVersion, type UserRecord } from '../../model/identity/user-record.ts';
 import type { Authenticator } from '../http/authenticator.ts';
 import { getAudit } from '../http/audit-log.ts';
-import { invalidRequest, jsonMiddleware, validateQuery, type JsonRequest } from '../http/json-requests.ts';
+import {
+  invalidRequest,
+  jsonMiddleware,
+  rejectUnknownParameters,
+  validateQuery,
+  type JsonRequest,
+} from '../http/json-requests.ts';
 import { requireRole } from '../http/express-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 import {
@@ -32,8 +38,14 @@ export interface UserRoutesDeps {
 export function addUserRoutes(router: Router, deps: UserRoutesDeps): void {
   const adminOnly = requireRole('own', deps);
   const json = jsonMiddleware(deps.requestIds, deps.identities);
-  const deleteUser = json({ schema: anyObject }, (identities, { name }) => identities.deleteUser(name));
-  const deleteKey = json({ schema: anyObject }, (identities, { name }) => identities.deleteKey(name));
+  const deleteUser = json({ schema: anyObject }, (identities, { req, name }) => {
+    rejectUnknownParameters(req, []);
+    return identities.deleteUser(name);
+  });
+  const deleteKey = json({ schema: anyObject }, (identities, { req, name }) => {
+    rejectUnknownParameters(req, []);
+    return identities.deleteKey(name);
+  });
   router.get('/v1/users', adminOnly, json({ schema: anyObject }, listUsers));
   router.get('/v1/users/:name', adminOnly, json({ schema: anyObject }, getUser));
   router.put('/v1/users/:name', adminOnly, json({ schema: putUserBody }, putUser));

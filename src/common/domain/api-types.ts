@@ -56,11 +56,12 @@ export const policySchema = z.object({
   isBuiltIn: boolean,
   managedBy,
   document: string.describe('The policy as JSON text.'),
+  version: string.optional().describe('Only from a GET. Pass it to PUT to detect concurrent changes.'),
 });
 export type PolicyJson = InferJson<typeof policySchema>;
 
 export const policyListSchema = z.object({
-  policies: z.array(policySchema.omit({ document: true })),
+  policies: z.array(policySchema.omit({ document: true, version: true })),
   cursor: nextCursor,
 });
 export type PolicyListJson = InferJson<typeof policyListSchema>;

@@ -1,4 +1,5 @@
 /** Named identity policies, which are attached to users and groups. */
+import { hash } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { DENY_EVERYTHING, parseIdentityPolicy, parseStoredIdentityPolicy } from '../access/identity-policy.ts';
@@ -49,6 +50,10 @@ export function isBuiltInPolicy(name: string): boolean {
   return BUILT_INS.has(name);
 }
 
+export function getPolicyVersion({ document }: PolicyRecord): string {
+  return hash('sha256', document);
+}
+
 /** Every method throws DhtError if no quorum is available. A change takes effect on every node within five seconds. */
 export class Policies {
   readonly #deps: PoliciesDeps;
@@ -86,6 +91,25 @@ export class Policies {
     } finally {
       this.#cache.invalidate(POLICY_PREFIX + name);
     }
+  }
+
+  /**
+   * Replaces the document of an existing policy, so that a read-modify-write cannot undo a concurrent change.
+   *
+   * @param version - From `getPolicyVersion`.
+   * @throws DhtError DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if the policy has another version.
+   */
+  async saveIfUnchanged({ name, document }: PolicyRecord, version: string): Promise<PolicyRecord> {
+    rejectBuiltIn(name);
+    requireValidPolicy(document);
+    const replace = (existing: PolicyRecord): PolicyRecord => {
+      if (getPolicyVersion(existing) !== version)
+        throw new DhtError('DHT_ERR_CONFLICT', `Policy ${name} has changed since it was loaded. Reload it and retry.`);
+      return { ...existing, document };
+    };
+    const saved = await this.#records.update(name, replace).finally(() => this.#cache.invalidate(POLICY_PREFIX + name));
+    if (saved === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Policy ${name} does not exist.`);
+    return saved;
   }
 
   /**

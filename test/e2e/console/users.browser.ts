@@ -90,7 +90,7 @@ describeWithBrowser('console users', () => {
     await page.getByText('still attached to: group readers').waitFor();
   });
 
-  test('saving a group or a user does not undo a concurrent change', async () => {
+  test('saving a group, a user or a policy does not undo a concurrent change', async () => {
     const headers = { authorization: `Bearer ${ROOT_CREDENTIALS.id}:${ROOT_CREDENTIALS.secret}` };
     const disable = (path: string): Promise<Response> =>
       fetch(`${fixture.cluster.nodes[0]?.url}/v1/${path}`, { method: 'PATCH', headers, body: '{"isDisabled":true}' });
@@ -105,6 +105,12 @@ describeWithBrowser('console users', () => {
     await disable('users/ann');
     await page.getByRole('button', { name: 'Save' }).click();
     await page.getByText('User ann has changed').waitFor();
+    await page.reload();
+    await page.getByRole('button', { name: 'Open policy readers' }).click();
+    const body = JSON.stringify({ document: `${await page.getByLabel('Policy JSON').inputValue()} ` });
+    await fetch(`${fixture.cluster.nodes[0]?.url}/v1/policies/readers`, { method: 'PUT', headers, body });
+    await page.getByRole('button', { name: 'Save' }).click();
+    await page.getByText('Policy readers has changed').waitFor();
   });
 
   test('shows the state of the declaration, and which records it manages', async () => {
