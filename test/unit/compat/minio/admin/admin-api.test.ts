@@ -388,7 +388,7 @@ test('creating the stand-in for root does not overwrite one that was just create
   expect(await api.identities.readUser(ROOT_STAND_IN)).toMatchObject({ policies: [] });
 });
 
-test('an Allow of s3:GetObject covers reading by version ID, which mc cp does, and no other version action', async () => {
+test('an Allow of s3:GetObject covers reading by version ID, as mc cp does, and no other version action', async () => {
   const policy = createPolicy(createStatement('Allow', ['s3:GetObject', 's3:DeleteObject']));
   await addUser(ANNA);
   await api.call('PUT add-canned-policy?name=own', { body: policy });
