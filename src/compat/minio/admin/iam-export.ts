@@ -30,6 +30,8 @@ const serviceAccount = z.object({
   status: z.enum(['on', 'off', 'enabled', 'disabled', '']),
   name: z.string().optional(),
   description: z.string().optional(),
+  /** Replaced by `name` and `description` in May 2023. */
+  comment: z.string().optional(),
   expiration: z.iso.datetime({ offset: true }).nullish(),
 });
 
@@ -42,6 +44,8 @@ const filesSchema = z.object({
   'user_mappings.json': mappings,
   'group_mappings.json': mappings,
   'stsuser_mappings.json': mappings.optional(),
+  /** Only before April 2024. It repeats the mappings of the ordinary groups. */
+  'stsgroup_mappings.json': mappings.optional(),
 });
 
 export type ExportedServiceAccount = z.infer<typeof serviceAccount>;

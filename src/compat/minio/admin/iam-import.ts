@@ -52,6 +52,8 @@ export const PAGE_SIZE = 100;
 const RENAMED_PREFIX = 'minio-';
 const REJECTIONS: readonly ErrorCode[] = ['DHT_ERR_REQUEST_INVALID', 'DHT_ERR_NOT_FOUND', 'DHT_ERR_CONFLICT'];
 const EXTERNAL_IDENTITY = 'LDAP, OpenID and STS identities are not imported.';
+const UNKNOWN_EXPIRY =
+  'This MinIO release does not export expiry times, so the key never expires in dht. Check its expiry in MinIO.';
 
 export class IamImport {
   readonly #services: Pick<AdminServices, 'identities' | 'clock'>;
@@ -85,9 +87,13 @@ export class IamImport {
     const source = this.#source;
     const toSteps = (kind: Entry['kind'], names: Iterable<string>, plan: (name: string) => Promise<Plan> | Plan) =>
       [...names].map((name) => [kind, name, () => plan(name)] as const);
+    const mappedGroups = new Set([
+      ...source['group_mappings.json'].keys(),
+      ...(source['stsgroup_mappings.json']?.keys() ?? []),
+    ]);
     const externalNames = [
       ...source['user_mappings.json'].keys().filter((name) => !source['users.json'].has(name)),
-      ...source['group_mappings.json'].keys().filter((name) => !source['groups.json'].has(name)),
+      ...mappedGroups.keys().filter((name) => !source['groups.json'].has(name)),
       ...(source['stsuser_mappings.json']?.keys() ?? []),
     ];
     return [
@@ -200,8 +206,9 @@ export class IamImport {
     if (expiresMs !== null && expiresMs <= clock.wallNow()) return skip('It has expired.');
     const parent = await this.#findParent(account.parent);
     if (typeof parent !== 'string') return parent;
-    const { document: policy, problems } = translateInlinePolicy(account);
-    if (policy === null) return { outcome: 'skipped', problems };
+    const { document: policy, problems: policyProblems } = translateInlinePolicy(account);
+    if (policy === null) return { outcome: 'skipped', problems: policyProblems };
+    const problems = omitsExpiry(account) ? [...policyProblems, UNKNOWN_EXPIRY] : policyProblems;
     const attributes = pickAttributes({}, { policy, name, description, isDisabled: /off|disabled/.test(status) });
     validateCredential({ id, secret });
     validateAttributes(attributes);
@@ -279,6 +286,11 @@ function translateInlinePolicy({ sessionPolicy, claims }: ExportedServiceAccount
 } {
   const isInherited = isEmptyPolicy(sessionPolicy ?? {}) && claims?.['sa-policy'] !== 'embedded-policy';
   return isInherited ? { document: undefined, problems: [] } : translatePolicy(sessionPolicy);
+}
+
+/** Service accounts can expire since early 2023, when they also got a comment, but the export reveals it only later. */
+function omitsExpiry({ expiration, name, comment }: ExportedServiceAccount): boolean {
+  return expiration === undefined && (name ?? comment) !== undefined;
 }
 
 function skip(problem: string): Plan {

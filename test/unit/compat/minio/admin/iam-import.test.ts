@@ -191,6 +191,27 @@ test('an interrupted import is completed', async () => {
   expect(await runImport({ users: ANNA })).toEqual({ 'user anna': 'created' });
 });
 
+test('an older export repeats the group mappings as STS mappings', async () => {
+  const mappings = { staff: { policy: 'readwrite' } };
+  const stsMappings = { ...mappings, 'cn=staff': { policy: 'readwrite' } };
+  const source = { users: ANNA, groups: STAFF, group_mappings: mappings, stsgroup_mappings: stsMappings };
+  expect(await runImport(source)).toEqual({
+    'group staff': 'created',
+    'user anna': 'created',
+    'mapping cn=staff': 'skipped with problems',
+  });
+});
+
+test('a service account is reported if the export omits its expiry', async () => {
+  const old = { ...ROBOT, expiration: undefined };
+  const svcaccts = { named: { ...old, name: '' }, commented: { ...old, comment: '' }, oldest: old };
+  expect(await runImport({ users: ANNA, svcaccts })).toMatchObject({
+    'service-account named': 'created with problems',
+    'service-account commented': 'created with problems',
+    'service-account oldest': 'created',
+  });
+});
+
 test('everything that cannot be carried over is listed, across pages', async () => {
   const external = Array.from(
     { length: PAGE_SIZE },
