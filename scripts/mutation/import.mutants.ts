@@ -47,7 +47,8 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/cli/commands/import/listing.ts', TESTS, [
     ['an unencoded marker skips keys', 'marker === lastKey', 'false'],
-    ['a history is imported in reverse', 'if (history.isMisordered)', 'if (false)'],
+    ['a history is imported in reverse', 'history.isMisordered ? move', 'false ? move'],
+    ['a reversed history passes for a misplaced null version', ' && isSorted', ''],
   ]),
   ...createMutants('src/cli/commands/import/hidden-keys.ts', TESTS, [
     ['a failed search for hidden keys counts as none', 'drives.length === 0', 'false'],

@@ -440,7 +440,7 @@ describe('dht import', () => {
     await runImport();
     const body = Buffer.from('<ListAllMyBucketsResult><Buckets/></ListAllMyBucketsResult>');
     const listNone: HttpClient['send'] = (request) =>
-      request.url.endsWith(`${source.host}/`)
+      request.url.includes(`${source.host}/?`)
         ? Promise.resolve({ status: 200, headers: new Map(), body })
         : http.send(request);
     const warnings = expect.arrayContaining([expect.stringContaining(`only dht has the bucket ${bucket};`)]);
@@ -552,11 +552,105 @@ describe('dht import', () => {
       expect(await listVersions(target)).toEqual(await listVersions(source));
     });
 
+    /** @param steps - Each is a versioning status to set, or data to write one second after the last. */
+    async function writeSteps(path: string, steps: readonly string[]): Promise<void> {
+      for (const step of steps) {
+        source.registers.nowMs += 1000;
+        if (/^[ES]/.test(step)) await write(source, 'PUT', '?versioning', VERSIONING.replace('Enabled', step));
+        else await write(source, 'PUT', path, step);
+      }
+    }
+
     test('refuses a history that is listed oldest first', async () => {
       await write(source, 'PUT', '?versioning', VERSIONING);
       for (const data of ['old', 'new']) await write(source, 'PUT', '/a', data);
+      await writeSteps('/b', ['v1', 'v2', 'Suspended', 'null']);
       const client = editEntries((entries) => entries.toReversed());
-      expect(await runImport([], client)).toMatchObject({ copied: 0, ...failsWith('newest first') });
+      expect(await runImport([], client)).toMatchObject({ copied: 0, ...failsWith('newest first', 'newest first') });
+    });
+
+    test.each([
+      ['oldest', ['null', 'Enabled', 'v1', 'v2']],
+      ['latest', ['Enabled', 'v1', 'v2', 'Suspended', 'null']],
+      ['middle', ['Enabled', 'v1', 'Suspended', 'null', 'Enabled', 'v2']],
+    ])('keeps the %s position of a null version that is listed last and as the latest', async (_, steps) => {
+      await writeSteps('/a', steps);
+      const isNull = (entry: string): boolean => entry.includes('<VersionId>null<');
+      const client = editEntries((entries) => [
+        ...entries.filter((entry) => !isNull(entry)),
+        ...entries.filter(isNull).map((entry) => entry.replace('<IsLatest>false', '<IsLatest>true')),
+      ]);
+      expect(await runImport([], client)).toMatchObject({ exitCode: 0, copied: 3 });
+      expect(await listVersions(target)).toEqual(await listVersions(source));
+    });
+
+    test.each([
+      ['later, as in rclone', '2024', { exitCode: 0, copied: 1 }],
+      ['earlier, as after an overwrite', '2022', failsWith('changed in the source')],
+    ])('compares Last-Modified with a listed time that is %s', async (_, year, result) => {
+      await write(source, 'PUT', '/a', 'data');
+      const client = editListing((page) => page.replace(/(?<=<LastModified>)\d+/, year));
+      expect(await runImport([], client)).toMatchObject(result);
+    });
+
+    test('copies an empty object that is listed without an ETag', async () => {
+      await write(source, 'PUT', '/a');
+      const client = editListing((page) => page.replace(/(?<=<ETag>)[^<]*/, '""'));
+      expect(await runImport([], client)).toMatchObject({ exitCode: 0, copied: 1 });
+    });
+
+    test('copies from a server that ignores subresources, as rclone does', async () => {
+      await write(source, 'PUT', '/a', '<Error><Code>Stored</Code></Error>');
+      const intercept: HttpClient['send'] = (request) => {
+        if (!request.url.includes(source.host) || request.url.includes('?versions')) return http.send(request);
+        const url = request.url.replace(/\?.*/, '');
+        return http.send({ ...request, url, headers: { authorization: `Bearer ${ROOT}` } });
+      };
+      expect(await runImport([], { send: intercept })).toMatchObject({ exitCode: 0, copied: 1, settings: 0 });
+    });
+
+    test.each([1, 2, 3])('fails if the listing cycles through %i markers', async (length) => {
+      let pages = 0;
+      const client = editListing(() => {
+        if (++pages > 50) return '<ListVersionsResult/>';
+        const marker = `<NextKeyMarker>${pages < 3 ? 'a' : 'b'}${pages % length}</NextKeyMarker>`;
+        return `<ListVersionsResult><IsTruncated>true</IsTruncated>${marker}</ListVersionsResult>`;
+      });
+      expect(await runImport([], client)).toMatchObject(failsWith('does not advance'));
+    });
+
+    test.each([
+      ['follows the pages of the bucket list', '', { exitCode: 0, buckets: 1 }],
+      [
+        'fails if the bucket list cycles',
+        'next',
+        { exitCode: 1, error: { message: expect.stringMatching('advance') } },
+      ],
+    ])('%s', async (_, lastToken, result) => {
+      const intercept: HttpClient['send'] = (request) => {
+        const { host, pathname, searchParams } = new URL(request.url);
+        if (host !== source.host || pathname !== '/') return http.send(request);
+        const isLast = searchParams.get('continuation-token') === 'next';
+        const buckets = `<Buckets>${isLast ? `<Bucket><Name>${bucket}</Name></Bucket>` : ''}</Buckets>`;
+        const token = `<ContinuationToken>${isLast ? lastToken : 'next'}</ContinuationToken>`;
+        const body = Buffer.from(`<ListAllMyBucketsResult>${buckets}${token}</ListAllMyBucketsResult>`);
+        return Promise.resolve({ status: 200, headers: new Map(), body });
+      };
+      expect(await runImport([], { send: intercept }, ROOT, [])).toMatchObject(result);
+    });
+
+    test('sends no part of a large object if the source ignores Range', async () => {
+      await write(source, 'PUT', '/a', 'data');
+      const client: Partial<HttpClient> = {
+        send: async (request) => {
+          const response = await http.send(request);
+          const headers = new Map([...response.headers, ['content-length', String(6 * 2 ** 30)]]);
+          return request.method === 'HEAD' ? { ...response, headers } : response;
+        },
+        download: (request) => http.download({ ...request, headers: { authorization: `Bearer ${ROOT}` } }),
+      };
+      expect(await runImport([], client)).toMatchObject({ bytes: 0, ...failsWith('range requests') });
+      expect(await listVersions(target)).toEqual([]);
     });
 
     test.each([
@@ -616,13 +710,16 @@ describe('dht import', () => {
       expect(await runImport([], { send: intercept })).toMatchObject({ copied: 1, ...failsWith('metadata') });
     });
 
-    test("accepts Ceph's error for a version without a lock", async () => {
-      bucket += '-locked';
-      await write(source, 'PUT', '', '', WITH_LOCK);
-      await write(source, 'PUT', '/a', 'data');
-      const client = respondTo(/retention=|legal-hold=/, 404, 'ObjectLockConfigurationNotFoundError');
-      expect(await runImport([], client)).toMatchObject({ exitCode: 0, copied: 1 });
-    });
+    test.each(['ObjectLockConfigurationNotFoundError', 'NoSuchObjectLegalHold'])(
+      'takes %s as no lock',
+      async (code) => {
+        bucket += '-locked';
+        await write(source, 'PUT', '', '', WITH_LOCK);
+        await write(source, 'PUT', '/a', 'data');
+        const client = respondTo(/retention=|legal-hold=/, 404, code);
+        expect(await runImport([], client)).toMatchObject({ exitCode: 0, copied: 1 });
+      },
+    );
 
     test.each([
       [/\?versioning=/, 200, 'InternalError'],

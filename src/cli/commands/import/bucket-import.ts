@@ -131,6 +131,7 @@ async function prepareBucket(run: ImportRun, name: string, isMinioServer: boolea
   if (versioning?.includes('<Status>Enabled') === true)
     await retry(run, () => source.send('GET', { path: name, query: { versions: '', 'max-keys': '1' } }));
   const lock = await readSetting(run, source, name, 'object-lock');
+  const ignoresSubresources = await retry(run, () => isListingReturned(run, name, ['tagging', 'acl']));
   const isInTarget = await retry(run, () => hasBucket(run, name));
   if (!isInTarget) report.preview('create', { bucket: name });
   if (!isInTarget && options.dryRun !== true) await retry(run, () => target.send('PUT', { path: name }));
@@ -143,6 +144,7 @@ async function prepareBucket(run: ImportRun, name: string, isMinioServer: boolea
     hasObjectLock: lock !== null,
     isMinio,
     hasMinioAccessRules,
+    ignoresSubresources,
     isInTarget,
   };
 }
@@ -165,6 +167,18 @@ async function supportsPublicAccessBlock({ source }: ImportRun, name: string): P
   } catch (error) {
     if (!(error instanceof ImportError) || error.isTransient) throw error;
     return error.code === 'NoSuchPublicAccessBlockConfiguration';
+  }
+}
+
+/** Returns whether the source responds to each of these subresources with the bucket's objects, as rclone does. */
+async function isListingReturned({ source }: ImportRun, name: string, subresources: string[]): Promise<boolean> {
+  try {
+    for (const subresource of subresources)
+      await source.sendForXml('ListBucketResult', 'GET', { path: name, query: { [subresource]: '' } });
+    return true;
+  } catch (error) {
+    if (!(error instanceof ImportError) || error.isTransient) throw error;
+    return false;
   }
 }
 

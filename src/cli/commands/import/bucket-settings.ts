@@ -211,11 +211,12 @@ function parseJson<T>(schema: z.ZodType<T>, body: Buffer): T | null {
 
 /** Returns a text that is equal for equivalent documents of different servers, and empty for an empty document. */
 function describe(name: string, document: Buffer): string {
-  if (name === 'policy') return canonicalizePolicy(JSON.stringify(parseJson(z.unknown(), document)));
   const root = parseXml(document);
-  if (root === null && document.length > 0) throw new ImportError(`the ${name} document is not XML`);
   // A server that does not know a subresource may list the bucket instead.
-  return root === null || root.name === 'ListBucketResult' ? '' : describeXml(root).toSorted().join();
+  if (root?.name === 'ListBucketResult') return '';
+  if (name === 'policy') return canonicalizePolicy(JSON.stringify(parseJson(z.unknown(), document)));
+  if (root === null && document.length > 0) throw new ImportError(`the ${name} document is not XML`);
+  return root === null ? '' : describeXml(root).toSorted().join();
 }
 
 function describeXml(element: XmlElement): string[] {

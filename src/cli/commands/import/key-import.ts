@@ -97,7 +97,7 @@ class VersionImport {
         throw error;
       });
     if (object !== null && this.#pendingId !== null) await abortUpload(run, object.request.path, this.#pendingId);
-    if (object !== null) await reportUnportableAttributes(run, toSubject(object), object);
+    if (object !== null) await reportUnportableAttributes(run, this.#bucket, toSubject(object), object);
     run.report.totals[this.#hasWritten ? 'copied' : isUpdated ? 'updated' : 'unchanged']++;
   }
 

@@ -25,27 +25,40 @@ export interface History {
   readonly boundaries: string[];
   /** Newest first. */
   window: ListedVersion[];
-  /** The source marks a version other than the first as the latest. */
+  /** The source marks the first version as the latest. */
+  readonly startsWithLatest: boolean;
+  /** The source lists the latest version after an older one. */
   isMisordered: boolean;
 }
 
 export const WINDOW_VERSIONS = 250;
 /** A source may return empty pages, but not forever. */
 const MAX_EMPTY_PAGES = 10_000;
+const MAX_BUCKET_PAGES = 10_000;
 
 export async function* listHistories(run: ImportRun, bucket: string): AsyncGenerator<History> {
   let history = null as History | null;
   for await (const version of listVersions(run, run.source, bucket)) {
     if (history?.key !== version.key) {
       if (history !== null) yield history;
-      history = { bucket, key: version.key, boundaries: [], window: [], isMisordered: false };
+      history = {
+        bucket,
+        key: version.key,
+        boundaries: [],
+        window: [],
+        startsWithLatest: version.isLatest,
+        isMisordered: false,
+      };
     }
     // The pages of some servers overlap.
     if (
       history.window.some((other) => other.versionId === version.versionId && other.modifiedMs === version.modifiedMs)
     )
       continue;
-    history.isMisordered ||= version.isLatest && history.window.length > 0;
+    const previous = history.window.at(-1);
+    // SeaweedFS also marks a noncurrent null version as the latest.
+    if (version.isLatest && previous !== undefined)
+      history.isMisordered ||= !history.startsWithLatest || version.modifiedMs > previous.modifiedMs;
     const last = history.window[WINDOW_VERSIONS - 1];
     if (last !== undefined) {
       history.boundaries.push(last.versionId);
@@ -57,11 +70,28 @@ export async function* listHistories(run: ImportRun, bucket: string): AsyncGener
 }
 
 export async function* readOldestFirst(run: ImportRun, history: History): AsyncGenerator<ListedVersion> {
-  if (history.isMisordered)
-    throw new ImportError('the source does not list its versions newest first, or they changed during the import');
-  yield* history.window.toReversed();
+  yield* (history.isMisordered ? moveNullVersion(history) : history.window).toReversed();
   for (let index = history.boundaries.length - 1; index >= 0; index--)
     yield* (await relistWindow(run, history, index)).toReversed();
+}
+
+/**
+ * SeaweedFS lists the null version last, whatever its age. Returns the versions newest first.
+ *
+ * @throws ImportError if the order is wrong in any other way.
+ */
+function moveNullVersion({ boundaries, window, startsWithLatest }: History): ListedVersion[] {
+  const last = window.at(-1);
+  const others = window.slice(0, -1);
+  const isSorted = others
+    .slice(1)
+    .every((version, index) => !version.isLatest && version.modifiedMs <= (others[index]?.modifiedMs ?? 0));
+  if (last?.versionId === 'null' && boundaries.length === 0 && isSorted) {
+    if (!startsWithLatest) return [last, ...others];
+    const index = others.findIndex((other) => other.modifiedMs < last.modifiedMs);
+    if (index > 0) return others.toSpliced(index, 0, last);
+  }
+  throw new ImportError('the source does not list its versions newest first, or they changed during the import');
 }
 
 async function relistWindow(
@@ -120,9 +150,19 @@ export async function isListed(run: ImportRun, { bucket, key, versionId }: Liste
 }
 
 export async function listBuckets(endpoint: Endpoint): Promise<string[]> {
-  const root = await endpoint.sendForXml('ListAllMyBucketsResult', 'GET', { path: '' });
-  const buckets = root.children.find(({ name }) => name === 'Buckets')?.children ?? [];
-  return buckets.map((bucket) => getChildText(bucket, 'Name'));
+  const names = new Set<string>();
+  const tokens = new Set<string>();
+  for (let token = ''; !tokens.has(token) && tokens.size <= MAX_BUCKET_PAGES;) {
+    tokens.add(token);
+    // AWS requires max-buckets if an account may have more than 10,000.
+    const query = { 'max-buckets': '10000', ...(token !== '' && { 'continuation-token': token }) };
+    const root = await endpoint.sendForXml('ListAllMyBucketsResult', 'GET', { path: '', query });
+    for (const bucket of root.children.find(({ name }) => name === 'Buckets')?.children ?? [])
+      names.add(getChildText(bucket, 'Name'));
+    token = getChildText(root, 'ContinuationToken');
+    if (token === '') return [...names];
+  }
+  throw new ImportError('the list of buckets does not advance');
 }
 
 /** Yields the incomplete multipart uploads in dht. */
@@ -149,7 +189,8 @@ async function* listPages(
   getMarkers: (page: XmlElement) => Fields,
 ): AsyncGenerator<XmlElement> {
   let markers: Fields = {};
-  for (let emptyPages = 0; ;) {
+  let checkpoint = '';
+  for (let count = 1, emptyPages = 0; ; count++) {
     const fields = Object.entries({ ...filter, ...markers, 'encoding-type': 'url' });
     const query = Object.fromEntries(fields.filter(([name, value]) => value !== '' || !name.endsWith('-marker')));
     const page = await retry(run, () => endpoint.sendForXml(rootName, 'GET', { path: bucket, query }));
@@ -157,8 +198,10 @@ async function* listPages(
     if (getChildText(page, 'IsTruncated') !== 'true') return;
     const next = getMarkers(page);
     emptyPages = page.children.some((entry) => getChildText(entry, 'Key') !== '') ? 0 : emptyPages + 1;
-    const isStuck = Object.values(next)[0] === '' || JSON.stringify(next) === JSON.stringify(markers);
+    const isStuck = Object.values(next)[0] === '' || JSON.stringify(next) === checkpoint;
     if (isStuck || emptyPages > MAX_EMPTY_PAGES) throw new ImportError('the listing does not advance');
+    // Brent's algorithm, which finds a cycle of any length in constant memory.
+    if (Number.isInteger(Math.log2(count))) checkpoint = JSON.stringify(next);
     markers = next;
   }
 }

@@ -2,10 +2,11 @@
 import { ignoreStatus, ImportError, type Endpoint } from './endpoint.ts';
 import type { Subject } from './report.ts';
 import { retry, type ImportRun } from './run.ts';
-import { SSE_HEADER, type SourceObject } from './source-object.ts';
+import { SSE_HEADER, type SourceBucket, type SourceObject } from './source-object.ts';
 
 export async function reportUnportableAttributes(
   run: ImportRun,
+  bucket: SourceBucket,
   subject: Subject,
   object: SourceObject,
 ): Promise<void> {
@@ -14,7 +15,7 @@ export async function reportUnportableAttributes(
   if (Number(object.headers.get('x-amz-missing-meta')) > 0)
     run.report.addOmission(subject, 'it is copied without the metadata that the source cannot return in HTTP headers');
   // MinIO has no object ACLs.
-  if (object.headers.get('server') === 'MinIO') return;
+  if (object.headers.get('server') === 'MinIO' || bucket.ignoresSubresources) return;
   try {
     const count = await countGrants(run, run.source, object);
     if (count > 0 && count > (await countGrants(run, run.target, object)))

@@ -16,6 +16,8 @@ export interface SourceBucket {
   readonly isMinio: boolean;
   /** ACLs have no effect, and the bucket policy applies only to anonymous clients. */
   readonly hasMinioAccessRules: boolean;
+  /** There are no tags or ACLs, and a request for them returns the object itself. */
+  readonly ignoresSubresources: boolean;
 }
 
 export type Protection = Pick<NonNullable<StoredVersionJson['object']>, 'tags' | 'retention' | 'legalHold'>;
@@ -30,8 +32,12 @@ export interface SourceObject extends ListedVersion {
 
 export const SSE_HEADER = 'x-amz-server-side-encryption';
 const CHECKSUM_MODE = { 'x-amz-checksum-mode': 'ENABLED' };
-/** Of AWS and of Ceph. */
-const NO_LOCK_CODES = ['NoSuchObjectLockConfiguration', 'ObjectLockConfigurationNotFoundError'];
+/** Of AWS, Ceph and SeaweedFS. */
+const NO_LOCK_CODES = [
+  'NoSuchObjectLockConfiguration',
+  'ObjectLockConfigurationNotFoundError',
+  'NoSuchObjectLegalHold',
+];
 const METADATA_HEADER =
   /^(?:x-amz-(?:meta|website)-|(?:content-(?:type|encoding|disposition|language)|cache-control|expires)$)/;
 
@@ -49,8 +55,11 @@ export async function readSourceObject(
   const { request, headers } = await headWithAnyKey(run, address);
   const etag = unquote(headers.get('etag') ?? '');
   // The listed ETag of an encrypted object may differ from the one that clients see.
-  const isSameContent = etag === listed.etag || isEncrypted(headers);
-  if (!isSameContent || Math.abs(Date.parse(headers.get('last-modified') ?? '') - listed.modifiedMs) >= 1000)
+  // SeaweedFS lists an empty object without one.
+  const isSameContent = etag === listed.etag || listed.etag === '' || isEncrypted(headers);
+  const newerByMs = Date.parse(headers.get('last-modified') ?? '') - listed.modifiedMs;
+  // rclone lists the time at which an upload ended, but returns the time at which it started.
+  if (!isSameContent || newerByMs >= 1000 || (newerByMs <= -1000 && etag !== listed.etag))
     throw new ImportError('it changed in the source during the import; run the command again');
   const size = Number(headers.get('content-length') ?? listed.size);
   const protection = await readProtection(run, bucket, address);
@@ -131,7 +140,7 @@ async function readProtection(
         throw error;
       });
   const [tagging, retention, legalHold] = await Promise.all([
-    read('tagging', 'Tagging'),
+    bucket.ignoresSubresources ? null : read('tagging', 'Tagging'),
     bucket.hasObjectLock ? read('retention', 'Retention') : null,
     bucket.hasObjectLock ? read('legal-hold', 'LegalHold') : null,
   ]);

@@ -235,6 +235,8 @@ async function pipe(run: ImportRun, object: SourceObject, selector: Selector, me
     const size = Number(download.headers.get('content-length'));
     if (download.headers.get('etag') !== object.headers.get('etag'))
       throw new ImportError('it changed in the source during the import; run the command again');
+    if (selector.headers !== undefined && download.status !== 206)
+      throw new ImportError('source: it ignores range requests, which an object of over 5 GiB needs');
     if (!Number.isSafeInteger(size) || (Object.keys(selector).length === 0 && size !== object.size))
       throw new ImportError('source: the response does not have the length of the object');
     const response = await run.target.upload(message, { next }, size);
