@@ -170,7 +170,7 @@ export const putWebhookBody = z.strictObject({
 const replicationCursor = z.string().max(4096).nullable().default(null).describe('The cursor of the previous page.');
 
 export const verifyReplicationBody = z
-  .object({ cursor: replicationCursor, deep: z.boolean().default(false).describe('Also compare every byte.') })
+  .strictObject({ cursor: replicationCursor, deep: z.boolean().default(false).describe('Also compare every byte.') })
   .prefault({});
 
 const restoreSource = z
@@ -249,8 +249,8 @@ export const previewQuery = z
 
 const seed = z.string().refine((text) => (parseAddress(text)?.port ?? 0) !== 0, 'Expected host:port');
 
-export const joinBody = z.object({ seeds: z.array(seed).max(MAX_SEEDS) });
-export const removeMemberBody = z.object({ member: z.string().min(1).describe('host:port') });
+export const joinBody = z.strictObject({ seeds: z.array(seed).max(MAX_SEEDS) });
+export const removeMemberBody = z.strictObject({ member: z.string().min(1).describe('host:port') });
 export const topologyBody = z
   .strictObject({
     replicationFactor: z.int().min(1).max(MAX_REPLICATION_FACTOR).optional(),
@@ -265,7 +265,7 @@ export const topologyBody = z
     ({ replicationFactor, weights = {} }) => replicationFactor !== undefined || Object.keys(weights).length > 0,
     'Specify replicationFactor or weights',
   );
-export const recoverBody = z.object({
+export const recoverBody = z.strictObject({
   acceptDataLoss: z.boolean().default(false),
   acceptSystemRecordLoss: z.boolean().default(false),
 });

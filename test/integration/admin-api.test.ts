@@ -101,6 +101,7 @@ describe('admin API', () => {
     [{ seeds: [1] }],
     [{ seeds: ['nowhere'] }],
     [{ seeds: ['a:0'] }],
+    [{ seeds: ['a:1'], dryRun: true }],
     [{ seeds: Array(101).fill('a:1') }],
   ])('join rejects the body %j', async (body) => {
     expect(await readProblem(await post('/v1/node/join', body))).toMatchObject({ code: 'DHT_ERR_REQUEST_INVALID' });
@@ -122,7 +123,7 @@ describe('admin API', () => {
         code: 'DHT_ERR_REQUEST_INVALID',
       });
     expect((await post('/v1/ring/remove', { member: 'a:1' })).status).toBe(202);
-    for (const body of [undefined, [], {}, { member: 1 }, { member: '' }])
+    for (const body of [undefined, [], {}, { member: 1 }, { member: '' }, { member: 'a:1', dryRun: true }])
       expect(await readProblem(await post('/v1/ring/remove', body))).toMatchObject({ code: 'DHT_ERR_REQUEST_INVALID' });
     expect(await readProblem(await post('/v1/ring/remove', { member: 'pod:7400' }))).toMatchObject({
       status: 409,
@@ -147,7 +148,7 @@ describe('admin API', () => {
     expect((await post('/v1/ring/recover', { acceptDataLoss: true })).status).toBe(200);
     expect((await post('/v1/ring/recover', {})).status).toBe(200);
     expect(fixture.node.recoveries).toEqual([true, false]);
-    for (const body of [undefined, [], { acceptDataLoss: 'true' }, { acceptDataLoss: 1 }]) {
+    for (const body of [undefined, [], { acceptDataLoss: 'true' }, { acceptDataLoss: 1 }, { dryRun: true }]) {
       expect(await readProblem(await post('/v1/ring/recover', body))).toMatchObject({
         code: 'DHT_ERR_REQUEST_INVALID',
       });

@@ -356,6 +356,7 @@ describe('delivery', () => {
     await source.send('DELETE', '/data/deleted');
     expect(await deliver()).toBe(2);
     expect((await callApi('POST', 'buckets/data/replication/verify')).status).toBe(409);
+    expect((await callApi('POST', 'buckets/data/replication/verify', { Deep: true })).status).toBe(400);
     intercept = PASS;
     expect(await verify()).toEqual(['missing key', 'not-deleted deleted']);
     expect(await deliver()).toBe(0);
