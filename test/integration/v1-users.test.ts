@@ -91,3 +91,11 @@ test('DELETE rejects a dry run that it does not support, or that is misspelled',
     expect([path, await send('DELETE', undefined, path)]).toEqual([path, 400]);
   expect(await gateway.identities.findKey(id)).not.toBeNull();
 });
+
+test.each(['/v1/buckets/photos/quota', '/v1/targets/backup', '/v1/webhooks/audit'])(
+  'DELETE %s rejects a dry run',
+  async (path) => {
+    await gateway.send('PUT', '/photos');
+    expect(await send('DELETE', undefined, `${path}?dryRun=true`)).toBe(400);
+  },
+);

@@ -35,7 +35,14 @@ import { rejectMissingCredentials, type Authenticator } from '../http/authentica
 import { getAudit } from '../http/audit-log.ts';
 import { hasRequestBody } from '../http/body-collector.ts';
 import { requireRole } from '../http/express-app.ts';
-import { jsonMiddleware, requireStarted, validate, validateQuery, type JsonRequest } from '../http/json-requests.ts';
+import {
+  jsonMiddleware,
+  rejectUnknownParameters,
+  requireStarted,
+  validate,
+  validateQuery,
+  type JsonRequest,
+} from '../http/json-requests.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 import { createConditionValues } from '../http/condition-values.ts';
 import { ResponseMemory } from '../http/response-memory.ts';
@@ -224,6 +231,7 @@ async function putQuota(request: BucketRequest): Promise<QuotaJson> {
 }
 
 async function deleteQuota(request: BucketRequest): Promise<void> {
+  rejectUnknownParameters(request.req, []);
   const bucket = await authorize(request, 's3:PutBucketQuota');
   await request.store.buckets.update(bucket, () => ({ quota: null }));
 }

@@ -7,7 +7,7 @@ import type { ReplicationConfig } from '../../model/buckets/replication-rules.ts
 import { getAudit } from '../http/audit-log.ts';
 import type { Authenticator } from '../http/authenticator.ts';
 import { requireRole } from '../http/express-app.ts';
-import { jsonMiddleware, type JsonRequest } from '../http/json-requests.ts';
+import { jsonMiddleware, rejectUnknownParameters, type JsonRequest } from '../http/json-requests.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 import {
   anyObject,
@@ -27,7 +27,10 @@ export interface ReplicationRoutesDeps {
 export function addReplicationRoutes(router: Router, deps: ReplicationRoutesDeps): void {
   const adminOnly = requireRole('own', deps);
   const json = jsonMiddleware(deps.requestIds, deps.replication);
-  const removeTarget = json({ schema: anyObject }, (replication, { name }) => replication.removeTarget(name));
+  const removeTarget = json({ schema: anyObject }, (replication, { req, name }) => {
+    rejectUnknownParameters(req, []);
+    return replication.removeTarget(name);
+  });
   const verify = json({ schema: verifyReplicationBody }, (replication, { name, body }) =>
     replication.verify(name, body.cursor, body.deep),
   );

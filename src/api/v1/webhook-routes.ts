@@ -6,7 +6,7 @@ import type { Notifications } from '../../model/notifications/notifications.ts';
 import type { WebhookSummary } from '../../model/notifications/webhooks.ts';
 import type { Authenticator } from '../http/authenticator.ts';
 import { requireRole } from '../http/express-app.ts';
-import { jsonMiddleware, validate } from '../http/json-requests.ts';
+import { jsonMiddleware, rejectUnknownParameters, validate } from '../http/json-requests.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 import { anyObject, putWebhookBody } from '../request-schemas.ts';
 
@@ -23,7 +23,10 @@ export function addWebhookRoutes(router: Router, deps: WebhookRoutesDeps): void 
   const put = json({ schema: putWebhookBody }, async ({ webhooks }, { name, body: { replace, ...fields } }) =>
     toJson(await webhooks.add(validate(webhookDefinitionSchema, { name, ...fields }), replace)),
   );
-  const remove = json({ schema: anyObject }, (notifications, { name }) => notifications.removeWebhook(name));
+  const remove = json({ schema: anyObject }, (notifications, { req, name }) => {
+    rejectUnknownParameters(req, []);
+    return notifications.removeWebhook(name);
+  });
   const test = json({ schema: anyObject }, async (notifications, { name }) => ({
     status: await notifications.testWebhook(name),
   }));
