@@ -11,6 +11,7 @@ import { initialUserSchema } from '../../api/request-schemas.ts';
 import type { Credential, Identities } from '../../model/identity/identities.ts';
 import { deriveKey } from '../../model/identity/key-wrapping.ts';
 import type { Keyring } from '../../model/identity/keyring.ts';
+import { ignoreConflict } from '../../model/identity/named-records.ts';
 import type { UserRecord } from '../../model/identity/user-record.ts';
 import type { Documents } from '../../model/documents/documents.ts';
 import { PROVISIONED_PREFIX } from '../../model/documents/reserved-names.ts';
@@ -133,13 +134,4 @@ async function listKeyMarkers({ keyring }: InitialUsersDeps, { id, secret }: Cre
   const toMarker = (mac: Buffer): string => `${PROVISIONED_PREFIX}key/${mac.toString('hex')}`;
   const own = toMarker(await keyring.derive('encrypt', ...labels));
   return [own, ...(await keyring.listFormerMasterKeys()).map((key) => toMarker(deriveKey(key, ...labels)))];
-}
-
-/** Every node creates the same users at startup, so losing the race is not an error. */
-async function ignoreConflict(creation: Promise<unknown>): Promise<void> {
-  try {
-    await creation;
-  } catch (error) {
-    if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_CONFLICT') throw error;
-  }
 }

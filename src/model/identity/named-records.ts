@@ -109,3 +109,12 @@ export function rejectIfInUse(problem: string, holders: readonly string[]): void
   if (holders.length > 0)
     throw new DhtError('DHT_ERR_CONFLICT', `${problem}: ${holders.slice(0, 5).join(', ')}${more}.`);
 }
+
+/** For a write that other nodes or requests make too, so that losing the race is not an error. */
+export async function ignoreConflict(write: Promise<unknown>): Promise<void> {
+  try {
+    await write;
+  } catch (error) {
+    if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_CONFLICT') throw error;
+  }
+}

@@ -2,10 +2,10 @@
  * Maps MinIO's accounts to dht's. A MinIO user is a user with an access key whose ID is the user's name. Every other
  * key of a user is a service account.
  */
-import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { ROOT_USER } from '../../../model/access/principal.ts';
 import type { GroupRecord } from '../../../model/identity/groups.ts';
 import type { Identities, KeyView } from '../../../model/identity/identities.ts';
+import { ignoreConflict } from '../../../model/identity/named-records.ts';
 import type { UserRecord } from '../../../model/identity/user-record.ts';
 import { AdminError } from './admin-error.ts';
 
@@ -21,11 +21,9 @@ export function isServiceAccount({ id, user }: KeyView): boolean {
 /** Creates ROOT_STAND_IN unless it exists. An existing user keeps the permissions that an administrator gave it. */
 export async function createRootStandIn(identities: Identities): Promise<void> {
   if ((await identities.readUser(ROOT_STAND_IN)) !== null) return;
-  try {
-    await identities.saveUser({ name: ROOT_STAND_IN, ...NO_PERMISSIONS, policies: ['consoleAdmin'] }, 'create');
-  } catch (error) {
-    if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_CONFLICT') throw error;
-  }
+  await ignoreConflict(
+    identities.saveUser({ name: ROOT_STAND_IN, ...NO_PERMISSIONS, policies: ['consoleAdmin'] }, 'create'),
+  );
 }
 
 export async function requireUser(identities: Identities, name: string): Promise<UserRecord> {
