@@ -88,4 +88,35 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/v1/policy-routes.ts', API, [
     ['a viewer may read policies', "requireRole('own', deps)", "requireRole('see', deps)"],
   ]),
+  ...createMutants(
+    'src/model/identity/policies.ts',
+    ['test/integration/v1-users.test.ts'],
+    [['an outdated policy is saved', 'getPolicyVersion(existing) !== version', 'false']],
+  ),
+  ...createMutants(
+    'src/api/http/json-requests.ts',
+    ['test/integration/v1-users.test.ts'],
+    [
+      [
+        'an unsupported dry run deletes',
+        'if (problem !== null) throw invalidRequest(validNames',
+        'if (false) throw invalidRequest(validNames',
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/api/http/bearer-tokens.ts',
+    ['test/unit/api/bearer-tokens.test.ts'],
+    [['a token owns the buckets of a built-in principal', 'RESERVED_USER_NAMES.includes(name)', 'false']],
+  ),
+  ...createMutants(
+    'src/api/http/condition-values.ts',
+    ['test/integration/identity-policies.test.ts'],
+    [['an unverified payload hash satisfies a condition', "payload?.kind === 'chunked'", 'header !== undefined']],
+  ),
+  ...createMutants(
+    'src/app/program/initial-users.ts',
+    ['test/unit/app/program/initial-users.test.ts'],
+    [['a users file key gets unlisted permissions', 'exceedsEntry(storedUser, user)', 'false']],
+  ),
 ];

@@ -95,4 +95,25 @@ export const MUTANTS: readonly Mutant[] = [
       ['checksums are ignored', 'crc32(data) !== entry.crc32', 'false'],
     ],
   ),
+  ...createMutants(
+    'src/compat/minio/admin/user-calls.ts',
+    ['test/unit/compat/minio/admin/admin-api.test.ts'],
+    [["a new user claims root's stand-in", 'name === ROOT_STAND_IN ||', '']],
+  ),
+  ...createMutants(
+    'src/compat/minio/admin/service-account-calls.ts',
+    ['test/unit/compat/minio/admin/admin-api.test.ts'],
+    [
+      [
+        'a user named like the root key gets root accounts',
+        "name !== '' && (await identities.readUser(name)) !== null",
+        'false',
+      ],
+    ],
+  ),
+  ...createMutants(
+    'src/compat/minio/admin/iam-import.ts',
+    ['test/unit/compat/minio/admin/iam-import.test.ts'],
+    [['an IAM import revives a deleted group', 'await groups.isRevoked(name)', 'false']],
+  ),
 ];
