@@ -14,7 +14,7 @@ import { PROVIDER_NAME, SUBJECT } from '../model/access/web-identity.ts';
 import { TARGET_FIELDS } from '../model/config-backup/exported-config.ts';
 import { RECORD_NAME } from '../model/identity/named-records.ts';
 import { isBucketName } from '../model/buckets/bucket.ts';
-import { parseQueryText } from './v1/objects/object-name.ts';
+import { parseQueryText } from './http/object-name.ts';
 
 const MAX_GRANTS = 1000;
 /** The longest user name, access key ID or hash of a KMS key name. */

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { MAX_INLINE_BODY_BYTES, MAX_OBJECT_NAME_BYTES } from '../../src/common/domain/limits.ts';
-import { MAX_FORM_OVERHEAD_BYTES, MAX_FORM_PARTS } from '../../src/api/v1/objects/form-reader.ts';
+import { MAX_FORM_OVERHEAD_BYTES, MAX_FORM_PARTS } from '../../src/api/http/form-reader.ts';
 import { SimRandom } from '../simulation/harness/sim-random.ts';
 import { readProblem, type ProblemJson } from './http-fixture.ts';
 import { fixture, restartFixture } from './per-test-fixture.ts';

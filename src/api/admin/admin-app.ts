@@ -53,7 +53,7 @@ import {
   removeMemberBody,
   topologyBody,
 } from '../request-schemas.ts';
-import { parseObjectName } from '../v1/objects/object-name.ts';
+import { parseObjectName } from '../http/object-name.ts';
 import { addActivityRoutes } from './activity-routes.ts';
 import { coalesce } from './coalesce.ts';
 import { EventStreams } from './event-stream.ts';

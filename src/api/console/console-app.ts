@@ -32,7 +32,7 @@ import type { RequestIds } from '../http/request-ids.ts';
 import { parseRequestTarget } from '../http/request-target.ts';
 import { buildPresignedQuery } from '../http/signature.ts';
 import { finishSsoBody, shareLinkBody, shareLinkExpiry, signInBody, startSsoBody } from '../request-schemas.ts';
-import { parseQueryText } from '../v1/objects/object-name.ts';
+import { parseQueryText } from '../http/object-name.ts';
 import type { SignInLinks } from './sign-in-links.ts';
 import { ConsoleSessions } from './sessions.ts';
 import { hasSsoCookie, SingleSignOn, type FederatedCaller, type SingleSignOnServices } from './single-sign-on.ts';

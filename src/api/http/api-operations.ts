@@ -3,7 +3,7 @@
  * authentication.
  */
 import { splitName } from '../../model/buckets/bucket.ts';
-import { percentDecode } from '../v1/objects/object-name.ts';
+import { percentDecode } from './object-name.ts';
 
 type Fields = Readonly<Record<string, string>>;
 

@@ -8,7 +8,7 @@ import { isUtf8 } from 'node:buffer';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import { S3Error } from '../http/s3-error.ts';
-import { FormReader, type FormPart } from '../v1/objects/form-reader.ts';
+import { FormReader, type FormPart } from '../http/form-reader.ts';
 
 export interface PostForm {
   /** Keyed by lowercase field name, with ${filename} expanded. As on AWS, fields after the file are ignored. */

@@ -22,7 +22,7 @@ import { toValueList, createConditionValues } from '../http/condition-values.ts'
 import { KEEP_ALIVE_INTERVAL_MS } from '../http/keep-alive.ts';
 import { registerAccessCheck } from '../http/revocation.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
-import { percentDecode } from '../v1/objects/object-name.ts';
+import { percentDecode } from '../http/object-name.ts';
 import { parseExpectedChecksum } from './checksum-headers.ts';
 import { formatIsoDate, parseIsoDate } from './dates.ts';
 import { rejectQueryHeaders, selectInputs } from './operation-inputs.ts';

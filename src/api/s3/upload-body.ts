@@ -12,7 +12,7 @@ import type { RequestIdentity } from '../http/authenticator.ts';
 import { getContentLength, collectBody } from '../http/body-collector.ts';
 import { compactBuffer } from '../http/chunk-queue.ts';
 import type { Exchange } from '../http/exchange.ts';
-import { RequestBody } from '../v1/objects/request-body.ts';
+import { RequestBody } from '../http/request-body.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
 import { toChecksumHeaderName, type ExpectedChecksum, type HeaderSource } from './checksum-headers.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';

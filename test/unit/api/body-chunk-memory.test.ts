@@ -4,7 +4,7 @@
  */
 import { expect, test } from '@jest/globals';
 import { ChunkQueue } from '../../../src/api/http/chunk-queue.ts';
-import { FormReader } from '../../../src/api/v1/objects/form-reader.ts';
+import { FormReader } from '../../../src/api/http/form-reader.ts';
 
 test('merged body chunks retain only their own bytes', () => {
   const queue = new ChunkQueue();

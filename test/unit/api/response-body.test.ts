@@ -3,7 +3,7 @@ import { EventEmitter } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import type { MonotonicMs } from '../../../src/common/domain/instant.ts';
 import type { Clock } from '../../../src/common/ports/clock.ts';
-import { ResponseBody } from '../../../src/api/v1/objects/response-body.ts';
+import { ResponseBody } from '../../../src/api/http/response-body.ts';
 
 const MIB = 1024 * 1024;
 

@@ -17,10 +17,10 @@ import { hasRequestBody } from '../../http/body-collector.ts';
 import type { Exchange } from '../../http/exchange.ts';
 import { toWriteProblem } from './object-problems.ts';
 import { getCreatedVersionId, storeObject } from './object-writing.ts';
-import { FormReader, type FormPart } from './form-reader.ts';
-import { validateObjectName, parseQueryText } from './object-name.ts';
+import { FormReader, type FormPart } from '../../http/form-reader.ts';
+import { validateObjectName, parseQueryText } from '../../http/object-name.ts';
 import { toProblemJson, type Problem } from '../../http/problem.ts';
-import { RequestBody } from './request-body.ts';
+import { RequestBody } from '../../http/request-body.ts';
 import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
 
 const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;

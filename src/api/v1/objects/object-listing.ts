@@ -7,7 +7,7 @@ import { getBucketPrefix, type AccessQuery } from '../../../model/objects/author
 import type { ObjectModel } from '../../../model/object-model.ts';
 import type { Exchange } from '../../http/exchange.ts';
 import { formatEtag } from './entity-tag.ts';
-import { parseQueryText } from './object-name.ts';
+import { parseQueryText } from '../../http/object-name.ts';
 import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
 
 /** Large enough for an object key plus overhead, in any encoding. */

@@ -20,7 +20,7 @@ import { uploadForm } from './form-upload.ts';
 import { COLLECTION_ROUTE, OBJECT_ROUTE } from '../../http/gateway-metrics.ts';
 import { V1_OPERATION } from '../../http/operation-metrics.ts';
 import { listObjects, parseListing } from './object-listing.ts';
-import { parseObjectName } from './object-name.ts';
+import { parseObjectName } from '../../http/object-name.ts';
 import { toWriteProblem } from './object-problems.ts';
 import { readObject } from './object-reading.ts';
 import { deleteObject, putObject } from './object-writing.ts';

@@ -16,7 +16,7 @@ import type { Payload } from '../../http/signature.ts';
 import { getContentLength, collectBody } from '../../http/body-collector.ts';
 import { withDigests } from './body-digest.ts';
 import type { Exchange } from '../../http/exchange.ts';
-import { RequestBody } from './request-body.ts';
+import { RequestBody } from '../../http/request-body.ts';
 import { parsePutHeaders, parseWriteHeaders, type PutHeaders } from './write-headers.ts';
 
 /** Handles PUT. `payload` describes how the signature covers the body, and is null for an unsigned request. */

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
-import { RequestBody } from '../../../../src/api/v1/objects/request-body.ts';
+import { RequestBody } from '../../../../src/api/http/request-body.ts';
 import { S3Gateway } from '../../../support/s3-gateway.ts';
 
 let gateway: S3Gateway;

@@ -2,7 +2,7 @@
  * The Range header. Only a single byte range is supported. Multiple ranges, other units and malformed headers yield the
  * whole object, as the RFC allows. Source: [RFC 9110] "Range Requests", "Byte Ranges".
  */
-import type { ByteRange } from '../../../common/domain/object-operation.ts';
+import type { ByteRange } from '../../common/domain/object-operation.ts';
 
 export type RangeSelection =
   | { readonly kind: 'whole' }

@@ -6,13 +6,13 @@
  * arrived. If the body is truncated, that call and all later calls reject.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { assert } from '../../../common/domain/assert.ts';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { CHUNK_BYTES } from '../../../common/domain/limits.ts';
-import type { BodySource } from '../../../common/domain/object-operation.ts';
-import { freeBuffer } from '../../../common/domain/body-memory.ts';
-import { hasRequestBody, sendContinue } from '../../http/body-collector.ts';
-import { ChunkQueue } from '../../http/chunk-queue.ts';
+import { assert } from '../../common/domain/assert.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { CHUNK_BYTES } from '../../common/domain/limits.ts';
+import type { BodySource } from '../../common/domain/object-operation.ts';
+import { freeBuffer } from '../../common/domain/body-memory.ts';
+import { hasRequestBody, sendContinue } from './body-collector.ts';
+import { ChunkQueue } from './chunk-queue.ts';
 
 const READ_AHEAD_BYTES = CHUNK_BYTES;
 

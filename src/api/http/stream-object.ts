@@ -1,8 +1,8 @@
 /** Streams object data with backpressure. Used by both the S3 and /v1 APIs. */
-import { DhtError } from '../../../common/domain/error-catalog.ts';
-import type { ByteRange } from '../../../common/domain/object-operation.ts';
-import type { FoundObject } from '../../../model/objects/object-reader.ts';
-import type { Exchange } from '../../http/exchange.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { ByteRange } from '../../common/domain/object-operation.ts';
+import type { FoundObject } from '../../model/objects/object-reader.ts';
+import type { Exchange } from './exchange.ts';
 import { ResponseBody } from './response-body.ts';
 
 /** Rejects if reading fails before the headers are sent. A later read failure closes the connection. */

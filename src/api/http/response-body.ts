@@ -6,9 +6,9 @@
  * is closed, so that the client detects the failure.
  */
 import type { ServerResponse } from 'node:http';
-import { elapsedMs } from '../../../common/domain/instant.ts';
-import type { BodyReader } from '../../../common/domain/object-operation.ts';
-import type { Clock } from '../../../common/ports/clock.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
+import type { BodyReader } from '../../common/domain/object-operation.ts';
+import type { Clock } from '../../common/ports/clock.ts';
 
 /**
  * Large writes cost fewer system calls and wakeups on both sides. At 16 KiB/s, the slowest supported rate, one write

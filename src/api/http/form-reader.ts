@@ -8,9 +8,9 @@
 import busboy from 'busboy';
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Readable } from 'node:stream';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
-import type { BodySource } from '../../../common/domain/object-operation.ts';
-import { compactBuffer } from '../../http/chunk-queue.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { BodySource } from '../../common/domain/object-operation.ts';
+import { compactBuffer } from './chunk-queue.ts';
 import { PartHeaderExtractor, malformedFormError, type PartHeaders } from './part-headers.ts';
 
 /** Limits the size of the response, which may have an entry for each file and field. */

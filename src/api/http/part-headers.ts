@@ -6,8 +6,8 @@
  * File names are decoded as browsers encode them: only quotes and line breaks are percent-encoded, and backslashes are
  * literal. Malformed headers are an error. Source: [RFC 7578] "Multipart/Form-Data"; [HTML] "Multipart form data".
  */
-import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { trimHeaderValue } from '../../http/header-values.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { trimHeaderValue } from './header-values.ts';
 
 const MAX_HEADER_BYTES = 16 * 1024;
 /** busboy creates a stream for each part, and one read of the socket can hold thousands of empty parts. */

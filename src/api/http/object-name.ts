@@ -7,9 +7,9 @@
  *
  * Source: [RFC 3986] "Percent-Encoding", "Remove Dot Segments".
  */
-import type { ErrorCode } from '../../../common/domain/error-catalog.ts';
-import { MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
-import { hasDotSegment } from '../../../common/domain/url-path.ts';
+import type { ErrorCode } from '../../common/domain/error-catalog.ts';
+import { MAX_OBJECT_NAME_BYTES } from '../../common/domain/limits.ts';
+import { hasDotSegment } from '../../common/domain/url-path.ts';
 
 export type ObjectNameResult =
   | { readonly kind: 'name'; readonly name: string }
