@@ -1,10 +1,11 @@
 /** Builders for requests, layouts and status views. Tests override only the fields that matter to them. */
 import type { ClusterId, NodeId } from '../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../src/common/domain/layout.ts';
-import type { BodySource, PutRequest, PutStreamRequest } from '../../src/common/domain/object-operation.ts';
+import type { BodySource } from '../../src/common/domain/object-operation.ts';
 import { SYSTEM_POSITION } from '../../src/common/domain/partition.ts';
 import type { Position } from '../../src/common/domain/ring-position.ts';
 import type { NodeView } from '../../src/node/status/node-service.ts';
+import type { PutRequest, PutStreamRequest } from './conditional-writes.ts';
 
 const WRITE_DEFAULTS = { contentType: '', meta: [], condition: { kind: 'none' }, opId: null } as const;
 

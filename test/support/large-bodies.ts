@@ -2,17 +2,12 @@ import { setImmediate as nextTick } from 'node:timers/promises';
 import type { BodyLimits } from '../../src/common/domain/body-limits.ts';
 import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
 import type { BodyId } from '../../src/common/domain/ids.ts';
-import type {
-  BodyReader,
-  BodySource,
-  GetOutcome,
-  PutOutcome,
-  PutStreamRequest,
-} from '../../src/common/domain/object-operation.ts';
+import type { BodyReader, BodySource, GetOutcome } from '../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import { objectKey } from '../../src/common/domain/hasher.ts';
 import { createSingleRangeLayout, ReplicaCluster, type ReplicaNode } from './replica-cluster.ts';
 import { buildStreamingPut } from './builders.ts';
+import type { PutOutcome, PutStreamRequest } from './conditional-writes.ts';
 
 /** Limits small enough for a test to inspect every chunk. */
 export const SMALL_BODY_LIMITS: BodyLimits = { ...BODY_LIMITS, inlineBytesMax: 16, chunkBytes: 32, lagBytesMax: 256 };
@@ -54,7 +49,7 @@ export function startPut(
   source: BodySource,
   overrides: Partial<PutStreamRequest> = {},
 ): Promise<PutOutcome> {
-  return node.coordinator.putStream(buildStreamingPut('n', source, overrides));
+  return node.objects.putStream(buildStreamingPut('n', source, overrides));
 }
 
 export function putBytes(

@@ -29,15 +29,10 @@ import type {
   BodyReader,
   BodySource,
   ByteRange,
-  DeleteOutcome,
-  DeleteRequest,
   GetOutcome,
   GetRequest,
   ListOutcome,
   ListRequest,
-  PutOutcome,
-  PutRequest,
-  PutStreamRequest,
 } from '../../src/common/domain/object-operation.ts';
 import type {
   CopyBodyRequest,
@@ -50,7 +45,16 @@ import type {
 } from '../../src/common/domain/register-update.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import type { LiveRecord, ObjectRecord, RecordBody } from '../../src/common/domain/stored-object.ts';
-import { put, putStream, remove } from '../../src/kv/register/conditional-writes.ts';
+import {
+  put,
+  putStream,
+  remove,
+  type DeleteOutcome,
+  type DeleteRequest,
+  type PutOutcome,
+  type PutRequest,
+  type PutStreamRequest,
+} from './conditional-writes.ts';
 import { describeEmptyBody } from '../../src/kv/register/proposal.ts';
 import { WriteOperation, type WriteResult } from '../../src/kv/register/write-operation.ts';
 
@@ -196,9 +200,6 @@ export class MemoryObjects implements Registers {
   connect(): Registers {
     const queueTails = new Map<string, Promise<unknown>>();
     return {
-      put: (request) => this.put(request),
-      putStream: (request) => this.putStream(request),
-      delete: (request) => this.delete(request),
       update: (request) => this.update(request),
       stage: (name, data) => this.stage(name, data),
       copyBody: (request) => this.copyBody(request),

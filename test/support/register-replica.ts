@@ -1,10 +1,9 @@
 import { ZERO_BALLOT, type Ballot } from '../../src/common/domain/ballot.ts';
 import type { BodyId, NodeId, OpId } from '../../src/common/domain/ids.ts';
-import type { WriteCondition } from '../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
 import type { ObjectRecord } from '../../src/common/domain/stored-object.ts';
 import { decideAccept, decidePrepare } from '../../src/kv/register/acceptor.ts';
-import { decideDelete, decidePut } from '../../src/kv/register/conditional-writes.ts';
+import { decideDelete, decidePut, type WriteCondition } from './conditional-writes.ts';
 import type { UpdateIntent } from '../../src/kv/register/proposal.ts';
 import type { AcceptedValue } from '../../src/kv/register/read-decision.ts';
 import type { PromiseReport } from '../../src/kv/register/write-operation.ts';

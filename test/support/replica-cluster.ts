@@ -24,6 +24,7 @@ import { SimRandom } from '../simulation/harness/sim-random.ts';
 import { FaultyStore } from './faulty-store.ts';
 import { nodeId } from './register-replica.ts';
 import { buildLayout, buildMember } from './builders.ts';
+import { createObjectService, type ObjectService } from './conditional-writes.ts';
 
 /** A clock that advances only when the test steps it. */
 export class ManualClock implements Clock {
@@ -170,6 +171,7 @@ export interface ReplicaNode {
   /** Keys that were queued for repair. */
   readonly queuedRepairs: string[];
   readonly coordinator: Coordinator;
+  readonly objects: ObjectService;
 }
 
 /** Real replicas and coordinators on nodes a, b, c and so on, connected by direct function calls. */
@@ -280,7 +282,20 @@ export class ReplicaCluster {
         },
         { ...OPTIONS, bodies, streams },
       );
-      return { id, store, views, replica, listSource, staging, downloads, sleeper, queuedRepairs, coordinator };
+      const objects = createObjectService(coordinator);
+      return {
+        id,
+        store,
+        views,
+        replica,
+        listSource,
+        staging,
+        downloads,
+        sleeper,
+        queuedRepairs,
+        coordinator,
+        objects,
+      };
     });
   }
 

@@ -7,7 +7,6 @@ import { hash } from 'node:crypto';
 import { assertDefined } from '../../src/common/domain/assert.ts';
 import { getOperationPrefix, type OpId } from '../../src/common/domain/ids.ts';
 import { getWriteId } from '../simulation/harness/workload.ts';
-import type { WriteCondition } from '../../src/common/domain/object-operation.ts';
 import type { Rules } from '../../src/common/domain/rules.ts';
 import type { RingView } from '../../src/node/status/node-service.ts';
 import { NODE_TUNING, type NodeTuning } from '../../src/node/lifecycle/node-tuning.ts';
@@ -25,6 +24,7 @@ import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import type { NodeInstance, SimNode } from '../simulation/harness/sim-node.ts';
 import { Simulation } from '../simulation/harness/simulation.ts';
 import { buildPut } from './builders.ts';
+import type { WriteCondition } from './conditional-writes.ts';
 
 export const KEY_BITS = 48;
 /** One-way network latency. */
@@ -186,7 +186,7 @@ export class Scenario {
       condition: { kind: 'none' },
     });
     const bytes = Buffer.from(body);
-    const outcome = this.getInstance(coordinator).service.objects.put(
+    const outcome = this.getInstance(coordinator).objects.put(
       buildPut(name, bytes, { contentType: 'text/plain', condition, opId }),
     );
     return outcome.then((result) => {
@@ -206,7 +206,7 @@ export class Scenario {
       condition: { kind: 'none' },
     });
     return this.getInstance(coordinator)
-      .service.objects.delete({ name, condition: { kind: 'none' }, opId })
+      .objects.delete({ name, condition: { kind: 'none' }, opId })
       .then((result) => {
         this.sim.note('client', `delete ${name} through ${coordinator.name}: ${result.kind}`);
         if (result.kind === 'deleted')

@@ -235,15 +235,12 @@ function createLazyRegisters(node: () => DhtNode | null): Registers {
   };
   const notApplied = Promise.resolve({ kind: 'not-applied', ...notReady } as const);
   return {
-    put: (request) => node()?.objects.put(request) ?? notApplied,
-    putStream: (request) => node()?.objects.putStream(request) ?? notApplied,
     update: (request) => node()?.objects.update(request) ?? notApplied,
     stage: (name, data) => node()?.objects.stage(name, data) ?? notApplied,
     copyBody: (request) => node()?.objects.copyBody(request) ?? notApplied,
     discardBody: (body) => node()?.objects.discardBody(body),
     serialize: (name, work) =>
       node()?.objects.serialize(name, work) ?? Promise.reject(new DhtError(notReady.code, notReady.detail)),
-    delete: (request) => node()?.objects.delete(request) ?? notApplied,
     get: (request) => node()?.objects.get(request) ?? Promise.resolve({ kind: 'unavailable', ...notReady }),
     list: (request) => node()?.objects.list(request) ?? Promise.resolve({ kind: 'failed', ...notReady }),
   };

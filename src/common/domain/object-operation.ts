@@ -1,21 +1,10 @@
 /**
- * Requests and outcomes of the object operations between the gateway and the coordinator. A failed write is either
+ * Requests and outcomes of the register operations between the gateway and the coordinator. A failed write is either
  * `not-applied` (definitely had no effect) or `unknown` (may have been applied).
  */
-import type { Ballot } from './ballot.ts';
 import type { ErrorCode } from './error-catalog.ts';
 import type { OpId } from './ids.ts';
 import type { LiveRecord } from './stored-object.ts';
-
-/** Evaluated within the Paxos round, against the highest accepted value. */
-export type WriteCondition =
-  | { readonly kind: 'none' }
-  /** `If-None-Match: *`. Requires that no live object exists. */
-  | { readonly kind: 'absent' }
-  /** `If-Match: *`. Requires a live object. */
-  | { readonly kind: 'present' }
-  /** `If-Match: "<etag>"`. Requires a live object with one of these versions. */
-  | { readonly kind: 'version'; readonly versions: readonly Ballot[] };
 
 /** Ordered name-value pairs. */
 export type Meta = readonly (readonly [string, string])[];
@@ -39,17 +28,6 @@ export interface WriteIdentity {
   readonly firstSentMs?: number | null;
 }
 
-export interface PutRequest extends WriteIdentity {
-  readonly name: string;
-  /** The operation takes ownership of the buffer. */
-  readonly body: Buffer;
-  readonly contentType: string;
-  readonly meta: Meta;
-  readonly condition: WriteCondition;
-  /** Defaults to CLIENT_ALWAYS_WAITING. */
-  readonly isClientWaiting?: IsClientWaiting;
-}
-
 /** A pull-based stream of body chunks. */
 export interface BodySource {
   /** Returns the next chunk, or null at the end. Rejects if the sender aborts, in which case nothing is stored. */
@@ -60,16 +38,6 @@ export interface BodySource {
   readonly size?: number | null;
   /** Returns the hex SHA-256 of the body once `next` has returned null. If omitted, the consumer computes it. */
   readonly getSha256?: () => string;
-}
-
-export interface PutStreamRequest extends Omit<PutRequest, 'body'> {
-  readonly source: BodySource;
-  /** Size declared by the client, or null if unknown. A body of any other length is rejected. */
-  readonly expectedSize: number | null;
-  /**
-   * Called after the last byte and before the commit. Returns null to proceed, or an error such as a digest mismatch.
-   */
-  readonly verify: (sha256: () => string) => { readonly code: ErrorCode; readonly detail: string } | null;
 }
 
 /** A pull-based sequential reader of a stored body. */
@@ -140,12 +108,6 @@ export type ListOutcome =
     }
   | { readonly kind: 'failed'; readonly code: ErrorCode; readonly detail: string };
 
-export interface DeleteRequest extends WriteIdentity {
-  readonly name: string;
-  readonly condition: WriteCondition;
-  readonly isClientWaiting?: IsClientWaiting;
-}
-
 export interface GetRequest {
   readonly name: string;
   /** `one` reads the nearest replica and flags the result as possibly stale. */
@@ -172,7 +134,6 @@ export interface WriteReceipt {
 }
 
 export type WriteFailure =
-  | { readonly kind: 'precondition-failed'; readonly current: Ballot | null }
   /** The write had no effect: no Paxos ACCEPT was sent, or the ACCEPT provably failed. */
   | { readonly kind: 'not-applied'; readonly code: ErrorCode; readonly detail: string }
   /** With DHT_ERR_EARLIER_TRY_UNKNOWN, this attempt had no effect but an earlier attempt may have been applied. */
@@ -182,9 +143,6 @@ export type WriteFailure =
       readonly detail: string;
     };
 
-export type PutOutcome =
-  { readonly kind: 'stored'; readonly isCreated: boolean; readonly receipt: WriteReceipt } | WriteFailure;
-export type DeleteOutcome = { readonly kind: 'deleted'; readonly wasPresent: boolean } | WriteFailure;
 export type GetOutcome =
   | {
       readonly kind: 'found';
@@ -197,13 +155,3 @@ export type GetOutcome =
     }
   | { readonly kind: 'absent' }
   | { readonly kind: 'unavailable'; readonly code: ErrorCode; readonly detail: string };
-
-/** The object operations that a node offers to the gateway. */
-export interface ObjectService {
-  put(request: PutRequest): Promise<PutOutcome>;
-  putStream(request: PutStreamRequest): Promise<PutOutcome>;
-  /** Lists names. Needs a quorum of every token range, unless the prefix lies within one partition. */
-  list(request: ListRequest): Promise<ListOutcome>;
-  get(request: GetRequest): Promise<GetOutcome>;
-  delete(request: DeleteRequest): Promise<DeleteOutcome>;
-}

@@ -6,9 +6,12 @@ import type { Ballot } from './ballot.ts';
 import type { ErrorCode } from './error-catalog.ts';
 import type {
   BodySource,
+  GetOutcome,
+  GetRequest,
   IsClientWaiting,
+  ListOutcome,
+  ListRequest,
   Meta,
-  ObjectService,
   WriteFailure,
   WriteIdentity,
   WriteReceipt,
@@ -91,7 +94,7 @@ export type UpdateOutcome =
     }
   /** The last call of `change` returned `keep`, and the state that it saw is chosen. */
   | { readonly kind: 'kept' }
-  | Exclude<WriteFailure, { kind: 'precondition-failed' }>;
+  | WriteFailure;
 
 export type StageOutcome = { readonly kind: 'staged'; readonly body: StagedBody } | NotApplied;
 
@@ -105,7 +108,10 @@ export interface CopyBodyRequest {
   readonly freesSpace: boolean;
 }
 
-export interface Registers extends ObjectService {
+export interface Registers {
+  get(request: GetRequest): Promise<GetOutcome>;
+  /** Lists names. Needs a quorum of every token range, unless the prefix lies within one partition. */
+  list(request: ListRequest): Promise<ListOutcome>;
   /** Atomically replaces a register's record with a function of it. Never rejects. */
   update(request: UpdateRequest): Promise<UpdateOutcome>;
   /**

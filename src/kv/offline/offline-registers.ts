@@ -46,9 +46,6 @@ export function createOfflineRegisters(nodes: StoppedNodes, log: Log): Registers
   return {
     get: (request) => merged.get(request),
     list: (request) => merged.list(request),
-    put: reject,
-    putStream: reject,
-    delete: reject,
     update: reject,
     stage: reject,
     copyBody: reject,

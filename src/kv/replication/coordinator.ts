@@ -10,15 +10,10 @@ import type { Epoch } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type {
   BodySource,
-  DeleteOutcome,
-  DeleteRequest,
   GetOutcome,
   GetRequest,
   ListOutcome,
   ListRequest,
-  PutOutcome,
-  PutRequest,
-  PutStreamRequest,
 } from '../../common/domain/object-operation.ts';
 import type {
   CopyBodyRequest,
@@ -34,7 +29,6 @@ import type { Rules } from '../../common/domain/rules.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { put, putStream, remove } from '../register/conditional-writes.ts';
 import { HybridClock } from '../register/hybrid-clock.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { ReadAheadBudget } from '../bodies/body-reader.ts';
@@ -158,18 +152,6 @@ export class Coordinator implements Registers {
 
   serialize<T>(name: string, work: (onConflict: () => Promise<void>) => Promise<T>): Promise<T> {
     return this.#writer.serialize(name, work);
-  }
-
-  put(request: PutRequest): Promise<PutOutcome> {
-    return put(this, request);
-  }
-
-  putStream(request: PutStreamRequest): Promise<PutOutcome> {
-    return putStream(this, request);
-  }
-
-  delete(request: DeleteRequest): Promise<DeleteOutcome> {
-    return remove(this, request);
   }
 
   get(request: GetRequest): Promise<GetOutcome> {

@@ -3,7 +3,6 @@ import pMap from 'p-map';
 import type { ReplicationPageJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
-import type { ObjectService } from '../../common/domain/object-operation.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
@@ -29,6 +28,7 @@ import { Resync } from './resync.ts';
 import { TargetClient, TargetError, type TargetConnection } from './target-client.ts';
 import { Targets, type Target, type TargetsDeps } from './targets.ts';
 import { Transfers } from './transfer.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
 
 export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
   readonly store: {
@@ -40,7 +40,7 @@ export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
     readonly uploads: Uploads;
     readonly jobs: Jobs;
   };
-  readonly registers: Pick<ObjectService, 'list'>;
+  readonly registers: Pick<Registers, 'list'>;
   readonly random: Random;
   readonly log: Log;
   readonly meter: Meter;

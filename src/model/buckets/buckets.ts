@@ -14,7 +14,6 @@ import { HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { createNoSuchBucketError, ModelError } from '../../common/domain/model-error.ts';
-import type { ObjectService } from '../../common/domain/object-operation.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ConditionValues } from '../access/condition-keys.ts';
@@ -38,6 +37,7 @@ import {
   type BucketSettings,
 } from './bucket.ts';
 import { REPLICATION_SUBSCRIPTION } from './replication-rules.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
 
 interface BucketListOptions {
   readonly prefix?: string;
@@ -49,7 +49,7 @@ interface BucketListOptions {
 
 export interface BucketsDeps {
   readonly documents: Documents;
-  readonly registers: Pick<ObjectService, 'list'>;
+  readonly registers: Pick<Registers, 'list'>;
   readonly clock: Clock;
   /** Whether this is the only node in the cluster. */
   readonly isSingleNode: () => boolean;

@@ -1,7 +1,6 @@
 /** Reads a bucket's keys with their versions, and its open uploads, from this node's replicas or from the cluster. */
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
-import type { ObjectService } from '../../common/domain/object-operation.ts';
 import type { LocalReplica, Span } from '../../common/ports/local-replica.ts';
 import type { Version } from '../records/object-version.ts';
 import { decodeHead, decodeVersionRow } from '../records/record-codec.ts';
@@ -11,6 +10,7 @@ import { scanRecords, type NamedRecord } from '../records/scan.ts';
 import { decodeOpenUpload, type Upload } from '../uploads/upload-records.ts';
 import type { JobMetrics } from './job-metrics.ts';
 import { NAME_COST, type Throttle } from './throttle.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
 
 /** Yields the records under a prefix whose names follow `after`, in order, including hidden ones. */
 export type RecordSource = (prefix: string, after: string | null) => AsyncGenerator<NamedRecord, void>;
@@ -57,7 +57,7 @@ export function createLocalSource(
 }
 
 /** Reads the chosen records of the whole cluster. The source throws DhtError if any token range lacks a quorum. */
-export function createClusterSource(registers: Pick<ObjectService, 'list'>, throttle: Throttle): RecordSource {
+export function createClusterSource(registers: Pick<Registers, 'list'>, throttle: Throttle): RecordSource {
   return async function* (prefix, after) {
     const from = after === null ? null : { name: after, isInclusive: false };
     for await (const record of scanRecords(registers, {

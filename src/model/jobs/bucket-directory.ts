@@ -5,13 +5,13 @@
 import { LRUCache } from 'lru-cache';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import type { ObjectService } from '../../common/domain/object-operation.ts';
 import { isHeld, type BucketRecord } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { LifecycleRule } from '../buckets/lifecycle-rules.ts';
 import type { Documents } from '../documents/documents.ts';
 import { BUCKET_PREFIX } from '../documents/reserved-names.ts';
 import type { Seq } from '../records/seq.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
 
 export interface ListedBucket {
   readonly name: string;
@@ -32,7 +32,7 @@ const SUMMARY_BYTES = 300;
 const MAX_CACHED_BYTES = 32 * 2 ** 20;
 
 export class BucketDirectory {
-  readonly #registers: Pick<ObjectService, 'list'>;
+  readonly #registers: Pick<Registers, 'list'>;
   readonly #documents: Documents;
   readonly #buckets: Pick<Buckets, 'getRecoveryEpoch'>;
   readonly #summaries = new LRUCache<string, BucketSummary & { readonly recoveryEpoch: number }>({
@@ -40,11 +40,7 @@ export class BucketDirectory {
     sizeCalculation: ({ rules }) => SUMMARY_BYTES + 2 * JSON.stringify(rules).length,
   });
 
-  constructor(
-    registers: Pick<ObjectService, 'list'>,
-    documents: Documents,
-    buckets: Pick<Buckets, 'getRecoveryEpoch'>,
-  ) {
+  constructor(registers: Pick<Registers, 'list'>, documents: Documents, buckets: Pick<Buckets, 'getRecoveryEpoch'>) {
     this.#registers = registers;
     this.#documents = documents;
     this.#buckets = buckets;

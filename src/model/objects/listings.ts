@@ -13,7 +13,7 @@ import {
 } from '../../common/domain/list-cursor.ts';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
-import type { ListOutcome, ListRequest, ObjectService } from '../../common/domain/object-operation.ts';
+import type { ListOutcome, ListRequest } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import { isReservedName } from '../../common/domain/reserved-name.ts';
 import type { Authorization } from '../access/decision.ts';
@@ -124,7 +124,7 @@ const LOOKUP_CONCURRENCY = 16;
 /** Every method throws DhtError if a token range has no quorum or the request is invalid. */
 export class Listings {
   readonly #deps: ListingsDeps;
-  readonly #lister: Pick<ObjectService, 'list'>;
+  readonly #lister: Pick<Registers, 'list'>;
 
   constructor(deps: ListingsDeps) {
     this.#deps = deps;

@@ -8,7 +8,7 @@
 import { assertDefined } from '../../common/domain/assert.ts';
 import { getResumeBound, parseCursor, type ListLowerBound } from '../../common/domain/list-cursor.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
-import type { ListedObject, ObjectService } from '../../common/domain/object-operation.ts';
+import type { ListedObject } from '../../common/domain/object-operation.ts';
 import { PARTITION_KEY_END } from '../../common/domain/partition.ts';
 import type { Version } from '../records/object-version.ts';
 import { decodeVersionRow } from '../records/record-codec.ts';
@@ -16,6 +16,7 @@ import { overlayPending, type Head } from '../records/records.ts';
 import { formatRowName, getTablePrefix, toVersionRow } from '../records/row-names.ts';
 import { readPage } from '../records/scan.ts';
 import type { Seq } from '../records/seq.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
 
 type Bound = NonNullable<ListLowerBound>;
 
@@ -41,7 +42,7 @@ const ROW_ID_TEXT = /^[0-9a-f]+$/;
 
 /** Buffers one page of rows. Keys must be scanned in name order, and all their heads read before the first scan. */
 export class VersionRowScanner {
-  readonly #registers: Pick<ObjectService, 'list'>;
+  readonly #registers: Pick<Registers, 'list'>;
   /** The unconsumed rows, last first. */
   #rows: ListedObject[] = [];
   /** The prefix of the buffered page, or null before the first read. */
@@ -49,7 +50,7 @@ export class VersionRowScanner {
   /** Where the page after the buffered one starts, or null if there is none. */
   #nextPage: ListLowerBound = null;
 
-  constructor(registers: Pick<ObjectService, 'list'>) {
+  constructor(registers: Pick<Registers, 'list'>) {
     this.#registers = registers;
   }
 

@@ -1,7 +1,8 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import type { ListedObject, ListOutcome, ListRequest, ObjectService } from '../../common/domain/object-operation.ts';
+import type { ListedObject, ListOutcome, ListRequest } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
 
 export interface NamedRecord {
   readonly name: string;
@@ -11,7 +12,7 @@ export interface NamedRecord {
 
 /** @throws DhtError if the page cannot be read. */
 export async function readPage(
-  registers: Pick<ObjectService, 'list'>,
+  registers: Pick<Registers, 'list'>,
   request: ListRequest,
 ): Promise<Extract<ListOutcome, { kind: 'page' }>> {
   const page = await registers.list(request);
@@ -25,7 +26,7 @@ export async function readPage(
  * @throws DhtError if a page cannot be read.
  */
 export async function* scanRecords(
-  registers: Pick<ObjectService, 'list'>,
+  registers: Pick<Registers, 'list'>,
   request: Pick<ListRequest, 'prefix' | 'from' | 'limit' | 'includesHidden'>,
 ): AsyncGenerator<NamedRecord, void> {
   for await (const objects of scanPages(registers, request))
@@ -34,7 +35,7 @@ export async function* scanRecords(
 
 /** Like `scanRecords`, but yields a null record for a corrupt register. Such a register may also be a tombstone. */
 export async function* scanIncludingCorrupt(
-  registers: Pick<ObjectService, 'list'>,
+  registers: Pick<Registers, 'list'>,
   prefix: string,
 ): AsyncGenerator<{ readonly name: string; readonly record: LiveRecord | null }, void> {
   for await (const objects of scanPages(registers, { prefix, limit: MAX_LIST_PAGE_SIZE, includesCorrupt: true }))
@@ -42,7 +43,7 @@ export async function* scanIncludingCorrupt(
 }
 
 async function* scanPages(
-  registers: Pick<ObjectService, 'list'>,
+  registers: Pick<Registers, 'list'>,
   request: Omit<ListRequest, 'delimiter' | 'cursor' | 'records'>,
 ): AsyncGenerator<readonly ListedObject[], void> {
   let cursor: string | null = null;

@@ -1,13 +1,13 @@
 /** Lists a bucket's open multipart uploads. @see S3 API Reference, ListMultipartUploads */
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { compareNames, getPrefixUpperBound } from '../../common/domain/name-order.ts';
-import type { ObjectService } from '../../common/domain/object-operation.ts';
 import { PARTITION_KEY_END } from '../../common/domain/partition.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import { decodeRow } from '../records/record-codec.ts';
 import { getTablePrefix } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
 import type { UploadEntry } from './upload-records.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
 
 /** An empty string omits the parameter. */
 export interface UploadQuery {
@@ -33,7 +33,7 @@ export interface UploadPage {
   readonly next: Pick<UploadQuery, 'keyMarker' | 'idMarker'> | null;
 }
 
-type Lister = Pick<ObjectService, 'list'>;
+type Lister = Pick<Registers, 'list'>;
 type BucketRef = Pick<Bucket, 'name' | 'id'>;
 
 /** @throws DhtError if any token range has no quorum. */

@@ -57,10 +57,7 @@ export function createClientOperations(node: NodeContext, status: StatusReporter
       if (node.getTermination() === null) getComponents().coordinator.discardBody(body);
     },
     serialize: (name, work) => getComponents().coordinator.serialize(name, work),
-    put: (request) => rejectIfNotReady() ?? recordLatency('write', getComponents().coordinator.put(request)),
-    putStream: (request) => rejectIfNotReady() ?? getComponents().coordinator.putStream(request),
     get: (request) => rejectReadIfNotReady() ?? get(request),
-    delete: (request) => rejectIfNotReady() ?? recordLatency('write', getComponents().coordinator.delete(request)),
     list: async (request) => {
       const rejection = await rejectIfNotReady();
       return rejection === null ? getComponents().coordinator.list(request) : { ...rejection, kind: 'failed' };

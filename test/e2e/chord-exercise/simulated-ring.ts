@@ -55,13 +55,13 @@ export class SimulatedRing implements ExerciseRing {
   }
 
   async put(gateway: string, file: string, body: Buffer): Promise<void> {
-    const { objects } = this.#getInstance(gateway).service;
+    const { objects } = this.#getInstance(gateway);
     const outcome = await objects.put(buildPut(file, body, { contentType: 'text/plain' }));
     if (outcome.kind !== 'stored') throw new Error(`put ${file} through ${gateway}: ${JSON.stringify(outcome)}`);
   }
 
   async get(gateway: string, file: string): Promise<Buffer | null> {
-    const { objects } = this.#getInstance(gateway).service;
+    const { objects } = this.#getInstance(gateway);
     const outcome = await objects.get({ name: file, consistency: 'linearizable', wantBody: true });
     if (outcome.kind === 'unavailable') throw new Error(`get ${file} through ${gateway}: ${outcome.detail}`);
     return outcome.kind === 'found' ? outcome.body : null;

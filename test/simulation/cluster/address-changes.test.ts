@@ -9,6 +9,7 @@ import { restoreSnapshot } from '../../support/disk-snapshot.ts';
 import { SEGMENT_SUFFIX } from '../harness/sim-disk.ts';
 import { LOG_CORRUPTION_OFFSET } from '../harness/sim-node.ts';
 import { MachineCluster, type Machine } from './machine-cluster.ts';
+import { put } from '../../support/conditional-writes.ts';
 
 const KEYS = Array.from({ length: 8 }, (_, i) => `key ${i}`);
 /** Shortens the waits for a stopped member to count as down, and between polls of lost members. */
@@ -94,7 +95,7 @@ class TestCluster extends MachineCluster {
 
   async write(nodes: readonly DhtNode[], body: string): Promise<void> {
     for (const [i, name] of KEYS.entries())
-      expect((await at(nodes, i % nodes.length).objects.put(buildPut(name, body))).kind).toBe('stored');
+      expect((await put(at(nodes, i % nodes.length).objects, buildPut(name, body))).kind).toBe('stored');
   }
 
   async expectBodies(nodes: readonly DhtNode[], body: string): Promise<void> {

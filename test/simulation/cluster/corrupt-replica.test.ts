@@ -89,7 +89,7 @@ describe('corruption on one replica', () => {
       const body = Buffer.alloc(300 * 1024, 'x');
       body.write(marker, 200 * 1024);
       const source = new TestSource(body, body.length);
-      const outcome = await scenario.getInstance(nodeA).service.objects.putStream(buildStreamingPut('large', source));
+      const outcome = await scenario.getInstance(nodeA).objects.putStream(buildStreamingPut('large', source));
       expect(outcome.kind).toBe('stored');
       await scenario.sleep(2_000);
       expect(injectCorruption(nodeC, marker)).toBe(1);

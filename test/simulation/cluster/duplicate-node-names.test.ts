@@ -7,6 +7,7 @@ import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { buildPut } from '../../support/builders.ts';
 import { MachineCluster, type Machine } from './machine-cluster.ts';
 import { restoreSnapshot } from '../../support/disk-snapshot.ts';
+import { put } from '../../support/conditional-writes.ts';
 
 const PORTS = [7400, 7401, 7402, 7403];
 const OBJECT_KEYS = Array.from({ length: 12 }, (_, i) => `file ${i}`);
@@ -31,7 +32,7 @@ class TestCluster extends MachineCluster {
 
   async put(node: DhtNode, body: string): Promise<void> {
     for (const name of OBJECT_KEYS) {
-      const outcome = await node.objects.put(buildPut(name, `${body} of ${name}`));
+      const outcome = await put(node.objects, buildPut(name, `${body} of ${name}`));
       expect(outcome.kind).toBe('stored');
     }
   }

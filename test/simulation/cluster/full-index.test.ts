@@ -38,7 +38,7 @@ describe('a cluster near its index memory limit', () => {
     await runScenario(async (scenario, [a, b, c]) => {
       const count = await fillIndex(scenario, a);
       expect(count).toBeGreaterThan(30);
-      const { objects } = scenario.getInstance(b).service;
+      const { objects } = scenario.getInstance(b);
       const write = { name: 'new', contentType: '', meta: [], condition: { kind: 'none' }, opId: null } as const;
       expect(await objects.put({ ...write, body: Buffer.alloc(1) })).toMatchObject({
         kind: 'not-applied',

@@ -1,10 +1,10 @@
 /** Tests cluster behavior on nearly full volumes, and automatic recovery once space is freed. */
 import { describe, expect, test } from '@jest/globals';
-import type { PutOutcome } from '../../../src/common/domain/object-operation.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import type { Scenario } from '../../support/scenario.ts';
 import { runOnThreeNodes } from './run-scenario.ts';
 import { buildStreamingPut } from '../../support/builders.ts';
+import type { PutOutcome } from '../../support/conditional-writes.ts';
 
 /** Time for a node to measure its disk usage and report it to its peers. */
 const PROPAGATION_MS = 6_000;
@@ -17,7 +17,7 @@ function putLarge(scenario: Scenario, coordinator: SimNode, name: string, onRead
       return Promise.resolve(remaining-- > 0 ? Buffer.alloc(128 * 1024, remaining) : null);
     },
   };
-  return scenario.getInstance(coordinator).service.objects.putStream(buildStreamingPut(name, source));
+  return scenario.getInstance(coordinator).objects.putStream(buildStreamingPut(name, source));
 }
 
 describe('a cluster with nearly full volumes', () => {
@@ -69,11 +69,7 @@ describe('a cluster with nearly full volumes', () => {
       expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(100);
       expect((await scenario.get(b, 'file'))?.length).toBe(50_000);
       expect(
-        (
-          await scenario
-            .getInstance(c)
-            .service.objects.delete({ name: 'file', condition: { kind: 'none' }, opId: null })
-        ).kind,
+        (await scenario.getInstance(c).objects.delete({ name: 'file', condition: { kind: 'none' }, opId: null })).kind,
       ).toBe('deleted');
       for (const node of [b, c]) node.fillVolume(null);
       await scenario.sleep(PROPAGATION_MS + 10_000);

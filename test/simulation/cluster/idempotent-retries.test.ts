@@ -6,13 +6,13 @@
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { OpId } from '../../../src/common/domain/ids.ts';
-import type { DeleteOutcome, PutOutcome, WriteCondition } from '../../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING, type NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { Scenario } from '../../support/scenario.ts';
 import { buildPut } from '../../support/builders.ts';
 import { runOnNodes } from './run-scenario.ts';
+import type { DeleteOutcome, PutOutcome, WriteCondition } from '../../support/conditional-writes.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 const RETRIED_OP_ID = 'a'.repeat(32) as OpId;
@@ -43,14 +43,12 @@ class Clients {
     condition = UNCONDITIONAL,
     firstSentMs: number | null = null,
   ): Promise<PutOutcome> {
-    const { objects } = this.scenario.getInstance(coordinator).service;
+    const { objects } = this.scenario.getInstance(coordinator);
     return objects.put(buildPut('file', text, { contentType: 'text/plain', condition, opId, firstSentMs }));
   }
 
   remove(coordinator: SimNode, opId: OpId): Promise<DeleteOutcome> {
-    return this.scenario
-      .getInstance(coordinator)
-      .service.objects.delete({ name: 'file', condition: UNCONDITIONAL, opId });
+    return this.scenario.getInstance(coordinator).objects.delete({ name: 'file', condition: UNCONDITIONAL, opId });
   }
 
   /** Performs `count` unrelated writes, rotating the coordinator. */

@@ -36,7 +36,7 @@ test.each([
       const chunks: (Buffer | null)[] = [Buffer.alloc(bytes, i), null];
       const outcome = await scenario
         .getInstance(assertDefined(first, 'a node'))
-        .service.objects.putStream(
+        .objects.putStream(
           buildStreamingPut(
             `file ${i}`,
             { next: () => Promise.resolve(chunks.shift() ?? null) },

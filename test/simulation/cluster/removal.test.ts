@@ -3,6 +3,7 @@ import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { buildStreamingPut } from '../../support/builders.ts';
 import { runOnNodes } from './run-scenario.ts';
+import { putStream } from '../../support/conditional-writes.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3', 'node:4', 'node:5'];
 
@@ -38,7 +39,8 @@ test('a newly joined node reports its streaming throughput, including large obje
     if (firstNode === undefined) throw new Error('no node');
     const { service } = scenario.getInstance(firstNode);
     let remainingChunks = 96;
-    const outcome = await service.objects.putStream(
+    const outcome = await putStream(
+      service.objects,
       buildStreamingPut('large', {
         next: () => Promise.resolve(remainingChunks-- > 0 ? Buffer.alloc(128 * 1024, remainingChunks) : null),
       }),

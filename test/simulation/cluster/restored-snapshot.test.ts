@@ -8,6 +8,7 @@ import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { buildPut } from '../../support/builders.ts';
 import { MachineCluster, type Machine } from './machine-cluster.ts';
 import { restoreSnapshot } from '../../support/disk-snapshot.ts';
+import { createObjectService } from '../../support/conditional-writes.ts';
 
 const SEEDS = ['localhost:7400'];
 const OBJECT_KEYS = Array.from({ length: 12 }, (_, i) => `file ${i}`);
@@ -23,7 +24,7 @@ test('a node restored from an old snapshot is detected and rejoins as a new memb
   const result = await sim.run(async () => {
     const put = async (node: DhtNode, from: number, to: number): Promise<void> => {
       for (const name of OBJECT_KEYS.slice(from, to)) {
-        const outcome = await node.objects.put(buildPut(name, `body of ${name}`));
+        const outcome = await createObjectService(node.objects).put(buildPut(name, `body of ${name}`));
         expect(outcome.kind).toBe('stored');
       }
     };

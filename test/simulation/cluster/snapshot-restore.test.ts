@@ -14,6 +14,7 @@ import { Scenario } from '../../support/scenario.ts';
 import type { DiskSnapshot } from '../harness/sim-disk.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { runOnNodes } from './run-scenario.ts';
+import { createObjectService } from '../../support/conditional-writes.ts';
 
 const RESTORE = { id: 'backup', without: [] };
 const OLD_KEYS = Array.from({ length: 12 }, (_, i) => `old ${i}`);
@@ -25,7 +26,7 @@ const getId = (node: SimNode): string | undefined => node.instance()?.status().n
 const getRecoveryEpochs = (nodes: readonly SimNode[]): number[] => nodes.map((node) => getNode(node).recoveryEpoch);
 
 async function put(node: SimNode | undefined, name: string, body = name): Promise<void> {
-  expect((await getNode(node).objects.put(buildPut(name, body))).kind).toBe('stored');
+  expect((await createObjectService(getNode(node).objects).put(buildPut(name, body))).kind).toBe('stored');
 }
 
 async function read(node: SimNode | undefined, name: string): Promise<string> {

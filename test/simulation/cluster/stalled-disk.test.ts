@@ -7,6 +7,7 @@ import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { SimDisk } from '../harness/sim-disk.ts';
 import { buildPut } from '../../support/builders.ts';
 import { MachineCluster } from './machine-cluster.ts';
+import { put } from '../../support/conditional-writes.ts';
 
 interface StartupResult {
   /** Null if startup succeeded. */
@@ -41,7 +42,7 @@ async function restartOnStalledDisk(stallAt: number): Promise<StartupResult> {
     diskOperationCount = -(10 ** 9);
     const firstNode = await start();
     await sim.waitUntil(() => firstNode.readiness().isOk, 10_000, 20);
-    await firstNode.objects.put(buildPut('file', 'text'));
+    await put(firstNode.objects, buildPut('file', 'text'));
     await firstNode.stop();
     diskOperationCount = 0;
     const startMs = sim.clock.monotonicNow();

@@ -6,6 +6,7 @@ import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import type { VersionSpan } from '../../../src/common/domain/protocol-versions.ts';
 import type { StartInstance } from './sim-node.ts';
+import { createObjectService } from '../../support/conditional-writes.ts';
 
 export interface DhtInstanceOptions {
   readonly ring: RingOptions;
@@ -55,6 +56,7 @@ export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
     });
     return {
       service: node,
+      objects: createObjectService(node.objects),
       store: node.store,
       status: () => node.summary(),
       // Return the store's layout only after it is durable and the node has activated it.

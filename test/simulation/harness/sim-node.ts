@@ -31,6 +31,7 @@ import { SIM_METER } from './sim-meter.ts';
 import type { Simulation } from './simulation.ts';
 import { formatErrorStack } from './simulation.ts';
 import type { Gateway } from './workload.ts';
+import type { ObjectService } from '../../support/conditional-writes.ts';
 
 /** The platform adapters of one process. */
 export interface NodeAdapters {
@@ -56,6 +57,7 @@ export interface SimNodeConfig {
 /** A running node, as seen by the checkers. */
 export interface NodeInstance {
   readonly service: NodeService;
+  readonly objects: ObjectService;
   readonly store: RegisterStore;
   /** The frequently polled subset of the node's view, which is cheaper to compute. */
   status(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'>;
@@ -191,7 +193,7 @@ export class SimNode {
     if (process === null || process.instance === null || !process.acceptsRequests || this.#isPaused) return null;
     return {
       name: this.name,
-      objects: process.instance.service.objects,
+      objects: process.instance.objects,
       exited: process.exited,
       date: () => (this.#deps.sim.clock.wallNow() + this.skew.skewMs) as WallMs,
       deliver: (run) => {

@@ -12,15 +12,7 @@ import type { Ballot } from '../../../src/common/domain/ballot.ts';
 import type { BodyLimits } from '../../../src/common/domain/body-limits.ts';
 import { getOperationPrefix, type BodyId, type OpId } from '../../../src/common/domain/ids.ts';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
-import type {
-  ByteRange,
-  DeleteOutcome,
-  GetOutcome,
-  ListOutcome,
-  ObjectService,
-  PutOutcome,
-  WriteCondition,
-} from '../../../src/common/domain/object-operation.ts';
+import type { ByteRange, GetOutcome, ListOutcome } from '../../../src/common/domain/object-operation.ts';
 import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { checkOrder, type Listing } from './checkers/listings.ts';
@@ -30,6 +22,7 @@ import type { History } from './history.ts';
 import type { OperationId } from './run-case.ts';
 import type { SimClock } from './sim-clock.ts';
 import { chance, pick } from './sim-random.ts';
+import type { DeleteOutcome, ObjectService, PutOutcome, WriteCondition } from '../../support/conditional-writes.ts';
 
 /** Returns weighted body sizes, concentrated around the size limits at which the storage path changes. */
 function getBodySizes({

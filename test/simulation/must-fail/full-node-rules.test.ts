@@ -5,12 +5,12 @@
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { OpId } from '../../../src/common/domain/ids.ts';
-import type { PutOutcome } from '../../../src/common/domain/object-operation.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { hasher, objectKey } from '../../../src/common/domain/hasher.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { KEY_BITS, Scenario, SYNC_MS, NETWORK_LATENCY_MS } from '../../support/scenario.ts';
+import type { PutOutcome } from '../../support/conditional-writes.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 /** Time from the start of a put until its ACCEPT is sent: a PREPARE round trip and one fsync. */
@@ -106,7 +106,7 @@ const lateRetry: Script = async (scenario) => {
     firstSentMs: scenario.sim.clock.wallNow(),
   };
   const send = (coordinator: SimNode): Promise<PutOutcome> =>
-    scenario.getInstance(coordinator).service.objects.put({ ...write, body: Buffer.from('early') });
+    scenario.getInstance(coordinator).objects.put({ ...write, body: Buffer.from('early') });
   await scenario.put(a, 'file', 'first');
   await send(a);
   for (let i = 0; i < 10; i++) await scenario.put(b, 'file', `late ${i}`);

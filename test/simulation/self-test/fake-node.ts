@@ -9,20 +9,17 @@ import type { BodyId, ClusterId, NodeId, OpId } from '../../../src/common/domain
 import { computeInitialRanges } from '../../../src/cluster/layout/layout-ranges.ts';
 import type { Layout, LayoutMember } from '../../../src/common/domain/layout.ts';
 import { compareNames } from '../../../src/common/domain/name-order.ts';
-import type {
-  BodyReader,
-  ByteRange,
-  ListOutcome,
-  ListRequest,
-  ObjectService,
-  PutOutcome,
-  PutStreamRequest,
-  WriteCondition,
-} from '../../../src/common/domain/object-operation.ts';
+import type { BodyReader, ByteRange, ListOutcome, ListRequest } from '../../../src/common/domain/object-operation.ts';
 import type { Position } from '../../../src/common/domain/ring-position.ts';
 import type { LiveRecord, OpResult } from '../../../src/common/domain/stored-object.ts';
 import type { NodeService, NodeState, NodeView, RepairView, RingView } from '../../../src/node/status/node-service.ts';
-import { isConditionMet } from '../../../src/kv/register/conditional-writes.ts';
+import {
+  isConditionMet,
+  type ObjectService,
+  type PutOutcome,
+  type PutStreamRequest,
+  type WriteCondition,
+} from '../../support/conditional-writes.ts';
 import { computeNodeKey } from '../../../src/common/domain/hasher.ts';
 import type { NodeAdapters, SimNodeConfig, NodeInstance, StartInstance } from '../harness/sim-node.ts';
 import type { RegisterStore } from '../../../src/storage/register-store.ts';
@@ -118,47 +115,47 @@ export class FakeCluster {
     } as unknown as RegisterStore;
     // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
     const repair = { underReplicatedObjects: 0, comparisonsLeft: 0, hintsQueued: 0, summary: '' } as RepairView;
-    const service: Pick<NodeService, 'view' | 'leave' | 'ring'> & { objects: ObjectService } = {
-      ring: () => ({ repair }) as RingView,
-      objects: {
-        put: async (request) => {
-          await sleep(adapters, adapters.random.intBelow(20));
-          const outcome = this.#put(request.name, request.body, request.condition, request.opId ?? ('' as OpId));
-          await sleep(adapters, adapters.random.intBelow(20));
-          return outcome;
-        },
-        get: async (request) => {
-          await sleep(adapters, adapters.random.intBelow(20));
-          const isStale = this.#bug === 'stale read' && adapters.random.intBelow(20) === 0;
-          const stored = (isStale ? this.#previousObjects : this.objects).get(request.name);
-          if (stored === undefined || stored.record === null) return { kind: 'absent' };
-          const isLarge = stored.body.length > MAX_INLINE_BYTES;
-          return {
-            kind: 'found',
-            record: stored.record,
-            body: isLarge ? null : stored.body,
-            open: (range) => this.#open(adapters, request.name, stored.body, range),
-            isStalePossible: false,
-          };
-        },
-        putStream: (request) => this.#putStream(adapters, request),
-        list: async (request) => {
-          await sleep(adapters, adapters.random.intBelow(20));
-          return this.#list(request);
-        },
-        delete: async (request) => {
-          await sleep(adapters, adapters.random.intBelow(20));
-          const stored = this.objects.get(request.name);
-          const previousResult = stored?.ops.find(({ opId }) => opId === request.opId);
-          if (previousResult !== undefined) return { kind: 'deleted', wasPresent: true };
-          if (!isConditionMet(request.condition, stored?.record ?? null))
-            return { kind: 'precondition-failed', current: stored?.record?.version ?? null };
-          const version = this.#nextVersion();
-          const ops = [...(stored?.ops ?? []), { opId: request.opId as OpId, version, kind: 'deleted' as const }];
-          this.objects.set(request.name, { record: null, body: Buffer.alloc(0), ops });
-          return { kind: 'deleted', wasPresent: (stored?.record ?? null) !== null };
-        },
+    const objects: ObjectService = {
+      put: async (request) => {
+        await sleep(adapters, adapters.random.intBelow(20));
+        const outcome = this.#put(request.name, request.body, request.condition, request.opId ?? ('' as OpId));
+        await sleep(adapters, adapters.random.intBelow(20));
+        return outcome;
       },
+      get: async (request) => {
+        await sleep(adapters, adapters.random.intBelow(20));
+        const isStale = this.#bug === 'stale read' && adapters.random.intBelow(20) === 0;
+        const stored = (isStale ? this.#previousObjects : this.objects).get(request.name);
+        if (stored === undefined || stored.record === null) return { kind: 'absent' };
+        const isLarge = stored.body.length > MAX_INLINE_BYTES;
+        return {
+          kind: 'found',
+          record: stored.record,
+          body: isLarge ? null : stored.body,
+          open: (range) => this.#open(adapters, request.name, stored.body, range),
+          isStalePossible: false,
+        };
+      },
+      putStream: (request) => this.#putStream(adapters, request),
+      list: async (request) => {
+        await sleep(adapters, adapters.random.intBelow(20));
+        return this.#list(request);
+      },
+      delete: async (request) => {
+        await sleep(adapters, adapters.random.intBelow(20));
+        const stored = this.objects.get(request.name);
+        const previousResult = stored?.ops.find(({ opId }) => opId === request.opId);
+        if (previousResult !== undefined) return { kind: 'deleted', wasPresent: true };
+        if (!isConditionMet(request.condition, stored?.record ?? null))
+          return { kind: 'precondition-failed', current: stored?.record?.version ?? null };
+        const version = this.#nextVersion();
+        const ops = [...(stored?.ops ?? []), { opId: request.opId as OpId, version, kind: 'deleted' as const }];
+        this.objects.set(request.name, { record: null, body: Buffer.alloc(0), ops });
+        return { kind: 'deleted', wasPresent: (stored?.record ?? null) !== null };
+      },
+    };
+    const service: Pick<NodeService, 'view' | 'leave' | 'ring'> = {
+      ring: () => ({ repair }) as RingView,
       view: () => this.#buildNodeView(nodeConfig, hasLeft ? 'left' : 'serving'),
       leave: async () => {
         this.#members.delete(name);
@@ -170,6 +167,7 @@ export class FakeCluster {
     if (this.#bug === 'leaked timer') adapters.clock.after(1e9, () => {});
     return {
       service: service as NodeService,
+      objects,
       store,
       status: () => service.view(),
       layout: () => this.#buildLayout(name),

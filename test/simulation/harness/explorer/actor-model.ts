@@ -9,8 +9,7 @@
 import { assert, assertDefined } from '../../../../src/common/domain/assert.ts';
 import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
-import { isConditionMet } from '../../../../src/kv/register/conditional-writes.ts';
+import { isConditionMet, type WriteCondition } from '../../../support/conditional-writes.ts';
 import { listAllReplicas, type ReplicaSets } from '../../../../src/kv/register/joint-quorum.ts';
 import type { WriteIntent } from '../../../../src/kv/register/proposal.ts';
 import { ReadTally, type AcceptedValue } from '../../../../src/kv/register/read-decision.ts';

@@ -3,7 +3,7 @@
  * random running nodes. An operation that times out or whose coordinator crashes has an unknown outcome.
  */
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
-import type { GetOutcome, WriteCondition, WriteFailure } from '../../../../src/common/domain/object-operation.ts';
+import type { GetOutcome } from '../../../../src/common/domain/object-operation.ts';
 import type { Coordinator } from '../../../../src/kv/replication/coordinator.ts';
 import { checkLinearizability } from '../checkers/linearizability.ts';
 import { OBJECT_MODEL, type ModelCondition, type ModelOp, type ModelResult } from '../checkers/object-model.ts';
@@ -11,12 +11,13 @@ import { History } from '../history.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
 import type { Simulation } from '../simulation.ts';
 import type { MemoryNode } from './memory-node.ts';
+import { type WriteCondition, put, remove, type ConditionalWriteFailure } from '../../../support/conditional-writes.ts';
 
 const CLIENT_TIMEOUT_MS = 1_500;
 /** Step limit of the linearizability search per key. About one history in 80,000 needs more than 200,000 steps. */
 const MAX_SEARCH_STEPS = 2_000_000;
 
-type WriteResult = { readonly kind: 'done'; readonly result: ModelResult } | WriteFailure;
+type WriteResult = { readonly kind: 'done'; readonly result: ModelResult } | ConditionalWriteFailure;
 
 export class MemoryClients {
   readonly #sim: Simulation;
@@ -109,7 +110,7 @@ export class MemoryClients {
     const { wire: condition, model } = this.#pickCondition(name);
     return this.#write(client, name, { kind: 'put', writeId, condition: model }, async () => {
       const body = Buffer.from(writeId);
-      const outcome = await coordinator.put({ name, body, condition, opId: null, contentType: '', meta: [] });
+      const outcome = await put(coordinator, { name, body, condition, opId: null, contentType: '', meta: [] });
       return outcome.kind === 'stored'
         ? { kind: 'done', result: { kind: 'stored', isCreated: outcome.isCreated } }
         : outcome;
@@ -119,7 +120,7 @@ export class MemoryClients {
   #delete(client: string, name: string, coordinator: Coordinator): Promise<void> {
     const { wire: condition, model } = this.#pickCondition(name);
     return this.#write(client, name, { kind: 'delete', condition: model }, async () => {
-      const outcome = await coordinator.delete({ name, condition, opId: null });
+      const outcome = await remove(coordinator, { name, condition, opId: null });
       return outcome.kind === 'deleted'
         ? { kind: 'done', result: { kind: 'deleted', wasPresent: outcome.wasPresent } }
         : outcome;

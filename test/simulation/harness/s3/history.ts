@@ -172,9 +172,6 @@ export function bindRegisters(registers: Registers): Registers {
   return {
     get: (request) => registers.get(request),
     list: (request) => registers.list(request),
-    put: (request) => registers.put(request),
-    putStream: (request) => registers.putStream(request),
-    delete: (request) => registers.delete(request),
     update: (request) => registers.update(request),
     stage: (name, data) => registers.stage(name, data),
     copyBody: (request) => registers.copyBody(request),

@@ -23,6 +23,7 @@ import { DAY_MS } from './history.ts';
 import { Violation } from './key-checker.ts';
 import { RestoreWorkload, type ModelProcess } from './restore-workload.ts';
 import { createCluster } from './s3-cluster-run.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
 
 const TIMEOUT_MS = 60_000;
 const POLL_MS = 50;
@@ -91,8 +92,8 @@ class RestoreRun {
     await workload.check();
     await workload.deleteAll();
     await this.#collectGarbage();
-    const [registers] = this.#cluster.gateways().map(({ objects }) => objects);
-    for await (const { name } of scanRecords(registers as DhtNode['objects'], { prefix: ROW_PREFIX, limit: 100 }))
+    const registers = assertDefined(this.#cluster.gateways()[0], 'gateway').objects;
+    for await (const { name } of scanRecords(registers, { prefix: ROW_PREFIX, limit: 100 }))
       if (!SPREAD_PART.test(name)) throw new Violation(`I31: leaked ${JSON.stringify(name)}`);
     this.#cluster.stopChecks();
   }

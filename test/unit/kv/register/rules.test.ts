@@ -1,6 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
 import { HLC_STEPS_PER_MS, ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
-import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
 import type { OpId } from '../../../../src/common/domain/ids.ts';
 import { MAX_META_BYTES, MAX_RECORD_VALUE_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { RegisterWrite } from '../../../../src/common/domain/register-update.ts';
@@ -8,7 +7,7 @@ import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { MAX_OP_HISTORY, type LiveRecord, type ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
 import { decideAccept, decidePrepare } from '../../../../src/kv/register/acceptor.ts';
 import { HybridClock } from '../../../../src/kv/register/hybrid-clock.ts';
-import { isConditionMet } from '../../../../src/kv/register/conditional-writes.ts';
+import { isConditionMet, type WriteCondition } from '../../../support/conditional-writes.ts';
 import { buildRecord, validateWrite, type RecordChange } from '../../../../src/kv/register/proposal.ts';
 import { ReadTally } from '../../../../src/kv/register/read-decision.ts';
 import { decideRetry } from '../../../../src/kv/register/retry-decision.ts';

@@ -2,7 +2,6 @@ import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import { withFingerprint } from '../../../../src/common/domain/ids.ts';
 import { MAX_RECORD_VALUE_BYTES } from '../../../../src/common/domain/limits.ts';
-import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
 import type { RegisterChange } from '../../../../src/common/domain/register-update.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { MAX_OP_HISTORY, type ObjectRecord, type OpResult } from '../../../../src/common/domain/stored-object.ts';
@@ -22,6 +21,7 @@ import {
   nodeId,
   opId,
 } from '../../../support/register-replica.ts';
+import type { WriteCondition } from '../../../support/conditional-writes.ts';
 
 const [A, B, C] = [nodeId('a'), nodeId('b'), nodeId('c')];
 // `old` is the current replica set. `new` applies only during a rebalance.

@@ -76,7 +76,7 @@ function createFixture(): Fixture {
 }
 
 async function put(cluster: ReplicaCluster, name: string): Promise<void> {
-  const outcome = cluster.node(0).coordinator.put(buildPut(name, name, { contentType: 'text/plain' }));
+  const outcome = cluster.node(0).objects.put(buildPut(name, name, { contentType: 'text/plain' }));
   expect((await cluster.clock.runUntilSettled(outcome)).kind).toBe('stored');
   await flushMicrotasks();
 }

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import type { NodeId, OpId } from '../../../../src/common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
-import type { GetOutcome, PutOutcome, WriteCondition } from '../../../../src/common/domain/object-operation.ts';
+import type { GetOutcome } from '../../../../src/common/domain/object-operation.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
 import { parseBallot } from '../../../../src/common/domain/ballot.ts';
@@ -14,6 +14,7 @@ import {
 } from '../../../support/replica-cluster.ts';
 import { opId } from '../../../support/register-replica.ts';
 import { buildPut } from '../../../support/builders.ts';
+import type { PutOutcome, WriteCondition } from '../../../support/conditional-writes.ts';
 
 const createCluster = (): ReplicaCluster =>
   new ReplicaCluster(4, (ids) => createSingleRangeLayout(1, ids, ids.slice(0, 3)));
@@ -26,7 +27,7 @@ function put(
   op: OpId | null = null,
 ): Promise<PutOutcome> {
   return cluster.clock.runUntilSettled(
-    node.coordinator.put(buildPut('n', text, { contentType: 'text/plain', meta: [['k', 'v']], condition, opId: op })),
+    node.objects.put(buildPut('n', text, { contentType: 'text/plain', meta: [['k', 'v']], condition, opId: op })),
   );
 }
 
@@ -87,7 +88,7 @@ describe('put and get', () => {
   });
   test('an unresponsive replica adds no latency', async () => {
     cluster.injectFault = (from, to) => (from !== to && to === cluster.node(2).id ? 'hang' : undefined);
-    const outcome = cluster.node(0).coordinator.put(buildPut('n', 'x'));
+    const outcome = cluster.node(0).objects.put(buildPut('n', 'x'));
     await flushMicrotasks();
     expect((await outcome).kind).toBe('stored');
     expect(cluster.clock.nowMs).toBe(0);
@@ -137,7 +138,7 @@ describe('put and get', () => {
       cluster.injectFault = (from, to, request) => (from !== to && request.kind === lost ? 'lose-request' : undefined);
       const outcome = cluster
         .node(0)
-        .coordinator.put(buildPut('n', 'x', { opId: opId('a'), isClientWaiting: () => isClientWaiting }));
+        .objects.put(buildPut('n', 'x', { opId: opId('a'), isClientWaiting: () => isClientWaiting }));
       await flushMicrotasks();
       isClientWaiting = false;
       cluster.injectFault = () => undefined;
@@ -158,7 +159,7 @@ describe('put and get', () => {
       cluster.injectFault = (from, to, request) =>
         from === cluster.node(0).id && from !== to && request.kind === 'prepare' ? 'lose-request' : undefined;
       const putWithOpId = (nodeIndex: number, body: string, id: string): Promise<PutOutcome> =>
-        cluster.node(nodeIndex).coordinator.put(buildPut('n', body, { opId: opId(id) }));
+        cluster.node(nodeIndex).objects.put(buildPut('n', body, { opId: opId(id) }));
       const delayedAttempt = putWithOpId(0, 'early', 'a');
       while (cluster.clock.nowMs < 1_500) {
         await flushMicrotasks();
@@ -179,7 +180,7 @@ describe('put and get', () => {
     cluster.clock.nowMs += 10;
     cluster.injectFault = (from, to, request) =>
       from === cluster.node(0).id && from !== to && request.kind === 'prepare' ? 'lose-request' : undefined;
-    const delayedPut = cluster.node(0).coordinator.put(buildPut('n', 'x', { opId: opId('a') }));
+    const delayedPut = cluster.node(0).objects.put(buildPut('n', 'x', { opId: opId('a') }));
     while (cluster.clock.nowMs < 5_000) {
       await flushMicrotasks();
       cluster.clock.step();
@@ -190,9 +191,7 @@ describe('put and get', () => {
   });
   test('sends no ACCEPT if the client disconnects after PREPARE', async () => {
     const outcome = cluster.clock.runUntilSettled(
-      cluster
-        .node(0)
-        .coordinator.put(buildPut('n', 'x', { isClientWaiting: () => cluster.countSent('prepare') === 0 })),
+      cluster.node(0).objects.put(buildPut('n', 'x', { isClientWaiting: () => cluster.countSent('prepare') === 0 })),
     );
     expect((await outcome).kind).toBe('not-applied');
     expect([cluster.countSent('prepare'), cluster.countSent('accept')]).toEqual([3, 0]);
@@ -203,7 +202,7 @@ describe('put and get', () => {
   });
   test('uploads a body above the inline limit before the Paxos round', async () => {
     const body = Buffer.alloc(MAX_INLINE_BODY_BYTES + 1);
-    const outcome = await cluster.node(0).coordinator.put(buildPut('n', body));
+    const outcome = await cluster.node(0).objects.put(buildPut('n', body));
     expect(outcome).toMatchObject({ kind: 'stored', receipt: { size: body.length } });
     expect(cluster.calls.filter(({ request }) => request.kind === 'prepare' && request.body !== null)).toEqual([]);
   });
@@ -232,7 +231,7 @@ describe('conditions and deletes', () => {
     await put(cluster, cluster.node(0), 'a');
     const remove = (): Promise<unknown> =>
       cluster.clock.runUntilSettled(
-        cluster.node(1).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }),
+        cluster.node(1).objects.delete({ name: 'n', condition: { kind: 'none' }, opId: null }),
       );
     expect(await remove()).toEqual({ kind: 'deleted', wasPresent: true });
     expect(await remove()).toEqual({ kind: 'deleted', wasPresent: false });
@@ -241,7 +240,7 @@ describe('conditions and deletes', () => {
   test('deleting a key that never existed writes nothing', async () => {
     expect(
       await cluster.clock.runUntilSettled(
-        cluster.node(0).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }),
+        cluster.node(0).objects.delete({ name: 'n', condition: { kind: 'none' }, opId: null }),
       ),
     ).toEqual({ kind: 'deleted', wasPresent: false });
     expect(cluster.countSent('accept')).toBe(0);
@@ -257,22 +256,22 @@ describe('conditions and deletes', () => {
 
 describe('write metrics', () => {
   test('count writes by result: all replicas, quorum only, not applied or unknown', async () => {
-    const { coordinator } = cluster.node(0);
+    const { objects } = cluster.node(0);
     const request = buildPut('name', 'x');
-    await cluster.clock.runUntilSettled(coordinator.put(request));
+    await cluster.clock.runUntilSettled(objects.put(request));
     await flushMicrotasks();
     cluster.injectFault = isolate(cluster.node(1).id);
-    await cluster.clock.runUntilSettled(coordinator.put(request));
-    await cluster.clock.runUntilSettled(coordinator.put({ ...request, condition: { kind: 'absent' } }));
-    await cluster.clock.runUntilSettled(coordinator.delete({ name: 'name', condition: { kind: 'none' }, opId: null }));
+    await cluster.clock.runUntilSettled(objects.put(request));
+    await cluster.clock.runUntilSettled(objects.put({ ...request, condition: { kind: 'absent' } }));
+    await cluster.clock.runUntilSettled(objects.delete({ name: 'name', condition: { kind: 'none' }, opId: null }));
     await flushMicrotasks();
     expect(cluster.writeOutcomes).toEqual(['full', 'quorum', 'not_applied', 'quorum']);
     cluster.injectFault = isolate(cluster.node(1).id, cluster.node(2).id);
-    await cluster.clock.runUntilSettled(coordinator.put(request));
+    await cluster.clock.runUntilSettled(objects.put(request));
     expect(cluster.writeOutcomes.at(-1)).toBe('not_applied');
     cluster.injectFault = (from, to, message) =>
       from !== to && message.kind === 'accept' ? 'lose-request' : undefined;
-    await cluster.clock.runUntilSettled(coordinator.put(request));
+    await cluster.clock.runUntilSettled(objects.put(request));
     expect(cluster.writeOutcomes.at(-1)).toBe('unknown');
   });
 });
@@ -294,8 +293,8 @@ describe('retries', () => {
   test('are delayed by the retry budget without failing the operations', async () => {
     isolateMajority(cluster);
     const names = Array.from({ length: 90 }, (_, i) => `n${i}`);
-    const { coordinator } = cluster.node(0);
-    const puts = names.map((name) => coordinator.put(buildPut(name, 'x')));
+    const { objects } = cluster.node(0);
+    const puts = names.map((name) => objects.put(buildPut(name, 'x')));
     await flushMicrotasks();
     while (cluster.clock.nowMs < 3_000) {
       cluster.clock.step();
@@ -382,7 +381,7 @@ describe('reads', () => {
   test('batch ballot queries issued in the same tick', async () => {
     const names = ['a', 'b', 'c', 'missing'];
     for (const name of names.slice(0, 3))
-      await cluster.clock.runUntilSettled(cluster.node(0).coordinator.put(buildPut(name, name)));
+      await cluster.clock.runUntilSettled(cluster.node(0).objects.put(buildPut(name, name)));
     await flushMicrotasks();
     const gets = names.map((name) =>
       cluster.node(0).coordinator.get({ name, consistency: 'linearizable', wantBody: true }),
@@ -402,7 +401,7 @@ describe('reads', () => {
       const cluster = createCluster();
       const reader = cluster.node(3).coordinator;
       cluster.injectFault = isolate(cluster.node(lagging).id);
-      await cluster.clock.runUntilSettled(reader.put(buildPut('n', 'x')));
+      await cluster.clock.runUntilSettled(cluster.node(3).objects.put(buildPut('n', 'x')));
       await flushMicrotasks();
       cluster.injectFault = (_from, to) => (to === cluster.node(hanging).id ? 'hang' : undefined);
       for (let i = 0; i < 6; i++) {
@@ -496,7 +495,7 @@ describe('epochs', () => {
 describe('bounds', () => {
   test('writes to one key are serialized, and rejected when its queue is full', async () => {
     const outcomes = Array.from({ length: OPTIONS.maxQueuedWritesPerKey + 3 }, (_, i) =>
-      cluster.node(0).coordinator.put(buildPut('n', `${i}`)),
+      cluster.node(0).objects.put(buildPut('n', `${i}`)),
     );
     const results = await cluster.clock.runUntilSettled(Promise.all(outcomes));
     expect(results.filter((result) => result.kind === 'stored')).toHaveLength(OPTIONS.maxQueuedWritesPerKey + 1);
@@ -508,7 +507,7 @@ describe('bounds', () => {
     expect(getBodyText(await get(cluster, cluster.node(1)))).toBe(`${OPTIONS.maxQueuedWritesPerKey}`);
   });
   test('concurrent writes to one key through different coordinators all complete', async () => {
-    const write = (node: ReplicaNode, text: string): Promise<PutOutcome> => node.coordinator.put(buildPut('n', text));
+    const write = (node: ReplicaNode, text: string): Promise<PutOutcome> => node.objects.put(buildPut('n', text));
     const results = await cluster.clock.runUntilSettled(
       Promise.all(cluster.nodes.map((node, i) => write(node, `${i}`))),
     );
@@ -517,7 +516,7 @@ describe('bounds', () => {
   });
   test('shutdown fails waiting operations and leaves no timers', async () => {
     cluster.injectFault = isolate(cluster.node(1).id, cluster.node(2).id);
-    const outcome = cluster.node(0).coordinator.put(buildPut('n', 'x'));
+    const outcome = cluster.node(0).objects.put(buildPut('n', 'x'));
     await flushMicrotasks();
     cluster.node(0).coordinator.stop();
     expect(await outcome).toMatchObject({ kind: 'not-applied' });

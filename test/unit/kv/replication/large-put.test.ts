@@ -340,7 +340,7 @@ describe('conditions and retries', () => {
     source.next = async () => {
       if (source.consumedBytes > 100 && !wasOverwritten) {
         wasOverwritten = true;
-        await cluster.node(1).coordinator.put(buildPut('n', generateBytes(3)));
+        await cluster.node(1).objects.put(buildPut('n', generateBytes(3)));
       }
       return next();
     };

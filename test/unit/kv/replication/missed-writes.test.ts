@@ -9,7 +9,7 @@ const NAME = 'n';
 
 async function put(cluster: ReplicaCluster, body: string): Promise<string> {
   const outcome = await cluster.clock.runUntilSettled(
-    cluster.node(0).coordinator.put(buildPut(NAME, body, { contentType: 'text/plain' })),
+    cluster.node(0).objects.put(buildPut(NAME, body, { contentType: 'text/plain' })),
   );
   await flushMicrotasks();
   return outcome.kind;

@@ -2,16 +2,16 @@
  * The coordinator's write metric counts each client write once, labeled by how many replicas acknowledged the write.
  */
 import { describe, expect, test } from '@jest/globals';
-import type { WriteCondition } from '../../../../src/common/domain/object-operation.ts';
 import { flushMicrotasks, createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { buildPut } from '../../../support/builders.ts';
+import type { WriteCondition } from '../../../support/conditional-writes.ts';
 
 const createCluster = (): ReplicaCluster => new ReplicaCluster(3, (ids) => createSingleRangeLayout(1, ids, ids));
 const IF_ABSENT: WriteCondition = { kind: 'absent' };
 
 async function put(cluster: ReplicaCluster, condition: WriteCondition = { kind: 'none' }): Promise<string> {
   const { kind } = await cluster.clock.runUntilSettled(
-    cluster.node(0).coordinator.put(buildPut('n', 'x', { contentType: 'text/plain', condition })),
+    cluster.node(0).objects.put(buildPut('n', 'x', { contentType: 'text/plain', condition })),
   );
   return kind;
 }
@@ -19,7 +19,7 @@ async function put(cluster: ReplicaCluster, condition: WriteCondition = { kind: 
 async function remove(cluster: ReplicaCluster): Promise<string> {
   return (
     await cluster.clock.runUntilSettled(
-      cluster.node(0).coordinator.delete({ name: 'n', condition: { kind: 'none' }, opId: null }),
+      cluster.node(0).objects.delete({ name: 'n', condition: { kind: 'none' }, opId: null }),
     )
   ).kind;
 }

@@ -1,27 +1,87 @@
-/** Expresses a put or delete with a precondition as a register update, so that there is only one write path. */
+/** Conditional puts and deletes, expressed as register updates. Tests and the simulator use them to drive registers. */
 import { hash } from 'node:crypto';
-import { assertNever } from '../../common/domain/assert.ts';
-import { equalBallots, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
+import { assertNever } from '../../src/common/domain/assert.ts';
+import { equalBallots, getBallotWallMs, type Ballot } from '../../src/common/domain/ballot.ts';
+import type { ErrorCode } from '../../src/common/domain/error-catalog.ts';
 import type {
-  DeleteOutcome,
-  DeleteRequest,
-  PutOutcome,
-  PutRequest,
-  PutStreamRequest,
-  WriteCondition,
+  BodySource,
+  IsClientWaiting,
+  Meta,
   WriteFailure,
-} from '../../common/domain/object-operation.ts';
+  WriteIdentity,
+  WriteReceipt,
+} from '../../src/common/domain/object-operation.ts';
 import {
   KEEP,
   type RegisterChange,
   type Registers,
   type StagedBody,
   type UpdateRequest,
-} from '../../common/domain/register-update.ts';
-import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+} from '../../src/common/domain/register-update.ts';
+import type { ObjectRecord } from '../../src/common/domain/stored-object.ts';
+
+/** Evaluated within the Paxos round, against the highest accepted value. */
+export type WriteCondition =
+  | { readonly kind: 'none' }
+  /** `If-None-Match: *`. Requires that no live object exists. */
+  | { readonly kind: 'absent' }
+  /** `If-Match: *`. Requires a live object. */
+  | { readonly kind: 'present' }
+  /** `If-Match: "<etag>"`. Requires a live object with one of these versions. */
+  | { readonly kind: 'version'; readonly versions: readonly Ballot[] };
+
+export interface PutRequest extends WriteIdentity {
+  readonly name: string;
+  /** The operation takes ownership of the buffer. */
+  readonly body: Buffer;
+  readonly contentType: string;
+  readonly meta: Meta;
+  readonly condition: WriteCondition;
+  /** Defaults to CLIENT_ALWAYS_WAITING. */
+  readonly isClientWaiting?: IsClientWaiting;
+}
+
+export interface PutStreamRequest extends Omit<PutRequest, 'body'> {
+  readonly source: BodySource;
+  /** Size declared by the client, or null if unknown. A body of any other length is rejected. */
+  readonly expectedSize: number | null;
+  /**
+   * Called after the last byte and before the commit. Returns null to proceed, or an error such as a digest mismatch.
+   */
+  readonly verify: (sha256: () => string) => { readonly code: ErrorCode; readonly detail: string } | null;
+}
+
+export interface DeleteRequest extends WriteIdentity {
+  readonly name: string;
+  readonly condition: WriteCondition;
+  readonly isClientWaiting?: IsClientWaiting;
+}
+
+export type ConditionalWriteFailure =
+  { readonly kind: 'precondition-failed'; readonly current: Ballot | null } | WriteFailure;
+export type PutOutcome =
+  { readonly kind: 'stored'; readonly isCreated: boolean; readonly receipt: WriteReceipt } | ConditionalWriteFailure;
+export type DeleteOutcome = { readonly kind: 'deleted'; readonly wasPresent: boolean } | ConditionalWriteFailure;
+
+/** The operations of a simulated client. */
+export interface ObjectService extends Pick<Registers, 'get' | 'list'> {
+  put(request: PutRequest): Promise<PutOutcome>;
+  putStream(request: PutStreamRequest): Promise<PutOutcome>;
+  delete(request: DeleteRequest): Promise<DeleteOutcome>;
+}
 
 type Updater = Pick<Registers, 'update' | 'stage' | 'discardBody' | 'get'>;
 type PutFields = Pick<PutRequest, 'condition' | 'contentType' | 'meta'>;
+
+export function createObjectService(registers: Registers): ObjectService {
+  return {
+    get: (request) => registers.get(request),
+    list: (request) => registers.list(request),
+    put: (request) => put(registers, request),
+    putStream: (request) => putStream(registers, request),
+    delete: (request) => remove(registers, request),
+  };
+}
 
 export function isConditionMet(condition: WriteCondition, current: ObjectRecord | null): boolean {
   const version = getLiveVersion(current);
@@ -99,7 +159,10 @@ async function commitPut(registers: Updater, request: Omit<PutRequest, 'body'>, 
 }
 
 /** Avoids uploading a body whose precondition already fails. The Paxos round evaluates the precondition again. */
-async function checkPrecondition(registers: Updater, request: PutStreamRequest): Promise<WriteFailure | null> {
+async function checkPrecondition(
+  registers: Updater,
+  request: PutStreamRequest,
+): Promise<ConditionalWriteFailure | null> {
   const { name, condition, opId, firstSentMs = null } = request;
   if (condition.kind === 'none') return null;
   const outcome = await registers.get({ name, consistency: 'linearizable', wantBody: false });
@@ -117,7 +180,7 @@ function toUpdateFields(request: DeleteRequest, content: readonly unknown[]): Om
   return { name, opId, firstSentMs, ...(fingerprint && { fingerprint }), ...(isClientWaiting && { isClientWaiting }) };
 }
 
-function failPrecondition(current: ObjectRecord | null): WriteFailure {
+function failPrecondition(current: ObjectRecord | null): ConditionalWriteFailure {
   return { kind: 'precondition-failed', current: getLiveVersion(current) };
 }
 
