@@ -1,7 +1,7 @@
 # A three-node cluster on a single host; see README.md. To survive a host failure, run each node on a separate host.
 x-node: &node
   build: .
-  image: dht:0.3.0
+  image: dht:0.4.0
   restart: unless-stopped
   stop_grace_period: 60s
 
