@@ -1,4 +1,5 @@
-# A three-node cluster on a single host; see README.md. To survive a host failure, run each node on a separate host.
+# A three-node cluster on a single host; see docs/operations/deployment.md.
+# To survive a host failure, run each node on a separate host.
 x-node: &node
   build: .
   image: dht:0.4.0
