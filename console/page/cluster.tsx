@@ -189,11 +189,10 @@ function NodeTable({
   );
 }
 
-// `moves` is the API's field name for rebalance progress, and `moves.arcs` counts the token ranges left to stream.
 function RepairStatus({ ring: { moves, repair } }: { readonly ring: RingView }): JSX.Element {
   const rows: readonly (readonly [string, string])[] = [
-    ['Token ranges in catch-up', String(moves.arcs)],
-    ['Data remaining', moves.arcs > 0 && moves.bytesLeft === 0 ? '–' : formatBytes(moves.bytesLeft)],
+    ['Token ranges in catch-up', String(moves.ranges)],
+    ['Data remaining', moves.ranges > 0 && moves.bytesLeft === 0 ? '–' : formatBytes(moves.bytesLeft)],
     ['Time remaining', moves.estimatedSeconds === null ? '–' : formatDuration(moves.estimatedSeconds)],
     ['Under-replicated objects', String(repair.underReplicatedObjects)],
     ['Queued hints', String(repair.hintsQueued)],

@@ -121,12 +121,12 @@ function Console({
 }: Session & { readonly hash: string; readonly onSignOut: () => void }): JSX.Element {
   const uploads = useMemo(() => new UploadQueue(), []);
   const hasRole = (role: string): boolean =>
-    isOpen || (user?.roles.some((userRole) => userRole === role || userRole === 'own') ?? false);
-  // Maps URL routes to navigation labels. The API names of the admin and viewer roles are "own" and "see".
+    isOpen || (user?.roles.some((userRole) => userRole === role || userRole === 'admin') ?? false);
+  // Maps URL routes to navigation labels.
   const views = {
     files: 'Buckets',
-    ...(hasRole('own') && { people: 'Users', webhooks: 'Webhooks' }),
-    ...(hasRole('see') && { ring: 'Cluster', metrics: 'Metrics' }),
+    ...(hasRole('admin') && { people: 'Users', webhooks: 'Webhooks' }),
+    ...(hasRole('viewer') && { ring: 'Cluster', metrics: 'Metrics' }),
   };
   const [, route = '', ...parts] = hash.split('/');
   // The URL may be left over from another user's session and name a view that this user cannot access.
@@ -164,10 +164,10 @@ function Console({
         {view === 'people' && <Users />}
         {view === 'webhooks' && <Webhooks />}
         {view === 'ring' && <Cluster isOperator={isOperator} />}
-        {view === 'metrics' && <Metrics isAdmin={hasRole('own')} />}
+        {view === 'metrics' && <Metrics isAdmin={hasRole('admin')} />}
         {view === 'files' &&
           (bucket === '' ? (
-            <Buckets mayCreate={hasRole('own') || user?.mayCreateBuckets === true} />
+            <Buckets mayCreate={hasRole('admin') || user?.mayCreateBuckets === true} />
           ) : route === 'deleted' ? (
             <DeletedObjects key={hash} bucket={bucket} folder={folders.join('/')} />
           ) : (

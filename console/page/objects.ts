@@ -42,12 +42,9 @@ export async function listBuckets(): Promise<readonly BucketInfo[]> {
   return (await fetchJson<{ readonly buckets: readonly BucketInfo[] }>('/gateway/v1/buckets')).buckets;
 }
 
-/**
- * Returns the actions allowed on objects under the prefix `folder`. The API route calls permissions `rights`, and
- * returns the allowed actions in the field `may`.
- */
+/** Returns the actions allowed on objects under the prefix `folder`. */
 export async function getAllowedActions(bucket: string, folder: string): Promise<AllowedActions> {
-  const path = `/gateway/v1/buckets/${encodeURIComponent(bucket)}/rights?prefix=${encodeURIComponent(folder)}`;
+  const path = `/gateway/v1/buckets/${encodeURIComponent(bucket)}/permissions?prefix=${encodeURIComponent(folder)}`;
   return (await fetchJson<{ readonly may: AllowedActions }>(path)).may;
 }
 

@@ -37,8 +37,7 @@ export function RingDiagram({
   /** ID of the node to highlight, or null. */
   readonly highlightedNodeId: string | null;
 }): JSX.Element {
-  // API field names: `arcs` holds the token range counts, and the ring has 2^`M` positions.
-  const { members, arcs: ranges, M, phase, epoch } = ring;
+  const { members, ranges, M, phase, epoch } = ring;
   const tokens = members
     .flatMap((member, index) => member.tokens.map((token) => ({ position: token / 2 ** M, member, index })))
     .sort((a, b) => a.position - b.position);

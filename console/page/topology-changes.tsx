@@ -94,17 +94,7 @@ export function RemoveNode({
 }
 
 function ImpactSummary({ preview }: { readonly preview: Preview }): JSX.Element {
-  const {
-    refusal,
-    // `arcs` is the API's field name for token ranges.
-    arcs: rangeCount,
-    bytes,
-    receivers,
-    seconds,
-    isPaceMeasured,
-    bytesPerSecond,
-    risks,
-  } = preview;
+  const { refusal, ranges: rangeCount, bytes, receivers, seconds, isPaceMeasured, bytesPerSecond, risks } = preview;
   if (refusal !== null) return <ErrorMessage text={`Cannot proceed: ${refusal}`} />;
   const throughput = `${formatBytes(bytesPerSecond)}/s`;
   return (
@@ -120,7 +110,7 @@ function ImpactSummary({ preview }: { readonly preview: Preview }): JSX.Element 
           <div key={receiver.name}>
             <dt>to {receiver.name}</dt>
             <dd>
-              {formatBytes(receiver.bytes)}, {formatCount(receiver.arcs, 'token range')}
+              {formatBytes(receiver.bytes)}, {formatCount(receiver.ranges, 'token range')}
             </dd>
           </div>
         ))}
@@ -200,9 +190,8 @@ interface RemainingWork {
 const NO_REMAINING_WORK: RemainingWork = { ranges: 0, bytes: 0, totalRanges: 0 };
 
 function sumRemainingWork(members: CapacityView['members'], { totalRanges }: RemainingWork): RemainingWork {
-  // `arcsLeft` is the API's field name for the token ranges still to be received.
-  const sum = (field: 'arcsLeft' | 'bytesLeft'): number =>
+  const sum = (field: 'rangesLeft' | 'bytesLeft'): number =>
     members.reduce((total, { capacity }) => total + (capacity?.[field] ?? 0), 0);
-  const ranges = sum('arcsLeft');
+  const ranges = sum('rangesLeft');
   return { ranges, bytes: sum('bytesLeft'), totalRanges: Math.max(totalRanges, ranges) };
 }

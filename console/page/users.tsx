@@ -26,13 +26,11 @@ import {
   getFormValue,
 } from './widgets.tsx';
 
-/** Bucket permissions. `rights` is the API's field name for them. */
 const PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'] as const;
-/** Role labels. `see`, `run` and `own` are the API's names for the viewer, operator and admin roles. */
 const ROLES = {
-  see: 'Viewer: view cluster status',
-  run: 'Operator: manage the cluster',
-  own: 'Admin: full access, including user management',
+  viewer: 'Viewer: view cluster status',
+  operator: 'Operator: manage the cluster',
+  admin: 'Admin: full access, including user management',
 } as const;
 const USERS_PATH = '/gateway/v1/users';
 const KEYS_PATH = '/gateway/v1/keys';
@@ -211,7 +209,7 @@ export function Users(): JSX.Element {
 
 function summarizePermissions({ roles, grants, mayCreateBuckets, policies, groups, isDisabled }: User): string {
   if (isDisabled) return 'Disabled';
-  if (roles.includes('own')) return 'Admin';
+  if (roles.includes('admin')) return 'Admin';
   const labels = [
     ...(mayCreateBuckets ? ['can create buckets'] : []),
     ...(grants.length === 0 ? [] : [formatCount(grants.length, 'grant')]),
@@ -248,8 +246,8 @@ function UserForm({
     const name = isNew ? getFormValue(fields, 'name') : user.name;
     await sendJson('PUT', `${USERS_PATH}/${encodeURIComponent(name)}`, {
       grants: grants
-        .filter(({ rights }) => rights.length > 0)
-        .map(({ resource, rights }) => ({ resource: toResource(resource), rights })),
+        .filter(({ permissions }) => permissions.length > 0)
+        .map(({ resource, permissions }) => ({ resource: toResource(resource), permissions })),
       mayCreateBuckets: fields.has('buckets'),
       roles: Object.keys(ROLES).filter((role) => fields.has(role)),
       policies: getFormList(fields, 'policies'),
@@ -314,12 +312,12 @@ function UserForm({
               <label key={permission} class="check inline">
                 <input
                   type="checkbox"
-                  checked={grant.rights.includes(permission)}
+                  checked={grant.permissions.includes(permission)}
                   onChange={({ currentTarget }) => {
-                    const otherPermissions = grant.rights.filter((existing) => existing !== permission);
+                    const otherPermissions = grant.permissions.filter((existing) => existing !== permission);
                     replaceGrant(i, {
                       ...grant,
-                      rights: currentTarget.checked ? [...otherPermissions, permission] : otherPermissions,
+                      permissions: currentTarget.checked ? [...otherPermissions, permission] : otherPermissions,
                     });
                   }}
                 />
@@ -329,7 +327,7 @@ function UserForm({
           </fieldset>
         ))}
         {!isReadOnly && (
-          <button type="button" onClick={() => setGrants([...grants, { resource: '', rights: ['list', 'read'] }])}>
+          <button type="button" onClick={() => setGrants([...grants, { resource: '', permissions: ['list', 'read'] }])}>
             Add grant
           </button>
         )}

@@ -15,8 +15,8 @@ export const MUTANTS: readonly Mutant[] = [
       'test/integration/revocation.test.ts',
     ],
     [
-      ['a viewer may transfer a bucket', "requireRole('own', deps)", "requireRole('see', deps)"],
-      ['an operator may transfer a bucket', "requireRole('own', deps)", "requireRole('run', deps)"],
+      ['a viewer may transfer a bucket', "requireRole('admin', deps)", "requireRole('viewer', deps)"],
+      ['an operator may transfer a bucket', "requireRole('admin', deps)", "requireRole('operator', deps)"],
       ['a bucket is transferred to a name instead of an ID', 'user.id ?? user.name', 'user.name'],
       [
         'a bucket is transferred to an unknown user',
@@ -63,8 +63,8 @@ export const MUTANTS: readonly Mutant[] = [
     'src/api/v1/kms-routes.ts',
     ['test/integration/kms-routes.test.ts'],
     [
-      ['a viewer may manage KMS keys', "requireRole('own', deps)", "requireRole('see', deps)"],
-      ['an operator may manage KMS keys', "requireRole('own', deps)", "requireRole('run', deps)"],
+      ['a viewer may manage KMS keys', "requireRole('admin', deps)", "requireRole('viewer', deps)"],
+      ['an operator may manage KMS keys', "requireRole('admin', deps)", "requireRole('operator', deps)"],
       ['anyone may list KMS keys', "'/v1/kms/keys', adminOnly,", "'/v1/kms/keys',"],
       ['anyone may create a KMS key', 'adminOnly, create', 'create'],
       ['anyone may rotate a KMS key', 'adminOnly, rotate', 'rotate'],
@@ -76,8 +76,8 @@ export const MUTANTS: readonly Mutant[] = [
     'src/api/v1/user-routes.ts',
     ['test/integration/permissions.test.ts'],
     [
-      ['a viewer may manage users', "requireRole('own', deps)", "requireRole('see', deps)"],
-      ['an operator may manage users', "requireRole('own', deps)", "requireRole('run', deps)"],
+      ['a viewer may manage users', "requireRole('admin', deps)", "requireRole('viewer', deps)"],
+      ['an operator may manage users', "requireRole('admin', deps)", "requireRole('operator', deps)"],
       ['anyone may list users', "'/v1/users', adminOnly,", "'/v1/users',"],
       ['anyone may read a user', "get('/v1/users/:name', adminOnly,", "get('/v1/users/:name',"],
       ['anyone may change a user', "put('/v1/users/:name', adminOnly,", "put('/v1/users/:name',"],

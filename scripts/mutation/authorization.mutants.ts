@@ -228,16 +228,8 @@ export const MUTANTS: readonly Mutant[] = [
     'src/api/admin/admin-app.ts',
     ['test/integration/gateway-authentication.test.ts'],
     [
-      [
-        'admin: a viewer (role "see") may look up objects',
-        "lookup').all(requireRole('own'",
-        "lookup').all(requireRole('see'",
-      ],
-      [
-        'admin: a viewer (role "see") may list keys',
-        "checkRole(req, 'own', requestId)",
-        "checkRole(req, 'see', requestId)",
-      ],
+      ['admin: a viewer may look up objects', "lookup').all(requireRole('admin'", "lookup').all(requireRole('viewer'"],
+      ['admin: a viewer may list keys', "checkRole(req, 'admin', requestId)", "checkRole(req, 'viewer', requestId)"],
     ],
   ),
   ...createMutants(

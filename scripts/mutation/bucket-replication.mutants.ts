@@ -43,8 +43,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['a target is replaced without a request', "mayReplace ? 'none' : 'absent'", "'none'"],
   ]),
   ...createMutants('src/api/v1/replication-routes.ts', TESTS, [
-    ['any user manages targets', "requireRole('own', deps)", "requireRole('none', deps)"],
-    ['an operator manages targets', "requireRole('own', deps)", "requireRole('run', deps)"],
+    ['any user manages targets', "requireRole('admin', deps)", "requireRole('none', deps)"],
+    ['an operator manages targets', "requireRole('admin', deps)", "requireRole('operator', deps)"],
   ]),
   ...createMutants('src/model/access/decision.ts', TESTS, [
     ['a bucket owner configures replication', "'s3:PutReplicationConfiguration',", ''],

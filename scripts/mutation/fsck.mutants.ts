@@ -5,7 +5,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/api/admin/admin-app.ts',
     ['test/integration/gateway-authentication.test.ts'],
-    [['an operator runs a check', "'/v1/fsck').all(requireRole('own'", "'/v1/fsck').all(requireRole('run'"]],
+    [['an operator runs a check', "'/v1/fsck').all(requireRole('admin'", "'/v1/fsck').all(requireRole('operator'"]],
   ),
   ...createMutants(
     'src/kv/replication/list-run.ts',

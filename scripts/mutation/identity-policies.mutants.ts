@@ -15,7 +15,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/model/access/grants.ts', GRANTS, [
     ['a grant covers every key', '${bucket}/${prefix}`', '${bucket}/`'],
-    ['a grant covers every action', 'permissions.some((name) => rights.includes(name))', 'true'],
+    ['a grant covers every action', 'wanted.some((name) => permissions.includes(name))', 'true'],
     ['a prefix grant covers bucket settings', "return prefix === '' ?", 'return true ?'],
     ['a prefix grant covers every listing', "[createLikeCondition('s3:prefix', prefixes)]", '[]'],
     ['a grant on one bucket creates buckets', "select('administer').includes('')", "select('administer').length > 0"],
@@ -86,7 +86,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['CreateBucket sets tags without permission', "authorizeSettings(request, 's3:PutBucketTagging')", ''],
   ]),
   ...createMutants('src/api/v1/policy-routes.ts', API, [
-    ['a viewer may read policies', "requireRole('own', deps)", "requireRole('see', deps)"],
+    ['a viewer may read policies', "requireRole('admin', deps)", "requireRole('viewer', deps)"],
   ]),
   ...createMutants(
     'src/model/identity/policies.ts',

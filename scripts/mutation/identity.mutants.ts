@@ -72,7 +72,7 @@ export const MUTANTS: readonly Mutant[] = [
         '',
       ],
       ['revocation: a narrower grant suffices', 'resource.startsWith(grant.resource)', 'true'],
-      ['revocation: one of several permissions suffices', 'rights.every(', 'rights.some('],
+      ['revocation: one of several permissions suffices', 'permissions.every(', 'permissions.some('],
       ['revocation: bucket creation is ignored', '(current.mayCreateBuckets || !previous.mayCreateBuckets) &&', ''],
       ['revocation: roles are ignored', 'previous.roles.every((role) => current.roles.includes(role)) &&', ''],
     ],

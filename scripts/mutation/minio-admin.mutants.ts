@@ -43,7 +43,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/compat/minio/admin/iam-import-route.ts',
     ['test/unit/compat/minio/admin/iam-import.test.ts'],
-    [['an operator may import users', "requireRole('own', deps)", "requireRole('run', deps)"]],
+    [['an operator may import users', "requireRole('admin', deps)", "requireRole('operator', deps)"]],
   ),
   ...createMutants(
     'src/compat/minio/admin/iam-import.ts',
@@ -59,11 +59,7 @@ export const MUTANTS: readonly Mutant[] = [
         'canonicalizePolicy(existing.document) === canonicalizePolicy(document)',
         'true',
       ],
-      [
-        'a user with other permissions gets the key',
-        '!isDeepStrictEqual(fields, parseUserRecord({ value: user }))',
-        'false',
-      ],
+      ['a user with other permissions gets the key', '!isDeepStrictEqual(fields, imported)', 'false'],
       ['a user with other keys gets the key', '(await identities.listUserKeys(name)).length > 0', 'false'],
       ['a deleted key is imported again', '(await identities.isKeyRevoked(id))', 'false'],
       ['an unknown parent is the root user', 'name === this.#options.sourceRootUser ||', 'true ||'],

@@ -8,7 +8,7 @@ const DIRECTORY = 'src/model/notifications';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/v1/webhook-routes.ts', TESTS, [
-    ['any user manages webhooks', "requireRole('own'", "requireRole('none'"],
+    ['any user manages webhooks', "requireRole('admin'", "requireRole('none'"],
   ]),
   ...createMutants('src/model/access/actions.ts', TESTS, [
     ['a writer sets rules', "'s3:PutBucketNotification': 'administer'", "'s3:PutBucketNotification': 'write'"],

@@ -49,5 +49,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a presigned URL outlives the session', 'seconds > maxSeconds', 'false'],
     ['every sign-in has the same state', 'this.#deps.random.hex(SECRET_BYTES)', "'0'.repeat(64)"],
   ]),
-  ...createMutants('src/api/v1/trust-routes.ts', HTTP, [['an operator can change the trust', "('own'", "('run'"]]),
+  ...createMutants('src/api/v1/trust-routes.ts', HTTP, [
+    ['an operator can change the trust', "('admin'", "('operator'"],
+  ]),
 ];

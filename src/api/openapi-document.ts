@@ -1,9 +1,6 @@
 /**
  * The OpenAPI documents of the gateway and admin ports. Schemas are generated from zod. Tests check that the paths
  * match the routers and that every observed status code is documented. Source: [OpenAPI 3.1].
- *
- * Nonstandard public names: `rights` (permissions), `Receipt` (write result), `Ring` (cluster status), `firstFull` (the
- * node projected to run out of space first) and the "own" role (admin).
  */
 import type { RequestListener } from 'node:http';
 import { z } from 'zod';
@@ -72,8 +69,7 @@ const SCHEMAS = {
         name: z.string(),
         capacity: z
           .record(
-            // `arcsLeft` is the API's field name for the token ranges still to be received.
-            z.enum(['totalBytes', 'freeBytes', 'bodyBytes', 'arcsLeft', 'bytesLeft', 'copyBytesPerSecond']),
+            z.enum(['totalBytes', 'freeBytes', 'bodyBytes', 'rangesLeft', 'bytesLeft', 'copyBytesPerSecond']),
             z.number(),
           )
           .nullable(),
@@ -694,7 +690,7 @@ const USER_AND_BUCKET_PATHS: Paths = {
       responses: { 200: jsonResponse("The buckets, with their usage and the caller's permissions.", 'BucketList') },
     },
   },
-  '/v1/buckets/{name}/rights': {
+  '/v1/buckets/{name}/permissions': {
     get: {
       summary: "Get the caller's object permissions in a bucket",
       parameters: [BUCKET_NAME, ...queryParameters(requests.permissionsQuery)],
@@ -721,7 +717,7 @@ const USER_AND_BUCKET_PATHS: Paths = {
   },
   '/v1/buckets/{name}/owner': {
     put: {
-      summary: 'Transfer a bucket to another user (requires the admin role, "own")',
+      summary: 'Transfer a bucket to another user (requires the admin role)',
       parameters: [BUCKET_NAME],
       requestBody: jsonBody(requests.putOwnerBody),
       responses: {
@@ -766,7 +762,7 @@ const STATUS_PATHS: Paths = {
   },
   '/v1/fsck': {
     get: {
-      summary: 'Check one page of object versions for damage (requires the admin role, "own")',
+      summary: 'Check one page of object versions for damage (requires the admin role)',
       parameters: queryParameters(requests.fsckQuery),
       responses: {
         200: jsonResponse('The findings, and the cursor of the next page.', 'FsckPage'),
@@ -784,13 +780,13 @@ const STATUS_PATHS: Paths = {
   },
   '/v1/activity/replication': {
     get: {
-      summary: 'Get the lag of each replicated bucket (requires the admin role, "own")',
+      summary: 'Get the lag of each replicated bucket (requires the admin role)',
       responses: { 200: jsonResponse('The replicated buckets.', 'ReplicationLag') },
     },
   },
   '/v1/activity/webhooks': {
     get: {
-      summary: 'Get the backlog of each webhook (requires the admin role, "own")',
+      summary: 'Get the backlog of each webhook (requires the admin role)',
       responses: { 200: jsonResponse('The webhooks with undelivered events.', 'WebhookLag') },
     },
   },
@@ -802,11 +798,11 @@ const STATUS_PATHS: Paths = {
   },
   '/v1/fsck/results': {
     get: {
-      summary: 'Get the stored results of dht fsck (requires the admin role, "own")',
+      summary: 'Get the stored results of dht fsck (requires the admin role)',
       responses: { 200: jsonResponse('The last runs and the known damage.', 'FsckResults') },
     },
     post: {
-      summary: 'Store the result of a completed run of dht fsck (requires the admin role, "own")',
+      summary: 'Store the result of a completed run of dht fsck (requires the admin role)',
       requestBody: jsonBody(api.fsckReportSchema),
       responses: {
         200: jsonResponse('The results, including this run.', 'FsckResults'),
@@ -816,7 +812,7 @@ const STATUS_PATHS: Paths = {
   },
   '/v1/ring/lookup': {
     get: {
-      summary: 'Explain the placement of an object (requires the admin role, "own")',
+      summary: 'Explain the placement of an object (requires the admin role)',
       parameters: [queryParameter('name', 'The object key.', STRING, true)],
       responses: { 200: jsonResponse('Hash, token range, preference list and replica states.', 'Explanation') },
     },

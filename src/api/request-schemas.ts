@@ -1,7 +1,4 @@
-/**
- * Request bodies and query parameters of the JSON APIs. The response schemas are in api-types.ts. In the public API,
- * permissions are named `rights` and the admin role is named "own".
- */
+/** Request bodies and query parameters of the JSON APIs. The response schemas are in api-types.ts. */
 import { z } from 'zod';
 import { configFileSchema, userSchema } from '../common/domain/api-types.ts';
 import { MAX_FILES_PAGE_SIZE, MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../common/domain/limits.ts';
@@ -51,7 +48,7 @@ const GRANT_FIELDS = {
     .string()
     .regex(/^$|\//, 'Expected BUCKET/, BUCKET/PREFIX, or "" for all buckets')
     .describe('BUCKET/, BUCKET/PREFIX, or "" for all buckets.'),
-  rights: subsetOf(USER_PERMISSIONS, 1),
+  permissions: subsetOf(USER_PERMISSIONS, 1),
 };
 
 const recordNames = z.array(z.string().regex(RECORD_NAME, 'Expected the name of a policy or group')).max(100);
@@ -202,7 +199,7 @@ export const nodeQuery = z.object({
     .default('false')
     .describe(
       'Include the keys that this node stores as primary replica (files) and as secondary replica (backUpFiles). ' +
-        'Requires the admin role ("own").',
+        'Requires the admin role.',
     ),
 });
 

@@ -52,8 +52,7 @@ beforeAll(async () => {
   await root.createBucket({ Bucket });
   await root.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
   await root.putObject({ Bucket, Key: 'private', Body: 'x' });
-  // `rights` is the API's field name for permissions.
-  const grants = [{ resource: 'files/own/', rights: ['read', 'write', 'delete'] }];
+  const grants = [{ resource: 'files/own/', permissions: ['read', 'write', 'delete'] }];
   await send(ROOT, 'PUT', '/v1/users/anna', JSON.stringify({ grants }));
   await send(ROOT, 'POST', '/v1/users/anna/keys', JSON.stringify({ accessKey: ANNA.id, secretKey: ANNA.secret }));
   anna = connect(ANNA);

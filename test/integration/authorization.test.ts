@@ -54,8 +54,7 @@ const getAnonymousStatus = async (target: string): Promise<number> =>
   (await gateway.sendWithToken('HEAD', target)).status;
 
 function grant(name: string, ...permissions: readonly UserPermission[]): Promise<unknown> {
-  // `rights` is the API's field name for permissions.
-  const grants = permissions.length === 0 ? [] : [{ resource: 'files/', rights: permissions }];
+  const grants = permissions.length === 0 ? [] : [{ resource: 'files/', permissions }];
   return gateway.identities.saveUser({ name, grants, mayCreateBuckets: false, roles: [] }, 'any');
 }
 
@@ -420,7 +419,7 @@ describe('policy conditions', () => {
     await expectOk(olga('PUT', '/locked', { 'x-amz-bucket-object-lock-enabled': 'true' }));
     const grantAll = (...permissions: readonly UserPermission[]): Promise<unknown> =>
       gateway.identities.saveUser(
-        { name: 'anna', grants: [{ resource: '', rights: permissions }], mayCreateBuckets: false, roles: [] },
+        { name: 'anna', grants: [{ resource: '', permissions }], mayCreateBuckets: false, roles: [] },
         'any',
       );
     for (const headers of [PUBLIC_ACL, GOVERNANCE_RETENTION, { 'x-amz-object-lock-legal-hold': 'ON' }]) {

@@ -123,8 +123,7 @@ describe('cross-site request protection', () => {
   type Headers = Readonly<Record<string, string>>;
   const CONTENT_LENGTH_HEADER = 'Content-Length: 0\r\n';
   /**
-   * Methods and routes that are served without a token when authentication is disabled. In the public routes, `rights`
-   * means permissions and `ring` means the cluster.
+   * Methods and routes that are served without a token when authentication is disabled.
    */
   const REQUESTS: readonly (readonly ['gateway' | 'admin', string, string])[] = [
     ['gateway', 'GET', '/v1/objects/here'],
@@ -166,7 +165,7 @@ describe('cross-site request protection', () => {
     ['gateway', 'GET', '/v1/declaration'],
     ['gateway', 'POST', '/v1/declaration/validate'],
     ['gateway', 'GET', '/v1/buckets'],
-    ['gateway', 'GET', '/v1/buckets/:name/rights'],
+    ['gateway', 'GET', '/v1/buckets/:name/permissions'],
     ['gateway', 'PUT', '/v1/buckets/:name/quota'],
     ['gateway', 'PUT', '/v1/buckets/:name/owner'],
     ['gateway', 'GET', '/'],

@@ -132,7 +132,7 @@ describe('targets', () => {
   test('even an operator who owns the bucket can neither use targets nor change replication', async () => {
     const credential = await source.addUser('anna', [], true);
     await source.identities.saveUser(
-      { name: 'anna', grants: [], mayCreateBuckets: true, roles: ['see', 'run'] },
+      { name: 'anna', grants: [], mayCreateBuckets: true, roles: ['viewer', 'operator'] },
       'any',
     );
     await source.send('PUT', '/own', { credential });

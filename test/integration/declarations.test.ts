@@ -20,7 +20,7 @@ function call(text: string | null, { id, secret } = ROOT_KEY): Promise<Response>
 
 test('only an administrator reads the status or validates a file', async () => {
   const text = '{ revision: 4, buckets: [{ name: photos }] }';
-  const user = await gateway.addUser('anna', [{ resource: '', rights: ['administer'] }], true);
+  const user = await gateway.addUser('anna', [{ resource: '', permissions: ['administer'] }], true);
   for (const body of [null, text]) expect([401, 403]).toContain((await call(body, user)).status);
   expect(await (await call(text)).json()).toMatchObject({ order: 'newer', entries: [{ action: 'create' }] });
   expect(await (await call(null)).json()).toMatchObject({ cluster: null, node: { state: 'off' } });

@@ -192,9 +192,8 @@ export class FakeNode implements NodeService {
       replicationFactor: 1,
       members: [member],
       voters: [NODE_ID],
-      // `arcs` is the API's field name for token ranges, and `moves` for rebalance progress.
-      arcs: { total: 1, healthy: 1, degraded: 0, unavailable: 0 },
-      moves: { arcs: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
+      ranges: { total: 1, healthy: 1, degraded: 0, unavailable: 0 },
+      moves: { ranges: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
       repair: {
         underReplicatedObjects: 0,
         hintsQueued: 0,
@@ -234,8 +233,7 @@ export class FakeNode implements NodeService {
       name,
       hash: 'f'.repeat(64),
       key: 7,
-      // `arc` is the admin API's field name for a token range.
-      arc: { from: 9, to: 9 },
+      range: { from: 9, to: 9 },
       epoch: 1,
       owner: 'localhost:7400',
       preferenceList: [
@@ -280,7 +278,7 @@ export class FakeNode implements NodeService {
       name,
       // `refusal` is the API's field name for the reason that a change would be rejected.
       refusal: null,
-      arcs: 1,
+      ranges: 1,
       bytes: 2,
       receivers: [],
       seconds: 3,

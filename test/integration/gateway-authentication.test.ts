@@ -279,7 +279,7 @@ describe('admin port with bearer tokens', () => {
         body: JSON.stringify(body),
         ...bearer(OPERATOR_TOKEN),
       });
-    await post('/v1/users/olga', 'PUT', { roles: ['see', 'run'] });
+    await post('/v1/users/olga', 'PUT', { roles: ['viewer', 'operator'] });
     await post('/v1/users/olga/keys', 'POST', { accessKey: 'olga', secretKey: 'secret-of-olga' });
     expect(await getStatus('/v1/ring', bearer('olga:secret-of-olga'))).toBe(200);
     for (const path of [

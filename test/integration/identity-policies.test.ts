@@ -78,7 +78,7 @@ test("a group's policies apply to its members, and its Deny outlasts disabling i
   await change('PATCH', 'groups/staff', { isDisabled: true });
   expect(await send('GET', '/photos/a')).toBe(403);
   await change('PATCH', 'groups/staff', { attach: ['no-photos'] });
-  await change('PUT', 'users/anna', { grants: [{ resource: '', rights: ['write'] }] });
+  await change('PUT', 'users/anna', { grants: [{ resource: '', permissions: ['write'] }] });
   expect([await send('PUT', '/logs/a'), await send('PUT', '/photos/a')]).toEqual([200, 403]);
   expect(await (await call('GET', 'groups/staff')).json()).toMatchObject({ members: ['anna'], isDisabled: true });
   expect(auditLines.map((line): unknown => JSON.parse(line))).toContainEqual(
@@ -175,7 +175,7 @@ test('a /v1 listing omits what a policy denies, even to an administrator', async
 });
 
 test("an inline policy limits an administrator's key", async () => {
-  await change('PUT', 'users/anna', { roles: ['own'] });
+  await change('PUT', 'users/anna', { roles: ['admin'] });
   const key = { id: 'limited', secret: 'secret-of-limited' };
   await change('POST', 'users/anna/keys', { accessKey: key.id, secretKey: key.secret, policy: toText(READ_PHOTOS) });
   await change('PATCH', 'keys/limited', { name: 'renamed' });
@@ -245,7 +245,7 @@ test.each<[string, (documents: Documents) => Promise<unknown>]>([
 ])('access ends within five seconds if %s', async (_, damage) => {
   await attach(READ_PHOTOS);
   await change('PUT', 'groups/staff', {});
-  await change('PUT', 'users/anna', { roles: ['own'], groups: ['staff'] });
+  await change('PUT', 'users/anna', { roles: ['admin'], groups: ['staff'] });
   expect(await send('GET', '/photos/a')).toBe(200);
   await damage(new Documents(gateway.registers));
   skipFiveSeconds();
@@ -272,9 +272,9 @@ test('only a permanent administrator changes permissions', async () => {
   const sendAll = async (requests: readonly (readonly [string, string])[]): Promise<Set<number>> =>
     new Set(await Promise.all(requests.map(([method, path]) => getStatus(method, path, undefined, anna))));
   await change('PUT', 'groups/staff', {});
-  await change('PUT', 'users/anna', { roles: ['see', 'run'], policies: ['readwrite', 'diagnostics'] });
+  await change('PUT', 'users/anna', { roles: ['viewer', 'operator'], policies: ['readwrite', 'diagnostics'] });
   expect(await sendAll([...reads, ...writes])).toEqual(new Set([401]));
-  await change('PUT', 'users/anna', { roles: ['own'] });
+  await change('PUT', 'users/anna', { roles: ['admin'] });
   const key = await gateway.identities.findKey(anna.id);
   const temporary = key && { ...key, user: restrictUser(key.user, { expiresMs: Date.now() + 60_000 }) };
   jest.spyOn(gateway.identities, 'findKey').mockResolvedValue(temporary);

@@ -79,7 +79,7 @@ describe('operations', () => {
   beforeEach(() => write(target, 'PUT', '', '', WITH_LOCK));
 
   test('only an administrator may use them, whatever the grants, the policy and the ownership allow', async () => {
-    const credential = await target.addUser('anna', [{ resource: '', rights: USER_PERMISSIONS }], true);
+    const credential = await target.addUser('anna', [{ resource: '', permissions: USER_PERMISSIONS }], true);
     const statement = { Effect: 'Allow', Principal: '*', Action: 's3:*', Resource: 'arn:aws:s3:::owned/*' };
     await target.send('PUT', '/owned', { credential });
     const policy = JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
@@ -94,7 +94,7 @@ describe('operations', () => {
   });
 
   test("an administrator's key with a policy may not use them", async () => {
-    await target.identities.saveUser({ name: 'boss', grants: [], mayCreateBuckets: false, roles: ['own'] }, 'create');
+    await target.identities.saveUser({ name: 'boss', grants: [], mayCreateBuckets: false, roles: ['admin'] }, 'create');
     const policy = { Version: '2012-10-17', Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }] };
     const options = { credential: null, expiresMs: null, policy: JSON.stringify(policy) };
     const credential = await target.identities.createKey('boss', options);

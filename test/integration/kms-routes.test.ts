@@ -6,7 +6,10 @@ afterAll(() => gateway.stop());
 
 test('every KMS key route requires the admin role', async () => {
   const { id, secret } = await gateway.addUser('anna');
-  await gateway.identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: true, roles: ['see', 'run'] }, 'any');
+  await gateway.identities.saveUser(
+    { name: 'anna', grants: [], mayCreateBuckets: true, roles: ['viewer', 'operator'] },
+    'any',
+  );
   const routes = gateway.routes.filter((route) => route.includes('/v1/kms/'));
   expect(routes.length).toBeGreaterThan(4);
   for (const route of routes) {

@@ -17,8 +17,7 @@ test.each([
 ] as const)('a forged cursor (%s %j) does not disclose internal keys, which start with NUL', async (kind, text) => {
   await gateway.send('PUT', '/files');
   for (const key of ['a', 'b']) await gateway.send('PUT', `/files/${key}`, { body: 'x' });
-  // `rights` is the API's field name for permissions.
-  const { id, secret } = await gateway.addUser('lister', [{ resource: '', rights: ['list'] }]);
+  const { id, secret } = await gateway.addUser('lister', [{ resource: '', permissions: ['list'] }]);
   const target = `/v1/objects?limit=1&cursor=${encodeCursor({ kind, text })}`;
   const page = (await (await gateway.sendWithToken('GET', target, { key: `${id}:${secret}` })).json()) as {
     cursor: string;

@@ -76,7 +76,7 @@ describe('webhooks', () => {
     ['DELETE', '/v1/webhooks/A', undefined],
     ['POST', '/v1/webhooks/A/test', undefined],
   ])('%s %s is only for administrators', async (method, path, body) => {
-    const anna = await gateway.addUser('anna', [{ resource: '', rights: ['list', 'administer'] }], true);
+    const anna = await gateway.addUser('anna', [{ resource: '', permissions: ['list', 'administer'] }], true);
     expect([401, 403]).toContain((await callApi(method, path, body, anna)).status);
   });
 
@@ -167,8 +167,8 @@ describe('PutBucketNotificationConfiguration', () => {
   });
 
   test('requires the administer permission', async () => {
-    const writer = await gateway.addUser('writer', [{ resource: 'files/', rights: ['list', 'read', 'write'] }]);
-    const manager = await gateway.addUser('manager', [{ resource: 'files/', rights: ['administer'] }]);
+    const writer = await gateway.addUser('writer', [{ resource: 'files/', permissions: ['list', 'read', 'write'] }]);
+    const manager = await gateway.addUser('manager', [{ resource: 'files/', permissions: ['administer'] }]);
     expect((await putRules(toRule('A', [CREATED]), writer)).code).toBe('AccessDenied');
     expect((await putRules(toRule('A', [CREATED]), manager)).status).toBe(200);
   });
@@ -319,16 +319,16 @@ describe('ListenBucketNotification', () => {
   });
 
   test('requires the permission to list the whole bucket', async () => {
-    const partial = await gateway.addUser('partial', [{ resource: 'files/a', rights: ['list', 'read'] }]);
-    const writer = await gateway.addUser('writer', [{ resource: 'files/', rights: ['write'] }]);
-    const denied = await gateway.addUser('denied', [{ resource: 'files/', rights: ['list'] }]);
+    const partial = await gateway.addUser('partial', [{ resource: 'files/a', permissions: ['list', 'read'] }]);
+    const writer = await gateway.addUser('writer', [{ resource: 'files/', permissions: ['write'] }]);
+    const denied = await gateway.addUser('denied', [{ resource: 'files/', permissions: ['list'] }]);
     const deny = { Effect: 'Deny', Principal: { AWS: 'denied' }, Action: 's3:ListBucket', Resource: '*' };
     await gateway.send('PUT', '/files?policy', { body: JSON.stringify({ Statement: [deny] }) });
     for (const credential of [partial, writer, denied]) await expect(listen(credential)).rejects.toThrow('status 403');
   });
 
   test('ends when access is revoked', async () => {
-    const anna = await gateway.addUser('anna', [{ resource: 'files/', rights: ['list'] }]);
+    const anna = await gateway.addUser('anna', [{ resource: 'files/', permissions: ['list'] }]);
     const events = await listen(anna);
     await callApi('DELETE', `/v1/keys/${anna.id}`);
     await expect(events.next()).rejects.toThrow('terminated');

@@ -143,7 +143,7 @@ afterEach(() => Promise.all([old.stop(), fresh.stop(), target.stop()]));
 
 describe('configuration export and import', () => {
   test('carries every bucket setting, users and keys to a cluster with another keyring, once', async () => {
-    const credential = await old.addUser('anna', [{ resource: 'data/', rights: ['read'] }]);
+    const credential = await old.addUser('anna', [{ resource: 'data/', permissions: ['read'] }]);
     const owner = (await old.identities.readUser('anna'))?.id ?? '';
     await old.kmsKeys.create('vault');
     await old.kmsKeys.rotate('vault');
@@ -237,7 +237,7 @@ describe('configuration export and import', () => {
 
   test('reports conflicts, and gives no keys to another user of the same name', async () => {
     await old.addUser('anna');
-    await fresh.identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: false, roles: ['own'] }, 'create');
+    await fresh.identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: false, roles: ['admin'] }, 'create');
     await Promise.all([old.kmsKeys.create('vault'), fresh.kmsKeys.create('vault'), put(fresh, '/data')]);
     const material = await fresh.kmsKeys.getMaterial('vault', null);
     expect((await importFile(await exportFile())).filter((line) => line.startsWith('conflict'))).toEqual(
@@ -313,7 +313,7 @@ describe('configuration export and import', () => {
   });
 
   test('every route needs the admin role', async () => {
-    const credential = await old.addUser('anna', [{ resource: '', rights: ['read', 'write'] }], true);
+    const credential = await old.addUser('anna', [{ resource: '', permissions: ['read', 'write'] }], true);
     const actions = ['missing', 'restore', 'resume'].map((action) => `buckets/data/replication/${action}`);
     for (const path of ['config/export', 'config/import', ...actions])
       expect((await post(old, path, {}, credential)).status).toBe(401);

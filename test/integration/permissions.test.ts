@@ -37,9 +37,7 @@ async function addUser(name: string, permissions: Partial<User>): Promise<void> 
 beforeAll(async () => {
   gateway = await S3Gateway.start();
   const buildGrants = (permissions: readonly UserPermission[]): readonly Grant[] => [
-    // Public API names: `rights` are permissions, `may` lists allowed actions, and `see` and `run` are the viewer and
-    // operator roles.
-    { resource: 'photos/', rights: permissions },
+    { resource: 'photos/', permissions },
   ];
   for (const permission of USER_PERMISSIONS) {
     await addUser(`only-${permission}`, { grants: buildGrants([permission]) });
@@ -48,9 +46,12 @@ beforeAll(async () => {
     });
   }
   await addUser('copier', { grants: buildGrants(['read', 'write']) });
-  await addUser('lister', { grants: [{ resource: 'albums/', rights: ['list'] }] });
+  await addUser('lister', { grants: [{ resource: 'albums/', permissions: ['list'] }] });
   await addUser('creator', { mayCreateBuckets: true });
-  await addUser('outsider', { grants: [{ resource: 'photos2/', rights: USER_PERMISSIONS }], roles: ['see', 'run'] });
+  await addUser('outsider', {
+    grants: [{ resource: 'photos2/', permissions: USER_PERMISSIONS }],
+    roles: ['viewer', 'operator'],
+  });
   const sendAsRoot = async (method: string, target: string, init: BearerRequestInit = {}): Promise<string> => {
     const response = await gateway.sendWithToken(method, target, { key: ROOT, ...init });
     expect(response.status).toBe(200);
@@ -258,7 +259,7 @@ test('ListBuckets returns only the buckets that the user can access', async () =
 test("/v1/buckets reports only the caller's own permissions", async () => {
   const getAllowedActions = async (key: string, target: string): Promise<unknown> =>
     ((await (await gateway.sendWithToken('GET', target, { key })).json()) as { readonly may: unknown }).may;
-  const permissionsPath = '/v1/buckets/photos/rights';
+  const permissionsPath = '/v1/buckets/photos/permissions';
   expect(await getAllowedActions(credentialWithOnly('read'), permissionsPath)).toEqual([]);
   expect(await getAllowedActions(credentialWithOnly('write'), `${permissionsPath}?prefix=2026/`)).toEqual([
     's3:PutObject',
@@ -266,11 +267,11 @@ test("/v1/buckets reports only the caller's own permissions", async () => {
   ]);
   expect(await getAllowedActions(credentialWithOnly('delete'), permissionsPath)).toEqual(['s3:DeleteObject']);
   expect(await getAllowedActions(credentialFor('outsider'), permissionsPath)).toEqual([]);
-  expect(await getAllowedActions(credentialFor('outsider'), '/v1/buckets/none/rights')).toEqual([]);
+  expect(await getAllowedActions(credentialFor('outsider'), '/v1/buckets/none/permissions')).toEqual([]);
   await gateway.identities.saveUser(
     {
       name: 'creator',
-      grants: [{ resource: 'photos/in/', rights: ['list', 'write'] }],
+      grants: [{ resource: 'photos/in/', permissions: ['list', 'write'] }],
       mayCreateBuckets: true,
       roles: [],
     },
@@ -353,7 +354,7 @@ test('the owner can list a bucket through /v1, and a Deny in the bucket policy o
 });
 
 test('a /v1 listing across buckets omits the buckets that the user cannot list', async () => {
-  await addUser('watcher', { grants: [{ resource: '', rights: ['list'] }] });
+  await addUser('watcher', { grants: [{ resource: '', permissions: ['list'] }] });
   for (const bucket of ['open', 'secret']) await gateway.sendWithToken('PUT', `/${bucket}`, { key: ROOT });
   for (const name of ['open/a', 'secret/a'])
     await gateway.sendWithToken('PUT', `/v1/objects/${name}`, { key: ROOT, body: 'x' });

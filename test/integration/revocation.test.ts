@@ -39,7 +39,7 @@ const REQUESTS = {
   PostObject: (name) => ['POST', `/${name}`, buildSignedForm(name)],
   'a /v1 PUT': (name) => ['PUT', `/v1/objects/${name}/a`, 'replaced'],
   'a /v1 form': (name) => ['POST', '/v1/objects', buildForm({}, `${name}/a`)],
-  PutUser: (name) => ['PUT', `/v1/users/${name}`, '{"roles":["own"]}'],
+  PutUser: (name) => ['PUT', `/v1/users/${name}`, '{"roles":["admin"]}'],
 } satisfies Record<string, (name: string) => Request>;
 
 function buildPolicy(Principal: string, bucket: string): string {
@@ -55,8 +55,7 @@ async function sendWithRevocation(
 ): Promise<boolean> {
   const saveUser = (permissions: readonly UserPermission[], roles: readonly Role[] = []): Promise<unknown> =>
     gateway.identities.saveUser(
-      // In the API, `rights` means permissions and the role "own" means admin.
-      { name, grants: [{ resource: `${name}/`, rights: permissions }], mayCreateBuckets: false, roles },
+      { name, grants: [{ resource: `${name}/`, permissions }], mayCreateBuckets: false, roles },
       'any',
     );
   const initialPermissions = ['write', 'delete', 'administer'] as const;
@@ -64,7 +63,7 @@ async function sendWithRevocation(
   await gateway.send('PUT', `/${name}`);
   await gateway.send('PUT', `/${name}/a`, { body: 'original' });
   if (revocation === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: buildPolicy(name, name) });
-  else await saveUser(initialPermissions, revocation === 'role' ? ['own'] : []);
+  else await saveUser(initialPermissions, revocation === 'role' ? ['admin'] : []);
 
   const [method, target, body] = REQUESTS[operation](name);
   const [path = '', query = ''] = target.split('?');
@@ -116,7 +115,7 @@ test('an in-flight request succeeds only if its access was not revoked', async (
 test('a queued DeleteObjects does not block other users, and fails if its grant is revoked', async () => {
   const user = { name: 'queued', mayCreateBuckets: false, roles: [] };
   const credential = await gateway.addUser(user.name);
-  await gateway.identities.saveUser({ ...user, grants: [{ resource: 'queue/', rights: ['delete'] }] }, 'any');
+  await gateway.identities.saveUser({ ...user, grants: [{ resource: 'queue/', permissions: ['delete'] }] }, 'any');
   await gateway.send('PUT', '/queue');
   await gateway.send('PUT', '/queue/kept', { body: 'original' });
   const gate = Promise.withResolvers<void>();
@@ -148,7 +147,8 @@ test.each(['grant', 'policy'])('a running DeleteObjects stops when its %s is rev
   await gateway.send('PUT', `/${name}`);
   await gateway.send('PUT', `/${name}/a`, { body: 'original' });
   if (name === 'policy') await gateway.send('PUT', `/${name}?policy`, { body: buildPolicy(name, name) });
-  else await gateway.identities.saveUser({ ...user, grants: [{ resource: `${name}/`, rights: ['delete'] }] }, 'any');
+  else
+    await gateway.identities.saveUser({ ...user, grants: [{ resource: `${name}/`, permissions: ['delete'] }] }, 'any');
   const { authorizer } = gateway.store;
   const authorize = authorizer.authorize.bind(authorizer);
   let isRevoked = false;
@@ -178,7 +178,7 @@ test('a queued listing fails if its access key, grant or bucket policy is revoke
   ): Promise<() => Promise<boolean>> => {
     const saveUser = (permissions: readonly UserPermission[]): Promise<unknown> =>
       gateway.identities.saveUser(
-        { name, grants: [{ resource: `${name}/`, rights: permissions }], mayCreateBuckets: false, roles: [] },
+        { name, grants: [{ resource: `${name}/`, permissions }], mayCreateBuckets: false, roles: [] },
         'any',
       );
     const credential = await gateway.addUser(name);

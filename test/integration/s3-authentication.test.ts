@@ -90,7 +90,7 @@ describe('Signature Version 4', () => {
   test('the /v1 API verifies the payload hash and requires x-dht-* headers to be signed', async () => {
     const request = { method: 'PUT', host, path: '/v1/users/bob', body: '{}' };
     const headers = buildSignedHeaders(ROOT_KEY, request);
-    expect((await send('PUT', request.path, { headers, body: '{"roles":["own"]}' })).status).toBe(400);
+    expect((await send('PUT', request.path, { headers, body: '{"roles":["admin"]}' })).status).toBe(400);
     expect(await gateway.identities.findUser('bob')).toBeNull();
     expect((await send('PUT', request.path, { headers, body: '{}' })).status).toBe(200);
 

@@ -29,8 +29,7 @@ async function sendAsRoot(method: string, target: string, init: BearerRequestIni
 beforeAll(async () => {
   gateway = await S3Gateway.start();
   const addUser = async (name: string, permission: UserPermission): Promise<void> => {
-    // `rights` is the API's field name for permissions.
-    const grants = [{ resource: 'photos/', rights: [permission] }];
+    const grants = [{ resource: 'photos/', permissions: [permission] }];
     await gateway.identities.saveUser({ name, grants, mayCreateBuckets: false, roles: [] }, 'create');
     await gateway.identities.createKey(name, { credential: { id: `${name}-key`, secret: SECRET }, expiresMs: null });
   };

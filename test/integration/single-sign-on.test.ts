@@ -120,7 +120,7 @@ describe('AssumeRoleWithWebIdentity', () => {
   const REVOKED = ['InvalidToken', 'InvalidToken'];
 
   beforeEach(async () => {
-    await change('PUT', '/v1/users/app', { grants: [{ resource: 'photos/', rights: ['write'] }] });
+    await change('PUT', '/v1/users/app', { grants: [{ resource: 'photos/', permissions: ['write'] }] });
     await setTrust(true);
   });
 
@@ -138,7 +138,7 @@ describe('AssumeRoleWithWebIdentity', () => {
   });
 
   test('keeps the trust when the permissions of the user are replaced', async () => {
-    await change('PUT', '/v1/users/app', { grants: [{ resource: 'photos/', rights: ['read'] }] });
+    await change('PUT', '/v1/users/app', { grants: [{ resource: 'photos/', permissions: ['read'] }] });
     expect(await probe(await assume(issuer.sign()))).toEqual(['ok', 'AccessDenied']);
   });
 
@@ -227,7 +227,7 @@ describe('AssumeRoleWithWebIdentity', () => {
   });
 
   test('only an administrator can change the trust', async () => {
-    await change('PUT', '/v1/users/app', { roles: ['see', 'run'] });
+    await change('PUT', '/v1/users/app', { roles: ['viewer', 'operator'] });
     await change('POST', '/v1/users/app/keys', { accessKey: 'app-key', secretKey: 'app-secret' });
     const body = JSON.stringify({ provider: 'corp', subject: 'x', trusted: true });
     const init = { method: 'POST', headers: { authorization: 'Bearer app-key:app-secret' }, body };

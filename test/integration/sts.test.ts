@@ -185,7 +185,7 @@ test('an upload in flight survives a recheck of its session', async () => {
 });
 
 test('an upload in flight is closed when its session expires or is revoked', async () => {
-  const parent = await gateway.addUser('leaver', [{ resource: 'data/', rights: ['write'] }]);
+  const parent = await gateway.addUser('leaver', [{ resource: 'data/', permissions: ['write'] }]);
   const sessions = [await assumeRole(ROOT_KEY, { DurationSeconds: '900' }), await assumeRole(parent)];
   const find = jest.spyOn(gateway.sessions, 'find');
   const closures = sessions.flatMap((session) =>
@@ -199,7 +199,7 @@ test('an upload in flight is closed when its session expires or is revoked', asy
 });
 
 test("a session has at most its parent's current permissions, including the limit of the parent key", async () => {
-  await gateway.addUser('ann', [{ resource: 'data/', rights: ['read'] }]);
+  await gateway.addUser('ann', [{ resource: 'data/', permissions: ['read'] }]);
   const limit = buildPolicy('s3:*', 'data/in/*');
   const parent = await gateway.identities.createKey('ann', { credential: null, expiresMs: null, policy: limit });
   const sessions = [await assumeRole(parent), await assumeRole(parent, { Policy: buildPolicy('s3:*', '*') })];

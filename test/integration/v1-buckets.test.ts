@@ -44,15 +44,15 @@ test('the bucket list shows the owner only to an administrator', async () => {
 });
 
 test('the bucket list hides usage from a user who may list only a prefix', async () => {
-  const limited = await gateway.addUser('limited', [{ resource: 'photos/in/', rights: ['list'] }]);
-  const lister = await gateway.addUser('lister', [{ resource: 'photos/', rights: ['list'] }]);
+  const limited = await gateway.addUser('limited', [{ resource: 'photos/in/', permissions: ['list'] }]);
+  const lister = await gateway.addUser('lister', [{ resource: 'photos/', permissions: ['list'] }]);
   await gateway.store.jobs.runScan();
   expect(await listUsage(limited)).toEqual({ photos: null });
   for (const credential of [lister, anna]) expect(await listUsage(credential)).toEqual({ photos: [5, 1] });
 });
 
 test('the bucket list hides usage from a user whom a policy allows to list only a prefix', async () => {
-  const limited = await gateway.addUser('limited', [{ resource: 'photos/in/', rights: ['read'] }]);
+  const limited = await gateway.addUser('limited', [{ resource: 'photos/in/', permissions: ['read'] }]);
   const statement = {
     Effect: 'Allow',
     Principal: '*',
@@ -79,7 +79,10 @@ test('a transfer moves access from the previous owner to the new one', async () 
 
 test('a transfer requires an administrator, and a bucket and user that exist', async () => {
   expect(await transfer(anna, 'root')).toBe(401);
-  await gateway.identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: true, roles: ['see', 'run'] }, 'any');
+  await gateway.identities.saveUser(
+    { name: 'anna', grants: [], mayCreateBuckets: true, roles: ['viewer', 'operator'] },
+    'any',
+  );
   expect(await transfer(anna, 'root')).toBe(401);
   expect(await transfer(ROOT_KEY, 'missing')).toBe(404);
   expect(await transfer(ROOT_KEY, 'anna', 'missing')).toBe(404);
@@ -116,5 +119,5 @@ test.each(['PUT', 'DELETE'])(
 );
 
 test('the bucket list omits a bucket whose name only starts that of a granted one', async () => {
-  expect(await listUsage(await gateway.addUser('bert', [{ resource: 'photos2/', rights: ['list'] }]))).toEqual({});
+  expect(await listUsage(await gateway.addUser('bert', [{ resource: 'photos2/', permissions: ['list'] }]))).toEqual({});
 });

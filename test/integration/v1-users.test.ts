@@ -13,8 +13,8 @@ const getUser = async (): Promise<UserJson> => JSON.parse((await gateway.send('G
 beforeEach(async () => {
   gateway = await S3Gateway.start();
   await send('PUT', {}, '/v1/groups/staff');
-  const grants = [{ resource: 'photos/', rights: ['read'] }];
-  await send('PUT', { grants, mayCreateBuckets: true, roles: ['own'], policies: ['readwrite'], groups: ['staff'] });
+  const grants = [{ resource: 'photos/', permissions: ['read'] }];
+  await send('PUT', { grants, mayCreateBuckets: true, roles: ['admin'], policies: ['readwrite'], groups: ['staff'] });
 });
 afterEach(() => gateway.stop());
 
@@ -49,7 +49,7 @@ test('PUT rejects a field that it would ignore, and changes nothing', async () =
   const bodies = [
     { disabled: true },
     { mode: 'Create' },
-    { grants: [{ resource: 'photos/', prefix: 'public/', rights: ['read'] }] },
+    { grants: [{ resource: 'photos/', prefix: 'public/', permissions: ['read'] }] },
     { webIdentities: [{ provider: 'corp', subject: 'anna' }] },
   ];
   for (const body of bodies) expect([body, await send('PUT', body)]).toEqual([body, 400]);

@@ -22,8 +22,7 @@ export async function findClusterProblem(
       const name = nodes[i]?.name ?? '';
       if (status.phase !== 'stable' || status.members.length !== memberCount)
         return `${name} reports ${status.members.length} members in phase ${status.phase}`;
-      // In the status API, `moves.arcs` counts the token ranges being rebalanced, and `safety` is the health summary.
-      if (!status.isSafe || status.moves.arcs > 0 || status.epoch !== statuses[0]?.epoch)
+      if (!status.isSafe || status.moves.ranges > 0 || status.epoch !== statuses[0]?.epoch)
         return `${name} is in epoch ${status.epoch} and reports: ${status.safety}`;
       if (status.clusterId !== statuses[0].clusterId)
         return (

@@ -121,7 +121,7 @@ export const PATHS: Readonly<Record<Port, readonly string[]>> = {
     '/v1/declaration',
     '/v1/declaration/validate',
     '/v1/buckets',
-    '/v1/buckets/:name/rights',
+    '/v1/buckets/:name/permissions',
     '/v1/buckets/:name/quota',
     '/v1/buckets/:name/owner',
     '/minio/health/live',

@@ -28,7 +28,7 @@ export interface ActivityRoutesDeps {
 export function addActivityRoutes(router: Router, deps: ActivityRoutesDeps): void {
   const { requestIds, clock, store } = deps;
   const jsonHandler = jsonMiddleware(requestIds, deps.node);
-  const addRoute = (path: string, role: 'see' | 'own', load: () => Promise<unknown>): void => {
+  const addRoute = (path: string, role: 'viewer' | 'admin', load: () => Promise<unknown>): void => {
     router
       .route(path)
       .all(requireRole(role, deps))
@@ -36,10 +36,10 @@ export function addActivityRoutes(router: Router, deps: ActivityRoutesDeps): voi
       .all(methodNotAllowed('GET, HEAD', requestIds));
   };
   const fetchActivity = (): Promise<ClusterActivity> => requireStarted(deps.node()).fetchActivity();
-  addRoute('/v1/activity', 'see', async () => buildActivityView(await fetchActivity(), clock.wallNow()));
-  addRoute('/v1/activity/replication', 'own', async () => await listReplicationLag(store, await fetchActivity()));
-  addRoute('/v1/activity/webhooks', 'own', async () => listWebhookLag(await fetchActivity()));
-  addRoute('/v1/fsck/summary', 'see', async () => redactResults(await store.fsckResults.read()));
+  addRoute('/v1/activity', 'viewer', async () => buildActivityView(await fetchActivity(), clock.wallNow()));
+  addRoute('/v1/activity/replication', 'admin', async () => await listReplicationLag(store, await fetchActivity()));
+  addRoute('/v1/activity/webhooks', 'admin', async () => listWebhookLag(await fetchActivity()));
+  addRoute('/v1/fsck/summary', 'viewer', async () => redactResults(await store.fsckResults.read()));
 }
 
 async function listReplicationLag(store: ObjectModel, activity: ClusterActivity): Promise<ReplicationLagJson> {

@@ -1,7 +1,6 @@
 /**
  * The express app of the admin port: health checks, metrics, and node and cluster management. Every route except the
- * health checks declares the role that it requires. The public role names are "see" (viewer), "run" (operator) and
- * "own" (admin).
+ * health checks declares the role that it requires.
  */
 import type { IncomingMessage, RequestListener } from 'node:http';
 import type { Router } from 'express';
@@ -110,7 +109,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
     .all(requireRole('none', deps))
     .get(async (_req, res) => sendText(res, 200, metrics.contentType, await renderMetrics(), requestIds.next()))
     .all(rejectUnlessGet);
-  const requireViewer = requireRole('see', deps);
+  const requireViewer = requireRole('viewer', deps);
   app
     .route('/v1/openapi.json')
     .all(requireViewer)
@@ -136,7 +135,7 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
   const { requestIds, access, platform } = deps;
   const jsonHandler = jsonMiddleware(requestIds, () => deps.node() ?? rejectIfWaiting(deps));
   const rejectUnlessGet = methodNotAllowed('GET, HEAD', requestIds);
-  const requireViewer = requireRole('see', deps);
+  const requireViewer = requireRole('viewer', deps);
   const streams = new EventStreams(deps.clock);
   const checkHolds = createHoldCheck(deps.store, deps.clock);
   const getRing = jsonHandler({}, async (node): Promise<RingView> => {
@@ -151,10 +150,10 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
 
   router.route('/v1/ring').all(requireViewer).get(getRing).all(rejectUnlessGet);
   router.route('/v1/ring/capacity').all(requireViewer).get(getCapacity).all(rejectUnlessGet);
-  router.route('/v1/ring/preview').all(requireRole('run', deps)).get(getPreview).all(rejectUnlessGet);
+  router.route('/v1/ring/preview').all(requireRole('operator', deps)).get(getPreview).all(rejectUnlessGet);
   // Requires the admin role, because it exposes the keys, sizes and digests of objects in any bucket.
-  router.route('/v1/ring/lookup').all(requireRole('own', deps)).get(getPlacement).all(rejectUnlessGet);
-  router.route('/v1/fsck').all(requireRole('own', deps)).get(getFsckPage).all(rejectUnlessGet);
+  router.route('/v1/ring/lookup').all(requireRole('admin', deps)).get(getPlacement).all(rejectUnlessGet);
+  router.route('/v1/fsck').all(requireRole('admin', deps)).get(getFsckPage).all(rejectUnlessGet);
   router
     .route('/v1/events')
     .all(requireViewer)
@@ -173,7 +172,7 @@ function addStatusRoutes(router: Router, deps: AdminDeps): void {
       let page = await node.files(cursor, 1);
       // Skip the role check for an empty node, which exposes no keys and may have no cluster to authenticate against.
       if (page.files.length + page.backUpFiles.length > 0 || page.cursor !== null) {
-        const decision = await access.checkRole(req, 'own', requestId);
+        const decision = await access.checkRole(req, 'admin', requestId);
         getAudit(req)?.recordDecision(decision.kind === 'allowed');
         if (decision.kind === 'rejected') return sendAuthRejection(req, res, decision, requestId);
         page = await node.files(cursor, limit);
@@ -187,7 +186,7 @@ function addManagementRoutes(router: Router, deps: AdminDeps): void {
   const { requestIds, platform } = deps;
   const jsonHandler = jsonMiddleware(requestIds, deps.node);
   const rejectUnlessPost = methodNotAllowed('POST', requestIds);
-  const requireOperator = requireRole('run', deps);
+  const requireOperator = requireRole('operator', deps);
   const tooLargeCode = 'DHT_ERR_REQUEST_INVALID';
   const join = jsonHandler({ schema: joinBody }, async (node, { body }) => {
     throwIfFailed(await node.join(body.seeds));
@@ -226,7 +225,7 @@ function addManagementRoutes(router: Router, deps: AdminDeps): void {
     .all(rejectUnlessPost);
   router
     .route('/v1/sign-in-link')
-    .all(requireRole('own', deps))
+    .all(requireRole('admin', deps))
     .post((req, res) => sendJson(res, 200, createSignInLink(deps, req), requestIds.next()))
     .all(rejectUnlessPost);
 }
@@ -236,7 +235,7 @@ function addFsckResultRoutes(router: Router, deps: AdminDeps): void {
   const options = { schema: fsckReportSchema, maxBytes: MAX_FSCK_REPORT_BYTES };
   router
     .route('/v1/fsck/results')
-    .all(requireRole('own', deps))
+    .all(requireRole('admin', deps))
     .get(jsonHandler({}, () => deps.store.fsckResults.read()))
     .post(jsonHandler(options, (_node, { body }) => deps.store.fsckResults.record(body)))
     .all(methodNotAllowed('GET, HEAD, POST', deps.requestIds));

@@ -118,8 +118,8 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     headers = {},
   ): Promise<void> => {
     attachUser(req, caller);
-    // In the public API, the operator role is named "run", and `isOpen` means that authentication is disabled.
-    const mayRun = (await access.checkRole(req, 'run', requestId)).kind === 'allowed';
+    // `isOpen` means that authentication is disabled.
+    const mayRun = (await access.checkRole(req, 'operator', requestId)).kind === 'allowed';
     const user = caller && {
       name: caller.user.name,
       roles: listRoles(caller.user),

@@ -8,8 +8,7 @@ import { percentDecode } from './object-name.ts';
 type Fields = Readonly<Record<string, string>>;
 
 /**
- * Named capture groups become fields of the audit entry. In the public routes, `rights` means permissions and `ring`
- * means the cluster.
+ * Named capture groups become fields of the audit entry.
  */
 const OPERATIONS: readonly (readonly [RegExp, string])[] = [
   [/^GET \/v1\/objects\/(?<name>.*)$/s, 'GetObject'],
@@ -19,7 +18,7 @@ const OPERATIONS: readonly (readonly [RegExp, string])[] = [
   [/^GET \/v1\/objects$/, 'ListObjects'],
   [/^POST \/v1\/objects$/, 'PostObject'],
   [/^GET \/v1\/buckets$/, 'ListBuckets'],
-  [/^GET \/v1\/buckets\/(?<bucket>[^/]+)\/rights$/, 'GetBucketPermissions'],
+  [/^GET \/v1\/buckets\/(?<bucket>[^/]+)\/permissions$/, 'GetBucketPermissions'],
   [/^GET \/v1\/buckets\/(?<bucket>[^/]+)\/quota$/, 'GetBucketQuota'],
   [/^PUT \/v1\/buckets\/(?<bucket>[^/]+)\/quota$/, 'PutBucketQuota'],
   [/^DELETE \/v1\/buckets\/(?<bucket>[^/]+)\/quota$/, 'DeleteBucketQuota'],

@@ -44,10 +44,9 @@ import { setExpectedPayload } from './signed-body.ts';
 import { isPossiblySigned, parseSignature, type Payload, type Signature } from './signature.ts';
 
 /**
- * The role that a route requires, by its public name: "see" (viewer) for status, "run" (operator) for membership
- * changes, and "own" (admin) for users and keys. "none" means that the route needs no role.
+ * The role that a route requires: viewer for status, operator for membership changes, and admin for users and keys.
  */
-export type RequiredRole = 'see' | 'run' | 'own' | 'none';
+export type RequiredRole = 'viewer' | 'operator' | 'admin' | 'none';
 
 export interface AuthenticatorOptions {
   readonly hosts: HostNames;
@@ -214,13 +213,13 @@ export class Authenticator {
       );
     await this.#options.restoreAuthMode?.();
     // Only admin routes wait for `resolveAuthMode`: health and status must work before the cluster is readable.
-    const result = await (role === 'own' && !this.#isOperatorToken(parseAuthorizationToken(req)?.token)
+    const result = await (role === 'admin' && !this.#isOperatorToken(parseAuthorizationToken(req)?.token)
       ? this.authenticate(req, requestId)
       : this.#authenticateAndAudit(req, requestId));
     const principal = result.kind === 'accepted' ? result.principal : ANONYMOUS;
     if (result.kind === 'rejected' && (role !== 'none' || result.code === 'DHT_ERR_CROSS_SITE')) return result;
     // Users, keys, policies, targets, exports and sign-in links would outlive the session.
-    if (role === 'own' && isTemporary(principal) && req.method !== 'GET' && req.method !== 'HEAD')
+    if (role === 'admin' && isTemporary(principal) && req.method !== 'GET' && req.method !== 'HEAD')
       return createRejection(
         'DHT_ERR_FORBIDDEN',
         new S3Error(
@@ -228,8 +227,8 @@ export class Authenticator {
           'Temporary credentials cannot make administrative changes. Use a permanent access key.',
         ),
       );
-    const isOperatorNeeded = role === 'run' && (isAdminExposed || this.#externalRequests.has(req));
-    const hasRequiredRole = principal !== AUTH_DISABLED_USER && hasRole(principal, role === 'none' ? 'see' : role);
+    const isOperatorNeeded = role === 'operator' && (isAdminExposed || this.#externalRequests.has(req));
+    const hasRequiredRole = principal !== AUTH_DISABLED_USER && hasRole(principal, role === 'none' ? 'viewer' : role);
     const allowDecision: RoleDecision = { kind: 'allowed', user: getPrincipalName(principal) };
     if (hasRequiredRole || (isAuthDisabled() && !isOperatorNeeded)) return allowDecision;
     if (role !== 'none') return rejectUnauthorized(principal !== ANONYMOUS && !isAuthDisabled(), isOperatorNeeded);
@@ -462,8 +461,8 @@ function createRejection(code: AuthRejection['code'], s3: S3Error): AuthRejectio
 function rejectUnauthorized(hasCredentials: boolean, needsOperator: boolean): AuthRejection {
   const reason = hasCredentials ? 'Invalid token or insufficient permissions.' : 'Missing bearer token.';
   const detail = needsOperator
-    ? `${reason} Use the operator token derived from the cluster secret, or the access key of a user with the "run" ` +
-      'role.'
+    ? `${reason} Use the operator token derived from the cluster secret, or the access key of a user with the ` +
+      'operator role.'
     : reason;
   return createRejection('DHT_ERR_UNAUTHORIZED', new S3Error('AccessDenied' satisfies S3Code, detail));
 }

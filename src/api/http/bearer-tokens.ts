@@ -97,9 +97,9 @@ export function parseAuthorizationToken({ headers: { authorization } }: Incoming
 }
 
 /** Shared, so that they are expanded to statements only once. */
-const TOKEN_GRANTS = [{ resource: '', rights: USER_PERMISSIONS }];
+const TOKEN_GRANTS = [{ resource: '', permissions: USER_PERMISSIONS }];
 
-/** Returns the user for a token name. `rights` (permissions) and "see" (the viewer role) are public API names. */
+/** Returns the user for a token name. */
 export function createTokenUser(name: string): User {
   if (name === ADMIN_TOKEN_NAME) return createAdminUser(name);
   return {
@@ -109,7 +109,7 @@ export function createTokenUser(name: string): User {
     ...(RESERVED_USER_NAMES.includes(name) && { id: `token:${name}` }),
     grants: TOKEN_GRANTS,
     mayCreateBuckets: true,
-    roles: ['see'],
+    roles: ['viewer'],
   };
 }
 

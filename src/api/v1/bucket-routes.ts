@@ -1,5 +1,5 @@
 /**
- * Bucket routes that have no S3 equivalent: the caller's effective permissions (`rights` in the public API), usage,
+ * Bucket routes that have no S3 equivalent: the caller's effective permissions, usage,
  * quotas and ownership transfer.
  */
 import type { Request, RequestHandler, Response, Router } from 'express';
@@ -103,7 +103,7 @@ export function addBucketRoutes(router: Router, deps: BucketRoutesDeps): void {
     '/v1/buckets',
     withAuthentication((request) => listBuckets(request, listingSlots, responseMemory)),
   );
-  router.get('/v1/buckets/:name/rights', withAuthentication(getPermissions));
+  router.get('/v1/buckets/:name/permissions', withAuthentication(getPermissions));
   router
     .route('/v1/buckets/:name/quota')
     .get(withAuthentication(getQuota))
@@ -111,7 +111,7 @@ export function addBucketRoutes(router: Router, deps: BucketRoutesDeps): void {
     .delete(withAuthentication(deleteQuota));
   router.put(
     '/v1/buckets/:name/owner',
-    requireRole('own', deps),
+    requireRole('admin', deps),
     jsonRoute({ schema: putOwnerBody }, (store, request) =>
       putOwner(store, requireStarted(deps.identities()), request),
     ),

@@ -1,4 +1,4 @@
-/** Routes that export and import the configuration. Both require the admin role, which the public API calls "own". */
+/** Routes that export and import the configuration. Both require the admin role. */
 import type { Router } from 'express';
 import type { z } from 'zod';
 import type { ConfigImportJson } from '../../common/domain/api-types.ts';
@@ -19,7 +19,7 @@ export interface ConfigRoutesDeps {
 }
 
 export function addConfigRoutes(router: Router, deps: ConfigRoutesDeps): void {
-  const adminOnly = requireRole('own', deps);
+  const adminOnly = requireRole('admin', deps);
   const json = jsonMiddleware(deps.requestIds, deps.configBackup);
   const exportConfig = json({ schema: anyObject }, (backup) => backup.export());
   const importOptions = { schema: importConfigBody, maxBytes: MAX_CONFIG_FILE_BYTES };

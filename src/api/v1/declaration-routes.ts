@@ -1,4 +1,4 @@
-/** Routes for declarations. Both require the admin role, which the public API calls "own". */
+/** Routes for declarations. Both require the admin role. */
 import type { Router } from 'express';
 import { MAX_DECLARATION_BYTES } from '../../common/domain/limits.ts';
 import type { Declarations } from '../../model/declaration/declarations.ts';
@@ -16,7 +16,7 @@ export interface DeclarationRoutesDeps {
 }
 
 export function addDeclarationRoutes(router: Router, deps: DeclarationRoutesDeps): void {
-  const adminOnly = requireRole('own', deps);
+  const adminOnly = requireRole('admin', deps);
   const json = jsonMiddleware(deps.requestIds, deps.declarations);
   const getStatus = json({ schema: anyObject }, (declarations) => declarations.getStatus());
   // Escaping quotes and line breaks can double the size of the file.

@@ -1,4 +1,4 @@
-/** Routes for the named keys of SSE-KMS. All require the admin role, which the public API calls "own". */
+/** Routes for the named keys of SSE-KMS. All require the admin role. */
 import type { Router } from 'express';
 import type { KmsKeyJson, KmsKeyListJson } from '../../common/domain/api-types.ts';
 import type { KmsKeys, KmsKeyView } from '../../model/encryption/kms-keys.ts';
@@ -16,7 +16,7 @@ export interface KmsRoutesDeps {
 }
 
 export function addKmsRoutes(router: Router, deps: KmsRoutesDeps): void {
-  const adminOnly = requireRole('own', deps);
+  const adminOnly = requireRole('admin', deps);
   const json = jsonMiddleware(deps.requestIds, deps.kmsKeys);
   const changeKey = (change: (keys: KmsKeys, name: string) => Promise<KmsKeyView>): ReturnType<typeof json> =>
     json({ schema: anyObject }, async (keys, { name }) => toKmsKeyJson(await change(keys, name)));

@@ -1,4 +1,4 @@
-/** Routes for identity policies and groups. All require the admin role, which the public API calls "own". */
+/** Routes for identity policies and groups. All require the admin role. */
 import type { Router } from 'express';
 import type { z } from 'zod';
 import type {
@@ -24,7 +24,7 @@ import { anyObject, dryRunQuery, pageQuery, patchGroupBody, putGroupBody, putPol
 import { auditChange, type UserRoutesDeps } from './user-routes.ts';
 
 export function addPolicyRoutes(router: Router, deps: UserRoutesDeps): void {
-  const adminOnly = requireRole('own', deps);
+  const adminOnly = requireRole('admin', deps);
   const json = jsonMiddleware(deps.requestIds, deps.identities);
   router.get('/v1/policies', adminOnly, json({ schema: anyObject }, listPolicies));
   router.get('/v1/policies/:name', adminOnly, json({ schema: anyObject }, getPolicy));

@@ -1,4 +1,4 @@
-/** Routes for targets, verification and restore. All require the admin role, which the public API calls "own". */
+/** Routes for targets, verification and restore. All require the admin role. */
 import type { Router } from 'express';
 import type { z } from 'zod';
 import type { TargetJson, TargetListJson } from '../../common/domain/api-types.ts';
@@ -25,7 +25,7 @@ export interface ReplicationRoutesDeps {
 }
 
 export function addReplicationRoutes(router: Router, deps: ReplicationRoutesDeps): void {
-  const adminOnly = requireRole('own', deps);
+  const adminOnly = requireRole('admin', deps);
   const json = jsonMiddleware(deps.requestIds, deps.replication);
   const removeTarget = json({ schema: anyObject }, (replication, { req, name }) => {
     rejectUnknownParameters(req, []);

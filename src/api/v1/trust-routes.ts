@@ -22,7 +22,7 @@ export function addTrustRoutes(router: Router, deps: TrustRoutesDeps): void {
     if (trusted) requireProvider(identity, deps.oidcProviders);
     return toUserJson(await identities.updateUser(name, trusted ? { trust: identity } : { untrust: identity }));
   });
-  router.post('/v1/users/:name/trust', requireRole('own', deps), changeTrust);
+  router.post('/v1/users/:name/trust', requireRole('admin', deps), changeTrust);
 }
 
 function requireProvider({ provider }: WebIdentity, providers: Providers | undefined): void {

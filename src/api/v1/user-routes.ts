@@ -1,4 +1,4 @@
-/** Routes for users and access keys. All require the admin role, which the public API calls "own". */
+/** Routes for users and access keys. All require the admin role. */
 import type { IncomingMessage } from 'node:http';
 import { isDeepStrictEqual } from 'node:util';
 import type { Router } from 'express';
@@ -36,7 +36,7 @@ export interface UserRoutesDeps {
 }
 
 export function addUserRoutes(router: Router, deps: UserRoutesDeps): void {
-  const adminOnly = requireRole('own', deps);
+  const adminOnly = requireRole('admin', deps);
   const json = jsonMiddleware(deps.requestIds, deps.identities);
   const deleteUser = json({ schema: anyObject }, (identities, { req, name }) => {
     rejectUnknownParameters(req, []);

@@ -1,4 +1,4 @@
-/** Routes for the webhooks of bucket notifications. All require the admin role, which the public API calls "own". */
+/** Routes for the webhooks of bucket notifications. All require the admin role. */
 import type { Router } from 'express';
 import type { WebhookJson, WebhookListJson } from '../../common/domain/api-types.ts';
 import { formatWebhookArn, webhookDefinitionSchema } from '../../common/domain/webhook.ts';
@@ -18,7 +18,7 @@ export interface WebhookRoutesDeps {
 }
 
 export function addWebhookRoutes(router: Router, deps: WebhookRoutesDeps): void {
-  const adminOnly = requireRole('own', deps);
+  const adminOnly = requireRole('admin', deps);
   const json = jsonMiddleware(deps.requestIds, deps.notifications);
   const put = json({ schema: putWebhookBody }, async ({ webhooks }, { name, body: { replace, ...fields } }) =>
     toJson(await webhooks.add(validate(webhookDefinitionSchema, { name, ...fields }), replace)),

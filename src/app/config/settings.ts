@@ -217,8 +217,8 @@ export const settingsSchema = z.object({
   usersFile: setting(FILE, null, {
     help:
       'File of users to create at startup, each only once: a JSON array of {"name", "grants": ' +
-      '[{"resource": "photos/", "rights": ["list", "read"]}], "keys": [{"accessKey", "secretKey"}]}. "rights" ' +
-      'lists the permissions. Superseded by --declaration-file.',
+      '[{"resource": "photos/", "permissions": ["list", "read"]}], "keys": [{"accessKey", "secretKey"}]}. ' +
+      'Superseded by --declaration-file.',
   }),
   rootKeyFile: setting(FILE, null, {
     help: 'File containing ACCESS_KEY:SECRET_KEY, as an alternative to DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY.',

@@ -47,8 +47,7 @@ export class GracefulShutdown {
 
   #chooseShutdownAction(): Promise<ReturnType<typeof decideShutdown>> {
     const { node, installation } = this.#deps;
-    // `arcs` is the API's field name for token ranges.
-    const { arcs: ranges, members } = node.ring();
+    const { ranges, members } = node.ring();
     const ring = { isEveryRangeAvailable: ranges.total > 0 && ranges.unavailable === 0, memberCount: members.length };
     if (installation !== null) return installation.decideShutdownAction(ring);
     const desired = { kind: 'unknown', detail: 'not running in a StatefulSet' } as const;

@@ -98,8 +98,10 @@ export async function createInitialUsers(deps: InitialUsersDeps, users: readonly
 }
 
 function exceedsEntry(stored: UserRecord, entry: User): boolean {
-  const isListed = ({ resource, rights }: Grant): boolean =>
-    rights.every((right) => entry.grants.some((grant) => grant.resource === resource && grant.rights.includes(right)));
+  const isListed = ({ resource, permissions }: Grant): boolean =>
+    permissions.every((right) =>
+      entry.grants.some((grant) => grant.resource === resource && grant.permissions.includes(right)),
+    );
   return (
     !stored.grants.every(isListed) ||
     !stored.roles.every((role) => entry.roles.includes(role)) ||

@@ -1,4 +1,4 @@
-/** `dht user` and `dht key`: manage users, grants and access keys. `rights` is the API's field name for permissions. */
+/** `dht user` and `dht key`: manage users, grants and access keys. */
 import type { Command } from 'commander';
 import {
   bucketListSchema,
@@ -18,12 +18,6 @@ import { readPolicyFile, registerSwitches, send } from './policy-commands.ts';
 import { registerTrustCommands } from './trust-commands.ts';
 
 const PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'];
-/** Maps role names to the values that the API uses. The CLI also accepts the API values, as deprecated aliases. */
-const API_ROLES = new Map([
-  ['viewer', 'see'],
-  ['operator', 'run'],
-  ['admin', 'own'],
-]);
 const MAX_KEY_FILE_BYTES = 4096;
 /** One of the concurrent commands for a user succeeds in each round. */
 const MAX_GRANT_ATTEMPTS = 32;
@@ -46,11 +40,7 @@ export function registerUserCommands(program: Command, context: CommandContext):
     .description('manage users and their permissions')
     .option('--create-buckets', '(add only) allow the user to create and own buckets')
     .option('--no-key', '(add only) create no access key, for a user that only OIDC subjects act as')
-    .option(
-      '--role <role>',
-      '(add only) viewer, operator or admin (deprecated aliases: see, run, own); repeatable',
-      collectValues,
-    )
+    .option('--role <role>', '(add only) viewer, operator or admin; repeatable', collectValues)
     .action(list);
   user.command('list').description('list users with their roles, grants, policies and groups').action(list);
   user
@@ -65,7 +55,7 @@ export function registerUserCommands(program: Command, context: CommandContext):
         policies: policy,
         groups: group,
         mayCreateBuckets: flags.createBuckets ?? false,
-        roles: (flags.role ?? []).map((role) => API_ROLES.get(role) ?? role),
+        roles: flags.role ?? [],
       });
       if (flags.key) await addKey(context, name, {});
     });
@@ -131,11 +121,11 @@ async function listUsers(context: CommandContext): Promise<void> {
     ({ name, grants, mayCreateBuckets, roles, policies, groups, isDisabled, webIdentities = [] }) => {
       const permissions = [
         ...(isDisabled ? ['disabled'] : []),
-        ...roles.map((role) => `role ${[...API_ROLES].find(([, value]) => value === role)?.[0] ?? role}`),
+        ...roles.map((role) => `role ${role}`),
         ...(mayCreateBuckets ? ['can create buckets'] : []),
         ...policies.map((policy) => `policy ${policy}`),
         ...groups.map((group) => `group ${group}`),
-        ...grants.map(({ resource, rights }) => `${resource || '*'}: ${rights.join(',')}`),
+        ...grants.map(({ resource, permissions }) => `${resource || '*'}: ${permissions.join(',')}`),
         ...webIdentities.map(({ provider, subject }) => `trusts ${provider} ${subject}`),
       ];
       return `${name}  ${permissions.join('; ') || 'no permissions'}`;
@@ -192,13 +182,13 @@ async function replaceGrant(
   client: NodeClient,
   userName: string,
   target: string,
-  permissions: GrantJson['rights'] | null,
+  permissions: GrantJson['permissions'] | null,
 ): Promise<void> {
   const resource = toResource(target);
   for (let attempt = 1; ; attempt++) {
     const user = await client.callGatewayJson(userSchema, 'GET', toUserPath(userName));
     const grants: GrantJson[] = user.grants.filter((existing) => existing.resource !== resource);
-    if (permissions !== null) grants.push({ resource, rights: permissions });
+    if (permissions !== null) grants.push({ resource, permissions });
     else if (grants.length === user.grants.length && attempt === 1)
       throw new CommandFailure(EXIT.ABSENT, `user ${userName} has no grant on ${target}; see "dht user list"`);
     const { mayCreateBuckets, roles, version } = user;

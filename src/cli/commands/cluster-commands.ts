@@ -1,10 +1,4 @@
-/**
- * `dht status`, `explain`, `join`, `leave` and `recover`, which use the admin port.
- *
- * The field names are those of the public API: `M` is the number of bits in a ring position, `key` is a ring position,
- * `arcs` are token ranges, `holds` is the version that a replica stores, and `refusal` is the reason for a rejection. A
- * layout is a numbered cluster configuration.
- */
+/** `dht status`, `explain`, `join`, `leave` and `recover`, which use the admin port. */
 import { Option, type Command } from 'commander';
 import { z } from 'zod';
 import { explanationSchema, nodeSchema, previewSchema, ringSchema } from '../../common/domain/api-types.ts';
@@ -29,7 +23,7 @@ const memberSchema = ringSchema.shape.members.element
   .extend({ isVoter: z.boolean(), ownedShare: z.number(), heldShare: z.number() });
 // `moves` is the rebalance progress, and `safety` is the health summary.
 const statusSchema = ringSchema
-  .pick({ epoch: true, phase: true, M: true, replicationFactor: true, arcs: true, moves: true })
+  .pick({ epoch: true, phase: true, M: true, replicationFactor: true, ranges: true, moves: true })
   .extend({
     members: z.array(memberSchema),
     isSafe: z.boolean().optional(),
@@ -176,16 +170,16 @@ async function previewLeave(context: CommandContext, member: string | undefined)
 /** @param subject - Starts the sentence, as in "The rebalance would". */
 export function formatMovement(
   subject: string,
-  preview: Pick<PreviewJson, 'bytes' | 'arcs' | 'seconds' | 'receivers' | 'risks'>,
+  preview: Pick<PreviewJson, 'bytes' | 'ranges' | 'seconds' | 'receivers' | 'risks'>,
 ): string[] {
   return [
-    `${subject} move about ${formatBytes(preview.bytes)} in ${preview.arcs} token ranges and ` +
+    `${subject} move about ${formatBytes(preview.bytes)} in ${preview.ranges} token ranges and ` +
       `take about ${Math.ceil(preview.seconds)} s:`,
     ...formatTable(
       preview.receivers.map((target) => [
         `  to ${target.name}`,
         formatBytes(target.bytes),
-        `${target.arcs} token ranges`,
+        `${target.ranges} token ranges`,
       ]),
     ),
     ...preview.risks,
@@ -202,7 +196,7 @@ const formatAddress = ({ host, port }: { readonly host: string; readonly port: n
 export const formatPercent = (fraction: number): string => `${(fraction * 100).toFixed(1)}%`;
 
 function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
-  const { members, arcs: ranges, moves } = ring;
+  const { members, ranges, moves } = ring;
   const rows = members
     .toSorted((a, b) => a.key - b.key)
     .map((member) => [
@@ -231,9 +225,9 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
       `${ranges.unavailable} unavailable.`,
     ...formatUsableCapacity(ring.usableCapacity ?? null),
   ];
-  if (moves.arcs > 0) {
+  if (moves.ranges > 0) {
     const eta = moves.estimatedSeconds === null ? '' : `, about ${Math.ceil(moves.estimatedSeconds)} s`;
-    const remaining = formatRemainingWork({ 'token ranges': moves.arcs, keys: moves.keysLeft }, moves.bytesLeft);
+    const remaining = formatRemainingWork({ 'token ranges': moves.ranges, keys: moves.keysLeft }, moves.bytesLeft);
     lines.push(`Rebalancing: ${remaining ?? ''} remaining${eta}.`);
   }
   for (const { name, trouble } of members) if (typeof trouble === 'string') lines.push(`${name}: ${trouble}.`);
@@ -242,7 +236,7 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
 }
 
 function formatExplanation(explanation: ExplanationJson): string[] {
-  const { name, hash, key, arc: range, epoch, owner, preferenceList, nextOwner, repairsPending } = explanation;
+  const { name, hash, key, range, epoch, owner, preferenceList, nextOwner, repairsPending } = explanation;
   const rows = preferenceList.map(({ node, liveness, reason, holds }, index) => [
     String(index + 1),
     node,

@@ -29,7 +29,7 @@ const POLL_INTERVAL_MS = 1000;
 const namesSchema = z.object({ members: z.array(z.object({ name: z.string() })) });
 const settledSchema = ringSchema.pick({ epoch: true, isSettled: true });
 const transfersSchema = z.object({
-  members: z.array(z.object({ capacity: z.object({ arcsLeft: z.number(), bytesLeft: z.number() }).nullable() })),
+  members: z.array(z.object({ capacity: z.object({ rangesLeft: z.number(), bytesLeft: z.number() }).nullable() })),
 });
 
 export function registerTopologyCommands(program: Command, context: CommandContext): void {
@@ -112,7 +112,7 @@ async function followRebalance(context: CommandContext, epoch: number, seconds: 
 }
 
 function formatProgress({ members }: z.infer<typeof transfersSchema>): string {
-  const ranges = members.reduce((sum, { capacity }) => sum + (capacity?.arcsLeft ?? 0), 0);
+  const ranges = members.reduce((sum, { capacity }) => sum + (capacity?.rangesLeft ?? 0), 0);
   const bytes = members.reduce((sum, { capacity }) => sum + (capacity?.bytesLeft ?? 0), 0);
   const work = formatRemainingWork({ 'token range replicas': ranges }, bytes);
   return work === null ? 'Rebalancing: waiting for the next layout.' : `Rebalancing: ${work} remaining.`;
@@ -132,7 +132,7 @@ function formatResult(result: TopologyChangeJson): string[] {
     '',
     `Replication factor: ${result.replicationFactor}.`,
     ...formatUsableCapacity(result.usableCapacity),
-    ...(result.arcs === 0
+    ...(result.ranges === 0
       ? ['No data is copied.', ...result.risks]
       : formatMovement(isApplied ? 'The rebalance will' : 'The rebalance would', result)),
   ];

@@ -1,12 +1,6 @@
 /**
  * Response bodies of the JSON APIs, shared by the server, the CLI and the console. The OpenAPI document is generated
  * from these schemas. The console page must use `import type`, to keep zod out of its bundle.
- *
- * All field names are public API and cannot be renamed. `arc`/`arcs` are token ranges, `moves` is rebalance progress,
- * `rights` and `may` are permissions, `refusal` is a rejection reason, `trouble` describes a down member, `unhealed`
- * counts corrupt objects not yet repaired, and `damaged` means failed. As in Chord, `key` is a position on the hash
- * ring, `M` is the number of key bits, `N` is 2^M, and `files` and `backUpFiles` are a node's primary and secondary
- * replicas.
  */
 import { z } from 'zod';
 import { MAX_OBJECT_NAME_BYTES } from './limits.ts';
@@ -23,7 +17,7 @@ const boolean = z.boolean();
 const timestamp = z.iso.datetime();
 const s3Actions = strings.describe('S3 actions that the caller is allowed to perform.');
 
-export const grantSchema = z.object({ resource: string, rights: strings });
+export const grantSchema = z.object({ resource: string, permissions: strings });
 export type GrantJson = InferJson<typeof grantSchema>;
 
 const nextCursor = string.nullable().describe('The cursor of the next page, or null if there is none.');
@@ -457,8 +451,8 @@ export const ringSchema = z.object({
   voters: strings,
   isSettled: boolean.describe('False while a rebalance or a change of voters is running or due.'),
   usableCapacity,
-  arcs: z.object({ total: int, healthy: int, degraded: int, unavailable: int }).describe('Token ranges by health.'),
-  moves: z.object({ arcs: int, keysLeft: int, bytesLeft: int, estimatedSeconds: number.nullable() }),
+  ranges: z.object({ total: int, healthy: int, degraded: int, unavailable: int }).describe('Token ranges by health.'),
+  moves: z.object({ ranges: int, keysLeft: int, bytesLeft: int, estimatedSeconds: number.nullable() }),
   repair: z.object({
     underReplicatedObjects: int,
     /** Missed writes queued for hinted handoff. */
@@ -496,7 +490,7 @@ export const explanationSchema = z.object({
   /** SHA-256 of the object key, in hex. */
   hash: string,
   key: int,
-  arc: z.object({ from: int, to: int }).describe('The token range that contains the key.'),
+  range: z.object({ from: int, to: int }).describe('The token range that contains the key.'),
   epoch: int,
   owner: string.nullable(),
   preferenceList: z.array(
@@ -670,10 +664,10 @@ export const previewSchema = z.object({
   refusal: string.nullable().describe('Why the change would be rejected.'),
   command: string.nullable().describe('The command that performs the change, if the cluster cannot do so itself.'),
   isElsewhere: boolean.optional().describe('Whether the new node runs on another machine.'),
-  arcs: int.describe('Number of token ranges that would move.'),
+  ranges: int.describe('Number of token ranges that would move.'),
   /** Estimated total bytes to transfer. */
   bytes: number,
-  receivers: z.array(z.object({ name: string, arcs: int, bytes: number })),
+  receivers: z.array(z.object({ name: string, ranges: int, bytes: number })),
   seconds: number,
   /** Streaming rate used to estimate `seconds`. If `isPaceMeasured` is false, this is an assumed default. */
   bytesPerSecond: number,

@@ -238,8 +238,7 @@ export class CatchUp {
     }
     this.#deps.log.debug('Catch-up incomplete; retry scheduled', {
       epoch: this.#epoch,
-      // `arcsLeft` is the public log field name.
-      arcsLeft: this.#pendingRanges.size,
+      rangesLeft: this.#pendingRanges.size,
     });
     this.#scheduleRetry();
   }

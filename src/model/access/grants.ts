@@ -46,9 +46,10 @@ export function splitResource(name: string): readonly [bucket: string, key: stri
 }
 
 function toStatements(grants: readonly Grant[]): Policy {
-  // `rights` is the stored name for permissions.
-  const select = (...permissions: UserPermission[]): string[] =>
-    grants.filter(({ rights }) => permissions.some((name) => rights.includes(name))).map(({ resource }) => resource);
+  const select = (...wanted: UserPermission[]): string[] =>
+    grants
+      .filter(({ permissions }) => wanted.some((name) => permissions.includes(name)))
+      .map(({ resource }) => resource);
   const statements = [
     ...RULES.map(({ permission, actions, conditions }) =>
       allow(actions, select(permission).flatMap(toArns), conditions),

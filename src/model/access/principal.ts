@@ -5,18 +5,17 @@ import type { Policy } from './policy-parser.ts';
 
 /**
  * Permissions on every object whose "bucket/key" starts with `resource`, such as "photos/2026/", or "" for all.
- * `rights` is the stored and public field name for the permissions.
  */
 export interface Grant {
   readonly resource: string;
-  readonly rights: readonly UserPermission[];
+  readonly permissions: readonly UserPermission[];
 }
 
 /**
- * The stored and public role names. `see` (viewer) reads status and events. `run` (operator) adds and removes nodes.
- * `own` (admin) is unrestricted, including users, access keys and recovery.
+ * `viewer` reads status and events. `operator` adds and removes nodes.
+ * `admin` is unrestricted, including users, access keys and recovery.
  */
-export const ROLES = ['see', 'run', 'own'] as const;
+export const ROLES = ['viewer', 'operator', 'admin'] as const;
 export type Role = (typeof ROLES)[number];
 
 export interface User {
@@ -42,7 +41,7 @@ export type Principal = User | { readonly kind: 'anonymous' };
 export const ANONYMOUS: Principal = { kind: 'anonymous' };
 
 export function createAdminUser(name: string): User {
-  return { kind: 'user', name, grants: [], mayCreateBuckets: true, roles: ['own'] };
+  return { kind: 'user', name, grants: [], mayCreateBuckets: true, roles: ['admin'] };
 }
 
 /** Returns the user with one more limit, an earlier expiry, or both. The result never has more permissions. */
@@ -78,16 +77,16 @@ function listUnlimitedRoles({ roles, policy }: User): readonly Role[] {
 
 export function hasRole(principal: Principal, role: Role): boolean {
   const roles = listRoles(principal);
-  return roles.includes(role) || roles.includes('own');
+  return roles.includes(role) || roles.includes('admin');
 }
 
 /** Whether the user is an administrator apart from any limits, and so has every S3 permission that they allow. */
 export function hasAdminParent(user: User): boolean {
-  return listUnlimitedRoles(user).includes('own');
+  return listUnlimitedRoles(user).includes('admin');
 }
 
 export function isAdmin(principal: Principal): boolean {
-  return hasRole(principal, 'own');
+  return hasRole(principal, 'admin');
 }
 
 /** Whether `current` is the same user as `previous` and has lost no role or permission. */
@@ -99,9 +98,9 @@ export function retainsPermissions(previous: User, current: User | null | undefi
   if (!(current.sessionPolicies ?? []).every(isNoStricter)) return false;
   if (!hasStatements(previousPolicy, currentPolicy, true)) return false;
   if (hasAdminParent(current)) return true;
-  const isRetained = ({ resource, rights }: Grant): boolean => {
+  const isRetained = ({ resource, permissions }: Grant): boolean => {
     const covering = current.grants.filter((grant) => resource.startsWith(grant.resource));
-    return rights.every((permission) => covering.some((grant) => grant.rights.includes(permission)));
+    return permissions.every((permission) => covering.some((grant) => grant.permissions.includes(permission)));
   };
   return (
     (current.mayCreateBuckets || !previous.mayCreateBuckets) &&

@@ -15,6 +15,7 @@ import type { Random } from '../../common/ports/random.ts';
 import { toGroupRevocation, toKeyRevocation, toUserRevocation } from '../documents/reserved-names.ts';
 import { getUserId } from '../identity/identities.ts';
 import { deriveKey, unwrap, wrap } from '../identity/key-wrapping.ts';
+import { encodeAccess } from '../identity/user-record.ts';
 import { exportedConfigSchema, MARKER_PREFIXES, toPortableSettings, type ExportedConfig } from './exported-config.ts';
 import { planImport, type ImportDeps } from './import-steps.ts';
 
@@ -121,7 +122,7 @@ export class ConfigBackup {
       markers: (await this.#readMarkers()).filter(({ name }) => !outdated.has(name)),
       groups,
       policies: (await identities.policies.list()).items,
-      users,
+      users: users.map((user) => ({ ...user, ...encodeAccess(user) })),
       accessKeys,
       kmsKeys: await kmsKeys.exportAll(),
       targets: await replication.targets.exportAll(),

@@ -3,7 +3,6 @@ import { z } from 'zod';
 import { WEBHOOK_NAME, webhookDefinitionSchema } from '../../common/domain/webhook.ts';
 import { PERMISSIONS } from '../access/acl.ts';
 import { USER_PERMISSIONS } from '../access/actions.ts';
-import { ROLES } from '../access/principal.ts';
 import { TARGET_NAME } from '../bucket-replication/targets.ts';
 import { isBucketName, OBJECT_OWNERSHIPS, type Bucket, type BucketSettings } from '../buckets/bucket.ts';
 import {
@@ -16,6 +15,7 @@ import {
 } from '../documents/reserved-names.ts';
 import { KEY_ID, USER_NAME } from '../identity/identities.ts';
 import { RECORD_NAME } from '../identity/named-records.ts';
+import { STORED_ROLES } from '../identity/user-record.ts';
 
 /** The state of this very bucket, as opposed to its settings. */
 type LocalState = 'state' | 'subscriptions' | 'replicationHold' | 'recoveryEpoch';
@@ -166,7 +166,7 @@ export const exportedConfigSchema = z.strictObject({
       id: name.exactOptional(),
       grants: z.array(z.strictObject({ resource: string, rights: z.array(z.enum(USER_PERMISSIONS)) })),
       mayCreateBuckets: boolean,
-      roles: z.array(z.enum(ROLES)),
+      roles: z.array(z.enum(STORED_ROLES)),
       policies: z.array(recordName).default([]),
       groups: z.array(recordName).default([]),
       webIdentities: z

@@ -21,6 +21,7 @@ import type { Keyring } from '../identity/keyring.ts';
 import type { Webhooks } from '../notifications/webhooks.ts';
 import type { NamedRecord } from '../identity/named-records.ts';
 import { isBuiltInPolicy } from '../identity/policies.ts';
+import { parseUserRecord } from '../identity/user-record.ts';
 import { toPortableSettings, type ExportedConfig } from './exported-config.ts';
 
 export interface ImportDeps {
@@ -152,7 +153,7 @@ function planUser({ documents, identities }: ImportDeps, user: Item<'users'>, co
   return {
     check: async () => {
       const existing = await identities.readUser(user.name);
-      if (existing !== null) return compare(existing, user);
+      if (existing !== null) return compare(existing, parseUserRecord({ value: user }));
       if ((await documents.read(toUserRevocation(user.id ?? user.name))) !== null) return REVOKED;
       return identities.isReservedName(user.name)
         ? conflict('a gateway token or built-in principal has this name')

@@ -148,7 +148,10 @@ const key = object({
 
 const grant = object({
   resource: z.string().regex(/^$|\//, 'Expected BUCKET/, BUCKET/PREFIX, or "" for all buckets'),
-  rights: subsetOf(USER_PERMISSIONS).refine((rights) => rights.length > 0, 'Expected at least one permission'),
+  permissions: subsetOf(USER_PERMISSIONS).refine(
+    (permissions) => permissions.length > 0,
+    'Expected at least one permission',
+  ),
 });
 
 const webIdentity = object({

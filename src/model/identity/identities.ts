@@ -42,6 +42,7 @@ import {
   getUserVersion,
   parseUserRecord,
   toStoredFields,
+  type StoredUser,
   type UserChange,
   type UserDefinition,
   type UserRecord,
@@ -115,7 +116,7 @@ const RANDOM_USER_ID = /^[\da-f]{64}$/;
 /** The name of an ID never changes, so entries do not expire. */
 const USER_NAME_CACHE = { ...THROTTLED_SETTINGS_CACHE, freshMs: Infinity, maxAgeMs: Infinity };
 
-const ROOT_RECORD = parseUserRecord({ value: createAdminUser(ROOT) });
+const ROOT_RECORD = parseUserRecord({ value: toStoredFields(createAdminUser(ROOT)) });
 
 /** Every method throws DhtError if no quorum is available. */
 export class Identities {
@@ -231,7 +232,7 @@ export class Identities {
     await this.policies.requireAll(fields.policies ?? []);
     await this.groups.requireAll(fields.groups ?? []);
     const update = (): Promise<unknown> =>
-      this.#deps.documents.update(USER_PREFIX + name, ({ value }) => mergeRecord('user', value as UserRecord, fields));
+      this.#deps.documents.update(USER_PREFIX + name, ({ value }) => mergeRecord('user', value as StoredUser, fields));
     try {
       // The second update applies if another request has just created the user, whose ID must not be replaced.
       const value =
@@ -260,7 +261,7 @@ export class Identities {
     return await this.#updateRecord(name, (document) => {
       if (getUserVersion(parseUserRecord(document)) !== version)
         throw new DhtError('DHT_ERR_CONFLICT', `User ${name} has changed since it was loaded. Reload it and retry.`);
-      return mergeRecord('user', document.value as UserRecord, fields);
+      return mergeRecord('user', document.value as StoredUser, fields);
     });
   }
 

@@ -37,8 +37,8 @@ export const NO_ACCESS: Permissions = { policy: DENY_EVERYTHING, roles: [] };
 
 /** They have the names and the S3 permissions of MinIO's. */
 const BUILT_INS = new Map([
-  defineBuiltIn('consoleAdmin', ['admin:*', 'kms:*', 's3:*'], ['own']),
-  defineBuiltIn('diagnostics', ['admin:Prometheus', 'admin:ServerInfo'], ['see']),
+  defineBuiltIn('consoleAdmin', ['admin:*', 'kms:*', 's3:*'], ['admin']),
+  defineBuiltIn('diagnostics', ['admin:Prometheus', 'admin:ServerInfo'], ['viewer']),
   defineBuiltIn('readonly', ['s3:GetBucketLocation', 's3:GetObject', 's3:GetObjectVersion'], []),
   defineBuiltIn('readwrite', ['s3:*'], []),
   defineBuiltIn('writeonly', ['s3:PutObject'], []),

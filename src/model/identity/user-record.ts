@@ -1,14 +1,13 @@
 /** The stored form of a user. It is not a principal, because its policies and groups are only names. */
 import { hash } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { USER_PERMISSIONS } from '../access/actions.ts';
-import { ROLES, type Grant, type User } from '../access/principal.ts';
+import { USER_PERMISSIONS, type UserPermission } from '../access/actions.ts';
+import { ROLES, type Grant, type Role, type User } from '../access/principal.ts';
 import { isSameWebIdentity, MAX_WEB_IDENTITIES, type WebIdentity } from '../access/web-identity.ts';
 import type { Document } from '../documents/documents.ts';
 import { changePolicies, type GroupChange } from './groups.ts';
 import { changeNames, type NamedRecord } from './named-records.ts';
 
-/** All property names are part of the stored format. */
 export interface UserRecord extends NamedRecord, Pick<User, 'id' | 'grants' | 'mayCreateBuckets' | 'roles'> {
   readonly policies: readonly string[];
   readonly groups: readonly string[];
@@ -34,20 +33,29 @@ export interface UserChange extends GroupChange {
 
 export const MAX_GROUPS_PER_USER = 20;
 
+/** Nodes of release 0.3.0 read the same records and configuration files, so both keep that release's names. */
+export const STORED_ROLES = { viewer: 'see', operator: 'run', admin: 'own' } as const satisfies Record<Role, string>;
+
+interface StoredAccess {
+  readonly grants: readonly { readonly resource: string; readonly rights: readonly UserPermission[] }[];
+  readonly roles: readonly (typeof STORED_ROLES)[Role][];
+}
+
+export type StoredUser = Omit<UserRecord, keyof StoredAccess> & StoredAccess;
+
 export function parseUserRecord({ value }: Pick<Document, 'value'>): UserRecord {
-  const stored = value as UserDefinition & Pick<UserRecord, 'id'>;
+  const stored = value as Omit<StoredUser, OptionalField> & Partial<StoredUser>;
   const { name, id, grants, mayCreateBuckets, roles, policies = [], groups = [], isDisabled = false } = stored;
   const { webIdentities = [] } = stored;
   return {
     name,
     ...(id !== undefined && { id }),
-    // `rights` is the stored field name for permissions.
     grants: grants.map(({ resource, rights }): Grant => ({
       resource,
-      rights: rights.filter(isOneOf(USER_PERMISSIONS)),
+      permissions: rights.filter(isOneOf(USER_PERMISSIONS)),
     })),
     mayCreateBuckets,
-    roles: roles.filter(isOneOf(ROLES)),
+    roles: roles.flatMap((storedRole) => ROLES.filter((role) => STORED_ROLES[role] === storedRole)),
     policies,
     groups,
     isDisabled,
@@ -56,13 +64,21 @@ export function parseUserRecord({ value }: Pick<Document, 'value'>): UserRecord 
   };
 }
 
+export function encodeAccess({ grants, roles }: Pick<User, 'grants' | 'roles'>): StoredAccess {
+  return {
+    grants: grants.map(({ resource, permissions }) => ({ resource, rights: permissions })),
+    roles: roles.map((role) => STORED_ROLES[role]),
+  };
+}
+
 /**
  * Returns the fields that the definition sets.
  *
  * @throws DhtError DHT_ERR_REQUEST_INVALID for too many policies or groups.
  */
-export function toStoredFields(definition: UserDefinition): NamedRecord & Partial<UserRecord> {
-  const { name, grants, mayCreateBuckets, roles, policies, groups, isDisabled, managedBy } = definition;
+export function toStoredFields(definition: UserDefinition): NamedRecord & Partial<StoredUser> {
+  const { name, mayCreateBuckets, policies, groups, isDisabled, managedBy } = definition;
+  const { grants, roles } = encodeAccess(definition);
   return {
     name,
     grants,
@@ -94,7 +110,7 @@ export function changeTrust({ webIdentities = [] }: UserRecord, { trust, untrust
   return [...others, trust];
 }
 
-/** Returns a type guard. Used to drop roles and permissions that only a newer release defines. */
+/** Returns a type guard. Used to drop permissions that only a newer release defines. */
 function isOneOf<T extends string>(known: readonly T[]): (text: string) => text is T {
   return (text): text is T => known.some((candidate) => candidate === text);
 }

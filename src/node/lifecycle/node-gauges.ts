@@ -167,8 +167,7 @@ const RANGES_GAUGE: LabeledGauge<'healthy' | 'degraded' | 'unavailable'> = {
   help: 'Token ranges by availability, as seen by this node.',
   label: 'status',
   values: ['healthy', 'degraded', 'unavailable'],
-  // `arcs` is the API's field name for token ranges.
-  value: ({ ring }, status) => ring.arcs[status],
+  value: ({ ring }, status) => ring.ranges[status],
 };
 
 const QUORUM_GAUGE: LabeledGauge<'read' | 'write'> = {

@@ -113,9 +113,8 @@ export class StatusReporter {
       fork: this.#components.member.membership.fork,
       overload: this.#components.member.driver.current()?.overload ?? NO_OVERLOAD,
       storageProblem: detail === 'ok' ? null : detail,
-      // `moves` is the API's field name for rebalance progress, and `arcs` for token ranges.
       moves: {
-        arcs: catchUp?.rangesLeft ?? 0,
+        ranges: catchUp?.rangesLeft ?? 0,
         keysLeft: cleanup?.keysLeft ?? 0,
         bytesLeft: (cleanup?.bytesLeft ?? 0) + (catchUp?.bytesLeft ?? 0),
         estimatedSeconds: catchUp?.estimatedSeconds ?? null,

@@ -32,8 +32,7 @@ export async function buildCapacityReply(
     totalBytes,
     freeBytes,
     bodyBytes: store.totals().bodyBytes,
-    // `arcsLeft` is the API's field name for the token ranges still to be received.
-    arcsLeft: incoming?.rangesLeft ?? 0,
+    rangesLeft: incoming?.rangesLeft ?? 0,
     bytesLeft: (incoming?.bytesLeft ?? 0) + (cleanup.progress()?.bytesLeft ?? 0),
     copyBytesPerSecond: Math.round(catchUp.throughput ?? 0),
     samples: await history.getSamples(),

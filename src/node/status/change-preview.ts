@@ -3,8 +3,7 @@
  * long the transfer would take, and the effect of one more node failure. If the change would be rejected, reports the
  * reason instead.
  *
- * Byte counts are estimates that assume keys are uniformly distributed over the ring. In the public field names, `arcs`
- * counts token ranges, `refusal` is the reason for a rejection, and `isPaceMeasured` refers to the streaming rate.
+ * Byte counts are estimates that assume keys are uniformly distributed over the ring.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
@@ -54,7 +53,7 @@ export interface ChangePreviewInput {
 const PLACEHOLDER_NODE_ID = '0'.repeat(32) as NodeId;
 
 export const EMPTY_PREVIEW: Omit<ChangePreview, 'name' | 'refusal'> = {
-  arcs: 0,
+  ranges: 0,
   bytes: 0,
   receivers: [],
   seconds: 0,
@@ -121,7 +120,7 @@ export function previewRebalance(change: RebalanceCause, input: ChangePreviewInp
   const bytesPerSecond = rates.length === 0 ? DEFAULT_STREAM_BYTES_PER_SECOND : Math.min(...rates);
   const preview = {
     refusal: null,
-    arcs: rangeCount,
+    ranges: rangeCount,
     bytes: receivers.reduce((sum, { bytes }) => sum + bytes, 0),
     receivers: receivers.map(({ nodeId: _, ...receiver }) => receiver),
     // Nodes stream concurrently, so the node that receives the most data determines the duration.
@@ -185,7 +184,7 @@ function estimateLogicalBytes({ layout, capacity }: ChangePreviewInput): number 
 interface Receiver {
   readonly nodeId: NodeId;
   readonly name: string;
-  arcs: number;
+  ranges: number;
   bytes: number;
 }
 
@@ -201,8 +200,8 @@ function computeReceivers(
     if (newReplicas.length > 0) rangeCount += 1;
     for (const nodeId of newReplicas) {
       const name = transitionalLayout.members.find((member) => member.nodeId === nodeId)?.name ?? nodeId;
-      const receiver = receivers.get(nodeId) ?? { nodeId, name, arcs: 0, bytes: 0 };
-      receiver.arcs += 1;
+      const receiver = receivers.get(nodeId) ?? { nodeId, name, ranges: 0, bytes: 0 };
+      receiver.ranges += 1;
       receiver.bytes += getRangeShare(sets, transitionalLayout.keyBits) * logicalBytes;
       receivers.set(nodeId, receiver);
     }

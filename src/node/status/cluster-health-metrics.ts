@@ -44,10 +44,9 @@ export function registerClusterHealthMetrics(meter: Meter, getSnapshot: () => Cl
     setVerdict(ring);
     safeGauge.set(ring.isSafe ? 1 : 0);
     removableGauge.set(ring.isRemovable ? 1 : 0);
-    // In the status API, `moves` is the rebalance progress and `arcs` is the number of token ranges left.
-    pendingRanges.set(ring.moves.arcs);
+    pendingRanges.set(ring.moves.ranges);
     pendingBytes.set(ring.moves.bytesLeft);
-    remainingSeconds.set(ring.moves.arcs === 0 ? 0 : (ring.moves.estimatedSeconds ?? Number.NaN));
+    remainingSeconds.set(ring.moves.ranges === 0 ? 0 : (ring.moves.estimatedSeconds ?? Number.NaN));
     if (ring.clusterId === null) return;
     const labels = {
       cluster_id: ring.clusterId,

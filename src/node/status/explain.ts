@@ -1,7 +1,4 @@
-/**
- * Reports which nodes replicate an object, why they were chosen, and what each of them has on disk. In the public field
- * names, `key` is the object's ring position, `arc` is its token range, and `holds` is a replica's stored state.
- */
+/** Reports which nodes replicate an object, why they were chosen, and what each of them has on disk. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { formatBallot } from '../../common/domain/ballot.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
@@ -53,7 +50,7 @@ export async function explain(deps: ExplainDeps, options: ExplainOptions, name: 
     name,
     hash: deps.hash,
     key: position,
-    arc: { from: sets.from, to: sets.end },
+    range: { from: sets.from, to: sets.end },
     epoch: view.layout.epoch,
     owner: findMemberName(findOwner(view, position)),
     preferenceList,

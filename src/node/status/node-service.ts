@@ -81,7 +81,7 @@ export interface MemberCapacity {
   /** Total size of the stored objects. */
   readonly bodyBytes: number;
   /** Number of token ranges still to be received. `bytesLeft` covers both incoming and outgoing data. */
-  readonly arcsLeft: number;
+  readonly rangesLeft: number;
   readonly bytesLeft: number;
   /** Measured streaming rate, or 0 if unknown. */
   readonly copyBytesPerSecond: number;

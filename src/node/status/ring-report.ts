@@ -1,10 +1,6 @@
 /**
  * Builds the cluster status as seen by one node: members, ownership, token range availability, rebalance progress and a
  * health summary.
- *
- * Some public API field names are nonstandard: `arcs` (token range counts), `moves` (rebalance progress), `trouble`
- * (why a member is down), `safety` (health summary), `heldShare` (fraction of the ring that a node replicates), `M`
- * (key bits) and `key` (ring position).
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -66,7 +62,7 @@ export function buildRingReport({
     voters: layout.members.filter((m) => layout.voters.includes(m.nodeId)).map((m) => m.name),
     isSettled: isSettled(layout),
     usableCapacity: computeUsableCapacity(layout, reports),
-    arcs: ranges,
+    ranges,
     moves,
     repair,
     ...verdict,
@@ -104,7 +100,7 @@ function buildEmptyReport(
     voters: [],
     isSettled: false,
     usableCapacity: null,
-    arcs: { total: 0, healthy: 0, degraded: 0, unavailable: 0 },
+    ranges: { total: 0, healthy: 0, degraded: 0, unavailable: 0 },
     moves,
     repair,
     ...verdict,
@@ -177,7 +173,7 @@ function countRangesByHealth(
   layout: Layout,
   isUp: (nodeId: NodeId) => boolean,
   isRunning: (nodeId: NodeId) => boolean,
-): RingView['arcs'] {
+): RingView['ranges'] {
   const count = { total: 0, healthy: 0, degraded: 0, unavailable: 0 };
   for (const sets of getAllReplicaSets(layout)) {
     count.total += 1;

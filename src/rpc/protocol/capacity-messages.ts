@@ -26,8 +26,8 @@ export const CAPACITY_MESSAGES = defineMessages({
       freeBytes: field.u64,
       /** Total size of the stored objects. */
       bodyBytes: field.u64,
-      /** Token ranges still to be received. `arcsLeft` is the public JSON field name. */
-      arcsLeft: field.u64,
+      /** Token ranges still to be received. */
+      rangesLeft: field.u64,
       bytesLeft: field.u64,
       /** Rate of the last inbound range transfer that ran long enough to measure; 0 if there was none. */
       copyBytesPerSecond: field.u64,

@@ -100,8 +100,7 @@ describe('Helm chart on Kubernetes', () => {
               ring.phase === 'stable' &&
               ring.members.length === members &&
               ring.epoch === rings[0]?.epoch &&
-              // `arcs` is the API's field name for token ranges.
-              ring.arcs.unavailable === 0,
+              ring.ranges.unavailable === 0,
           )
         );
       },

@@ -141,8 +141,7 @@ export class BuggyCluster implements ChaosCluster {
       name: key,
       hash: '',
       key: 0,
-      // `arc` is the admin API's field name for a token range.
-      arc: { from: 0, to: 0 },
+      range: { from: 0, to: 0 },
       epoch: 1,
       owner: null,
       preferenceList,

@@ -244,9 +244,8 @@ describeWithBrowser('console bucket settings', () => {
       request(`/v1/users/reader${path}`, { method, body: JSON.stringify(value) });
     await sendUserRequest('PUT', '', {
       grants: [
-        // `rights` is the API's field name for permissions.
-        { resource: 'papers/', rights: ['list', 'read'] },
-        { resource: 'small/in/', rights: ['list', 'write'] },
+        { resource: 'papers/', permissions: ['list', 'read'] },
+        { resource: 'small/in/', permissions: ['list', 'write'] },
       ],
     });
     await sendUserRequest('POST', '/keys', { accessKey: key.id, secretKey: key.secret });

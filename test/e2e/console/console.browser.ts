@@ -314,8 +314,7 @@ describeWithBrowser('console', () => {
     await page.getByRole('heading', { name: 'Cluster is degraded' }).waitFor();
     await page.getByRole('row', { name: node.name }).getByText('down', { exact: true }).waitFor();
     await page.route('**/admin/v1/ring/preview?remove=*', async (route) => {
-      // In the rebalance preview API, `arcs` counts token ranges and `refusal` is the reason for a rejection.
-      const json = { refusal: null, command: null, arcs: 1, bytes: 1, receivers: [], seconds: 1, risks: [] };
+      const json = { refusal: null, command: null, ranges: 1, bytes: 1, receivers: [], seconds: 1, risks: [] };
       await route.fulfill({ json: { ...json, bytesPerSecond: 1 } });
     });
     await page.getByRole('button', { name: `Remove ${node.name}` }).click();
@@ -399,8 +398,7 @@ describeWithBrowser('console', () => {
       };
       expect((await fetch(`${fixture.cluster.nodes[0]?.url}${path}`, init)).ok).toBe(true);
     };
-    // `see` is the API's name for the viewer role.
-    await sendAsRoot('PUT', '/v1/users/reader', { roles: ['see'] });
+    await sendAsRoot('PUT', '/v1/users/reader', { roles: ['viewer'] });
     await sendAsRoot('POST', '/v1/users/reader/keys', { accessKey: reader.id, secretKey: reader.secret });
     await page.getByRole('button', { name: 'Sign out' }).click();
     await signIn(page, reader);

@@ -33,7 +33,7 @@ describeWithBrowser('console metrics', () => {
     await page.getByText('No bucket is replicated').waitFor();
     expect(await findA11yViolations(page)).toEqual([]);
 
-    await send('PUT', `${url}/v1/users/vera`, { roles: ['see'] });
+    await send('PUT', `${url}/v1/users/vera`, { roles: ['viewer'] });
     const response = await send('POST', `${url}/v1/users/vera/keys`, {});
     const { accessKey, secretKey } = (await response.json()) as { accessKey: string; secretKey: string };
     const viewerPage = await fixture.openSignedIn({}, { id: accessKey, secret: secretKey });

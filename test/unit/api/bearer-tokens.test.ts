@@ -28,13 +28,15 @@ describe('parseBearerTokens', () => {
   });
 
   test('maps tokens to S3 access keys, and gives the admin role only to the token named "first"', () => {
-    // "own" and "see" are the public names of the admin and viewer roles.
     const tokens = parseBearerTokens(`first:${TOKEN}1\nanna:${TOKEN}2`);
     expect(findTokenKey('first', tokens)).toMatchObject({
       secret: `${TOKEN}1`,
-      user: { name: 'first', roles: ['own'] },
+      user: { name: 'first', roles: ['admin'] },
     });
-    expect(findTokenKey('anna', tokens)).toMatchObject({ secret: `${TOKEN}2`, user: { name: 'anna', roles: ['see'] } });
+    expect(findTokenKey('anna', tokens)).toMatchObject({
+      secret: `${TOKEN}2`,
+      user: { name: 'anna', roles: ['viewer'] },
+    });
     expect(findTokenKey('bert', tokens)).toBeNull();
   });
 

@@ -35,7 +35,7 @@ const AUDIT_FIELDS = {
 export function addIamImportRoute(router: Router, deps: IamImportRouteDeps): void {
   const json = jsonMiddleware(deps.requestIds, deps.services);
   const options = { schema: requestSchema, maxBytes: MAX_IAM_EXPORT_BYTES * 1.5 };
-  router.post(IAM_IMPORT_PATH, requireRole('own', deps), json(options, importPage));
+  router.post(IAM_IMPORT_PATH, requireRole('admin', deps), json(options, importPage));
 }
 
 async function importPage(

@@ -13,7 +13,12 @@ import { USER_NAME, validateCredential, type Credential } from '../../../model/i
 import { pickAttributes, validateAttributes } from '../../../model/identity/key-attributes.ts';
 import { RECORD_NAME } from '../../../model/identity/named-records.ts';
 import { BUILT_IN_POLICIES } from '../../../model/identity/policies.ts';
-import { changeGroups, parseUserRecord, type UserDefinition } from '../../../model/identity/user-record.ts';
+import {
+  changeGroups,
+  encodeAccess,
+  parseUserRecord,
+  type UserDefinition,
+} from '../../../model/identity/user-record.ts';
 import { createRootStandIn, isEmptyPolicy, NO_PERMISSIONS, parseExpiration, ROOT_STAND_IN } from './accounts.ts';
 import type { AdminServices } from './admin-call.ts';
 import type { ExportedServiceAccount, IamExport } from './iam-export.ts';
@@ -163,8 +168,9 @@ export class IamImport {
     validateCredential(credential);
     const { user, problems } = await this.#defineUser(name);
     const existing = await identities.readUser(name);
-    const { id: _id, managedBy: _managedBy, ...fields } = existing ?? parseUserRecord({ value: user });
-    if (!isDeepStrictEqual(fields, parseUserRecord({ value: user }))) return conflict('user');
+    const imported = parseUserRecord({ value: { ...user, ...encodeAccess(user) } });
+    const { id: _id, managedBy: _managedBy, ...fields } = existing ?? imported;
+    if (!isDeepStrictEqual(fields, imported)) return conflict('user');
     const obstacle = await this.#checkKey(credential, name);
     if (obstacle !== null) return obstacle.outcome === 'unchanged' ? { outcome: 'unchanged', problems } : obstacle;
     // An interrupted import leaves a user without keys. One with other keys is a different person of the same name.

@@ -301,7 +301,7 @@ async function createPolicies({ policies, groups }: Identities): Promise<void> {
 async function createUser(identities: Identities): Promise<void> {
   const grants = ['denied', 'inline', ...SESSION_BUCKETS].map((name) => ({
     resource: `${name}/`,
-    rights: ['read'] as const,
+    permissions: ['read'] as const,
   }));
   const permissions = {
     grants,

@@ -14,9 +14,8 @@ import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 
 const ANNA_KEY = { accessKey: 'anna-key', secretKey: 'secret-of-anna' };
-// `rights` is the file's field name for permissions.
 const USERS_JSON = JSON.stringify([
-  { name: 'anna', grants: [{ resource: 'photos/', rights: ['read', 'list'] }], keys: [ANNA_KEY] },
+  { name: 'anna', grants: [{ resource: 'photos/', permissions: ['read', 'list'] }], keys: [ANNA_KEY] },
   { name: 'bert', mayCreateBuckets: true },
 ]);
 
@@ -42,7 +41,7 @@ describe('--users-file', () => {
     expect((await identities.listUsers()).items.map(({ name }) => name).toSorted()).toEqual(['anna', 'bert']);
     expect(await identities.findKey(ANNA_KEY.accessKey)).toMatchObject({
       secret: ANNA_KEY.secretKey,
-      user: { name: 'anna', grants: [{ resource: 'photos/', rights: ['list', 'read'] }] },
+      user: { name: 'anna', grants: [{ resource: 'photos/', permissions: ['list', 'read'] }] },
     });
   });
 
@@ -54,11 +53,11 @@ describe('--users-file', () => {
   });
 
   test.each<Partial<UserRecord>>([
-    { roles: ['own'] },
+    { roles: ['admin'] },
     { mayCreateBuckets: true },
     { policies: ['readwrite'] },
-    { grants: [{ resource: 'photos/', rights: ['write'] }] },
-    { grants: [{ resource: 'private/', rights: ['read'] }] },
+    { grants: [{ resource: 'photos/', permissions: ['write'] }] },
+    { grants: [{ resource: 'private/', permissions: ['read'] }] },
   ])('creates no key for an existing user with %j, which the entry lacks', async (permissions) => {
     const user = { name: 'anna', grants: [], mayCreateBuckets: false, roles: [], ...permissions };
     await identities.saveUser(user, 'create');
@@ -99,7 +98,7 @@ describe('--users-file', () => {
   });
 
   test('loads an entry with unknown fields, as release 0.2 did, and warns', async () => {
-    const grants = [{ resource: 'photos/', rights: ['read'], note: 'x' }];
+    const grants = [{ resource: 'photos/', permissions: ['read'], note: 'x' }];
     const entry = { name: 'anna', mode: 'any', disabled: true, grants, keys: [{ ...ANNA_KEY, expires: '2020' }] };
     const warnings: unknown[] = [];
     const log = { ...silentLog, warn: (_message: string, fields?: object) => void warnings.push(fields) };
@@ -113,7 +112,10 @@ describe('--users-file', () => {
     ['{', 'not valid JSON'],
     ['{}', 'expected array'],
     ['[{}]', '[0].name'],
-    ['[{"name":"anna","grants":[{"resource":"photos/","rights":["fly"]}]}]', 'anna: grants.0.rights.0: Invalid option'],
+    [
+      '[{"name":"anna","grants":[{"resource":"photos/","permissions":["fly"]}]}]',
+      'anna: grants.0.permissions.0: Invalid option',
+    ],
     ['[{"name":"anna","keys":[{"secretKey":"secret-of-anna"}]}]', '[0].keys[0].accessKey'],
   ])('rejects %s', (text, detail) => {
     expect(() => parseInitialUsers(text)).toThrow(detail);

@@ -283,8 +283,7 @@ test('keeps its state when it switches between /v1 and S3', async () => {
 });
 
 test('falls back to /v1 with a warning if creating the bucket is denied, unless S3 is required', async () => {
-  // `rights` is the stored name for permissions.
-  const key = await gateway.addUser('limited', [{ resource: 'canary/', rights: ['read', 'write', 'delete'] }]);
+  const key = await gateway.addUser('limited', [{ resource: 'canary/', permissions: ['read', 'write', 'delete'] }]);
   const token = `${key.id}:${key.secret}`;
   const { canary, meter } = start({ token });
   await waitUntil(() => countRequests('PUT', /v1\/objects\/canary\/\d/) > 0);

@@ -10,9 +10,6 @@ import { escapeControlCharacters, formatBytes } from '../../../../src/cli/comman
 import { NoResponseError, type HttpResponse } from '../../../../src/common/ports/http-client.ts';
 import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
 
-// The fixtures use these public API names: `M` (ring position bits), `arcs` (token ranges), `moves` (rebalance
-// progress), `rights` (permissions), `refusal` (rejection reason), `heldShare` (fraction of the ring that a node
-// stores), `holds` (a replica's record), `safety` (health summary), and the roles `see` (viewer) and `own` (admin).
 let adapters: FakeAdapters;
 
 beforeEach(() => {
@@ -311,9 +308,9 @@ describe('cluster commands', () => {
     const preview = {
       name: 'b:2',
       refusal: null,
-      arcs: 3,
+      ranges: 3,
       bytes: 2048,
-      receivers: [{ name: 'a:1', arcs: 3, bytes: 2048 }],
+      receivers: [{ name: 'a:1', ranges: 3, bytes: 2048 }],
       seconds: 1.5,
       risks: ['Each object keeps 3 replicas.'],
     };
@@ -371,7 +368,7 @@ describe('cluster commands', () => {
     expect(adapters.requests.map(({ headers }) => headers)).toEqual([{}]);
     expect(adapters.stderr).toContain('Unknown token. Check DHT_TOKEN.');
     // A missing secret file must not matter when the request needs no admin token.
-    adapters.responses = [jsonResponse(200, { members: [], arcs: {} })];
+    adapters.responses = [jsonResponse(200, { members: [], ranges: {} })];
     await run(['status'], { DHT_CLUSTER_SECRET_FILE: 'none' });
     expect(adapters.stderr).not.toContain('DHT_CLUSTER_SECRET_FILE');
   });
@@ -396,8 +393,8 @@ describe('cluster commands', () => {
           { ...member, name: 'b:1' },
           { ...member, name: 'a:1', key: 3, isVoter: false, liveness: 'down' },
         ],
-        arcs: { total: 8, healthy: 7, degraded: 1, unavailable: 0 },
-        moves: { arcs: 2, keysLeft: 10, bytesLeft: 2048, estimatedSeconds: 1.5 },
+        ranges: { total: 8, healthy: 7, degraded: 1, unavailable: 0 },
+        moves: { ranges: 2, keysLeft: 10, bytesLeft: 2048, estimatedSeconds: 1.5 },
         safety: 'Degraded: 1 of 2 nodes is down.',
         warnings: ['A two-node cluster cannot tolerate a failure.'],
       }),
@@ -425,7 +422,7 @@ Warning: A two-node cluster cannot tolerate a failure.
         name: 'a b',
         hash: '00',
         key: 7,
-        arc: { from: 5, to: 9 },
+        range: { from: 5, to: 9 },
         epoch: 4,
         owner: 'x:1',
         preferenceList: [
@@ -820,7 +817,7 @@ describe('dht user', () => {
   const anna = {
     name: 'anna',
     id: 'a'.repeat(64),
-    grants: [{ resource: 'photos/', rights: ['read'] }],
+    grants: [{ resource: 'photos/', permissions: ['read'] }],
     mayCreateBuckets: false,
     roles: [],
     policies: [],
@@ -839,8 +836,8 @@ describe('dht user', () => {
 
   test('add accepts role names and their deprecated aliases', async () => {
     adapters.handler = () => jsonResponse(200, { user: 'bob', accessKey: 'id', secretKey: 'secret' });
-    expect(await run(['user', 'add', 'bob', '--role', 'viewer', '--role', 'own'])).toBe(EXIT.OK);
-    expect(JSON.parse(String(adapters.requests[0]?.body))).toMatchObject({ roles: ['see', 'own'] });
+    expect(await run(['user', 'add', 'bob', '--role', 'viewer', '--role', 'admin'])).toBe(EXIT.OK);
+    expect(JSON.parse(String(adapters.requests[0]?.body))).toMatchObject({ roles: ['viewer', 'admin'] });
   });
 
   test('grant warns if the bucket does not exist', async () => {
@@ -889,9 +886,9 @@ describe('dht user', () => {
   });
 
   test('revoke starts over if the user is changed concurrently', async () => {
-    const logs = { resource: 'logs/', rights: ['read'] };
+    const logs = { resource: 'logs/', permissions: ['read'] };
     const responses = [
-      jsonResponse(200, { ...anna, grants: [...anna.grants, logs], roles: ['own'], version: '1' }),
+      jsonResponse(200, { ...anna, grants: [...anna.grants, logs], roles: ['admin'], version: '1' }),
       jsonResponse(409, { code: 'DHT_ERR_CONFLICT' }),
       jsonResponse(200, { ...anna, version: '2' }),
     ];

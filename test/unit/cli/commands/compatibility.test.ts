@@ -16,9 +16,11 @@ beforeEach(() => {
 describe('argument forms', () => {
   const run = (line: string): Promise<number> => runCommandLine(line.split(' '), adapters.createDeps(), OPTIONS);
 
-  // `see` and `run` are the public names of the viewer and operator roles.
   test.each([
-    ['user --role see --create-buckets add bob --role=run', { roles: ['see', 'run'], mayCreateBuckets: true }],
+    [
+      'user --role viewer --create-buckets add bob --role=operator',
+      { roles: ['viewer', 'operator'], mayCreateBuckets: true },
+    ],
     ['key --expires 2030-01-01 add bob', { expires: '2030-01-01' }],
     ['bucket --size 1MB quota photos --objects 2', { bytes: 1_000_000, objects: 2 }],
   ])('accepts options before the subcommand: %s', async (line, body) => {

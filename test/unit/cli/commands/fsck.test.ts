@@ -18,9 +18,9 @@ function buildPage(statuses: readonly string[], cursor: string | null = null): F
 }
 
 function buildRing(phase: string): FakeResponse {
-  const arcs = { total: 1, healthy: 1, degraded: 0, unavailable: 0 };
-  const moves = { arcs: 0, keysLeft: 7, bytesLeft: 0, estimatedSeconds: null };
-  const ring = { epoch: 2, phase, M: 32, replicationFactor: 3, arcs, moves, members: [], safety: '', warnings: [] };
+  const ranges = { total: 1, healthy: 1, degraded: 0, unavailable: 0 };
+  const moves = { ranges: 0, keysLeft: 7, bytesLeft: 0, estimatedSeconds: null };
+  const ring = { epoch: 2, phase, M: 32, replicationFactor: 3, ranges, moves, members: [], safety: '', warnings: [] };
   return jsonResponse(200, ring);
 }
 

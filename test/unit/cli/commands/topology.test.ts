@@ -10,14 +10,22 @@ beforeEach(() => {
 
 const run = (...args: string[]): Promise<number> =>
   runCommandLine(['topology', ...args], adapters.createDeps(), PROGRAM_OPTIONS);
-const ESTIMATE = { arcs: 1, bytes: 2, receivers: [], seconds: 3, bytesPerSecond: 4, isPaceMeasured: false, risks: [] };
+const ESTIMATE = {
+  ranges: 1,
+  bytes: 2,
+  receivers: [],
+  seconds: 3,
+  bytesPerSecond: 4,
+  isPaceMeasured: false,
+  risks: [],
+};
 const RESULT = { ...ESTIMATE, refusal: null, epoch: 5, replicationFactor: 5, members: [], usableCapacity: null };
 
 test('follows the rebalance of an applied change', async () => {
   adapters.responses = [
     jsonResponse(200, { ...RESULT, outcome: 'applied' }),
     jsonResponse(200, { epoch: 6, isSettled: false }),
-    jsonResponse(200, { members: [{ capacity: { arcsLeft: 7, bytesLeft: 0 } }] }),
+    jsonResponse(200, { members: [{ capacity: { rangesLeft: 7, bytesLeft: 0 } }] }),
     jsonResponse(200, { epoch: 7, isSettled: true }),
   ];
   expect(await run('replicas', '5')).toBe(EXIT.OK);
@@ -45,11 +53,11 @@ test.each([
   [7, 2048, 'Rebalancing: 7 token range replicas and 2.0 KiB remaining.'],
   [7, 0, 'Rebalancing: 7 token range replicas remaining.'],
   [0, 0, 'Rebalancing: waiting for the next layout.'],
-])('shows only the known parts of the progress with %i ranges and %i bytes', async (arcsLeft, bytesLeft, line) => {
+])('shows only the known parts of the progress with %i ranges and %i bytes', async (rangesLeft, bytesLeft, line) => {
   adapters.responses = [
     jsonResponse(200, { ...RESULT, outcome: 'applied' }),
     jsonResponse(200, { epoch: 6, isSettled: false }),
-    jsonResponse(200, { members: [{ capacity: { arcsLeft, bytesLeft } }] }),
+    jsonResponse(200, { members: [{ capacity: { rangesLeft, bytesLeft } }] }),
     jsonResponse(200, { epoch: 7, isSettled: true }),
   ];
   await run('replicas', '5');

@@ -35,12 +35,12 @@ test('catch-up retries after a delay if the volume is full', async () => {
   expect(catchUp.progress()).toBe(null);
 });
 
-test('catch-up logs the number of pending token ranges (the log field is named arcsLeft)', async () => {
+test('catch-up logs the number of pending token ranges (the log field is named rangesLeft)', async () => {
   const { catchUp, joiningNode, call, debug } = createFixture();
   call.mockResolvedValue({ kind: 'not-sent', detail: 'unreachable' });
   catchUp.onLayout(joiningNode.views.view.layout);
   await flushMicrotasks();
-  expect(debug).toHaveBeenCalledWith('Catch-up incomplete; retry scheduled', { epoch: 2, arcsLeft: 1 });
+  expect(debug).toHaveBeenCalledWith('Catch-up incomplete; retry scheduled', { epoch: 2, rangesLeft: 1 });
 });
 
 /** Sets up a rebalance in which the fourth node replaces the second and must stream its data (catch up). */

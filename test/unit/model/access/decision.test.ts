@@ -10,13 +10,12 @@ import {
 import { parsePolicy, type Policy } from '../../../../src/model/access/policy.ts';
 import { ANONYMOUS, createAdminUser, type Grant, type Principal } from '../../../../src/model/access/principal.ts';
 
-// Stored names: `rights` holds permissions, the role "see" means viewer, and the role "run" means operator.
 const user = (name: string, grants: readonly Grant[] = []): Principal => ({
   kind: 'user',
   name,
   grants,
   mayCreateBuckets: false,
-  roles: ['see', 'run'],
+  roles: ['viewer', 'operator'],
 });
 const [OWNER, OTHER_USER] = [user('anna'), user('bert')];
 const NO_PUBLIC_ACCESS_BLOCK = {
@@ -88,7 +87,7 @@ test.each<readonly [string, Partial<AccessRequest>, boolean]>([
   ['a matching name outside any bucket', { bucket: null, settings: null, key: 'photos/2026/x' }, true],
   ['a non-matching name outside any bucket', { bucket: null, settings: null, key: 'photos/2025/x' }, false],
 ])('evaluates a grant on photos/2026/ for %s', (_name, overrides, isGranted) => {
-  const reader = user('bert', [{ resource: 'photos/2026/', rights: ['read', 'list'] }]);
+  const reader = user('bert', [{ resource: 'photos/2026/', permissions: ['read', 'list'] }]);
   expect(getDecision(reader, overrides)).toBe(isGranted ? 'granted' : 'denied');
 });
 
@@ -100,7 +99,7 @@ test('ListBuckets requires an authenticated user, and CreateBucket requires an e
 });
 
 describe('bucket policies', () => {
-  const fullyGranted = user('bert', [{ resource: '', rights: USER_PERMISSIONS }]);
+  const fullyGranted = user('bert', [{ resource: '', permissions: USER_PERMISSIONS }]);
   const denySettings = settings({ policy: policy({ Effect: 'Deny' }) });
   const allowSettings = settings({ policy: policy({ Effect: 'Allow' }) });
 

@@ -80,7 +80,7 @@ describe('parsing', () => {
       allow(['sts:AssumeRole', 's3:ForceDeleteBucket', 's3:PutObjectFanOut']),
     );
     expect(RESOURCE_ACTIONS.filter((action) => evaluate(user, action) !== 'denied')).toEqual([]);
-    expect(hasRole(user, 'see')).toBe(false);
+    expect(hasRole(user, 'viewer')).toBe(false);
   });
 
   test.each([
@@ -110,7 +110,7 @@ describe('evaluation', () => {
   } as const;
   const SOURCES: [string, User, Partial<AccessRequest>][] = [
     ['an identity policy', withPolicy(allow('s3:*')), {}],
-    ['a grant', { ...ANNA, grants: [{ resource: '', rights: ['read'] }] }, {}],
+    ['a grant', { ...ANNA, grants: [{ resource: '', permissions: ['read'] }] }, {}],
     ['the admin role', createAdminUser('anna'), {}],
     ['bucket ownership', ANNA, { settings: { ...BUCKET, owner: 'anna' } }],
     ['the bucket policy', ANNA, { settings: { ...BUCKET, policy } }],
@@ -132,7 +132,7 @@ describe('evaluation', () => {
 
   test('a limit allows nothing by itself, and removes every role', () => {
     expect(evaluate(limit(ANNA, allow('*')), 's3:GetObject')).toBe('denied');
-    expect(hasRole(limit(createAdminUser('anna'), allow('*')), 'see')).toBe(false);
+    expect(hasRole(limit(createAdminUser('anna'), allow('*')), 'viewer')).toBe(false);
   });
 
   test.each(['s3:PutReplicationConfiguration', 's3:ImportObject'] as const)('a limit never allows %s', (action) => {
@@ -190,7 +190,7 @@ describe('grants', () => {
     (resource) => {
       const mismatches: string[] = [];
       for (const permission of USER_PERMISSIONS) {
-        const user = { ...ANNA, grants: [{ resource, rights: [permission] }] };
+        const user = { ...ANNA, grants: [{ resource, permissions: [permission] }] };
         for (const action of RESOURCE_ACTIONS.filter((name) => !ADMIN_ACTIONS.includes(name)))
           for (const text of ['anna', 'a*b', 'b']) {
             const key = getResourceType(action) === 'object' ? text : null;
@@ -205,7 +205,7 @@ describe('grants', () => {
 
   test('only a grant on all buckets allows creating one', () => {
     const results = ['', 'photos/'].map((resource) =>
-      evaluate({ ...ANNA, grants: [{ resource, rights: ['administer'] }] }, 's3:CreateBucket', {
+      evaluate({ ...ANNA, grants: [{ resource, permissions: ['administer'] }] }, 's3:CreateBucket', {
         key: null,
         settings: null,
       }),
@@ -225,7 +225,7 @@ describe('visibility', () => {
     [withPolicy(allow('s3:GetObject', [arn('logs-*/*'), arn('${aws:username}/*')])), ['anna', 'logs-1', 'owned']],
     [withPolicy(allow('s3:GetObject'), deny('s3:*', arn('photos*'))), ['anna', 'logs-1', 'owned']],
     [withPolicy({ Effect: 'Allow', Action: 's3:Get*', NotResource: arn('photos*') }), ['anna', 'logs-1', 'owned']],
-    [{ ...ANNA, grants: [{ resource: 'photos-2/a', rights: ['read'] }] }, ['owned', 'photos-2']],
+    [{ ...ANNA, grants: [{ resource: 'photos-2/a', permissions: ['read'] }] }, ['owned', 'photos-2']],
     [limit(createAdminUser('anna'), allow('s3:ListBucket', arn('photos'))), ['photos']],
     [limit(ANNA, allow('s3:*')), ['owned']],
   ])('ListBuckets of user %#', (user, expected) => {

@@ -5,18 +5,18 @@ const ANNA: User = {
   kind: 'user',
   name: 'anna',
   id: 'first',
-  grants: [{ resource: 'photos/2026/', rights: ['read', 'write'] }],
+  grants: [{ resource: 'photos/2026/', permissions: ['read', 'write'] }],
   mayCreateBuckets: true,
-  roles: ['see'],
+  roles: ['viewer'],
 };
 
 test.each<[boolean, Partial<User>]>([
   [true, {}],
-  [true, { grants: [{ resource: 'photos/', rights: ['read', 'write'] }] }],
-  [true, { grants: [], roles: ['own'] }],
+  [true, { grants: [{ resource: 'photos/', permissions: ['read', 'write'] }] }],
+  [true, { grants: [], roles: ['admin'] }],
   [false, { id: 'second' }],
-  [false, { grants: [{ resource: 'photos/2026/may/', rights: ['read', 'write'] }] }],
-  [false, { grants: [{ resource: 'photos/2026/', rights: ['read'] }] }],
+  [false, { grants: [{ resource: 'photos/2026/may/', permissions: ['read', 'write'] }] }],
+  [false, { grants: [{ resource: 'photos/2026/', permissions: ['read'] }] }],
   [false, { mayCreateBuckets: false }],
   [false, { roles: [] }],
 ])('retainsPermissions is %s after the change %j', (isRetained, change) => {

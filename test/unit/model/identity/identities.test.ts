@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { Documents } from '../../../../src/model/documents/documents.ts';
 import { KEY_PREFIX, USER_KEY_PREFIX, USER_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import { Identities } from '../../../../src/model/identity/identities.ts';
+import { toStoredFields } from '../../../../src/model/identity/user-record.ts';
 import { Keyring } from '../../../../src/model/identity/keyring.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
@@ -9,10 +10,9 @@ import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 
 const ROOT = { id: 'root-key', secret: 'secret-of-root' };
-// In stored user records, `rights` means permissions, and the roles "see" and "own" mean viewer and admin.
 const ANNA = {
   name: 'anna',
-  grants: [{ resource: 'photos/', rights: ['read'] }],
+  grants: [{ resource: 'photos/', permissions: ['read'] }],
   mayCreateBuckets: false,
   roles: [],
 } as const;
@@ -219,7 +219,7 @@ describe('access keys', () => {
 
 test('the root key works without a quorum', async () => {
   store.beforeOperation = () => Promise.reject(new Error('no quorum'));
-  expect(await identities.findKey(ROOT.id)).toMatchObject({ ...ROOT, user: { roles: ['own'] } });
+  expect(await identities.findKey(ROOT.id)).toMatchObject({ ...ROOT, user: { roles: ['admin'] } });
 });
 
 describe('the root key', () => {
@@ -227,7 +227,7 @@ describe('the root key', () => {
     expect(await createNode(null).findKey(ROOT.id)).toBeNull();
     await identities.shareRootKey(null);
     await identities.shareRootKey(ROOT.id);
-    expect(await createNode(null).findKey(ROOT.id)).toMatchObject({ ...ROOT, user: { roles: ['own'] } });
+    expect(await createNode(null).findKey(ROOT.id)).toMatchObject({ ...ROOT, user: { roles: ['admin'] } });
     expect(dumpStore()).not.toContain(ROOT.secret);
   });
 
@@ -250,6 +250,16 @@ describe('the root key', () => {
   });
 });
 
+test('stores roles and permissions under the names that release 0.3.0 reads', async () => {
+  const roles = ['viewer', 'operator', 'admin'] as const;
+  await createNode().saveUser({ ...ANNA, roles }, 'any');
+  expect((await new Documents(store).read(`${USER_PREFIX}anna`))?.value).toMatchObject({
+    grants: [{ resource: 'photos/', rights: ['read'] }],
+    roles: ['see', 'run', 'own'],
+  });
+  expect(await createNode().findUser('anna')).toMatchObject({ grants: ANNA.grants, roles });
+});
+
 test('ignores unknown roles and permissions stored by a newer release', async () => {
   const grants = [{ resource: 'photos/', rights: ['read', 'future'] }];
   await new Documents(store).write(
@@ -257,7 +267,7 @@ test('ignores unknown roles and permissions stored by a newer release', async ()
     { ...ANNA, grants, roles: ['see', 'future'] },
     { kind: 'none' },
   );
-  expect(await createNode().findUser('anna')).toMatchObject({ grants: ANNA.grants, roles: ['see'] });
+  expect(await createNode().findUser('anna')).toMatchObject({ grants: ANNA.grants, roles: ['viewer'] });
 });
 
 test.each(['', 'root', 'a b', 'a/b', '-a', 'x'.repeat(64)])('rejects the user name "%s"', async (name) => {
@@ -320,7 +330,7 @@ describe('with many users and keys', () => {
     for (const id of NAMES) {
       const secret = await keyring.encrypt(CREDENTIAL.secret, `\0key/${id}`);
       const key = { id, user: id, secret, createdMs: 1, expiresMs: null, lastUsedMs: null };
-      await documents.write(USER_PREFIX + id, { ...ANNA, name: id }, { kind: 'none' });
+      await documents.write(USER_PREFIX + id, toStoredFields({ ...ANNA, name: id }), { kind: 'none' });
       await documents.write(KEY_PREFIX + id, key, { kind: 'none' });
     }
   });

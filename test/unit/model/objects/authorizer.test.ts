@@ -7,7 +7,7 @@ import { BUCKET, StoreFixture } from '../../../support/store-fixture.ts';
 const BERT: Principal = {
   kind: 'user',
   name: 'bert',
-  grants: [{ resource: 'photos/', rights: ['write', 'list'] }],
+  grants: [{ resource: 'photos/', permissions: ['write', 'list'] }],
   mayCreateBuckets: false,
   roles: [],
 };

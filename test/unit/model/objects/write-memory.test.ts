@@ -43,7 +43,7 @@ test.each([
   jest.spyOn(gateway.store.uploads, 'get').mockImplementation(barrier.wait);
   jest.spyOn(gateway.store.objects, 'delete').mockImplementation(barrier.wait);
   const credential = await gateway.addUser('other');
-  const grants = [{ resource: 'files/', rights: ['write', 'delete'] }] as const;
+  const grants = [{ resource: 'files/', permissions: ['write', 'delete'] }] as const;
   await gateway.identities.saveUser({ name: 'other', grants, mayCreateBuckets: false, roles: [] }, 'any');
   const responses = Array.from({ length: 30 }, () => gateway.send(method, target, { body }));
   while (barrier.count < 24) await sleep(5);

@@ -147,7 +147,7 @@ test('a federated session has the current permissions of its groups, and a name 
   const { id, token, user } = await issue(FEDERATED);
   expect(user).toMatchObject({ name: 'idp:a%2Fb@x', roles: [], policy: [] });
   await identities.groups.save({ name: 'staff', policies: ['diagnostics'] });
-  expect(await sessions.find(id, token)).toMatchObject({ user: { id: user.id, roles: ['see'] } });
+  expect(await sessions.find(id, token)).toMatchObject({ user: { id: user.id, roles: ['viewer'] } });
   expect((await issue({ ...FEDERATED, subject: 's2' })).user.id).not.toBe(user.id);
   providers = [];
   expect(await getState({ id, token })).toBe('revoked');

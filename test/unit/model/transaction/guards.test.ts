@@ -88,7 +88,7 @@ test('a write that was authorized by an object fails once that object is gone', 
 test('no one may write the /v1 name of a bucket without a key, and only an administrator may delete it', async () => {
   const { node } = await StoreFixture.create();
   const admin = createAdminUser('root');
-  const user: User = { ...admin, name: 'bob', roles: [], grants: [{ resource: '', rights: ['write', 'delete'] }] };
+  const user: User = { ...admin, name: 'bob', roles: [], grants: [{ resource: '', permissions: ['write', 'delete'] }] };
   const isAllowed = async (principal: User, action: 's3:PutObject' | 's3:DeleteObject'): Promise<boolean> =>
     (await node.authorizer.authorizeName({ principal, action, conditionValues: () => [] }, `${BUCKET}/`)) !== null;
   expect(await isAllowed(admin, 's3:PutObject')).toBe(false);

@@ -6,8 +6,7 @@ import {
   type ClusterHealthSnapshot,
 } from '../../../../src/node/status/cluster-health-metrics.ts';
 
-// `arcs` is the API's field name for token ranges.
-const NO_REBALANCE = { arcs: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null };
+const NO_REBALANCE = { ranges: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null };
 const buildSnapshot = (ring: Partial<RingView>, nodeId = 'n1'): ClusterHealthSnapshot => ({
   nodeId,
   ring: {
@@ -62,13 +61,13 @@ test('reports the node identity, cluster health, and whether the node is safe to
 
 test('reports rebalance progress, with NaN until there is a time estimate', async () => {
   expect(
-    await scrape([buildSnapshot({ moves: { arcs: 4, keysLeft: 9, bytesLeft: 0, estimatedSeconds: null } })]),
+    await scrape([buildSnapshot({ moves: { ranges: 4, keysLeft: 9, bytesLeft: 0, estimatedSeconds: null } })]),
   ).toMatchObject({
     dht_rebalance_pending_ranges: '4',
     dht_rebalance_remaining_seconds: 'Nan',
   });
   expect(
-    await scrape([buildSnapshot({ moves: { arcs: 3, keysLeft: 9, bytesLeft: 700, estimatedSeconds: 12.5 } })]),
+    await scrape([buildSnapshot({ moves: { ranges: 3, keysLeft: 9, bytesLeft: 700, estimatedSeconds: 12.5 } })]),
   ).toMatchObject({ dht_rebalance_pending_bytes: '700', dht_rebalance_remaining_seconds: '12.5' });
 });
 

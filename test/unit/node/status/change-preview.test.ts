@@ -1,6 +1,5 @@
 /**
- * Tests the dry run of adding or removing a node. In the public field names, `arcs` and `arcsLeft` count token ranges,
- * `refusal` is the reason for a rejection, and `isPaceMeasured` refers to the streaming rate.
+ * Tests the dry run of adding or removing a node.
  */
 import { describe, expect, test } from '@jest/globals';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
@@ -49,7 +48,7 @@ function preview(
           totalBytes: 1000 * GIB,
           freeBytes: 900 * GIB,
           bodyBytes: heldShare * LOGICAL_BYTES,
-          arcsLeft: 0,
+          rangesLeft: 0,
           bytesLeft: 0,
           copyBytesPerSecond: 0,
           ...volume,
@@ -99,11 +98,11 @@ describe('removing a node', () => {
   test('streams its data to the remaining nodes', () => {
     const layout = buildLayout(5);
     const heldShare = computeRingShares(layout).get(toHashedNodeId('n1:1'))?.heldShare ?? 0;
-    const { refusal, bytes, receivers, arcs } = preview(layout, 'remove', 'n1:1');
+    const { refusal, bytes, receivers, ranges } = preview(layout, 'remove', 'n1:1');
     expect(refusal).toBeNull();
     expect(bytes).toBeCloseTo(heldShare * LOGICAL_BYTES, -3);
     expect(receivers.map(({ name }) => name).sort()).toEqual(['n0:1', 'n2:1', 'n3:1', 'n4:1']);
-    expect(arcs).toBeGreaterThan(0);
+    expect(ranges).toBeGreaterThan(0);
   });
 
   test('warns when no spare node would remain', () => {

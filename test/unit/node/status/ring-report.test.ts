@@ -25,8 +25,7 @@ function buildReport(memberCount: number, replicas: number, downCount = 0, downS
     fork: null,
     overload: { full: new Set(), slow: new Set() },
     storageProblem: null,
-    // In the status API, `moves` is the rebalance progress and `arcs` counts token ranges.
-    moves: { arcs: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
+    moves: { ranges: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
     // `comparisonsLeft` is the API's field name for pending anti-entropy comparisons.
     repair: { underReplicatedObjects: 0, comparisonsLeft: 0, summary: '' } as unknown as RingView['repair'],
   });
@@ -56,7 +55,7 @@ test.each([
 ])(
   'counts the token ranges without a quorum with %i of %i nodes down',
   (downCount, memberCount, isTotalOutage, impact) => {
-    const { isSafe, safety, arcs: ranges } = buildReport(memberCount, 3, downCount);
+    const { isSafe, safety, ranges } = buildReport(memberCount, 3, downCount);
     expect(isSafe).toBe(false);
     expect(ranges.unavailable === ranges.total).toBe(isTotalOutage);
     expect(safety).toBe(
@@ -67,7 +66,7 @@ test.each([
 );
 
 test('counts the token ranges of a stopped node as degraded, and advises against another removal', () => {
-  const { arcs: ranges, isRemovable, removal } = buildReport(3, 3, 1, 'restarting');
+  const { ranges, isRemovable, removal } = buildReport(3, 3, 1, 'restarting');
   expect(ranges).toMatchObject({ healthy: 0, degraded: ranges.total });
   expect([isRemovable, removal]).toEqual([false, expect.stringContaining('n1:1 is not up')]);
 });

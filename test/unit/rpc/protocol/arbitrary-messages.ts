@@ -508,8 +508,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     totalBytes: u64,
     freeBytes: u64,
     bodyBytes: u64,
-    // `arcsLeft` is the API's field name for the token ranges still to be received.
-    arcsLeft: u64,
+    rangesLeft: u64,
     bytesLeft: u64,
     copyBytesPerSecond: u64,
     samples: list(fc.record({ atMs: u64, usedBytes: u64, bodyBytes: u64 })),

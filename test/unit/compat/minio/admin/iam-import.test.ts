@@ -243,7 +243,10 @@ test('a service account with an unknown user names the option for the root user'
 });
 
 test('only an administrator may import', async () => {
-  await api.identities.saveUser({ name: 'olga', grants: [], mayCreateBuckets: true, roles: ['see', 'run'] }, 'create');
+  await api.identities.saveUser(
+    { name: 'olga', grants: [], mayCreateBuckets: true, roles: ['viewer', 'operator'] },
+    'create',
+  );
   const operator = await api.identities.createKey('olga', { credential: null, expiresMs: null });
   const zip = createZip(toFiles({ users: ANNA })).toString('base64');
   expect((await post({ zip, offset: 0 }, operator)).status).toBe(401);
