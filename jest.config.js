@@ -49,7 +49,6 @@ const SLOW_TESTS = [
   'test/unit/cli/commands/tool-arguments.test.ts',
   'test/unit/kv/replication/listing-costs.test.ts',
   'test/unit/model/documents/many-records.test.ts',
-  'test/unit/model/migration/migration.test.ts',
   'test/unit/model/objects/listing-costs.test.ts',
 ];
 

@@ -4,6 +4,14 @@ import { createMutants, type Mutant } from './mutant.ts';
 const TESTS = ['test/integration/offline-export.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(
+    'src/storage/volume/identity-file.ts',
+    ['test/unit/golden/checkpoint-format.test.ts'],
+    [
+      ['a directory of release 0.2 is opened', 'format < IDENTITY_FORMAT_VERSION || ', ''],
+      ['a half-migrated directory is opened', ' || legacyFormat !== undefined', ''],
+    ],
+  ),
   ...createMutants('src/kv/offline/stopped-nodes.ts', TESTS, [
     ['a running node is read', 'await deps.isLocked(directory)', 'false'],
     ['a restart is ignored', 'await store.hasRestarted()', 'false'],

@@ -938,7 +938,7 @@ const PATHS: Readonly<Record<ApiPort, Paths>> = {
     '/readyz': { get: healthCheck('Readiness probe', 'The node is not serving.') },
     '/startupz': { get: healthCheck('Startup probe', 'The node is still starting.') },
     '/healthz/cluster': {
-      get: healthCheck('Check that the cluster is available', 'No quorum, too many full nodes, or a migration.'),
+      get: healthCheck('Check that the cluster is available', 'No quorum, too many full nodes, or a restore.'),
     },
     '/metrics': {
       get: {

@@ -598,12 +598,6 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   get bootCount(): number {
     return this.#identity.bootCount;
   }
-  get legacyFormat(): number | null {
-    return this.#identity.legacyFormat;
-  }
-  clearLegacyFormat(): Promise<void> {
-    return this.legacyFormat === null ? Promise.resolve() : this.#updateIdentity({ legacyFormat: null });
-  }
   get restoreProgress(): RestoreProgress | null {
     return this.#identity.restore ?? null;
   }

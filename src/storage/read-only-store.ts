@@ -27,7 +27,7 @@ export interface ReadOnlyStoreDeps {
 
 export type ReadOnlyOutcome =
   | { readonly kind: 'opened'; readonly store: ReadOnlyStore }
-  | { readonly kind: 'legacy-format' }
+  | { readonly kind: 'unmigrated' }
   | { readonly kind: 'unsupported-version'; readonly version: number }
   | { readonly kind: 'corrupt'; readonly file: string; readonly detail: string };
 
@@ -57,7 +57,6 @@ export class ReadOnlyStore {
     if (found.kind === 'missing') return { kind: 'corrupt', file: directory, detail: 'the identity file is missing' };
     if (found.kind !== 'identity') return found;
     const { identity } = found;
-    if (identity.legacyFormat !== null) return { kind: 'legacy-format' };
     const { keyBits, logName, logSalt } = identity;
     const stateOptions = { keyBits, stagedBodiesMax: MAX_STAGED_BODIES, bodies: BODY_LIMITS };
     const recovered = await recoverStore(

@@ -292,13 +292,6 @@ export interface NodeStateStore {
   readonly nodeId: NodeId;
   /** The boot count, incremented and fsynced before the store opens. */
   readonly bootCount: number;
-  /**
-   * The format version from which the data directory was upgraded, or null if its data needs no migration. Survives
-   * restarts until `clearLegacyFormat` is called.
-   */
-  readonly legacyFormat: number | null;
-  /** Records that the migration is complete. Rejects on a disk error, and may then be retried. */
-  clearLegacyFormat(): Promise<void>;
   layout(): Layout | null;
   getLayoutSlot(): LayoutSlot;
   /** Returns the end tokens of the ranges that this node has finished streaming in the current epoch. */

@@ -40,12 +40,12 @@ describe('admin API', () => {
     expect(await readProblem(await fixture.fetchAdmin(route))).toMatchObject({ code: 'DHT_ERR_REQUEST_INVALID' });
   });
 
-  test('checks objects, but not while their records are being migrated', async () => {
+  test('checks objects, but not while their records are being restored', async () => {
     await fixture.fetchObject('plain', { method: 'PUT', body: 'abc' });
     const page = { versions: 1, bytes: 3, findings: [], lastKey: null, cursor: null };
     expect(await (await fixture.fetchAdmin('/v1/fsck?prefix=pl&deep=true')).json()).toEqual(page);
     expect((await fixture.fetchAdmin('/v1/fsck?prefix=typo/')).status).toBe(404);
-    fixture.maintenanceReason = 'migrating';
+    fixture.maintenanceReason = 'restoring';
     expect((await fixture.fetchAdmin('/v1/fsck')).status).toBe(503);
     fixture.maintenanceReason = null;
   });
@@ -190,10 +190,10 @@ describe('admin API', () => {
     expect(await readProblem(await fixture.fetchAdmin('/v1/ring'))).toMatchObject({ code: 'DHT_ERR_NOT_READY' });
   });
 
-  test('a cluster that rejects clients during a migration is reported as unavailable', async () => {
-    fixture.maintenanceReason = 'migrating';
+  test('a cluster that rejects clients during a restore is reported as unavailable', async () => {
+    fixture.maintenanceReason = 'restoring';
     for (const route of ['/readyz', '/healthz/cluster'])
-      expect(await (await fixture.fetchAdmin(route)).json()).toEqual({ status: 'unavailable', reason: 'migrating' });
+      expect(await (await fixture.fetchAdmin(route)).json()).toEqual({ status: 'unavailable', reason: 'restoring' });
     // Kubernetes would restart the node if either of these failed.
     for (const route of ['/livez', '/startupz']) expect((await fixture.fetchAdmin(route)).status).toBe(200);
   });

@@ -481,7 +481,6 @@ describe('NodeLocalFiles', () => {
     logName: 'log',
     hasLog: true,
     rejoinSeeds: [],
-    legacyFormat: null,
   });
 
   test("does not skip directories that only resemble a node's data directory", async () => {

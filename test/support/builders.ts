@@ -1,4 +1,7 @@
 /** Builders for requests, layouts and status views. Tests override only the fields that matter to them. */
+import { isDeepStrictEqual } from 'node:util';
+import { findReplicaSets } from '../../src/cluster/ring/placement.ts';
+import { buildSystemReplicas } from '../../src/cluster/ring/system-range.ts';
 import type { ClusterId, NodeId } from '../../src/common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../src/common/domain/layout.ts';
 import type { BodySource } from '../../src/common/domain/object-operation.ts';
@@ -56,6 +59,12 @@ export function buildLayout(
 export function withoutSystemRange(layout: Layout): Layout {
   const lastPosition = 2 ** layout.keyBits - 1;
   return { ...layout, ranges: layout.ranges.filter(({ end }) => end !== SYSTEM_POSITION && end !== lastPosition) };
+}
+
+/** Whether the layout is stable and the system records have all of their replicas. */
+export function hasSystemRange(layout: Layout): boolean {
+  const wanted = buildSystemReplicas(layout.members, layout.replicas);
+  return layout.phase === 'stable' && isDeepStrictEqual(findReplicaSets(layout, SYSTEM_POSITION).old, wanted);
 }
 
 /** Builds the status of the only node of a healthy cluster. */

@@ -254,7 +254,7 @@ function explainPlacement(node: NodeService, req: IncomingMessage): Promise<Expl
 
 async function checkObjects(deps: AdminDeps, node: NodeService, req: IncomingMessage): Promise<FsckPageJson> {
   const { prefix, deep, cursor = null } = validateQuery(fsckQuery, req);
-  // Records that await migration would be reported as damaged.
+  // Records that await reconciliation after a restore would be reported as damaged.
   const reason = deps.maintenanceReason();
   if (reason !== null) throw new DhtError('DHT_ERR_NOT_READY', reason);
   const { buckets, ciphers, uploadData } = deps.store;

@@ -18,7 +18,7 @@ export interface HealthDeps {
   readonly startupDelayReason: () => string | null;
   /** Returns why a serving node should receive no new traffic, or null. */
   readonly drainReason: () => string | null;
-  /** Returns why the cluster rejects all clients regardless of its quorums, such as a data migration, or null. */
+  /** Returns why the cluster rejects all clients regardless of its quorums, such as a restore, or null. */
   readonly maintenanceReason: () => string | null;
 }
 

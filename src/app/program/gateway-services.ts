@@ -39,7 +39,7 @@ import { createOidcProviders } from './oidc-providers.ts';
 export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaults'> {
   /** Returns null until the node has started. */
   readonly node: () => DhtNode | null;
-  /** Whether a migration or restore is in progress, during which clients and jobs must not access the registers. */
+  /** Whether a restore is in progress, during which clients and jobs must not access the registers. */
   readonly isInMaintenance: () => boolean;
   /** Returns null if there is no secret or it has not been loaded yet. */
   readonly clusterSecret: () => ClusterSecret | null;
@@ -231,7 +231,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
 function createLazyRegisters(node: () => DhtNode | null): Registers {
   const notReady: { readonly code: ErrorCode; readonly detail: string } = {
     code: 'DHT_ERR_NOT_READY',
-    detail: 'the node is starting or migrating its data',
+    detail: 'the node is starting or restoring its data',
   };
   const notApplied = Promise.resolve({ kind: 'not-applied', ...notReady } as const);
   return {

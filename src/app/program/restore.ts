@@ -1,14 +1,19 @@
 /** Holds back clients and background work until a restore from snapshots is complete (src/model/restore). */
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
 import { reconcileSnapshots } from '../../model/restore/reconciliation.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
-import type { UpgradeDeps } from './upgrade.ts';
+
+export interface RestoreDeps {
+  /** Called with the reason why the node must reject clients, and with null once it may serve them. */
+  readonly onMaintenance: (reason: string | null) => void;
+  readonly clock: Clock;
+  readonly log: Log;
+}
 
 /** Sets the maintenance reason before it first yields. Never rejects. */
-export async function completeRestore(
-  node: DhtNode,
-  { onMaintenance, clock, log }: Pick<UpgradeDeps, 'onMaintenance' | 'clock' | 'log'>,
-): Promise<void> {
+export async function completeRestore(node: DhtNode, { onMaintenance, clock, log }: RestoreDeps): Promise<void> {
   const restore = node.unfinishedRestore;
   if (restore === null) return;
   const onProgress = (detail: string): void => onMaintenance(`${restore.by}: ${detail}`);

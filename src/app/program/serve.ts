@@ -61,7 +61,6 @@ import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
 import { createInitialUsers, parseInitialUsers, type InitialUser } from './initial-users.ts';
 import { GracefulShutdown } from './graceful-shutdown.ts';
 import { completeRestore } from './restore.ts';
-import { completeUpgrade, type UpgradeDeps } from './upgrade.ts';
 import { warnIfHostsUnresolved } from './unresolved-hosts.ts';
 
 const READY_POLL_MS = 50;
@@ -184,19 +183,11 @@ export async function serve(
   node.setPorts(ports);
   node.setFsckSource(() => services.store.fsckResults.getCached());
   state.node = node;
-  const upgradeDeps: UpgradeDeps = {
-    wrappingKeys: services.wrappingKeys,
-    formerKeys: services.formerKeys,
-    onMaintenance: (reason) => {
-      state.maintenanceReason = reason;
-      node.setMaintenanceReason(reason);
-    },
-    clock,
-    random: random.fork('migration'),
-    log,
+  const onMaintenance = (reason: string | null): void => {
+    state.maintenanceReason = reason;
+    node.setMaintenanceReason(reason);
   };
-  const upgrade = (): Promise<void> => completeUpgrade(node, upgradeDeps);
-  const whenUpgraded = node.unfinishedRestore === null ? upgrade() : completeRestore(node, upgradeDeps).then(upgrade);
+  const whenRestored = completeRestore(node, { onMaintenance, clock, log });
   const { host, port, nodeId } = node.view();
   log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
   monitorStartup(settings, node, { clock, log });
@@ -206,7 +197,7 @@ export async function serve(
   if (!settings.kubernetesTokens) void installation?.ensureTokens(false);
 
   const dropSecondSecret = (): void => network.dropSecondSecret();
-  const provisioning = { services, initialUsers, hasSecret: secret !== null, whenUpgraded, dropSecondSecret };
+  const provisioning = { services, initialUsers, hasSecret: secret !== null, whenRestored, dropSecondSecret };
   const onProvisioned = (): void => void (state.isProvisioned = true);
   startBackgroundWork(settings, node, { ...provisioning, onProvisioned }, { clock, log });
   const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
@@ -228,8 +219,8 @@ interface Provisioning {
   readonly services: GatewayServices;
   readonly initialUsers: readonly InitialUser[];
   readonly hasSecret: boolean;
-  /** Provisioning before the migration would create a second keyring. */
-  readonly whenUpgraded: Promise<void>;
+  /** Resolves once any restore from snapshots is complete. Until then, the registers are off limits. */
+  readonly whenRestored: Promise<void>;
   /** Stops accepting peer connections with the second cluster secret. */
   readonly dropSecondSecret: () => void;
   readonly onProvisioned?: () => void;
@@ -239,7 +230,7 @@ interface Provisioning {
 export function startBackgroundWork(
   { buckets, declarationFile, rootAccessKey, gatewayTokensFile, anonymous }: NodeSettings,
   node: DhtNode,
-  { services, initialUsers, hasSecret, whenUpgraded, dropSecondSecret, onProvisioned }: Provisioning,
+  { services, initialUsers, hasSecret, whenRestored, dropSecondSecret, onProvisioned }: Provisioning,
   { clock, log }: { readonly clock: Clock; readonly log: Log },
 ): void {
   const { store, keyring, identities, authRequirement } = services;
@@ -285,7 +276,7 @@ export function startBackgroundWork(
       .synchronize()
       .catch((error: unknown) => log.debug('Failed to store the revoked tokens', { detail: String(error) }))
       .finally(() => clock.after(TOKEN_POLL_MS, pollTokens));
-  if (gatewayTokensFile !== null) void whenUpgraded.then(pollTokens);
+  if (gatewayTokensFile !== null) void whenRestored.then(pollTokens);
   void authRequirement.restore();
   if (rootAccessKey !== null || (gatewayTokensFile === null && !anonymous)) pollAuthMode();
   store.start();
@@ -294,7 +285,7 @@ export function startBackgroundWork(
   void node.whenTerminated.then(() => services.replication.stop());
   void node.whenTerminated.then(() => services.declarations.stop());
   void node.whenTerminated.then(() => services.notifications.stop());
-  void whenUpgraded.then(provisionWhenReady);
+  void whenRestored.then(provisionWhenReady);
 }
 
 interface ExitDeps {

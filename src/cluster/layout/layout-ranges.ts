@@ -79,13 +79,6 @@ export function isPlacedAsWanted(layout: Layout): boolean {
   return isAsWanted;
 }
 
-/** Whether the layout is stable and the system records have all of their replicas (ring/system-range.ts). */
-export function hasSystemRange(layout: Layout): boolean {
-  if (layout.phase !== 'stable') return false;
-  const wanted = buildSystemReplicas(layout.members, layout.replicas);
-  return isEqualList(findReplicaSets(layout, SYSTEM_POSITION).old, wanted);
-}
-
 /**
  * Computes the ranges of the next layout from explicit replica sets.
  *

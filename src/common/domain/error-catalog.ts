@@ -261,6 +261,12 @@ export const ERRORS = {
     title: 'The data directory was written by a newer version',
     remedy: 'Run the newer version. The data directory cannot be downgraded.',
   },
+  DHT_ERR_DATA_DIR_OLDER: {
+    status: 500,
+    retryable: false,
+    title: 'The data directory has unmigrated data of release 0.2 or earlier',
+    remedy: 'Run release 0.3.0 first, which migrates it. See docs/operations/upgrade.md.',
+  },
   DHT_ERR_DATA_DAMAGED: {
     status: 500,
     retryable: false,
@@ -304,7 +310,7 @@ export const ERRORS = {
     status: 500,
     retryable: false,
     title: 'The peer supports no common protocol version',
-    remedy: 'Upgrade the older node as described in docs/operations/upgrade.md.',
+    remedy: 'Upgrade the older node. Release 0.2 must run release 0.3.0 first; see docs/operations/upgrade.md.',
   },
   DHT_ERR_PEER_PROTOCOL: {
     status: 500,

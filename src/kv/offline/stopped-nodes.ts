@@ -9,7 +9,7 @@ import type { Disk } from '../../common/ports/disk.ts';
 import type { RingCoverage } from '../../common/ports/offline-export.ts';
 import { formatDiskError, getDiskErrorCode } from '../../storage/bodies/disk-errors.ts';
 import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
-import { hasIdentityFile } from '../../storage/volume/identity-file.ts';
+import { describeUnmigrated, hasIdentityFile } from '../../storage/volume/identity-file.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
 
 export interface StoppedNodesDeps extends ReadOnlyStoreDeps {
@@ -131,10 +131,7 @@ async function openStore(deps: StoppedNodesDeps, directory: string): Promise<Rea
   const outcome = await ReadOnlyStore.open(deps, directory).catch(
     (error: unknown) => ({ kind: 'corrupt', file: directory, detail: formatDiskError(error) }) as const,
   );
-  if (outcome.kind === 'legacy-format')
-    throw createInvalidError(
-      `${directory} has data of release 0.2 or earlier; start the cluster with this release to migrate it first`,
-    );
+  if (outcome.kind === 'unmigrated') throw createInvalidError(describeUnmigrated(directory));
   if (outcome.kind === 'unsupported-version')
     throw createInvalidError(`${directory} has format ${outcome.version}; use the release that wrote it`);
   if (outcome.kind === 'corrupt') {

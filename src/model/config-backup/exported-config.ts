@@ -194,7 +194,7 @@ export const exportedConfigSchema = z.strictObject({
   ),
   kmsKeys: z.array(
     z.strictObject({
-      // The upgrade registers any key ID that release 0.2 accepted.
+      // A migrated key may have any name that release 0.2 accepted as an ID.
       name: string,
       isEnabled: boolean,
       createdMs: number,

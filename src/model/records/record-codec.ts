@@ -45,8 +45,8 @@ export function encodePlaceholderHead(head: Head): RegisterWrite {
 
 /**
  * A record without a value counts as a head without versions, so that it blocks neither listings nor its replacement.
- * It is a write of release 0.2 that the migration did not see: one that reached only a minority of the replicas, or one
- * that a recovery took from a replica that had missed the migration. Reads of the key must reject it.
+ * It is a write of release 0.2 that release 0.3.0 did not convert: one that reached only a minority of the replicas, or
+ * one that a recovery took from a replica that had missed the conversion. Reads of the key must reject it.
  */
 export function decodeHead(record: LiveRecord): Head {
   if (record.value === undefined) return EMPTY_HEAD;

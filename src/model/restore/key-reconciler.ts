@@ -69,7 +69,7 @@ export class KeyReconciler {
     const salvage = await Array.fromAsync(this.#scan('salvage'));
     try {
       const snapshot = await this.#key.readHead();
-      // The migration has yet to convert a head without a value.
+      // A leftover of release 0.2 has no value (decodeHead).
       if (snapshot.found === null || snapshot.found.record.value !== undefined)
         await this.#reconcile(snapshot, salvage);
     } catch (error) {

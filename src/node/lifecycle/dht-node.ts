@@ -272,7 +272,7 @@ export class DhtNode implements NodeService {
     this.#components.configuration.setKeyringFailure(reason);
   }
 
-  /** Reports why the cluster rejects all clients, such as a data migration. Null clears the report. */
+  /** Reports why the cluster rejects all clients, such as a restore from snapshots. Null clears the report. */
   setMaintenanceReason(reason: string | null): void {
     this.#status.setMaintenanceReason(reason);
   }

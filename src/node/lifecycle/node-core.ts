@@ -81,7 +81,6 @@ export function buildCore(
     { ...sharedDeps, log, random, transfers, coordinator, onCleanupDone, onCaughtUp, isRestorePending, isRestoring },
     tuning,
   );
-  const isInMaintenance = (): boolean => store.legacyFormat !== null || isRestoring();
   const router = new RequestRouter({
     member,
     getActivity: deps.getActivity,
@@ -91,7 +90,7 @@ export function buildCore(
     getSystemRecords,
     capacity,
     health,
-    isInMaintenance,
+    isRestoring,
     listPeers: deps.listPeers,
   });
   const halt = (): void => {

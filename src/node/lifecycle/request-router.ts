@@ -44,8 +44,8 @@ export interface RequestRouterDeps {
   readonly listPeers: (from: PeerIdentity) => PeersReply;
   readonly getActivity: (() => NodeActivity) | undefined;
   readonly readChanges: ChangeReader | undefined;
-  /** Whether the data may still be in the format of an earlier release, or await reconciliation after a restore. */
-  readonly isInMaintenance: () => boolean;
+  /** Whether the data awaits reconciliation after a restore. */
+  readonly isRestoring: () => boolean;
 }
 
 const NOT_RESTORING = {
@@ -102,7 +102,7 @@ export class RequestRouter implements RequestHandler {
     switch (request.kind) {
       case 'join':
         // A node with an empty disk would not know to reject clients. It repeats its request until it is a member.
-        return this.#deps.isInMaintenance()
+        return this.#deps.isRestoring()
           ? { kind: 'join-reply', state: 'accepted', detail: '' }
           : member.handle(from, request, epoch);
       case 'ping':

@@ -19,7 +19,7 @@ export interface HealthInput {
   readonly reports: ReadonlyMap<NodeId, MemberReport>;
   /** Consulted only for members that did not report. */
   readonly liveness: (nodeId: NodeId) => Liveness;
-  /** Why the cluster rejects all clients regardless of its quorums, such as a data migration, or null. */
+  /** Why the cluster rejects all clients regardless of its quorums, such as a restore from snapshots, or null. */
   readonly maintenanceReason: string | null;
   /** Whether a member rejects this node's cluster secret, and so only seems to be down. */
   readonly hasSecretMismatch: boolean;
@@ -99,7 +99,7 @@ const CHECKS: readonly ((cluster: Cluster) => HealthCause | null)[] = [
 
 function checkMaintenance({ maintenanceReason }: Cluster): HealthCause | null {
   if (maintenanceReason === null) return null;
-  const nextStep = 'Keep all nodes running and wait. See docs/operations/upgrade.md.';
+  const nextStep = 'Keep all nodes running and wait. See docs/operations/snapshot-restore.md.';
   return { code: 'maintenance', health: 'unavailable', nodes: [], summary: `${maintenanceReason}.`, nextStep };
 }
 

@@ -137,8 +137,8 @@ export function negotiateHello(local: Hello, remote: Hello): HelloNegotiation {
     const [older, newer] = version < local.versionMin ? [remote, local] : [local, remote];
     const detail =
       `${older.identity.name} supports peer protocol versions up to ${older.versionMax}, but ${newer.identity.name} ` +
-      `requires at least version ${newer.versionMin}; ` +
-      `upgrade ${older.identity.name} as described in docs/operations/upgrade.md`;
+      `requires at least version ${newer.versionMin}; upgrade ${older.identity.name}, ` +
+      'through release 0.3.0 if it is older, as described in docs/operations/upgrade.md';
     return { kind: 'rejected', rejection: { code: 'DHT_ERR_PEER_VERSION', detail } };
   }
   if (local.clusterId !== null && remote.clusterId !== null && local.clusterId !== remote.clusterId) {

@@ -18,8 +18,8 @@ import { openIfExists } from '../bodies/disk-errors.ts';
 
 /**
  * Format version of the data directory. Version 2 adds the `ceiling` log record (an upper bound on Paxos promises).
- * Version 3 adds record values and flags, hard-linked bodies, and the `discard-body` log record. Startup writes the
- * current version before any data, so that an older build refuses the directory instead of misreading it.
+ * Version 3 adds record values and flags, hard-linked bodies, and the `discard-body` log record. Only release 0.3.0 can
+ * migrate the objects of an older directory. It writes version 3 at once, with `legacyFormat` until it has finished.
  */
 export const IDENTITY_FORMAT_VERSION = 3;
 /** Initial name of the log directory. It changes if the node gets a new ID after data loss (identity-renewal.ts). */
@@ -45,8 +45,6 @@ export interface Identity {
   readonly hasLog: boolean;
   /** Addresses of the members to contact after the node has taken a new ID. Otherwise empty. */
   readonly rejoinSeeds: readonly string[];
-  /** The format version from which the directory was upgraded, until its data has been migrated. Otherwise null. */
-  readonly legacyFormat: number | null;
   /** Set while a restore from snapshots is unfinished. */
   readonly restore?: RestoreProgress | undefined;
   /** Set once the log is known to be rolled back (R16), to the value that --restore had then, or ''. */
@@ -56,8 +54,16 @@ export interface Identity {
 export type IdentityOutcome =
   | { readonly kind: 'identity'; readonly identity: Identity }
   | { readonly kind: 'missing' }
+  | { readonly kind: 'unmigrated' }
   | { readonly kind: 'unsupported-version'; readonly version: number }
   | { readonly kind: 'corrupt'; readonly file: string; readonly detail: string };
+
+export function describeUnmigrated(directory: string): string {
+  return (
+    `${directory} has unmigrated data of release 0.2 or earlier, and was left unchanged. Run release 0.3.0 on every ` +
+    'node until it logs "Migration complete", and then this release. See docs/operations/upgrade.md'
+  );
+}
 
 export async function hasIdentityFile(disk: Disk, directory: string): Promise<boolean> {
   return (await disk.list(directory)).includes(FILE_NAME);
@@ -101,7 +107,7 @@ async function overwrite(disk: Disk, path: string, bytes: Buffer): Promise<void>
 }
 
 export function formatIdentity(identity: Identity): string {
-  const { name, keyBits, nodeId, bootCount, logSalt, logName, hasLog, rejoinSeeds, legacyFormat } = identity;
+  const { name, keyBits, nodeId, bootCount, logSalt, logName, hasLog, rejoinSeeds } = identity;
   const line = JSON.stringify({
     format: IDENTITY_FORMAT_VERSION,
     name,
@@ -110,7 +116,6 @@ export function formatIdentity(identity: Identity): string {
     boot: bootCount,
     logSalt,
     ...(hasLog && { hasLog }),
-    ...(legacyFormat !== null && { legacyFormat }),
     restore: identity.restore,
     rolledBackAfter: identity.rolledBackAfter,
     ...(logName === INITIAL_LOG_NAME ? {} : { logName, rejoin: rejoinSeeds }),
@@ -142,7 +147,7 @@ function parseIdentity(text: string): IdentityOutcome {
     logName = INITIAL_LOG_NAME,
     hasLog = false,
     rejoin: rejoinSeeds = [],
-    legacyFormat = format === IDENTITY_FORMAT_VERSION ? null : format,
+    legacyFormat,
     restore,
     rolledBackAfter,
   } = value as Record<string, unknown>;
@@ -150,6 +155,8 @@ function parseIdentity(text: string): IdentityOutcome {
   if (typeof format === 'number' && format > IDENTITY_FORMAT_VERSION)
     return { kind: 'unsupported-version', version: format };
   if (crcLine !== `crc32 ${computeChecksum(line)}`) return toCorruption('checksum mismatch');
+  if (typeof format !== 'number') return toCorruption('missing or invalid field');
+  if (format < IDENTITY_FORMAT_VERSION || legacyFormat !== undefined) return { kind: 'unmigrated' };
   if (
     typeof name !== 'string' ||
     typeof keyBits !== 'number' ||
@@ -162,7 +169,6 @@ function parseIdentity(text: string): IdentityOutcome {
     typeof logName !== 'string' ||
     !/^log(-[0-9a-f]{32})?$/.test(logName) ||
     typeof hasLog !== 'boolean' ||
-    (legacyFormat !== null && typeof legacyFormat !== 'number') ||
     (restore !== undefined && !isRestoreProgress(restore)) ||
     (rolledBackAfter !== undefined && typeof rolledBackAfter !== 'string') ||
     !Array.isArray(rejoinSeeds) ||
@@ -181,7 +187,6 @@ function parseIdentity(text: string): IdentityOutcome {
       logName,
       hasLog,
       rejoinSeeds,
-      legacyFormat,
       ...(restore !== undefined && { restore }),
       ...(rolledBackAfter !== undefined && { rolledBackAfter }),
     },

@@ -62,6 +62,7 @@ export type OpenFailure =
   /** The directory belongs to another node, whose `name` or `keyBits` differs from this node's. */
   | { readonly kind: 'foreign'; readonly name: string; readonly keyBits: number }
   | { readonly kind: 'unsupported-version'; readonly version: number }
+  | { readonly kind: 'unmigrated' }
   | { readonly kind: 'in-use' }
   | {
       readonly kind: 'corrupt';
@@ -105,7 +106,7 @@ async function openLocked(
   const { disk, random } = deps;
   const { directory, name, keyBits } = options;
   const identityResult = await readIdentity(disk, directory);
-  if (identityResult.kind === 'unsupported-version') return identityResult;
+  if (identityResult.kind === 'unsupported-version' || identityResult.kind === 'unmigrated') return identityResult;
   if (identityResult.kind === 'corrupt') return { ...identityResult, offset: 0, nodeId: null, rejoinSeeds: [] };
   if (
     identityResult.kind === 'identity' &&
@@ -135,7 +136,6 @@ async function openLocked(
           logName: INITIAL_LOG_NAME,
           hasLog: false,
           rejoinSeeds: [],
-          legacyFormat: null,
         };
   const logDirectory = `${directory}/${previousIdentity.logName}`;
   await disk.makeDirectory(logDirectory);

@@ -1,26 +1,29 @@
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import { expect, test } from '@jest/globals';
-import { RealCluster } from '../../support/real-cluster.ts';
-import { completeUpload, connect, describeDataset, getCustomerKey } from './dataset.ts';
-import { CONTENTS_NAME, FIXTURE_FILE, startFixtureNode, type FixtureContents } from './fixture.ts';
+import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { RealCluster, waitUntil } from '../../support/real-cluster.ts';
+import { FIXTURE_FILE, startFixtureNode } from './fixture.ts';
 
-test('a data directory of release 0.2 reads back the same, and its open uploads complete', async () => {
-  const cluster = await RealCluster.create();
-  try {
-    execFileSync('tar', ['-xzf', FIXTURE_FILE, '--no-same-owner'], { cwd: cluster.directory });
-    const contents = JSON.parse(readFileSync(path.join(cluster.directory, CONTENTS_NAME), 'utf8')) as FixtureContents;
-    const node = await startFixtureNode(cluster, null);
-    expect(Object.fromEntries(await describeDataset(node))).toEqual(Object.fromEntries(contents.responses));
-    const s3 = connect(node);
-    for (const upload of contents.uploads) {
-      const { Bucket, Key } = upload.target;
-      await completeUpload(s3, upload);
-      const { Body } = await s3.getObject({ Bucket, Key, ...getCustomerKey(Key) });
-      expect(await Body?.transformToString('base64')).toBe(upload.data);
-    }
-  } finally {
-    await cluster.stop();
-  }
-}, 120_000);
+let cluster: RealCluster;
+
+beforeEach(async () => {
+  cluster = await RealCluster.create();
+});
+
+afterEach(() => cluster.stop());
+
+function readDataFiles(): Record<string, string> {
+  const entries = globSync('data/**', { cwd: cluster.directory, withFileTypes: true });
+  const files = entries.filter((entry) => entry.isFile()).map(({ parentPath, name }) => path.join(parentPath, name));
+  return Object.fromEntries(files.map((file) => [file, readFileSync(file, 'base64')]));
+}
+
+test('a data directory of release 0.2 is refused and left unchanged', async () => {
+  execFileSync('tar', ['-xzf', FIXTURE_FILE, '--no-same-owner'], { cwd: cluster.directory });
+  const before = readDataFiles();
+  await expect(startFixtureNode(cluster, null)).rejects.toThrow('exited');
+  const readLog = (): string => readFileSync(path.join(cluster.directory, 'node.log'), 'utf8');
+  await waitUntil(() => Promise.resolve(readLog().includes('Run release 0.3.0')), 5_000, 'the way out is logged');
+  expect(readDataFiles()).toEqual(before);
+}, 60_000);

@@ -86,7 +86,7 @@ export class ScaleCluster {
 
   /** Starts the jobs and polls that the server runs on top of each node. */
   startBackgroundWork(): void {
-    const provisioning = { initialUsers: [], hasSecret: true, whenUpgraded: Promise.resolve(), dropSecondSecret() {} };
+    const provisioning = { initialUsers: [], hasSecret: true, whenRestored: Promise.resolve(), dropSecondSecret() {} };
     const ports = { clock: this.sim.clock, log: SILENT_LOG };
     for (const { node, services } of this.nodes)
       startBackgroundWork(SETTINGS, node, { ...provisioning, services }, ports);

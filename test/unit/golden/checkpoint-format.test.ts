@@ -33,6 +33,7 @@ import {
   makeSingleNodeLayout,
 } from '../storage/store-fixture.ts';
 import { createTestDisk } from '../storage/test-disk.ts';
+import { convertToCurrentVersion } from './directory-version.ts';
 
 interface GoldenFixture {
   /** Maps relative file paths to hex contents, without trailing zeros. */
@@ -93,11 +94,11 @@ function encodeRecord(record: LogRecord): string {
   return writer.finish().toString('hex');
 }
 
-async function createGoldenDisk(version = VERSION): Promise<SimDisk> {
+async function createGoldenDisk(files = loadGolden(VERSION).files): Promise<SimDisk> {
   const disk = createTestDisk('golden checkpoint');
   const mountedDisk = disk.boot();
   await mountedDisk.makeDirectory(`${DIRECTORY}/log`);
-  for (const [name, hex] of Object.entries(loadGolden(version).files)) {
+  for (const [name, hex] of Object.entries(files)) {
     const file = await mountedDisk.open(`${DIRECTORY}/${name}`, 'create');
     await file.write(0, [Buffer.from(hex, 'hex')]);
     await file.sync();
@@ -122,26 +123,22 @@ async function createPopulatedDisk(version = VERSION): Promise<{ disk: SimDisk; 
 describe('checkpoint format', () => {
   test.each([1, 2, 3])('loads a version %i checkpoint with no log left to replay', async (version) => {
     const { dump } = await createPopulatedDisk(version);
-    const store = await openStoreOrThrow((await createGoldenDisk(version)).boot(), OPTIONS);
+    // A migrated directory keeps its older checkpoints until it has written new ones.
+    const disk = await createGoldenDisk(convertToCurrentVersion(loadGolden(version).files));
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
     expect(await dumpStore(store, [{ key: buildKeyAt(3), bodyId: bodyId(3) }])).toEqual(dump);
     expect(store.maintenanceStats().sinceCheckpointBytes).toBe(0);
   });
 
-  test.each([1, 2])('marks a version %i directory as legacy until the mark is cleared', async (version) => {
-    const disk = await createGoldenDisk(version);
-    const readIdentityText = (): string => String(disk.snapshot().get(`${DIRECTORY}/node.json`));
-    const { format } = JSON.parse(readIdentityText().split('\n')[0] ?? '') as { format: number };
-    await openStoreOrThrow(disk.boot(), OPTIONS);
-    disk.crash();
-    expect(readIdentityText()).toContain('"format":3');
-    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    expect(store.legacyFormat).toBe(format);
-    disk.failNext('rename', 'EIO');
-    await expect(store.clearLegacyFormat()).rejects.toThrow();
-    expect(store.legacyFormat).toBe(format);
-    await store.clearLegacyFormat();
-    expect(store.legacyFormat).toBe(null);
-    expect((await openStoreOrThrow(disk.boot(), OPTIONS)).legacyFormat).toBe(null);
+  test.each([
+    { title: 'version 1', files: loadGolden(1).files },
+    { title: 'version 2', files: loadGolden(2).files },
+    { title: 'half-migrated', files: convertToCurrentVersion(loadGolden(2).files, { legacyFormat: 2 }) },
+  ])('refuses a $title directory and leaves it unchanged', async ({ files }) => {
+    const disk = await createGoldenDisk(files);
+    const before = disk.snapshot();
+    expect(await openStore(disk.boot(), OPTIONS)).toEqual({ kind: 'unmigrated' });
+    expect(disk.snapshot()).toEqual(before);
   });
 
   test('writes bytes identical to the golden files', async () => {

@@ -96,7 +96,7 @@ describe('storage format version 1', () => {
   test('reads the golden files', async () => {
     const disk = createTestDisk('golden').boot();
     await disk.makeDirectory(`${DIRECTORY}/log`);
-    for (const [name, hex] of Object.entries(loadGolden())) {
+    for (const [name, hex] of Object.entries(convertToCurrentVersion(loadGolden()))) {
       const file = await disk.open(`${DIRECTORY}/${name}`, 'create');
       await file.write(0, [Buffer.from(hex, 'hex')]);
       await file.close();

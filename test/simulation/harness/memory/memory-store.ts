@@ -80,7 +80,6 @@ export class MemoryStore implements RepairStore {
   readonly #lastChangeByKey = new Map<ObjectKey, number>();
   #lastGlobalChange = 0;
   readonly bootCount: number;
-  readonly legacyFormat = null;
   readonly recoveredPosition: number;
 
   constructor(log: MemoryLog, clock: Clock, options: MemoryStoreOptions) {
@@ -304,10 +303,6 @@ export class MemoryStore implements RepairStore {
 
   get nodeId(): NodeId {
     return this.#log.nodeId;
-  }
-
-  clearLegacyFormat(): Promise<void> {
-    return Promise.resolve();
   }
 
   layout(): Layout | null {

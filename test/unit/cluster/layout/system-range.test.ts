@@ -7,7 +7,7 @@ import { SYSTEM_POSITION } from '../../../../src/common/domain/partition.ts';
 import { BinaryReader } from '../../../../src/common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../../../src/common/encoding/binary-writer.ts';
 import { readLayout, writeLayout } from '../../../../src/common/encoding/layout-encoding.ts';
-import { hasSystemRange, isPlacedAsWanted } from '../../../../src/cluster/layout/layout-ranges.ts';
+import { isPlacedAsWanted } from '../../../../src/cluster/layout/layout-ranges.ts';
 import { isMajority, planNextLayout, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
 import { assessRecovery, buildRecoveryLayout } from '../../../../src/cluster/layout/recovery.ts';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
@@ -15,7 +15,7 @@ import { findOwner } from '../../../../src/cluster/ring/owner.ts';
 import { findMember, findReplicaSets, getAllReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { buildPreferenceList } from '../../../../src/cluster/ring/preference-list.ts';
 import { buildTokenRing } from '../../../../src/cluster/ring/token-ring.ts';
-import { withoutSystemRange } from '../../../support/builders.ts';
+import { hasSystemRange, withoutSystemRange } from '../../../support/builders.ts';
 import { buildInitialLayout, buildJoiningNode, steadyState } from '../ring/ring-fixture.ts';
 
 const OPTIONS = { abortAfterMs: 10_000, catchUpWaitMs: 0 };

@@ -1,8 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import { hasSystemRange } from '../../../../src/cluster/layout/layout-ranges.ts';
 import { MembershipCluster } from '../../../simulation/harness/membership/membership-cluster.ts';
-import { withoutSystemRange } from '../../../support/builders.ts';
+import { hasSystemRange, withoutSystemRange } from '../../../support/builders.ts';
 import { OPTIONS, startNodes } from './membership-fixture.ts';
 
 test('a cluster upgraded from a release without the system range gains it without any membership change', () => {

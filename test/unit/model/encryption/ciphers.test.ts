@@ -3,6 +3,7 @@ import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import { SETTINGS_CACHE } from '../../../../src/model/documents/document-cache.ts';
 import { Documents } from '../../../../src/model/documents/documents.ts';
+import { KMS_KEY_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import {
   createEncryptionServices,
   type EncryptionServices,
@@ -191,15 +192,21 @@ describe('KMS keys', () => {
     await openOnOtherNode(encryption);
   });
 
-  test.each(['a/b?c', 'alias/', 'alias/alias/', 'arn:aws:kms:a:b', 'arn:aws:kms:r:1:key/alias/a', 'x'.repeat(2048)])(
-    'a registered legacy ID is usable, and can be disabled by its listed name (%#)',
-    async (id) => {
-      await node.kmsKeys.registerLegacyKey(id);
-      const { encryption } = await useKey(id);
-      await otherNode.kmsKeys.registerLegacyKey(id);
-      await openOnOtherNode(encryption);
-      for (const name of await listNames()) await node.kmsKeys.setEnabled(name, false);
-      await expect(useKey(id)).rejects.toMatchObject({ code: 'KmsKeyDisabled' });
-    },
-  );
+  test.each([
+    { id: 'a/b?c', name: 'a/b?c' },
+    { id: 'alias/', name: 'alias/' },
+    { id: 'alias/alias/', name: 'alias/' },
+    { id: 'arn:aws:kms:a:b', name: 'arn:aws:kms:a:b' },
+    { id: 'arn:aws:kms:r:1:key/alias/a', name: 'a' },
+    { id: 'x'.repeat(2048), name: 'x'.repeat(2048) },
+  ])('a key that was migrated from release 0.2 is usable, and can be disabled by name (%#)', async ({ id, name }) => {
+    const versions = [await node.keyring.encrypt('0'.repeat(64), `\0kms-key/${name}`)];
+    const key = { name, isEnabled: true, createdMs: 0, rotatedMs: null, versions };
+    await new Documents(store).write(KMS_KEY_PREFIX + hash('sha256', name, 'hex'), key, { kind: 'absent' });
+    const { encryption } = await useKey(id);
+    await openOnOtherNode(encryption);
+    expect(await listNames()).toContain(name);
+    await node.kmsKeys.setEnabled(name, false);
+    await expect(useKey(id)).rejects.toMatchObject({ code: 'KmsKeyDisabled' });
+  });
 });

@@ -85,9 +85,9 @@ test('the MACs of versions and parts never change', async () => {
   ]);
 });
 
-test('disabling a registered key blocks the AES-CTR objects that name it', async () => {
+test('disabling a KMS key blocks the AES-CTR objects that name it', async () => {
   const { encryption } = LEGACY_OBJECTS.find((stored) => stored.encryption.kind === 'sse-kms') as (typeof objects)[0];
-  await services.kmsKeys.registerLegacyKey('alias/blue');
+  await services.kmsKeys.create('blue');
   await open(encryption);
   await services.kmsKeys.setEnabled('blue', false);
   await expect(open(encryption)).rejects.toMatchObject({ code: 'KmsKeyDisabled' });

@@ -19,7 +19,7 @@ afterEach(() => {
 });
 
 function createNode(entry: string, name: string): void {
-  const log = { logSalt: '0'.repeat(16), logName: 'log', hasLog: true, legacyFormat: null };
+  const log = { logSalt: '0'.repeat(16), logName: 'log', hasLog: true };
   const identity = { ...log, name, keyBits: 48, nodeId: 'a'.repeat(32) as NodeId, bootCount: 1, rejoinSeeds: [] };
   fs.mkdirSync(`${dataDirectory}/${entry}`);
   fs.writeFileSync(`${dataDirectory}/${entry}/node.json`, formatIdentity(identity));

@@ -32,7 +32,7 @@ test.each<[string, Reports, Partial<HealthInput>, string]>([
   ['no problem', [], {}, 'healthy'],
   ['little free space', [{ space: 'low' }], {}, 'healthy'],
   ['no cluster', [], { layout: null }, 'unavailable not-joined'],
-  ['a migration', [], { maintenanceReason: 'migrating' }, 'unavailable maintenance'],
+  ['a restore', [], { maintenanceReason: 'restoring' }, 'unavailable maintenance'],
   ['two silent members', [{}, null, null], {}, 'degraded node-not-reporting:b:1,c:1'],
   ['a restarting member', [{}, null], { liveness: () => 'restarting' }, 'degraded node-down:b:1'],
   ['an unconfirmed log', [{ isServing: false }], {}, 'degraded node-down:a:1'],

@@ -72,7 +72,7 @@ describe('HELLO', () => {
     const outdated = buildHello({ versionMin: 3, versionMax: 6, identity: { ...current.identity, name: 'old:1' } });
     const detail =
       'old:1 supports peer protocol versions up to 6, but a:1 requires at least version 7; ' +
-      'upgrade old:1 as described in docs/operations/upgrade.md';
+      'upgrade old:1, through release 0.3.0 if it is older, as described in docs/operations/upgrade.md';
     const expected = { kind: 'rejected', rejection: { code: 'DHT_ERR_PEER_VERSION', detail } };
     expect(negotiateHello(current, outdated)).toEqual(expected);
     expect(negotiateHello(outdated, current)).toEqual(expected);
