@@ -56,7 +56,7 @@ export const MUTANTS: readonly Mutant[] = [
         'authorizer.authorizeVersion({ ...caller, action }, bucket, null, null) !== null',
         'authorizer.filterAllowed(caller, bucket, null, [action]).length > 0',
       ],
-      ['a bucket listing ignores a revocation', '!(await recheckRequestAccess(req))', 'false'],
+      ['a bucket listing ignores a revocation', '!(await getContext(req).accessChecks.recheck())', 'false'],
     ],
   ),
   ...createMutants(

@@ -10,7 +10,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['temporary credentials may call the admin API', '!isAdmin(user) || isTemporary(user)', '!isAdmin(user)'],
       ['the body need not match the signature', "hash('sha256', outcome.bytes, 'hex') !== sha256", 'false'],
       ['an unsigned body passes authorization', "identity.isPresigned || payload?.kind !== 'hashed'", 'false'],
-      ['access is not rechecked after decryption', '!(await recheckRequestAccess(req))', 'false'],
+      ['access is not rechecked after decryption', '!(await getContext(req).accessChecks.recheck())', 'false'],
       ['concurrent calls are unbounded', 'this.#inFlight >= MAX_CONCURRENT_CALLS', 'false'],
     ],
   ),

@@ -20,7 +20,7 @@ export const MUTANTS: readonly Mutant[] = [
       "await request.authorize('s3:ListBucket', bucket, null, null, { mode: 'unless-denied' });",
       '',
     ],
-    ['a listener outlives its access', 'await exchange.recheckAccess();', ''],
+    ['a listener outlives its access', 'await context.accessChecks.recheckIfDue();', ''],
   ]),
   ...createMutants('src/model/transaction/change-feed.ts', TESTS, [
     ['a listener sees other buckets', 'if (entry.feed !== feed) continue;', ''],

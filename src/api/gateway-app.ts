@@ -15,7 +15,7 @@ import {
   requireRole,
 } from './http/express-app.ts';
 import { OperationMetrics, type OperationMetricsDeps } from './http/operation-metrics.ts';
-import { closeOnRevocation } from './http/revocation.ts';
+import { getContext } from './http/request-context.ts';
 import { ObjectRoutes, type ObjectRoutesOptions } from './v1/objects/object-routes.ts';
 import { serveOpenApi } from './openapi-document.ts';
 import { OPERATION_NAMES } from './s3/s3-operations.ts';
@@ -32,6 +32,7 @@ import { addReplicationRoutes } from './v1/replication-routes.ts';
 import { addWebhookRoutes } from './v1/webhook-routes.ts';
 import { addTrustRoutes, type TrustRoutesDeps } from './v1/trust-routes.ts';
 import { addUserRoutes, type UserRoutesDeps } from './v1/user-routes.ts';
+import type { Log } from '../common/ports/log.ts';
 
 export interface RouteHandler {
   /** Returns false, without touching the response, for a request that belongs to another handler. */
@@ -47,6 +48,7 @@ export interface GatewayDeps
     KmsRoutesDeps,
     DeclarationRoutesDeps,
     ConfigRoutesDeps {
+  readonly log: Log;
   /** Returns null while the node is starting. */
   readonly service: () => S3Service | null;
   /** Returns null while the node is starting. */
@@ -84,12 +86,12 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   addFallbackHandlers(app, deps);
   const listener: RequestListener = (req, res) => {
     try {
-      if (hasRequestBody(req)) closeOnRevocation(deps.clock, req, res);
+      if (hasRequestBody(req)) getContext(req).accessChecks.closeOnRevocation();
       if (hasDuplicateHost(req)) return void app(req, res);
       if (compat?.tryHandle(req, res) === true) return;
-      if (sts.tryHandle(req, res)) return;
+      if (sts.tryHandle(req)) return;
       // S3 comes first: on a virtual host the whole path is the key, even if it starts with /v1.
-      if (!s3.tryHandle(req, res) && !objects.tryHandle(req, res)) app(req, res);
+      if (!s3.tryHandle(req) && !objects.tryHandle(req)) app(req, res);
     } catch (error) {
       sendError(req, res, error, deps);
     }

@@ -14,6 +14,7 @@ import { buildOpenApiDocument, type ApiPort } from '../../src/api/openapi-docume
 import { encodeRawProblem } from '../../src/api/http/problem.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';
 import { isApiPath, parseRequestTarget } from '../../src/api/http/request-target.ts';
+import { withRequestContext } from '../../src/api/http/request-context.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { createLazyAdminApi } from '../../src/compat/minio/admin/lazy-admin-api.ts';
 import { MinioRoutes } from '../../src/compat/minio/minio-routes.ts';
@@ -187,15 +188,19 @@ export class HttpFixture {
       wallNow: () => clock.wallNow(),
       operatorToken: () => adminToken,
       isAdminExposed: adminToken !== null,
-      audit: new AuditLog(
-        { write: (line) => fixture.auditLines.push(line), wallNow: () => clock.wallNow() },
-        { includesReads: auditReads },
-      ),
       onUser: ({ socket }, user) => {
         for (const server of servers) server.assignToUser(socket, user);
       },
     });
     const deps = { node, clock, log, requestIds, access: authenticator };
+    const audit = new AuditLog(
+      { write: (line) => fixture.auditLines.push(line), wallNow: () => clock.wallNow() },
+      { includesReads: auditReads },
+    );
+    const listen = async (app: RequestListener, identity: TlsIdentity | null): Promise<void> => {
+      const listener = withRequestContext({ clock, log, requestIds, audit }, app);
+      servers.push(await HttpServer.start(listener, { ...serverOptions, tls: identity }));
+    };
     const hostBucket = createHostBucketResolver('s3.test');
     const fetchCluster = () => Promise.resolve((service ?? fixture.node).ring());
     const minioAdmin = {
@@ -229,7 +234,7 @@ export class HttpFixture {
       },
       { requestsMax, uploadsMax, objectBytesMax, version: '0' },
     );
-    servers.push(await HttpServer.start(fixture.#withOpenApiCheck('gateway', gateway), { ...serverOptions, tls }));
+    await listen(fixture.#withOpenApiCheck('gateway', gateway), tls);
     const signInLinks = new SignInLinks({ clock, random: new NodeRandom() });
     const admin = createAdminApp(
       {
@@ -246,7 +251,7 @@ export class HttpFixture {
       },
       { version: '0' },
     );
-    servers.push(await HttpServer.start(fixture.#withOpenApiCheck('admin', admin), { ...serverOptions, tls: null }));
+    await listen(fixture.#withOpenApiCheck('admin', admin), null);
     const consoleApp = createConsoleApp(
       {
         clock,
@@ -270,7 +275,7 @@ export class HttpFixture {
         isExposed: isConsoleExposed,
       },
     );
-    servers.push(await HttpServer.start(consoleApp, { ...serverOptions, tls: null }));
+    await listen(consoleApp, null);
     return fixture;
   }
 

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { request, ServerResponse, type ClientRequest, type IncomingMessage } from 'node:http';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
-import { Exchange } from '../../src/api/http/exchange.ts';
+import { RequestContext } from '../../src/api/http/request-context.ts';
 import { ResponseMemory } from '../../src/api/http/response-memory.ts';
 import { authorizeOwner } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
@@ -197,7 +197,7 @@ test('the caches of buckets and parsed policies are bounded', async () => {
 
 test('ListParts and ListMultipartUploads reserve memory for a full page even with a lower limit', async () => {
   const id = /<UploadId>([^<]+)/.exec((await gateway.send('POST', '/files/a?uploads')).text)?.[1] ?? '';
-  const runListing = jest.spyOn(Exchange.prototype, 'runListing');
+  const runListing = jest.spyOn(RequestContext.prototype, 'runListing');
   await gateway.send('GET', `/files/a?max-parts=1&uploadId=${id}`);
   await gateway.send('GET', '/files?max-uploads=1&uploads');
   expect(runListing.mock.calls.map(([entryCount]) => entryCount)).toEqual([1000, 1000]);

@@ -19,6 +19,7 @@ import { AuditLog } from '../../src/api/http/audit-log.ts';
 import { Authenticator } from '../../src/api/http/authenticator.ts';
 import { encodeRawProblem } from '../../src/api/http/problem.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';
+import { withRequestContext } from '../../src/api/http/request-context.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { Identities, type Credential } from '../../src/model/identity/identities.ts';
 import type { KmsKeys } from '../../src/model/encryption/kms-keys.ts';
@@ -150,9 +151,6 @@ export class S3Gateway {
       wallNow: () => clock.wallNow(),
       hostBucket,
       isAdminExposed: false,
-      ...(onAudit && {
-        audit: new AuditLog({ write: onAudit, wallNow: () => clock.wallNow() }, { includesReads: false }),
-      }),
     });
     const requestIds = new RequestIds(random);
     const findUser = (name: string): ReturnType<Identities['findUser']> => identities.findUser(name);
@@ -217,7 +215,8 @@ export class S3Gateway {
     const routes = stack.flatMap(({ route }) =>
       Object.keys(route?.methods ?? {}).map((method) => `${method.toUpperCase()} ${route?.path ?? ''}`),
     );
-    const server = await HttpServer.start(app, {
+    const audit = onAudit ? new AuditLog({ write: onAudit, wallNow: () => clock.wallNow() }) : null;
+    const server = await HttpServer.start(withRequestContext({ clock, log, requestIds, audit }, app), {
       ...HTTP_SERVER_OPTIONS,
       formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
     });

@@ -24,7 +24,7 @@ import type {
 } from '../../node/status/node-service.ts';
 import type { SignInLinks } from '../console/sign-in-links.ts';
 import type { Authenticator } from '../http/authenticator.ts';
-import { getAudit, createDisconnectResult } from '../http/audit-log.ts';
+import { createDisconnectResult } from '../http/audit-log.ts';
 import { hasRequestBody } from '../http/body-collector.ts';
 import { jsonMiddleware, MAX_JSON_BYTES, requireStarted, validateQuery } from '../http/json-requests.ts';
 import {
@@ -38,7 +38,6 @@ import {
 } from '../http/express-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 import { getRawQueryValue, parseRequestTarget } from '../http/request-target.ts';
-import { closeOnRevocation } from '../http/revocation.ts';
 import { collectSignedBody } from '../http/signed-body.ts';
 import { serveOpenApi } from '../openapi-document.ts';
 import {
@@ -53,6 +52,7 @@ import {
   topologyBody,
 } from '../request-schemas.ts';
 import { parseObjectName } from '../http/object-name.ts';
+import { getAudit, getContext } from '../http/request-context.ts';
 import { addActivityRoutes } from './activity-routes.ts';
 import { coalesce } from './coalesce.ts';
 import { EventStreams } from './event-stream.ts';
@@ -89,13 +89,13 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
   const { requestIds, metrics, clock } = deps;
   const app = createExpressApp(requestIds);
   const rejectUnlessGet = methodNotAllowed('GET, HEAD', requestIds);
-  app.use((req, res, next) => {
-    if (req.path === '/v1/events') closeOnRevocation(clock, req, res, () => true);
-    else if (hasRequestBody(req)) closeOnRevocation(clock, req, res);
+  app.use((req, _res, next) => {
+    if (req.path === '/v1/events') getContext(req).accessChecks.closeOnRevocation(() => true);
+    else if (hasRequestBody(req)) getContext(req).accessChecks.closeOnRevocation();
     next();
   });
   app.use(RECOVERY_PATHS, (req, _res, next) => {
-    deps.access.markRecovery(req);
+    getContext(req).isRecovery = true;
     next();
   });
   addHealthRoutes(app.router, createHealthChecks(deps), requestIds);

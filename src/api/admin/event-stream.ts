@@ -8,9 +8,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { NodeService, RingEvent } from '../../node/status/node-service.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
-import { getAudit } from '../http/audit-log.ts';
 import { BROWSER_HEADERS } from '../http/browser-headers.ts';
 import { sendProblem } from '../http/express-app.ts';
+import { getAudit } from '../http/request-context.ts';
 
 const MAX_CLIENTS = 32;
 /** Send buffer limit per client, enough for a few hundred events. */

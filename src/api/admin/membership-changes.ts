@@ -2,8 +2,8 @@ import type { z } from 'zod';
 import type { PreviewJson, RingJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeService } from '../../node/status/node-service.ts';
-import { getAudit } from '../http/audit-log.ts';
 import { validateQuery, type JsonRequest } from '../http/json-requests.ts';
+import { getAudit } from '../http/request-context.ts';
 import { previewQuery, type removeMemberBody } from '../request-schemas.ts';
 
 /** Describes how nodes are added and removed in the deployment environment, such as Kubernetes. */

@@ -23,9 +23,7 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { isBucketName, splitName } from '../../model/buckets/bucket.ts';
 import type { Authenticator } from '../http/authenticator.ts';
-import { getAudit } from '../http/audit-log.ts';
 import { collectBody } from '../http/body-collector.ts';
-import { markConsoleRequest } from '../http/console-request.ts';
 import { invalidRequest, parseJsonBody, validate } from '../http/json-requests.ts';
 import { sendJson, sendProblem, sendText, addFallbackHandlers, createExpressApp } from '../http/express-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
@@ -33,6 +31,7 @@ import { parseRequestTarget } from '../http/request-target.ts';
 import { buildPresignedQuery } from '../http/signature.ts';
 import { finishSsoBody, shareLinkBody, shareLinkExpiry, signInBody, startSsoBody } from '../request-schemas.ts';
 import { parseQueryText } from '../http/object-name.ts';
+import { getAudit, getContext } from '../http/request-context.ts';
 import type { SignInLinks } from './sign-in-links.ts';
 import { ConsoleSessions } from './sessions.ts';
 import { hasSsoCookie, SingleSignOn, type FederatedCaller, type SingleSignOnServices } from './single-sign-on.ts';
@@ -97,8 +96,8 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     sendText(res, 200, 'text/html; charset=utf-8', acceptsGzip ? gzippedPage : plainPage, requestIds.next(), headers);
   });
   app.use((req, res, next) => {
-    markConsoleRequest(req);
-    access.beginAudit(req);
+    getContext(req).isConsole = true;
+    getContext(req).beginAudit();
     const detail = checkSameOrigin(req);
     if (detail === null) return next();
     sendProblem(req, res, 'DHT_ERR_CROSS_SITE', detail, requestIds.next());
@@ -132,9 +131,9 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   const attachUser = (req: IncomingMessage, caller: Caller | null): void => {
     const reload = (): Promise<Caller | null> =>
       caller !== null && 'parent' in caller ? sso.authenticate(req) : sessions.recheck(req);
-    if (caller !== null) access.markAuthenticated(req, caller.user, async () => (await reload())?.user);
+    if (caller !== null) getContext(req).session = { user: caller.user, reload: async () => (await reload())?.user };
     recordCallerInAudit(req, caller);
-    if (options.isExposed) access.markExposed(req);
+    getContext(req).isExposed = options.isExposed;
   };
   app.get('/session', async (req, res) => sendSession(req, res, await findCaller(req), requestIds.next()));
   app.post('/session', async (req, res) => {

@@ -4,7 +4,7 @@
  * @see [RFC 6265] "Set-Cookie"
  */
 import type { IncomingMessage } from 'node:http';
-import { getRemoteClient } from '../http/remote-client.ts';
+import { getContext } from '../http/request-context.ts';
 
 /** `sign-in` belongs to an OIDC sign-in that has not finished yet. */
 export type CookieKind = 'session' | 'sign-in';
@@ -19,7 +19,7 @@ export function readCookie(req: IncomingMessage, kind: CookieKind): string {
 /** Returns a Set-Cookie header. Without a value, it clears the cookie. */
 export function formatCookie(req: IncomingMessage, kind: CookieKind, value = '', maxAgeSeconds = 0): string {
   // X-Forwarded-Proto is accepted from any peer, because a forged value can only add the Secure flag.
-  const isSecure = getRemoteClient(req).scheme === 'https' || req.headers['x-forwarded-proto'] === 'https';
+  const isSecure = getContext(req).remote.scheme === 'https' || req.headers['x-forwarded-proto'] === 'https';
   const flags = `Path=/; HttpOnly; SameSite=Strict; Max-Age=${maxAgeSeconds}`;
   return `${getCookieName(req, kind)}=${value}; ${flags}${isSecure ? '; Secure' : ''}`;
 }

@@ -18,8 +18,8 @@ import type { Provider } from '../../model/oidc/provider.ts';
 import type { SsoSession, SsoSessions } from '../../model/oidc/sso-sessions.ts';
 import type { SessionCredentials } from '../../model/sts/session-token.ts';
 import { MIN_DURATION_SECONDS, SessionError, type Sessions } from '../../model/sts/sessions.ts';
-import { getAudit } from '../http/audit-log.ts';
 import { invalidRequest } from '../http/json-requests.ts';
+import { getAudit } from '../http/request-context.ts';
 import { formatCookie, readCookie } from './cookies.ts';
 
 export interface SingleSignOnServices {

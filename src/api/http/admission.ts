@@ -1,26 +1,23 @@
 /**
  * Admission control for S3 and /v1 object requests, which share the same limits. A request is authenticated, acquires a
- * concurrency slot, and is queued if the event loop is overloaded. An `Exchange` is one HTTP request and its response.
+ * concurrency slot, and is queued if the event loop is overloaded.
  *
  * Invariant: a request over the limit is rejected before its body is read.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
-import { ANONYMOUS, getCanonicalId } from '../../model/access/principal.ts';
+import { getCanonicalId } from '../../model/access/principal.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
-import type { Authenticator, RequestIdentity, AuthRejection } from './authenticator.ts';
+import type { Authenticator, AuthRejection } from './authenticator.ts';
 import { createDisconnectResult, type AuditFields } from './audit-log.ts';
 import { getContentLength, hasRequestBody } from './body-collector.ts';
-import { Exchange, type ExchangeDeps } from './exchange.ts';
+import { getContext, type RequestContext, type Metering } from './request-context.ts';
 import { GatewayMetrics, type Route } from './gateway-metrics.ts';
 import type { OperationMetrics } from './operation-metrics.ts';
-import type { RequestIds } from './request-ids.ts';
 import { RequestSlots } from './request-slots.ts';
 import { ResponseMemory } from './response-memory.ts';
-import { runWithRevocationChecks } from './revocation.ts';
 import { ConcurrencyLimiter } from './concurrency-limiter.ts';
 
 /** Limits the total entries of all listings in progress. An entry typically takes 2 KiB, and at most 25 KiB. */
@@ -34,13 +31,10 @@ const MAX_BULK_WRITES = 32;
  * One user may occupy at most this fraction of each limit above, because listings and bulk writes can run for minutes.
  */
 const MAX_USER_SHARE = 3 / 4;
-const UNAUTHENTICATED: RequestIdentity = { kind: 'accepted', principal: ANONYMOUS, payload: null, isPresigned: false };
 
 export interface AdmissionDeps {
   readonly clock: Clock;
-  readonly log: Log;
   readonly meter: Meter;
-  readonly requestIds: RequestIds;
   readonly access: Authenticator;
   /** Returns the client ID used for fair sharing. */
   readonly getClientId: (req: IncomingMessage) => string;
@@ -64,21 +58,21 @@ export interface AdmissionHandler {
   readonly defersAuthentication?: boolean;
   /** Returns the audit log fields. Called before authentication, so that rejected requests are logged too. */
   describe?(): AuditFields;
-  reject(exchange: Exchange, rejection: AuthRejection | 'overload'): void;
-  serve(exchange: Exchange, identity: RequestIdentity): Promise<void>;
-  onError(exchange: Exchange, error: unknown): void;
+  reject(context: RequestContext, rejection: AuthRejection | 'overload'): void;
+  serve(context: RequestContext): Promise<void>;
+  onError(context: RequestContext, error: unknown): void;
 }
 
 export class Admission {
   readonly #deps: AdmissionDeps;
-  readonly #exchangeDeps: ExchangeDeps;
+  readonly #metering: Omit<Metering, 'route'>;
   readonly #requestSlots: RequestSlots;
   readonly #uploadSlots: RequestSlots;
   readonly #limiter: ConcurrencyLimiter;
 
   constructor(deps: AdmissionDeps, operations: OperationMetrics, options: AdmissionOptions) {
     this.#deps = deps;
-    const { clock, log } = deps;
+    const { clock } = deps;
     this.#requestSlots = new RequestSlots(clock, options.requestsMax);
     this.#uploadSlots = new RequestSlots(clock, options.uploadsMax);
     this.#limiter = new ConcurrencyLimiter(clock);
@@ -90,9 +84,7 @@ export class Admission {
       keys: createSemaphore(MAX_BULK_WRITES),
       parts: createSemaphore(MAX_BULK_WRITES),
     };
-    this.#exchangeDeps = {
-      clock,
-      log,
+    this.#metering = {
       metrics,
       operations,
       responseMemory: new ResponseMemory(),
@@ -101,53 +93,52 @@ export class Admission {
     };
   }
 
-  begin(req: IncomingMessage, res: ServerResponse, handler: AdmissionHandler): void {
-    const requestId = this.#deps.requestIds.next();
-    const audit = this.#deps.access.beginAudit(req);
+  begin(req: IncomingMessage, handler: AdmissionHandler): void {
+    const context = getContext(req);
+    const audit = context.beginAudit();
     audit?.set(handler.describe?.() ?? {});
-    const exchange = new Exchange(this.#exchangeDeps, { req, res, requestId, route: handler.route });
-    if (handler.operation !== undefined) exchange.operation = handler.operation;
-    const completion = runWithRevocationChecks(req, () => this.#admit(exchange, handler)).catch((error: unknown) =>
-      handler.onError(exchange, error),
-    );
+    context.metering = { ...this.#metering, route: handler.route };
+    if (handler.operation !== undefined) context.operation = handler.operation;
+    const completion = this.#admit(context, handler)
+      .finally(() => context.accessChecks.clear())
+      .catch((error: unknown) => handler.onError(context, error));
     // Audit the request as a client disconnect, unless sending a response has already finished the audit entry.
-    if (audit !== undefined) void completion.then(() => audit.finish(createDisconnectResult(requestId)));
+    if (audit !== undefined) void completion.then(() => audit.finish(createDisconnectResult(context.requestId)));
   }
 
-  async #admit(exchange: Exchange, handler: AdmissionHandler): Promise<void> {
+  async #admit(context: RequestContext, handler: AdmissionHandler): Promise<void> {
     const { access, getClientId } = this.#deps;
-    const { req, requestId } = exchange;
+    const { req, requestId } = context;
     const identity =
-      handler.defersAuthentication === true ? UNAUTHENTICATED : await access.authenticate(req, requestId);
+      handler.defersAuthentication === true ? context.identity : await access.authenticate(req, requestId);
     if (identity.kind !== 'accepted') {
-      exchange.metrics.recordRejection(identity.code === 'DHT_ERR_CROSS_SITE' ? 'cross_site' : 'unauthorized');
-      return handler.reject(exchange, identity);
+      context.metrics?.recordRejection(identity.code === 'DHT_ERR_CROSS_SITE' ? 'cross_site' : 'unauthorized');
+      return handler.reject(context, identity);
     }
     const client = getClientId(req);
-    exchange.client = client;
+    context.client = client;
     const user = getCanonicalId(identity.principal);
-    exchange.queueKey = user === null ? `client ${client}` : `user ${user}`;
-    const releaseSlots = this.#acquireSlots(exchange, client);
+    context.queueKey = user === null ? `client ${client}` : `user ${user}`;
+    const releaseSlots = this.#acquireSlots(context, client);
     if (releaseSlots === null) {
-      exchange.metrics.recordRejection('overload');
-      return handler.reject(exchange, 'overload');
+      context.metrics?.recordRejection('overload');
+      return handler.reject(context, 'overload');
     }
     try {
       const whenDequeued = this.#limiter.begin(client);
-      if (whenDequeued === null || (await exchange.waitUntilDequeued(whenDequeued)))
-        await handler.serve(exchange, identity);
+      if (whenDequeued === null || (await context.waitUntilDequeued(whenDequeued))) await handler.serve(context);
     } finally {
-      exchange.runDeferredReleases();
+      context.runDeferredReleases();
       this.#limiter.end();
       releaseSlots();
     }
   }
 
   /** Returns a function that releases the slots, or null if none is available to the client. */
-  #acquireSlots(exchange: Exchange, client: string): (() => void) | null {
-    const releaseSlots = this.#requestSlots.acquire(exchange, client);
-    if (releaseSlots === null || !isLargeUpload(exchange.req)) return releaseSlots;
-    const releaseUpload = this.#uploadSlots.acquire(exchange, client);
+  #acquireSlots(context: RequestContext, client: string): (() => void) | null {
+    const releaseSlots = this.#requestSlots.acquire(context, client);
+    if (releaseSlots === null || !isLargeUpload(context.req)) return releaseSlots;
+    const releaseUpload = this.#uploadSlots.acquire(context, client);
     if (releaseUpload === null) releaseSlots();
     return releaseUpload === null
       ? null

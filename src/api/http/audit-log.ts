@@ -12,9 +12,8 @@ import type { WallMs } from '../../common/domain/instant.ts';
 import type { AppliedChange } from '../../model/declaration/pass.ts';
 import type { LifecycleAction } from '../../model/jobs/lifecycle.ts';
 import { describeApiRequest } from './api-operations.ts';
-import { isConsoleRequest } from './console-request.ts';
-import { getRemoteClient } from './remote-client.ts';
 import { parseRequestTarget } from './request-target.ts';
+import type { RemoteClient } from './remote-client.ts';
 
 export interface AuditLogDeps {
   /** Takes a whole line, including its newline. Must not throw or block. */
@@ -103,11 +102,10 @@ const PARAMETER_NAME = /^[\w-]{1,39}$/;
 const UNSAFE_CHARACTERS = /[\x7f-\x9f\u2028-\u202e\u2066-\u2069]/g;
 const SIGNATURE_KEY_ID = /(?:Credential=|AWSAccessKeyId=|^AWS )([\w.@-]{1,128})/;
 
-const audits = new WeakMap<IncomingMessage, RequestAudit>();
-
-/** Returns undefined if auditing is off. */
-export function getAudit(req: IncomingMessage): RequestAudit | undefined {
-  return audits.get(req);
+interface AuditedRequest {
+  readonly req: IncomingMessage;
+  readonly remote: RemoteClient;
+  readonly isConsole: boolean;
 }
 
 export class AuditLog {
@@ -120,11 +118,9 @@ export class AuditLog {
     this.includesReads = includesReads;
   }
 
-  /** Returns the request's audit, starting one if needed. Call it while the socket is still open. */
-  begin(req: IncomingMessage): RequestAudit {
-    const audit = audits.get(req) ?? new RequestAudit(this, req);
-    audits.set(req, audit);
-    return audit;
+  /** Starts a request's entry. Call it while the socket is still open. */
+  begin(request: AuditedRequest): RequestAudit {
+    return new RequestAudit(this, request);
   }
 
   recordLifecycleAction(action: LifecycleAction): void {
@@ -167,6 +163,7 @@ export class RequestAudit {
   readonly #log: AuditLog;
   readonly #req: IncomingMessage;
   readonly #remoteAddress: string | null;
+  readonly #isConsole: boolean;
   #fields: AuditFields = {};
   #isAuthorized = false;
   #deniedAction: Action | undefined;
@@ -176,10 +173,11 @@ export class RequestAudit {
   #hasLoggedItems = false;
   #isFinished = false;
 
-  constructor(log: AuditLog, req: IncomingMessage) {
+  constructor(log: AuditLog, { req, remote, isConsole }: AuditedRequest) {
     this.#log = log;
     this.#req = req;
-    this.#remoteAddress = getRemoteClient(req).address;
+    this.#remoteAddress = remote.address;
+    this.#isConsole = isConsole;
   }
 
   set(fields: AuditFields): void {
@@ -248,7 +246,7 @@ export class RequestAudit {
     this.#log.write({
       requestId,
       user: null,
-      ...(isConsoleRequest(this.#req) && { via: 'console' }),
+      ...(this.#isConsole && { via: 'console' }),
       remote: this.#remoteAddress,
       method,
       path,

@@ -24,7 +24,7 @@ import type { Credential, Freshness, ResolvedAccessKey } from '../../model/ident
 import type { Sessions } from '../../model/sts/sessions.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { S3Error, type S3Code } from './s3-error.ts';
-import { getAudit, redactKeyId, type AuditLog, type RequestAudit } from './audit-log.ts';
+import { redactKeyId } from './audit-log.ts';
 import {
   isSameToken,
   findTokenName,
@@ -36,12 +36,10 @@ import {
 import { createSessionFinder, findAndAuditSession, getSessionToken } from './credentials.ts';
 import { checkCrossSite, type HostNames } from './cross-site.ts';
 import { joinRepeatedHeaders } from './header-values.ts';
-import { getRemoteClient } from './remote-client.ts';
 import { isApiPath, getRequestHost, parseRequestTarget } from './request-target.ts';
-import { registerAccessCheck } from './revocation.ts';
 import type { SignInThrottle } from './sign-in-throttle.ts';
-import { setExpectedPayload } from './signed-body.ts';
-import { isPossiblySigned, parseSignature, type Payload, type Signature } from './signature.ts';
+import { isPossiblySigned, parseSignature, type Signature } from './signature.ts';
+import { getAudit, getContext, type LoadUser, type RequestIdentity } from './request-context.ts';
 
 /**
  * The role that a route requires: viewer for status, operator for membership changes, and admin for users and keys.
@@ -73,8 +71,6 @@ export interface AuthenticatorOptions {
   readonly isAdminExposed: boolean;
   /** Limits failed sign-ins. If omitted, there is no limit. */
   readonly throttle?: SignInThrottle;
-  /** Null or omitted if auditing is off. */
-  readonly audit?: AuditLog | null;
   readonly onUser?: (req: IncomingMessage, user: string) => void;
 }
 
@@ -87,20 +83,7 @@ export interface AuthRejection {
   readonly s3Error: S3Error;
 }
 
-export interface RequestIdentity {
-  readonly kind: 'accepted';
-  readonly principal: Principal;
-  /** How the signature covers the body, or null if the request is unsigned. */
-  readonly payload: Payload | null;
-  readonly isPresigned: boolean;
-  /** The credentials that signed the request, if any. */
-  readonly key?: ResolvedAccessKey;
-}
-
 export type RoleDecision = AuthRejection | { readonly kind: 'allowed'; readonly user: string | null };
-
-/** Resolves to the current user of a credential, or to null or undefined if the credential is no longer valid. */
-type LoadUser = () => Promise<User | null | undefined>;
 
 interface FoundSession {
   readonly key: ResolvedAccessKey;
@@ -114,18 +97,10 @@ const AUTH_DISABLED_USER = createAdminUser('anonymous');
 export class Authenticator {
   readonly #log: Log;
   readonly #options: AuthenticatorOptions;
-  readonly #preAuthenticated = new WeakMap<IncomingMessage, { readonly user: User; readonly reload: LoadUser }>();
-  readonly #externalRequests = new WeakSet<IncomingMessage>();
-  readonly #recoveryRequests = new WeakSet<IncomingMessage>();
 
   constructor(log: Log, options: AuthenticatorOptions) {
     this.#log = log;
     this.#options = options;
-  }
-
-  /** Starts the request's audit entry, unless one exists. Returns undefined if auditing is off. */
-  beginAudit(req: IncomingMessage): RequestAudit | undefined {
-    return this.#options.audit?.begin(req);
   }
 
   get isAuthDisabled(): boolean {
@@ -134,21 +109,6 @@ export class Authenticator {
 
   get throttle(): SignInThrottle | undefined {
     return this.#options.throttle;
-  }
-
-  /** Marks the request as already authenticated, for example by a console session. */
-  markAuthenticated(req: IncomingMessage, user: User, reload: LoadUser): void {
-    this.#preAuthenticated.set(req, { user, reload });
-  }
-
-  /** Marks a request forwarded from an externally reachable port. It is treated as if the admin port were exposed. */
-  markExposed(req: IncomingMessage): void {
-    this.#externalRequests.add(req);
-  }
-
-  /** Marks a request that must work without a quorum. A root key or token is then valid unless known to be revoked. */
-  markRecovery(req: IncomingMessage): void {
-    this.#recoveryRequests.add(req);
   }
 
   /** Resolves to null for an unknown key. Rejects with a DhtError if the lookup fails. */
@@ -185,6 +145,7 @@ export class Authenticator {
     attempt = this.#authenticate(req),
   ): Promise<RequestIdentity | AuthRejection> {
     const result = await attempt.catch(rejectIfThrottled);
+    if (result.kind === 'accepted') getContext(req).identity = result;
     const name = result.kind === 'accepted' ? getPrincipalName(result.principal) : null;
     getAudit(req)?.set({ user: name });
     if (result.kind === 'rejected') {
@@ -193,7 +154,7 @@ export class Authenticator {
         requestId,
         method: req.method,
         reason: result.detail,
-        remote: getRemoteClient(req).address,
+        remote: getContext(req).remote.address,
       });
     } else if (result.principal !== AUTH_DISABLED_USER && name !== null) {
       this.#options.onUser?.(req, name);
@@ -227,7 +188,7 @@ export class Authenticator {
           'Temporary credentials cannot make administrative changes. Use a permanent access key.',
         ),
       );
-    const isOperatorNeeded = role === 'operator' && (isAdminExposed || this.#externalRequests.has(req));
+    const isOperatorNeeded = role === 'operator' && (isAdminExposed || getContext(req).isExposed);
     const hasRequiredRole = principal !== AUTH_DISABLED_USER && hasRole(principal, role === 'none' ? 'viewer' : role);
     const allowDecision: RoleDecision = { kind: 'allowed', user: getPrincipalName(principal) };
     if (hasRequiredRole || (isAuthDisabled() && !isOperatorNeeded)) return allowDecision;
@@ -243,8 +204,8 @@ export class Authenticator {
       (this.#getHostBucket(req) !== '' || !isApiPath(parseRequestTarget(req.url ?? '').path))
     )
       return createIdentity(ANONYMOUS);
-    const preAuthenticated = this.#preAuthenticated.get(req);
-    if (preAuthenticated !== undefined) {
+    const preAuthenticated = getContext(req).session;
+    if (preAuthenticated !== null) {
       recheckUser(req, preAuthenticated.user, preAuthenticated.reload);
       return createIdentity(preAuthenticated.user);
     }
@@ -270,11 +231,11 @@ export class Authenticator {
 
   #getKeyFinder(req: IncomingMessage): AuthenticatorOptions['findKey'] {
     const { findKey } = this.#options;
-    return this.#recoveryRequests.has(req) ? (id) => findKey(id, 'last-known') : findKey;
+    return getContext(req).isRecovery ? (id) => findKey(id, 'last-known') : findKey;
   }
 
   #getFreshness(req: IncomingMessage): Freshness {
-    return this.#recoveryRequests.has(req) ? 'last-known' : 'current';
+    return getContext(req).isRecovery ? 'last-known' : 'current';
   }
 
   #getHostBucket(req: IncomingMessage): string {
@@ -318,7 +279,7 @@ export class Authenticator {
         );
       const detail = checkCrossSite(req, this.#options.hosts);
       if (detail !== null) return rejectCrossSite(detail);
-      applySignature(req, signature, unverifiedPayload);
+      applySignature(req, signature);
       return { ...createIdentity(AUTH_DISABLED_USER), payload: unverifiedPayload };
     }
     const payload = signature.verify(key.secret);
@@ -339,7 +300,7 @@ export class Authenticator {
           { details: { AWSAccessKeyId: keyId } },
         ),
       );
-    applySignature(req, signature, payload);
+    applySignature(req, signature);
     abortOnKeyRevocation(req, key, findKey);
     return { kind: 'accepted', principal: key.user, payload, isPresigned, key };
   }
@@ -436,13 +397,12 @@ export function abortOnKeyRevocation(
 }
 
 function recheckUser(req: IncomingMessage, user: User, reload: LoadUser): void {
-  registerAccessCheck(req, 'credential', async () => retainsPermissions(user, await reload()));
+  getContext(req).accessChecks.register('credential', async () => retainsPermissions(user, await reload()));
 }
 
 /** Replaces the request's headers, so that no later code can act on a value other than the signed one. */
-function applySignature(req: IncomingMessage, signature: Signature, payload: Payload): void {
+function applySignature(req: IncomingMessage, signature: Signature): void {
   req.headers = signature.headers;
-  setExpectedPayload(req, payload);
 }
 
 function rejectIfThrottled(error: unknown): AuthRejection {

@@ -1,37 +1,30 @@
 /** Condition key values for bucket policy evaluation. Source: [IAM] "AWS global condition context keys". */
 import type { ConditionValues } from '../../model/access/policy.ts';
 import { hasRequestBody } from './body-collector.ts';
-import type { Exchange } from './exchange.ts';
-import { getRemoteClient } from './remote-client.ts';
-import { UNSIGNED, type Payload } from './signature.ts';
+import type { RequestContext } from './request-context.ts';
+import { UNSIGNED } from './signature.ts';
 
 /**
  * Returns a lookup for the condition keys that every request has. Other keys are delegated to `fallback`.
- *
- * @param payload - How the signature covers the body, or null if the request is unsigned.
  */
-export function createConditionValues(
-  exchange: Pick<Exchange, 'req' | 'wallNow'>,
-  payload: Payload | null,
-  fallback: ConditionValues,
-): ConditionValues {
-  const { headers } = exchange.req;
+export function createConditionValues(context: RequestContext, fallback: ConditionValues): ConditionValues {
+  const { headers } = context.req;
   return (key) => {
     switch (key) {
       case 'aws:CurrentTime':
-        return [new Date(exchange.wallNow()).toISOString()];
+        return [new Date(context.wallNow()).toISOString()];
       case 'aws:EpochTime':
-        return [String(Math.floor(exchange.wallNow() / 1000))];
+        return [String(Math.floor(context.wallNow() / 1000))];
       case 'aws:SourceIp':
-        return toValueList(getRemoteClient(exchange.req).address);
+        return toValueList(context.remote.address);
       case 'aws:SecureTransport':
-        return [String(getRemoteClient(exchange.req).scheme === 'https')];
+        return [String(context.remote.scheme === 'https')];
       case 'aws:Referer':
         return toValueList(headers.referer);
       case 'aws:UserAgent':
         return toValueList(headers['user-agent']);
       case 's3:x-amz-content-sha256':
-        return toValueList(getPayloadHash(exchange.req, payload));
+        return toValueList(getPayloadHash(context));
       default:
         return fallback(key);
     }
@@ -39,7 +32,7 @@ export function createConditionValues(
 }
 
 /** The header alone proves nothing: it is verified only if the request is signed, and a form field never is. */
-function getPayloadHash(req: Exchange['req'], payload: Payload | null): string | string[] | undefined {
+function getPayloadHash({ req, identity: { payload } }: RequestContext): string | string[] | undefined {
   const header = req.headers['x-amz-content-sha256'];
   if (payload?.kind === 'hashed') return payload.sha256;
   if (payload?.kind === 'chunked') return header;

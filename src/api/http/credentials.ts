@@ -3,8 +3,9 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Freshness, ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { SessionClaims } from '../../model/sts/session-token.ts';
 import type { ResolvedSession, SessionRejection, Sessions } from '../../model/sts/sessions.ts';
-import { getAudit, redactKeyId, type AuditFields } from './audit-log.ts';
+import { redactKeyId, type AuditFields } from './audit-log.ts';
 import { S3Error, type S3Code } from './s3-error.ts';
+import { getAudit } from './request-context.ts';
 
 /** The header, query parameter or form field of a session token. */
 export const SESSION_TOKEN_HEADER = 'x-amz-security-token';

@@ -6,11 +6,11 @@ import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:
 import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Authenticator, AuthRejection, RequiredRole } from './authenticator.ts';
-import { getAudit } from './audit-log.ts';
 import { hasRequestBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADERS } from './browser-headers.ts';
 import { shouldCloseConnection, encodeProblem, buildProblemHeaders } from './problem.ts';
 import type { RequestIds } from './request-ids.ts';
+import { getAudit, getContext } from './request-context.ts';
 
 type Middleware = (req: IncomingMessage, res: ServerResponse, next: (error?: unknown) => void) => void;
 
@@ -54,7 +54,7 @@ export function requireRole(
 ): Middleware {
   return (req, res, next) => {
     const requestId = requestIds.next();
-    const audit = access.beginAudit(req);
+    const audit = getContext(req).beginAudit();
     access.checkRole(req, role, requestId).then((decision) => {
       audit?.recordDecision(decision.kind === 'allowed');
       if (decision.kind === 'allowed') return next();
@@ -87,7 +87,9 @@ export function sendText(
   headers: OutgoingHttpHeaders = {},
 ): void {
   const body = typeof text === 'string' ? Buffer.from(text) : text;
-  getAudit(res.req)?.finish({ requestId, status });
+  const context = getContext(res.req);
+  context.audit?.finish({ requestId, status });
+  context.accessChecks.clear();
   res.writeHead(status, {
     'content-type': contentType,
     'content-length': body.length,

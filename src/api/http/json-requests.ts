@@ -5,11 +5,12 @@ import type { z } from 'zod';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import { toDhtError } from './problem.ts';
-import { getAudit, createDisconnectResult } from './audit-log.ts';
+import { createDisconnectResult } from './audit-log.ts';
 import { sendJson } from './express-app.ts';
 import type { RequestIds } from './request-ids.ts';
 import { checkUnknownParameters, getRawQueryValue, parseRequestTarget } from './request-target.ts';
 import { collectSignedBody } from './signed-body.ts';
+import { getAudit } from './request-context.ts';
 
 export const MAX_JSON_BYTES = 64 * 1024;
 

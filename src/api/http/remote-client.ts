@@ -16,21 +16,13 @@ export interface RemoteClient {
 const MAX_PROXY_HOPS = 16;
 const ADDRESS_WITH_PORT = /^(?:\[([\da-f:.]+)\](?::\d+)?|([\d.]+):\d+)$/i;
 
-const forwardedClients = new WeakMap<IncomingMessage, RemoteClient>();
-
-/** Returns the address and scheme to use for policy conditions, throttling, URLs, cookies and logs. */
-export function getRemoteClient(req: IncomingMessage): RemoteClient {
-  return forwardedClients.get(req) ?? getDirectClient(req);
-}
-
 /**
- * Makes `getRemoteClient` honor X-Forwarded-For and X-Forwarded-Proto if the request's peer is a trusted proxy. Call it
- * once, before the request is routed.
+ * Reads X-Forwarded-For and X-Forwarded-Proto if the request's peer is a trusted proxy.
  *
  * @param trustedProxies - IP addresses and CIDR ranges.
  * @returns The forwarded client, or null if the peer is not trusted.
  */
-export function applyForwardedHeaders(req: IncomingMessage, trustedProxies: readonly string[]): RemoteClient | null {
+export function getForwardedClient(req: IncomingMessage, trustedProxies: readonly string[]): RemoteClient | null {
   if (trustedProxies.length === 0) return null;
   const isTrusted = (address: string | null): boolean =>
     address !== null && trustedProxies.some((range) => isInRange(address, range));
@@ -48,12 +40,10 @@ export function applyForwardedHeaders(req: IncomingMessage, trustedProxies: read
   const schemes = splitHeaderList(req.headers['x-forwarded-proto']);
   if (schemes.length > 0) scheme = schemes.every((value) => value.toLowerCase() === 'https') ? 'https' : 'http';
 
-  const client = { address, scheme };
-  forwardedClients.set(req, client);
-  return client;
+  return { address, scheme };
 }
 
-function getDirectClient({ socket }: IncomingMessage): RemoteClient {
+export function getDirectClient({ socket }: IncomingMessage): RemoteClient {
   // A link-local address has a zone, as in fe80::1%eth0, with which it would match no address range.
   const remoteAddress = socket.remoteAddress?.split('%', 1)[0];
   return {

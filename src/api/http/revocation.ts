@@ -5,9 +5,10 @@
  * @see docs/guides/authorization.md
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { getAudit } from './audit-log.ts';
-import { RequestLocal } from './request-local.ts';
+import type { RequestAudit } from './audit-log.ts';
 
 /** Resolves to false if the access has been revoked. */
 type AccessCheck = () => Promise<boolean>;
@@ -19,63 +20,79 @@ export const RECHECK_INTERVAL_MS = 2_000;
  */
 const MAX_FAILED_RECHECKS = 15;
 
-const checksByRequest = new RequestLocal<Map<string, AccessCheck>>();
-
-/** Periodically reruns the request's access checks while `isInFlight` returns true. Call it before authentication. */
-export function closeOnRevocation(
-  clock: Clock,
-  req: IncomingMessage,
-  res: ServerResponse,
-  isInFlight = (): boolean => !req.complete,
-): void {
-  if (res.closed) return;
-  const checks = new Map<string, AccessCheck>();
-  checksByRequest.set(req, checks);
-  // A small body has usually arrived already, and then needs no timer.
-  if (!isInFlight()) return;
-  let failures = 0;
-  const recheck = async (): Promise<void> => {
-    if (!isInFlight()) return;
-    const results = await Promise.all([...checks.values()].map((check) => check().catch(() => null)));
-    if (res.closed || !isInFlight()) return;
-    failures = results.includes(null) ? failures + 1 : 0;
-    if (results.includes(false)) getAudit(req)?.recordRevocation();
-    if (results.includes(false) || failures >= MAX_FAILED_RECHECKS) req.socket.destroy();
-    else timer = clock.after(RECHECK_INTERVAL_MS, () => void recheck());
-  };
-  let timer = clock.after(RECHECK_INTERVAL_MS, () => void recheck());
-  res.once('close', () => timer.cancel());
+interface CheckedRequest {
+  readonly req: IncomingMessage;
+  readonly res: ServerResponse;
+  readonly clock: Clock;
+  readonly audit: RequestAudit | undefined;
 }
 
-/**
- * Keeps the request's access checks available to `recheckRequestAccess` while `handle` runs. They are dropped
- * afterward, because they reference bucket settings that a slow reader would otherwise pin in memory.
- *
- * @param handle - Must include authentication.
- */
-export async function runWithRevocationChecks(req: IncomingMessage, handle: () => Promise<void>): Promise<void> {
-  if (checksByRequest.get(req) === undefined) checksByRequest.set(req, new Map());
-  try {
-    await handle();
-  } finally {
-    checksByRequest.set(req, undefined);
+/** The checks that authenticated and authorized one request. */
+export class AccessChecks {
+  readonly #request: CheckedRequest;
+  readonly #checks = new Map<string, AccessCheck>();
+  #checkedAt: MonotonicMs;
+  #hasAccess: Promise<boolean> | null = null;
+
+  constructor(request: CheckedRequest, receivedAt: MonotonicMs) {
+    this.#request = request;
+    this.#checkedAt = receivedAt;
   }
-}
 
-/**
- * Reruns the request's access checks once, and closes the connection if access has been revoked.
- *
- * @returns False if access has been revoked. Rejects if a check fails with an error.
- */
-export async function recheckRequestAccess(req: IncomingMessage): Promise<boolean> {
-  const results = await Promise.all([...(checksByRequest.get(req)?.values() ?? [])].map((check) => check()));
-  if (!results.includes(false)) return true;
-  getAudit(req)?.recordRevocation();
-  req.socket.destroy();
-  return false;
-}
+  /** Replaces any check of the same name. */
+  register(name: string, check: AccessCheck): void {
+    this.#checks.set(name, check);
+  }
 
-/** Registers a named access check. Has no effect before `closeOnRevocation` or `runWithRevocationChecks`. */
-export function registerAccessCheck(req: IncomingMessage, name: string, check: AccessCheck): void {
-  checksByRequest.get(req)?.set(name, check);
+  /** Call it once the response is complete. Otherwise a slow reader would pin bucket settings in memory. */
+  clear(): void {
+    this.#checks.clear();
+  }
+
+  /** Periodically reruns the checks while `isInFlight` returns true, by default until the body has arrived. */
+  closeOnRevocation(isInFlight = (): boolean => !this.#request.req.complete): void {
+    const { req, res, clock } = this.#request;
+    // A small body has usually arrived already, and then needs no timer.
+    if (res.closed || !isInFlight()) return;
+    let failures = 0;
+    const recheck = async (): Promise<void> => {
+      if (!isInFlight()) return;
+      const results = await Promise.all([...this.#checks.values()].map((check) => check().catch(() => null)));
+      if (res.closed || !isInFlight()) return;
+      failures = results.includes(null) ? failures + 1 : 0;
+      if (results.includes(false)) this.#request.audit?.recordRevocation();
+      if (results.includes(false) || failures >= MAX_FAILED_RECHECKS) req.socket.destroy();
+      else timer = clock.after(RECHECK_INTERVAL_MS, () => void recheck());
+    };
+    let timer = clock.after(RECHECK_INTERVAL_MS, () => void recheck());
+    res.once('close', () => timer.cancel());
+  }
+
+  /**
+   * Reruns the checks once, and closes the connection if access has been revoked.
+   *
+   * @returns False if access has been revoked. Rejects if a check fails with an error.
+   */
+  async recheck(): Promise<boolean> {
+    const results = await Promise.all([...this.#checks.values()].map((check) => check()));
+    if (!results.includes(false)) return true;
+    this.#request.audit?.recordRevocation();
+    this.#request.req.socket.destroy();
+    return false;
+  }
+
+  /**
+   * Rechecks access, at most every two seconds, because a request can stay queued or running for minutes.
+   *
+   * @throws DhtError DHT_ERR_FORBIDDEN if access has been revoked, or the error of a failed lookup.
+   */
+  async recheckIfDue(): Promise<void> {
+    const now = this.#request.clock.monotonicNow();
+    if (elapsedMs(this.#checkedAt, now) >= RECHECK_INTERVAL_MS) {
+      this.#checkedAt = now;
+      this.#hasAccess = this.#hasAccess?.then((hasAccess) => hasAccess && this.recheck()) ?? this.recheck();
+    }
+    if ((await this.#hasAccess) === false)
+      throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
+  }
 }

@@ -12,7 +12,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getClientKey } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
-import { getRemoteClient } from './remote-client.ts';
+import { getContext } from './request-context.ts';
 
 const LIMITS = {
   console: { burst: 10, intervalMs: 5_000, maxDelayMs: 0 },
@@ -74,7 +74,7 @@ export class SignInThrottle {
     req: IncomingMessage,
     { mechanism, keyId, isValid, user = '', isDelegated = false }: Attempt,
   ): Promise<void> {
-    const client = getClientKey(getRemoteClient(req).address ?? undefined);
+    const client = getClientKey(getContext(req).remote.address ?? undefined);
     const exemption = this.#exemptions.get(req.socket);
     // The exemption is per user. Otherwise an attacker could sign in as one user and then make an unthrottled guess at
     // another user's secret.

@@ -3,15 +3,7 @@ import { hash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { collectBody, type BodyOutcome } from './body-collector.ts';
-import { RequestLocal } from './request-local.ts';
-import type { Payload } from './signature.ts';
-
-const payloads = new RequestLocal<Payload>();
-
-/** Records how the request's signature covers its body. */
-export function setExpectedPayload(req: IncomingMessage, payload: Payload): void {
-  if (payload.kind !== 'unsigned') payloads.set(req, payload);
-}
+import { getContext } from './request-context.ts';
 
 /**
  * Like `collectBody`, but also checks the body against the request's signature.
@@ -23,7 +15,7 @@ export async function collectSignedBody(
   res: ServerResponse,
   maxBytes: number,
 ): Promise<BodyOutcome> {
-  const payload = payloads.get(req);
+  const { payload } = getContext(req).identity;
   if (payload?.kind === 'chunked')
     throw new DhtError('DHT_ERR_REQUEST_INVALID', 'Only S3 supports aws-chunked bodies.');
   const body = await collectBody(req, res, maxBytes);

@@ -2,34 +2,34 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { FoundObject } from '../../model/objects/object-reader.ts';
-import type { Exchange } from './exchange.ts';
+import type { RequestContext } from './request-context.ts';
 import { ResponseBody } from './response-body.ts';
 
 /** Rejects if reading fails before the headers are sent. A later read failure closes the connection. */
 export async function streamObject(
-  exchange: Exchange,
+  context: RequestContext,
   object: FoundObject,
   range: ByteRange,
   status: number,
   headers: string[],
 ): Promise<void> {
-  const body = new ResponseBody(exchange.res, object.open(range), exchange.clock);
+  const body = new ResponseBody(context.res, object.open(range), context.clock);
   try {
     const firstChunk = await body.next();
     if (!body.isDisconnected) {
-      exchange.writeHead(status, headers);
-      if (await body.send(firstChunk, range.length, (count) => exchange.recordSent(count)))
-        return exchange.recordCompletion(status);
+      context.writeHead(status, headers);
+      if (await body.send(firstChunk, range.length, (count) => context.recordSent(count)))
+        return context.recordCompletion(status);
     }
   } catch (error) {
     body.cancel();
-    if (!(error instanceof DhtError) || !exchange.res.headersSent) throw error;
-    exchange.log.warn('Download aborted by a read error', {
-      requestId: exchange.requestId,
+    if (!(error instanceof DhtError) || !context.res.headersSent) throw error;
+    context.log.warn('Download aborted by a read error', {
+      requestId: context.requestId,
       code: error.code,
       detail: error.message,
     });
-    exchange.res.destroy();
+    context.res.destroy();
   }
-  exchange.metrics.recordAbort('download');
+  context.metrics?.recordAbort('download');
 }

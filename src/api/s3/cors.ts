@@ -68,7 +68,7 @@ function selectRules({ service }: Pick<S3Request, 'service'>, bucket: Bucket | n
 
 /** @param bucket - Null if the request addresses no existing bucket. */
 export function applyCorsHeaders(
-  request: Pick<S3Request, 'header' | 'exchange' | 'req' | 'service'>,
+  request: Pick<S3Request, 'header' | 'context' | 'req' | 'service'>,
   bucket: Bucket | null,
 ): void {
   const origin = request.header('origin');
@@ -79,7 +79,7 @@ export function applyCorsHeaders(
     (candidate) => matchesOrigin(candidate, origin) && candidate.methods.includes(method),
   );
   if (rule === undefined) return;
-  const { res } = request.exchange;
+  const { res } = request.context;
   for (const [name, value] of buildCorsHeaders(rule, origin)) res.setHeader(name, value);
 }
 

@@ -1,6 +1,6 @@
 import { encodeKeyPath } from '../../common/domain/url-path.ts';
-import { getRemoteClient } from '../http/remote-client.ts';
 import { getRequestHost, parseRequestTarget } from '../http/request-target.ts';
+import { getContext } from '../http/request-context.ts';
 import { decodeText, type S3Request } from './s3-request.ts';
 
 /**
@@ -11,6 +11,6 @@ import { decodeText, type S3Request } from './s3-request.ts';
 export function buildObjectUrl(request: S3Request, key: string): string {
   const { req, bucket } = request;
   const isVirtualHosted = decodeText(parseRequestTarget(req.url ?? '').path) === `/${request.key}`;
-  const origin = `${getRemoteClient(req).scheme}://${getRequestHost(req)}`;
+  const origin = `${getContext(req).remote.scheme}://${getRequestHost(req)}`;
   return `${origin}${isVirtualHosted ? '' : `/${bucket}`}/${encodeKeyPath(key)}`;
 }

@@ -15,12 +15,10 @@ import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { S3Error } from '../http/s3-error.ts';
-import type { RequestIdentity } from '../http/authenticator.ts';
 import { hasRequestBody, discardBody } from '../http/body-collector.ts';
-import type { Exchange } from '../http/exchange.ts';
+import type { RequestContext, RequestIdentity } from '../http/request-context.ts';
 import { toValueList, createConditionValues } from '../http/condition-values.ts';
 import { KEEP_ALIVE_INTERVAL_MS } from '../http/keep-alive.ts';
-import { registerAccessCheck } from '../http/revocation.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 import { percentDecode } from '../http/object-name.ts';
 import { parseExpectedChecksum } from './checksum-headers.ts';
@@ -66,9 +64,8 @@ const UNESCAPED_TEXT = /^[ !"$&-~]*$/;
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 export class S3Request {
-  readonly exchange: Exchange;
+  readonly context: RequestContext;
   readonly store: ObjectModel;
-  readonly identity: RequestIdentity;
   readonly bucket: string;
   readonly key: string;
   readonly query: Query;
@@ -79,18 +76,16 @@ export class S3Request {
   #s3ConditionValues: ConditionValues | undefined;
 
   constructor(
-    exchange: Exchange,
-    identity: RequestIdentity,
+    context: RequestContext,
     { bucket, key }: Address,
     query: Query,
     service: S3Service,
-    headers: IncomingHttpHeaders = exchange.req.headers,
+    headers: IncomingHttpHeaders = context.req.headers,
   ) {
-    this.exchange = exchange;
+    this.context = context;
     this.headers = headers;
     this.service = service;
     this.store = service.store;
-    this.identity = identity;
     this.bucket = bucket ?? '';
     this.key = key ?? '';
     this.query = query;
@@ -98,7 +93,11 @@ export class S3Request {
   }
 
   get req(): IncomingMessage {
-    return this.exchange.req;
+    return this.context.req;
+  }
+
+  get identity(): RequestIdentity {
+    return this.context.identity;
   }
 
   get principal(): Principal {
@@ -122,14 +121,14 @@ export class S3Request {
    * @throws S3Error if an input can be neither honored nor ignored, or is repeated with different values.
    */
   restrictTo(operation: Parameters<typeof selectInputs>[0], encodedQuery: string): S3Request {
-    const { exchange, identity, bucket, key, service } = this;
+    const { context, identity, bucket, key, service } = this;
     if (identity.payload === null) rejectQueryHeaders(operation, this);
     const { headers, query } = selectInputs(operation, this);
     if (query.size > 0)
       for (const [name, value] of parseParameters(encodedQuery))
         if ((query.get(name) ?? value) !== value && name !== LIST_PARAMETER)
           throw invalidArgument(name, value, `${name} has conflicting values.`);
-    return new S3Request(exchange, identity, { bucket, key }, query, service, headers);
+    return new S3Request(context, { bucket, key }, query, service, headers);
   }
 
   /** @throws S3Error AccessDenied if the header does not match the bucket's owner. */
@@ -153,8 +152,8 @@ export class S3Request {
   }
 
   withHeader(name: string, value: string): S3Request {
-    const { exchange, identity, bucket, key, query, service, headers } = this;
-    return new S3Request(exchange, identity, { bucket, key }, query, service, { ...headers, [name]: value });
+    const { context, bucket, key, query, service, headers } = this;
+    return new S3Request(context, { bucket, key }, query, service, { ...headers, [name]: value });
   }
 
   /** @throws S3Error AccessDenied unless the client may perform the action. */
@@ -168,11 +167,11 @@ export class S3Request {
     const { principal, store, conditionValues } = this;
     const accessRequest = { principal, action, conditionValues, versionId, ...options };
     const authz = await store.authorizer.authorize(accessRequest, bucket, key);
-    this.exchange.audit?.recordDecision(authz !== null, action);
+    this.context.audit?.recordDecision(authz !== null, action);
     if (authz === null) throw accessDenied();
     const isAllowed = async (): Promise<boolean> =>
       (await store.authorizer.authorize(accessRequest, await this.reloadBucket(bucket), key)) !== null;
-    registerAccessCheck(this.req, action, isAllowed);
+    this.context.accessChecks.register(action, isAllowed);
     return authz;
   }
 
@@ -184,8 +183,8 @@ export class S3Request {
 
   /** The request's values for policy condition keys. */
   readonly conditionValues: ConditionValues = (name) => {
-    this.#s3ConditionValues ??= createS3ConditionValues(this, () => this.exchange.wallNow());
-    return createConditionValues(this.exchange, this.identity.payload, this.#s3ConditionValues)(name);
+    this.#s3ConditionValues ??= createS3ConditionValues(this, () => this.context.wallNow());
+    return createConditionValues(this.context, this.#s3ConditionValues)(name);
   };
 
   /**
@@ -214,7 +213,7 @@ export class S3Request {
           ? []
           : ['content-length', '0']
         : buildContentLengthHeader(body);
-    this.exchange.respond(status, [...this.getCommonHeaders(), ...length, ...headers], body);
+    this.context.respond(status, [...this.getCommonHeaders(), ...length, ...headers], body);
     if (!this.req.complete && hasRequestBody(this.req)) discardBody(this.req);
   }
 
@@ -231,7 +230,7 @@ export class S3Request {
    * @param createsVersion - The response would have an x-amz-version-id header, which only the commit determines.
    */
   keepAlive(headers: readonly string[], { createsVersion = false } = {}): void {
-    this.exchange.keepAlive({
+    this.context.keepAlive({
       delayMs: createsVersion ? VERSIONED_KEEP_ALIVE_DELAY_MS : KEEP_ALIVE_INTERVAL_MS,
       headers: [...this.getCommonHeaders(), 'content-type', XML_TYPE, ...headers],
       prologue: XML_DECLARATION,
@@ -239,7 +238,7 @@ export class S3Request {
   }
 
   getCommonHeaders(): string[] {
-    return ['x-amz-request-id', this.exchange.requestId];
+    return ['x-amz-request-id', this.context.requestId];
   }
 }
 

@@ -2,15 +2,15 @@
  * Dispatches S3 requests, which share the gateway port with /v1: finds the operation, validates its inputs, authorizes
  * it and calls its handler.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
 import type { Action } from '../../model/access/actions.ts';
 import { S3Error } from '../http/s3-error.ts';
-import type { RequestIdentity, AuthRejection } from '../http/authenticator.ts';
+import type { AuthRejection } from '../http/authenticator.ts';
 import type { Admission } from '../http/admission.ts';
 import type { AuditFields } from '../http/audit-log.ts';
 import { hasRequestBody, discardBody } from '../http/body-collector.ts';
-import type { Exchange } from '../http/exchange.ts';
+import type { RequestContext } from '../http/request-context.ts';
 import { S3_BUCKET_ROUTE, S3_OBJECT_ROUTE } from '../http/gateway-metrics.ts';
 import { isApiPath, parseRequestTarget } from '../http/request-target.ts';
 import { describeS3Request } from './audit-fields.ts';
@@ -41,7 +41,7 @@ export class S3Routes {
   }
 
   /** Handles every request whose path is outside /v1. Returns false for the others. */
-  tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
+  tryHandle(req: IncomingMessage): boolean {
     const { path, query } = parseRequestTarget(req.url ?? '');
     const hostBucket = this.#deps.hostBucket(req);
     if (!path.startsWith('/') || (hostBucket === '' && isApiPath(path))) return false;
@@ -52,49 +52,43 @@ export class S3Routes {
         () => parseAddress(path, hostBucket),
         () => ({ headers: req.headers, query: parseQuery(query) }),
       );
-    this.#deps.admission.begin(req, res, {
+    this.#deps.admission.begin(req, {
       route: isObjectRequest ? S3_OBJECT_ROUTE : S3_BUCKET_ROUTE,
       describe,
-      reject: (exchange, rejection) => {
-        exchange.operation = describe().operation ?? exchange.operation;
-        sendRejection(exchange, rejection);
+      reject: (context, rejection) => {
+        context.operation = describe().operation ?? context.operation;
+        sendRejection(context, rejection);
       },
       onError: sendError,
-      serve: async (exchange, identity) => {
+      serve: async (context) => {
         try {
-          await this.#serve(exchange, identity, path, query, hostBucket);
+          await this.#serve(context, path, query, hostBucket);
         } catch (error) {
-          if (toS3Error(error, false)?.code === 'AccessDenied') exchange.metrics.recordRejection('unauthorized');
-          sendError(exchange, error);
+          if (toS3Error(error, false)?.code === 'AccessDenied') context.metrics?.recordRejection('unauthorized');
+          sendError(context, error);
         }
       },
     });
     return true;
   }
 
-  async #serve(
-    exchange: Exchange,
-    identity: RequestIdentity,
-    path: string,
-    encodedQuery: string,
-    hostBucket: string,
-  ): Promise<void> {
+  async #serve(context: RequestContext, path: string, encodedQuery: string, hostBucket: string): Promise<void> {
     const service = this.#deps.service();
     if (service === null) throw new S3Error('ServiceUnavailable', 'The node is starting.');
     const address = parseAddress(path, hostBucket);
-    const rawRequest = new S3Request(exchange, identity, address, parseQuery(encodedQuery), service);
+    const rawRequest = new S3Request(context, address, parseQuery(encodedQuery), service);
     // A presigned URL can carry headers in its query, so the audit fields are recomputed.
-    exchange.audit?.set(
+    context.audit?.set(
       describeS3Request(
-        exchange.req.method ?? '',
+        context.req.method ?? '',
         () => address,
         () => rawRequest,
       ),
     );
-    const isDefaultPreflight = exchange.req.method === 'OPTIONS' && service.defaultCors !== undefined;
+    const isDefaultPreflight = context.req.method === 'OPTIONS' && service.defaultCors !== undefined;
     if (isDefaultPreflight && address.bucket === null) return handlePreflight(rawRequest, null);
-    const operation = findOperation(exchange.req.method ?? '', address, rawRequest);
-    exchange.operation = operation.name;
+    const operation = findOperation(context.req.method ?? '', address, rawRequest);
+    context.operation = operation.name;
     const { handler } = operation;
     if (handler.scope === 'service') {
       applyCorsHeaders(rawRequest, null);
@@ -107,7 +101,7 @@ export class S3Routes {
     const bucket = await (address.key === null
       ? buckets.findUncached(rawRequest.bucket)
       : buckets.find(rawRequest.bucket));
-    if (exchange.req.method !== 'OPTIONS') applyCorsHeaders(rawRequest, bucket);
+    if (context.req.method !== 'OPTIONS') applyCorsHeaders(rawRequest, bucket);
     if (bucket === null && isDefaultPreflight) return handlePreflight(rawRequest, null);
     if (bucket === null) throw createNoSuchBucketError(rawRequest.bucket);
     const request = rawRequest.restrictTo(operation, encodedQuery);
@@ -120,25 +114,25 @@ export class S3Routes {
 }
 
 function authorizeServiceAction(
-  { exchange, store, principal, conditionValues, bucket }: S3Request,
+  { context, store, principal, conditionValues, bucket }: S3Request,
   action: Action,
 ): void {
   const authz = store.authorizer.authorizeService({ principal, action, conditionValues }, bucket || null);
-  exchange.audit?.recordDecision(authz !== null, action);
+  context.audit?.recordDecision(authz !== null, action);
   if (authz === null) throw accessDenied();
 }
 
-function sendRejection(exchange: Exchange, rejection: AuthRejection | 'overload'): void {
+function sendRejection(context: RequestContext, rejection: AuthRejection | 'overload'): void {
   sendError(
-    exchange,
+    context,
     rejection === 'overload' ? new S3Error('SlowDown', 'Please reduce your request rate.') : rejection.s3Error,
   );
 }
 
-function sendError(exchange: Exchange, error: unknown): void {
-  const { req, res, requestId, log } = exchange;
+function sendError(context: RequestContext, error: unknown): void {
+  const { req, res, requestId, log } = context;
   const mappedError = toS3Error(error, WRITE_METHODS.includes(req.method ?? ''));
-  if (res.headersSent && !exchange.hasEarlyHeaders) {
+  if (res.headersSent && !context.hasEarlyHeaders) {
     log.warn('S3 response aborted after the headers were sent', { requestId, error: String(error) });
     res.destroy();
     return;
@@ -151,7 +145,7 @@ function sendError(exchange: Exchange, error: unknown): void {
     });
   const failure = mappedError ?? new S3Error('InternalError', "Internal error. See the node's log for details.");
   const { code, message, details, status } = failure;
-  exchange.audit?.finish({ requestId, status, error: code });
+  context.audit?.finish({ requestId, status, error: code });
   const { path } = parseRequestTarget(req.url ?? '');
   const elements = Object.entries({ Code: code, Message: message, ...details, Resource: path, RequestId: requestId });
   const body = serializeXml(['Error', elements.map(([name, text]) => [name, truncate(text)] as const)]);
@@ -160,7 +154,7 @@ function sendError(exchange: Exchange, error: unknown): void {
   const hasUnreadBody = !req.complete && hasRequestBody(req);
   const isHead = req.method === 'HEAD';
   if (!isHead) headers.push('content-type', XML_TYPE, 'content-length', String(body.length));
-  exchange.respond(status, headers, isHead ? null : body);
+  context.respond(status, headers, isHead ? null : body);
   if (hasUnreadBody) discardBody(req);
 }
 

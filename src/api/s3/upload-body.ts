@@ -8,10 +8,9 @@ import type { BodySource } from '../../common/domain/object-operation.ts';
 import { getCanonicalId } from '../../model/access/principal.ts';
 import { digestBytes, type BodyDigests, type BodyInput } from '../../model/transaction/body-pipeline.ts';
 import { S3Error } from '../http/s3-error.ts';
-import type { RequestIdentity } from '../http/authenticator.ts';
 import { getContentLength, collectBody } from '../http/body-collector.ts';
 import { compactBuffer } from '../http/chunk-queue.ts';
-import type { Exchange } from '../http/exchange.ts';
+import type { RequestContext, RequestIdentity } from '../http/request-context.ts';
 import { RequestBody } from '../http/request-body.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
 import { toChecksumHeaderName, type ExpectedChecksum, type HeaderSource } from './checksum-headers.ts';
@@ -19,8 +18,8 @@ import type { XmlDocumentName } from './xml-schemas.ts';
 import { parseXmlInSlices, type XmlElement } from './xml.ts';
 
 interface BodyRequest extends HeaderSource {
-  readonly exchange: Exchange;
-  readonly req: Exchange['req'];
+  readonly context: RequestContext;
+  readonly req: RequestContext['req'];
   readonly identity: RequestIdentity;
 }
 
@@ -59,7 +58,7 @@ export async function withUploadBody<T>(
   if (body.size !== null && body.size <= MAX_INLINE_BODY_BYTES) {
     const data = await body.readInlineBody();
     if (data !== null) return await write({ data, checksumAlgorithm, needsSha256, verify });
-    request.exchange.metrics.recordAbort('upload');
+    request.context.metrics?.recordAbort('upload');
     return null;
   }
   try {
@@ -91,7 +90,7 @@ class UploadBody implements BodySource {
    */
   constructor(request: BodyRequest, maxBytes: number, expected: ExpectedChecksum | null) {
     this.#request = request;
-    const { exchange, identity, req } = request;
+    const { context, identity, req } = request;
     const signatureChain = identity.payload?.kind === 'chunked' ? identity.payload.chain : null;
     this.#decoder = isAwsChunked(request) ? new AwsChunkedDecoder(signatureChain) : null;
     this.size = getDecodedLength(request);
@@ -103,10 +102,10 @@ class UploadBody implements BodySource {
       throw new S3Error('InvalidRequest', 'x-amz-trailer requires an aws-chunked body.');
     this.#expectedMd5 = parseContentMd5(request);
     this.#expectedChecksum = expected;
-    this.#rawBody = new RequestBody(req, exchange.res, {
+    this.#rawBody = new RequestBody(req, context.res, {
       // Allows for aws-chunked framing.
       maxBytes: 2 * maxBytes,
-      onBytes: (bytes) => exchange.recordReceived(bytes.length),
+      onBytes: (bytes) => context.recordReceived(bytes.length),
     });
   }
 
@@ -122,11 +121,11 @@ class UploadBody implements BodySource {
    * @throws S3Error IncompleteBody or SignatureDoesNotMatch.
    */
   async readInlineBody(): Promise<Buffer | null> {
-    const { req, exchange } = this.#request;
-    const body = await collectBody(req, exchange.res, 2 * MAX_INLINE_BODY_BYTES);
+    const { req, context } = this.#request;
+    const body = await collectBody(req, context.res, 2 * MAX_INLINE_BODY_BYTES);
     if (body.kind === 'aborted') return null;
     if (body.kind === 'too-large') throw new S3Error('IncompleteBody', 'The body is longer than its declared length.');
-    exchange.recordReceived(body.bytes.length);
+    context.recordReceived(body.bytes.length);
     const chunks = this.#decoder === null ? [body.bytes] : this.#decoder.push(body.bytes);
     const bytes = chunks.length === 1 && chunks[0] !== undefined ? chunks[0] : Buffer.concat(chunks);
     this.#count(bytes);
@@ -241,7 +240,7 @@ export async function readDocument(
   const chunks: Buffer[] = [];
   const user = getCanonicalId(request.identity.principal);
   let length = 0;
-  request.exchange.deferRelease(() => addBufferedBytes(user, -length));
+  request.context.deferRelease(() => addBufferedBytes(user, -length));
   try {
     for (let chunk = await body.next(); chunk !== null && length <= maxBytes; chunk = await body.next()) {
       chunks.push(chunk);
@@ -269,7 +268,7 @@ export async function readDocument(
  * @throws S3Error SlowDown, without starting `work`.
  */
 export async function withDocumentMemory<T>(
-  { identity, exchange: { res } }: BodyRequest,
+  { identity, context: { res } }: BodyRequest,
   byteCount: number,
   countedBytes: number,
   work: () => Promise<T>,
@@ -289,7 +288,7 @@ export async function withDocumentMemory<T>(
 
 /** Parses a body from `readDocument` without blocking the event loop. */
 export function parseXmlBody(request: BodyRequest, body: Buffer, document: XmlDocumentName): Promise<XmlElement> {
-  return parseXmlInSlices(body, document, request.exchange.clock);
+  return parseXmlInSlices(body, document, request.context.clock);
 }
 
 function checkBufferedBytes(userBytes: number, requestBytes: number): void {

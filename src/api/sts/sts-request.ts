@@ -5,7 +5,7 @@ import type { Federation } from '../../model/oidc/federation.ts';
 import type { ResolvedSession, SessionRequest, Sessions } from '../../model/sts/sessions.ts';
 import type { SessionParent } from '../../model/sts/session-token.ts';
 import { describeSession } from '../http/credentials.ts';
-import type { Exchange } from '../http/exchange.ts';
+import type { RequestContext } from '../http/request-context.ts';
 import type { XmlNode } from '../s3/xml.ts';
 import { StsError } from './sts-error.ts';
 
@@ -23,7 +23,7 @@ export interface Caller {
 }
 
 export interface StsRequest {
-  readonly exchange: Exchange;
+  readonly context: RequestContext;
   readonly service: StsService;
   /** From the query and the form body. Has only the parameters that the action declares. */
   readonly parameters: ReadonlyMap<string, string>;
@@ -86,7 +86,7 @@ function parsePolicyArn(arn: string): string {
  * @throws SessionError
  */
 export async function issueSession(
-  { service, exchange }: StsRequest,
+  { service, context }: StsRequest,
   parent: SessionParent,
   options: SessionOptions,
 ): Promise<readonly XmlNode[]> {
@@ -94,7 +94,7 @@ export async function issueSession(
   const session = await service.sessions.issue({ ...options, policy, parent });
   const { id, secret, token, user, claims } = session;
   const expiration = new Date(claims.expiresMs).toISOString().replace('.000', '');
-  exchange.audit?.set({ user: user.name, ...describeSession(claims), targetAccessKeyId: id, expiration });
+  context.audit?.set({ user: user.name, ...describeSession(claims), targetAccessKeyId: id, expiration });
   const { arn, userId } = describeCaller({ user, key: session });
   const credentials: XmlNode[] = [
     ['AccessKeyId', id],

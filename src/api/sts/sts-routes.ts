@@ -6,12 +6,11 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { hash } from 'node:crypto';
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import type { Admission } from '../http/admission.ts';
 import type { Authenticator } from '../http/authenticator.ts';
 import { collectBody, discardBody, hasRequestBody } from '../http/body-collector.ts';
-import { isConsoleRequest } from '../http/console-request.ts';
-import type { Exchange } from '../http/exchange.ts';
+import { getContext, type RequestContext } from '../http/request-context.ts';
 import { S3_BUCKET_ROUTE } from '../http/gateway-metrics.ts';
 import { getRawQueryValue, parseRequestTarget } from '../http/request-target.ts';
 import { serializeXml, type XmlNode } from '../s3/xml.ts';
@@ -44,46 +43,46 @@ export class StsRoutes {
   }
 
   /** Returns false if the request is not for STS. */
-  tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
+  tryHandle(req: IncomingMessage): boolean {
     if (!isStsRequest(req) || this.#deps.hostBucket(req) !== '') return false;
     // Requests that the console forwards carry a cookie, which must never yield credentials.
-    if (isConsoleRequest(req)) return false;
-    this.#deps.admission.begin(req, res, {
+    if (getContext(req).isConsole) return false;
+    this.#deps.admission.begin(req, {
       route: S3_BUCKET_ROUTE,
       // The signature covers the hash of the body, which no header declares.
       defersAuthentication: true,
-      reject: (exchange) => sendError(exchange, new StsError('Throttling', 'Rate exceeded.')),
+      reject: (context) => sendError(context, new StsError('Throttling', 'Rate exceeded.')),
       onError: sendError,
-      serve: (exchange) => this.#serve(exchange),
+      serve: (context) => this.#serve(context),
     });
     return true;
   }
 
-  async #serve(exchange: Exchange): Promise<void> {
-    const { req, res, requestId } = exchange;
+  async #serve(context: RequestContext): Promise<void> {
+    const { req, res, requestId } = context;
     const body = await collectBody(req, res, MAX_BODY_BYTES);
     if (body.kind === 'aborted') return;
     if (body.kind === 'too-large') throw validationError(`The body is too large (limit ${MAX_BODY_BYTES} bytes).`);
     const parameters = parseParameters(req, body.bytes);
     const [name, action] = findAction(parameters);
-    exchange.operation = name;
-    exchange.audit?.set({ operation: name });
+    context.operation = name;
+    context.audit?.set({ operation: name });
     checkParameters(name, action, parameters);
     const service = this.#deps.sts();
     if (service === null) throw new StsError('ServiceUnavailable', 'The node is starting.');
-    const authenticate = (): Promise<Caller> => this.#authenticate(exchange, body.bytes);
-    const result = await action.handle({ exchange, service, parameters, authenticate });
-    respond(exchange, 200, `${name}Response`, [
+    const authenticate = (): Promise<Caller> => this.#authenticate(context, body.bytes);
+    const result = await action.handle({ context, service, parameters, authenticate });
+    respond(context, 200, `${name}Response`, [
       [`${name}Result`, result],
       ['ResponseMetadata', [['RequestId', requestId]]],
     ]);
   }
 
-  async #authenticate({ req, requestId, metrics }: Exchange, body: Buffer): Promise<Caller> {
+  async #authenticate({ req, requestId, metrics }: RequestContext, body: Buffer): Promise<Caller> {
     const identity = await this.#deps.access.authenticateSts(req, requestId, hash('sha256', body, 'hex'));
     if (identity.kind === 'accepted' && identity.principal.kind === 'user')
       return { user: identity.principal, key: identity.key ?? null };
-    metrics.recordRejection('unauthorized');
+    metrics?.recordRejection('unauthorized');
     if (identity.kind === 'rejected') throw identity.s3Error;
     throw new StsError('MissingAuthenticationToken', 'The request must be signed with Signature Version 4.');
   }
@@ -147,29 +146,29 @@ function quote(name: string): string {
   return QUOTABLE_NAME.test(name) ? `"${name}"` : '(invalid name)';
 }
 
-function sendError(exchange: Exchange, error: unknown): void {
-  const { req, requestId, log } = exchange;
+function sendError(context: RequestContext, error: unknown): void {
+  const { req, requestId, log } = context;
   const mappedError = toStsError(error);
   if (mappedError === null)
     log.error('STS request failed', { requestId, error: error instanceof Error ? error.stack : String(error) });
   const { code, message, status } =
     mappedError ?? new StsError('InternalFailure', "Internal error. See the node's log for details.");
-  exchange.audit?.finish({ requestId, status, error: code, outcome: 'not-applied' });
+  context.audit?.finish({ requestId, status, error: code, outcome: 'not-applied' });
   const hasUnreadBody = !req.complete && hasRequestBody(req);
   const elements: XmlNode[] = [
     ['Type', status >= 500 ? 'Receiver' : 'Sender'],
     ['Code', code],
     ['Message', message],
   ];
-  respond(exchange, status, 'ErrorResponse', [
+  respond(context, status, 'ErrorResponse', [
     ['Error', elements],
     ['RequestId', requestId],
   ]);
   if (hasUnreadBody) discardBody(req);
 }
 
-function respond(exchange: Exchange, status: number, root: string, children: readonly XmlNode[]): void {
+function respond(context: RequestContext, status: number, root: string, children: readonly XmlNode[]): void {
   const body = serializeXml([root, children], NAMESPACE);
-  const headers = ['x-amzn-requestid', exchange.requestId, 'cache-control', 'no-store'];
-  exchange.respond(status, [...headers, 'content-type', 'text/xml', 'content-length', String(body.length)], body);
+  const headers = ['x-amzn-requestid', context.requestId, 'cache-control', 'no-store'];
+  context.respond(status, [...headers, 'content-type', 'text/xml', 'content-length', String(body.length)], body);
 }

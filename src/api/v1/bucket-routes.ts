@@ -13,7 +13,6 @@ import type {
 } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { FairShares } from '../../common/pacing/fair-shares.ts';
-import type { Clock } from '../../common/ports/clock.ts';
 import { getRequiredPermission, type Action } from '../../model/access/actions.ts';
 import { ADMIN_ACTIONS } from '../../model/access/decision.ts';
 import type { ConditionValues } from '../../model/access/condition-keys.ts';
@@ -32,7 +31,6 @@ import type { Identities } from '../../model/identity/identities.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { rejectMissingCredentials, type Authenticator } from '../http/authenticator.ts';
-import { getAudit } from '../http/audit-log.ts';
 import { hasRequestBody } from '../http/body-collector.ts';
 import { requireRole } from '../http/express-app.ts';
 import {
@@ -46,7 +44,7 @@ import {
 import type { RequestIds } from '../http/request-ids.ts';
 import { createConditionValues } from '../http/condition-values.ts';
 import { ResponseMemory } from '../http/response-memory.ts';
-import { recheckRequestAccess, runWithRevocationChecks } from '../http/revocation.ts';
+import { getAudit, getContext } from '../http/request-context.ts';
 import { anyObject, permissionsQuery, putOwnerBody, putQuotaBody } from '../request-schemas.ts';
 
 export interface BucketRoutesDeps {
@@ -55,7 +53,6 @@ export interface BucketRoutesDeps {
   readonly identities: () => Identities | null;
   readonly access: Authenticator;
   readonly requestIds: RequestIds;
-  readonly clock: Clock;
 }
 
 type Caller = Omit<AccessQuery, 'action'>;
@@ -92,13 +89,12 @@ export function addBucketRoutes(router: Router, deps: BucketRoutesDeps): void {
   const responseMemory = new ResponseMemory();
   const withAuthentication =
     (handler: (request: BucketRequest) => Promise<unknown>): RequestHandler =>
-    (req: Request, res: Response) =>
-      runWithRevocationChecks(req, async () => {
-        const caller = await authenticate(deps, req);
-        const serve = jsonRoute({ schema: anyObject }, (store, request) => handler({ ...request, store, caller }));
-        if (!hasRequestBody(req)) return await serve(req, res);
-        await withSlot(bodySlots, caller, 'request bodies', () => serve(req, res));
-      });
+    async (req: Request, res: Response) => {
+      const caller = await authenticate(deps, req);
+      const serve = jsonRoute({ schema: anyObject }, (store, request) => handler({ ...request, store, caller }));
+      if (!hasRequestBody(req)) return await serve(req, res);
+      await withSlot(bodySlots, caller, 'request bodies', () => serve(req, res));
+    };
   router.get(
     '/v1/buckets',
     withAuthentication((request) => listBuckets(request, listingSlots, responseMemory)),
@@ -119,12 +115,11 @@ export function addBucketRoutes(router: Router, deps: BucketRoutesDeps): void {
 }
 
 /** @throws DhtError if the credentials are missing or invalid. */
-async function authenticate({ access, requestIds, clock }: BucketRoutesDeps, req: Request): Promise<Caller> {
-  access.beginAudit(req);
+async function authenticate({ access, requestIds }: BucketRoutesDeps, req: Request): Promise<Caller> {
+  getContext(req).beginAudit();
   const identity = await access.authenticate(req, requestIds.next());
   if (identity.kind === 'accepted' && identity.principal !== ANONYMOUS) {
-    const exchange = { req, wallNow: () => clock.wallNow() };
-    const conditionValues = createConditionValues(exchange, identity.payload, () => undefined);
+    const conditionValues = createConditionValues(getContext(req), () => undefined);
     return { principal: identity.principal, conditionValues };
   }
   const { code, detail } = identity.kind === 'rejected' ? identity : rejectMissingCredentials();
@@ -177,7 +172,7 @@ async function listBuckets(
     store.buckets.listFor(caller.principal, summarize, () => !res.closed, { conditionValues: caller.conditionValues }),
   );
   // Recheck access, because the listing may have been queued for minutes.
-  if (!(await recheckRequestAccess(req)))
+  if (!(await getContext(req).accessChecks.recheck()))
     throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
   if (res.closed) return undefined;
   const user = getPrincipalName(caller.principal) ?? '';

@@ -4,11 +4,11 @@ import type { z } from 'zod';
 import type { ConfigImportJson } from '../../common/domain/api-types.ts';
 import { MAX_CONFIG_FILE_BYTES } from '../../common/domain/limits.ts';
 import type { ConfigBackup } from '../../model/config-backup/config-backup.ts';
-import { getAudit } from '../http/audit-log.ts';
 import type { Authenticator } from '../http/authenticator.ts';
 import { requireRole } from '../http/express-app.ts';
 import { jsonMiddleware, type JsonRequest } from '../http/json-requests.ts';
 import type { RequestIds } from '../http/request-ids.ts';
+import { getAudit } from '../http/request-context.ts';
 import { anyObject, importConfigBody } from '../request-schemas.ts';
 
 export interface ConfigRoutesDeps {

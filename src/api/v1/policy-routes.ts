@@ -17,9 +17,9 @@ import {
   isBuiltInPolicy,
   type PolicyRecord,
 } from '../../model/identity/policies.ts';
-import { getAudit } from '../http/audit-log.ts';
 import { requireRole } from '../http/express-app.ts';
 import { jsonMiddleware, rejectUnknownParameters, validateQuery, type JsonRequest } from '../http/json-requests.ts';
+import { getAudit } from '../http/request-context.ts';
 import { anyObject, dryRunQuery, pageQuery, patchGroupBody, putGroupBody, putPolicyBody } from '../request-schemas.ts';
 import { auditChange, type UserRoutesDeps } from './user-routes.ts';
 

@@ -4,11 +4,11 @@ import type { z } from 'zod';
 import type { TargetJson, TargetListJson } from '../../common/domain/api-types.ts';
 import type { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
 import type { ReplicationConfig } from '../../model/buckets/replication-rules.ts';
-import { getAudit } from '../http/audit-log.ts';
 import type { Authenticator } from '../http/authenticator.ts';
 import { requireRole } from '../http/express-app.ts';
 import { jsonMiddleware, rejectUnknownParameters, type JsonRequest } from '../http/json-requests.ts';
 import type { RequestIds } from '../http/request-ids.ts';
+import { getAudit } from '../http/request-context.ts';
 import {
   anyObject,
   listMissingBody,

@@ -3,9 +3,9 @@ import type { Router } from 'express';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { WebIdentity } from '../../model/access/web-identity.ts';
 import type { Providers } from '../../model/oidc/providers.ts';
-import { getAudit } from '../http/audit-log.ts';
 import { requireRole } from '../http/express-app.ts';
 import { jsonMiddleware } from '../http/json-requests.ts';
+import { getAudit } from '../http/request-context.ts';
 import { trustBody } from '../request-schemas.ts';
 import { toUserJson, type UserRoutesDeps } from './user-routes.ts';
 

@@ -8,7 +8,6 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Identities, KeyView } from '../../model/identity/identities.ts';
 import { getUserVersion, type UserRecord } from '../../model/identity/user-record.ts';
 import type { Authenticator } from '../http/authenticator.ts';
-import { getAudit } from '../http/audit-log.ts';
 import {
   invalidRequest,
   jsonMiddleware,
@@ -18,6 +17,7 @@ import {
 } from '../http/json-requests.ts';
 import { requireRole } from '../http/express-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
+import { getAudit } from '../http/request-context.ts';
 import {
   anyObject,
   createKeyBody,

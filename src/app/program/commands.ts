@@ -4,6 +4,7 @@ import { SETTINGS } from '../config/settings.ts';
 import { createMetricsApp } from '../../api/admin/metrics-app.ts';
 import { encodeRawProblem } from '../../api/http/problem.ts';
 import { RequestIds } from '../../api/http/request-ids.ts';
+import { withRequestContext } from '../../api/http/request-context.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import type { MetricsServer } from '../../common/ports/metrics-server.ts';
 import { deriveAdminToken, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
@@ -70,7 +71,7 @@ function createMetricsServer(clock: NodeClock, random: NodeRandom): MetricsServe
     meter,
     listen: async ({ host, port }) => {
       const app = createMetricsApp({ clock, log, metrics: meter, requestIds });
-      const server = await HttpServer.start(app, {
+      const server = await HttpServer.start(withRequestContext({ clock, log, requestIds }, app), {
         host,
         port,
         connectionsMax: MAX_ADMIN_CONNECTIONS,

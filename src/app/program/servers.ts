@@ -14,16 +14,16 @@ import { createHostBucketResolver } from '../../api/s3/host-bucket.ts';
 import { Authenticator } from '../../api/http/authenticator.ts';
 import { ADMIN_TOKEN_NAME } from '../../api/http/bearer-tokens.ts';
 import type { AuditLog } from '../../api/http/audit-log.ts';
-import { isConsoleRequest } from '../../api/http/console-request.ts';
 import type { AuthRequirement } from '../../model/identity/auth-requirement.ts';
 import { encodeRawProblem } from '../../api/http/problem.ts';
-import { applyForwardedHeaders } from '../../api/http/remote-client.ts';
+import { getForwardedClient } from '../../api/http/remote-client.ts';
 import { RequestIds } from '../../api/http/request-ids.ts';
 import { SignInThrottle } from '../../api/http/sign-in-throttle.ts';
 import { MinioRoutes, reserveMinioHost } from '../../compat/minio/minio-routes.ts';
 import { translatePortFlags } from '../../compat/minio/server/server-arguments.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
 import type { OperationMetrics } from '../../api/http/operation-metrics.ts';
+import { withRequestContext, getContext } from '../../api/http/request-context.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { AdminServices } from '../../compat/minio/admin/admin-call.ts';
 import { createLazyAdminApi } from '../../compat/minio/admin/lazy-admin-api.ts';
@@ -201,7 +201,7 @@ function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerS
     requestIds: new RequestIds(deps.random),
     throttle: new SignInThrottle(deps.clock, deps.meter),
     // The console sends path-style requests, even if its own host name is under the S3 domain.
-    hostBucket: (req) => (isConsoleRequest(req) ? '' : parseHostBucket(req)),
+    hostBucket: (req) => (getContext(req).isConsole ? '' : parseHostBucket(req)),
     servers: [],
   };
 }
@@ -212,7 +212,6 @@ function createAuthenticator({
   services,
   clock,
   log,
-  audit,
   hostBucket,
   throttle,
   servers,
@@ -233,7 +232,6 @@ function createAuthenticator({
     throttle,
     operatorToken: () => state.operatorToken,
     isAdminExposed: !isLoopback(getBindInterfaces(settings).adminListen),
-    audit,
     onUser: ({ socket }, user) => {
       for (const server of servers) server.assignToUser(socket, user);
     },
@@ -385,8 +383,11 @@ async function startClientServer(
   listTrustedProxies: (req: Parameters<App>[0]) => readonly string[] = () => context.settings.trustedProxies,
 ): Promise<HttpServer> {
   const proxiedApp: App = (req, res) => {
-    const client = applyForwardedHeaders(req, listTrustedProxies(req));
-    if (client !== null) for (const server of context.servers) server.assignToAddress(req.socket, client.address);
+    const client = getForwardedClient(req, listTrustedProxies(req));
+    if (client !== null) {
+      getContext(req).remote = client;
+      for (const server of context.servers) server.assignToAddress(req.socket, client.address);
+    }
     app(req, res);
   };
   const server = await startServer(context, proxiedApp, listener);
@@ -394,11 +395,11 @@ async function startClientServer(
   return server;
 }
 
-function startServer({ requestIds }: AppContext, app: App, listener: Listener): Promise<HttpServer> {
-  return HttpServer.start(app, {
+function startServer(context: AppContext, app: App, listener: Listener): Promise<HttpServer> {
+  return HttpServer.start(withRequestContext(context, app), {
     ...listener,
     progress: HTTP_STALL_THRESHOLDS,
-    formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
+    formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, context.requestIds.next()),
   });
 }
 

@@ -6,9 +6,9 @@
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import type { RouteHandler } from '../../api/gateway-app.ts';
-import { isConsoleRequest } from '../../api/http/console-request.ts';
 import { parseRequestTarget } from '../../api/http/request-target.ts';
 import { isPossiblySigned } from '../../api/http/signature.ts';
+import { getContext } from '../../api/http/request-context.ts';
 import { HealthRoutes, type HealthRoutesDeps } from './health-routes.ts';
 
 const ADMIN_PATH = /^\/minio\/admin\/v\d+\//;
@@ -35,7 +35,7 @@ export class MinioRoutes implements RouteHandler {
   tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
     if (req.url?.includes('/minio/') !== true) return false;
     const { hostBucket, serveAdmin } = this.#deps;
-    if (hostBucket(req) !== '' || isConsoleRequest(req)) return false;
+    if (hostBucket(req) !== '' || getContext(req).isConsole) return false;
     if (serveAdmin === undefined || !ADMIN_PATH.test(parseRequestTarget(req.url).path))
       return this.#health.tryHandle(req, res) || this.#tryServeMetrics(req, res);
     serveAdmin(req, res);

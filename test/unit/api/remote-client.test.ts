@@ -1,12 +1,11 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { expect, test } from '@jest/globals';
 import { IP_RANGES } from '../../../src/app/config/value-types.ts';
-import { applyForwardedHeaders, getRemoteClient, type RemoteClient } from '../../../src/api/http/remote-client.ts';
+import { getDirectClient, getForwardedClient, type RemoteClient } from '../../../src/api/http/remote-client.ts';
 
 function resolveClient(remoteAddress: string, headers: IncomingHttpHeaders, socket: object = {}): RemoteClient {
   const req = { headers, socket: { remoteAddress, ...socket } } as IncomingMessage;
-  applyForwardedHeaders(req, ['10.0.0.0/8', 'fd00::/8']);
-  return getRemoteClient(req);
+  return getForwardedClient(req, ['10.0.0.0/8', 'fd00::/8']) ?? getDirectClient(req);
 }
 
 test('forwarding headers from an untrusted peer are ignored', () => {

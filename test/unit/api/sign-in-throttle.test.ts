@@ -3,6 +3,7 @@ import { beforeEach, expect, test } from '@jest/globals';
 import type { MonotonicMs, WallMs } from '../../../src/common/domain/instant.ts';
 import { SignInThrottle, type Attempt } from '../../../src/api/http/sign-in-throttle.ts';
 import { RecordingMeter } from '../../support/recording-meter.ts';
+import { createFakeRequest } from '../../support/fake-request.ts';
 
 let nowMs: number;
 let delays: number[];
@@ -21,7 +22,7 @@ beforeEach(() => {
   throttle = new SignInThrottle(clock, meter);
 });
 
-const connect = (remoteAddress = '192.0.2.1'): IncomingMessage => ({ socket: { remoteAddress } }) as IncomingMessage;
+const connect = (remoteAddress = '192.0.2.1'): IncomingMessage => createFakeRequest({ socket: { remoteAddress } });
 const isAllowed = (attempt: Partial<Attempt>, req = connect()): Promise<boolean> =>
   throttle.check(req, { mechanism: 'token', keyId: 'app', isValid: false, ...attempt }).then(
     () => true,

@@ -10,7 +10,7 @@ export async function abortMultipartUpload(request: S3Request, authz: Authorizat
   const expectedMs = initiatedHeader === null ? null : parseHttpDate(initiatedHeader);
   if (initiatedHeader !== null && expectedMs === null)
     throw new S3Error('InvalidArgument', 'x-amz-if-match-initiated-time must be an HTTP date.');
-  await request.exchange.runBulkWrite('parts', async () => {
+  await request.context.runBulkWrite('parts', async () => {
     const upload = await uploads.get(authz, getUploadId(request));
     // The initiation time never changes, so this check cannot race with the abort.
     if (expectedMs !== null && Math.floor(upload.initiatedMs / 1000) * 1000 !== expectedMs)

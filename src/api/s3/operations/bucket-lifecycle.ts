@@ -38,7 +38,7 @@ export const putBucketLifecycleConfiguration: ResourceHandler = async (request, 
     throw invalidArgument(TRANSITION_SIZE_HEADER, minimumSize, `The value must be ${TRANSITION_SIZES.join(' or ')}.`);
   const root = await readConfiguration(request, 'LifecycleConfiguration');
   let count = 0;
-  const lifecycle = parseLifecycle(root, () => `${request.exchange.requestId}-${++count}`);
+  const lifecycle = parseLifecycle(root, () => `${request.context.requestId}-${++count}`);
   await request.store.buckets.update(
     bucket,
     createSizeLimitedChange({ lifecycle, transitionMinimumSize: minimumSize }),

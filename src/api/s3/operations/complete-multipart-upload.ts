@@ -25,7 +25,7 @@ export const MAX_COMPLETION_BYTES = 4 * 2 ** 20;
 
 export async function completeMultipartUpload(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const document = await request.readBody(MAX_COMPLETION_BYTES, parseChecksumTrailer(request));
-  await request.exchange.runBulkWrite('parts', () => completeFromDocument(request, authz, bucket, document));
+  await request.context.runBulkWrite('parts', () => completeFromDocument(request, authz, bucket, document));
 }
 
 async function completeFromDocument(
@@ -67,7 +67,7 @@ export async function parseCompletion(request: S3Request, document: Buffer) {
     checksum: parseChecksumHeader(request),
     checksumType: parseChecksumType(request),
     customerKey: parseCustomerKey(request),
-    isClientWaiting: request.exchange.isClientWaiting,
+    isClientWaiting: request.context.isClientWaiting,
   };
 }
 

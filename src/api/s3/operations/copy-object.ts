@@ -38,7 +38,7 @@ export async function copyObject(request: S3Request, authz: Authorization, bucke
     } catch (error) {
       const isSourceChanged = error instanceof ModelError && error.code === 'SourceChanged';
       // Headers that have been sent name the source version of this attempt.
-      if (!isSourceChanged || attempt === MAX_SELF_COPY_ATTEMPTS || request.exchange.hasEarlyHeaders) throw error;
+      if (!isSourceChanged || attempt === MAX_SELF_COPY_ATTEMPTS || request.context.hasEarlyHeaders) throw error;
     }
   }
 }
@@ -56,7 +56,7 @@ async function attemptCopy(request: S3Request, authz: Authorization, bucket: Buc
     encryption,
     precondition,
     checksumAlgorithm: parseAlgorithm(request.header('x-amz-checksum-algorithm')),
-    isClientWaiting: request.exchange.isClientWaiting,
+    isClientWaiting: request.context.isClientWaiting,
   };
   const sourceHeaders = buildSourceVersionHeader(source);
   request.keepAlive([...sourceHeaders, ...buildEncryptionHeaders(request, encryption ?? bucket.encryption)], {

@@ -68,10 +68,10 @@ export async function createBucket(request: S3Request): Promise<void> {
  * @throws S3Error AccessDenied.
  */
 function authorizeSettings(request: S3Request, ...actions: readonly Action[]): void {
-  const { store, principal, conditionValues, bucket, exchange } = request;
+  const { store, principal, conditionValues, bucket, context } = request;
   for (const action of actions) {
     if (store.authorizer.isAllowedOnNewBucket({ principal, action, conditionValues }, bucket)) continue;
-    exchange.audit?.recordDecision(false, action);
+    context.audit?.recordDecision(false, action);
     throw accessDenied();
   }
 }

@@ -33,7 +33,7 @@ export async function deleteObjectOrVersion(
 ): Promise<DeleteResult> {
   await authorizePrecondition(request, authz, bucket, precondition, versionId);
   const { objects } = request.store;
-  const options = { precondition, isClientWaiting: request.exchange.isClientWaiting };
+  const options = { precondition, isClientWaiting: request.context.isClientWaiting };
   try {
     if (versionId === null) {
       const { marker } = await objects.delete(authz, options);

@@ -38,9 +38,9 @@ export async function deleteObjects(request: S3Request, initialBucket: Bucket): 
   const maxBytes = request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_BODY_BYTES : MAX_BODY_BYTES;
   const body = await request.readBody(maxBytes);
   const byteCount = estimateResponseBytes(body);
-  request.exchange.reserveMemory(byteCount);
+  request.context.reserveMemory(byteCount);
   await withDocumentMemory(request, byteCount, body.length, () =>
-    request.exchange.runBulkWrite('keys', () => deleteEntries(request, initialBucket, body)),
+    request.context.runBulkWrite('keys', () => deleteEntries(request, initialBucket, body)),
   );
 }
 
@@ -53,7 +53,7 @@ function estimateResponseBytes(body: Buffer): number {
 }
 
 async function deleteEntries(request: S3Request, initialBucket: Bucket, body: Buffer): Promise<void> {
-  const root = await parseXmlInSlices(body, 'Delete', request.exchange.clock);
+  const root = await parseXmlInSlices(body, 'Delete', request.context.clock);
   // The policy or ACL may have changed while the body arrived.
   const bucket = await request.reloadBucket(initialBucket);
   const objects = root.childrenNamed('Object');
@@ -71,7 +71,7 @@ async function deleteEntries(request: S3Request, initialBucket: Bucket, body: Bu
       // A denied key involves no I/O. Yield, so that 1,000 policy evaluations in a row do not block the event loop.
       if (node?.[0] === 'Error' && (bucket.policy !== null || hasIdentityPolicies(request.principal)))
         await new Promise<void>((resolve) => {
-          request.exchange.clock.after(0, resolve);
+          request.context.clock.after(0, resolve);
         });
     }
   };
@@ -89,11 +89,11 @@ async function deleteEntry(
   const versionId = object.childText('VersionId');
   const version: XmlNode = versionId === null ? null : ['VersionId', versionId];
   const action = versionId === null ? 's3:DeleteObject' : 's3:DeleteObjectVersion';
-  const { audit, requestId } = request.exchange;
+  const { audit, requestId } = request.context;
   let isAuthorized = false;
   try {
     checkVersionId(versionId);
-    await request.exchange.recheckAccess();
+    await request.context.accessChecks.recheckIfDue();
     const bucket = await request.reloadBucket(initialBucket);
     const { store, principal, conditionValues } = request;
     const authz = await store.authorizer.authorize(

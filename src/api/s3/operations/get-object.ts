@@ -25,7 +25,7 @@ export async function getObject(request: S3Request, authz: Authorization, bucket
   const { version } = lookup;
   const { size } = version.content;
   if (request.identity.isPresigned || request.principal.kind === 'anonymous')
-    request.exchange.browserHeaders = EMBEDDABLE_HEADER_LIST;
+    request.context.browserHeaders = EMBEDDABLE_HEADER_LIST;
   const result = evaluateReadConditions(request, version);
   if (result === 'not-modified') return request.respond(304, buildNotModifiedHeaders(request, bucket, version));
   if (result === 'failed') throw createPreconditionFailedError();
@@ -107,16 +107,16 @@ async function selectPart(request: S3Request, object: FoundObject): Promise<Part
 }
 
 async function sendBody(
-  { exchange, req }: S3Request,
+  { context, req }: S3Request,
   lookup: FoundObject,
   range: ByteRange,
   status: number,
   headers: string[],
 ): Promise<void> {
-  if (req.method === 'HEAD') return exchange.respond(status, headers, null);
+  if (req.method === 'HEAD') return context.respond(status, headers, null);
   if (lookup.body !== null) {
-    exchange.recordSent(range.length);
-    return exchange.respond(status, headers, lookup.body.subarray(range.offset, range.offset + range.length));
+    context.recordSent(range.length);
+    return context.respond(status, headers, lookup.body.subarray(range.offset, range.offset + range.length));
   }
-  await streamObject(exchange, lookup, range, status, headers);
+  await streamObject(context, lookup, range, status, headers);
 }

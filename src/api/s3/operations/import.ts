@@ -48,7 +48,7 @@ export async function getImportState(request: S3Request, authz: Authorization): 
 export async function importObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const imported = { ...parseIdentity(request), etag: parseEtag(request) };
   const object = { ...(await parseObjectHeaders(request, authz, bucket)), encryption: parseEncryptionRequest(request) };
-  const { isClientWaiting } = request.exchange;
+  const { isClientWaiting } = request.context;
   const result = await withUploadBody(request, MAX_PUT_BYTES, parseExpectedChecksum(request, null), (body) =>
     writeOnce(request, authz, imported, (precondition) =>
       request.store.objects.put(authz, { ...object, body, imported, precondition, isClientWaiting }),
@@ -59,7 +59,7 @@ export async function importObject(request: S3Request, authz: Authorization, buc
 
 export async function importDeleteMarker(request: S3Request, authz: Authorization): Promise<void> {
   const imported = parseIdentity(request);
-  const { isClientWaiting } = request.exchange;
+  const { isClientWaiting } = request.context;
   await writeOnce(request, authz, imported, (precondition) =>
     request.store.objects.delete(authz, { imported, precondition, isClientWaiting }),
   );
@@ -69,7 +69,7 @@ export async function importDeleteMarker(request: S3Request, authz: Authorizatio
 export async function completeImportUpload(request: S3Request, authz: Authorization): Promise<void> {
   const imported = { ...parseIdentity(request), etag: parseEtag(request) };
   const document = await request.readBody(MAX_COMPLETION_BYTES, parseChecksumTrailer(request));
-  await request.exchange.runBulkWrite('parts', async () => {
+  await request.context.runBulkWrite('parts', async () => {
     const completion = { ...(await parseCompletion(request, document)), imported };
     await writeOnce(request, authz, imported, async (precondition) => {
       const { id } = await getImportUpload(request, authz);
@@ -80,7 +80,7 @@ export async function completeImportUpload(request: S3Request, authz: Authorizat
 }
 
 export async function abortImportUpload(request: S3Request, authz: Authorization): Promise<void> {
-  await request.exchange.runBulkWrite('parts', async () => {
+  await request.context.runBulkWrite('parts', async () => {
     await request.store.uploads.abort(await getImportUpload(request, authz));
   });
   request.respond(204);
@@ -96,7 +96,7 @@ export async function importProtection(request: S3Request, authz: Authorization,
     event: 'ObjectTagging:Put',
     change: (version) => {
       requireUnedited(version);
-      checkImportedRetention(version.protection.retention, lock.retention, request.exchange.wallNow());
+      checkImportedRetention(version.protection.retention, lock.retention, request.context.wallNow());
       return { tags, ...lock, origin: 'imported' };
     },
   });
@@ -168,7 +168,7 @@ function parseIdentity(request: S3Request): ImportedIdentity {
   const versionId = requireVersionId(request);
   const time = request.header(TIME_HEADER) ?? '';
   const modifiedMs = parseIsoDate(time);
-  if (modifiedMs === null || modifiedMs < 0 || modifiedMs > request.exchange.wallNow() + MAX_FUTURE_MS)
+  if (modifiedMs === null || modifiedMs < 0 || modifiedMs > request.context.wallNow() + MAX_FUTURE_MS)
     throw invalidArgument(TIME_HEADER, time, `${TIME_HEADER} must be an ISO 8601 time between 1970 and now.`);
   const previousId = checkVersionId(request.header('x-amz-dht-previous-version-id'));
   if (previousId === versionId) throw invalidArgument('versionId', versionId, 'A version cannot follow itself.');

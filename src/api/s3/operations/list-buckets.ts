@@ -13,8 +13,8 @@ export async function listBuckets(request: S3Request): Promise<void> {
   const isInRegion = (query.get('bucket-region') || request.region) === request.region;
   const summarize = ({ name, createdMs }: Bucket): Pick<Bucket, 'name' | 'createdMs'> => ({ name, createdMs });
   const range = { prefix, after: continuationToken, limit: isInRegion ? limit + 1 : 0, conditionValues };
-  const buckets = await store.buckets.listFor(principal, summarize, request.exchange.isClientWaiting, range);
-  await request.exchange.recheckAccess();
+  const buckets = await store.buckets.listFor(principal, summarize, request.context.isClientWaiting, range);
+  await request.context.accessChecks.recheckIfDue();
   const page = buckets.slice(0, limit);
   const nextToken = buckets.length > limit ? (page.at(-1)?.name ?? null) : null;
   request.respondXml([

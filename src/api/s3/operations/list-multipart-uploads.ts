@@ -18,7 +18,7 @@ export async function listMultipartUploads(request: S3Request, _authz: Authoriza
   const limit = Math.min(request.parseIntegerParameter('max-uploads', 1000, 0, 2 ** 31 - 1), 1000);
   const encode = createKeyEncoder(request);
   // The model reads full pages regardless of `max-uploads`.
-  const { uploads, commonPrefixes, next } = await request.exchange.runListing(MAX_LIST_PAGE_SIZE, () =>
+  const { uploads, commonPrefixes, next } = await request.context.runListing(MAX_LIST_PAGE_SIZE, () =>
     store.uploads.list(bucket, { prefix, delimiter, keyMarker, idMarker, limit }),
   );
   const owners = uploads.map(({ owner }) => owner);

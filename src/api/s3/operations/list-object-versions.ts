@@ -15,7 +15,7 @@ export async function listObjectVersions(request: S3Request, authz: Authorizatio
     throw new S3Error('InvalidArgument', 'A version-id marker cannot be specified without a key marker.');
   const after = keyMarker === '' ? null : { key: keyMarker, versionId: versionMarker === '' ? null : versionMarker };
   // Reserve memory for two pages: one of current versions and one of noncurrent versions.
-  const { page, buildOwner } = await request.exchange.runListing(2 * limit, async () => {
+  const { page, buildOwner } = await request.context.runListing(2 * limit, async () => {
     const found = await store.listings.listVersions(authz, { prefix, delimiter, limit, after });
     return { page: found, buildOwner: await loadOwnerNodes(request, bucket, found.versions) };
   });

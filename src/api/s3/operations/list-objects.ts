@@ -70,7 +70,7 @@ async function respondWithKeys(
   { after, hasOwner, extraNodes }: KeyListingOptions,
 ): Promise<void> {
   const { prefix, delimiter, limit, encode } = listing;
-  const { page, buildOwner } = await request.exchange.runListing(limit, async () => {
+  const { page, buildOwner } = await request.context.runListing(limit, async () => {
     const keys = await request.store.listings.listKeys(authz, { prefix, delimiter, limit, after });
     return { page: keys, buildOwner: hasOwner ? await loadOwnerNodes(request, bucket, keys.objects) : null };
   });

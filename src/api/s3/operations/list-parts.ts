@@ -16,7 +16,7 @@ export async function listParts(request: S3Request, authz: Authorization, bucket
   const marker = request.parseIntegerParameter('part-number-marker', 0, 0, 2 ** 31 - 1);
   const limit = Math.min(request.parseIntegerParameter('max-parts', 1000, 0, 2 ** 31 - 1), 1000);
   // Reserve memory for a full page, because the store reads a full page regardless of `max-parts`.
-  const { parts, isTruncated } = await request.exchange.runListing(MAX_LIST_PAGE_SIZE, () =>
+  const { parts, isTruncated } = await request.context.runListing(MAX_LIST_PAGE_SIZE, () =>
     store.uploads.listParts(upload, { after: marker, limit, customerKey: parseCustomerKey(request) }),
   );
   const names = await loadDisplayNames(request, [upload.owner]);

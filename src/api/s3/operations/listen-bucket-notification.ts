@@ -2,7 +2,7 @@
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../../common/domain/instant.ts';
 import type { EventFilter } from '../../../model/buckets/notification-rules.ts';
-import type { Exchange } from '../../http/exchange.ts';
+import type { RequestContext } from '../../http/request-context.ts';
 import { parseRequestTarget } from '../../http/request-target.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { checkEventFilter } from '../event-filter.ts';
@@ -15,22 +15,22 @@ const MAX_BUFFERED_BYTES = 256 * 1024;
 const HEADERS = ['content-type', 'text/event-stream', 'cache-control', 'no-store', 'x-accel-buffering', 'no'];
 
 export const listenBucketNotification: ResourceHandler = async (request, _authz, bucket) => {
-  const { exchange } = request;
-  const { res, clock } = exchange;
+  const { context } = request;
+  const { res, clock } = context;
   // Events reveal what a listing does.
   await request.authorize('s3:ListBucket', bucket, null, null, { mode: 'unless-denied' });
   const pingMs = 1000 * request.parseIntegerParameter('ping', DEFAULT_PING_SECONDS, 1, MAX_PING_SECONDS);
-  const polls = request.service.notifications.listeners.listen(bucket, parseFilter(request), exchange.queueKey);
+  const polls = request.service.notifications.listeners.listen(bucket, parseFilter(request), context.queueKey);
   let sentAt = null;
   try {
     for await (const records of polls) {
-      await exchange.recheckAccess();
-      if (!exchange.isClientWaiting() || res.writableLength > MAX_BUFFERED_BYTES) return void res.destroy();
-      if (sentAt === null) exchange.writeHead(200, [...request.getCommonHeaders(), ...HEADERS]);
+      await context.accessChecks.recheckIfDue();
+      if (!context.isClientWaiting() || res.writableLength > MAX_BUFFERED_BYTES) return void res.destroy();
+      if (sentAt === null) context.writeHead(200, [...request.getCommonHeaders(), ...HEADERS]);
       else if (records.length === 0 && elapsedMs(sentAt, clock.monotonicNow()) < pingMs) continue;
-      writeRecords(exchange, records);
+      writeRecords(context, records);
       // The time until the response starts is the request's latency. Its whole duration would distort the metrics.
-      if (sentAt === null) exchange.recordCompletion(200);
+      if (sentAt === null) context.recordCompletion(200);
       sentAt = clock.monotonicNow();
     }
   } catch (error) {
@@ -50,9 +50,9 @@ function parseFilter({ req, query }: S3Request): EventFilter {
 }
 
 /** A line without records is a keep-alive. */
-function writeRecords(exchange: Exchange, records: readonly object[]): void {
+function writeRecords(context: RequestContext, records: readonly object[]): void {
   const groups = records.length === 0 ? [[]] : records.map((record) => [record]);
   const bytes = Buffer.from(groups.map((Records) => `${JSON.stringify({ Records })}\n`).join(''));
-  exchange.res.write(bytes);
-  exchange.recordSent(bytes.length);
+  context.res.write(bytes);
+  context.recordSent(bytes.length);
 }

@@ -30,7 +30,7 @@ export async function getObjectRetention(request: S3Request, authz: Authorizatio
 export async function putObjectRetention(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const root = await readSubresource(request, 'Retention');
   requireObjectLock(bucket);
-  const now = request.exchange.wallNow();
+  const now = request.context.wallNow();
   const mode = root.childText('Mode');
   const retainUntilDate = root.childText('RetainUntilDate');
   const isEmpty = mode === null && retainUntilDate === null;

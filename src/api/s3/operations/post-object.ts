@@ -5,17 +5,17 @@
  */
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
-import { getPrincipalName } from '../../../model/access/principal.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
 import { S3Error } from '../../http/s3-error.ts';
-import { abortOnKeyRevocation, type RequestIdentity } from '../../http/authenticator.ts';
+import { abortOnKeyRevocation } from '../../http/authenticator.ts';
 import { redactKeyId } from '../../http/audit-log.ts';
 import { createSessionFinder, findAndAuditSession, SESSION_TOKEN_HEADER } from '../../http/credentials.ts';
 import { toHeaders } from '../../http/header-values.ts';
 import { parseFormSignature } from '../../http/signature.ts';
 import type { FormPart } from '../../http/form-reader.ts';
 import { RequestBody } from '../../http/request-body.ts';
+import type { RequestIdentity } from '../../http/request-context.ts';
 import { buildChecksumHeaders, parseExpectedChecksum } from '../checksum-headers.ts';
 import { parseEncryptionRequest } from '../encryption-headers.ts';
 import { buildNewVersionHeaders, parseObjectHeaders } from '../object-headers.ts';
@@ -35,16 +35,16 @@ type Fields = PostForm['fields'];
 
 /** @param inputs - The headers that this operation supports. Form fields with the same names are treated as headers. */
 export async function postObject(request: S3Request, bucket: Bucket, inputs: InputSet): Promise<void> {
-  const { exchange, req, identity } = request;
+  const { context, req, identity } = request;
   if (identity.payload?.kind === 'chunked')
     throw new S3Error('InvalidRequest', 'POST Object does not support aws-chunked bodies.');
   const signedHash = identity.payload?.kind === 'hashed' ? identity.payload.sha256 : null;
   const sha256 = signedHash === null ? null : createHash('sha256');
-  const body = new RequestBody(req, exchange.res, {
+  const body = new RequestBody(req, context.res, {
     maxBytes: 2 * MAX_PUT_BYTES,
     onBytes: (bytes) => {
       sha256?.update(bytes);
-      exchange.recordReceived(bytes.length);
+      context.recordReceived(bytes.length);
     },
   });
   const matchesSignedHash = async (): Promise<boolean> => {
@@ -57,7 +57,7 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
     // Reload the bucket, because its policy or ACL may have changed while the form fields were being received.
     await storeFile(request, await request.reloadBucket(bucket), inputs, form, matchesSignedHash);
   } catch (error) {
-    if (body.failure === 'aborted') return exchange.metrics.recordAbort('upload');
+    if (body.failure === 'aborted') return context.metrics?.recordAbort('upload');
     throw error;
   } finally {
     body.detach();
@@ -71,19 +71,19 @@ async function storeFile(
   { fields, file }: PostForm,
   matchesSignedHash: () => Promise<boolean>,
 ): Promise<void> {
-  const { exchange, service, store } = request;
+  const { context, service, store } = request;
   if (!fields.get('key')) throw invalidArgument('key', '', 'Bucket POST must contain a field named "key".');
-  exchange.audit?.set({ key: fields.get('key') });
-  const identity = await authenticate(request, fields);
-  exchange.audit?.set({ user: getPrincipalName(identity.principal) });
+  context.audit?.set({ key: fields.get('key') });
+  context.identity = await authenticate(request, fields);
+  context.audit?.set({ user: context.user });
   const key = parseKey(fields.get('key') ?? '');
   const policy = fields.has('policy') ? parsePostPolicy(fields.get('policy') ?? '') : null;
-  if (policy !== null) checkPostPolicy(policy, new Map([...fields, ['bucket', bucket.name]]), exchange.wallNow());
+  if (policy !== null) checkPostPolicy(policy, new Map([...fields, ['bucket', bucket.name]]), context.wallNow());
   if ((fields.get('bucket') ?? bucket.name) !== bucket.name) throw conflictingFieldError('bucket');
   // Use only the form fields, because the signed policy covers neither the query nor the request headers.
   const formInputs = { headers: fieldsToHeaders(fields), query: new Map<string, string>() };
   const { headers, query } = selectInputs({ name: 'PostObject', isWrite: true, inputs }, formInputs);
-  const upload = new S3Request(exchange, identity, { bucket: bucket.name, key }, query, service, headers);
+  const upload = new S3Request(context, { bucket: bucket.name, key }, query, service, headers);
   upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
   const authz = await upload.authorize('s3:PutObject', bucket, key);
   const objectHeaders = await parseObjectHeaders(upload, authz, bucket);
@@ -93,7 +93,7 @@ async function storeFile(
     encryption: parseEncryptionRequest(upload),
     body: createFileBody(upload, file, sizes, matchesSignedHash),
     event: 'ObjectCreated:Post',
-    isClientWaiting: exchange.isClientWaiting,
+    isClientWaiting: context.isClientWaiting,
   });
   const { etag, checksum } = version.content;
   const responseHeaders = [...buildNewVersionHeaders(upload, bucket, version), ...buildChecksumHeaders(checksum)];
@@ -118,7 +118,7 @@ function fieldsToHeaders(fields: Fields): IncomingHttpHeaders {
 }
 
 /** Returns the signer of the form's policy, or the request's own identity if the form is unsigned. */
-async function authenticate({ identity, service, req, exchange }: S3Request, fields: Fields): Promise<RequestIdentity> {
+async function authenticate({ identity, service, req, context }: S3Request, fields: Fields): Promise<RequestIdentity> {
   const signature = parseFormSignature((name) => fields.get(name) ?? null);
   if (signature === null) return identity;
   if (!fields.has('policy')) throw new S3Error('InvalidArgument', 'The form has a signature but no policy.');
@@ -132,10 +132,10 @@ async function authenticate({ identity, service, req, exchange }: S3Request, fie
   // If authentication is disabled, every request already has a user principal, and any access key is accepted.
   if ((key === null || key instanceof S3Error) && identity.principal.kind === 'user') return identity;
   if (key instanceof S3Error) {
-    exchange.audit?.recordAuthenticationFailure();
+    context.audit?.recordAuthenticationFailure();
     throw key;
   }
-  exchange.audit?.set({ user: null, accessKeyId: key?.id ?? redactKeyId(keyId) });
+  context.audit?.set({ user: null, accessKeyId: key?.id ?? redactKeyId(keyId) });
   if (key === null) throw new S3Error('InvalidAccessKeyId', 'The access key ID does not exist.');
   const isValid = signature.verify(key.secret) !== null;
   if (token === '') await service.throttle?.check(req, { mechanism: 'signature', keyId, isValid, isDelegated: true });

@@ -19,7 +19,7 @@ export async function putObject(request: S3Request, authz: Authorization, bucket
   await authorizePrecondition(request, authz, bucket, precondition);
   const { metadata, protection } = await parseObjectHeaders(request, authz, bucket);
   const encryption = parseEncryptionRequest(request);
-  const { isClientWaiting } = request.exchange;
+  const { isClientWaiting } = request.context;
   const result = await withUploadBody(request, MAX_PUT_BYTES, parseExpectedChecksum(request, null), (body) =>
     request.store.objects.put(authz, { body, metadata, protection, encryption, precondition, isClientWaiting }),
   );

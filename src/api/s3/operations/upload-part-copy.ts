@@ -13,7 +13,7 @@ export async function uploadPartCopy(request: S3Request, authz: Authorization): 
   await rejectCopyPayload(request);
   const source = await openCopySource(request);
   const range = parseCopyRange(request.header('x-amz-copy-source-range'), source.object.version.content.size);
-  const options = { customerKey: parseCustomerKey(request), isClientWaiting: request.exchange.isClientWaiting };
+  const options = { customerKey: parseCustomerKey(request), isClientWaiting: request.context.isClientWaiting };
   const headers = [...buildSourceVersionHeader(source), ...buildEncryptionHeaders(request, upload.encryption)];
   request.keepAlive(headers);
   const reader = source.object.open(range);
@@ -28,7 +28,7 @@ export async function uploadPartCopy(request: S3Request, authz: Authorization): 
       'CopyPartResult',
       [
         ['ETag', `"${etag}"`],
-        ['LastModified', formatIsoDate(request.exchange.wallNow())],
+        ['LastModified', formatIsoDate(request.context.wallNow())],
         checksum && [`Checksum${checksum.algorithm}`, checksum.value],
       ],
     ],

@@ -10,7 +10,7 @@ export async function uploadPart(request: S3Request, authz: Authorization): Prom
   const partNumber = parsePartNumber(request);
   const { uploads } = request.store;
   const upload = await uploads.get(authz, getUploadId(request));
-  const options = { customerKey: parseCustomerKey(request), isClientWaiting: request.exchange.isClientWaiting };
+  const options = { customerKey: parseCustomerKey(request), isClientWaiting: request.context.isClientWaiting };
   const expected = parseExpectedChecksum(request, upload.checksum?.algorithm ?? null);
   const part = await withUploadBody(request, MAX_PART_BYTES, expected, (body) =>
     uploads.putPart(upload, partNumber, { ...options, body }),

@@ -34,24 +34,24 @@ export const assumeRoleWithWebIdentity: StsAction = {
       return await assumeRole(request);
     } catch (error) {
       if (!(error instanceof OidcError)) throw error;
-      if (error.reason !== 'unavailable') request.exchange.audit?.recordAuthenticationFailure();
+      if (error.reason !== 'unavailable') request.context.audit?.recordAuthenticationFailure();
       throw new StsError(ERROR_CODES[error.reason] ?? 'InvalidIdentityToken', error.message);
     }
   },
 };
 
 async function assumeRole(request: StsRequest): Promise<readonly XmlNode[]> {
-  const { parameters, exchange, service } = request;
+  const { parameters, context, service } = request;
   const { federation } = service;
   // A token file often ends with a newline, which the SDKs send along.
   const token = parameters.get('WebIdentityToken')?.trim();
   if (token === undefined) throw validationError('WebIdentityToken is required.');
   const user = parseRoleArn(parameters.get('RoleArn'));
   const options = parseSessionOptions(request);
-  exchange.audit?.set({ targetUser: user });
+  context.audit?.set({ targetUser: user });
   const authenticate = async () => {
     const identity = await federation.providers.verifyToken(token);
-    exchange.audit?.set({ provider: identity.provider, subject: identity.subject });
+    context.audit?.set({ provider: identity.provider, subject: identity.subject });
     const parent = await (user === null ? federation.mapToGroups(identity) : federation.mapToUser(identity, user));
     return { identity, parent };
   };

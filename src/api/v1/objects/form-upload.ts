@@ -14,7 +14,7 @@ import type { Authorization } from '../../../model/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import { describeName } from '../../http/api-operations.ts';
 import { hasRequestBody } from '../../http/body-collector.ts';
-import type { Exchange } from '../../http/exchange.ts';
+import type { RequestContext } from '../../http/request-context.ts';
 import { toWriteProblem } from './object-problems.ts';
 import { getCreatedVersionId, storeObject } from './object-writing.ts';
 import { FormReader, type FormPart } from '../../http/form-reader.ts';
@@ -55,35 +55,35 @@ const CONTENT_TYPE = /^[\t\x20-\x7e\x80-\xff]*$/;
 type AuthorizeWrite = (name: string) => Promise<Authorization | null>;
 
 export async function uploadForm(
-  exchange: Exchange,
+  context: RequestContext,
   store: ObjectModel,
   authorizeWrite: AuthorizeWrite,
   query: string,
   maxFileBytes: number,
 ): Promise<void> {
-  const { req, res } = exchange;
+  const { req, res } = context;
   const queryError = checkUnknownParameters(query, ['prefix']);
-  if (queryError !== null) return exchange.reject('DHT_ERR_REQUEST_INVALID', queryError);
+  if (queryError !== null) return context.reject('DHT_ERR_REQUEST_INVALID', queryError);
   const prefix = parseQueryText(getRawQueryValue(query, 'prefix') ?? '', MAX_OBJECT_NAME_BYTES);
   if (prefix === null)
-    return exchange.reject(
+    return context.reject(
       'DHT_ERR_REQUEST_INVALID',
       `prefix must be at most ${MAX_OBJECT_NAME_BYTES} bytes of UTF-8 without NUL.`,
     );
   const unsupported = findUnsupportedHeader(req.headers);
   if (unsupported !== null)
-    return exchange.reject(
+    return context.reject(
       'DHT_ERR_REQUEST_INVALID',
       `${unsupported} is not supported for form uploads. PUT each file separately.`,
     );
-  if (!hasRequestBody(req)) return exchange.reject('DHT_ERR_LENGTH_REQUIRED', 'The request has no body.');
+  if (!hasRequestBody(req)) return context.reject('DHT_ERR_LENGTH_REQUIRED', 'The request has no body.');
   const body = new RequestBody(req, res, {
     maxBytes: Number.MAX_SAFE_INTEGER,
-    onBytes: (bytes) => exchange.recordReceived(bytes.length),
+    onBytes: (bytes) => context.recordReceived(bytes.length),
   });
   const form = FormReader.create(req.headers, body, maxFileBytes);
   if (form === null)
-    return exchange.reject('DHT_ERR_REQUEST_INVALID', 'Content-Type must be multipart/form-data with a boundary.');
+    return context.reject('DHT_ERR_REQUEST_INVALID', 'Content-Type must be multipart/form-data with a boundary.');
   const results: PartResult[] = [];
   const names = new Set<string>();
   let responseBytes = 0;
@@ -93,11 +93,11 @@ export async function uploadForm(
       const progress: FileProgress = { isAuthorized: false };
       const result =
         fileName === null
-          ? await skipField(exchange, part)
+          ? await skipField(context, part)
           : names.has(fileName)
-            ? createPartProblem(exchange, prefix + fileName, DUPLICATE_NAME)
-            : await storeFile(exchange, store, authorizeWrite, part, prefix + fileName, progress);
-      if (fileName !== null && result !== null) auditFile(exchange, prefix + fileName, progress, result);
+            ? createPartProblem(context, prefix + fileName, DUPLICATE_NAME)
+            : await storeFile(context, store, authorizeWrite, part, prefix + fileName, progress);
+      if (fileName !== null && result !== null) auditFile(context, prefix + fileName, progress, result);
       if (fileName !== null) names.add(fileName);
       if (result !== null) results.push(result);
       // Discard the rest of a rejected file.
@@ -105,30 +105,35 @@ export async function uploadForm(
       responseBytes += Buffer.byteLength(JSON.stringify(result));
       if (responseBytes > MAX_RESPONSE_BYTES)
         throw new DhtError('DHT_ERR_TOO_LARGE', `The response would exceed ${MAX_RESPONSE_BYTES} bytes.`);
-      exchange.reserveMemory(MEMORY_PER_RESPONSE_BYTE * responseBytes);
+      context.reserveMemory(MEMORY_PER_RESPONSE_BYTE * responseBytes);
     }
   } catch (error) {
-    if (body.failure !== null) return exchange.metrics.recordAbort('upload');
+    if (body.failure !== null) return context.metrics?.recordAbort('upload');
     if (!(error instanceof DhtError)) throw error;
-    return exchange.sendProblem(error.code, error.message, { parts: results });
+    return context.sendProblem(error.code, error.message, { parts: results });
   } finally {
     body.detach();
   }
   if (names.size === 0)
-    return exchange.sendProblem('DHT_ERR_REQUEST_INVALID', 'The form contains no files.', { parts: results });
+    return context.sendProblem('DHT_ERR_REQUEST_INVALID', 'The form contains no files.', { parts: results });
   const problems = results.filter((result) => 'code' in result);
   const [firstFailure, ...otherFailures] = problems.filter(({ name }) => name !== null);
-  if (firstFailure === undefined) return exchange.respondJson(results, problems.length === 0 ? 200 : 207);
+  if (firstFailure === undefined) return context.respondJson(results, problems.length === 0 ? 200 : 207);
   const storedCount = results.length - problems.length;
   const summary =
     storedCount === 0
       ? ''
       : `Only ${storedCount} of ${storedCount + 1 + otherFailures.length} files were stored (see "parts"). First ` +
         'error: ';
-  exchange.sendProblem(firstFailure.code, summary + firstFailure.detail, { parts: results });
+  context.sendProblem(firstFailure.code, summary + firstFailure.detail, { parts: results });
 }
 
-function auditFile({ audit, requestId }: Exchange, name: string, progress: FileProgress, result: PartResult): void {
+function auditFile(
+  { audit, requestId }: RequestContext,
+  name: string,
+  progress: FileProgress,
+  result: PartResult,
+): void {
   audit?.finishItem(
     { ...describeName(name), action: 's3:PutObject', createdVersionId: progress.createdVersionId },
     progress.isAuthorized,
@@ -139,18 +144,18 @@ function auditFile({ audit, requestId }: Exchange, name: string, progress: FileP
 }
 
 const createPartProblem = (
-  exchange: Exchange,
+  context: RequestContext,
   name: string | null,
   fields: Pick<Problem, 'code' | 'detail' | 'outcome' | 'currentEtag'>,
-): PartProblem => ({ name, ...toProblemJson({ outcome: 'not-applied', requestId: exchange.requestId, ...fields }) });
+): PartProblem => ({ name, ...toProblemJson({ outcome: 'not-applied', requestId: context.requestId, ...fields }) });
 
 /**
  * Skips a non-file field and returns an error result. Returns null for an empty field, such as an unused file input.
  */
-async function skipField(exchange: Exchange, part: FormPart): Promise<PartProblem | null> {
+async function skipField(context: RequestContext, part: FormPart): Promise<PartProblem | null> {
   await part.skip();
   if (part.byteCount === 0) return null;
-  return createPartProblem(exchange, null, {
+  return createPartProblem(context, null, {
     code: 'DHT_ERR_NAME_EMPTY',
     detail:
       `The field ${JSON.stringify(part.headers.field.slice(0, MAX_ECHOED_LENGTH))} has no file name. Only files are ` +
@@ -160,7 +165,7 @@ async function skipField(exchange: Exchange, part: FormPart): Promise<PartProble
 
 /** Stores one file and returns its result. Never rejects. */
 async function storeFile(
-  exchange: Exchange,
+  context: RequestContext,
   store: ObjectModel,
   authorizeWrite: AuthorizeWrite,
   file: FormPart,
@@ -168,7 +173,7 @@ async function storeFile(
   progress: FileProgress,
 ): Promise<PartResult> {
   const toPartProblem = (fields: Parameters<typeof createPartProblem>[2]): PartProblem =>
-    createPartProblem(exchange, fullName, fields);
+    createPartProblem(context, fullName, fields);
   const name = validateObjectName(fullName);
   if (name.kind === 'rejected') return toPartProblem(name);
   const { contentType, encoding } = file.headers;
@@ -192,15 +197,15 @@ async function storeFile(
     if (authz === null)
       return toPartProblem({ code: 'DHT_ERR_FORBIDDEN', detail: 'Access denied: requires write permission.' });
     progress.isAuthorized = true;
-    const result = await storeObject(exchange, store, authz, file, { contentType, meta: [], digests: [] });
+    const result = await storeObject(context, store, authz, file, { contentType, meta: [], digests: [] });
     progress.createdVersionId = getCreatedVersionId(result);
     return result.receipt;
   } catch (error) {
     if (file.isTooLarge) return toPartProblem(TOO_LARGE);
     const problem = toWriteProblem(error);
     if (problem !== null) return toPartProblem(problem);
-    exchange.log.error('Failed to store a file from a form upload', {
-      requestId: exchange.requestId,
+    context.log.error('Failed to store a file from a form upload', {
+      requestId: context.requestId,
       error: error instanceof Error ? error.stack : String(error),
     });
     return toPartProblem({ code: 'DHT_ERR_INTERNAL', detail: 'See the node log for details.', outcome: 'unknown' });

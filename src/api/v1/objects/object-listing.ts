@@ -5,7 +5,7 @@ import type { Authorization } from '../../../model/access/decision.ts';
 import type { NamesPage, NamesRequest } from '../../../model/objects/listings.ts';
 import { getBucketPrefix, type AccessQuery } from '../../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
-import type { Exchange } from '../../http/exchange.ts';
+import type { RequestContext } from '../../http/request-context.ts';
 import { formatEtag } from './entity-tag.ts';
 import { parseQueryText } from '../../http/object-name.ts';
 import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
@@ -16,13 +16,13 @@ const MAX_CURSOR_BYTES = 4 * MAX_OBJECT_NAME_BYTES;
 const PARAMETERS = ['prefix', 'delimiter', 'limit', 'cursor'];
 
 export async function listObjects(
-  exchange: Exchange,
+  context: RequestContext,
   store: ObjectModel,
   caller: Omit<AccessQuery, 'action'>,
   authz: Authorization,
   request: NamesRequest,
 ): Promise<void> {
-  const { objects, commonPrefixes, cursor } = await exchange.runListing(request.limit, async () =>
+  const { objects, commonPrefixes, cursor } = await context.runListing(request.limit, async () =>
     filterUnauthorized(store, caller, request, await store.listings.listNames(authz, request)),
   );
   const entries = objects.map(({ name, version, revision }) => ({
@@ -32,7 +32,7 @@ export async function listObjects(
     version: revision,
     modified: new Date(version.modifiedMs).toISOString(),
   }));
-  exchange.respondJson({ objects: entries, commonPrefixes, ...(cursor !== null && { cursor }) });
+  context.respondJson({ objects: entries, commonPrefixes, ...(cursor !== null && { cursor }) });
 }
 
 /** Filters a page that spans several buckets, keeping only the buckets that the caller may list. */

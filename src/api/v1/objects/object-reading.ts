@@ -15,7 +15,7 @@ import { resolveByteRange, type RangeSelection } from '../../http/byte-range.ts'
 import { formatHttpDate } from '../../http/http-date.ts';
 import { formatEtag } from './entity-tag.ts';
 import { toPreconditionProblem } from './object-problems.ts';
-import type { Exchange } from '../../http/exchange.ts';
+import type { RequestContext } from '../../http/request-context.ts';
 import { matchesIfRange, evaluatePreconditions } from './read-conditions.ts';
 import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
 
@@ -23,7 +23,7 @@ const FULL_OBJECT: RangeSelection = { kind: 'whole' };
 const REPRESENTATION_HEADERS = ['content-disposition', 'content-encoding', 'content-language'] as const;
 
 export async function readObject(
-  exchange: Exchange,
+  context: RequestContext,
   store: ObjectModel,
   authz: Authorization,
   query: string,
@@ -31,11 +31,11 @@ export async function readObject(
 ): Promise<void> {
   const consistency = getRawQueryValue(query, 'consistency') ?? 'linearizable';
   if (consistency !== 'linearizable' && consistency !== 'one')
-    return exchange.reject('DHT_ERR_REQUEST_INVALID', `Invalid consistency "${consistency}". Use linearizable or one.`);
+    return context.reject('DHT_ERR_REQUEST_INVALID', `Invalid consistency "${consistency}". Use linearizable or one.`);
   const options = { consistency, wantBody: method === 'GET', versionId: null, customerKey: null } as const;
   const object = await store.reader.get(authz, options);
-  if (object.kind === 'found') return await sendObject(exchange, object, method);
-  exchange.sendProblem(
+  if (object.kind === 'found') return await sendObject(context, object, method);
+  context.sendProblem(
     'DHT_ERR_NOT_FOUND',
     checkUnknownParameters(query, ['consistency']) === null
       ? 'No object has this name.'
@@ -43,21 +43,21 @@ export async function readObject(
   );
 }
 
-async function sendObject(exchange: Exchange, object: FoundObject, method: 'GET' | 'HEAD'): Promise<void> {
-  const { headers } = exchange.req;
+async function sendObject(context: RequestContext, object: FoundObject, method: 'GET' | 'HEAD'): Promise<void> {
+  const { headers } = context.req;
   const { size } = object.version.content;
-  const precondition = evaluatePreconditions(headers, object, exchange.wallNow());
+  const precondition = evaluatePreconditions(headers, object, context.wallNow());
   switch (precondition.kind) {
     case 'proceed':
       break;
     case 'not-modified':
-      return exchange.respond(304, buildValidatorHeaders(exchange, object), null);
+      return context.respond(304, buildValidatorHeaders(context, object), null);
     case 'failed': {
       const { code, detail, ...fields } = toPreconditionProblem(object, headers['if-match']);
-      return exchange.sendProblem(code, detail, fields);
+      return context.sendProblem(code, detail, fields);
     }
     case 'invalid':
-      return exchange.reject('DHT_ERR_REQUEST_INVALID', precondition.detail);
+      return context.reject('DHT_ERR_REQUEST_INVALID', precondition.detail);
     default:
       return assertNever(precondition);
   }
@@ -65,23 +65,23 @@ async function sendObject(exchange: Exchange, object: FoundObject, method: 'GET'
   const selection =
     method === 'GET' && matchesIfRange(headers, object) ? resolveByteRange(headers.range, size) : FULL_OBJECT;
   if (selection.kind === 'unsatisfiable')
-    return exchange.sendProblem('DHT_ERR_RANGE_NOT_SATISFIABLE', `The object has ${size} bytes.`, {
+    return context.sendProblem('DHT_ERR_RANGE_NOT_SATISFIABLE', `The object has ${size} bytes.`, {
       headers: [['content-range', `bytes */${size}`]],
     });
   const range = selection.kind === 'part' ? selection.range : { offset: 0, length: size };
   const status = selection.kind === 'part' ? 206 : 200;
-  const responseHeaders = buildObjectHeaders(exchange, object, range, selection);
-  if (method === 'HEAD') return exchange.respond(status, responseHeaders, null);
-  if (object.body === null) return await streamObject(exchange, object, range, status, responseHeaders);
-  exchange.recordSent(range.length);
-  exchange.respond(
+  const responseHeaders = buildObjectHeaders(context, object, range, selection);
+  if (method === 'HEAD') return context.respond(status, responseHeaders, null);
+  if (object.body === null) return await streamObject(context, object, range, status, responseHeaders);
+  context.recordSent(range.length);
+  context.respond(
     status,
     responseHeaders,
     selection.kind === 'part' ? object.body.subarray(range.offset, range.offset + range.length) : object.body,
   );
 }
 
-function buildValidatorHeaders(exchange: Exchange, { version, revision, isStalePossible }: FoundObject): string[] {
+function buildValidatorHeaders(context: RequestContext, { version, revision, isStalePossible }: FoundObject): string[] {
   // By default, caches may store the response but must revalidate it.
   const { 'cache-control': cacheControl = 'no-cache', expires } = version.metadata.headers;
   return [
@@ -89,20 +89,20 @@ function buildValidatorHeaders(exchange: Exchange, { version, revision, isStaleP
     ...['cache-control', cacheControl],
     ...(expires === undefined ? [] : ['expires', expires]),
     'x-request-id',
-    exchange.requestId,
+    context.requestId,
     ...(isStalePossible ? ['x-dht-consistency', 'one'] : []),
   ];
 }
 
 function buildObjectHeaders(
-  exchange: Exchange,
+  context: RequestContext,
   object: FoundObject,
   range: ByteRange,
   selection: RangeSelection,
 ): string[] {
   const { sha256 } = object;
   const { content, metadata } = object.version;
-  const headers = buildValidatorHeaders(exchange, object);
+  const headers = buildValidatorHeaders(context, object);
   headers.push('content-type', metadata.contentType, 'content-length', String(range.length), 'accept-ranges', 'bytes');
   // Repr-Digest covers the whole object, even in a partial response.
   if (sha256 !== null) headers.push('repr-digest', `sha-256=:${Buffer.from(sha256, 'hex').toString('base64')}:`);

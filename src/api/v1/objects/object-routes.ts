@@ -2,19 +2,18 @@
  * Routes for /v1/objects, which translate HTTP requests into object operations. This is the hot path, so it uses no
  * router, query parser or stream objects.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { getRequiredPermission, type Action } from '../../../model/access/actions.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
-import { getPrincipalName } from '../../../model/access/principal.ts';
 import type { AccessQuery } from '../../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import { isStillAuthorized, PreconditionFailedError } from '../../../model/transaction/guards.ts';
-import { rejectMissingCredentials, type RequestIdentity, type AuthRejection } from '../../http/authenticator.ts';
+import { rejectMissingCredentials, type AuthRejection } from '../../http/authenticator.ts';
 import type { Admission, AdmissionHandler } from '../../http/admission.ts';
 import { describeName } from '../../http/api-operations.ts';
 import { hasRequestBody, discardBody } from '../../http/body-collector.ts';
-import type { Exchange } from '../../http/exchange.ts';
+import type { RequestContext } from '../../http/request-context.ts';
 import { comparesEtag } from './entity-tag.ts';
 import { uploadForm } from './form-upload.ts';
 import { COLLECTION_ROUTE, OBJECT_ROUTE } from '../../http/gateway-metrics.ts';
@@ -25,7 +24,6 @@ import { toWriteProblem } from './object-problems.ts';
 import { readObject } from './object-reading.ts';
 import { deleteObject, putObject } from './object-writing.ts';
 import { parseRequestTarget } from '../../http/request-target.ts';
-import { registerAccessCheck } from '../../http/revocation.ts';
 import { createConditionValues } from '../../http/condition-values.ts';
 
 export const OBJECTS_PATH = '/v1/objects';
@@ -53,7 +51,7 @@ export class ObjectRoutes {
   }
 
   /** Handles the request and returns true if its target is under /v1/objects. */
-  tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
+  tryHandle(req: IncomingMessage): boolean {
     const { path, query } = parseRequestTarget(req.url ?? '');
     const isCollection = path === OBJECTS_PATH;
     if (!isCollection && !path.startsWith(OBJECTS_PREFIX)) return false;
@@ -62,76 +60,70 @@ export class ObjectRoutes {
       operation: V1_OPERATION,
       reject: sendRejection,
       onError: handleError,
-      serve: (exchange, identity) => {
+      serve: (context) => {
         const encodedName = isCollection ? null : path.slice(OBJECTS_PREFIX.length);
-        return this.#serve(exchange, identity, encodedName, query);
+        return this.#serve(context, encodedName, query);
       },
     };
-    this.#deps.admission.begin(req, res, handler);
+    this.#deps.admission.begin(req, handler);
     return true;
   }
 
   /** `encodedName` is null for requests to /v1/objects itself. */
-  async #serve(
-    exchange: Exchange,
-    identity: RequestIdentity,
-    encodedName: string | null,
-    query: string,
-  ): Promise<void> {
-    const encoding = exchange.req.headers['transfer-encoding'];
+  async #serve(context: RequestContext, encodedName: string | null, query: string): Promise<void> {
+    const encoding = context.req.headers['transfer-encoding'];
     if (encoding !== undefined && encoding.toLowerCase() !== 'chunked')
-      return exchange.reject(
+      return context.reject(
         'DHT_ERR_REQUEST_INVALID',
         `Unsupported Transfer-Encoding "${encoding}". Only "chunked" is supported.`,
       );
-    if (identity.payload?.kind === 'chunked')
-      return exchange.reject('DHT_ERR_REQUEST_INVALID', 'Only the S3 API supports aws-chunked bodies.');
-    exchange.user = getPrincipalName(identity.principal);
-    if (encodedName === null) await this.#serveCollection(exchange, identity, query);
-    else await this.#serveObject(exchange, identity, encodedName, query);
+    if (context.identity.payload?.kind === 'chunked')
+      return context.reject('DHT_ERR_REQUEST_INVALID', 'Only the S3 API supports aws-chunked bodies.');
+    if (encodedName === null) await this.#serveCollection(context, query);
+    else await this.#serveObject(context, encodedName, query);
   }
 
-  async #serveObject(exchange: Exchange, identity: RequestIdentity, encodedName: string, query: string): Promise<void> {
-    const { method } = exchange.req;
+  async #serveObject(context: RequestContext, encodedName: string, query: string): Promise<void> {
+    const { method } = context.req;
     // Anonymous clients get 401 instead of validation errors.
-    const isAnonymous = identity.principal.kind === 'anonymous';
+    const isAnonymous = context.identity.principal.kind === 'anonymous';
     const action = ACTIONS[method ?? ''];
-    if (action === undefined) return isAnonymous ? rejectAnonymous(exchange) : rejectMethod(exchange, OBJECT_METHODS);
+    if (action === undefined) return isAnonymous ? rejectAnonymous(context) : rejectMethod(context, OBJECT_METHODS);
     const name = parseObjectName(encodedName);
     if (name.kind === 'rejected')
-      return isAnonymous ? rejectAnonymous(exchange) : exchange.reject(name.code, name.detail);
-    if ((method === 'PUT' || method === 'DELETE') && hasUnexpectedQuery(exchange.req, query))
-      return exchange.reject(
+      return isAnonymous ? rejectAnonymous(context) : context.reject(name.code, name.detail);
+    if ((method === 'PUT' || method === 'DELETE') && hasUnexpectedQuery(context.req, query))
+      return context.reject(
         'DHT_ERR_REQUEST_INVALID',
         `${method} takes no query parameters. If the object name contains "?", encode it as %3F.`,
       );
     if (resemblesObjectName(query))
-      return exchange.reject(
+      return context.reject(
         'DHT_ERR_REQUEST_INVALID',
         'The query string appears to be part of the object name. Encode "?" as %3F.',
       );
-    const store = this.#requireStore(exchange);
+    const store = this.#requireStore(context);
     if (store === null) return;
-    const authz = await authorize(exchange, store, { ...describeCaller(exchange, identity), action }, name.name);
-    exchange.audit?.recordDecision(authz !== null, action);
-    if (authz === null) return denyAccess(exchange, identity, action);
-    if (method !== 'PUT' && hasRequestBody(exchange.req)) discardBody(exchange.req);
-    if (method === 'PUT' || method === 'DELETE') return await this.#write(exchange, identity, store, authz);
-    return await readObject(exchange, store, authz, query, method === 'HEAD' ? 'HEAD' : 'GET');
+    const authz = await authorize(context, store, { ...describeCaller(context), action }, name.name);
+    context.audit?.recordDecision(authz !== null, action);
+    if (authz === null) return denyAccess(context, action);
+    if (method !== 'PUT' && hasRequestBody(context.req)) discardBody(context.req);
+    if (method === 'PUT' || method === 'DELETE') return await this.#write(context, store, authz);
+    return await readObject(context, store, authz, query, method === 'HEAD' ? 'HEAD' : 'GET');
   }
 
   /** An ETag can be a digest of the data, so only a client that may read the object can compare it or learn it. */
-  async #write(exchange: Exchange, identity: RequestIdentity, store: ObjectModel, authz: Authorization): Promise<void> {
-    const { method, headers } = exchange.req;
+  async #write(context: RequestContext, store: ObjectModel, authz: Authorization): Promise<void> {
+    const { method, headers } = context.req;
     const authorizeRead = (): Promise<Authorization | null> =>
-      store.authorizer.authorizeName({ ...describeCaller(exchange, identity), action: 's3:GetObject' }, authz.name);
+      store.authorizer.authorizeName({ ...describeCaller(context), action: 's3:GetObject' }, authz.name);
     if (comparesEtag(headers['if-match']) && (await authorizeRead()) === null) {
-      exchange.audit?.recordDecision(false, 's3:GetObject');
-      return denyAccess(exchange, identity, 's3:GetObject');
+      context.audit?.recordDecision(false, 's3:GetObject');
+      return denyAccess(context, 's3:GetObject');
     }
     try {
-      if (method === 'DELETE') await deleteObject(exchange, store, authz);
-      else await putObject(exchange, store, authz, identity.payload, this.#options.objectBytesMax);
+      if (method === 'DELETE') await deleteObject(context, store, authz);
+      else await putObject(context, store, authz, context.identity.payload, this.#options.objectBytesMax);
     } catch (error) {
       if (!(error instanceof PreconditionFailedError) || error.version?.kind !== 'object') throw error;
       const readAuthz = await authorizeRead();
@@ -140,48 +132,48 @@ export class ObjectRoutes {
     }
   }
 
-  async #serveCollection(exchange: Exchange, identity: RequestIdentity, query: string): Promise<void> {
-    const { method } = exchange.req;
+  async #serveCollection(context: RequestContext, query: string): Promise<void> {
+    const { method } = context.req;
     if (method !== 'GET' && method !== 'HEAD' && method !== 'POST') {
-      const isAnonymous = identity.principal.kind === 'anonymous';
-      return isAnonymous ? rejectAnonymous(exchange) : rejectMethod(exchange, COLLECTION_METHODS);
+      const isAnonymous = context.identity.principal.kind === 'anonymous';
+      return isAnonymous ? rejectAnonymous(context) : rejectMethod(context, COLLECTION_METHODS);
     }
-    const store = this.#requireStore(exchange);
+    const store = this.#requireStore(context);
     if (store === null) return;
     if (method === 'POST') {
-      if (identity.principal.kind === 'anonymous') return rejectAnonymous(exchange);
+      if (context.identity.principal.kind === 'anonymous') return rejectAnonymous(context);
       // Each file is stored as it arrives, before a hash of the whole body could be verified.
-      if (identity.payload?.kind === 'hashed')
-        return exchange.reject(
+      if (context.identity.payload?.kind === 'hashed')
+        return context.reject(
           'DHT_ERR_REQUEST_INVALID',
           'Form uploads must be signed with x-amz-content-sha256: UNSIGNED-PAYLOAD.',
         );
       const authorizeWrite = (name: string): Promise<Authorization | null> =>
-        authorize(exchange, store, { ...describeCaller(exchange, identity), action: 's3:PutObject' }, name);
-      return await uploadForm(exchange, store, authorizeWrite, query, this.#options.objectBytesMax);
+        authorize(context, store, { ...describeCaller(context), action: 's3:PutObject' }, name);
+      return await uploadForm(context, store, authorizeWrite, query, this.#options.objectBytesMax);
     }
-    if (hasRequestBody(exchange.req)) discardBody(exchange.req);
+    if (hasRequestBody(context.req)) discardBody(context.req);
     const request = parseListing(query);
-    if (typeof request === 'string') return exchange.reject('DHT_ERR_REQUEST_INVALID', request);
-    const caller = describeCaller(exchange, identity, {
+    if (typeof request === 'string') return context.reject('DHT_ERR_REQUEST_INVALID', request);
+    const caller = describeCaller(context, {
       's3:delimiter': request.delimiter ?? undefined,
       's3:max-keys': String(request.limit),
     });
     const authz = await store.authorizer.authorizeListing(caller, request.prefix);
-    exchange.audit?.set(describeName(request.prefix));
-    exchange.audit?.recordDecision(authz !== null, 's3:ListBucket');
-    if (authz === null) return denyAccess(exchange, identity, 's3:ListBucket');
+    context.audit?.set(describeName(request.prefix));
+    context.audit?.recordDecision(authz !== null, 's3:ListBucket');
+    if (authz === null) return denyAccess(context, 's3:ListBucket');
     const isAllowed = async (): Promise<boolean> =>
       (await store.authorizer.authorizeListing(caller, request.prefix)) !== null;
-    registerAccessCheck(exchange.req, 's3:ListBucket', isAllowed);
-    await listObjects(exchange, store, caller, authz, request);
+    context.accessChecks.register('s3:ListBucket', isAllowed);
+    await listObjects(context, store, caller, authz, request);
   }
 
-  #requireStore(exchange: Exchange): ObjectModel | null {
+  #requireStore(context: RequestContext): ObjectModel | null {
     const store = this.#deps.store();
     if (store !== null) return store;
-    exchange.metrics.recordRejection('not_ready');
-    exchange.reject('DHT_ERR_NOT_READY', 'The node is starting.');
+    context.metrics?.recordRejection('not_ready');
+    context.reject('DHT_ERR_NOT_READY', 'The node is starting.');
     return null;
   }
 }
@@ -195,48 +187,47 @@ const ACTIONS: Readonly<Record<string, Action | undefined>> = {
 
 /** Builds the principal and policy condition values. `extraValues` are condition keys specific to the operation. */
 function describeCaller(
-  exchange: Exchange,
-  { principal, payload }: RequestIdentity,
+  context: RequestContext,
   extraValues: Readonly<Record<string, string | undefined>> = {},
 ): Omit<AccessQuery, 'action'> {
   const getExtraValues = (key: string): readonly string[] => (extraValues[key] === undefined ? [] : [extraValues[key]]);
-  return { principal, conditionValues: createConditionValues(exchange, payload, getExtraValues) };
+  return { principal: context.identity.principal, conditionValues: createConditionValues(context, getExtraValues) };
 }
 
 function authorize(
-  { req }: Exchange,
+  { accessChecks }: RequestContext,
   store: ObjectModel,
   request: AccessQuery,
   name: string,
 ): Promise<Authorization | null> {
   return store.authorizer.authorizeName(request, name).then((authz) => {
     const isAllowed = async (): Promise<boolean> => (await store.authorizer.authorizeName(request, name)) !== null;
-    if (authz !== null) registerAccessCheck(req, request.action, isAllowed);
+    if (authz !== null) accessChecks.register(request.action, isAllowed);
     return authz;
   });
 }
 
-function denyAccess(exchange: Exchange, { principal }: RequestIdentity, action: Action): void {
-  if (principal.kind === 'anonymous') rejectAnonymous(exchange);
-  else exchange.reject('DHT_ERR_FORBIDDEN', `Access denied: requires ${getRequiredPermission(action)} permission.`);
+function denyAccess(context: RequestContext, action: Action): void {
+  if (context.identity.principal.kind === 'anonymous') rejectAnonymous(context);
+  else context.reject('DHT_ERR_FORBIDDEN', `Access denied: requires ${getRequiredPermission(action)} permission.`);
 }
 
-function sendRejection(exchange: Exchange, rejection: AuthRejection | 'overload'): void {
-  if (rejection !== 'overload') return exchange.reject(rejection.code, rejection.detail);
-  exchange.reject('DHT_ERR_OVERLOADED', 'Too many concurrent requests from this client.');
+function sendRejection(context: RequestContext, rejection: AuthRejection | 'overload'): void {
+  if (rejection !== 'overload') return context.reject(rejection.code, rejection.detail);
+  context.reject('DHT_ERR_OVERLOADED', 'Too many concurrent requests from this client.');
 }
 
-function rejectAnonymous(exchange: Exchange): void {
-  exchange.metrics.recordRejection('unauthorized');
-  sendRejection(exchange, rejectMissingCredentials());
+function rejectAnonymous(context: RequestContext): void {
+  context.metrics?.recordRejection('unauthorized');
+  sendRejection(context, rejectMissingCredentials());
 }
 
-function handleError(exchange: Exchange, error: unknown): void {
-  const { method, headers } = exchange.req;
-  const problem = exchange.res.headersSent ? null : toWriteProblem(error, headers['if-match']);
-  if (problem === null) return exchange.sendInternalError(error);
+function handleError(context: RequestContext, error: unknown): void {
+  const { method, headers } = context.req;
+  const problem = context.res.headersSent ? null : toWriteProblem(error, headers['if-match']);
+  if (problem === null) return context.sendInternalError(error);
   const { code, detail, ...fields } = problem;
-  exchange.sendProblem(code, detail, method === 'PUT' || method === 'DELETE' ? fields : {});
+  context.sendProblem(code, detail, method === 'PUT' || method === 'DELETE' ? fields : {});
 }
 
 /**
@@ -253,8 +244,8 @@ function resemblesObjectName(query: string): boolean {
   return query !== '' && query.split('&').some((part) => !part.includes('=') && /\/|\.[a-z]/i.test(part));
 }
 
-function rejectMethod(exchange: Exchange, allowed: string): void {
-  exchange.reject('DHT_ERR_METHOD_NOT_ALLOWED', `${String(exchange.req.method)} is not one of ${allowed}.`, [
+function rejectMethod(context: RequestContext, allowed: string): void {
+  context.reject('DHT_ERR_METHOD_NOT_ALLOWED', `${String(context.req.method)} is not one of ${allowed}.`, [
     ['allow', allowed],
   ]);
 }

@@ -15,57 +15,57 @@ import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
 import type { Payload } from '../../http/signature.ts';
 import { getContentLength, collectBody } from '../../http/body-collector.ts';
 import { withDigests } from './body-digest.ts';
-import type { Exchange } from '../../http/exchange.ts';
+import type { RequestContext } from '../../http/request-context.ts';
 import { RequestBody } from '../../http/request-body.ts';
 import { parsePutHeaders, parseWriteHeaders, type PutHeaders } from './write-headers.ts';
 
 /** Handles PUT. `payload` describes how the signature covers the body, and is null for an unsigned request. */
 export async function putObject(
-  exchange: Exchange,
+  context: RequestContext,
   store: ObjectModel,
   authz: Authorization,
   payload: Payload | null,
   maxBytes: number,
 ): Promise<void> {
-  const { req } = exchange;
-  const parsedHeaders = parsePutHeaders(req.headers, exchange.user);
-  if (typeof parsedHeaders === 'string') return exchange.reject('DHT_ERR_REQUEST_INVALID', parsedHeaders);
+  const { req } = context;
+  const parsedHeaders = parsePutHeaders(req.headers, context.user);
+  if (typeof parsedHeaders === 'string') return context.reject('DHT_ERR_REQUEST_INVALID', parsedHeaders);
   const headers = payload?.kind === 'hashed' ? withSignedDigest(parsedHeaders, payload.sha256) : parsedHeaders;
   const length = getContentLength(req);
   if (length === null && req.headers['transfer-encoding'] === undefined)
-    return exchange.reject('DHT_ERR_LENGTH_REQUIRED', 'Content-Length or Transfer-Encoding is required.');
-  if (length !== null && length > maxBytes) return rejectTooLarge(exchange, `Content-Length is ${length}`, maxBytes);
+    return context.reject('DHT_ERR_LENGTH_REQUIRED', 'Content-Length or Transfer-Encoding is required.');
+  if (length !== null && length > maxBytes) return rejectTooLarge(context, `Content-Length is ${length}`, maxBytes);
   if (length !== null && length <= MAX_INLINE_BODY_BYTES) {
-    const body = await collectBody(req, exchange.res, MAX_INLINE_BODY_BYTES);
-    if (body.kind !== 'body') return exchange.metrics.recordAbort('upload');
-    exchange.recordReceived(body.bytes.length);
-    return sendPutResponse(exchange, await storeObject(exchange, store, authz, body.bytes, headers));
+    const body = await collectBody(req, context.res, MAX_INLINE_BODY_BYTES);
+    if (body.kind !== 'body') return context.metrics?.recordAbort('upload');
+    context.recordReceived(body.bytes.length);
+    return sendPutResponse(context, await storeObject(context, store, authz, body.bytes, headers));
   }
-  const source = new RequestBody(req, exchange.res, {
+  const source = new RequestBody(req, context.res, {
     maxBytes,
-    onBytes: (bytes) => exchange.recordReceived(bytes.length),
+    onBytes: (bytes) => context.recordReceived(bytes.length),
   });
   const data = { next: () => source.next(), free: (chunk: Buffer) => source.free(chunk), size: length };
   try {
-    sendPutResponse(exchange, await storeObject(exchange, store, authz, data, headers).finally(() => source.detach()));
+    sendPutResponse(context, await storeObject(context, store, authz, data, headers).finally(() => source.detach()));
   } catch (error) {
     if (source.failure === null) throw error;
-    if (source.failure === 'aborted') exchange.metrics.recordAbort('upload');
-    else rejectTooLarge(exchange, 'The body is too large', maxBytes);
+    if (source.failure === 'aborted') context.metrics?.recordAbort('upload');
+    else rejectTooLarge(context, 'The body is too large', maxBytes);
   }
 }
 
-export async function deleteObject(exchange: Exchange, store: ObjectModel, authz: Authorization): Promise<void> {
-  const headers = parseWriteHeaders(exchange.req.headers, 'DELETE', exchange.user);
-  if (typeof headers === 'string') return exchange.reject('DHT_ERR_REQUEST_INVALID', headers);
-  const { marker } = await store.objects.delete(authz, { ...headers, isClientWaiting: exchange.isClientWaiting });
-  if (marker !== null) exchange.audit?.set({ createdVersionId: marker.id, deleteMarker: true });
-  exchange.respond(204, ['x-request-id', exchange.requestId], null);
+export async function deleteObject(context: RequestContext, store: ObjectModel, authz: Authorization): Promise<void> {
+  const headers = parseWriteHeaders(context.req.headers, 'DELETE', context.user);
+  if (typeof headers === 'string') return context.reject('DHT_ERR_REQUEST_INVALID', headers);
+  const { marker } = await store.objects.delete(authz, { ...headers, isClientWaiting: context.isClientWaiting });
+  if (marker !== null) context.audit?.set({ createdVersionId: marker.id, deleteMarker: true });
+  context.respond(204, ['x-request-id', context.requestId], null);
 }
 
 /** Stores an object for a PUT or a form upload. */
 export function storeObject(
-  { isClientWaiting }: Exchange,
+  { isClientWaiting }: RequestContext,
   store: ObjectModel,
   authz: Authorization,
   data: BodyInput['data'],
@@ -87,12 +87,12 @@ export function getCreatedVersionId({ version }: WriteResult): string | undefine
   return version.id === NULL_VERSION_ID ? undefined : version.id;
 }
 
-function sendPutResponse(exchange: Exchange, result: WriteResult): void {
+function sendPutResponse(context: RequestContext, result: WriteResult): void {
   // The receipt describes the stored object and its replicas.
   const { receipt } = result;
-  exchange.audit?.set({ createdVersionId: getCreatedVersionId(result) });
+  context.audit?.set({ createdVersionId: getCreatedVersionId(result) });
   const responseBody = Buffer.from(`${JSON.stringify(receipt)}\n`);
-  exchange.respond(
+  context.respond(
     result.isCreated ? 201 : 200,
     [
       'content-type',
@@ -104,15 +104,15 @@ function sendPutResponse(exchange: Exchange, result: WriteResult): void {
       'x-dht-version',
       receipt.version,
       'x-request-id',
-      exchange.requestId,
+      context.requestId,
     ],
     responseBody,
   );
 }
 
-function rejectTooLarge(exchange: Exchange, reason: string, maxBytes: number): void {
-  exchange.metrics.recordRejection('too_large');
-  exchange.reject('DHT_ERR_TOO_LARGE', `${reason}. The maximum object size is ${maxBytes} bytes.`);
+function rejectTooLarge(context: RequestContext, reason: string, maxBytes: number): void {
+  context.metrics?.recordRejection('too_large');
+  context.reject('DHT_ERR_TOO_LARGE', `${reason}. The maximum object size is ${maxBytes} bytes.`);
 }
 
 /** Adds the signed payload hash to the digests, so that the signature cannot be reused for another body. */

@@ -4,8 +4,9 @@ import type { HealthChecks } from '../../../api/admin/health.ts';
 import { createProbesApp } from '../../../api/admin/probes-app.ts';
 import { createSupervisorApp } from '../../../api/admin/supervisor-app.ts';
 import { encodeRawProblem } from '../../../api/http/problem.ts';
-import { applyForwardedHeaders, getRemoteClient } from '../../../api/http/remote-client.ts';
+import { getForwardedClient } from '../../../api/http/remote-client.ts';
 import { RequestIds } from '../../../api/http/request-ids.ts';
+import { withRequestContext, getContext } from '../../../api/http/request-context.ts';
 import { EXIT } from '../../../cli/commands/exit-code.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
@@ -105,7 +106,7 @@ async function openAdminPorts(settings: NodeSettings, deps: AdminDeps): Promise<
   const { listen, adminListen } = getBindInterfaces(settings);
   const limits = getConfiguredConnectionLimits(settings);
   const start = (app: App, host: string, port: number, connectionsMax: number): Promise<HttpServer> =>
-    HttpServer.start(app, {
+    HttpServer.start(withRequestContext(deps, app), {
       host,
       port,
       connectionsMax,
@@ -141,8 +142,7 @@ function createHostChecks(supervisor: Supervisor): HealthChecks {
 function forwardToPrimary(settings: NodeSettings, supervisor: Supervisor, ...[req, res]: Parameters<App>): void {
   const port = supervisor.getPrimary()?.adminPort ?? null;
   if (port === null) throw new DhtError('DHT_ERR_NOT_READY', assessHost(supervisor.listStatuses()).reason);
-  applyForwardedHeaders(req, settings.trustedProxies);
-  const { address, scheme } = getRemoteClient(req);
+  const { address, scheme } = getForwardedClient(req, settings.trustedProxies) ?? getContext(req).remote;
   proxyToLoopback(req, res, port, {
     'x-forwarded-for': address ?? 'unknown',
     'x-forwarded-proto': scheme,

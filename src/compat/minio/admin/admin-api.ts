@@ -5,15 +5,15 @@
  */
 import { hash } from 'node:crypto';
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
-import { createDisconnectResult, getAudit } from '../../../api/http/audit-log.ts';
+import { createDisconnectResult } from '../../../api/http/audit-log.ts';
 import type { Authenticator } from '../../../api/http/authenticator.ts';
 import { collectBody, discardBody, hasRequestBody } from '../../../api/http/body-collector.ts';
 import { addFallbackHandlers, createExpressApp, sendText } from '../../../api/http/express-app.ts';
 import { requireStarted, validate } from '../../../api/http/json-requests.ts';
 import type { RequestIds } from '../../../api/http/request-ids.ts';
 import { parseRequestTarget } from '../../../api/http/request-target.ts';
-import { recheckRequestAccess, runWithRevocationChecks } from '../../../api/http/revocation.ts';
 import { S3Error } from '../../../api/http/s3-error.ts';
+import { getAudit, getContext } from '../../../api/http/request-context.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import { isAdmin, isTemporary, type User } from '../../../model/access/principal.ts';
 import type { AdminCall, AdminServices } from './admin-call.ts';
@@ -64,7 +64,7 @@ export function createAdminApi(deps: AdminApiDeps): RequestListener {
   const dispatcher = new CallDispatcher(deps);
   const app = createExpressApp(deps.requestIds);
   addIamImportRoute(app.router, deps);
-  app.use((req, res) => runWithRevocationChecks(req, () => dispatcher.serve(req, res)));
+  app.use((req, res) => dispatcher.serve(req, res));
   addFallbackHandlers(app, deps);
   return app;
 }
@@ -83,7 +83,7 @@ class CallDispatcher {
     const requestId = this.#deps.requestIds.next();
     const [, version, name = ''] = CALL_PATH.exec(parseRequestTarget(req.url ?? '').path) ?? [];
     const call = CALLS.get(`${String(req.method)} ${name}`);
-    this.#deps.access.beginAudit(req)?.set({ operation: call?.operation });
+    getContext(req).beginAudit()?.set({ operation: call?.operation });
     try {
       const caller = await this.#authorize(req, requestId);
       if (call === undefined) throw notImplementedError(name);
@@ -121,7 +121,7 @@ class CallDispatcher {
     if (bytes === null) return getAudit(req)?.finish(createDisconnectResult(requestId));
     const body = call.isRequestEncrypted === true ? await this.#cipher.decrypt(caller.secret, bytes) : bytes;
     // Decryption may have been queued for seconds.
-    if (!(await recheckRequestAccess(req))) throw new AdminError('AccessDenied', 'Access was revoked.');
+    if (!(await getContext(req).accessChecks.recheck())) throw new AdminError('AccessDenied', 'Access was revoked.');
     const result = await call.run({
       services,
       caller: caller.user,

@@ -1,11 +1,11 @@
 /** The route of `dht import --iam`. It is dht's own, so it has the credentials and errors of the /v1 API. */
 import type { Router } from 'express';
 import { z } from 'zod';
-import { getAudit } from '../../../api/http/audit-log.ts';
 import type { Authenticator } from '../../../api/http/authenticator.ts';
 import { requireRole } from '../../../api/http/express-app.ts';
 import { jsonMiddleware, type JsonRequest } from '../../../api/http/json-requests.ts';
 import type { RequestIds } from '../../../api/http/request-ids.ts';
+import { getAudit } from '../../../api/http/request-context.ts';
 import { IAM_IMPORT_PATH, type IamImportJson } from '../../../common/domain/api-types.ts';
 import { MAX_IAM_EXPORT_BYTES } from '../../../common/domain/limits.ts';
 import type { AdminServices } from './admin-call.ts';

@@ -1,11 +1,12 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { expect, test } from '@jest/globals';
-import { markConsoleRequest } from '../../../../src/api/http/console-request.ts';
+import { getContext } from '../../../../src/api/http/request-context.ts';
 import { createHostBucketResolver } from '../../../../src/api/s3/host-bucket.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import { LIVENESS_STARTUP_MS, type ClusterHealth } from '../../../../src/compat/minio/health-routes.ts';
 import { MinioRoutes, type MinioRoutesDeps } from '../../../../src/compat/minio/minio-routes.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
+import { createFakeRequest } from '../../../support/fake-request.ts';
 
 const HEALTHY: ClusterHealth = { health: 'healthy', causes: [], replicas: 3, members: [1, 2, 3] };
 const CHECKS = ['live', 'ready', 'cluster', 'cluster/read', 'cluster?maintenance=true'];
@@ -23,7 +24,7 @@ function createRoutes(overrides: Partial<MinioRoutesDeps> = {}): MinioRoutes {
 
 function createRequest(line: string, headers: IncomingMessage['headers'] = {}): IncomingMessage {
   const [method, url] = line.split(' ');
-  return { method, url, headers } as IncomingMessage;
+  return createFakeRequest({ method, url, headers });
 }
 
 /** Resolves to the status, or to "s3" if the request is left to the S3 API. */
@@ -90,6 +91,6 @@ test.each([
 
 test('a console request always addresses a bucket', async () => {
   const req = createRequest('PUT /minio/admin/v3/add-user');
-  markConsoleRequest(req);
+  getContext(req).isConsole = true;
   expect(await send(createRoutes(), req)).toBe('s3');
 });

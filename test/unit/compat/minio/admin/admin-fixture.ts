@@ -5,6 +5,7 @@ import { AuditLog } from '../../../../../src/api/http/audit-log.ts';
 import { Authenticator } from '../../../../../src/api/http/authenticator.ts';
 import { encodeRawProblem } from '../../../../../src/api/http/problem.ts';
 import { RequestIds } from '../../../../../src/api/http/request-ids.ts';
+import { withRequestContext } from '../../../../../src/api/http/request-context.ts';
 import type { DeriveArgon2Key } from '../../../../../src/common/ports/argon2.ts';
 import { BodyCipher } from '../../../../../src/compat/minio/admin/body-cipher.ts';
 import { createLazyAdminApi } from '../../../../../src/compat/minio/admin/lazy-admin-api.ts';
@@ -51,7 +52,6 @@ export async function startAdminApi() {
     findKey: async (id) => (id === TEMPORARY_KEY.id ? temporaryKey : await identities.findKey(id)),
     wallNow: () => clock.wallNow(),
     isAdminExposed: false,
-    audit: new AuditLog({ write, wallNow: () => clock.wallNow() }),
   });
   const fetchCluster = () => Promise.resolve({ clusterId: 'cluster', members: [] });
   const services = { identities, store, clock, fetchCluster, region: 'us-east-1', version: '0', uptimeSeconds: 1 };
@@ -63,7 +63,9 @@ export async function startAdminApi() {
   };
   const requestIds = new RequestIds(random);
   const deps = { clock, random, log, access, requestIds, deriveArgon2Key, services: () => services };
-  const server = await HttpServer.start(createLazyAdminApi(deps, { record: () => undefined }), {
+  const audit = new AuditLog({ write, wallNow: () => clock.wallNow() });
+  const app = createLazyAdminApi(deps, { record: () => undefined });
+  const server = await HttpServer.start(withRequestContext({ ...deps, audit }, app), {
     ...HTTP_SERVER_OPTIONS,
     formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
   });

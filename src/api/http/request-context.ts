@@ -1,14 +1,15 @@
 /**
- * The state of one S3 or /v1 object request. Sends the response, and records it exactly once in the metrics and the
- * audit log.
+ * The state of one HTTP request, on any port: who sent it, how it arrived and what it holds. It also sends the response
+ * and records it exactly once in the metrics and the audit log.
  */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../common/domain/instant.ts';
+import { assert } from '../../common/domain/assert.ts';
 import type { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { getAudit, type RequestAudit } from './audit-log.ts';
+import type { RequestAudit, AuditLog } from './audit-log.ts';
 import { hasRequestBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADER_LIST } from './browser-headers.ts';
 import { compactBuffer } from './chunk-queue.ts';
@@ -18,13 +19,39 @@ import { UNKNOWN_OPERATION, type OperationMetrics } from './operation-metrics.ts
 import { shouldCloseConnection, encodeProblem, buildProblemHeaders, type Problem } from './problem.ts';
 import type { EvictableRequest } from './request-slots.ts';
 import { SMALL_RESPONSE_BYTES, type ResponseMemory } from './response-memory.ts';
-import { RECHECK_INTERVAL_MS, recheckRequestAccess } from './revocation.ts';
+import { AccessChecks } from './revocation.ts';
+import { getDirectClient, type RemoteClient } from './remote-client.ts';
+import type { RequestIds } from './request-ids.ts';
+import type { Payload } from './signature.ts';
+import { ANONYMOUS, getPrincipalName, type Principal, type User } from '../../model/access/principal.ts';
+import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
 
-export interface ExchangeDeps {
+export interface RequestContextDeps {
   readonly clock: Clock;
   readonly log: Log;
+  readonly requestIds: RequestIds;
+  /** Null or omitted if auditing is off. */
+  readonly audit?: AuditLog | null;
+}
+
+export interface RequestIdentity {
+  readonly kind: 'accepted';
+  readonly principal: Principal;
+  /** How the signature covers the body, or null if the request is unsigned. */
+  readonly payload: Payload | null;
+  readonly isPresigned: boolean;
+  /** The credentials that signed the request, if any. */
+  readonly key?: ResolvedAccessKey;
+}
+
+/** Resolves to the current user of a credential, or to null or undefined if the credential is no longer valid. */
+export type LoadUser = () => Promise<User | null | undefined>;
+
+/** The metrics of an S3, STS or /v1 object request. */
+export interface Metering {
   readonly metrics: GatewayMetrics;
   readonly operations: OperationMetrics;
+  readonly route: Route;
   readonly responseMemory: ResponseMemory;
   /** Limits the total number of entries in listings that are being built. */
   readonly listingSemaphore: FairSemaphore;
@@ -32,6 +59,9 @@ export interface ExchangeDeps {
   readonly bulkWrites: Readonly<Record<'keys' | 'parts', FairSemaphore>>;
 }
 
+const UNAUTHENTICATED: RequestIdentity = { kind: 'accepted', principal: ANONYMOUS, payload: null, isPresigned: false };
+/** The property of a request that holds its context. A WeakMap would slow down each minor garbage collection. */
+const CONTEXT = Symbol('context');
 /** How long a half-closed client is assumed to be waiting for its response. Far longer than a write takes. */
 const HALF_CLOSED_MS = 5_000;
 /** A listing is charged for at least this many entries, because skipping delete markers can read a whole page. */
@@ -42,17 +72,36 @@ export type ProblemExtras = Omit<Problem, 'code' | 'detail' | 'requestId'> & {
   readonly headers?: readonly (readonly [string, string])[];
 };
 
-export class Exchange implements EvictableRequest {
-  readonly #deps: ExchangeDeps;
+type RequestWithContext = IncomingMessage & { [CONTEXT]?: RequestContext };
+
+/** Returns a listener that gives each request a context before it calls `app`. Every port needs one. */
+export function withRequestContext(deps: RequestContextDeps, app: RequestListener): RequestListener {
+  return (req, res) => {
+    (req as RequestWithContext)[CONTEXT] = new RequestContext(deps, req, res);
+    app(req, res);
+  };
+}
+
+export function getContext(req: IncomingMessage): RequestContext {
+  const context = (req as RequestWithContext)[CONTEXT];
+  assert(context !== undefined, 'the listener is not wrapped by withRequestContext');
+  return context;
+}
+
+/** Returns undefined if the request is not audited. */
+export function getAudit(req: IncomingMessage): RequestAudit | undefined {
+  return getContext(req).audit;
+}
+
+export class RequestContext implements EvictableRequest {
+  readonly #deps: RequestContextDeps;
   readonly #receivedAt: MonotonicMs;
-  readonly #route: Route;
   readonly #bytes = { received: 0, sent: 0 };
   /** When the client's half-close was first observed. */
   #halfClosedAt: MonotonicMs | null = null;
   #reservedBytes = 0;
   #keepAlive: KeepAlive | null = null;
-  #accessCheckedAt: MonotonicMs;
-  #hasAccess = Promise.resolve(true);
+  #remote: RemoteClient | null = null;
   readonly #deferredReleases: (() => void)[] = [];
   /** The client ID against which response memory is charged. Set on admission. */
   client = '';
@@ -61,39 +110,60 @@ export class Exchange implements EvictableRequest {
   readonly req: IncomingMessage;
   readonly res: ServerResponse;
   readonly requestId: string;
-  /** Undefined if auditing is off. */
-  readonly audit: RequestAudit | undefined;
+  readonly accessChecks: AccessChecks;
+  /** Undefined before `beginAudit`, and if auditing is off. */
+  audit: RequestAudit | undefined = undefined;
+  /** Set on admission. Null for requests that the gateway's metrics do not count. */
+  metering: Metering | null = null;
+  /** Anonymous until authentication has succeeded. */
+  identity = UNAUTHENTICATED;
+  /** The user of the console session that authenticates the request, if any. */
+  session: { readonly user: User; readonly reload: LoadUser } | null = null;
+  /** Whether the request arrived on the console's port, which forwards it in-process to the gateway or admin API. */
+  isConsole = false;
+  /** Whether it was forwarded from an externally reachable port. It is treated as if the admin port were exposed. */
+  isExposed = false;
+  /** Whether it must work without a quorum. A root key is then valid unless known to be revoked. */
+  isRecovery = false;
   /** The name of the S3 operation, for the metrics. */
   operation: string = UNKNOWN_OPERATION;
-  /** The authenticated user name, or null for an anonymous request. */
-  user: string | null = null;
   /** Security headers for the response, as alternating names and values. */
   browserHeaders: readonly string[] = BROWSER_HEADER_LIST;
   /** When processing started, or null while the request is queued. The body of a queued request is not read. */
   startedAt: MonotonicMs | null;
 
-  constructor(
-    deps: ExchangeDeps,
-    request: {
-      readonly req: IncomingMessage;
-      readonly res: ServerResponse;
-      readonly requestId: string;
-      readonly route: Route;
-    },
-  ) {
+  constructor(deps: RequestContextDeps, req: IncomingMessage, res: ServerResponse) {
     this.#deps = deps;
-    this.req = request.req;
-    this.res = request.res;
-    this.requestId = request.requestId;
-    this.audit = getAudit(request.req);
-    this.#route = request.route;
+    this.req = req;
+    this.res = res;
+    this.requestId = deps.requestIds.next();
     this.#receivedAt = deps.clock.monotonicNow();
     this.startedAt = this.#receivedAt;
-    this.#accessCheckedAt = this.#receivedAt;
+    this.accessChecks = new AccessChecks(this, this.#receivedAt);
   }
 
-  get metrics(): GatewayMetrics {
-    return this.#deps.metrics;
+  /** The address and scheme to use for policy conditions, throttling, URLs, cookies and logs. */
+  get remote(): RemoteClient {
+    return (this.#remote ??= getDirectClient(this.req));
+  }
+
+  /** Set before routing if a trusted proxy has forwarded the request. */
+  set remote(client: RemoteClient) {
+    this.#remote = client;
+  }
+
+  /** The authenticated user name, or null for an anonymous request. */
+  get user(): string | null {
+    return getPrincipalName(this.identity.principal);
+  }
+
+  /** Starts the audit entry, unless one exists. Returns undefined if auditing is off. */
+  beginAudit(): RequestAudit | undefined {
+    return (this.audit ??= this.#deps.audit?.begin(this));
+  }
+
+  get metrics(): GatewayMetrics | undefined {
+    return this.metering?.metrics;
   }
 
   get log(): Log {
@@ -139,7 +209,7 @@ export class Exchange implements EvictableRequest {
   reserveMemory(byteCount: number): void {
     if (byteCount <= Math.max(this.#reservedBytes, SMALL_RESPONSE_BYTES)) return;
     if (this.res.closed) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
-    const { responseMemory } = this.#deps;
+    const { responseMemory } = this.metering as Metering;
     responseMemory.reserve(this.client, byteCount - this.#reservedBytes);
     if (this.#reservedBytes === 0)
       this.res.once('close', () => responseMemory.release(this.client, this.#reservedBytes));
@@ -154,7 +224,11 @@ export class Exchange implements EvictableRequest {
    *   revoked meanwhile.
    */
   runListing<T>(entryCount: number, list: () => Promise<T>): Promise<T> {
-    return this.#runQueued(this.#deps.listingSemaphore, Math.max(entryCount, MIN_LISTING_ENTRIES), list);
+    return this.#runQueued(
+      (this.metering as Metering).listingSemaphore,
+      Math.max(entryCount, MIN_LISTING_ENTRIES),
+      list,
+    );
   }
 
   /**
@@ -164,28 +238,14 @@ export class Exchange implements EvictableRequest {
    * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while queued, DHT_ERR_FORBIDDEN if its access was
    *   revoked meanwhile.
    */
-  runBulkWrite<T>(kind: keyof ExchangeDeps['bulkWrites'], write: () => Promise<T>): Promise<T> {
-    return this.#runQueued(this.#deps.bulkWrites[kind], 1, write);
-  }
-
-  /**
-   * Rechecks access, at most every two seconds, because a request can stay queued or running for minutes.
-   *
-   * @throws DhtError DHT_ERR_FORBIDDEN if access has been revoked, or the error of a failed lookup.
-   */
-  async recheckAccess(): Promise<void> {
-    const now = this.#deps.clock.monotonicNow();
-    if (elapsedMs(this.#accessCheckedAt, now) >= RECHECK_INTERVAL_MS) {
-      this.#accessCheckedAt = now;
-      this.#hasAccess = this.#hasAccess.then((hasAccess) => hasAccess && recheckRequestAccess(this.req));
-    }
-    if (!(await this.#hasAccess)) throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
+  runBulkWrite<T>(kind: keyof Metering['bulkWrites'], write: () => Promise<T>): Promise<T> {
+    return this.#runQueued((this.metering as Metering).bulkWrites[kind], 1, write);
   }
 
   #runQueued<T>(semaphore: FairSemaphore, weight: number, work: () => Promise<T>): Promise<T> {
     return semaphore.run(this.queueKey, weight, async () => {
       if (!this.isClientWaiting()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
-      await this.recheckAccess();
+      await this.accessChecks.recheckIfDue();
       return await work();
     });
   }
@@ -277,24 +337,25 @@ export class Exchange implements EvictableRequest {
 
   /** Closes the connection of a slow client. An incomplete upload is not stored. */
   evict(): void {
-    this.metrics.recordRejection('too_slow');
+    this.metrics?.recordRejection('too_slow');
     this.req.socket.destroy();
   }
 
   recordReceived(byteCount: number): void {
     this.#bytes.received += byteCount;
-    this.metrics.recordReceived(byteCount);
+    this.metrics?.recordReceived(byteCount);
   }
 
   recordSent(byteCount: number): void {
     this.#bytes.sent += byteCount;
-    this.metrics.recordSent(byteCount);
+    this.metrics?.recordSent(byteCount);
   }
 
   recordCompletion(status: number): void {
-    const { metrics, operations, clock } = this.#deps;
-    const durationMs = elapsedMs(this.#receivedAt, clock.monotonicNow());
-    metrics.recordResponse(this.#route, this.req.method ?? '', status, durationMs, this.#bytes);
+    if (this.metering === null) return;
+    const { metrics, operations, route } = this.metering;
+    const durationMs = elapsedMs(this.#receivedAt, this.clock.monotonicNow());
+    metrics.recordResponse(route, this.req.method ?? '', status, durationMs, this.#bytes);
     operations.record(this.operation, status, durationMs / 1000);
   }
 
@@ -303,7 +364,7 @@ export class Exchange implements EvictableRequest {
     const { headers = [], ...fields } = extras;
     const problem = { code, detail, requestId, ...fields };
     if (code === 'DHT_ERR_NO_QUORUM' || code === 'DHT_ERR_OUTCOME_UNKNOWN')
-      this.metrics.recordQuorumFailure(this.#route, req.method ?? '');
+      this.metering?.metrics.recordQuorumFailure(this.metering.route, req.method ?? '');
     this.audit?.finish({ requestId, status: ERRORS[code].status, error: code, outcome: fields.outcome });
     const body = encodeProblem(problem);
     const hasUnreadBody = !req.complete && hasRequestBody(req);
