@@ -35,12 +35,14 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(`${DIRECTORY}/bucket-replication.ts`, TESTS, [
-    ['a target in use is removed', 'buckets !== undefined', 'false'],
     ['a cycle is accepted', '.at(-1) === name', '.at(-1) === null'],
     ['a bucket is its own destination', 'destination.bucket === name &&', 'false &&'],
   ]),
   ...createMutants(`${DIRECTORY}/targets.ts`, TESTS, [
-    ['a target is replaced without a request', "mayReplace ? 'none' : 'absent'", "'none'"],
+    ['a target is replaced without a request', "mayReplace ? 'any' : 'create'", "'any'"],
+  ]),
+  ...createMutants('src/model/documents/collections.ts', TESTS, [
+    ['a target in use is removed', '[replication.destination.target]', '[]'],
   ]),
   ...createMutants('src/api/v1/replication-routes.ts', TESTS, [
     ['any user manages targets', "requireRole('admin', deps)", "requireRole('none', deps)"],

@@ -33,16 +33,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a foreign record is changed', 'document !== null && !isManaged(document)', 'false'],
     ['a foreign record is deleted', 'document === null || !isManaged(document)', 'document === null'],
     ['a foreign policy is attached', 'pass.hasConflict({ kind, name })', 'false'],
-    [
-      'a group deletion is unconditional',
-      'groups.deleteIf(name, ifUnchanged(document))',
-      "groups.deleteIf(name, { kind: 'none' })",
-    ],
-    [
-      'a policy deletion is unconditional',
-      'policies.deleteIf(name, ifUnchanged(document))',
-      "policies.deleteIf(name, { kind: 'none' })",
-    ],
+    ['a group or policy deletion is unconditional', '{ condition: ifUnchanged(document) }', '{}'],
     ['a user is created with permissions', 'roles: [], managedBy', "roles: [], policies: ['readonly'], managedBy"],
   ]),
   ...createMutants(`${DIRECTORY}/declared-keys.ts`, TESTS, [

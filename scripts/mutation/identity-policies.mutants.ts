@@ -44,11 +44,13 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/model/identity/policies.ts', API, [
     ['a missing policy is skipped', '?? NO_ACCESS', '?? { policy: [], roles: [] }'],
-    ['an attached policy can be deleted', 'await this.#deps.listHolders(name)', '[]'],
+  ]),
+  ...createMutants('src/model/documents/collections.ts', API, [
+    ['an attached policy can be deleted', '(user as Attachments).policies', '[]'],
+    ['a group with members can be deleted', '(user as Attachments).groups', '[]'],
   ]),
   ...createMutants('src/model/identity/groups.ts', API, [
     ['a missing group is skipped', "ifMissing === 'deny' &&", 'false &&'],
-    ['a group with members can be deleted', 'await this.listMembers(name)', '[]'],
     ['a disabled group allows', 'disabled.policy.filter(({ isDeny }) => isDeny)', 'disabled.policy'],
     ['a disabled group denies nothing', 'disabled.policy.filter(({ isDeny }) => isDeny)', '[]'],
   ]),
@@ -68,7 +70,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/model/config-backup/import-steps.ts', API, [
     ['an import attaches a namesake', 'await checkReferences(identities, config, user)', 'null'],
-    ['an import revives a group', 'await identities.groups.isRevoked(group.name)', 'false'],
+    ['an import revives a group', 'await collection.isRevoked(record.name)', 'false'],
   ]),
   ...createMutants('src/api/s3/authorization.ts', API, [
     ['conditions ignore the headers of a multipart upload', '|| hasIdentityPolicies(request.principal)', ''],

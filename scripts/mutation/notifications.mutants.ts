@@ -47,9 +47,14 @@ export const MUTANTS: readonly Mutant[] = [
     ['a missing webhook loses events', "throw new WebhookError('the webhook is not registered')", 'return'],
     ['a failed batch starts over', 'if (accepted.size > 0)', 'if (false)'],
   ]),
-  ...createMutants(`${DIRECTORY}/notifications.ts`, TESTS, [
-    ['a webhook in use is removed', 'if (buckets !== undefined)', 'if (false)'],
+  ...createMutants('src/model/documents/collections.ts', TESTS, [
+    ['a webhook in use is removed', 'notifications?.map(({ webhook }) => webhook)', '[]'],
   ]),
+  ...createMutants(
+    'src/model/documents/collection.ts',
+    ['test/unit/model/documents/collection.test.ts'],
+    [['a dry run deletes a record', 'dryRun || !this.#isName(name)', '!this.#isName(name)']],
+  ),
   ...createMutants(`${DIRECTORY}/notifications.ts`, SIMULATION, [
     ['rules are acknowledged before every node has them', 'buckets.updateOnAllNodes(', 'buckets.update('],
   ]),

@@ -8,8 +8,8 @@ import { USER_PERMISSIONS } from '../model/access/actions.ts';
 import { ROLES } from '../model/access/principal.ts';
 import { WEBHOOK_FIELDS } from '../common/domain/webhook.ts';
 import { PROVIDER_NAME, SUBJECT } from '../model/access/web-identity.ts';
-import { TARGET_FIELDS } from '../model/config-backup/exported-config.ts';
-import { RECORD_NAME } from '../model/identity/named-records.ts';
+import { TARGET_FIELDS } from '../common/domain/replication-target.ts';
+import { RECORD_NAME } from '../model/documents/collections.ts';
 import { isBucketName } from '../model/buckets/bucket.ts';
 import { parseQueryText } from './http/object-name.ts';
 

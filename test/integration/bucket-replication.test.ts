@@ -5,7 +5,7 @@ import type { ReplicationPageJson } from '../../src/common/domain/api-types.ts';
 import { NoResponseError, type HttpRequest, type HttpResponse } from '../../src/common/ports/http-client.ts';
 import { REPLICATION_SUBSCRIPTION } from '../../src/model/buckets/replication-rules.ts';
 import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
-import { RESYNC_PREFIX, TARGET_PREFIX } from '../../src/model/documents/reserved-names.ts';
+import { RESYNC_PREFIX, toCollectionPrefix } from '../../src/model/documents/reserved-names.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { createTestObjectStore } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
@@ -104,7 +104,7 @@ describe('targets', () => {
     await configure();
     const view = { name: 'offsite', endpoint: `http://${target.host}`, region: 'us-east-1', accessKey: ROOT_KEY.id };
     expect(await (await callApi('GET', 'targets')).json()).toEqual({ targets: [{ ...view, buckets: ['data'] }] });
-    const stored = await source.store.documents.read(`${TARGET_PREFIX}offsite`);
+    const stored = await source.store.documents.read(`${toCollectionPrefix('target')}offsite`);
     expect(stored?.value).toMatchObject(view);
     expect(JSON.stringify(stored?.value)).not.toContain(ROOT_KEY.secret);
   });

@@ -5,7 +5,7 @@ import type { ConfigImportJson, PolicyListJson } from '../../src/common/domain/a
 import type { MonotonicMs } from '../../src/common/domain/instant.ts';
 import { restrictUser } from '../../src/model/access/principal.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
-import { GROUP_PREFIX, POLICY_PREFIX } from '../../src/model/documents/reserved-names.ts';
+import { toCollectionPrefix } from '../../src/model/documents/reserved-names.ts';
 import type { Credential } from '../../src/model/identity/identities.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { encodeForm, FORM_TYPE } from '../support/raw-request.ts';
@@ -234,14 +234,15 @@ test('invalid changes are rejected and change nothing', async () => {
 test.each<[string, (documents: Documents) => Promise<unknown>]>([
   [
     'a policy is replaced',
-    (documents) => documents.write(`${POLICY_PREFIX}own`, { document: toText(NO_PHOTOS) }, { kind: 'none' }),
+    (documents) =>
+      documents.write(`${toCollectionPrefix('policy')}own`, { document: toText(NO_PHOTOS) }, { kind: 'none' }),
   ],
   [
     'a policy is unreadable',
-    (documents) => documents.write(`${POLICY_PREFIX}own`, { document: '{}' }, { kind: 'none' }),
+    (documents) => documents.write(`${toCollectionPrefix('policy')}own`, { document: '{}' }, { kind: 'none' }),
   ],
-  ['a policy is missing', (documents) => documents.remove(`${POLICY_PREFIX}own`, { kind: 'none' })],
-  ['a group is missing', (documents) => documents.remove(`${GROUP_PREFIX}staff`, { kind: 'none' })],
+  ['a policy is missing', (documents) => documents.remove(`${toCollectionPrefix('policy')}own`, { kind: 'none' })],
+  ['a group is missing', (documents) => documents.remove(`${toCollectionPrefix('group')}staff`, { kind: 'none' })],
 ])('access ends within five seconds if %s', async (_, damage) => {
   await attach(READ_PHOTOS);
   await change('PUT', 'groups/staff', {});

@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import type { Credential } from '../../src/model/identity/identities.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
+import { toCollectionPrefix } from '../../src/model/documents/reserved-names.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 import { buildSignedHeaders } from '../support/sign-request.ts';
 import { WebhookReceiver, type EventRecord } from '../support/webhook-receiver.ts';
@@ -261,7 +262,8 @@ describe('delivery', () => {
   test('keeps the events of a webhook that is missing', async () => {
     await putRules(toRule('A', [CREATED]));
     await gateway.send('PUT', '/files/a');
-    await gateway.notifications.webhooks.remove('A');
+    await gateway.store.documents.remove(`${toCollectionPrefix('webhook')}A`, { kind: 'none' });
+    expect(await gateway.notifications.webhooks.exists('A')).toBe(false);
     expect(await deliver()).toEqual([]);
     await callApi('PUT', '/v1/webhooks/A', { endpoint: `${receiver.url}/new` });
     expect(await deliver()).toEqual(['/new s3:ObjectCreated:Put files/a']);

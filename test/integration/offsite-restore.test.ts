@@ -593,9 +593,9 @@ test('a listing continues after any key', async () => {
 test('a target cannot be removed until the held rules that refer to it are deleted', async () => {
   await old.store.buckets.update('data', () => ({ lifecycle: [EXPIRE_ALL] }));
   await replicateAndImport();
-  await expect(fresh.replication.removeTarget('offsite')).rejects.toThrow('configuration of: data');
+  await expect(fresh.replication.targets.delete('offsite')).rejects.toThrow('configuration of: data');
   await fresh.send('DELETE', '/data?replication');
-  await fresh.replication.removeTarget('offsite');
+  await fresh.replication.targets.delete('offsite');
   await fresh.replication.resume('data');
   expect(await fresh.store.buckets.get('data')).toMatchObject({ lifecycle: [EXPIRE_ALL], replication: null });
 });

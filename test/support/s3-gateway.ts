@@ -172,7 +172,6 @@ export class S3Gateway {
     const configBackup = new ConfigBackup({
       ...{ documents, keyring, identities, authRequirement, kmsKeys, clock, random, deriveWrappingKey },
       replication,
-      webhooks: notifications.webhooks,
       buckets: store.buckets,
     });
     const declarations = new Declarations({

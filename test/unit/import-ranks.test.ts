@@ -138,7 +138,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   bucketReplication: [...MODEL_WRITES, 's3Client', 'identity', 'objects', 'jobs'],
   notifications: [...MODEL_WRITES, 's3Client', 'identity', 'jobs'],
   model: [...MODEL_WRITES, 'objects', 'jobs', 'fsck'],
-  configBackup: [...MODEL_BASE, 'identity', 'buckets', 'bucketReplication', 'notifications'],
+  configBackup: [...MODEL_BASE, 'identity', 'buckets', 'bucketReplication'],
   declaration: [...MODEL_BASE, 'identity', 'buckets'],
   lifecycle: upToRank(7),
   canary: ['domain', 'ports', 's3Client'],
@@ -205,6 +205,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   yaml: ['declaration'],
   yauzl: ['minio', 'commands'],
   zod: [
+    'documents',
     'declaration',
     'domain',
     'status',

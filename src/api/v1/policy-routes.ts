@@ -62,8 +62,8 @@ async function putPolicy(
   );
 }
 
-function deletePolicy({ policies }: Identities, request: JsonRequest<unknown>): Promise<void> {
-  return policies.delete(request.name, parseDryRun(request));
+async function deletePolicy({ policies }: Identities, request: JsonRequest<unknown>): Promise<void> {
+  await policies.delete(request.name, parseDryRun(request));
 }
 
 async function listGroups({ groups }: Identities, { req }: JsonRequest<unknown>): Promise<GroupListJson> {
@@ -94,8 +94,8 @@ async function patchGroup(
   return toGroupJson(await groups.update(name, body));
 }
 
-function deleteGroup({ groups }: Identities, request: JsonRequest<unknown>): Promise<void> {
-  return groups.delete(request.name, parseDryRun(request));
+async function deleteGroup({ groups }: Identities, request: JsonRequest<unknown>): Promise<void> {
+  await groups.delete(request.name, parseDryRun(request));
 }
 
 function parseDryRun({ req }: JsonRequest<unknown>): { readonly dryRun: boolean } {

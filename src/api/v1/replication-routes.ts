@@ -29,7 +29,7 @@ export function addReplicationRoutes(router: Router, deps: ReplicationRoutesDeps
   const json = jsonMiddleware(deps.requestIds, deps.replication);
   const removeTarget = json({ schema: anyObject }, (replication, { req, name }) => {
     rejectUnknownParameters(req, []);
-    return replication.removeTarget(name);
+    return replication.targets.delete(name);
   });
   const verify = json({ schema: verifyReplicationBody }, (replication, { name, body }) =>
     replication.verify(name, body.cursor, body.deep),
@@ -57,7 +57,7 @@ function parseSource(from: string | null): ReplicationConfig['destination'] | nu
 }
 
 async function listTargets(replication: BucketReplication): Promise<TargetListJson> {
-  const buckets = await replication.listBucketsByTarget();
+  const buckets = await replication.targets.listBuckets();
   const targets = await replication.targets.list();
   return { targets: targets.map((target) => ({ ...target, buckets: buckets.get(target.name) ?? [] })) };
 }

@@ -25,7 +25,7 @@ export function addWebhookRoutes(router: Router, deps: WebhookRoutesDeps): void 
   );
   const remove = json({ schema: anyObject }, (notifications, { req, name }) => {
     rejectUnknownParameters(req, []);
-    return notifications.removeWebhook(name);
+    return notifications.webhooks.delete(name);
   });
   const test = json({ schema: anyObject }, async (notifications, { name }) => ({
     status: await notifications.testWebhook(name),
@@ -37,7 +37,7 @@ export function addWebhookRoutes(router: Router, deps: WebhookRoutesDeps): void 
 }
 
 async function listWebhooks(notifications: Notifications): Promise<WebhookListJson> {
-  const buckets = await notifications.listBucketsByWebhook();
+  const buckets = await notifications.webhooks.listBuckets();
   const webhooks = await notifications.webhooks.list();
   return { webhooks: webhooks.map((webhook) => ({ ...toJson(webhook), buckets: buckets.get(webhook.name) ?? [] })) };
 }

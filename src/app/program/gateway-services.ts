@@ -185,7 +185,6 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     authRequirement,
     kmsKeys,
     replication,
-    webhooks: notifications.webhooks,
     buckets: store.buckets,
     clock,
     random,

@@ -11,7 +11,7 @@ import { initialUserSchema } from '../../api/request-schemas.ts';
 import type { Credential, Identities } from '../../model/identity/identities.ts';
 import { deriveKey } from '../../model/identity/key-wrapping.ts';
 import type { Keyring } from '../../model/identity/keyring.ts';
-import { ignoreConflict } from '../../model/identity/named-records.ts';
+import { ignoreConflict } from '../../model/documents/collection.ts';
 import type { UserRecord } from '../../model/identity/user-record.ts';
 import type { Documents } from '../../model/documents/documents.ts';
 import { PROVISIONED_PREFIX } from '../../model/documents/reserved-names.ts';

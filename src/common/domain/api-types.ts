@@ -168,20 +168,7 @@ export type ConfigFileJson = InferJson<typeof configFileSchema>;
 export const configImportSchema = z.object({
   entries: z.array(
     z.object({
-      kind: z.enum([
-        'keyring',
-        'marker',
-        'token-revocation',
-        'policy',
-        'group',
-        'user',
-        'access-key',
-        'kms-key',
-        'target',
-        'webhook',
-        'bucket',
-        'authentication',
-      ]),
+      kind: string.describe('What the entry is, such as user, access-key, policy, webhook or bucket.'),
       name: string,
       outcome: z.enum(['created', 'unchanged', 'revoked', 'conflict']),
       detail: string.nullable(),

@@ -1,5 +1,4 @@
 /** One-way replication of buckets to other S3 services. Source: protocol#outbox. */
-import pMap from 'p-map';
 import type { ReplicationPageJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
@@ -49,8 +48,6 @@ export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
 }
 
 type Destination = ReplicationConfig['destination'];
-
-const READ_CONCURRENCY = 16;
 
 /** Every method throws DhtError if the system records have no quorum. */
 export class BucketReplication {
@@ -130,19 +127,6 @@ export class BucketReplication {
     return this.#deps.store.buckets.update(bucket, (current) => this.#reconfigure(current, null));
   }
 
-  /** Returns the names of the buckets whose rules refer to each target. */
-  async listBucketsByTarget(): Promise<ReadonlyMap<string, readonly string[]>> {
-    const { buckets } = this.#deps.store;
-    const readTarget = async (name: string): Promise<readonly [string, string | undefined]> => {
-      const bucket = await buckets.findUncached(name);
-      return [name, bucket?.replication?.destination.target];
-    };
-    const names = new Map<string, string[]>();
-    for (const [name, target] of await pMap(await buckets.listNames(), readTarget, { concurrency: READ_CONCURRENCY }))
-      if (target !== undefined) names.set(target, [...(names.get(target) ?? []), name]);
-    return names;
-  }
-
   /**
    * Like `Targets.add`, but a new endpoint must also pass the destination check of every bucket that uses the target.
    *
@@ -150,20 +134,9 @@ export class BucketReplication {
    */
   async addTarget(name: string, connection: TargetConnection, mayReplace: boolean): Promise<Target> {
     if (mayReplace && (await this.targets.find(name))?.endpoint !== connection.endpoint)
-      for (const bucketName of (await this.listBucketsByTarget()).get(name) ?? [])
+      for (const bucketName of (await this.targets.listBuckets()).get(name) ?? [])
         await this.#checkNewEndpoint(bucketName, connection);
     return await this.targets.add(name, connection, mayReplace);
-  }
-
-  /** @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if a bucket uses the target. */
-  async removeTarget(name: string): Promise<void> {
-    const buckets = (await this.listBucketsByTarget()).get(name);
-    if (buckets !== undefined)
-      throw new DhtError(
-        'DHT_ERR_CONFLICT',
-        `Target ${name} is in use. First delete the replication configuration of: ${buckets.join(', ')}.`,
-      );
-    await this.targets.remove(name);
   }
 
   /**

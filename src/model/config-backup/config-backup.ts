@@ -10,17 +10,18 @@ import { z } from 'zod';
 import { CONFIG_FORMAT, type ConfigFileJson, type ConfigImportJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_CONFIG_FILE_BYTES, MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
-import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { Timer } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { toGroupRevocation, toKeyRevocation, toUserRevocation } from '../documents/reserved-names.ts';
+import type { NamedRecord } from '../documents/collection.ts';
+import type { CollectionName } from '../documents/collections.ts';
+import { toKeyRevocation, toRevocation, toUserRevocation } from '../documents/reserved-names.ts';
 import { getUserId } from '../identity/identities.ts';
 import { deriveKey, unwrap, wrap } from '../identity/key-wrapping.ts';
 import { encodeAccess } from '../identity/user-record.ts';
 import { exportedConfigSchema, MARKER_PREFIXES, toPortableSettings, type ExportedConfig } from './exported-config.ts';
-import { planImport, type ImportDeps } from './import-steps.ts';
+import { openCollections, planImport, type ImportDeps } from './import-steps.ts';
 
 export interface ConfigBackupDeps extends ImportDeps {
-  readonly clock: Clock;
   readonly random: Random;
   readonly deriveWrappingKey: (secret: Buffer) => Buffer;
 }
@@ -99,17 +100,14 @@ export class ConfigBackup {
     this.#unfinished = null;
   }
 
-  async #readConfig(): Promise<Record<keyof ExportedConfig, unknown>> {
-    const { identities, keyring, kmsKeys, replication, buckets, authRequirement } = this.#deps;
+  async #readConfig(): Promise<Record<Exclude<keyof ExportedConfig, CollectionName>, unknown>> {
+    const { identities, keyring, kmsKeys, buckets, authRequirement } = this.#deps;
     const users = (await identities.listUsers()).items;
-    // Groups are read after users, and policies after groups, so that everything that is referenced is included.
-    const groups = (await identities.groups.list()).items;
     const userIds = new Set(users.map(getUserId));
     // This leaves out the root key, and the keys that an interrupted deletion of their user has left behind.
     const accessKeys = (await identities.exportKeys()).filter(({ user, userId = user }) => userIds.has(userId));
     // An access key ID can be used again after its revocation.
     const outdated = new Set([
-      ...groups.map(({ name }) => toGroupRevocation(name)),
       ...accessKeys.map(({ id }) => toKeyRevocation(id)),
       ...users.map(({ name, id = name }) => toUserRevocation(id)),
     ]);
@@ -117,17 +115,22 @@ export class ConfigBackup {
       const bucket = await buckets.findUncached(name);
       return bucket === null ? [] : [{ name, settings: toPortableSettings(bucket) }];
     };
+    const allBuckets = (await pMap(await buckets.listNames(), readBucket, { concurrency: CONCURRENCY })).flat();
+    const sections = new Map<CollectionName, readonly NamedRecord[]>();
+    // Each collection is read after everything that can refer to it, so that no referenced record is missing.
+    for (const [section, collection] of openCollections(this.#deps).toReversed()) {
+      const { items } = await collection.list();
+      sections.set(section, await Promise.all(items.map((record) => collection.decrypt(record))));
+      for (const { name } of items) outdated.add(toRevocation(collection.kind, name));
+    }
     return {
       formerMasterKeys: (await keyring.listFormerMasterKeys()).map((key) => key.toString('hex')),
       markers: (await this.#readMarkers()).filter(({ name }) => !outdated.has(name)),
-      groups,
-      policies: (await identities.policies.list()).items,
       users: users.map((user) => ({ ...user, ...encodeAccess(user) })),
+      ...Object.fromEntries(sections),
       accessKeys,
       kmsKeys: await kmsKeys.exportAll(),
-      targets: await replication.targets.exportAll(),
-      webhooks: await this.#deps.webhooks.exportAll(),
-      buckets: (await pMap(await buckets.listNames(), readBucket, { concurrency: CONCURRENCY })).flat(),
+      buckets: allBuckets,
       revokedRootKeys: await authRequirement.exportRevocations(),
     };
   }

@@ -1,10 +1,11 @@
 /** The plaintext of a configuration file. All property names are part of the file format. */
 import { z } from 'zod';
-import { WEBHOOK_NAME, webhookDefinitionSchema } from '../../common/domain/webhook.ts';
+import { TARGET_FIELDS } from '../../common/domain/replication-target.ts';
+import { WEBHOOK_NAME } from '../../common/domain/webhook.ts';
 import { PERMISSIONS } from '../access/acl.ts';
 import { USER_PERMISSIONS } from '../access/actions.ts';
-import { TARGET_NAME } from '../bucket-replication/targets.ts';
 import { isBucketName, OBJECT_OWNERSHIPS, type Bucket, type BucketSettings } from '../buckets/bucket.ts';
+import { COLLECTIONS, RECORD_NAME, type CollectionName, type RecordOf } from '../documents/collections.ts';
 import {
   DECLARATION_PREFIX,
   PROVISIONED_PREFIX,
@@ -14,7 +15,6 @@ import {
   USER_ID_PREFIX,
 } from '../documents/reserved-names.ts';
 import { KEY_ID, USER_NAME } from '../identity/identities.ts';
-import { RECORD_NAME } from '../identity/named-records.ts';
 import { STORED_ROLES } from '../identity/user-record.ts';
 
 /** The state of this very bucket, as opposed to its settings. */
@@ -40,21 +40,6 @@ const recordName = string.regex(RECORD_NAME);
 const managedBy = z.literal('declaration').exactOptional();
 /** Keeps unlisted properties, so that an optional one is not lost. */
 const object = z.looseObject;
-
-/** Shared with the API, so that a file cannot register a target that the API would reject. */
-export const TARGET_FIELDS = {
-  name: string.regex(TARGET_NAME),
-  // A user name and password in the URL would be stored and listed in plaintext.
-  endpoint: string
-    .max(300)
-    .refine(
-      (text) => /^https?:\/\/[^/?#@\\\s]+\/?$/.test(text) && URL.canParse(text),
-      'Expected https://HOST[:PORT] or http://HOST[:PORT], without a path or credentials',
-    ),
-  region: string.regex(/^[\w-]{1,64}$/, 'Expected a region such as us-east-1'),
-  accessKey: string.regex(/^[!-+.0-~-]{1,256}$/, 'Expected printable ASCII without spaces, commas or slashes'),
-  secret: string.min(1).max(1024),
-};
 
 const lifecycleRule = object({
   id: string,
@@ -146,6 +131,11 @@ const SETTINGS = {
   declared: object({ settings: strings, createdIn: number.exactOptional() }).nullable().exactOptional(),
 } satisfies { readonly [Name in keyof PortableSettings]-?: z.ZodType<PortableSettings[Name]> };
 
+/** A file that is older than a collection lacks its section. */
+const COLLECTION_SECTIONS = Object.fromEntries(
+  Object.entries(COLLECTIONS).map(([section, { schema }]) => [section, z.array(schema).default([])]),
+) as unknown as { readonly [Name in CollectionName]: z.ZodType<readonly RecordOf<Name>[]> };
+
 /** Strict, so that a setting of a newer release is rejected and not dropped. Times are Unix milliseconds. */
 export const exportedConfigSchema = z.strictObject({
   /** The master keys of earlier imports, on which the markers of the users file depend. */
@@ -156,10 +146,7 @@ export const exportedConfigSchema = z.strictObject({
       value: object({}),
     }),
   ),
-  policies: z.array(z.strictObject({ name: recordName, document: string, managedBy })).default([]),
-  groups: z
-    .array(z.strictObject({ name: recordName, policies: z.array(recordName), isDisabled: boolean, managedBy }))
-    .default([]),
+  ...COLLECTION_SECTIONS,
   users: z.array(
     z.strictObject({
       name: string.regex(USER_NAME),
@@ -202,10 +189,6 @@ export const exportedConfigSchema = z.strictObject({
       versions: z.array(hexKey).min(1),
     }),
   ),
-  targets: z.array(
-    z.strictObject({ ...TARGET_FIELDS, endpoint: TARGET_FIELDS.endpoint.transform((text) => new URL(text).origin) }),
-  ),
-  webhooks: z.array(webhookDefinitionSchema).default([]),
   buckets: z.array(z.strictObject({ name: string.refine(isBucketName), settings: z.strictObject(SETTINGS) })),
   /** Null if the cluster did not require authentication. */
   revokedRootKeys: z.array(z.strictObject({ salt: name, revoked: strings })).nullable(),

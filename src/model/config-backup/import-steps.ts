@@ -5,39 +5,31 @@ import { ModelError } from '../../common/domain/model-error.ts';
 import type { BucketReplication } from '../bucket-replication/bucket-replication.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { toNotificationSettings } from '../buckets/bucket.ts';
-import type { Documents } from '../documents/documents.ts';
-import {
-  GROUP_PREFIX,
-  POLICY_PREFIX,
-  REVOKED_TOKEN_PREFIX,
-  toKeyRevocation,
-  toUserRevocation,
-  USER_PREFIX,
-} from '../documents/reserved-names.ts';
+import { Collection, type CollectionDeps, type NamedRecord } from '../documents/collection.ts';
+import { COLLECTIONS, type Attachments, type CollectionName } from '../documents/collections.ts';
+import { REVOKED_TOKEN_PREFIX, toKeyRevocation, toUserRevocation, USER_PREFIX } from '../documents/reserved-names.ts';
 import type { KmsKeys } from '../encryption/kms-keys.ts';
 import type { AuthRequirement } from '../identity/auth-requirement.ts';
 import { getUserId, type Identities } from '../identity/identities.ts';
 import type { Keyring } from '../identity/keyring.ts';
-import type { Webhooks } from '../notifications/webhooks.ts';
-import type { NamedRecord } from '../identity/named-records.ts';
 import { isBuiltInPolicy } from '../identity/policies.ts';
 import { parseUserRecord } from '../identity/user-record.ts';
 import { toPortableSettings, type ExportedConfig } from './exported-config.ts';
 
-export interface ImportDeps {
-  readonly documents: Documents;
+export interface ImportDeps extends CollectionDeps {
   readonly keyring: Keyring;
   readonly identities: Identities;
   readonly authRequirement: AuthRequirement;
   readonly kmsKeys: KmsKeys;
-  readonly replication: Pick<BucketReplication, 'targets' | 'createHeldBucket'>;
-  readonly webhooks: Webhooks;
+  readonly replication: Pick<BucketReplication, 'createHeldBucket'>;
   readonly buckets: Buckets;
 }
 
 type Entry = ConfigImportJson['entries'][number];
 type Verdict = Pick<Entry, 'outcome' | 'detail'>;
 type Item<Section extends keyof ExportedConfig> = NonNullable<ExportedConfig[Section]>[number];
+
+type AnyCollection = Pick<Collection<NamedRecord>, 'kind' | 'read' | 'list' | 'decrypt' | 'isRevoked' | 'import'>;
 
 interface Step {
   /** Returns null if the entry should be created. */
@@ -50,6 +42,16 @@ interface Step {
 
 const UNCHANGED: Verdict = { outcome: 'unchanged', detail: null };
 const REVOKED: Verdict = { outcome: 'revoked', detail: 'it was deleted, and stays deleted' };
+
+/** Opens every collection. Policies and groups are those of `identities`, which knows the built-in policies. */
+export function openCollections(deps: ImportDeps): (readonly [CollectionName, AnyCollection])[] {
+  const { policies, groups } = deps.identities;
+  const opened: Partial<Record<CollectionName, AnyCollection>> = { policies, groups };
+  return (Object.keys(COLLECTIONS) as CollectionName[]).map((section) => [
+    section,
+    opened[section] ?? new Collection<NamedRecord>(COLLECTIONS[section], deps),
+  ]);
+}
 
 /** Returns the steps in phases. A phase depends on the earlier ones, and its own steps may run concurrently. */
 export function planImport(
@@ -73,13 +75,14 @@ export function planImport(
         ? toRunner('token-revocation', marker.name.slice(REVOKED_TOKEN_PREFIX.length), planMarker(deps, marker))
         : toRunner('marker', marker.name.replaceAll('\0', ''), planMarker(deps, marker)),
     ),
-    config.policies.map((policy) => toRunner('policy', policy.name, planPolicy(deps, policy))),
-    config.groups.map((group) => toRunner('group', group.name, planGroup(deps, group, config))),
+    ...openCollections(deps).map(([section, collection]) =>
+      config[section].map((record) =>
+        toRunner(collection.kind, record.name, planRecord(deps, collection, record, config)),
+      ),
+    ),
     config.users.map((user) => toRunner('user', user.name, planUser(deps, user, config))),
     config.accessKeys.map((key) => toRunner('access-key', key.id, planAccessKey(deps, key, dryRun))),
     config.kmsKeys.map((key) => toRunner('kms-key', key.name, planKmsKey(deps, key))),
-    config.targets.map((target) => toRunner('target', target.name, planTarget(deps, target))),
-    config.webhooks.map((webhook) => toRunner('webhook', webhook.name, planWebhook(deps, webhook))),
     config.buckets.map((bucket) => toRunner('bucket', bucket.name, planBucket(deps, bucket))),
     // This comes last, because it can lock out a caller who has needed no credentials so far.
     revokedRootKeys === null ? [] : [toRunner('authentication', 'required', planAuth(deps, revokedRootKeys))],
@@ -110,22 +113,20 @@ function planMarker({ documents }: ImportDeps, { name, value }: Item<'markers'>)
   };
 }
 
-function planPolicy({ documents, identities }: ImportDeps, policy: Item<'policies'>): Step {
-  return {
-    check: async () => compareIfPresent(await identities.policies.read(policy.name), policy),
-    create: () => documents.write(POLICY_PREFIX + policy.name, policy, { kind: 'absent' }),
-  };
-}
-
-function planGroup({ documents, identities }: ImportDeps, group: Item<'groups'>, config: ExportedConfig): Step {
+function planRecord(
+  { identities }: ImportDeps,
+  collection: AnyCollection,
+  record: NamedRecord & Attachments,
+  config: ExportedConfig,
+): Step {
   return {
     check: async () => {
-      const existing = await identities.groups.read(group.name);
-      if (existing !== null) return compare(existing, group);
-      if (await identities.groups.isRevoked(group.name)) return REVOKED;
-      return await checkReferences(identities, config, { policies: group.policies, groups: [] });
+      const existing = await collection.read(record.name);
+      if (existing !== null) return compare(await collection.decrypt(existing), record);
+      if (await collection.isRevoked(record.name)) return REVOKED;
+      return await checkReferences(identities, config, record);
     },
-    create: () => documents.write(GROUP_PREFIX + group.name, group, { kind: 'absent' }),
+    create: () => collection.import(record),
   };
 }
 
@@ -133,7 +134,7 @@ function planGroup({ documents, identities }: ImportDeps, group: Item<'groups'>,
 async function checkReferences(
   identities: Identities,
   config: ExportedConfig,
-  { policies, groups }: Pick<Item<'users'>, 'policies' | 'groups'>,
+  { policies = [], groups = [] }: Attachments,
 ): Promise<Verdict | null> {
   const differs = (existing: NamedRecord | null, records: readonly NamedRecord[]): boolean =>
     existing !== null && compare(existing, records.find(({ name }) => name === existing.name) ?? {}) !== UNCHANGED;
@@ -183,22 +184,11 @@ function planAccessKey({ documents, identities }: ImportDeps, key: Item<'accessK
 
 function planKmsKey({ kmsKeys }: ImportDeps, key: Item<'kmsKeys'>): Step {
   return {
-    check: async () => compareIfPresent(await kmsKeys.exportKey(key.name), key),
+    check: async () => {
+      const existing = await kmsKeys.exportKey(key.name);
+      return existing && compare(existing, key);
+    },
     create: () => kmsKeys.importKey(key),
-  };
-}
-
-function planTarget({ replication: { targets } }: ImportDeps, target: Item<'targets'>): Step {
-  return {
-    check: async () => compareIfPresent(await targets.exportTarget(target.name), target),
-    create: () => targets.importTarget(target, false),
-  };
-}
-
-function planWebhook({ webhooks }: ImportDeps, webhook: Item<'webhooks'>): Step {
-  return {
-    check: async () => compareIfPresent(await webhooks.exportWebhook(webhook.name), webhook),
-    create: () => webhooks.importWebhook(webhook, false),
   };
 }
 
@@ -238,10 +228,6 @@ function planAuth({ authRequirement }: ImportDeps, lists: readonly Item<'revoked
     },
     ...(authRequirement.isConfiguredKeyListed(lists) && { note }),
   };
-}
-
-function compareIfPresent(existing: object | null, wanted: object): Verdict | null {
-  return existing && compare(existing, wanted);
 }
 
 /** Names the properties that differ, but not their values, which may be secret. */

@@ -11,7 +11,7 @@ import { MAX_WEB_IDENTITIES, PROVIDER_NAME, SUBJECT } from '../access/web-identi
 import { isBucketName, type BucketSettings, type ObjectLock } from '../buckets/bucket.ts';
 import type { LifecycleRule } from '../buckets/lifecycle-rules.ts';
 import { KEY_ID, USER_NAME } from '../identity/identities.ts';
-import { RECORD_NAME } from '../identity/named-records.ts';
+import { RECORD_NAME } from '../documents/collections.ts';
 import { isBuiltInPolicy, MAX_ATTACHED_POLICIES } from '../identity/policies.ts';
 import { MAX_GROUPS_PER_USER } from '../identity/user-record.ts';
 

@@ -1,9 +1,9 @@
 /** Reconciles users, groups and policies. Only records with `managedBy: 'declaration'` are changed or deleted. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { rejectIfInUse, type NamedRecord } from '../documents/collection.ts';
 import { ifUnchanged, type Document, type Documents } from '../documents/documents.ts';
-import { GROUP_PREFIX, POLICY_PREFIX, USER_PREFIX } from '../documents/reserved-names.ts';
+import { toCollectionPrefix, USER_PREFIX } from '../documents/reserved-names.ts';
 import type { Identities } from '../identity/identities.ts';
-import { rejectIfInUse, type NamedRecord } from '../identity/named-records.ts';
 import { toStoredFields } from '../identity/user-record.ts';
 import type { Declaration, DeclaredUser } from './declaration-format.ts';
 import { createConflict, type Pass, type Write } from './pass.ts';
@@ -23,7 +23,7 @@ interface Definition {
   readonly groups?: readonly string[];
 }
 
-const PREFIXES = { policy: POLICY_PREFIX, group: GROUP_PREFIX, user: USER_PREFIX } as const;
+const PREFIXES = { policy: toCollectionPrefix('policy'), group: toCollectionPrefix('group'), user: USER_PREFIX };
 const SECTIONS = { policy: 'policies', group: 'groups', user: 'users' } as const;
 const managedBy = 'declaration';
 const INERT_POLICY = '{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}';
@@ -44,9 +44,10 @@ export async function pruneUsers(deps: DeclaredIdentitiesDeps, pass: Pass, decla
 
 /** Deletes groups and policies, unless they are in use: their Deny statements would stop applying. */
 export async function prunePolicies(deps: DeclaredIdentitiesDeps, pass: Pass, declared: Declaration): Promise<void> {
-  const { groups, policies } = deps.identities;
-  await prune(deps, pass, 'group', declared, (name, document) => groups.deleteIf(name, ifUnchanged(document)));
-  await prune(deps, pass, 'policy', declared, (name, document) => policies.deleteIf(name, ifUnchanged(document)));
+  for (const kind of ['group', 'policy'] as const)
+    await prune(deps, pass, kind, declared, (name, document) =>
+      deps.identities[SECTIONS[kind]].delete(name, { condition: ifUnchanged(document) }),
+    );
 }
 
 function defineUser({ disabled, keys: _keys, webIdentities, ...user }: DeclaredUser): Definition {

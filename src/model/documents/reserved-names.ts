@@ -5,13 +5,10 @@
  *   usage/...              measured usage and outbox backlogs (USAGE_PREFIX in partition.ts)
  *   user/NAME              user permissions
  *   user-id/ID             the name of the user with this canonical ID; it stays after the user is deleted
- *   policy/NAME            identity policy
- *   group/NAME             the policies of a group; its members are in their user records
+ *   KIND/NAME              a record of a collection (collections.ts): policy, group, target or webhook
  *   key/ID                 access key
  *   user-key/NAME/ID/TIME  index of the access keys by user; TIME is the key's creation time
  *   kms-key/HASH           KMS key, by the SHA-256 of its name
- *   target/NAME            replication target
- *   webhook/NAME           destination of bucket notifications
  *   resync/BUCKET          progress of the comparison of a replicated bucket with its destination
  *   replication-lease/...  held during a comparison or a large transfer
  *   restore/HASH           progress of the restore of a large object from its off-site copy
@@ -37,14 +34,10 @@ export const FIRST_CLIENT_NAME = { name: '\x01', isInclusive: true } as const;
 export const BUCKET_PREFIX = `${SYSTEM_PREFIX}bucket/`;
 export const USER_PREFIX = `${SYSTEM_PREFIX}user/`;
 export const USER_ID_PREFIX = `${SYSTEM_PREFIX}user-id/`;
-export const POLICY_PREFIX = `${SYSTEM_PREFIX}policy/`;
-export const GROUP_PREFIX = `${SYSTEM_PREFIX}group/`;
 export const KEY_PREFIX = `${SYSTEM_PREFIX}key/`;
 export const USER_KEY_PREFIX = `${SYSTEM_PREFIX}user-key/`;
 export const KMS_KEY_PREFIX = `${SYSTEM_PREFIX}kms-key/`;
 export const FSCK_RESULTS_NAME = `${SYSTEM_PREFIX}fsck`;
-export const TARGET_PREFIX = `${SYSTEM_PREFIX}target/`;
-export const WEBHOOK_PREFIX = `${SYSTEM_PREFIX}webhook/`;
 export const RESYNC_PREFIX = `${SYSTEM_PREFIX}resync/`;
 export const REPLICATION_LEASE_PREFIX = `${SYSTEM_PREFIX}replication-lease/`;
 export const SNAPSHOT_RESTORE_PREFIX = `${SYSTEM_PREFIX}snapshots/`;
@@ -59,19 +52,23 @@ export const FORMER_MASTER_KEY_PREFIX = `${SYSTEM_PREFIX}former-master-key/`;
 export const RESTORE_PREFIX = `${SYSTEM_PREFIX}restore/`;
 export const REVOKED_PREFIX = `${SYSTEM_PREFIX}revoked/`;
 
+export function toCollectionPrefix(kind: string): string {
+  return `${SYSTEM_PREFIX}${kind}/`;
+}
+
+export function toRevocation(kind: string, id: string): string {
+  return `${REVOKED_PREFIX}${kind}/${id}`;
+}
+
 export function toKeyRevocation(accessKeyId: string): string {
-  return `${REVOKED_PREFIX}key/${accessKeyId}`;
+  return toRevocation('key', accessKeyId);
 }
 
 /** @param secretMac - See `StoredKey.declared`. */
 export function toSecretRevocation(secretMac: string): string {
-  return `${REVOKED_PREFIX}secret/${secretMac}`;
-}
-
-export function toGroupRevocation(name: string): string {
-  return `${REVOKED_PREFIX}group/${name}`;
+  return toRevocation('secret', secretMac);
 }
 
 export function toUserRevocation(canonicalId: string): string {
-  return `${REVOKED_PREFIX}user/${canonicalId}`;
+  return toRevocation('user', canonicalId);
 }

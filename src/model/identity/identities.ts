@@ -17,6 +17,7 @@ import {
   type User,
 } from '../access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { mergeRecord, type NamedRecord, type SaveMode } from '../documents/collection.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-cache.ts';
 import {
   ifUnchanged,
@@ -34,7 +35,6 @@ import { AccessKeyStore, type KeyAttributes, type KeyDeletionReason, type Stored
 import { changePolicies, Groups } from './groups.ts';
 import { pickAttributes, validateAttributes, type KeyAttributeChange } from './key-attributes.ts';
 import type { Keyring, StoredSecret } from './keyring.ts';
-import { mergeRecord, type NamedRecord, type SaveMode } from './named-records.ts';
 import { mergePermissions, Policies, type Permissions } from './policies.ts';
 import {
   changeGroups,
@@ -135,10 +135,8 @@ export class Identities {
     this.#users = new DocumentCache(documents, clock, parseUserRecord, THROTTLED_SETTINGS_CACHE);
     this.#userNames = new DocumentCache(documents, clock, parseUserName, USER_NAME_CACHE);
     this.#keys = new AccessKeyStore(deps);
-    this.policies = new Policies({ documents, clock, listHolders: (name) => this.#listPolicyHolders(name) });
-    const listMembers = async (group: string): Promise<string[]> =>
-      (await this.listUsers()).items.filter(({ groups }) => groups.includes(group)).map(({ name }) => name);
-    this.groups = new Groups({ documents, clock, policies: this.policies, listMembers });
+    this.policies = new Policies(deps);
+    this.groups = new Groups(deps, this.policies);
   }
 
   /** Returns null if the key is missing, expired, disabled or a revoked root key, or if its user is disabled. */
@@ -202,14 +200,6 @@ export class Identities {
       this.groups.resolve(record.groups, 'deny'),
     ]);
     return { ...toPlainUser(record), ...mergePermissions([{ policy: [], roles: record.roles }, ...parts]) };
-  }
-
-  async #listPolicyHolders(policy: string): Promise<readonly string[]> {
-    const [users, groups] = await Promise.all([this.listUsers(), this.groups.list()]);
-    return [
-      ...users.items.filter(({ policies }) => policies.includes(policy)).map(({ name }) => `user ${name}`),
-      ...groups.items.filter(({ policies }) => policies.includes(policy)).map(({ name }) => `group ${name}`),
-    ];
   }
 
   /** Returns the name of the user with this canonical ID, even a deleted one. Returns an unknown ID unchanged. */

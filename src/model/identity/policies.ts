@@ -1,20 +1,13 @@
 /** Named identity policies, which are attached to users and groups. */
 import { hash } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { Clock } from '../../common/ports/clock.ts';
 import { DENY_EVERYTHING, parseIdentityPolicy, parseStoredIdentityPolicy } from '../access/identity-policy.ts';
 import type { Policy } from '../access/policy-parser.ts';
 import type { Role } from '../access/principal.ts';
-import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-cache.ts';
-import type { Document, DocumentCondition, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
-import { POLICY_PREFIX } from '../documents/reserved-names.ts';
-import { NamedRecords, rejectIfInUse, type NamedRecord, type SaveMode } from './named-records.ts';
+import { Collection, type CollectionDeps, type DeleteOptions, type SaveMode } from '../documents/collection.ts';
+import { COLLECTIONS, type RecordOf } from '../documents/collections.ts';
 
-/** All property names are part of the stored format. */
-export interface PolicyRecord extends NamedRecord {
-  /** The JSON text, as it was submitted. */
-  readonly document: string;
-}
+export type PolicyRecord = RecordOf<'policies'>;
 
 /** What policies or groups confer. */
 export interface Permissions {
@@ -22,16 +15,8 @@ export interface Permissions {
   readonly roles: readonly Role[];
 }
 
-export interface PoliciesDeps {
-  readonly documents: Documents;
-  readonly clock: Clock;
-  /** Returns "user NAME" or "group NAME" for each one that the policy is attached to. */
-  readonly listHolders: (name: string) => Promise<readonly string[]>;
-}
-
 /** Per user and per group. */
 export const MAX_ATTACHED_POLICIES = 20;
-const MAX_POLICIES = 5000;
 
 export const NO_ACCESS: Permissions = { policy: DENY_EVERYTHING, roles: [] };
 
@@ -54,27 +39,17 @@ export function getPolicyVersion({ document }: PolicyRecord): string {
   return hash('sha256', document);
 }
 
-/** Every method throws DhtError if no quorum is available. A change takes effect on every node within five seconds. */
-export class Policies {
-  readonly #deps: PoliciesDeps;
-  readonly #records: NamedRecords<PolicyRecord>;
-  readonly #cache: DocumentCache<Permissions>;
+/** A change takes effect on every node within five seconds. Listings omit `BUILT_IN_POLICIES`. */
+export class Policies extends Collection<PolicyRecord> {
+  readonly #permissions = new WeakMap<PolicyRecord, Permissions>();
 
-  constructor(deps: PoliciesDeps) {
-    this.#deps = deps;
-    const { documents, clock } = deps;
-    this.#records = new NamedRecords(documents, { prefix: POLICY_PREFIX, label: 'policy', maxCount: MAX_POLICIES });
-    this.#cache = new DocumentCache(documents, clock, parsePermissions, THROTTLED_SETTINGS_CACHE);
+  constructor(deps: CollectionDeps) {
+    super(COLLECTIONS.policies, deps);
   }
 
-  /** Returns a stored or built-in policy. Bypasses the cache. */
-  async read(name: string): Promise<PolicyRecord | null> {
-    return BUILT_INS.get(name)?.record ?? (await this.#records.read(name));
-  }
-
-  /** Lists the stored policies in name order. See also BUILT_IN_POLICIES. */
-  list(page: NamePage = {}): Promise<DocumentPage<PolicyRecord>> {
-    return this.#records.list(page);
+  /** Returns a stored or built-in policy. */
+  override async read(name: string): Promise<PolicyRecord | null> {
+    return BUILT_INS.get(name)?.record ?? (await super.read(name));
   }
 
   /**
@@ -86,11 +61,7 @@ export class Policies {
   async save({ name, document, managedBy }: PolicyRecord, mode: SaveMode = 'any'): Promise<PolicyRecord> {
     rejectBuiltIn(name);
     requireValidPolicy(document);
-    try {
-      return await this.#records.save({ name, document, ...(managedBy && { managedBy }) }, { document }, mode);
-    } finally {
-      this.#cache.invalidate(POLICY_PREFIX + name);
-    }
+    return await this.put({ document, name, ...(managedBy && { managedBy }) }, mode);
   }
 
   /**
@@ -107,42 +78,29 @@ export class Policies {
         throw new DhtError('DHT_ERR_CONFLICT', `Policy ${name} has changed since it was loaded. Reload it and retry.`);
       return { ...existing, document };
     };
-    const saved = await this.#records.update(name, replace).finally(() => this.#cache.invalidate(POLICY_PREFIX + name));
-    if (saved === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Policy ${name} does not exist.`);
-    return saved;
+    return await this.modify(name, replace);
   }
 
-  /**
-   * Deleting a missing policy succeeds.
-   *
-   * @throws DhtError DHT_ERR_CONFLICT if the policy is attached, because its Deny statements would stop applying.
-   */
-  async delete(name: string, { dryRun = false } = {}): Promise<void> {
-    await (dryRun ? this.#checkDeletable(name) : this.deleteIf(name, { kind: 'none' }));
-  }
-
-  /** Like `delete`, but returns false if the condition fails. */
-  async deleteIf(name: string, condition: DocumentCondition): Promise<boolean> {
-    await this.#checkDeletable(name);
-    return await this.#records.remove(name, condition).finally(() => this.#cache.invalidate(POLICY_PREFIX + name));
-  }
-
-  async #checkDeletable(name: string): Promise<void> {
+  /** @throws DhtError DHT_ERR_REQUEST_INVALID for a built-in policy, DHT_ERR_CONFLICT for an attached one. */
+  override async delete(name: string, options?: DeleteOptions): Promise<boolean> {
     rejectBuiltIn(name);
-    rejectIfInUse(`The policy ${name} is still attached to`, await this.#deps.listHolders(name));
-  }
-
-  /** @throws DhtError DHT_ERR_NOT_FOUND unless every policy exists. */
-  async requireAll(names: readonly string[]): Promise<void> {
-    for (const name of names)
-      if ((await this.read(name)) === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Policy ${name} does not exist.`);
+    return await super.delete(name, options);
   }
 
   /** Merges policies. One that is missing, because it was deleted while being attached, denies everything. */
   async resolve(names: Iterable<string>): Promise<Permissions> {
     const find = async (name: string): Promise<Permissions> =>
-      BUILT_INS.get(name) ?? (await this.#cache.get(POLICY_PREFIX + name)) ?? NO_ACCESS;
+      BUILT_INS.get(name) ?? (await this.#findPermissions(name)) ?? NO_ACCESS;
     return mergePermissions(await Promise.all([...new Set(names)].map(find)));
+  }
+
+  /** Parses the document once per cached record. */
+  async #findPermissions(name: string): Promise<Permissions | null> {
+    const record = await this.getCached(name);
+    if (record === null) return null;
+    const parsed = this.#permissions.get(record) ?? { policy: parseStoredIdentityPolicy(record.document), roles: [] };
+    this.#permissions.set(record, parsed);
+    return parsed;
   }
 }
 
@@ -162,10 +120,6 @@ export function requireValidPolicy(document: string): void {
 function rejectBuiltIn(name: string): void {
   if (isBuiltInPolicy(name))
     throw new DhtError('DHT_ERR_REQUEST_INVALID', `The built-in policy ${name} cannot be changed or deleted.`);
-}
-
-function parsePermissions({ value }: Document): Permissions {
-  return { policy: parseStoredIdentityPolicy((value as Partial<PolicyRecord> | null)?.document), roles: [] };
 }
 
 function defineBuiltIn(

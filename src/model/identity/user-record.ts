@@ -4,9 +4,9 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { USER_PERMISSIONS, type UserPermission } from '../access/actions.ts';
 import { ROLES, type Grant, type Role, type User } from '../access/principal.ts';
 import { isSameWebIdentity, MAX_WEB_IDENTITIES, type WebIdentity } from '../access/web-identity.ts';
+import type { NamedRecord } from '../documents/collection.ts';
 import type { Document } from '../documents/documents.ts';
-import { changePolicies, type GroupChange } from './groups.ts';
-import { changeNames, type NamedRecord } from './named-records.ts';
+import { changeNames, changePolicies, type GroupChange } from './groups.ts';
 
 export interface UserRecord extends NamedRecord, Pick<User, 'id' | 'grants' | 'mayCreateBuckets' | 'roles'> {
   readonly policies: readonly string[];

@@ -1,5 +1,4 @@
 /** Bucket notifications: webhooks, the rules that select them, and listeners. Source: docs/guides/notifications.md. */
-import pMap from 'p-map';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -13,7 +12,7 @@ import type { Jobs } from '../jobs/jobs.ts';
 import { Listeners, type ListenersDeps } from './listeners.ts';
 import { WebhookClient, WebhookError, type WebhookClientDeps } from './webhook-client.ts';
 import { WebhookConsumer } from './webhook-consumer.ts';
-import { createNoSuchWebhookError, Webhooks, type WebhooksDeps } from './webhooks.ts';
+import { Webhooks, type WebhooksDeps } from './webhooks.ts';
 
 export interface NotificationsDeps
   extends
@@ -28,8 +27,6 @@ export interface NotificationsDeps
   };
   readonly log: Log;
 }
-
-const READ_CONCURRENCY = 16;
 
 /** Every method throws DhtError if the system records have no quorum. */
 export class Notifications {
@@ -77,36 +74,13 @@ export class Notifications {
     await this.#buckets.updateOnAllNodes(bucket, (current) => toNotificationSettings(current, rules));
   }
 
-  /** Returns the names of the buckets whose rules refer to each webhook. */
-  async listBucketsByWebhook(): Promise<ReadonlyMap<string, readonly string[]>> {
-    const readUses = async (bucket: string): Promise<{ bucket: string; webhook: string }[]> => {
-      const rules = (await this.#buckets.findUncached(bucket))?.notifications ?? [];
-      return [...new Set(rules.map(({ webhook }) => webhook))].map((webhook) => ({ bucket, webhook }));
-    };
-    const uses = await pMap(await this.#buckets.listNames(), readUses, { concurrency: READ_CONCURRENCY });
-    const groups = Map.groupBy(uses.flat(), ({ webhook }) => webhook);
-    return new Map([...groups].map(([webhook, group]) => [webhook, group.map(({ bucket }) => bucket)]));
-  }
-
-  /** @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if the webhook is declared or a bucket uses it. */
-  async removeWebhook(name: string): Promise<void> {
-    const buckets = (await this.listBucketsByWebhook()).get(name);
-    if (buckets !== undefined)
-      throw new DhtError(
-        'DHT_ERR_CONFLICT',
-        `Webhook ${name} is in use. First remove its notification rules from: ${buckets.join(', ')}.`,
-      );
-    await this.webhooks.remove(name);
-  }
-
   /**
    * Sends an event without records from this node, and returns the response's status.
    *
    * @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if the receiver does not accept it.
    */
   async testWebhook(name: string): Promise<number> {
-    const webhook = (await this.webhooks.exists(name)) ? await this.webhooks.find(name) : null;
-    if (webhook === null) throw createNoSuchWebhookError(name);
+    const webhook = await this.webhooks.require(name);
     const event = { EventName: 's3:TestEvent', Key: '', Records: [] };
     return await this.#client.post(webhook, event).catch((error: unknown) => {
       if (!(error instanceof WebhookError)) throw error;

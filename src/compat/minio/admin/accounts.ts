@@ -5,7 +5,7 @@
 import { ROOT_USER } from '../../../model/access/principal.ts';
 import type { GroupRecord } from '../../../model/identity/groups.ts';
 import type { Identities, KeyView } from '../../../model/identity/identities.ts';
-import { ignoreConflict } from '../../../model/identity/named-records.ts';
+import { ignoreConflict } from '../../../model/documents/collection.ts';
 import type { UserRecord } from '../../../model/identity/user-record.ts';
 import { AdminError } from './admin-error.ts';
 
