@@ -62,8 +62,8 @@ const RELEASE_TESTS = [
 ];
 
 const SUITES = {
-  fast: { files: ['test/**/*.test.ts'], excluded: [...SLOW_TESTS, ...RELEASE_TESTS] },
-  slow: { files: SLOW_TESTS },
+  fast: { files: ['test/**/*.test.ts'], excluded: ['\\.slow\\.test\\.ts$', ...SLOW_TESTS, ...RELEASE_TESTS] },
+  slow: { files: ['test/**/*.slow.test.ts', ...SLOW_TESTS] },
   chaos: { files: ['test/**/*.chaos.ts'], isSerial: true },
   clients: { files: ['test/**/*.clients.ts'], isSerial: true, testTimeout: 600_000 },
   browser: { files: ['test/**/*.browser.ts'], isSerial: true, testTimeout: 120_000 },
@@ -89,6 +89,7 @@ const config = {
     testMatch: files.map((pattern) => `<rootDir>/${pattern}`),
     testPathIgnorePatterns: ['/node_modules/', ...excluded],
     globals: { TEST_TIMEOUT_MS: testTimeout },
+    testEnvironment: '<rootDir>/test/support/jest-environment.js',
     setupFilesAfterEnv: ['<rootDir>/test/support/jest-setup.ts'],
     roots: ['<rootDir>/test'],
     extensionsToTreatAsEsm: ['.ts'],
