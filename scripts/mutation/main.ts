@@ -1,6 +1,6 @@
 /** `npm run test:release -- mutation`: checks that the tests fail for every mutant in `*.mutants.ts`. See README.md. */
 import { spawnSync } from 'node:child_process';
-import { readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { applyMutant, type Mutant } from './mutant.ts';
@@ -57,6 +57,8 @@ function runTests(testFile: string, mutant: Mutant | null): TestResult {
 function matchesSource(mutant: Mutant): boolean {
   try {
     applyMutant(readFileSync(join(ROOT, mutant.file), 'utf8'), mutant);
+    const missing = mutant.tests.find((test) => !existsSync(join(ROOT, test)));
+    if (missing !== undefined) throw new Error(`${missing} does not exist`);
     return true;
   } catch (error) {
     console.log(`STALE     ${mutant.name}\n          ${String(error)}`);
