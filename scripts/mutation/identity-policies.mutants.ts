@@ -107,18 +107,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/api/http/bearer-tokens.ts',
-    ['test/unit/api/bearer-tokens.test.ts'],
-    [['a token owns the buckets of a built-in principal', 'RESERVED_USER_NAMES.includes(name)', 'false']],
-  ),
-  ...createMutants(
     'src/api/http/condition-values.ts',
     ['test/integration/identity-policies.test.ts'],
     [['an unverified payload hash satisfies a condition', "payload?.kind === 'chunked'", 'header !== undefined']],
-  ),
-  ...createMutants(
-    'src/app/program/initial-users.ts',
-    ['test/unit/app/program/initial-users.test.ts'],
-    [['a users file key gets unlisted permissions', 'exceedsEntry(storedUser, user)', 'false']],
   ),
 ];

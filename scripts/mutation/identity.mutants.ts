@@ -3,16 +3,6 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
-    'src/model/identity/token-revocations.ts',
-    ['test/unit/model/identity/token-revocations.test.ts'],
-    [
-      ['rotation: a revoked token is valid', '!this.#isRevoked(token)', 'true'],
-      ['rotation: a token is valid before the first read', '!this.#hasRead &&', 'false &&'],
-      ['rotation: an outdated file revokes newer tokens', 'stale.length > 0 ||', ''],
-      ['rotation: a missing file revokes every token', '|| tokens.length === 0', ''],
-    ],
-  ),
-  ...createMutants(
     'src/model/identity/keyring.ts',
     ['test/unit/model/identity/keyring.test.ts'],
     [
@@ -41,7 +31,7 @@ export const MUTANTS: readonly Mutant[] = [
     [
       ['an expired key is valid', 'key.expiresMs <= now', 'false'],
       ['a new user inherits the keys of a deleted one', '|| getUserId(record) !== (key.userId ?? key.user)', ''],
-      ['a user may take a reserved name', 'RESERVED_USER_NAMES.includes(name) ||', ''],
+      ['a user may take a reserved name', 'RESERVED_USER_NAMES.includes(name)', 'false'],
       ['a concurrent creation replaces a user', "user, { kind: 'absent' }", "user, { kind: 'none' }"],
       ["a user's key may have the ID of the root key", 'id === this.#deps.rootKey()?.id ||', ''],
       ["the root key replaces a user's key", 'existing.user !== ROOT ||', ''],

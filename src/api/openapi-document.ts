@@ -904,7 +904,7 @@ const MANAGEMENT_PATHS: Paths = {
 function withDefaults(
   paths: Paths,
   responses: OpenApiOperation['responses'],
-  scheme?: 'gatewayToken' | 'adminToken',
+  scheme?: 'accessKey' | 'adminToken',
 ): Paths {
   const mapValues = <T>(record: Readonly<Record<string, T>>, map: (value: T) => T): Record<string, T> =>
     Object.fromEntries(Object.entries(record).map(([key, value]) => [key, map(value)]));
@@ -928,9 +928,9 @@ const healthCheck = (summary: string, failure?: string): OpenApiOperation => ({
 
 const PATHS: Readonly<Record<ApiPort, Paths>> = {
   gateway: {
-    ...withDefaults({ ...OBJECT_PATHS, ...USER_AND_BUCKET_PATHS, ...KMS_PATHS }, UNAVAILABLE, 'gatewayToken'),
-    ...withDefaults(REPLICATION_PATHS, UNAVAILABLE, 'gatewayToken'),
-    ...withDefaults(WEBHOOK_PATHS, UNAVAILABLE, 'gatewayToken'),
+    ...withDefaults({ ...OBJECT_PATHS, ...USER_AND_BUCKET_PATHS, ...KMS_PATHS }, UNAVAILABLE, 'accessKey'),
+    ...withDefaults(REPLICATION_PATHS, UNAVAILABLE, 'accessKey'),
+    ...withDefaults(WEBHOOK_PATHS, UNAVAILABLE, 'accessKey'),
     '/v1/openapi.json': { get: OPEN_API },
   },
   admin: {
@@ -946,8 +946,8 @@ const PATHS: Readonly<Record<ApiPort, Paths>> = {
         responses: { 200: response('Text format.', { 'text/plain': { schema: STRING } }), ...FORBIDDEN_OR_THROTTLED },
       },
     },
-    ...withDefaults({ '/v1/openapi.json': { get: OPEN_API } }, {}, 'gatewayToken'),
-    ...withDefaults(STATUS_PATHS, NOT_READY, 'gatewayToken'),
+    ...withDefaults({ '/v1/openapi.json': { get: OPEN_API } }, {}, 'accessKey'),
+    ...withDefaults(STATUS_PATHS, NOT_READY, 'accessKey'),
     ...withDefaults(MANAGEMENT_PATHS, NOT_READY, 'adminToken'),
   },
 };
@@ -967,7 +967,11 @@ export function buildOpenApiDocument(port: ApiPort, version: string): OpenApiDoc
     components: {
       schemas: Object.fromEntries(Object.entries(SCHEMAS).map(([name, schema]) => [name, toJsonSchema(schema)])),
       securitySchemes: {
-        gatewayToken: { type: 'http', scheme: 'bearer', description: 'Required if authentication is enabled.' },
+        accessKey: {
+          type: 'http',
+          scheme: 'bearer',
+          description: 'ACCESS_KEY:SECRET_KEY. Required if authentication is enabled.',
+        },
         adminToken: {
           type: 'http',
           scheme: 'bearer',

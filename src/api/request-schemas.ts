@@ -96,19 +96,13 @@ export const dryRunQuery = z.object({
   dryRun: z.enum(['true', 'false']).optional().describe('Only check that the request would succeed.'),
 });
 
-/** An entry of --users-file. Unknown fields are dropped, because release 0.2 started with them. */
-export const initialUserSchema = z.object({
-  grants: z.array(z.object(GRANT_FIELDS)).max(MAX_GRANTS).default([]),
-  mayCreateBuckets: z.boolean().default(false),
-  roles: subsetOf(ROLES).prefault([]),
-});
-
 const responseField = z.unknown().optional().describe('Ignored, so that a GET response can be sent back.');
 
 export const putUserBody = z
   .strictObject({
-    ...initialUserSchema.shape,
     grants: z.array(z.strictObject(GRANT_FIELDS)).max(MAX_GRANTS).default([]),
+    mayCreateBuckets: z.boolean().default(false),
+    roles: subsetOf(ROLES).prefault([]),
     policies: recordNames.optional().describe('If omitted, the attached policies stay.'),
     groups: recordNames.optional().describe('If omitted, the memberships stay.'),
     isDisabled: z.boolean().optional().describe('If omitted, the status stays.'),

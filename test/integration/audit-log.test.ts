@@ -3,7 +3,6 @@ import { createHmac } from 'node:crypto';
 import * as net from 'node:net';
 import { S3 } from '@aws-sdk/client-s3';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
-import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { MemoryObjects } from '../support/memory-objects.ts';
 import { waitUntil } from '../support/real-cluster.ts';
@@ -23,7 +22,7 @@ let anna: S3;
 
 function start(auditReads: boolean): Promise<HttpFixture> {
   const service = Object.assign(new FakeNode(), { objects: objectStore });
-  return HttpFixture.start({ service, rootKey: ROOT, tokens: parseBearerTokens('ci:qXv7Rk2mZp9LwT4c'), auditReads });
+  return HttpFixture.start({ service, rootKey: ROOT, auditReads });
 }
 
 function connect({ id, secret }: typeof ROOT): S3 {

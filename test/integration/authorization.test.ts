@@ -1,9 +1,7 @@
 /** Authorization through the S3 API: ownership, ACLs, policy conditions, Block Public Access and backup clients. */
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import type { UserPermission } from '../../src/model/access/actions.ts';
-import { Documents } from '../../src/model/documents/documents.ts';
 import { BUCKET_PREFIX } from '../../src/model/documents/reserved-names.ts';
-import { Identities, type IdentitiesDeps } from '../../src/model/identity/identities.ts';
 import type { ObjectModel } from '../../src/model/object-model.ts';
 import type { ObjectProtection } from '../../src/model/records/object-version.ts';
 import { authorizeOwner, createTestObjectStore } from '../support/object-model-factory.ts';
@@ -269,13 +267,6 @@ describe('grantees and principals', () => {
 
   test.each(['root', 'operator', 'anonymous', 'lifecycle'])('no user can be named %s', async (name) => {
     await expect(grant(name)).rejects.toThrow('built-in');
-  });
-
-  test('no user can take the name of a gateway token', async () => {
-    const deps = { documents: new Documents(gateway.registers), isTokenName: (name: string) => name === 'ci' };
-    const identities = new Identities(deps as unknown as IdentitiesDeps);
-    const user = { name: 'ci', grants: [], mayCreateBuckets: false, roles: [] };
-    await expect(identities.saveUser(user, 'create')).rejects.toThrow('gateway token');
   });
 
   test('a new user inherits no permissions from a deleted user with the same name', async () => {

@@ -2,8 +2,8 @@
 import * as https from 'node:https';
 import { describe, expect, test } from '@jest/globals';
 import { MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
-import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import { CERTIFICATE_KEY, DOMAIN_CERTIFICATE } from '../support/gateway-certificate.ts';
+import { createClientKey } from './http-fixture.ts';
 import { fixture, restartFixture } from './per-test-fixture.ts';
 
 const SCRIPT = '<script>fetch("/v1/objects")</script>';
@@ -303,13 +303,13 @@ describe('cross-site request protection', () => {
     );
   });
 
-  test('does not block requests with a valid token', async () => {
-    await restartFixture({ tokens: parseBearerTokens('anna:anna-token-0123456789') });
+  test('does not block requests with a valid access key', async () => {
+    await restartFixture({ keys: [createClientKey('anna:anna-secret')] });
     const crossSiteHeaders = { Host: 'site.example', Origin: 'https://site.example' };
     expect(
       await send('gateway', 'GET', '/v1/objects', {
         ...crossSiteHeaders,
-        Authorization: 'Bearer anna-token-0123456789',
+        Authorization: 'Bearer anna:anna-secret',
       }),
     ).toMatch(/^HTTP\/1.1 200/);
     expect(await send('gateway', 'GET', '/v1/objects', crossSiteHeaders)).toMatch(/^HTTP\/1.1 401/);

@@ -9,7 +9,6 @@ import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals
 import type { WallMs } from '../../src/common/domain/instant.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { REVOKED_SESSIONS_PREFIX } from '../../src/model/documents/reserved-names.ts';
-import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { MemoryObjects } from '../support/memory-objects.ts';
 import { HttpFixture } from './http-fixture.ts';
@@ -17,7 +16,6 @@ import { FakeNode } from './fake-node.ts';
 
 const ROOT = { id: 'rootkey', secret: 'root-secret' };
 const CSRF_HEADER = { 'x-console': '1' };
-const TOKEN = 'qXv7Rk2mZp9LwT4c';
 const HOUR_MS = 3600_000;
 
 class OffsetClock extends NodeClock {
@@ -36,7 +34,7 @@ let fixture: HttpFixture;
 /** All nodes started here share one in-memory store. */
 function startNode(): Promise<HttpFixture> {
   const service = Object.assign(new FakeNode(), { objects: objectStore });
-  return HttpFixture.start({ service, rootKey: ROOT, tokens: parseBearerTokens(`ci:${TOKEN}`), clock });
+  return HttpFixture.start({ service, rootKey: ROOT, clock });
 }
 
 beforeAll(async () => {
@@ -170,12 +168,6 @@ describe('session', () => {
       (await signInWithLink()).status,
       (await fixture.fetchAdmin('/v1/sign-in-link', { method: 'POST' })).status,
     ]).toEqual([401, 401]);
-  });
-
-  test('can be created with a gateway token', async () => {
-    const headers = { cookie: await createSession('ci', TOKEN) };
-    expect((await fetchConsole('/gateway/photos/a.html', { headers })).status).toBe(200);
-    expect((await fetchConsole('/gateway/v1/users', { headers })).status).toBe(401);
   });
 });
 

@@ -3,7 +3,6 @@ import * as https from 'node:https';
 import * as net from 'node:net';
 import * as tls from 'node:tls';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import {
   CERTIFICATE,
   CERTIFICATE_KEY,
@@ -13,13 +12,13 @@ import {
 } from '../support/gateway-certificate.ts';
 import { waitUntil } from '../support/real-cluster.ts';
 import { DISK_FULL } from './fake-node.ts';
-import { HttpFixture, readProblem } from './http-fixture.ts';
+import { createClientKey, HttpFixture, readProblem } from './http-fixture.ts';
 
-const ANNA_TOKEN = 'anna-token-0123456789';
-const BERT_TOKEN = 'bert-token-0123456789';
-const BERT_OLD_TOKEN = 'bert-token-of-last-year';
+const ANNA_TOKEN = 'anna:anna-token-0123456789';
+const BERT_TOKEN = 'bert:bert-token-0123456789';
+const BERT_OLD_TOKEN = 'bert-old:bert-token-of-last-year';
 const OPERATOR_TOKEN = 'operator-token';
-const TOKENS = parseBearerTokens(`anna:${ANNA_TOKEN}\n\nbert: ${BERT_TOKEN}\r\nbert:${BERT_OLD_TOKEN}\n`);
+const KEYS = [createClientKey(ANNA_TOKEN), createClientKey(BERT_TOKEN), createClientKey(BERT_OLD_TOKEN, 'bert')];
 const TLS = { cert: Buffer.from(CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) };
 const bearer = (token: string): { headers: { authorization: string } } => ({
   headers: { authorization: `Bearer ${token}` },
@@ -31,12 +30,12 @@ afterEach(() => fixture.stop());
 
 describe('gateway with bearer tokens', () => {
   beforeEach(async () => {
-    fixture = await HttpFixture.start({ tokens: TOKENS });
+    fixture = await HttpFixture.start({ keys: KEYS });
   });
 
-  test('accepts any configured token', async () => {
+  test('accepts every access key', async () => {
     expect((await fixture.fetchObject('x', { method: 'PUT', body: 'hello', ...bearer(ANNA_TOKEN) })).status).toBe(201);
-    for (const token of [ANNA_TOKEN, BERT_TOKEN, BERT_OLD_TOKEN, `anna:${ANNA_TOKEN}`])
+    for (const token of [ANNA_TOKEN, BERT_TOKEN, BERT_OLD_TOKEN])
       expect(await (await fixture.fetchObject('x', bearer(token))).text()).toBe('hello');
     expect((await fixture.fetchObject('x', { headers: { authorization: `bearer  ${ANNA_TOKEN}` } })).status).toBe(200);
   });
@@ -46,8 +45,9 @@ describe('gateway with bearer tokens', () => {
     ['an unknown token', { authorization: 'Bearer unknown-0123456789ab' }],
     ['a truncated token', { authorization: `Bearer ${ANNA_TOKEN.slice(0, -1)}` }],
     ['a token with an extra character', { authorization: `Bearer ${ANNA_TOKEN}x` }],
-    ['a token name without the token', { authorization: 'Bearer anna' }],
-    ["a token with another user's name", { authorization: `Bearer bert:${ANNA_TOKEN}` }],
+    ['an access key ID without the secret', { authorization: 'Bearer anna' }],
+    ['a secret without the access key ID', { authorization: `Bearer ${ANNA_TOKEN.replace('anna:', '')}` }],
+    ['the secret of another key', { authorization: `Bearer ${ANNA_TOKEN.replace('anna:', 'bert:')}` }],
     ['another scheme', { authorization: `Basic ${ANNA_TOKEN}` }],
     ['an empty token', { authorization: 'Bearer ' }],
   ])('returns 401 and changes nothing when the client sends %s', async (_label, headers) => {
@@ -75,7 +75,7 @@ describe('gateway with bearer tokens', () => {
 
   test('shares request slots fairly by user, regardless of source address', async () => {
     await fixture.stop();
-    fixture = await HttpFixture.start({ tokens: TOKENS, requestsMax: 4 });
+    fixture = await HttpFixture.start({ keys: KEYS, requestsMax: 4 });
     const resolvers: (() => void)[] = [];
     fixture.node.nextUpdate = () =>
       new Promise((resolve) => {
@@ -94,7 +94,7 @@ describe('gateway with bearer tokens', () => {
     expect((await fixture.fetchObject('x', bearer(ANNA_TOKEN))).status).toBe(404);
   });
 
-  test('scopes idempotency keys by user, across all tokens of that user', async () => {
+  test('scopes idempotency keys by user, across all access keys of that user', async () => {
     for (const token of [ANNA_TOKEN, BERT_TOKEN, BERT_OLD_TOKEN]) {
       expect(
         (
@@ -146,8 +146,7 @@ describe('gateway with bearer tokens', () => {
       { user: 'anna', method: 'PUT', path: '/v1/objects/x', status: 201, bytes: 5, remote: expect.any(String) },
       { user: 'bert', method: 'PUT', path: '/v1/users/eve', status: 401 },
     ]);
-    for (const secret of [ANNA_TOKEN, BERT_TOKEN, 'guess', 'secret'])
-      expect(fixture.auditLines.join()).not.toContain(secret);
+    for (const secret of ['-token-', 'guess', 'secret']) expect(fixture.auditLines.join()).not.toContain(secret);
   });
 
   test('serves the OpenAPI document without authentication', async () => {
@@ -165,10 +164,9 @@ describe('gateway with bearer tokens', () => {
     ).toBe(2);
     const log = fixture.logLines.join('');
     expect(log).toContain('"user":"bert"');
-    expect(log).toContain('Invalid token');
+    expect(log).toContain('Send an access key as ACCESS_KEY:SECRET_KEY');
     const metrics = await (await fixture.fetchAdmin('/metrics')).text();
-    for (const secret of [ANNA_TOKEN, BERT_TOKEN, BERT_OLD_TOKEN, 'guess-'])
-      expect(log + metrics).not.toContain(secret);
+    for (const secret of ['-token-', 'guess-']) expect(log + metrics).not.toContain(secret);
     expect(metrics).not.toMatch(/anna|bert/);
   });
 });
@@ -208,11 +206,13 @@ describe('admin port with bearer tokens', () => {
     '/v1/ring/recover',
   ];
   const PUBLIC_PATHS = ['/livez', '/readyz', '/startupz', '/healthz/cluster', '/metrics'];
-  const basic = (password: string): { headers: { authorization: string } } => ({
-    headers: { authorization: `Basic ${Buffer.from(`any name:${password}`).toString('base64')}` },
+  const basic = (token: string): { headers: { authorization: string } } => ({
+    headers: {
+      authorization: `Basic ${Buffer.from(token.includes(':') ? token : `any name:${token}`).toString('base64')}`,
+    },
   });
   const start = async (adminToken: string | null = null): Promise<void> => {
-    fixture = await HttpFixture.start({ tokens: TOKENS, adminToken });
+    fixture = await HttpFixture.start({ keys: KEYS, adminToken });
     expect((await fixture.fetchObject('secret.txt', { method: 'PUT', body: 'x', ...bearer(ANNA_TOKEN) })).status).toBe(
       201,
     );
@@ -316,16 +316,7 @@ describe('admin port with bearer tokens', () => {
   });
 });
 
-describe('token rotation', () => {
-  test('accepts the new tokens and rejects the old ones', async () => {
-    fixture = await HttpFixture.start({ tokens: TOKENS });
-    fixture.tokens = parseBearerTokens('carl:carl-token-0123456789');
-    expect((await fixture.fetchObject('x', bearer('carl-token-0123456789'))).status).toBe(404);
-    expect((await fixture.fetchObject('x', bearer(ANNA_TOKEN))).status).toBe(401);
-  });
-});
-
-describe('gateway without tokens', () => {
+describe('gateway with authentication disabled', () => {
   test('accepts requests with or without a token', async () => {
     fixture = await HttpFixture.start();
     expect((await fixture.fetchObject('x')).status).toBe(404);
@@ -371,7 +362,7 @@ describe('gateway with TLS', () => {
   });
 
   test('still requires a token', async () => {
-    fixture = await HttpFixture.start({ tls: TLS, tokens: TOKENS });
+    fixture = await HttpFixture.start({ tls: TLS, keys: KEYS });
     expect(await get('/v1/objects/x')).toMatchObject({ status: 401 });
     expect(await get('/v1/objects/x', bearer(ANNA_TOKEN))).toMatchObject({ status: 404 });
   });

@@ -6,7 +6,7 @@ import { AuditLog } from '../../src/api/http/audit-log.ts';
 import { Authenticator } from '../../src/api/http/authenticator.ts';
 import type { DeploymentPlatform } from '../../src/api/admin/membership-changes.ts';
 import { createAdminApp } from '../../src/api/admin/admin-app.ts';
-import { findTokenKey, type BearerToken } from '../../src/api/http/bearer-tokens.ts';
+import { USER_PERMISSIONS } from '../../src/model/access/actions.ts';
 import { createConsoleApp } from '../../src/api/console/console-app.ts';
 import { SignInLinks } from '../../src/api/console/sign-in-links.ts';
 import { createGatewayApp } from '../../src/api/gateway-app.ts';
@@ -21,7 +21,7 @@ import { MinioRoutes } from '../../src/compat/minio/minio-routes.ts';
 import { PromMeter } from '../../src/platform/metrics/prom-meter.ts';
 import { BucketReplication } from '../../src/model/bucket-replication/bucket-replication.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
-import { Identities, type Credential } from '../../src/model/identity/identities.ts';
+import { Identities, type Credential, type ResolvedAccessKey } from '../../src/model/identity/identities.ts';
 import { createTestNotifications } from '../support/test-notifications.ts';
 import { createOidcProviders } from '../../src/app/program/oidc-providers.ts';
 import { Federation } from '../../src/model/oidc/federation.ts';
@@ -50,7 +50,8 @@ interface HttpFixtureOptions {
   readonly adminToken?: string | null;
   readonly objectBytesMax?: number;
   readonly progress?: ProgressOptions;
-  readonly tokens?: readonly BearerToken[] | null;
+  /** Access keys besides the stored ones. Without these or a root key, authentication is disabled. */
+  readonly keys?: readonly ResolvedAccessKey[];
   readonly tls?: TlsIdentity | null;
   readonly allowedHosts?: readonly string[];
   /** Clock used by the HTTP apps. */
@@ -75,14 +76,19 @@ const PLATFORM: DeploymentPlatform = {
 /** Minimum transfer rates and timeouts that are too lenient for any test to trigger. */
 const LENIENT_PROGRESS: ProgressOptions = { intervalMs: 60_000, sentBytesMin: 1, stalledChecksMax: 10 };
 
+/** Returns the access key ID:SECRET of a user who has the viewer role and every permission on all buckets. */
+export function createClientKey(credential: string, name?: string): ResolvedAccessKey {
+  const [id = '', secret = ''] = credential.split(':');
+  const grants = [{ resource: '', permissions: USER_PERMISSIONS }];
+  return { id, secret, user: { kind: 'user', name: name ?? id, grants, mayCreateBuckets: true, roles: ['viewer'] } };
+}
+
 export class HttpFixture {
   readonly node = new FakeNode();
   readonly logLines: string[] = [];
   isStarted = true;
   maintenanceReason: string | null = null;
   readonly auditLines: string[] = [];
-  /** Assign to simulate token rotation. Has no effect unless the fixture was started with tokens. */
-  tokens: readonly BearerToken[] = [];
   /** Assigned by `start`. */
   singleSignOn!: SingleSignOnServices;
   identities!: Identities;
@@ -113,7 +119,7 @@ export class HttpFixture {
     adminToken = null,
     objectBytesMax = MAX_OBJECT_BYTES,
     progress = LENIENT_PROGRESS,
-    tokens = null,
+    keys = [],
     tls = null,
     allowedHosts = ['own.example'],
     clock = new NodeClock(),
@@ -124,7 +130,6 @@ export class HttpFixture {
   }: HttpFixtureOptions = {}): Promise<HttpFixture> {
     const servers: HttpServer[] = [];
     const fixture = new HttpFixture(servers);
-    fixture.tokens = tokens ?? [];
     const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
     const requestIds = new RequestIds(new NodeRandom());
     const log = createLogger((line) => fixture.logLines.push(line), { level: 'debug', format: 'json', fields: {} });
@@ -181,9 +186,8 @@ export class HttpFixture {
     };
     const authenticator = new Authenticator(log, {
       hosts: { configured: ['Node-0.Peers.example.'], allowed: allowedHosts },
-      isAuthDisabled: () => tokens === null,
-      gatewayTokens: () => fixture.tokens,
-      findKey: async (id) => findTokenKey(id, fixture.tokens) ?? (await identities.findKey(id)),
+      isAuthDisabled: () => keys.length === 0 && rootKey === null,
+      findKey: async (id) => keys.find((key) => key.id === id) ?? (await identities.findKey(id)),
       sessions,
       wallNow: () => clock.wallNow(),
       operatorToken: () => adminToken,

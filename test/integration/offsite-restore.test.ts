@@ -3,7 +3,6 @@ import { randomBytes } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { createHoldCheck } from '../../src/api/admin/held-replication.ts';
-import { createInitialUsers, parseInitialUsers } from '../../src/app/program/initial-users.ts';
 import type {
   ConfigFileJson,
   ConfigImportJson,
@@ -265,17 +264,6 @@ describe('configuration export and import', () => {
     await old.identities.deleteKey(credential.id);
     await old.identities.createKey('anna', { credential, expiresMs: null });
     expect(await importFile(await exportFile())).toContain('created access-key anna-key');
-  });
-
-  test('the users file does not recreate a key that the exporting cluster deleted', async () => {
-    const users = parseInitialUsers('[{"name":"anna","keys":[{"accessKey":"gone","secretKey":"a-long-secret"}]}]');
-    const provision = ({ identities, keyring, store }: S3Gateway): Promise<void> =>
-      createInitialUsers({ identities, keyring, documents: store.documents, log: silentLog }, users);
-    await provision(old);
-    await old.identities.deleteKey('gone');
-    await importFile(await exportFile());
-    await provision(fresh);
-    expect(await fresh.identities.readKey('gone')).toBeNull();
   });
 
   test('a revoked root key cannot return, but an import does not revoke the current one', async () => {

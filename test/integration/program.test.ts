@@ -201,29 +201,22 @@ describe('a cluster started without a configured secret', () => {
   });
 });
 
-describe('a gateway with tokens and a certificate', () => {
-  const SECURITY_FLAGS = [
-    '--gateway-tokens-file',
-    'tokens',
-    '--tls-cert-file',
-    'cert.pem',
-    '--tls-key-file',
-    'key.pem',
-  ];
+describe('a gateway with a root key and a certificate', () => {
+  const SECURITY_FLAGS = ['--root-key-file', 'root-key', '--tls-cert-file', 'cert.pem', '--tls-key-file', 'key.pem'];
 
   beforeEach(() => {
-    fs.writeFileSync(path.join(directory, 'tokens'), 'anna:anna-token-0123456789\n');
+    fs.writeFileSync(path.join(directory, 'root-key'), 'anna:anna-token-0123456789\n');
     fs.writeFileSync(path.join(directory, 'cert.pem'), CERTIFICATE);
     fs.writeFileSync(path.join(directory, 'key.pem'), CERTIFICATE_KEY);
   });
 
-  test('serves clients that have a token and trust the certificate', async () => {
+  test('serves clients that have the key and trust the certificate', async () => {
     const node = new Program(['node', ...ANY_PORTS, ...SECURITY_FLAGS, '--log-level', 'debug']);
     const { httpPort } = await node.waitForLog('Node listening');
     await node.waitForLog('Ready');
     const environment = {
       DHT_URL: `https://localhost:${String(httpPort)}`,
-      DHT_TOKEN: 'anna-token-0123456789',
+      DHT_TOKEN: 'anna:anna-token-0123456789',
       NODE_EXTRA_CA_CERTS: 'cert.pem',
     };
     fs.writeFileSync(path.join(directory, 'hello.txt'), 'hello\n');
@@ -237,34 +230,33 @@ describe('a gateway with tokens and a certificate', () => {
     const clientWithoutCa = new Program(['get', 'hello.txt', '-o', '-'], { ...environment, NODE_EXTRA_CA_CERTS: '' });
     expect([await clientWithoutCa.exit, clientWithoutCa.stdout]).toEqual([5, '']);
     expect(clientWithoutCa.stderr).toContain('self-signed certificate');
-    expect(node.stderr).toContain('"user":"anna"');
+    expect(node.stderr).toContain('"user":"root"');
     expect(node.stderr).not.toContain('anna-token');
   }, 60_000);
 
-  test('reloads tokens and the certificate without a restart', async () => {
+  test('reloads the certificate without a restart', async () => {
     const node = new Program(['node', ...ANY_PORTS, ...SECURITY_FLAGS]);
     const { httpPort } = await node.waitForLog('Node listening');
     await node.waitForLog('Ready');
-    fs.writeFileSync(path.join(directory, 'tokens'), 'bert:bert-token-0123456789\n');
     fs.writeFileSync(path.join(directory, 'cert.pem'), RENEWED_CERTIFICATE);
     fs.writeFileSync(path.join(directory, 'key.pem'), RENEWED_CERTIFICATE_KEY);
     fs.writeFileSync(path.join(directory, 'hello.txt'), 'hello\n');
     const countReloads = (): number => node.stderr.split('Reloaded files').length - 1;
     await waitUntil(
-      () => countReloads() === 2,
+      () => countReloads() === 1,
       () => node.stderr,
     );
     const put = new Program(['put', 'hello.txt'], {
       DHT_URL: `https://localhost:${String(httpPort)}`,
-      DHT_TOKEN: 'bert-token-0123456789',
+      DHT_TOKEN: 'anna:anna-token-0123456789',
       NODE_EXTRA_CA_CERTS: 'cert.pem',
     });
     expect(await put.exit).toBe(0);
   }, 60_000);
 
   test.each([
-    ['tokens', 'contains a short token', 'anna:short', 'DHT_ERR_SETTING_INVALID'],
-    ['tokens', 'is missing', null, 'ENOENT'],
+    ['root-key', 'contains a short secret', 'anna:short', 'DHT_ERR_SETTING_INVALID'],
+    ['root-key', 'is missing', null, 'ENOENT'],
     ['key.pem', 'does not match the certificate', MISMATCHED_KEY, 'DHT_ERR_SETTING_INVALID'],
     ['cert.pem', 'is not a certificate', 'nonsense', 'DHT_ERR_SETTING_INVALID'],
     ['cert.pem', 'is missing', null, 'ENOENT'],

@@ -1,7 +1,6 @@
 /** Tests AssumeRoleWithWebIdentity and console sign-in through OIDC, on two nodes that share a store. */
 import * as s3 from '@aws-sdk/client-s3';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
-import { parseBearerTokens } from '../../src/api/http/bearer-tokens.ts';
 import type { MonotonicMs, WallMs } from '../../src/common/domain/instant.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { SSO_SESSIONS_PREFIX } from '../../src/model/documents/reserved-names.ts';
@@ -71,7 +70,7 @@ const findAudit = (node: HttpFixture, operation: string): unknown =>
 beforeAll(async () => {
   const start = (): Promise<HttpFixture> => {
     const service = Object.assign(new FakeNode(), { objects });
-    return HttpFixture.start({ service, rootKey: ROOT, tokens: parseBearerTokens('ci:qXv7Rk2mZp9LwT4c'), clock });
+    return HttpFixture.start({ service, rootKey: ROOT, clock });
   };
   [first, second] = [await start(), await start()];
   await change('PUT', '/photos');

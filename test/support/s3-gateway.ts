@@ -144,7 +144,6 @@ export class S3Gateway {
     const authenticator = new Authenticator(log, {
       hosts: { configured: [], allowed: [] },
       isAuthDisabled: () => false,
-      gatewayTokens: () => [],
       operatorToken: () => null,
       findKey: key,
       sessions,

@@ -13,7 +13,7 @@ import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { findAndAuditKey } from '../http/authenticator.ts';
-import { isSameToken } from '../http/bearer-tokens.ts';
+import { isSameToken } from '../http/credentials.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 import { getAudit } from '../http/request-context.ts';
 import { formatCookie, readCookie } from './cookies.ts';

@@ -3,7 +3,7 @@
  * object authorization is in access/decision.ts.
  *
  * A request may present an access key (as an AWS signature or in plain form, and with a session token if it is
- * temporary), a token from the gateway tokens file, or the operator token derived from the cluster secret. A cluster
+ * temporary) or the operator token derived from the cluster secret. A cluster
  * without any keys has authentication disabled: all requests are allowed except cross-site ones (cross-site.ts), and
  * invalid credentials are ignored. The cross-site check also applies to Basic credentials, which browsers attach
  * automatically.
@@ -20,20 +20,19 @@ import {
   type User,
 } from '../../model/access/principal.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
-import type { Credential, Freshness, ResolvedAccessKey } from '../../model/identity/identities.ts';
+import type { Freshness, ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { Sessions } from '../../model/sts/sessions.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { S3Error, type S3Code } from './s3-error.ts';
 import { redactKeyId } from './audit-log.ts';
 import {
+  createSessionFinder,
+  findAndAuditSession,
+  getSessionToken,
   isSameToken,
-  findTokenName,
-  parseAuthorizationToken,
-  createTokenUser,
-  type BearerToken,
-  type PresentedToken,
-} from './bearer-tokens.ts';
-import { createSessionFinder, findAndAuditSession, getSessionToken } from './credentials.ts';
+  parsePlainCredential,
+  type PlainCredential,
+} from './credentials.ts';
 import { checkCrossSite, type HostNames } from './cross-site.ts';
 import { joinRepeatedHeaders } from './header-values.ts';
 import { isApiPath, getRequestHost, parseRequestTarget } from './request-target.ts';
@@ -56,8 +55,6 @@ export interface AuthenticatorOptions {
   readonly resolveAuthMode?: () => Promise<void> | null;
   /** Like `resolveAuthMode`, but reads only what this node has saved, so it needs no quorum. */
   readonly restoreAuthMode?: () => Promise<void> | null;
-  /** Returns the tokens in the tokens file that are not revoked. Rejects with a DhtError if that is unknown. */
-  readonly gatewayTokens: (freshness: Freshness) => readonly BearerToken[] | Promise<readonly BearerToken[]>;
   /** Returns the token derived from the cluster secret, or null if no secret is available. */
   readonly operatorToken: () => string | null;
   /** Resolves to null for an unknown key. Rejects with a DhtError if the lookup fails. */
@@ -91,7 +88,7 @@ interface FoundSession {
   readonly findKey: AuthenticatorOptions['findKey'];
 }
 
-const OPERATOR = 'operator';
+const OPERATOR = createAdminUser('operator');
 const AUTH_DISABLED_USER = createAdminUser('anonymous');
 
 export class Authenticator {
@@ -174,7 +171,7 @@ export class Authenticator {
       );
     await this.#options.restoreAuthMode?.();
     // Only admin routes wait for `resolveAuthMode`: health and status must work before the cluster is readable.
-    const result = await (role === 'admin' && !this.#isOperatorToken(parseAuthorizationToken(req)?.token)
+    const result = await (role === 'admin' && !this.#isOperatorToken(parsePlainCredential(req)?.secret)
       ? this.authenticate(req, requestId)
       : this.#authenticateAndAudit(req, requestId));
     const principal = result.kind === 'accepted' ? result.principal : ANONYMOUS;
@@ -211,7 +208,7 @@ export class Authenticator {
     }
     const signature = this.#parseSignature(req);
     if (signature !== null) return await this.#verifySignature(req, signature);
-    const credential = parseAuthorizationToken(req);
+    const credential = parsePlainCredential(req);
     const user = credential === null ? null : await this.#authenticatePlain(req, credential);
     if (user instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', user);
     if (user !== null) {
@@ -219,7 +216,7 @@ export class Authenticator {
       return detail === null ? createIdentity(user) : rejectCrossSite(detail);
     }
     if (!this.#options.isAuthDisabled())
-      return credential === null ? createIdentity(ANONYMOUS) : rejectUnauthorized(true, false);
+      return credential === null ? createIdentity(ANONYMOUS) : rejectInvalidCredential(credential);
     const detail = checkCrossSite(req, this.#options.hosts);
     return detail === null ? createIdentity(AUTH_DISABLED_USER) : rejectCrossSite(detail);
   }
@@ -315,60 +312,30 @@ export class Authenticator {
   }
 
   /** Returns the user of bearer or Basic credentials, which may be temporary, or null if the secret is wrong. */
-  async #authenticatePlain(req: IncomingMessage, credential: PresentedToken): Promise<User | S3Error | null> {
+  async #authenticatePlain(req: IncomingMessage, credential: PlainCredential): Promise<User | S3Error | null> {
     const token = getSessionToken(req.headers);
-    const { id, secret } = splitCredential(credential);
+    const { id, secret } = credential;
     const session = token === '' ? null : await this.#findSession(req, id, token);
-    if (session === null) return await this.#authenticateToken(req, credential);
+    if (session === null) return await this.#authenticateKey(req, credential);
     if (session instanceof S3Error) return session;
     if (!isSameToken(secret, session.key.secret)) return null;
     abortOnKeyRevocation(req, session.key, session.findKey);
     return session.key.user;
   }
 
-  /** Returns the user of a bearer token or Basic password, or null if it is wrong. */
-  async #authenticateToken(req: IncomingMessage, credential: PresentedToken): Promise<User | null> {
+  /** Returns the user of an access key or of the operator token, or null if the secret is wrong. */
+  async #authenticateKey(req: IncomingMessage, { id, secret }: PlainCredential): Promise<User | null> {
+    const isOperator = this.#isOperatorToken(secret);
     const findKey = this.#getKeyFinder(req);
-    const { user, keyId } = await this.#findTokenUser(req, credential, (id) => findAndAuditKey(req, id, findKey));
-    // A token from the tokens file is accepted with any Basic user name. Throttling must therefore ignore the name, or
-    // an attacker could evade it by varying the name.
-    const attempt = {
-      mechanism: 'token',
-      keyId: credential.name === null ? keyId : '',
-      isValid: user !== null,
-    } as const;
-    if (!this.#options.isAuthDisabled()) await this.throttle?.check(req, { ...attempt, user: user?.name });
-    if (user !== null) recheckUser(req, user, async () => (await this.#findTokenUser(req, credential, findKey)).user);
-    return user;
+    const key = isOperator || id === '' ? null : await findAndAuditKey(req, id, findKey);
+    const isValid = isOperator || (key !== null && isSameToken(secret, key.secret));
+    if (!this.#options.isAuthDisabled())
+      await this.throttle?.check(req, { mechanism: 'token', keyId: key?.id ?? '', isValid });
+    if (isOperator) return OPERATOR;
+    if (key === null || !isValid) return null;
+    abortOnKeyRevocation(req, key, findKey);
+    return key.user;
   }
-
-  /**
-   * Returns the token's user, or null. `keyId` is set if the token names an existing access key, even with a wrong
-   * secret.
-   */
-  async #findTokenUser(
-    req: IncomingMessage,
-    credential: PresentedToken,
-    findKey: AuthenticatorOptions['findKey'],
-  ): Promise<{ readonly user: User | null; readonly keyId: string }> {
-    const { gatewayTokens } = this.#options;
-    if (this.#isOperatorToken(credential.token)) return { user: createAdminUser(OPERATOR), keyId: '' };
-    // A secret key must be sent as "ID:SECRET". For a token from the tokens file, the "ID:" prefix is optional.
-    const { id, secret } = splitCredential(credential);
-    const hasPrefix = secret !== credential.token;
-    const fileTokenName = findTokenName(secret, await gatewayTokens(this.#getFreshness(req)));
-    if (fileTokenName !== null && (!hasPrefix || fileTokenName === id))
-      return { user: createTokenUser(fileTokenName), keyId: hasPrefix ? id : '' };
-    const key = id === '' ? null : await findKey(id);
-    if (key === null) return { user: null, keyId: '' };
-    return { user: isSameToken(secret, key.secret) ? key.user : null, keyId: id };
-  }
-}
-
-/** Splits "ID:SECRET". Basic credentials have the ID in their user name. The ID is "" if there is none. */
-function splitCredential({ token, name }: PresentedToken): Credential {
-  const colonIndex = name === null ? token.indexOf(':') : -1;
-  return { id: name ?? token.slice(0, Math.max(colonIndex, 0)), secret: token.slice(colonIndex + 1) };
 }
 
 /** Looks up the access key that a client presents, and records the key ID in the request's audit entry. */
@@ -419,12 +386,18 @@ function createRejection(code: AuthRejection['code'], s3: S3Error): AuthRejectio
 }
 
 function rejectUnauthorized(hasCredentials: boolean, needsOperator: boolean): AuthRejection {
-  const reason = hasCredentials ? 'Invalid token or insufficient permissions.' : 'Missing bearer token.';
+  const reason = hasCredentials ? 'Invalid credentials or insufficient permissions.' : 'Missing credentials.';
   const detail = needsOperator
     ? `${reason} Use the operator token derived from the cluster secret, or the access key of a user with the ` +
       'operator role.'
     : reason;
   return createRejection('DHT_ERR_UNAUTHORIZED', new S3Error('AccessDenied' satisfies S3Code, detail));
+}
+
+function rejectInvalidCredential({ id }: PlainCredential): AuthRejection {
+  if (id !== '') return rejectUnauthorized(true, false);
+  const detail = 'Invalid credentials. Send an access key as ACCESS_KEY:SECRET_KEY.';
+  return createRejection('DHT_ERR_UNAUTHORIZED', new S3Error('AccessDenied', detail));
 }
 
 function rejectCrossSite(detail: string): AuthRejection {

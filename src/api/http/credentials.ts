@@ -1,6 +1,7 @@
 /** Looks up the credentials that a request presents: an access key, or temporary credentials with a session token. */
+import { hash, timingSafeEqual } from 'node:crypto';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
-import type { Freshness, ResolvedAccessKey } from '../../model/identity/identities.ts';
+import type { Credential, Freshness, ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { SessionClaims } from '../../model/sts/session-token.ts';
 import type { ResolvedSession, SessionRejection, Sessions } from '../../model/sts/sessions.ts';
 import { redactKeyId, type AuditFields } from './audit-log.ts';
@@ -15,6 +16,35 @@ const SESSION_ERRORS: Readonly<Record<SessionRejection, readonly [S3Code, string
   expired: ['ExpiredToken', 'The session token has expired.'],
   revoked: ['InvalidToken', 'The session was revoked: its parent key, user or provider is no longer valid.'],
 };
+
+const BEARER = /^Bearer +(\S+) *$/i;
+const BASIC = /^Basic +([\w+/]+=*) *$/i;
+
+/** An access key in plain form. The operator token is a secret without an ID. */
+export interface PlainCredential extends Credential {
+  /** True for Basic credentials, which a browser attaches to every request regardless of the originating page. */
+  readonly isBasicAuth: boolean;
+}
+
+/**
+ * Parses "Bearer ID:SECRET", "Bearer SECRET" (the ID is then "") or Basic credentials. Returns null for anything else.
+ *
+ * @see [RFC 6750] "Authorization Request Header Field"; [RFC 7617] "The 'Basic' Authentication Scheme"
+ */
+export function parsePlainCredential({ headers: { authorization } }: IncomingMessage): PlainCredential | null {
+  if (authorization === undefined) return null;
+  const bearer = BEARER.exec(authorization)?.[1];
+  const text = bearer ?? Buffer.from(BASIC.exec(authorization)?.[1] ?? '', 'base64').toString();
+  const colonIndex = text.indexOf(':');
+  const [id, secret] = [text.slice(0, Math.max(colonIndex, 0)), text.slice(colonIndex + 1)];
+  const isBasicAuth = bearer === undefined;
+  return isBasicAuth && (colonIndex < 0 || secret === '') ? null : { id, secret, isBasicAuth };
+}
+
+/** Compares in constant time, even if the lengths differ. */
+export function isSameToken(a: string, b: string): boolean {
+  return timingSafeEqual(hash('sha256', a, 'buffer'), hash('sha256', b, 'buffer'));
+}
 
 /** Returns "" if there is none. Some clients send an empty token with a permanent access key. */
 export function getSessionToken(headers: IncomingHttpHeaders): string {

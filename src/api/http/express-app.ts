@@ -69,10 +69,10 @@ export function sendAuthRejection(
   { code, detail }: AuthRejection,
   requestId: string,
 ): void {
-  // The Basic challenge makes a browser prompt for credentials; the token is the password.
+  // The Basic challenge makes a browser prompt for credentials.
   const challenge =
     code === 'DHT_ERR_UNAUTHORIZED'
-      ? { 'www-authenticate': ['Bearer', 'Basic realm="dht: any name, the token as password", charset="UTF-8"'] }
+      ? { 'www-authenticate': ['Bearer', 'Basic realm="dht: access key and secret key", charset="UTF-8"'] }
       : {};
   sendProblem(req, res, code, detail, requestId, challenge);
 }

@@ -30,8 +30,6 @@ export interface Attempt {
   /** An existing access key ID. All unknown IDs map to "", so that made-up IDs cannot evict other token buckets. */
   readonly keyId: string;
   readonly isValid: boolean;
-  /** The authenticated user, if several users share the token bucket. */
-  readonly user?: string | undefined;
   /** True for a presigned URL or POST policy, which does not prove that the client has the secret key. */
   readonly isDelegated?: boolean;
 }
@@ -39,7 +37,6 @@ export interface Attempt {
 /** The credentials with which a connection has authenticated, and for which it is not throttled. */
 interface Exemption extends Pick<Attempt, 'mechanism' | 'keyId'> {
   readonly client: string;
-  readonly user: string;
 }
 
 export class SignInThrottle {
@@ -70,16 +67,13 @@ export class SignInThrottle {
    *
    * @throws DhtError DHT_ERR_TOO_MANY_ATTEMPTS, whether or not the attempt is valid.
    */
-  async check(
-    req: IncomingMessage,
-    { mechanism, keyId, isValid, user = '', isDelegated = false }: Attempt,
-  ): Promise<void> {
+  async check(req: IncomingMessage, { mechanism, keyId, isValid, isDelegated = false }: Attempt): Promise<void> {
     const client = getClientKey(getContext(req).remote.address ?? undefined);
     const exemption = this.#exemptions.get(req.socket);
-    // The exemption is per user. Otherwise an attacker could sign in as one user and then make an unthrottled guess at
-    // another user's secret.
-    const isSameUser = exemption?.keyId === keyId && exemption.user === user;
-    if (isValid && isSameUser && exemption.mechanism === mechanism && exemption.client === client) return;
+    // The exemption is per key. Otherwise an attacker could sign in with one key and then make an unthrottled guess at
+    // the secret of another.
+    if (isValid && exemption?.keyId === keyId && exemption.mechanism === mechanism && exemption.client === client)
+      return;
     const bucket = `${client} ${mechanism} ${keyId}`;
     if (!isValid) this.#exemptions.delete(req.socket);
     const { burst, intervalMs, maxDelayMs } = LIMITS[mechanism];
@@ -98,7 +92,7 @@ export class SignInThrottle {
       await new Promise<void>((resolve) => {
         this.#clock.after(delayMs, resolve);
       });
-    if (isValid && !isDelegated) this.#exemptions.set(req.socket, { client, mechanism, keyId, user });
+    if (isValid && !isDelegated) this.#exemptions.set(req.socket, { client, mechanism, keyId });
   }
 
   #charge(bucket: string, fullAt: number): void {

@@ -39,7 +39,7 @@ export interface S3Service {
   readonly replication: BucketReplication;
   readonly notifications: Notifications;
   readonly region: string;
-  /** Returns the user or gateway token with this name, or null. */
+  /** Returns the user with this name, or null. */
   readonly findUser: (name: string) => Promise<User | null>;
   /** Returns the user name for a canonical user ID, or the ID itself if it is unknown. */
   readonly getDisplayName: (id: string) => Promise<string>;

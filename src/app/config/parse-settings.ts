@@ -4,6 +4,7 @@
  */
 import { parseArgs } from 'node:util';
 import { isLoopback, type NodeAddress } from '../../common/domain/node-address.ts';
+import { describeRemovedSetting } from '../../common/domain/removed-settings.ts';
 import { findDirectoryOverlap, listDataDirectories } from './data-directories.ts';
 import { findPortConflict } from './port-conflict.ts';
 import { COMMAND_LINE_ENVIRONMENT, SETTINGS, settingsSchema, type NodeSettings, type Setting } from './settings.ts';
@@ -52,7 +53,10 @@ function readFlags(args: readonly string[]): ReadonlyMap<Setting, string> | 'hel
     if (token.name === 'help' || token.rawName === '-h') return 'help';
     const setting =
       SETTINGS.find(({ flag }) => flag !== null && `--${flag}` === token.rawName) ??
-      fail(`unknown setting ${token.rawName}${suggestFlag(token.name)}; see dht node --help`);
+      fail(
+        describeRemovedSetting(token.rawName) ??
+          `unknown setting ${token.rawName}${suggestFlag(token.name)}; see dht node --help`,
+      );
     const text = token.value ?? (setting.placeholder === '' ? 'true' : undefined);
     // In "--host --port 7400", parseArgs takes "--port" as the host.
     if (text === undefined || (text.startsWith('--') && !token.inlineValue))
@@ -87,8 +91,11 @@ function editDistance(a: string, b: string): number {
 function rejectUnknownVariables(environment: Environment): void {
   const knownNames = new Set([...SETTINGS.map((setting) => setting.environment), ...COMMAND_LINE_ENVIRONMENT]);
   for (const name of Object.keys(environment).sort()) {
-    if (name.startsWith('DHT_') && !knownNames.has(name))
+    if (!name.startsWith('DHT_') || knownNames.has(name)) continue;
+    const removal = describeRemovedSetting(name);
+    if (removal === null)
       fail(`unknown setting ${name}=${formatValue(name, environment[name])} in the environment; see dht node --help`);
+    if (environment[name]) fail(removal);
   }
 }
 
@@ -124,8 +131,6 @@ function checkCombinations(settings: NodeSettings): void {
     fail('DHT_CLUSTER_SECRET and --cluster-secret-file are mutually exclusive');
   if (settings.kubernetesZone && (kubernetesSecret === null || settings.machine === ''))
     fail('--kubernetes-zone requires --kubernetes-secret and --machine (the name of the Kubernetes node)');
-  if (settings.kubernetesTokens && (kubernetesSecret === null || settings.gatewayTokensFile === null))
-    fail('--kubernetes-tokens requires --kubernetes-secret and --gateway-tokens-file (the mounted "tokens" entry)');
   if ((rootAccessKey === null) !== (settings.rootSecretKey === null))
     fail('DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY must be set together');
   if (rootAccessKey !== null && settings.rootKeyFile !== null)

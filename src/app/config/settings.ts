@@ -190,13 +190,6 @@ export const settingsSchema = z.object({
       'Use unauthenticated, unencrypted TCP between nodes. Intended for debugging or for a service mesh that ' +
       'provides encryption.',
   }),
-  gatewayTokensFile: setting(FILE, null, {
-    help:
-      'File with one name:token pair per line; each token needs at least 16 random characters. If set, object ' +
-      'requests and all admin endpoints except health and metrics require a bearer token. For S3, the name is the ' +
-      'access key and the token is the secret key. The token named "first" has full access; other tokens cannot ' +
-      'administer the cluster or manage users. Changes are reloaded within seconds.',
-  }),
   rootAccessKey: setting(ACCESS_KEY, null, {
     help:
       'Root access key, which has full access and is used to create other users and keys. Setting it enables ' +
@@ -213,12 +206,6 @@ export const settingsSchema = z.object({
     help:
       'YAML or JSON file of buckets, users, groups and policies. The cluster is reconciled with it whenever its ' +
       'revision grows, without a restart. See docs/guides/declarations.md.',
-  }),
-  usersFile: setting(FILE, null, {
-    help:
-      'File of users to create at startup, each only once: a JSON array of {"name", "grants": ' +
-      '[{"resource": "photos/", "permissions": ["list", "read"]}], "keys": [{"accessKey", "secretKey"}]}. ' +
-      'Superseded by --declaration-file.',
   }),
   rootKeyFile: setting(FILE, null, {
     help: 'File containing ACCESS_KEY:SECRET_KEY, as an alternative to DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY.',
@@ -289,12 +276,6 @@ export const settingsSchema = z.object({
     help:
       'If --zone is empty, read it from the topology.kubernetes.io/zone label of the Kubernetes node that --machine ' +
       'names. Requires permission to get nodes.',
-  }),
-  kubernetesTokens: setting(BOOLEAN, false, {
-    help:
-      'Read the gateway tokens from the "tokens" entry of --kubernetes-secret until --gateway-tokens-file is ' +
-      'mounted. If the entry is empty, a node fills it with a generated token. For an existing cluster that was ' +
-      'bootstrapped without tokens, the node writes "anonymous" instead, which disables authentication.',
   }),
   leavePolicy: setting(oneOf('POLICY', ['auto', 'never', 'always']), 'never', {
     help:

@@ -1,13 +1,8 @@
-/**
- * Loads a node's cluster secret, root key, gateway tokens and TLS certificate. The tokens and certificate are reloaded
- * when their files change.
- */
+/** Loads a node's cluster secret, root key and TLS certificate. The certificate is reloaded when its files change. */
 import type { NodeSettings } from '../config/settings.ts';
 import { ACCESS_KEY, SECRET_KEY } from '../config/value-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { type BearerToken, parseBearerTokens } from '../../api/http/bearer-tokens.ts';
 import { Installation } from '../../platform/kubernetes/installation.ts';
-import { ANONYMOUS_ACCESS } from '../../common/ports/cluster-info.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { type ClusterSecret, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
@@ -23,16 +18,9 @@ import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 
 const MAX_SECRET_FILE_BYTES = 4096;
 
-const MAX_TOKENS_FILE_BYTES = 1024 * 1024;
-
 const MAX_PEM_FILE_BYTES = 256 * 1024;
 
 const FILE_TIMEOUT_MS = 10_000;
-
-/** Current gateway tokens. Null if no token is required; empty until the tokens have been loaded. */
-export interface GatewayTokens {
-  current: readonly BearerToken[] | null;
-}
 
 /** Returns a reader that gives up on a hung file system. */
 export function createFileReader(clock: Clock): Pick<NodeLocalFiles, 'read'> {
@@ -40,12 +28,10 @@ export function createFileReader(clock: Clock): Pick<NodeLocalFiles, 'read'> {
 }
 
 export function createSettingFiles(settings: NodeSettings, clock: NodeClock): SettingFiles {
-  const { clusterSecretFile, gatewayTokensFile, rootKeyFile, usersFile, tlsCertFile, tlsKeyFile } = settings;
+  const { clusterSecretFile, rootKeyFile, tlsCertFile, tlsKeyFile } = settings;
   return new SettingFiles(createFileReader(clock), [
     { flag: '--cluster-secret-file', file: clusterSecretFile, isSecret: true },
-    { flag: '--gateway-tokens-file', file: gatewayTokensFile, isSecret: true },
     { flag: '--root-key-file', file: rootKeyFile, isSecret: true },
-    { flag: '--users-file', file: usersFile, isSecret: true },
     { flag: '--oidc-providers-file', file: settings.oidcProvidersFile, isSecret: false },
     { flag: '--webhooks-file', file: settings.webhooksFile, isSecret: true },
     { flag: '--tls-cert-file', file: tlsCertFile, isSecret: false },
@@ -103,46 +89,6 @@ async function readIfPresent(
     if (error instanceof DhtError && getErrnoCode(error.cause) === 'ENOENT') return null;
     throw error;
   }
-}
-
-/**
- * Loads the gateway tokens from their file and reloads them whenever it changes.
- *
- * @returns False if the tokens come from the Kubernetes Secret and are not mounted yet.
- */
-export async function watchTokensFile(
-  { gatewayTokensFile, kubernetesTokens }: NodeSettings,
-  deps: FileReloaderDeps,
-  tokens: GatewayTokens,
-): Promise<boolean> {
-  if (gatewayTokensFile === null) return true;
-  if (kubernetesTokens && (await readIfPresent(deps.files, gatewayTokensFile, MAX_TOKENS_FILE_BYTES)) === null)
-    return false;
-  await watchFiles(deps, {
-    description: 'gateway tokens',
-    paths: [gatewayTokensFile],
-    bytesMax: MAX_TOKENS_FILE_BYTES,
-    // A half-written file would permanently revoke the tokens that it lacks.
-    mustSettle: true,
-    apply: ([bytes]) => {
-      const text = bytes?.toString('utf8') ?? '';
-      tokens.current = kubernetesTokens && text.trim() === ANONYMOUS_ACCESS ? null : parseBearerTokens(text);
-    },
-  });
-  return true;
-}
-
-/** Uses the tokens from the Kubernetes API until they appear in the mounted file, which lags by about a minute. */
-export async function watchInstallationTokens(
-  installation: Installation,
-  settings: NodeSettings,
-  deps: FileReloaderDeps,
-  tokens: GatewayTokens,
-): Promise<void> {
-  let latestTokens: Buffer = Buffer.from(await installation.ensureTokens(true));
-  const read = async (path: string, bytesMax: number): Promise<Buffer> =>
-    (latestTokens = (await readIfPresent(deps.files, path, bytesMax)) ?? latestTokens);
-  await watchTokensFile(settings, { ...deps, files: { read } }, tokens);
 }
 
 /** Returns the initial TLS certificate, or null for plain HTTP. Renewed certificates are passed to `onRenewal`. */

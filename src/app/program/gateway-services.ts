@@ -4,7 +4,6 @@ import { Documents } from '../../model/documents/documents.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { AuditLog } from '../../api/http/audit-log.ts';
-import { findTokenKey, type BearerToken } from '../../api/http/bearer-tokens.ts';
 import { RequestHistory } from '../../api/http/request-history.ts';
 import type { S3Service } from '../../api/s3/s3-request.ts';
 import { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
@@ -16,7 +15,6 @@ import type { KmsKeys } from '../../model/encryption/kms-keys.ts';
 import { AuthRequirement } from '../../model/identity/auth-requirement.ts';
 import { Identities } from '../../model/identity/identities.ts';
 import type { Keyring } from '../../model/identity/keyring.ts';
-import { TokenRevocations } from '../../model/identity/token-revocations.ts';
 import { Federation } from '../../model/oidc/federation.ts';
 import { SsoSessions } from '../../model/oidc/sso-sessions.ts';
 import { Sessions } from '../../model/sts/sessions.ts';
@@ -43,8 +41,6 @@ export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaul
   readonly isInMaintenance: () => boolean;
   /** Returns null if there is no secret or it has not been loaded yet. */
   readonly clusterSecret: () => ClusterSecret | null;
-  /** Returns the tokens from --gateway-tokens-file. */
-  readonly tokens: () => readonly BearerToken[];
   /** The webhooks from the node's settings. Defaults to none. */
   readonly declaredWebhooks?: readonly WebhookDefinition[];
   /** Whether a single node may return to a root key that was replaced, as MinIO does. Defaults to false. */
@@ -62,7 +58,6 @@ export interface GatewayServices extends S3Service {
   readonly findAccessKey: Identities['findKey'];
   readonly sessions: Sessions;
   readonly authRequirement: AuthRequirement;
-  readonly tokenRevocations: TokenRevocations<BearerToken>;
   readonly keyring: Keyring;
   readonly kmsKeys: KmsKeys;
   readonly federation: Federation;
@@ -77,7 +72,7 @@ export interface GatewayServices extends S3Service {
 }
 
 export function createGatewayServices(settings: NodeSettings, deps: GatewayServicesDeps): GatewayServices {
-  const { node: startedNode, isInMaintenance, clusterSecret, tokens, clock, random, log, meter, audit } = deps;
+  const { node: startedNode, isInMaintenance, clusterSecret, clock, random, log, meter, audit } = deps;
   const node = (): DhtNode | null => (isInMaintenance() ? null : startedNode());
   const registers = createLazyRegisters(node);
   const { rootAccessKey, rootSecretKey } = settings;
@@ -94,7 +89,6 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     rootKey,
     mayReuseRootKey: () => deps.mayReuseRootKey === true && startedNode()?.isSingleNode === true,
   });
-  const tokenRevocations = new TokenRevocations({ documents, localReplica, clock, log, tokens });
   const formerKeys = (): readonly Buffer[] =>
     rootKey === null ? [] : [deriveWrappingKey(Buffer.from(rootKey.secret))];
   // The other nodes could not read a keyring that was created with a revoked root key.
@@ -135,11 +129,8 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     log,
     rootKey: () => rootKey,
     isRootKeyRevoked: (key, freshness) => authRequirement.isRevoked(key, freshness),
-    isTokenName: (name) => findTokenKey(name, tokens()) !== null,
   });
-  const findAccessKey: Identities['findKey'] = async (id, freshness) =>
-    (findTokenKey(id, tokens()) && findTokenKey(id, await tokenRevocations.listValid(freshness))) ??
-    (await identities.findKey(id, freshness));
+  const findAccessKey: Identities['findKey'] = (id, freshness) => identities.findKey(id, freshness);
   const federation = new Federation({ providers: createOidcProviders({ clock, log, meter }), identities });
   const sessions = new Sessions(
     {
@@ -203,7 +194,6 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     configBackup,
     identities,
     authRequirement,
-    tokenRevocations,
     keyring,
     kmsKeys,
     federation,
@@ -215,7 +205,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     findUser: async (name) => {
       // A disabled user can still be named in ACLs and policies.
       const record = await identities.findUserRecord(name);
-      return record === null ? (findTokenKey(name, tokens())?.user ?? null) : await identities.resolveUser(record);
+      return record && (await identities.resolveUser(record));
     },
     getDisplayName: (id) => identities.getDisplayName(id),
     findAccessKey,

@@ -58,7 +58,7 @@ export async function runProcess(
   process.on('unhandledRejection', exitOnError);
   onHangUp(() => {
     log.info('SIGHUP ignored', {
-      detail: 'token and certificate files are reloaded automatically; other changes require a restart',
+      detail: 'certificate and provider files are reloaded automatically; other changes require a restart',
     });
   });
   try {

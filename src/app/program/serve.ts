@@ -30,13 +30,10 @@ import { onStopSignal } from '../../platform/runtime/process-signals.ts';
 import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import {
-  type GatewayTokens,
   loadClusterSecret,
   watchGatewayTls,
   createFileReader,
   createSettingFiles,
-  watchTokensFile,
-  watchInstallationTokens,
   loadRootKey,
 } from './credentials.ts';
 import type { SupervisorLink } from './drives/supervisor-link.ts';
@@ -57,24 +54,19 @@ import {
   type ServerState,
   type Servers,
 } from './servers.ts';
-import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
-import { createInitialUsers, parseInitialUsers, type InitialUser } from './initial-users.ts';
 import { GracefulShutdown } from './graceful-shutdown.ts';
 import { completeRestore } from './restore.ts';
 import { warnIfHostsUnresolved } from './unresolved-hosts.ts';
 
 const READY_POLL_MS = 50;
-/** Delay before retrying the creation of initial users and buckets. */
+/** Delay before retrying the creation of the configured buckets. */
 const RETRY_MS = 2_000;
 /** Interval between checks of whether authentication has been enabled for the cluster. */
 const AUTH_POLL_MS = 30_000;
 /** Interval between checks of whether this node's root key has been revoked. */
 const ROOT_KEY_POLL_MS = 2_000;
-/** Interval between exchanges of revoked gateway tokens with the cluster. */
-const TOKEN_POLL_MS = 2_000;
 /** Sampling interval for event loop delay, which the node uses to assess its own health. */
 const HEALTH_SAMPLE_MS = 200;
-const MAX_USERS_FILE_BYTES = 1024 * 1024;
 
 const INITIAL_STATE = {
   node: null,
@@ -112,19 +104,15 @@ export async function serve(
   const files = createSettingFiles(parsedSettings, clock);
   void files.checkPermissions(log);
   const settings = await loadRootKey(parsedSettings, files);
-  const initialUsers = await loadUsersFile(settings, files);
-  const tokens: GatewayTokens = { current: settings.gatewayTokensFile === null ? null : [] };
-  const areTokensLoaded = await watchTokensFile(settings, { clock, files, log }, tokens);
   let renewTls: (identity: TlsIdentity) => void = () => undefined;
   const tls = await watchGatewayTls(settings, { clock, files, log }, (identity) => {
     renewTls(identity);
   });
-  const state: ServerState = { ...INITIAL_STATE, tokens };
+  const state: ServerState = { ...INITIAL_STATE };
   let secret: ClusterSecret | null = null;
   const audit = openAudit(settings, clock, log, supervisor === null ? undefined : formatAddress(settings));
   const services = createGatewayServices(settings, {
     audit: audit?.log ?? null,
-    tokens: () => tokens.current ?? [],
     declaredWebhooks: await loadDeclaredWebhooks(settings, files),
     mayReuseRootKey: minio !== null,
     bucketDefaults: minio === null ? {} : MINIO_BUCKET_DEFAULTS,
@@ -159,13 +147,11 @@ export async function serve(
   const installation = await loadInstallation(settings, { clock, random, log, meter });
   state.waitReason = 'waiting for the cluster secret';
   secret = await loadClusterSecret(settings, { files, clock, random, log }, installation);
-  if (!areTokensLoaded && installation !== null)
-    await watchInstallationTokens(installation, settings, { clock, files, log }, tokens);
   state.waitReason = null;
   if (secret !== null) state.operatorToken = deriveAdminToken(secret);
   const bootstrapExpect = (await installation?.readBootstrapCount()) ?? settings.bootstrapExpect;
   warnIfInsecure(settings, log, {
-    allowsAnonymous: isAuthDisabled(settings, tokens, services.authRequirement),
+    allowsAnonymous: isAuthDisabled(settings, services.authRequirement),
     hasTls: tls !== null,
   });
 
@@ -192,12 +178,9 @@ export async function serve(
   log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
   monitorStartup(settings, node, { clock, log });
   if (installation !== null) monitorInstallation(installation, node, clock, log);
-  // Generate gateway tokens even though they are unused now. Otherwise, removing the other credentials later would
-  // leave the gateway unauthenticated.
-  if (!settings.kubernetesTokens) void installation?.ensureTokens(false);
 
   const dropSecondSecret = (): void => network.dropSecondSecret();
-  const provisioning = { services, initialUsers, hasSecret: secret !== null, whenRestored, dropSecondSecret };
+  const provisioning = { services, hasSecret: secret !== null, whenRestored, dropSecondSecret };
   const onProvisioned = (): void => void (state.isProvisioned = true);
   startBackgroundWork(settings, node, { ...provisioning, onProvisioned }, { clock, log });
   const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
@@ -210,14 +193,8 @@ export async function serve(
   await exitWhenStopped(node, { installation, shutdown, servers, audit, log });
 }
 
-async function loadUsersFile({ usersFile }: NodeSettings, files: SettingFiles): Promise<readonly InitialUser[]> {
-  if (usersFile === null) return [];
-  return parseInitialUsers((await files.read(usersFile, MAX_USERS_FILE_BYTES)).toString('utf8'));
-}
-
 interface Provisioning {
   readonly services: GatewayServices;
-  readonly initialUsers: readonly InitialUser[];
   readonly hasSecret: boolean;
   /** Resolves once any restore from snapshots is complete. Until then, the registers are off limits. */
   readonly whenRestored: Promise<void>;
@@ -226,11 +203,11 @@ interface Provisioning {
   readonly onProvisioned?: () => void;
 }
 
-/** Starts background work, and creates the configured users and buckets once the node is ready. */
+/** Starts background work, and stores the root key and the configured buckets once the node is ready. */
 export function startBackgroundWork(
-  { buckets, declarationFile, rootAccessKey, gatewayTokensFile, anonymous }: NodeSettings,
+  { buckets, declarationFile, rootAccessKey, anonymous }: NodeSettings,
   node: DhtNode,
-  { services, initialUsers, hasSecret, whenRestored, dropSecondSecret, onProvisioned }: Provisioning,
+  { services, hasSecret, whenRestored, dropSecondSecret, onProvisioned }: Provisioning,
   { clock, log }: { readonly clock: Clock; readonly log: Log },
 ): void {
   const { store, keyring, identities, authRequirement } = services;
@@ -243,7 +220,6 @@ export function startBackgroundWork(
     } else if (services.wrappingKeys().length > 1) log.info('The keyring accepts both cluster secrets');
     // The root key is shared with other nodes in encrypted form, and decrypting it requires the cluster secret.
     await authRequirement.enable(hasSecret ? identities : null);
-    await createInitialUsers({ identities, keyring, documents: store.documents, log }, initialUsers);
     for (const name of buckets)
       if ((await store.buckets.find(name)) === null) await store.buckets.create(name, { owner: 'root' }, true);
     if (declarationFile !== null) services.declarations.watch(declarationFile, createFileReader(clock));
@@ -257,7 +233,7 @@ export function startBackgroundWork(
       },
       (error: unknown) => {
         if (error instanceof DhtError && error.code === 'DHT_ERR_SECRET_NEEDED') node.setKeyringFailure(error.message);
-        else log.warn('Cannot create initial users and buckets yet; retrying', { detail: String(error) });
+        else log.warn('Cannot store the root key and the configured buckets yet; retrying', { detail: String(error) });
         clock.after(RETRY_MS, provisionWhenReady);
       },
     );
@@ -271,14 +247,8 @@ export function startBackgroundWork(
         .finally(pollAuthMode);
     });
   };
-  const pollTokens = (): void =>
-    void services.tokenRevocations
-      .synchronize()
-      .catch((error: unknown) => log.debug('Failed to store the revoked tokens', { detail: String(error) }))
-      .finally(() => clock.after(TOKEN_POLL_MS, pollTokens));
-  if (gatewayTokensFile !== null) void whenRestored.then(pollTokens);
   void authRequirement.restore();
-  if (rootAccessKey !== null || (gatewayTokensFile === null && !anonymous)) pollAuthMode();
+  if (rootAccessKey !== null || !anonymous) pollAuthMode();
   store.start();
   void node.whenTerminated.then(() => store.stop());
   services.replication.start();
@@ -386,7 +356,7 @@ function warnIfInsecure(
     log.warn('Traffic between nodes is neither encrypted nor authenticated', { reason: '--insecure-transport' });
   if (isLoopback(getBindInterfaces(settings).httpListen)) return;
   if (allowsAnonymous) log.warn('Gateway allows anonymous reads and writes', { reason: 'authentication is disabled' });
-  else if (!hasTls) log.warn('Gateway tokens are sent unencrypted', { reason: '--tls-cert-file is not set' });
+  else if (!hasTls) log.warn('Gateway traffic is not encrypted', { reason: '--tls-cert-file is not set' });
 }
 
 function logWhenReady(node: DhtNode, clock: NodeClock, log: Log): void {

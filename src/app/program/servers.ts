@@ -12,7 +12,6 @@ import { SignInLinks } from '../../api/console/sign-in-links.ts';
 import { createGatewayApp, type RouteHandler } from '../../api/gateway-app.ts';
 import { createHostBucketResolver } from '../../api/s3/host-bucket.ts';
 import { Authenticator } from '../../api/http/authenticator.ts';
-import { ADMIN_TOKEN_NAME } from '../../api/http/bearer-tokens.ts';
 import type { AuditLog } from '../../api/http/audit-log.ts';
 import type { AuthRequirement } from '../../model/identity/auth-requirement.ts';
 import { encodeRawProblem } from '../../api/http/problem.ts';
@@ -40,7 +39,6 @@ import { readConsolePage } from '../../platform/runtime/console-page.ts';
 import { getErrnoCode } from '../../platform/runtime/error-code.ts';
 import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-server.ts';
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
-import type { GatewayTokens } from './credentials.ts';
 import { getProgramCommand } from './commands.ts';
 import { createDeploymentPlatform } from './hosting.ts';
 import type { GatewayServices } from './gateway-services.ts';
@@ -58,9 +56,8 @@ export interface ServerState {
   drainReason: string | null;
   /** Why the node rejects clients although it has started, if it does. */
   maintenanceReason: string | null;
-  /** Whether the initial users and buckets exist. */
+  /** Whether the root key and the configured buckets are stored. */
   isProvisioned: boolean;
-  readonly tokens: GatewayTokens;
   operatorToken: string | null;
 }
 
@@ -73,10 +70,9 @@ const PREFERRED_CONSOLE_PORT = 9080;
 /** Whether this node serves requests without credentials. */
 export function isAuthDisabled(
   { rootAccessKey, anonymous }: NodeSettings,
-  tokens: GatewayTokens,
   { isRequired }: Pick<AuthRequirement, 'isRequired'>,
 ): boolean {
-  return tokens.current === null && rootAccessKey === null && (anonymous || isRequired !== true);
+  return rootAccessKey === null && (anonymous || isRequired !== true);
 }
 
 /** What a node knows about the drive supervisor, which owns the configured ports. */
@@ -217,14 +213,13 @@ function createAuthenticator({
   servers,
 }: AppContext): Authenticator {
   const { authRequirement } = services;
-  const allowsAnonymous = (): boolean => isAuthDisabled(settings, state.tokens, authRequirement);
+  const allowsAnonymous = (): boolean => isAuthDisabled(settings, authRequirement);
   const isModeUnknown = (): boolean => authRequirement.isRequired === null && !settings.anonymous && allowsAnonymous();
   return new Authenticator(log, {
     hosts: { configured: [settings.host, getAdvertisedAddress(settings).host], allowed: settings.allowedHosts },
     isAuthDisabled: allowsAnonymous,
     resolveAuthMode: () => (isModeUnknown() ? authRequirement.refresh() : null),
     restoreAuthMode: () => (isModeUnknown() ? authRequirement.restore() : null),
-    gatewayTokens: (freshness) => services.tokenRevocations.listValid(freshness),
     findKey: (id, freshness) => services.findAccessKey(id, freshness),
     sessions: services.sessions,
     wallNow: () => clock.wallNow(),
@@ -254,9 +249,6 @@ function createApps(
   const common = { node: () => state.node, clock, log, requestIds, access: createAuthenticator(context) };
   const gateway = createGateway(context, common.access);
   const signInLinks = new SignInLinks({ clock, random: random.fork('sign-in links') });
-  const findAdminKeyId = (): string | null =>
-    settings.rootAccessKey ??
-    (state.tokens.current?.some(({ name }) => name === ADMIN_TOKEN_NAME) ? ADMIN_TOKEN_NAME : null);
   const platform = createDeploymentPlatform(
     { ...settings, isDrive: context.supervisor !== null },
     getProgramCommand(),
@@ -273,7 +265,7 @@ function createApps(
       store,
       platform,
       signInLinks,
-      adminKeyId: findAdminKeyId,
+      adminKeyId: () => settings.rootAccessKey,
       listDriveWarnings,
     },
     { version },

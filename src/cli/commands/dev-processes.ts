@@ -1,3 +1,4 @@
+import { describeRemovedSetting } from '../../common/domain/removed-settings.ts';
 import type { ChildProcess } from '../../common/ports/child-processes.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { CommandContext } from './command-context.ts';
@@ -7,13 +8,15 @@ import type { DevNode } from './dev-plan.ts';
 const STOP_TIMEOUT_MS = 10_000;
 const MAX_LOG_BYTES = 64 * 1024 * 1024;
 
-/** The cluster-wide settings that nodes inherit. All other `DHT_*` variables are removed from their environment. */
+/**
+ * The cluster-wide settings that nodes inherit. They also inherit removed settings, which they reject. All other
+ * `DHT_*` variables are dropped from their environment.
+ */
 const INHERITED_SETTINGS: readonly string[] = [
   'DHT_ROOT_ACCESS_KEY',
   'DHT_ROOT_SECRET_KEY',
   'DHT_ROOT_KEY_FILE',
   'DHT_BUCKETS',
-  'DHT_USERS_FILE',
   'DHT_DECLARATION_FILE',
   'DHT_S3_DOMAIN',
   'DHT_S3_REGION',
@@ -36,7 +39,8 @@ export class DevProcesses {
     this.#context = context;
     this.#environment = Object.fromEntries(
       Object.entries(context.options.environment).filter(
-        ([name]) => !name.startsWith('DHT_') || INHERITED_SETTINGS.includes(name),
+        ([name]) =>
+          !name.startsWith('DHT_') || INHERITED_SETTINGS.includes(name) || describeRemovedSetting(name) !== null,
       ),
     );
   }

@@ -51,10 +51,10 @@ export const ERRORS = {
   DHT_ERR_UNAUTHORIZED: {
     status: 401,
     retryable: false,
-    title: 'A bearer token is required',
+    title: 'Valid credentials are required',
     remedy:
-      'Send an Authorization: Bearer header. The CLI reads the gateway token from DHT_TOKEN and derives the ' +
-      'admin token from the cluster secret.',
+      'Send "Authorization: Bearer ACCESS_KEY:SECRET_KEY"; the CLI reads the key from DHT_TOKEN. For the admin ' +
+      'port, the cluster secret also suffices: pass --cluster-secret-file.',
   },
   DHT_ERR_FORBIDDEN: {
     status: 403,

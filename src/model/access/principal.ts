@@ -21,7 +21,7 @@ export type Role = (typeof ROLES)[number];
 export interface User {
   readonly kind: 'user';
   readonly name: string;
-  /** The canonical user ID. Absent for built-in principals and gateway tokens, whose ID is their name. */
+  /** The canonical user ID. Absent for built-in principals, whose ID is their name. */
   readonly id?: string;
   readonly grants: readonly Grant[];
   /** Allows creating buckets of any name, and owning them. */

@@ -138,7 +138,7 @@ const COLLECTION_SECTIONS = Object.fromEntries(
 
 /** Strict, so that a setting of a newer release is rejected and not dropped. Times are Unix milliseconds. */
 export const exportedConfigSchema = z.strictObject({
-  /** The master keys of earlier imports, on which the markers of the users file depend. */
+  /** The master keys of earlier imports, on which the revocations of declared secrets depend. */
   formerMasterKeys: z.array(hexKey),
   markers: z.array(
     z.strictObject({

@@ -157,7 +157,7 @@ function planUser({ documents, identities }: ImportDeps, user: Item<'users'>, co
       if (existing !== null) return compare(existing, parseUserRecord({ value: user }));
       if ((await documents.read(toUserRevocation(user.id ?? user.name))) !== null) return REVOKED;
       return identities.isReservedName(user.name)
-        ? conflict('a gateway token or built-in principal has this name')
+        ? conflict('a built-in principal has this name')
         : await checkReferences(identities, config, user);
     },
     create: () => documents.write(USER_PREFIX + user.name, user, { kind: 'absent' }),

@@ -61,7 +61,7 @@ async function planRecord(deps: DeclaredIdentitiesDeps, pass: Pass, definition: 
   const document = await deps.documents.read(PREFIXES[kind] + name);
   if (document !== null && !isManaged(document)) throw createConflict('It was not created by a declaration.');
   if (document === null && kind === 'user' && deps.identities.isReservedName(name))
-    throw createConflict('A gateway token has this name.');
+    throw createConflict('A built-in principal has this name.');
   for (const policy of policies) await requireReference(deps, pass, 'policy', policy);
   for (const group of groups) await requireReference(deps, pass, 'group', group);
   if (document !== null) return pass.planUpdate(PREFIXES[kind] + name, document, fields);

@@ -15,9 +15,9 @@
  *   revoked/...            deleted users, groups and access keys, which an import must not bring back
  *   revoked-sessions/ID    signed-out console sessions of an access key
  *   sso-sessions/HASH      the groups and console sessions of an OIDC subject
- *   revoked-token/HASH     a gateway token that was removed from a tokens file
+ *   revoked-token/HASH     a gateway token that release 0.3.0 revoked; it cannot become the root key
  *   snapshots/EPOCH        present once the restore from snapshots that created this epoch is complete
- *   provisioned/...        the users and access keys of --users-file that have been applied
+ *   provisioned/...        unused; written by release 0.3.0 and kept for rollbacks
  *   declaration/revision   the highest revision of --declaration-file, and its conflicts
  *   fsck                   the results of `dht fsck`
  *   auth-required          present if the cluster requires authentication; lists the revoked root keys

@@ -61,7 +61,7 @@ export type Freshness = 'current' | 'last-known';
 
 export interface ResolvedAccessKey extends Credential {
   readonly user: User;
-  /** Distinguishes a key from a deleted one with the same ID. Absent for the root key and for gateway tokens. */
+  /** Distinguishes a key from a deleted one with the same ID. Absent for the root key. */
   readonly createdMs?: number;
   /** Unix milliseconds. Absent if the key does not expire. */
   readonly expiresMs?: number;
@@ -100,8 +100,6 @@ export interface IdentitiesDeps {
   readonly log: Log;
   readonly rootKey: () => Credential | null;
   readonly isRootKeyRevoked?: (key: Credential, freshness: Freshness) => Promise<boolean>;
-  /** Whether a gateway token has this name. */
-  readonly isTokenName?: (name: string) => boolean;
 }
 
 export const USER_NAME = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,62}$/;
@@ -286,17 +284,16 @@ export class Identities {
     }
   }
 
-  /** Whether a built-in principal or a gateway token has this name. */
+  /** Whether a built-in principal has this name. */
   isReservedName(name: string): boolean {
-    return RESERVED_USER_NAMES.includes(name) || this.#deps.isTokenName?.(name) === true;
+    return RESERVED_USER_NAMES.includes(name);
   }
 
   /** Returns the stored record, or null if the name is taken. */
   async #insertUser(fields: NamedRecord): Promise<unknown> {
     const { documents, random } = this.#deps;
     const { name } = fields;
-    if (this.isReservedName(name))
-      throw invalidRequestError(`The name "${name}" belongs to a built-in principal or a gateway token.`);
+    if (this.isReservedName(name)) throw invalidRequestError(`The name "${name}" belongs to a built-in principal.`);
     if ((await this.readUser(name)) !== null) return null;
     const user = { ...fields, id: random.hex(USER_ID_BYTES) };
     // Write the name first, so that every ID in use has one.

@@ -38,7 +38,6 @@ export interface WebIdentityTrust {
 export interface SessionsDeps {
   readonly keyring: Pick<Keyring, 'derive' | 'isConfigured'>;
   readonly identities: Identities;
-  /** Finds access keys and gateway tokens. */
   readonly findKey: (id: string, freshness?: Freshness) => Promise<ResolvedAccessKey | null>;
   /** If absent, only access keys can be parents. */
   readonly trust?: WebIdentityTrust;

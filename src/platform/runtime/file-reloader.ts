@@ -21,8 +21,6 @@ export interface WatchedFiles {
   readonly description: string;
   readonly paths: readonly string[];
   readonly bytesMax: number;
-  /** Applies a change only once two consecutive polls agree, for files of which a fragment is valid too. */
-  readonly mustSettle?: boolean;
   /** Applies the contents. If it throws, the previous contents stay in use. */
   readonly apply: (contents: readonly Buffer[]) => void;
 }
@@ -39,15 +37,12 @@ export async function watchFiles(deps: FileReloaderDeps, watched: WatchedFiles):
   const initialContents = await readContents(deps, watched);
   watched.apply(initialContents);
   let appliedContents = initialContents;
-  let polledContents = initialContents;
   let lastLoggedError: string | null = null;
   const reload = async (): Promise<void> => {
     const { description } = watched;
     try {
       const contents = await readContents(deps, watched);
-      const isSettled = watched.mustSettle !== true || isDeepStrictEqual(contents, polledContents);
-      polledContents = contents;
-      if (!isSettled || isDeepStrictEqual(contents, appliedContents)) return;
+      if (isDeepStrictEqual(contents, appliedContents)) return;
       watched.apply(contents);
       appliedContents = contents;
       lastLoggedError = null;

@@ -12,7 +12,7 @@ import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluste
 import { parseExposition, type Family } from './exposition.ts';
 
 const POD_SCRIPT = path.resolve(import.meta.dirname, '../../e2e/chaos/local-node.ts');
-export const TOKEN = 'a-token-of-the-tests';
+export const TOKEN = 'tests:a-secret-of-the-tests';
 
 export class MetricsCluster {
   readonly #cluster: RealCluster;
@@ -30,7 +30,7 @@ export class MetricsCluster {
     const api = await MockApi.start();
     api.statefulSet = { metadata: { name: 'dht', uid: 'u1' }, spec: { replicas: 1 } };
     const realCluster = await RealCluster.create({ hasSecretFile: false });
-    await writeFile(getTokensFile(realCluster), `tests:${TOKEN}\n`, { mode: 0o600 });
+    await writeFile(getRootKeyFile(realCluster), TOKEN, { mode: 0o600 });
     const cluster = new MetricsCluster(realCluster, api, await realCluster.add());
     await cluster.#start(cluster.node).catch(async (error: unknown) => {
       await cluster.stop();
@@ -77,8 +77,8 @@ export class MetricsCluster {
         '--kubernetes-secret',
         'dht-cluster',
         '--metrics-per-peer',
-        '--gateway-tokens-file',
-        getTokensFile(this.#cluster),
+        '--root-key-file',
+        getRootKeyFile(this.#cluster),
       ],
       POD_SCRIPT,
       { CHAOS_API: this.#api.url },
@@ -87,7 +87,7 @@ export class MetricsCluster {
   }
 }
 
-const getTokensFile = (realCluster: RealCluster): string => path.join(realCluster.directory, 'tokens');
+const getRootKeyFile = (realCluster: RealCluster): string => path.join(realCluster.directory, 'root-key');
 
 /** Returns the initial metrics of an idle canary. */
 export function scrapeCanary(): Promise<string> {

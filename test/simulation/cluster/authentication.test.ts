@@ -1,7 +1,6 @@
 /** Authentication on real nodes: the shared root key, and credentials that stay revoked across restarts. */
 import { spawnSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { deriveAdminToken, parseClusterSecret } from '../../../src/platform/runtime/cluster-secret.ts';
@@ -49,38 +48,6 @@ test('a node started without the root key requires authentication unless --anony
   const anonymousNode = await startNode(['--join', first.name, '--anonymous'], {});
   expect(await (await fetch(anonymousNode.objectUrl('secret'))).text()).toBe('x');
 }, 60_000);
-
-test('a revoked token does not return with an outdated file, and its successor stays valid', async () => {
-  const [old, next] = ['first:6f1c0a9be47d42d3a85b', 'first:19c7e02f64b8d39a7c51'];
-  const file = path.join(cluster.directory, 'tokens');
-  const flags = ['--gateway-tokens-file', file];
-  writeFileSync(file, old);
-  const node = await startNode(flags, {});
-  const send = async (url: string, token: string): Promise<number> =>
-    (await fetch(url, { headers: { authorization: `Bearer ${token}` } })).status;
-  const waitForState = (text: RegExp): Promise<number> => {
-    const stateFile = path.join(cluster.directory, 'data', `localhost_${node.port}`, 'token-state');
-    const isSaved = (): Promise<boolean> =>
-      readFile(stateFile, 'utf8').then(
-        (state) => text.test(state),
-        () => false,
-      );
-    return waitUntil(isSaved, 20_000, 'the tokens are saved');
-  };
-  const restart = async (tokens: string): Promise<void> => {
-    node.kill('SIGKILL');
-    await node.exited;
-    writeFileSync(file, tokens);
-    cluster.start(node, flags);
-    await cluster.waitUntilReady(node);
-  };
-  await waitForState(/"loaded":\["/);
-  await restart(next);
-  await waitForState(/"revoked":\["/);
-  await restart(`${old}\n${next}`);
-  for (const url of [`${node.url}/v1/objects`, `${node.adminUrl}/v1/ring`])
-    expect([await send(url, old), await send(url, next)]).toEqual([401, 200]);
-}, 120_000);
 
 test('a revoked root key stays revoked without a quorum, and the cluster secret suffices for recovery', async () => {
   const newEnv = { ...ROOT_ENV, DHT_ROOT_SECRET_KEY: 'the-next-secret' };

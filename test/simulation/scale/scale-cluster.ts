@@ -86,7 +86,7 @@ export class ScaleCluster {
 
   /** Starts the jobs and polls that the server runs on top of each node. */
   startBackgroundWork(): void {
-    const provisioning = { initialUsers: [], hasSecret: true, whenRestored: Promise.resolve(), dropSecondSecret() {} };
+    const provisioning = { hasSecret: true, whenRestored: Promise.resolve(), dropSecondSecret() {} };
     const ports = { clock: this.sim.clock, log: SILENT_LOG };
     for (const { node, services } of this.nodes)
       startBackgroundWork(SETTINGS, node, { ...provisioning, services }, ports);
@@ -106,7 +106,6 @@ export class ScaleCluster {
       node: () => node,
       isInMaintenance: () => false,
       clusterSecret: () => CLUSTER_SECRET,
-      tokens: () => [],
       clock: this.sim.clock,
       random: this.sim.random.fork(`services ${this.nodes.length}`),
       log: SILENT_LOG,

@@ -74,11 +74,11 @@ test('an authenticated connection is exempt from throttling until it sends inval
   expect(await isAllowed({ isValid: true }, authenticated)).toBe(false);
 });
 
-test('a connection authenticated as one user is not exempt for another user', async () => {
+test('a connection authenticated with one key is not exempt for another key', async () => {
   const req = connect();
-  await isAllowed({ isValid: true, user: 'anna' }, req);
+  await isAllowed({ isValid: true, keyId: 'other' }, req);
   await exhaustAttempts();
-  expect(await isAllowed({ isValid: true, user: 'root' }, req)).toBe(false);
+  expect(await isAllowed({ isValid: true }, req)).toBe(false);
 });
 
 test('the failure metric does not reveal whether a throttled attempt had valid credentials', async () => {

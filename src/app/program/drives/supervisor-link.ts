@@ -1,5 +1,5 @@
 /** A supervised node's connection to the drive supervisor. */
-import { isSameToken } from '../../../api/http/bearer-tokens.ts';
+import { isSameToken } from '../../../api/http/credentials.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { assertNever } from '../../../common/domain/assert.ts';
 import type { Clock } from '../../../common/ports/clock.ts';

@@ -1,5 +1,6 @@
 /** Parses the command line of `minio server`. */
 import { parseArgs } from 'node:util';
+import { describeRemovedSetting } from '../../../common/domain/removed-settings.ts';
 import { GUIDE, IMPORT_COMMAND, rejectSetting } from './server-error.ts';
 
 export const SERVER_HELP = `Usage: dht server [OPTION...] DIRECTORY
@@ -95,7 +96,10 @@ function validateFlag(name: string, rawName: string, value: string | undefined):
   if (SWITCHES.includes(name))
     return /^(?:true|false)$/.test(value ?? 'true') ? (value ?? 'true') : rejectSetting(`${rawName} takes no value`);
   if (!VALUE_FLAGS.includes(name))
-    rejectSetting(`unknown flag ${rawName}; see dht server --help. Pass the settings of "dht node" as DHT_* variables`);
+    rejectSetting(
+      describeRemovedSetting(rawName) ??
+        `unknown flag ${rawName}; see dht server --help. Pass the settings of "dht node" as DHT_* variables`,
+    );
   return value === undefined || /^(?:-|$)/.test(value) ? rejectSetting(`${rawName} requires a value`) : value;
 }
 

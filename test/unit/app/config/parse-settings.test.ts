@@ -106,7 +106,7 @@ describe('parseSettings', () => {
     [['--admin-listen', '::'], '--admin-listen "::" is not a loopback address'],
     [['--tls-cert-file', '/c'], '--tls-cert-file requires --tls-key-file'],
     [['--tls-key-file', '/k'], '--tls-key-file requires --tls-cert-file'],
-    [['--gateway-tokens-file', ''], 'invalid --gateway-tokens-file ""'],
+    [['--root-key-file', ''], 'invalid --root-key-file ""'],
   ])('rejects %j with a one-line error that names the setting', (args, message) => {
     expect(getParseError(args)).toContain(message);
     expect(getParseError(args)).not.toContain('\n');
@@ -144,11 +144,23 @@ describe('parseSettings', () => {
     );
   });
 
-  test('reads the gateway token and TLS settings', () => {
-    expect(parseValid([])).toMatchObject({ gatewayTokensFile: null, tlsCertFile: null, tlsKeyFile: null });
-    expect(
-      parseValid(['--tls-cert-file', '/c'], { DHT_TLS_KEY_FILE: '/k', DHT_GATEWAY_TOKENS_FILE: '/t' }),
-    ).toMatchObject({ gatewayTokensFile: '/t', tlsCertFile: '/c', tlsKeyFile: '/k' });
+  test.each([
+    { flag: '--gateway-tokens-file', variable: 'DHT_GATEWAY_TOKENS_FILE', replacement: '--root-key-file' },
+    { flag: '--kubernetes-tokens', variable: 'DHT_KUBERNETES_TOKENS', replacement: '"rootKey" entry' },
+    { flag: '--users-file', variable: 'DHT_USERS_FILE', replacement: '--declaration-file' },
+  ])('rejects the removed $flag and names its replacement', ({ flag, variable, replacement }) => {
+    const outcomes = [[flag], [flag, 'x'], [`${flag}=x`]].map((args) => parseSettings(args, {}));
+    for (const outcome of [...outcomes, parseSettings([], { [variable]: 'x' })])
+      expect(outcome).toEqual({ kind: 'invalid', message: expect.stringContaining(replacement) });
+    expect(parseSettings([], { [variable]: '' }).kind).toBe('settings');
+  });
+
+  test('reads the TLS settings', () => {
+    expect(parseValid([])).toMatchObject({ tlsCertFile: null, tlsKeyFile: null });
+    expect(parseValid(['--tls-cert-file', '/c'], { DHT_TLS_KEY_FILE: '/k' })).toMatchObject({
+      tlsCertFile: '/c',
+      tlsKeyFile: '/k',
+    });
   });
 
   test('binds all interfaces for a non-loopback host, except for the admin port', () => {

@@ -1,5 +1,4 @@
 import { expect, test } from '@jest/globals';
-import { parseBearerTokens } from '../../../../src/api/http/bearer-tokens.ts';
 import type { NodeSettings } from '../../../../src/app/config/settings.ts';
 import {
   createGatewayServices,
@@ -21,13 +20,11 @@ function createNode(isSingleNode = false): DhtNode {
 }
 
 function createServices(node: DhtNode, secret: string, deps: Partial<GatewayServicesDeps>): GatewayServices {
-  const tokens = parseBearerTokens(`web:6f1c0a9be47d42d3a85b19c7e02f64b8${secret}`);
   const settings = { rootAccessKey: 'root', rootSecretKey: secret, lifecycleDay: 86_400, metricsBuckets: 0 };
   return createGatewayServices(settings as NodeSettings, {
     node: () => node,
     isInMaintenance: () => false,
     clusterSecret: () => null,
-    tokens: () => tokens,
     clock: new ManualClock(),
     random: new NodeRandom(),
     log: new RecordingLog(),
@@ -37,23 +34,18 @@ function createServices(node: DhtNode, secret: string, deps: Partial<GatewayServ
   });
 }
 
-test('a node that is completing a restore rejects the root key and token that it has seen revoked', async () => {
+test('a node that is completing a restore rejects the root key that it has seen revoked', async () => {
   const node = createNode();
   const restart = (secret: string, isInMaintenance: boolean): GatewayServices =>
     createServices(node, secret, { isInMaintenance: () => isInMaintenance });
-  for (const secret of ['a', 'b']) {
-    const { authRequirement, tokenRevocations } = restart(secret, false);
-    await authRequirement.enable(null);
-    await tokenRevocations.synchronize();
-  }
-  const findUser = async (secret: string, id: string): Promise<string | undefined> =>
+  for (const secret of ['a', 'b']) await restart(secret, false).authRequirement.enable(null);
+  const findUser = async (secret: string): Promise<string | undefined> =>
     (
       await restart(secret, true)
-        .findAccessKey(id, 'last-known')
+        .findAccessKey('root', 'last-known')
         .catch(() => null)
     )?.user.name;
-  expect([await findUser('a', 'root'), await findUser('a', 'web')]).toEqual([undefined, undefined]);
-  expect([await findUser('b', 'root'), await findUser('b', 'web')]).toEqual(['root', 'web']);
+  expect([await findUser('a'), await findUser('b')]).toEqual([undefined, 'root']);
 });
 
 test.each([

@@ -469,13 +469,17 @@ describe('dht dev', () => {
       isFirst = false;
       return jsonResponse(503, {});
     };
-    const exitCode = run(['dev', '--nodes', '3', '--', '--key-bits', '16'], { DHT_PORT: '1', PATH: '/bin' });
+    const exitCode = run(['dev', '--nodes', '3', '--', '--key-bits', '16'], {
+      DHT_PORT: '1',
+      DHT_USERS_FILE: 'removed',
+      PATH: '/bin',
+    });
     await waitUntil(() => adapters.stdout !== '');
     expect(adapters.children).toHaveLength(3);
     const secondNodeOptions = adapters.children[1]?.options;
     expect(secondNodeOptions).toMatchObject({
       command: 'node',
-      environment: { PATH: '/bin' },
+      environment: { DHT_USERS_FILE: 'removed', PATH: '/bin' },
       outputFile: './data/logs/localhost_7401.log',
     });
     expect(secondNodeOptions?.args.join(' ')).toBe(

@@ -80,6 +80,7 @@ describe('the command line', () => {
     ['/data --sftp=address=:8022', '--sftp is not supported'],
     ['/data --adress :1', 'unknown flag --adress'],
     ['/data --declaration-file a.yaml', 'as DHT_* variables'],
+    ['/data --users-file users.json', 'removed: declare users in --declaration-file'],
   ])('rejects "%s"', async (commandLine, message) => {
     await expect(plan(commandLine)).rejects.toThrow(message);
   });

@@ -75,18 +75,6 @@ test('applies changed files once, at the next poll', async () => {
   expect(warnings).toEqual([]);
 });
 
-test('with `mustSettle`, never applies a file that is still being written', async () => {
-  const files = { read: () => Promise.resolve(Buffer.from(fileContents.get('cert') ?? '')) };
-  const record = ([contents]: readonly Buffer[]): void => void appliedCerts.push(String(contents));
-  const watched = { description: 'tokens', paths: ['tokens'], bytesMax: 100, mustSettle: true, apply: record };
-  await watchFiles({ clock, files, log }, watched);
-  for (const text of ['o', 'old', 'o', 'ne', 'new', 'new']) {
-    fileContents.set('cert', text);
-    await poll();
-  }
-  expect(appliedCerts).toEqual(['old', 'new']);
-});
-
 test('keeps the old certificate and key until both are replaced, and logs each error once', async () => {
   await startWatching();
   fileContents.set('cert', 'new');

@@ -47,7 +47,6 @@ export async function startAdminApi() {
   const access = new Authenticator(log, {
     hosts: { configured: [], allowed: [] },
     isAuthDisabled: () => false,
-    gatewayTokens: () => [],
     operatorToken: () => null,
     findKey: async (id) => (id === TEMPORARY_KEY.id ? temporaryKey : await identities.findKey(id)),
     wallNow: () => clock.wallNow(),
