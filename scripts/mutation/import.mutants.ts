@@ -45,8 +45,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/cli/commands/import/transfer.ts', TESTS, [
     ['a wrong part is stored', 'size > 0 && offset !== end', 'false'],
   ]),
-  ...createMutants('src/cli/commands/import/listing.ts', TESTS, [
+  ...createMutants('src/common/s3-client/listing.ts', TESTS, [
     ['an unencoded marker skips keys', 'marker === lastKey', 'false'],
+  ]),
+  ...createMutants('src/cli/commands/import/listing.ts', TESTS, [
     ['a history is imported in reverse', 'history.isMisordered ? move', 'false ? move'],
     ['a reversed history passes for a misplaced null version', ' && isSorted', ''],
   ]),

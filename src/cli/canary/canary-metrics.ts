@@ -36,8 +36,6 @@ export interface CanaryGauges {
   /** Objects that should exist. */
   readonly objects: number;
   readonly anomalies: number;
-  /** 1 if the canary uses the S3 API, otherwise 0. */
-  readonly usesS3: number;
   readonly unknownWrites: number;
   /** Last verification time of the least recently verified object, in Unix seconds. */
   readonly oldestVerifiedAtSeconds: number;
@@ -45,7 +43,6 @@ export interface CanaryGauges {
 
 const GAUGE_METRICS: readonly (readonly [field: keyof CanaryGauges, name: string, help: string])[] = [
   ['objects', 'dht_canary_objects', 'Canary objects that should currently exist.'],
-  ['usesS3', 'dht_canary_s3_enabled', '1 if the canary uses the S3 API; 0 if it uses /v1 or is starting.'],
   [
     'anomalies',
     'dht_canary_suspect_objects',

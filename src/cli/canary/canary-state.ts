@@ -24,7 +24,7 @@ export interface KnownVersion {
   readonly version: number;
 }
 
-/** The S3 versions of one key. Always empty if the canary uses the /v1 API. */
+/** The S3 versions of one key. */
 export interface VersionHistory {
   /** Versions that must exist, oldest first. */
   readonly live: readonly KnownVersion[];
@@ -44,18 +44,22 @@ export interface CanaryState {
   /** Random ID of the process that saved this state. */
   readonly run: string;
   readonly findings: Findings;
-  /**
-   * The objects written through the /v1 API. S3 has separate objects, so switching APIs is not reported as data loss.
-   */
   readonly slots: readonly SlotState[];
-  readonly s3: { readonly bucket: string; readonly slots: readonly SlotState[] } | null;
 }
 
 export const NO_FINDINGS: Findings = { lost: 0, stale: 0, corrupt: 0, resurrected: 0, unexpected: 0 };
 export const NO_VERSIONS: VersionHistory = { live: [], deleted: null };
 export const NEW_SLOT: SlotState = { generation: 0, expectation: INITIAL_EXPECTATION, history: NO_VERSIONS };
 
-const FORMAT_VERSION = 1;
+const FORMAT_VERSION = 2;
+
+/**
+ * The state is rewritten before every write, so it needs a bucket without versioning. It also has to outlive the loss
+ * of the other bucket, or that loss would go unnoticed.
+ */
+export function getStateBucket(bucket: string): string {
+  return `${bucket}-state`;
+}
 
 export function getStateKey(prefix: string): string {
   return `${prefix}state`;
@@ -67,15 +71,12 @@ export function parseSlotIndex(key: string, prefix: string): number | null {
   return index === undefined ? null : Number(index);
 }
 
-export function serializeState({ seed, run, findings, slots, s3 }: CanaryState): string {
-  return JSON.stringify({
-    format: FORMAT_VERSION,
-    seed,
-    run,
-    findings,
-    slots: slots.map(encodeSlot),
-    ...(s3 !== null && { s3: { bucket: s3.bucket, slots: s3.slots.map(encodeSlot) } }),
-  });
+/**
+ * @param sequence - Differs for each save of a run. An ETag depends only on the content, so without it a delayed save
+ *   could overwrite a later state that equals the one it was meant to replace.
+ */
+export function serializeState({ slots, ...state }: CanaryState, sequence: number): string {
+  return JSON.stringify({ format: FORMAT_VERSION, sequence, ...state, slots: slots.map(encodeSlot) });
 }
 
 function encodeSlot({ generation, expectation: { confirmed, next, pending }, history }: SlotState): readonly unknown[] {
@@ -119,14 +120,13 @@ const stateSchema = z.object({
     unexpected: countSchema,
   }),
   slots: z.array(slotSchema),
-  s3: z.object({ bucket: z.string(), slots: z.array(slotSchema) }).optional(),
 });
 
 /** Returns null if the text is not a valid state in the current format. */
 export function parseState(text: string): CanaryState | null {
   try {
-    const { seed, run, findings, slots, s3 = null } = stateSchema.parse(JSON.parse(text));
-    return { seed, run, findings, slots, s3 };
+    const { seed, run, findings, slots } = stateSchema.parse(JSON.parse(text));
+    return { seed, run, findings, slots };
   } catch {
     return null;
   }

@@ -1,7 +1,7 @@
 /**
  * The durability canary: continuously writes, reads, deletes and verifies a bounded set of objects, and counts
  * violations. It starts operations at a fixed rate, with at most one in flight per object and MAX_IN_FLIGHT in total.
- * An operation is a read, a write (preceded by a state save) or, over S3, an audit of an object's versions.
+ * An operation is a read, a write (preceded by a state save) or an audit of an object's versions.
  *
  * Reads prioritize objects with an unconfirmed anomaly, then the least recently read object. See expectation.ts for how
  * reads are checked, version-auditor.ts for noncurrent versions, and canary-state.ts for what survives a restart.
@@ -12,12 +12,12 @@ import type { HttpClient } from '../../common/ports/http-client.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { CanaryMetrics, type CanaryOperation, type CanaryResult } from './canary-metrics.ts';
-import { V1Requests, type CanaryPrecondition, type CanaryWriteResult } from './v1-requests.ts';
 import {
   NEW_SLOT,
   NO_FINDINGS,
   NO_VERSIONS,
   parseSlotIndex,
+  getStateBucket,
   getStateKey,
   type CanaryState,
   type Findings,
@@ -35,17 +35,14 @@ import {
   type AnomalyThresholds,
   type Expectation,
 } from './expectation.ts';
-import { formatContentDigest, generatePayload, choosePayloadSize, verifyPayload } from './payload.ts';
-import { MIN_PART_BYTES } from './s3-client.ts';
-import { S3Requests, type S3RequestOptions } from './s3-requests.ts';
+import { generatePayload, choosePayloadSize, verifyPayload } from './payload.ts';
+import { S3Requests, type CanaryRequestOptions, type CanaryWriteResult } from './s3-requests.ts';
 import { CanaryStateStore, type StateSaveResult } from './state-store.ts';
 import { addVersion, VersionAuditor } from './version-auditor.ts';
 
-/** `auto` uses S3, and falls back to /v1 if the gateway rejects the bucket setup. */
-export const CANARY_APIS = ['auto', 's3', 'v1'] as const;
-
-export interface CanaryOptions extends S3RequestOptions {
-  readonly api: (typeof CANARY_APIS)[number];
+export interface CanaryOptions extends CanaryRequestOptions {
+  /** The versioned bucket of the objects. */
+  readonly bucket: string;
   /** Key prefix of all canary objects. */
   readonly prefix: string;
   /** Lowercase hex seed for the object contents. */
@@ -55,6 +52,8 @@ export interface CanaryOptions extends S3RequestOptions {
   readonly rate: number;
   /** Maximum object size in bytes, excluding the first part of a two-part upload. */
   readonly sizeMax: number;
+  /** Size of every part of a multipart upload except the last. */
+  readonly partBytes: number;
 }
 
 export interface CanaryDeps {
@@ -75,15 +74,16 @@ const RUN_ID_BYTES = 8;
 const WRITE_PERCENT = 40;
 /** Share of writes to an existing object that are deletes. */
 const DELETE_PERCENT = 20;
-/** After this many writes, an object's S3 versions must be audited before the next write. This bounds their number. */
+/** After this many writes, an object's versions must be audited before the next write. This bounds their number. */
 const WRITES_PER_AUDIT = 3;
-/** Every Nth version of an S3 object is a multipart upload. */
+/** Every Nth version of an object is a multipart upload. */
 const MULTIPART_INTERVAL = 4;
 /**
  * Every Nth version of the first object has two parts. Other objects never do, to avoid the 5 MiB minimum part size.
  */
 const TWO_PART_INTERVAL = 2 * MULTIPART_INTERVAL;
 const GC_INTERVAL_MS = 300_000;
+const CREDENTIAL_ERRORS = ['AccessDenied', 'InvalidAccessKeyId', 'SignatureDoesNotMatch'];
 
 /** The state of one canary object. `generation` is the suffix of its key, which `#rotateKey` increments. */
 interface Slot {
@@ -108,16 +108,14 @@ interface Slot {
 export class Canary {
   readonly #deps: CanaryDeps;
   readonly #options: CanaryOptions;
-  readonly #v1Requests: V1Requests;
+  readonly #requests: S3Requests;
+  readonly #stateRequests: S3Requests;
+  readonly #auditor: VersionAuditor;
   readonly #metrics: CanaryMetrics;
   readonly #stateStore: CanaryStateStore;
   readonly #runId: string;
   readonly #startedAt: number;
   readonly #completion = Promise.withResolvers<'stopped' | 'superseded'>();
-  /** Null if the canary uses the /v1 API. */
-  #s3: { readonly requests: S3Requests; readonly auditor: VersionAuditor } | null = null;
-  /** The state loaded at startup. It has slots for both APIs; those of the unused API are saved back unchanged. */
-  #initialState: CanaryState | null = null;
   #nextGcAtMs = 0;
   #seed: string;
   #findings: Findings = NO_FINDINGS;
@@ -132,14 +130,22 @@ export class Canary {
     this.#seed = options.seed;
     this.#runId = deps.random.hex(RUN_ID_BYTES);
     this.#startedAt = deps.clock.wallNow() / 1000;
-    this.#v1Requests = new V1Requests({ ...deps, random: deps.random.fork('gateway') }, options);
-    this.#stateStore = new CanaryStateStore(this.#v1Requests, getStateKey(options.prefix), this.#runId, () =>
+    const requestDeps = { ...deps, random: deps.random.fork('gateway') };
+    this.#requests = new S3Requests(requestDeps, options, options.bucket);
+    this.#stateRequests = new S3Requests(requestDeps, options, getStateBucket(options.bucket));
+    this.#stateStore = new CanaryStateStore(this.#stateRequests, getStateKey(options.prefix), this.#runId, () =>
       this.#snapshotState(),
     );
+    this.#auditor = new VersionAuditor({
+      requests: this.#requests,
+      decode: (key, body) => verifyPayload(body, this.#seed, key),
+      report: (finding, subject) => this.#reportFinding(finding, 1, subject),
+      save: async () => (await this.#save()) === 'ok' && !this.#isStopping,
+      measure: (op, send) => this.#measure(op, send),
+    });
     this.#metrics = new CanaryMetrics(deps.meter, () => ({
       objects: this.#slots.filter(({ expectation: { confirmed } }) => confirmed !== null && confirmed !== ABSENT)
         .length,
-      usesS3: Number(this.#s3 !== null),
       anomalies: this.#slots.filter(({ expectation }) => expectation.anomaly !== null).length,
       unknownWrites: this.#slots.reduce((sum, { expectation }) => sum + expectation.pending.length, 0),
       oldestVerifiedAtSeconds: this.#slots.reduce(
@@ -167,17 +173,15 @@ export class Canary {
   }
 
   async #load(): Promise<void> {
+    const failure = await this.#ensureBuckets();
+    if (failure !== null) return this.#scheduleReload(failure);
     const loadResult = await this.#stateStore.load();
     if (loadResult.kind === 'unavailable') return this.#scheduleReload(loadResult.reason);
-    const failure = await this.#selectApi();
-    if (failure !== null) return this.#scheduleReload(failure);
     const { prefix, objects, seed, bucket } = this.#options;
     const savedState = loadResult.kind === 'found' ? loadResult.state : null;
     this.#seed = savedState?.seed ?? seed;
     this.#findings = savedState?.findings ?? NO_FINDINGS;
-    this.#initialState = savedState;
-    const s3Slots = savedState?.s3?.bucket === bucket ? savedState.s3.slots : [];
-    const slots = this.#s3 === null ? (savedState?.slots ?? []) : s3Slots;
+    const slots = savedState?.slots ?? [];
     const count = Math.max(objects, slots.length);
     this.#slots = Array.from({ length: count }, (_, index) => ({
       ...(slots[index] ?? NEW_SLOT),
@@ -197,40 +201,24 @@ export class Canary {
     for (const [finding, total] of Object.entries(this.#findings) as [keyof Findings, number][])
       this.#metrics.recordFinding(finding, total);
     if (loadResult.kind === 'unreadable') this.#reportFinding('corrupt', 1, getStateKey(prefix));
-    const signing = this.#s3?.requests.isSigned === false ? ', unsigned because the token has no name' : '';
-    const target = this.#s3 === null ? 'over /v1' : `in S3 bucket ${bucket}${signing}`;
-    this.#deps.log(`${slots.length === 0 ? 'starting' : 'resuming'} with ${count} objects under ${prefix} ${target}`);
+    const verb = slots.length === 0 ? 'starting' : 'resuming';
+    this.#deps.log(`${verb} with ${count} objects under ${prefix} in bucket ${bucket}`);
     this.#tick();
   }
 
-  /** Sets up the bucket if S3 is used. Returns null on success, or the reason to retry. */
-  async #selectApi(): Promise<string | null> {
-    const { api, bucket } = this.#options;
-    this.#s3 = null;
-    if (api === 'v1') return null;
-    const requests = new S3Requests({ ...this.#deps, random: this.#deps.random.fork('s3') }, this.#options);
-    const result = await requests.client.ensureVersionedBucket();
-    if (result.kind !== 'ok') {
-      const reason = `cannot set up versioned bucket ${bucket} (${result.reason})`;
-      if (api === 's3' || result.kind !== 'rejected' || result.code === 'RequestTimeTooSkewed') return reason;
-      this.#deps.log(`WARNING: ${reason}; falling back to /v1, so S3 is not checked`);
-      return null;
-    }
-    const auditor = new VersionAuditor({
-      requests,
-      decode: (key, body) => verifyPayload(body, this.#seed, key),
-      report: (finding, subject) => this.#reportFinding(finding, 1, subject),
-      save: async () => (await this.#save()) === 'ok' && !this.#isStopping,
-      measure: (op, send, toResult) => this.#measure(op, send, toResult),
-    });
-    this.#s3 = { requests, auditor };
-    return null;
+  /** Returns null on success, or the reason to retry. */
+  async #ensureBuckets(): Promise<string | null> {
+    const { bucket } = this.#options;
+    const versioned = await this.#requests.ensureBucket({ isVersioned: true });
+    const result = versioned.kind === 'ok' ? await this.#stateRequests.ensureBucket({ isVersioned: false }) : versioned;
+    if (result.kind === 'ok') return null;
+    const hint = CREDENTIAL_ERRORS.includes(result.code) ? '; check DHT_TOKEN, DHT_TOKEN_FILE or --token-file' : '';
+    return `cannot set up the buckets ${bucket} and ${getStateBucket(bucket)} (${result.reason})${hint}`;
   }
 
   #scheduleReload(reason: string): void {
     if (this.#isStopping) return;
-    const hint = reason === 'DHT_ERR_UNAUTHORIZED' ? '; check DHT_TOKEN, DHT_TOKEN_FILE or --token-file' : '';
-    this.#deps.log(`waiting for the cluster: ${reason}${hint}`);
+    this.#deps.log(`waiting for the cluster: ${reason}`);
     this.#timer = this.#deps.clock.after(LOAD_RETRY_MS, () => void this.#load());
   }
 
@@ -241,8 +229,8 @@ export class Canary {
       this.#metrics.recordSkip();
       return;
     }
-    if (this.#s3 !== null && this.#deps.clock.monotonicNow() >= this.#nextGcAtMs)
-      this.#trackInFlight(this.#collectGarbage(this.#s3.auditor));
+    if (this.#deps.clock.monotonicNow() >= this.#nextGcAtMs)
+      this.#trackInFlight(this.#collectGarbage());
     const step = this.#chooseNextStep();
     if (step === null) return;
     const { kind, slot } = step;
@@ -262,10 +250,10 @@ export class Canary {
     });
   }
 
-  async #collectGarbage(auditor: VersionAuditor): Promise<void> {
+  async #collectGarbage(): Promise<void> {
     const { prefix } = this.#options;
     this.#nextGcAtMs = Infinity;
-    await auditor.collectGarbage(prefix, (key) => {
+    await this.#auditor.collectGarbage(prefix, (key) => {
       const slot = this.#slots[parseSlotIndex(key, prefix) ?? -1];
       if (slot === undefined || slot.isBusy) return 'ignore';
       return key === this.#getKey(slot) ? 'current' : 'retired';
@@ -274,8 +262,8 @@ export class Canary {
   }
 
   async #writeOrAudit(slot: Slot): Promise<void> {
-    if (this.#s3 === null || slot.writesSinceAudit < WRITES_PER_AUDIT) await this.#write(slot);
-    else if (await this.#s3.auditor.audit(this.#getKey(slot), slot)) slot.writesSinceAudit = 0;
+    if (slot.writesSinceAudit < WRITES_PER_AUDIT) await this.#write(slot);
+    else if (await this.#auditor.audit(this.#getKey(slot), slot)) slot.writesSinceAudit = 0;
   }
 
   #chooseNextStep(): { readonly kind: 'read' | 'write'; readonly slot: Slot } | null {
@@ -300,15 +288,12 @@ export class Canary {
   async #read(slot: Slot): Promise<void> {
     const { clock } = this.#deps;
     const key = this.#getKey(slot);
-    const response = await this.#measure(
-      'get',
-      () => (this.#s3?.requests ?? this.#v1Requests).read(key),
-      ({ kind }) => (kind === 'body' || kind === 'absent' ? 'ok' : kind),
-    );
+    const response = await this.#measure('get', () => this.#requests.read(key));
     const now = clock.monotonicNow();
     slot.readAtMs = now;
-    if (response.kind === 'unavailable' || response.kind === 'error') return;
-    const observedVersion = response.kind === 'absent' ? ABSENT : verifyPayload(response.body, this.#seed, key);
+    if (response.kind !== 'ok') return;
+    const { object } = response;
+    const observedVersion = object === null ? ABSENT : verifyPayload(object.body, this.#seed, key);
     if (observedVersion === null) {
       if (!slot.isCorrupt) this.#reportFinding('corrupt', 1, key);
       slot.isCorrupt = true;
@@ -317,7 +302,7 @@ export class Canary {
     slot.isCorrupt = false;
     const { expectation, check } = checkRead(slot.expectation, observedVersion, now, ANOMALY_THRESHOLDS);
     slot.expectation = expectation;
-    slot.etag = response.kind === 'absent' ? null : response.etag;
+    slot.etag = object?.etag ?? null;
     slot.isFresh = true;
     switch (check.kind) {
       case 'anomalous':
@@ -338,14 +323,14 @@ export class Canary {
     }
     slot.history = addVersion(slot.history, response.versionId, observedVersion);
     slot.verifiedAt = clock.wallNow() / 1000;
-    if (expectation.pending.length >= MAX_PENDING_WRITES) await this.#rotateKey(slot, key);
+    if (expectation.pending.length >= MAX_PENDING_WRITES) await this.#rotateKey(slot);
   }
 
   async #write(slot: Slot): Promise<void> {
     const key = this.#getKey(slot);
     const isDelete = slot.expectation.confirmed !== ABSENT && this.#deps.random.intBelow(100) < DELETE_PERCENT;
     const { expectation, write } = beginWrite(slot.expectation, isDelete ? 'delete' : 'put');
-    const condition: CanaryPrecondition = slot.etag === null ? { kind: 'absent' } : { kind: 'etag', etag: slot.etag };
+    const replaces = slot.etag;
     slot.expectation = expectation;
     const saveResult = await this.#save();
     if (saveResult !== 'ok' || this.#isStopping) {
@@ -355,16 +340,12 @@ export class Canary {
     }
     slot.writesSinceAudit += 1;
     const response = isDelete
-      ? await this.#measure(
-          'delete',
-          () => (this.#s3?.requests ?? this.#v1Requests).remove(key, condition),
-          toWriteLabel,
-        )
-      : await this.#measure('put', () => this.#put(slot, write.result, condition), toWriteLabel);
+      ? await this.#measure('delete', () => this.#requests.remove(key, replaces))
+      : await this.#measure('put', () => this.#put(slot, write.result, replaces));
     switch (response.kind) {
       case 'ok':
         slot.expectation = acknowledgeWrite(slot.expectation, write);
-        slot.etag = isDelete ? null : response.etag;
+        slot.etag = response.etag;
         slot.history = addVersion(slot.history, response.versionId, write.result);
         return;
       case 'unknown':
@@ -381,24 +362,24 @@ export class Canary {
     }
   }
 
-  #put(slot: Slot, version: number, condition: CanaryPrecondition): Promise<CanaryWriteResult> {
+  #put(slot: Slot, version: number, replaces: string | null): Promise<CanaryWriteResult> {
     const payloadId = { seed: this.#seed, object: this.#getKey(slot), version };
-    const hasTwoParts = this.#s3 !== null && slot.index === 0 && version % TWO_PART_INTERVAL === 0;
+    const hasTwoParts = slot.index === 0 && version % TWO_PART_INTERVAL === 0;
     const body = generatePayload(
       payloadId,
-      choosePayloadSize(payloadId, this.#options.sizeMax) + (hasTwoParts ? MIN_PART_BYTES : 0),
+      choosePayloadSize(payloadId, this.#options.sizeMax) + (hasTwoParts ? this.#options.partBytes : 0),
     );
-    return this.#s3 === null
-      ? this.#v1Requests.put(payloadId.object, body, formatContentDigest(body), condition)
-      : this.#s3.requests.put(payloadId.object, body, condition, version % MULTIPART_INTERVAL === 0);
+    return version % MULTIPART_INTERVAL === 0
+      ? this.#requests.putMultipart(payloadId.object, body, replaces, this.#options.partBytes)
+      : this.#requests.put(payloadId.object, body, replaces);
   }
 
   /**
-   * Switches the slot to a new object key, because too many writes to the current key have unknown outcomes. The old
-   * object is deleted only after the new key is saved; otherwise a restarted canary would report it as lost.
+   * Switches the slot to a new object key, because too many writes to the current key have unknown outcomes. Garbage
+   * collection deletes the old object after the new key is saved; earlier, a restarted canary would report it as lost.
    */
-  async #rotateKey(slot: Slot, oldKey: string): Promise<void> {
-    const { generation, expectation, history, etag } = slot;
+  async #rotateKey(slot: Slot): Promise<void> {
+    const { generation, expectation, history } = slot;
     slot.generation += 1;
     slot.expectation = INITIAL_EXPECTATION;
     slot.history = NO_VERSIONS;
@@ -407,9 +388,6 @@ export class Canary {
       slot.generation = generation;
       slot.expectation = expectation;
       slot.history = history;
-    } else if (etag !== null && this.#s3 === null) {
-      // Over S3, garbage collection deletes the old key.
-      await this.#measure('delete', () => this.#v1Requests.remove(oldKey, { kind: 'etag', etag }), toWriteLabel);
     }
   }
 
@@ -420,11 +398,11 @@ export class Canary {
     return saveResult;
   }
 
-  async #measure<T>(op: CanaryOperation, send: () => Promise<T>, toResult: (response: T) => CanaryResult): Promise<T> {
+  async #measure<T extends { readonly kind: CanaryResult }>(op: CanaryOperation, send: () => Promise<T>): Promise<T> {
     const { clock } = this.#deps;
     const startedAt = clock.monotonicNow();
     const response = await send();
-    this.#metrics.recordOperation(op, toResult(response), elapsedMs(startedAt, clock.monotonicNow()));
+    this.#metrics.recordOperation(op, response.kind, elapsedMs(startedAt, clock.monotonicNow()));
     return response;
   }
 
@@ -437,13 +415,7 @@ export class Canary {
 
   #snapshotState(): CanaryState {
     const slots = this.#slots.map(({ generation, expectation, history }) => ({ generation, expectation, history }));
-    return {
-      seed: this.#seed,
-      run: this.#runId,
-      findings: this.#findings,
-      slots: this.#s3 === null ? slots : (this.#initialState?.slots ?? []),
-      s3: this.#s3 === null ? (this.#initialState?.s3 ?? null) : { bucket: this.#options.bucket, slots },
-    };
+    return { seed: this.#seed, run: this.#runId, findings: this.#findings, slots };
   }
 
   #getKey({ index, generation }: Slot): string {
@@ -455,8 +427,4 @@ export class Canary {
     this.#timer?.cancel();
     if (reason === 'superseded' || this.#inFlight === 0) this.#completion.resolve(reason);
   }
-}
-
-function toWriteLabel({ kind }: CanaryWriteResult): CanaryResult {
-  return kind;
 }

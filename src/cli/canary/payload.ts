@@ -45,8 +45,3 @@ export function choosePayloadSize({ seed, object, version }: PayloadId, sizeMax:
 }
 
 const MAX_SMALL_BODY_BYTES = 16 * 1024;
-
-/** Formats a Content-Digest header value (RFC 9530). */
-export function formatContentDigest(body: Buffer): string {
-  return `sha-256=:${hash('sha256', body, 'base64')}:`;
-}

@@ -6,8 +6,7 @@
  * the next save then conflicts, the stored run ID shows whether the earlier save was applied.
  */
 import { parseState, serializeState, type CanaryState } from './canary-state.ts';
-import type { V1Requests, CanaryPrecondition } from './v1-requests.ts';
-import { formatContentDigest } from './payload.ts';
+import type { S3Requests } from './s3-requests.ts';
 
 export type StateLoadResult =
   | { readonly kind: 'found'; readonly state: CanaryState }
@@ -19,17 +18,19 @@ export type StateLoadResult =
 export type StateSaveResult = 'ok' | 'failed' | 'superseded';
 
 export class CanaryStateStore {
-  readonly #requests: V1Requests;
+  readonly #requests: S3Requests;
   readonly #name: string;
   readonly #runId: string;
   readonly #getState: () => CanaryState;
-  #condition: CanaryPrecondition = { kind: 'absent' };
+  /** Of the stored state; null if there is none. */
+  #etag: string | null = null;
+  #saveCount = 0;
   #activeSave: Promise<StateSaveResult> | null = null;
   #queuedSave: Promise<StateSaveResult> | null = null;
   #isSuperseded = false;
 
   /** @param getState - Called at the start of each save. */
-  constructor(requests: V1Requests, name: string, runId: string, getState: () => CanaryState) {
+  constructor(requests: S3Requests, name: string, runId: string, getState: () => CanaryState) {
     this.#requests = requests;
     this.#name = name;
     this.#runId = runId;
@@ -44,11 +45,10 @@ export class CanaryStateStore {
 
   async #read(): Promise<StateLoadResult> {
     const response = await this.#requests.read(this.#name);
-    if (response.kind === 'unavailable' || response.kind === 'error')
-      return { kind: 'unavailable', reason: response.reason };
-    this.#condition = response.kind === 'absent' ? { kind: 'absent' } : { kind: 'etag', etag: response.etag };
-    if (response.kind === 'absent') return { kind: 'none' };
-    const state = parseState(response.body.toString('utf8'));
+    if (response.kind !== 'ok') return { kind: 'unavailable', reason: response.reason };
+    this.#etag = response.object?.etag ?? null;
+    if (response.object === null) return { kind: 'none' };
+    const state = parseState(response.object.body.toString('utf8'));
     return state === null ? { kind: 'unreadable' } : { kind: 'found', state };
   }
 
@@ -76,11 +76,11 @@ export class CanaryStateStore {
 
   async #write(): Promise<StateSaveResult> {
     if (this.#isSuperseded) return 'superseded';
-    const body = Buffer.from(serializeState(this.#getState()));
+    const body = Buffer.from(serializeState(this.#getState(), ++this.#saveCount));
     const result = await this.#store(body);
     if (result !== 'conflict') return result;
     // The conflict is caused either by this process's own unacknowledged save or by another canary.
-    const hadState = this.#condition.kind === 'etag';
+    const hadState = this.#etag !== null;
     const stored = await this.#read();
     if (stored.kind === 'unavailable') return 'failed';
     const isOwner = stored.kind === 'found' ? stored.state.run === this.#runId : stored.kind === 'none' && !hadState;
@@ -91,11 +91,11 @@ export class CanaryStateStore {
   }
 
   async #store(body: Buffer): Promise<'ok' | 'failed' | 'conflict'> {
-    const response = await this.#requests.put(this.#name, body, formatContentDigest(body), this.#condition);
+    const response = await this.#requests.put(this.#name, body, this.#etag);
     if (response.kind === 'conflict') return 'conflict';
-    if (response.kind !== 'ok') return 'failed';
-    // Without an entity tag, use one that never matches, so that the next save conflicts and rereads the state.
-    this.#condition = { kind: 'etag', etag: response.etag ?? '"unknown"' };
+    // The state was deleted together with its bucket.
+    if (response.kind !== 'ok') return response.code === 'NoSuchBucket' ? 'conflict' : 'failed';
+    this.#etag = response.etag;
     return 'ok';
   }
 }

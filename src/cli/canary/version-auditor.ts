@@ -4,11 +4,11 @@
  * Each version is checked with both ListObjectVersions and GetObject. If both responses are wrong, the version is
  * reported as lost (or resurrected). If only one response is wrong, it is reported as a stale read.
  */
+import type { ListedVersion } from '../../common/s3-client/listing.ts';
 import type { CanaryOperation, CanaryResult } from './canary-metrics.ts';
 import type { Findings, KnownVersion, VersionHistory } from './canary-state.ts';
 import { ABSENT } from './expectation.ts';
-import type { ObjectVersion, S3Result } from './s3-client.ts';
-import { toFailureLabel, type S3Requests } from './s3-requests.ts';
+import type { RequestResult, S3Requests } from './s3-requests.ts';
 
 /** Versions of a key that an audit keeps: the current one and one noncurrent. */
 const RETAINED_VERSIONS = 2;
@@ -20,11 +20,7 @@ export interface AuditorDeps {
   readonly report: (finding: keyof Findings, subject: string) => void;
   /** Saves the canary's state. False if that failed or another canary has taken over. */
   readonly save: () => Promise<boolean>;
-  readonly measure: <T>(
-    op: CanaryOperation,
-    send: () => Promise<T>,
-    toResult: (response: T) => CanaryResult,
-  ) => Promise<T>;
+  readonly measure: <T extends { readonly kind: CanaryResult }>(op: CanaryOperation, send: () => Promise<T>) => Promise<T>;
 }
 
 export class VersionAuditor {
@@ -60,7 +56,7 @@ export class VersionAuditor {
     for (const id of expired.filter(
       (candidate) => !keyState.history.live.some((knownVersion) => knownVersion.id === candidate),
     )) {
-      if (!(await this.#delete(() => this.#deps.requests.client.deleteVersion(key, id)))) return false;
+      if (!(await this.#delete(() => this.#deps.requests.deleteVersion(key, id)))) return false;
       keyState.history = { ...keyState.history, deleted: id };
     }
     return true;
@@ -75,14 +71,14 @@ export class VersionAuditor {
   async collectGarbage(prefix: string, classifyKey: (key: string) => 'current' | 'retired' | 'ignore'): Promise<void> {
     const { requests, measure, save } = this.#deps;
     const retired = (await this.#listVersions(prefix))?.filter(({ key }) => classifyKey(key) === 'retired') ?? [];
-    const listing = await measure('list', () => requests.client.listUploads(prefix), toReadLabel);
+    const listing = await measure('list', () => requests.listUploads(prefix));
     const abandoned = listing.kind === 'ok' ? listing.uploads.filter(({ key }) => classifyKey(key) !== 'ignore') : [];
     // A successful save proves that no newer canary has taken over, so all the listed objects belong to this canary.
     if (retired.length + abandoned.length === 0 || !(await save())) return;
     // Oldest first, so that no deletion promotes a noncurrent version.
     for (const { key, versionId } of retired.toReversed())
-      await this.#delete(() => requests.client.deleteVersion(key, versionId));
-    for (const { key, uploadId } of abandoned) await this.#delete(() => requests.client.abortUpload(key, uploadId));
+      await this.#delete(() => requests.deleteVersion(key, versionId));
+    for (const { key, id } of abandoned) await this.#delete(() => requests.abortUpload(key, id));
   }
 
   async #checkLive(
@@ -118,30 +114,19 @@ export class VersionAuditor {
   /** Returns the version number in the body, or ABSENT for a delete marker. */
   async #readVersion(key: string, id: string): Promise<number | 'corrupt' | 'missing' | 'unavailable'> {
     const { requests, measure, decode } = this.#deps;
-    const read = await measure(
-      'get',
-      () => requests.read(key, id),
-      ({ kind }) => (kind === 'body' || kind === 'absent' ? 'ok' : kind),
-    );
-    if (read.kind === 'body') return decode(key, read.body) ?? 'corrupt';
-    if (read.kind === 'absent') return read.versionId === null ? 'missing' : ABSENT;
-    return 'unavailable';
+    const read = await measure('get', () => requests.read(key, id));
+    if (read.kind !== 'ok') return 'unavailable';
+    if (read.object !== null) return decode(key, read.object.body) ?? 'corrupt';
+    return read.versionId === null ? 'missing' : ABSENT;
   }
 
-  async #listVersions(prefix: string): Promise<readonly ObjectVersion[] | null> {
-    const listing = await this.#deps.measure(
-      'list',
-      () => this.#deps.requests.client.listVersions(prefix),
-      toReadLabel,
-    );
+  async #listVersions(prefix: string): Promise<readonly ListedVersion[] | null> {
+    const listing = await this.#deps.measure('list', () => this.#deps.requests.listVersions(prefix));
     return listing.kind === 'ok' ? listing.versions : null;
   }
 
-  async #delete(send: () => Promise<S3Result<object>>): Promise<boolean> {
-    const result = await this.#deps.measure('delete', send, (candidate) =>
-      candidate.kind === 'ok' ? 'ok' : toFailureLabel(candidate),
-    );
-    return result.kind === 'ok';
+  async #delete(send: () => Promise<RequestResult>): Promise<boolean> {
+    return (await this.#deps.measure('delete', send)).kind === 'ok';
   }
 }
 
@@ -150,9 +135,4 @@ export function addVersion(history: VersionHistory, id: string | null, version: 
   // The "null" version exists only while versioning is suspended, and the next write replaces it.
   if (id === null || id === 'null' || history.live.some((knownVersion) => knownVersion.id === id)) return history;
   return { ...history, live: [...history.live, { id, version }] };
-}
-
-function toReadLabel({ kind }: S3Result<object>): CanaryResult {
-  if (kind === 'ok') return kind;
-  return kind === 'rejected' ? 'error' : 'unavailable';
 }

@@ -1,9 +1,10 @@
 /** `dht canary`: runs the durability canary and serves its metrics until it receives a termination signal. */
 import { hash } from 'node:crypto';
-import { Option, type Command } from 'commander';
-import { V1Requests } from '../canary/v1-requests.ts';
-import { Canary, CANARY_APIS, type CanaryOptions } from '../canary/canary.ts';
-import { cleanUpV1Objects, cleanUpBucket } from '../canary/cleanup.ts';
+import type { Command } from 'commander';
+import type { AccessKey } from '../../common/s3-client/signing.ts';
+import { getStateBucket } from '../canary/canary-state.ts';
+import { Canary, type CanaryOptions } from '../canary/canary.ts';
+import { cleanUpBucket } from '../canary/cleanup.ts';
 import { S3Requests } from '../canary/s3-requests.ts';
 import type { CommandContext } from './command-context.ts';
 import { resolveGatewayToken, resolveGatewayUrls } from './connection-settings.ts';
@@ -15,13 +16,14 @@ import { formatObjectCount, escapeControlCharacters, printResult } from './outpu
 const MAX_OBJECTS = 10_000;
 /** Large enough to exercise streamed bodies as well as small ones that are stored inline. */
 const DEFAULT_MAX_SIZE_BYTES = 256 * 1024;
+/** The smallest that S3 allows. */
+const MIN_PART_BYTES = 5 * 2 ** 20;
 const SEED_HEX_DIGITS = 16;
 
-interface CanaryFlags extends Pick<CanaryOptions, 'api' | 'bucket' | 'prefix' | 'objects' | 'rate'> {
+interface CanaryFlags extends Pick<CanaryOptions, 'bucket' | 'prefix' | 'objects' | 'rate'> {
   readonly listen: string;
   readonly port: number;
   readonly maxSize: number;
-  readonly sizeMax?: number;
   readonly seed?: string;
   readonly timeout: number;
   readonly clean?: boolean;
@@ -33,15 +35,13 @@ export function registerCanaryCommand(program: Command, context: CommandContext)
     .command('canary')
     .summary('continuously verify durability and export metrics')
     .description('Continuously write, read and verify objects. Repeat --url to use several gateways.')
-    .addOption(new Option('--api <api>', 'auto uses S3 and falls back to /v1').choices(CANARY_APIS).default('auto'))
-    .option('--bucket <name>', 'versioned bucket, created if missing', 'dht-canary')
+    .option('--bucket <name>', 'versioned bucket; NAME-state holds the state. Both are created if missing', 'dht-canary')
     .option('--prefix <prefix>', 'key prefix of the canary objects', 'canary/')
     .option('--listen <host>', 'address that serves /metrics and /livez', 'localhost')
     .option('--port <port>', 'port that serves /metrics and /livez', createIntegerParser(0, MAX_PORT), 9465)
     .option('--objects <count>', 'number of objects', createIntegerParser(1, MAX_OBJECTS), 64)
     .option('--rate <count>', 'operations per second', createIntegerParser(1, 1000), 5)
     .option('--max-size <bytes>', 'maximum object size', parseSize, DEFAULT_MAX_SIZE_BYTES)
-    .addOption(new Option('--size-max <bytes>', 'deprecated alias of --max-size').argParser(parseSize).hideHelp())
     .option('--seed <text>', 'seed for the object contents (default: the prefix)')
     .option('--timeout <seconds>', 'idle timeout per request', createIntegerParser(1, 600), 10)
     .option('--clean', 'delete the canary objects and exit')
@@ -79,12 +79,10 @@ async function runCanary(
 
 async function runCleanup(context: CommandContext, options: CanaryOptions): Promise<void> {
   const deps = { ...context.deps, random: context.deps.random.fork('clean') };
-  // Delete the /v1 objects first. They include the state object, and deleting it stops any running canary.
-  const steps = [() => cleanUpV1Objects(new V1Requests(deps, options), options.prefix)];
-  if (options.api !== 'v1') steps.push(() => cleanUpBucket(new S3Requests(deps, options).client, options.prefix));
   let removed = 0;
-  for (const step of steps) {
-    const outcome = await step();
+  // The state goes first, because deleting it stops any running canary.
+  for (const bucket of [getStateBucket(options.bucket), options.bucket]) {
+    const outcome = await cleanUpBucket(new S3Requests(deps, options, bucket), options.prefix);
     removed += outcome.removed;
     if (outcome.kind === 'incomplete')
       throw new CommandFailure(
@@ -96,23 +94,30 @@ async function runCleanup(context: CommandContext, options: CanaryOptions): Prom
 }
 
 async function resolveCanaryOptions(context: CommandContext, flags: CanaryFlags): Promise<CanaryOptions> {
-  const { api, bucket, prefix, objects, rate } = flags;
+  const { bucket, prefix, objects, rate } = flags;
   if (!/^[\w.-]{1,64}(?:\/[\w.-]{1,64}){0,3}\/$/.test(prefix) || /(?:^|\/)\.{1,2}\//.test(prefix))
     throw createUsageError(`invalid --prefix "${prefix}"; use letters, digits, dots and dashes, and end with a slash`);
-  if (!/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(bucket)) throw createUsageError(`invalid bucket name "${bucket}"`);
-  // The state object is rewritten before every write, so its versions would accumulate in a versioned bucket.
-  if (api !== 'v1' && prefix.startsWith(`${bucket}/`))
-    throw createUsageError(`--prefix must not start with "${bucket}/": the state cannot be in the versioned bucket`);
+  if (![bucket, getStateBucket(bucket)].every((name) => /^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(name)))
+    throw createUsageError(`invalid bucket name "${bucket}"; use 3 to 57 lowercase letters, digits, dots and dashes`);
   return {
     gateways: resolveGatewayUrls(context),
-    token: await resolveGatewayToken(context),
+    accessKey: await resolveAccessKey(context),
     timeoutMs: flags.timeout * 1000,
-    api,
     bucket,
     prefix,
     seed: hash('sha256', flags.seed ?? prefix, 'hex').slice(0, SEED_HEX_DIGITS),
     objects,
     rate,
-    sizeMax: flags.sizeMax ?? flags.maxSize,
+    sizeMax: flags.maxSize,
+    partBytes: MIN_PART_BYTES,
   };
+}
+
+async function resolveAccessKey(context: CommandContext): Promise<AccessKey | null> {
+  const credential = await resolveGatewayToken(context);
+  if (credential === null) return null;
+  const [, id, secret] = /^([^:]+):(.+)$/.exec(credential) ?? [];
+  if (id === undefined || secret === undefined)
+    throw createUsageError('the canary needs an access key; set DHT_TOKEN=ACCESS_KEY:SECRET_KEY');
+  return { id, secret };
 }

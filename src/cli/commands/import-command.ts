@@ -73,10 +73,12 @@ async function prepareRun(
   const gateways = resolveGatewayUrls(context);
   if (gateways.includes(from)) throw createUsageError('--from is the URL of this cluster; set --url or DHT_URL');
   const key = await resolveSourceKey(context, flags.fromKeyFile);
+  // A signature could not cover streamed bodies, or metadata that is not UTF-8.
+  const bearer = await resolveGatewayToken(context);
   return {
     clock: context.deps.clock,
     source: new Endpoint(context.deps, 'source', [from], { key, region: flags.fromRegion }),
-    target: new Endpoint(context.deps, 'destination', gateways, { token: await resolveGatewayToken(context) }),
+    target: new Endpoint(context.deps, 'destination', gateways, bearer === null ? null : { bearer }),
     customerKeys: await resolveCustomerKeys(context, flags.sseCKeyFile),
     sourceKeyId: key.id,
     kmsKeys: new Set(),

@@ -6,6 +6,7 @@ import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
+import { S3Error } from '../../common/s3-client/s3-error.ts';
 import type { Bucket, BucketSettings } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { REPLICATION_SUBSCRIPTION, type ReplicationConfig } from '../buckets/replication-rules.ts';
@@ -24,7 +25,7 @@ import { ReplicationMetrics } from './replication-metrics.ts';
 import { isReplicated, Replicator, type ReplicatedBucket } from './replicator.ts';
 import { Restore } from './restore.ts';
 import { Resync } from './resync.ts';
-import { TargetClient, TargetError, type TargetConnection } from './target-client.ts';
+import { TargetClient, type TargetConnection } from './target-client.ts';
 import { Targets, type Target, type TargetsDeps } from './targets.ts';
 import { Transfers } from './transfer.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
@@ -210,7 +211,7 @@ export class BucketReplication {
       .connect(config.destination)
       .then((client) => this.#checkDestination(client, bucket, config))
       .catch((error: unknown) => {
-        if (!(error instanceof TargetError)) throw error;
+        if (!(error instanceof S3Error)) throw error;
         throw new ModelError('InvalidRequest', `The destination bucket cannot be used: ${error.message}`);
       });
   }
@@ -226,7 +227,7 @@ export class BucketReplication {
     if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication)) return;
     const client = new TargetClient(this.#deps, connection, bucket.replication.destination.bucket);
     await this.#checkDestination(client, bucket, bucket.replication).catch((error: unknown) => {
-      if (!(error instanceof TargetError)) throw error;
+      if (!(error instanceof S3Error)) throw error;
       throw new DhtError('DHT_ERR_REQUEST_INVALID', `The destination of ${name} cannot be used: ${error.message}`);
     });
   }
@@ -241,7 +242,7 @@ export class BucketReplication {
     await client.listObjects(null, 1);
     // The bucket name follows a slash in this store's ARNs, and a colon in those of AWS and MinIO.
     if ((await client.listReplicationDestinations()).some((arn) => arn.split(/[:/]/).at(-1) === name))
-      throw new TargetError(`it is replicated to a bucket named ${name}, and replication must be one-way`);
+      throw new S3Error(`it is replicated to a bucket named ${name}, and replication must be one-way`);
     // An aborted upload tests the permission to write, and leaves nothing behind even under Object Lock.
     const suffix = `dht-replication-check-${this.#deps.random.hex(8)}`;
     const prefix = rules.find((rule) => rule.isEnabled && !isAmbiguousKey(rule.prefix + suffix))?.prefix ?? '';
@@ -254,7 +255,7 @@ export class BucketReplication {
         includesHidden: true,
       });
       if (destination.bucket === name && (await uploads.next()).done !== true)
-        throw new TargetError('it is the source bucket itself');
+        throw new S3Error('it is the source bucket itself');
     } finally {
       await client.abortUpload(key, uploadId);
     }
@@ -262,7 +263,7 @@ export class BucketReplication {
 }
 
 function rethrowReadError(error: unknown): never {
-  if (!(error instanceof TargetError)) throw error;
+  if (!(error instanceof S3Error)) throw error;
   throw new DhtError('DHT_ERR_CONFLICT', `The target cannot be read: ${error.message}`);
 }
 

@@ -4,11 +4,12 @@ import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
+import { S3Error } from '../../common/s3-client/s3-error.ts';
 import { findReplicationRule } from '../buckets/replication-rules.ts';
 import type { ListedKey, Listings } from '../objects/listings.ts';
 import { findObstacle, isAmbiguousKey, isCurrentCopy, isOwnCopy } from './object-copy.ts';
 import { authorizeRead, type ReplicatedBucket, type Replicator } from './replicator.ts';
-import { MAX_RANGE_BYTES, TargetError, type TargetClient } from './target-client.ts';
+import { MAX_RANGE_BYTES, type TargetClient } from './target-client.ts';
 import type { Targets } from './targets.ts';
 import { readRange } from './transfer.ts';
 
@@ -44,7 +45,7 @@ const CURSOR = /^(source|target)(?:@([\da-f]+)\+(\d{1,15}))?:(.*)$/s;
 /**
  * @param cursor - Null for the first page.
  * @param depth - "listing" also checks that a restore would find each copy, and "bytes" compares its bytes too.
- * @throws TargetError, or DhtError if the cursor is invalid or the source cannot be read.
+ * @throws S3Error, or DhtError if the cursor is invalid or the source cannot be read.
  */
 export async function comparePage(
   deps: ComparisonDeps,
@@ -121,7 +122,7 @@ async function compareObject(comparison: Comparison, object: ListedKey, range: B
   if (range === null) return null;
   return await compareBytes(comparison, object, copy.get('etag') ?? '', range).catch((error: unknown): Finding => {
     if (error instanceof ModelError && error.code === 'KmsKeyDisabled') return { key, kind: 'not-replicable' };
-    if (error instanceof TargetError && (error.status === 404 || error.status === 412))
+    if (error instanceof S3Error && (error.status === 404 || error.status === 412))
       return { key, kind: 'outdated' };
     throw error;
   });

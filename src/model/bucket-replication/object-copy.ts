@@ -5,12 +5,12 @@ import { getBallotWallMs, parseBallot } from '../../common/domain/ballot.ts';
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
 import { hasDotSegment } from '../../common/domain/url-path.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
+import type { Fields } from '../../common/s3-client/s3-client.ts';
 import { encodeComponent, isSignableHeader } from '../../common/s3-client/signing.ts';
 import { wasRestored, type Bucket } from '../buckets/bucket.ts';
 import type { ManagedKey } from '../encryption/object-cipher.ts';
 import type { ObjectMetadata, ObjectVersion, Tags } from '../records/object-version.ts';
 import { parseSeq, toSeq } from '../records/seq.ts';
-import { type Fields } from './target-client.ts';
 
 export const SSE_HEADER = 'x-amz-server-side-encryption';
 /** ETags cannot identify a copy, because they depend on part sizes and on encryption. */

@@ -2,6 +2,7 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { S3Error } from '../../common/s3-client/s3-error.ts';
 import type { Action } from '../access/actions.ts';
 import { decide, type Authorization } from '../access/decision.ts';
 import { createAdminUser, ROOT_USER } from '../access/principal.ts';
@@ -22,7 +23,7 @@ import {
   isOwnCopy,
 } from './object-copy.ts';
 import type { ReplicationMetrics } from './replication-metrics.ts';
-import { TargetError, type TargetClient } from './target-client.ts';
+import type { TargetClient } from './target-client.ts';
 import type { Targets } from './targets.ts';
 import type { Transfers } from './transfer.ts';
 
@@ -63,7 +64,7 @@ export class Replicator {
    * Resolves once the target has a state that the key had after this call, or the object was reported as not
    * replicable. A transfer goes on if the caller stops waiting, and a later call finds its result.
    *
-   * @throws TargetError, BusyError or DhtError. The caller should retry.
+   * @throws S3Error, BusyError or DhtError. The caller should retry.
    */
   async replicate(bucket: ReplicatedBucket, key: string): Promise<void> {
     const rule = findReplicationRule(bucket.replication, key);
@@ -219,5 +220,5 @@ export function authorizeAsAdmin({ name, access }: Bucket, action: Action, key: 
 
 function isObjectRejection(error: unknown): error is Error {
   if (error instanceof ModelError) return error.code === 'KmsKeyDisabled';
-  return error instanceof TargetError && OBJECT_REJECTIONS.has(error.code);
+  return error instanceof S3Error && OBJECT_REJECTIONS.has(error.code);
 }

@@ -8,6 +8,7 @@ import type { RestorePageJson, RestoreStepJson } from '../../common/domain/api-t
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
+import { S3Error } from '../../common/s3-client/s3-error.ts';
 import type { Authorization } from '../access/decision.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import type { Documents } from '../documents/documents.ts';
@@ -21,7 +22,7 @@ import type { Upload } from '../uploads/upload-records.ts';
 import type { Uploads } from '../uploads/uploads.ts';
 import { isAmbiguousKey, mayHaveTags, parseCopyHeaders } from './object-copy.ts';
 import { authorizeAsAdmin, authorizeRead } from './replicator.ts';
-import { MAX_RANGE_BYTES, TargetError, type TargetClient } from './target-client.ts';
+import { MAX_RANGE_BYTES, type TargetClient } from './target-client.ts';
 import { getPartBytes, PART_BYTES } from './transfer.ts';
 
 export interface RestoreDeps {
@@ -52,7 +53,7 @@ const CONCURRENCY = 16;
 const NO_VERSION: Precondition = { id: 'restore', holds: (version) => version === null };
 const KEPT: RestoreStepJson = { outcome: 'kept', bytes: 0 };
 
-/** Every method throws TargetError, ModelError if the bucket rejects an object, or DhtError. */
+/** Every method throws S3Error, ModelError if the bucket rejects an object, or DhtError. */
 export class Restore {
   readonly #deps: RestoreDeps;
   readonly #bucket: Bucket;
@@ -76,12 +77,12 @@ export class Restore {
 
   /** Restores a small object, or the next part of a large one. Safe to repeat. */
   async step(key: string): Promise<RestoreStepJson> {
-    if (!isRestorable(key)) throw new TargetError('the key is too long, or the target could take it for another key');
+    if (!isRestorable(key)) throw new S3Error('the key is too long, or the target could take it for another key');
     if (await this.#isTaken(key)) return await this.#giveUp(key);
     const headers = await this.#client.headObject(key);
-    if (headers === null) throw new TargetError('the copy no longer exists');
+    if (headers === null) throw new S3Error('the copy no longer exists');
     const copy = { key, headers, size: Number(headers.get('content-length')), etag: headers.get('etag') ?? '' };
-    if (!Number.isSafeInteger(copy.size) || copy.etag === '') throw new TargetError('the copy has no size or ETag');
+    if (!Number.isSafeInteger(copy.size) || copy.etag === '') throw new S3Error('the copy has no size or ETag');
     try {
       return await (copy.size > PART_BYTES ? this.#restorePart(copy) : this.#restoreWhole(copy));
     } catch (error) {

@@ -1,11 +1,13 @@
 /** The S3 endpoints that administrators have registered as destinations of bucket replication. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { S3ClientDeps } from '../../common/s3-client/s3-client.ts';
+import { S3Error } from '../../common/s3-client/s3-error.ts';
 import type { ReplicationConfig } from '../buckets/replication-rules.ts';
 import { Collection, type CollectionDeps, type DeleteOptions } from '../documents/collection.ts';
 import { COLLECTIONS, type RecordOf } from '../documents/collections.ts';
-import { TargetClient, TargetError, type TargetClientDeps, type TargetConnection } from './target-client.ts';
+import { TargetClient, type TargetConnection } from './target-client.ts';
 
-export interface TargetsDeps extends TargetClientDeps, CollectionDeps {}
+export interface TargetsDeps extends S3ClientDeps, CollectionDeps {}
 
 export type Target = Omit<RecordOf<'targets'>, 'secret'>;
 
@@ -47,7 +49,7 @@ export class Targets {
   async add(name: string, connection: TargetConnection, mayReplace: boolean): Promise<Target> {
     this.#stored.requireValidName(name);
     await new TargetClient(this.#deps, connection, '').checkAccessKey().catch((error: unknown) => {
-      if (!(error instanceof TargetError)) throw error;
+      if (!(error instanceof S3Error)) throw error;
       throw new DhtError('DHT_ERR_REQUEST_INVALID', `The target failed the connection check: ${error.message}`);
     });
     const { endpoint, region, key } = connection;
@@ -61,10 +63,10 @@ export class Targets {
     await this.#stored.delete(name, options);
   }
 
-  /** @throws TargetError if the target is not registered. */
+  /** @throws S3Error if the target is not registered. */
   async connect({ target: name, bucket }: ReplicationConfig['destination']): Promise<TargetClient> {
     const target = await this.#stored.getCached(name);
-    if (target === null) throw new TargetError(`target ${name} is not registered`);
+    if (target === null) throw new S3Error(`target ${name} is not registered`);
     const key = { id: target.accessKey, secret: (await this.#stored.decrypt(target)).secret };
     return new TargetClient(this.#deps, { endpoint: target.endpoint, region: target.region, key }, bucket);
   }

@@ -7,11 +7,13 @@ import type { ByteRange } from '../../common/domain/object-operation.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
+import type { Fields } from '../../common/s3-client/s3-client.ts';
+import { S3Error } from '../../common/s3-client/s3-error.ts';
 import { REPLICATION_LEASE_PREFIX } from '../documents/reserved-names.ts';
 import type { FoundObject } from '../objects/object-reader.ts';
 import { Lease, type LeaseDeps } from './lease.ts';
 import { SSE_HEADER } from './object-copy.ts';
-import { TargetError, type Fields, type TargetClient } from './target-client.ts';
+import type { TargetClient } from './target-client.ts';
 
 export interface Transfer {
   readonly client: TargetClient;
@@ -41,7 +43,7 @@ export class Transfers {
     this.#memory = new FairSemaphore(deps.clock, MEMORY_BYTES, MEMORY_BYTES / 2);
   }
 
-  /** @throws TargetError, BusyError, or DhtError if the source cannot be read. */
+  /** @throws S3Error, BusyError, or DhtError if the source cannot be read. */
   async run(transfer: Transfer): Promise<void> {
     const { client, key, source, headers } = transfer;
     const { size } = source.version.content;
@@ -144,6 +146,6 @@ export async function readRange(source: FoundObject, range: ByteRange): Promise<
   return bytes;
 }
 
-function createEncryptionError(): TargetError {
-  return new TargetError('the target ignores the request for server-side encryption', null, 'NotImplemented');
+function createEncryptionError(): S3Error {
+  return new S3Error('the target ignores the request for server-side encryption', { code: 'NotImplemented' });
 }

@@ -2,7 +2,7 @@
  * The availability probe. Sends requests through the Service at a fixed rate, each on a new connection and without
  * retries. The load is open-loop, because a closed loop would under-sample outages (coordinated omission).
  */
-import { signRequest, type S3Request } from '../../../src/cli/canary/s3-client.ts';
+import { signRequest, type S3Request } from '../histories/s3-client.ts';
 import type { Target } from '../histories/target.ts';
 import { startRequest } from '../../support/http-or-https.ts';
 

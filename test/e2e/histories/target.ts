@@ -1,9 +1,9 @@
 /** The API, bucket and credentials that a workload uses, and their setup on a running cluster. */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { S3Client, type AccessKey, type S3Request } from '../../../src/cli/canary/s3-client.ts';
 import type { HttpResponse } from '../../../src/common/ports/http-client.ts';
 import { NodeHttpClient } from '../../../src/platform/runtime/node-http-client.ts';
+import { S3Client, type AccessKey, type S3Request } from './s3-client.ts';
 
 export const APIS = ['s3', 'v1'] as const;
 export type Api = (typeof APIS)[number];

@@ -12,7 +12,7 @@ import {
   type S3Client,
   type S3Failure,
   type S3WriteResult,
-} from '../../../src/cli/canary/s3-client.ts';
+} from './s3-client.ts';
 import type { ModelCondition } from '../../simulation/harness/checkers/object-model.ts';
 import { between, chance, pick, type SimRandom } from '../../simulation/harness/sim-random.ts';
 import type { HistoryResult } from './history-file.ts';

@@ -1,12 +1,13 @@
 /** Creates the buckets, imports the keys of one bucket after another, and then applies the remaining settings. */
+import { listBuckets, listUploads } from '../../../common/s3-client/listing.ts';
+import { ignoreStatus, isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
 import { getChildText, parseXml } from '../../../common/s3-client/xml-response.ts';
 import { CommandFailure, EXIT } from '../exit-code.ts';
 import { applySetting, copyQuota, copySetting, readSetting, reportUnportableSettings } from './bucket-settings.ts';
-import { ignoreStatus, ImportError, isResponse } from './endpoint.ts';
 import { HiddenKeyFinder } from './hidden-keys.ts';
 import { importKey, reconcileDeletion, toSubject } from './key-import.ts';
-import { listBuckets, listHistories, listUploads, listVersions } from './listing.ts';
-import { attempt, retry, type ImportRun } from './run.ts';
+import { listHistories, listVersions } from './listing.ts';
+import { attempt, ImportError, isReportable, isTransient, retry, type ImportRun } from './run.ts';
 import type { SourceBucket } from './source-object.ts';
 import { abortUpload } from './transfer.ts';
 
@@ -51,8 +52,8 @@ async function findBuckets({ source, target, options }: ImportRun): Promise<read
     if (options.bucket !== undefined) return [...new Set(options.bucket)];
     return await listBuckets(source);
   } catch (error) {
-    if (!(error instanceof ImportError)) throw error;
-    throw new CommandFailure(error.isTransient ? EXIT.UNAVAILABLE : EXIT.ERROR, error.message);
+    if (!isReportable(error)) throw error;
+    throw new CommandFailure(isTransient(error) ? EXIT.UNAVAILABLE : EXIT.ERROR, error.message);
   }
 }
 
@@ -71,7 +72,7 @@ async function hasMinioRoutes(run: ImportRun): Promise<boolean> {
     await retry(run, () => run.source.send('GET', { path: 'minio/health/live' }));
     return true;
   } catch (error) {
-    if (error instanceof ImportError) return false;
+    if (isReportable(error)) return false;
     throw error;
   }
 }
@@ -165,7 +166,7 @@ async function supportsPublicAccessBlock({ source }: ImportRun, name: string): P
     const { body } = await source.send('GET', { path: name, query: { publicAccessBlock: '' } });
     return parseXml(body)?.name === 'PublicAccessBlockConfiguration';
   } catch (error) {
-    if (!(error instanceof ImportError) || error.isTransient) throw error;
+    if (!(error instanceof S3Error) || isTransient(error)) throw error;
     return error.code === 'NoSuchPublicAccessBlockConfiguration';
   }
 }
@@ -177,7 +178,7 @@ async function isListingReturned({ source }: ImportRun, name: string, subresourc
       await source.sendForXml('ListBucketResult', 'GET', { path: name, query: { [subresource]: '' } });
     return true;
   } catch (error) {
-    if (!(error instanceof ImportError) || error.isTransient) throw error;
+    if (!(error instanceof S3Error) || isTransient(error)) throw error;
     return false;
   }
 }
@@ -186,16 +187,20 @@ async function hasBucket({ target }: ImportRun, name: string): Promise<boolean> 
   return (await target.send('GET', { path: name, query: { location: '' } }).catch(ignoreStatus(404))) !== null;
 }
 
+function listTargetUploads(run: ImportRun, bucket: string): ReturnType<typeof listUploads> {
+  return listUploads({ client: run.target, bucket, retry: (step) => retry(run, step) });
+}
+
 /** An open upload marks a copy that may not have been read back. Returns null if there are too many to track. */
 async function findUnverifiedKeys(run: ImportRun, bucket: string): Promise<ReadonlySet<string> | null> {
   const keys = new Set<string>();
-  for await (const { key } of listUploads(run, bucket)) if (keys.add(key).size > MAX_UNVERIFIED_KEYS) return null;
+  for await (const { key } of listTargetUploads(run, bucket)) if (keys.add(key).size > MAX_UNVERIFIED_KEYS) return null;
   return keys;
 }
 
 /** Aborts the uploads that this or an interrupted run left open. dht refuses to abort those of clients this way. */
 async function abortLeftoverUploads(run: ImportRun, bucket: string): Promise<void> {
-  await forEach(run, listUploads(run, bucket), ({ key, id }) => abortUpload(run, `${bucket}/${key}`, id));
+  await forEach(run, listTargetUploads(run, bucket), ({ key, id }) => abortUpload(run, `${bucket}/${key}`, id));
 }
 
 /** Looks for versions that the source has deleted, unless the number of versions in dht shows that there are none. */

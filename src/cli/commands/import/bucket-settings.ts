@@ -1,10 +1,11 @@
 /** Copies the settings of a bucket. A setting that dht already has is never replaced. */
 import { z } from 'zod';
 import { canonicalizePolicy } from '../../../common/domain/canonical-policy.ts';
+import { ignoreStatus, isResponse } from '../../../common/s3-client/s3-error.ts';
 import { getChildText, parseXml, type XmlElement } from '../../../common/s3-client/xml-response.ts';
 import { addImpliedActions } from '../../../model/access/implied-actions.ts';
-import { ignoreStatus, ImportError, isResponse, type Endpoint } from './endpoint.ts';
-import { attempt, ensureKmsKey, retry, type ImportRun } from './run.ts';
+import type { Endpoint } from './endpoint.ts';
+import { attempt, ensureKmsKey, ImportError, retry, type ImportRun } from './run.ts';
 import type { SourceBucket } from './source-object.ts';
 
 /** These are only reported, because they name resources of the source or have no equivalent. */

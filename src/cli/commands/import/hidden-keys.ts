@@ -3,8 +3,8 @@
  * the directory of "a" to find "a/b". Only the admin call inspect-data, which returns files by pattern, reveals them.
  */
 import { createDecipheriv } from 'node:crypto';
-import { ImportError, isResponse } from './endpoint.ts';
-import { retry, type ImportRun } from './run.ts';
+import { isResponse } from '../../../common/s3-client/s3-error.ts';
+import { ImportError, isReportable, retry, type ImportRun } from './run.ts';
 import type { SourceBucket } from './source-object.ts';
 
 const METADATA_FILE = '/xl.meta';
@@ -40,7 +40,7 @@ export class HiddenKeyFinder {
       for (const hidden of await this.#findKeysBelow(key))
         report.addOmission({ bucket, key: hidden }, `MinIO does not list it while the key "${key}" exists`);
     } catch (error) {
-      if (!(error instanceof ImportError)) throw error;
+      if (!isReportable(error)) throw error;
       this.#reportFailure(key, error);
     }
   }
@@ -73,13 +73,13 @@ export class HiddenKeyFinder {
     return groupByDrive(files, `${this.#bucket}/${key}`);
   }
 
-  #reportFailure(key: string, error: ImportError): void {
+  #reportFailure(key: string, error: Error): void {
     // These apply to every key, and are reported once.
     const isRejected = isResponse(error, 403, 404, 405, 426, 501);
     if (isRejected && !this.#isEnabled) return;
     if (isRejected) this.#isEnabled = false;
     // dht in MinIO mode, and MinIO as a gateway, have no such drives.
-    if (error.status === 501) return;
+    if (isResponse(error, 501)) return;
     const advice = isRejected ? 'allow admin:InspectData' : 'run the command again';
     this.#run.report.addOmission(
       { bucket: this.#bucket, ...(!isRejected && { key }) },

@@ -1,23 +1,13 @@
 /** Brings one key up to date. It keeps no state: each step starts from what dht has, and so can be repeated. */
-import {
-  importStateSchema,
-  type ImportStateJson,
-  type StoredVersionJson,
-} from '../../../common/domain/import-state.ts';
-import { ImportError, isResponse, type Fields, type Message } from './endpoint.ts';
-import { isListed, readOldestFirst, type History, type ListedVersion } from './listing.ts';
+import { importStateSchema, type ImportStateJson, type StoredVersionJson } from '../../../common/domain/import-state.ts';
+import type { ListedVersion } from '../../../common/s3-client/listing.ts';
+import type { Fields, Message } from '../../../common/s3-client/s3-client.ts';
+import { isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
+import { isListed, readOldestFirst, type History } from './listing.ts';
 import { reportUnportableAttributes } from './omissions.ts';
 import type { Subject } from './report.ts';
-import { attempt, retry, type ImportRun } from './run.ts';
-import {
-  addressVersion,
-  isEncrypted,
-  pickMetadata,
-  readSourceObject,
-  toProtectionHeaders,
-  type SourceBucket,
-  type SourceObject,
-} from './source-object.ts';
+import { attempt, ImportError, isReportable, retry, type ImportRun } from './run.ts';
+import { addressVersion, isEncrypted, pickMetadata, readSourceObject, toProtectionHeaders, type SourceBucket, type SourceObject } from './source-object.ts';
 import { abortUpload, copyData, createUpload, digestDownload, hasSameData, isCheckedOnWrite } from './transfer.ts';
 
 /**
@@ -192,7 +182,7 @@ class VersionImport {
     try {
       await retry(run, () => run.target.send('DELETE', addressImport(this.#listed)));
     } catch (error) {
-      if (error instanceof ImportError) return false;
+      if (isReportable(error)) return false;
       throw error;
     }
     this.isPresent = this.isSuperseded = false;
@@ -214,7 +204,7 @@ async function readState({ target, options }: ImportRun, listed: ListedVersion):
   try {
     return importStateSchema.parse(JSON.parse((await target.send('GET', addressImport(listed))).body.toString()));
   } catch (error) {
-    if (!(error instanceof ImportError)) throw new ImportError('destination: this release does not support imports');
+    if (!(error instanceof S3Error)) throw new ImportError('destination: this release does not support imports');
     if (options.dryRun === true && error.code === 'NoSuchBucket') return { version: null, current: null };
     throw error;
   }

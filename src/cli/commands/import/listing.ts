@@ -1,21 +1,9 @@
 /** Lists versions in the order of an import, oldest first, in bounded memory. */
-import { getChildText, type XmlElement } from '../../../common/s3-client/xml-response.ts';
-import { ImportError, isResponse, type Endpoint, type Fields } from './endpoint.ts';
-import { retry, type ImportRun } from './run.ts';
-
-export interface ListedVersion {
-  readonly bucket: string;
-  readonly key: string;
-  /** "null" for an unversioned object. */
-  readonly versionId: string;
-  readonly isMarker: boolean;
-  readonly isLatest: boolean;
-  /** Unix milliseconds. A listing is more precise than the Last-Modified header. */
-  readonly modifiedMs: number;
-  readonly size: number;
-  /** Without quotes. */
-  readonly etag: string;
-}
+import { listObjectPages, listVersionPages, type ListedVersion, type Listing } from '../../../common/s3-client/listing.ts';
+import type { Fields } from '../../../common/s3-client/s3-client.ts';
+import { isResponse } from '../../../common/s3-client/s3-error.ts';
+import type { Endpoint } from './endpoint.ts';
+import { ImportError, retry, type ImportRun } from './run.ts';
 
 /** The versions of one key. S3 lists them newest first, so all but the oldest window have to be listed again. */
 export interface History {
@@ -32,9 +20,6 @@ export interface History {
 }
 
 export const WINDOW_VERSIONS = 250;
-/** A source may return empty pages, but not forever. */
-const MAX_EMPTY_PAGES = 10_000;
-const MAX_BUCKET_PAGES = 10_000;
 
 export async function* listHistories(run: ImportRun, bucket: string): AsyncGenerator<History> {
   let history = null as History | null;
@@ -117,26 +102,17 @@ export async function* listVersions(
   bucket: string,
   filter: Fields = {},
 ): AsyncGenerator<ListedVersion> {
-  const pages = listPages(run, endpoint, 'ListVersionsResult', bucket, { versions: '', ...filter }, getVersionMarkers);
+  const listing: Listing = { client: endpoint, bucket, filter, retry: (step) => retry(run, step) };
   let hasPages = false;
   try {
-    for await (const page of pages) {
+    for await (const page of listVersionPages(listing)) {
       hasPages = true;
-      yield* interleaveMarkers(parseEntries(bucket, page));
+      yield* interleaveMarkers(page);
     }
   } catch (error) {
     // Some servers have no versioning at all.
     if (hasPages || !isResponse(error, 501)) throw error;
-    const next = (page: XmlElement): Fields => ({ 'continuation-token': getChildText(page, 'NextContinuationToken') });
-    for await (const page of listPages(
-      run,
-      endpoint,
-      'ListBucketResult',
-      bucket,
-      { 'list-type': '2', ...filter },
-      next,
-    ))
-      yield* parseEntries(bucket, page);
+    for await (const page of listObjectPages(listing)) yield* page;
   }
 }
 
@@ -147,91 +123,6 @@ export async function isListed(run: ImportRun, { bucket, key, versionId }: Liste
     if (version.versionId === versionId) return true;
   }
   return false;
-}
-
-export async function listBuckets(endpoint: Endpoint): Promise<string[]> {
-  const names = new Set<string>();
-  const tokens = new Set<string>();
-  for (let token = ''; !tokens.has(token) && tokens.size <= MAX_BUCKET_PAGES;) {
-    tokens.add(token);
-    // AWS requires max-buckets if an account may have more than 10,000.
-    const query = { 'max-buckets': '10000', ...(token !== '' && { 'continuation-token': token }) };
-    const root = await endpoint.sendForXml('ListAllMyBucketsResult', 'GET', { path: '', query });
-    for (const bucket of root.children.find(({ name }) => name === 'Buckets')?.children ?? [])
-      names.add(getChildText(bucket, 'Name'));
-    token = getChildText(root, 'ContinuationToken');
-    if (token === '') return [...names];
-  }
-  throw new ImportError('the list of buckets does not advance');
-}
-
-/** Yields the incomplete multipart uploads in dht. */
-export async function* listUploads(run: ImportRun, bucket: string): AsyncGenerator<{ key: string; id: string }> {
-  const pages = listPages(run, run.target, 'ListMultipartUploadsResult', bucket, { uploads: '' }, (page) => ({
-    'key-marker': decodeKey(page, getChildText(page, 'NextKeyMarker')),
-    'upload-id-marker': getChildText(page, 'NextUploadIdMarker'),
-  }));
-  for await (const page of pages)
-    for (const upload of page.children.filter(({ name }) => name === 'Upload'))
-      yield { key: decodeKey(page, getChildText(upload, 'Key')), id: getChildText(upload, 'UploadId') };
-}
-
-export function unquote(etag: string): string {
-  return etag.replace(/^"(.*)"$/, '$1');
-}
-
-async function* listPages(
-  run: ImportRun,
-  endpoint: Endpoint,
-  rootName: string,
-  bucket: string,
-  filter: Fields,
-  getMarkers: (page: XmlElement) => Fields,
-): AsyncGenerator<XmlElement> {
-  let markers: Fields = {};
-  let checkpoint = '';
-  for (let count = 1, emptyPages = 0; ; count++) {
-    const fields = Object.entries({ ...filter, ...markers, 'encoding-type': 'url' });
-    const query = Object.fromEntries(fields.filter(([name, value]) => value !== '' || !name.endsWith('-marker')));
-    const page = await retry(run, () => endpoint.sendForXml(rootName, 'GET', { path: bucket, query }));
-    yield page;
-    if (getChildText(page, 'IsTruncated') !== 'true') return;
-    const next = getMarkers(page);
-    emptyPages = page.children.some((entry) => getChildText(entry, 'Key') !== '') ? 0 : emptyPages + 1;
-    const isStuck = Object.values(next)[0] === '' || JSON.stringify(next) === checkpoint;
-    if (isStuck || emptyPages > MAX_EMPTY_PAGES) throw new ImportError('the listing does not advance');
-    // Brent's algorithm, which finds a cycle of any length in constant memory.
-    if (Number.isInteger(Math.log2(count))) checkpoint = JSON.stringify(next);
-    markers = next;
-  }
-}
-
-/** A wrong marker would silently skip versions. */
-function getVersionMarkers(page: XmlElement): Fields {
-  const last = page.children.findLast(({ name }) => name === 'Version' || name === 'DeleteMarker');
-  const lastKey = last && decodeKey(page, getChildText(last, 'Key'));
-  const lastId = last === undefined ? '' : getChildText(last, 'VersionId').replace(/^null$/, '');
-  const marker = getChildText(page, 'NextKeyMarker');
-  // Ceph URL-encodes the keys, but not the marker.
-  const key = marker === lastKey ? marker : decodeKey(page, marker);
-  const versionId = getChildText(page, 'NextVersionIdMarker') || (key === lastKey ? lastId : '');
-  return { 'key-marker': key, 'version-id-marker': versionId };
-}
-
-function parseEntries(bucket: string, page: XmlElement): ListedVersion[] {
-  return page.children
-    .filter(({ name }) => ['Version', 'DeleteMarker', 'Contents'].includes(name))
-    .map((entry) => {
-      const key = decodeKey(page, getChildText(entry, 'Key'));
-      const modifiedMs = Date.parse(getChildText(entry, 'LastModified'));
-      const size = Number(getChildText(entry, 'Size'));
-      if (key === '' || Number.isNaN(modifiedMs) || !Number.isSafeInteger(size))
-        throw new ImportError('the listing has an entry without a key, time or size');
-      const versionId = getChildText(entry, 'VersionId') || 'null';
-      const etag = unquote(getChildText(entry, 'ETag'));
-      const isLatest = getChildText(entry, 'IsLatest') === 'true';
-      return { bucket, key, versionId, isMarker: entry.name === 'DeleteMarker', isLatest, modifiedMs, size, etag };
-    });
 }
 
 /** Some servers list the versions of a page before its delete markers, or the reverse. This merges the two lists. */
@@ -250,13 +141,4 @@ function interleaveMarkers(entries: readonly ListedVersion[]): readonly ListedVe
 function precedes(a: ListedVersion, b: ListedVersion): boolean {
   if (a.key !== b.key) return Buffer.compare(Buffer.from(a.key), Buffer.from(b.key)) < 0;
   return a.isLatest === b.isLatest ? a.modifiedMs > b.modifiedMs : a.isLatest;
-}
-
-function decodeKey(page: XmlElement, key: string): string {
-  if (getChildText(page, 'EncodingType') !== 'url') return key;
-  try {
-    return decodeURIComponent(key.replaceAll('+', ' '));
-  } catch {
-    throw new ImportError(`the listing has a key that is not UTF-8: ${key}`);
-  }
 }

@@ -1,7 +1,8 @@
 /** Reports what an import cannot carry over although every listed version was copied. */
-import { ignoreStatus, ImportError, type Endpoint } from './endpoint.ts';
+import { ignoreStatus } from '../../../common/s3-client/s3-error.ts';
+import type { Endpoint } from './endpoint.ts';
 import type { Subject } from './report.ts';
-import { retry, type ImportRun } from './run.ts';
+import { isReportable, retry, type ImportRun } from './run.ts';
 import { SSE_HEADER, type SourceBucket, type SourceObject } from './source-object.ts';
 
 export async function reportUnportableAttributes(
@@ -21,7 +22,7 @@ export async function reportUnportableAttributes(
     if (count > 0 && count > (await countGrants(run, run.target, object)))
       run.report.addOmission(subject, 'it is copied without its ACL, which grants access to others; set it again');
   } catch (error) {
-    if (!(error instanceof ImportError)) throw error;
+    if (!isReportable(error)) throw error;
     run.report.addOmission(subject, `its ACL cannot be read: ${error.message}`);
   }
 }

@@ -1,7 +1,8 @@
 import type { Clock } from '../../../common/ports/clock.ts';
+import { ignoreStatus, isResponse, NO_RESPONSE, S3Error } from '../../../common/s3-client/s3-error.ts';
 import { sleep } from '../command-context.ts';
 import { CommandFailure, EXIT } from '../exit-code.ts';
-import { ignoreStatus, ImportError, type Endpoint } from './endpoint.ts';
+import type { Endpoint } from './endpoint.ts';
 import type { ImportReport, Subject } from './report.ts';
 
 export interface ImportOptions {
@@ -28,6 +29,19 @@ export interface ImportRun {
   readonly report: ImportReport;
 }
 
+/** Something cannot be carried over. The message contains no secret. */
+export class ImportError extends Error {}
+
+/** Whether the error belongs in the report, unlike an outage or a bug, which ends the import. */
+export function isReportable(error: unknown): error is ImportError | S3Error {
+  return error instanceof ImportError || error instanceof S3Error;
+}
+
+export function isTransient(error: unknown): boolean {
+  if (error instanceof S3Error && [NO_RESPONSE, 'RequestTimeout'].includes(error.code)) return true;
+  return isResponse(error, 429, 500, 502, 503, 504);
+}
+
 /** About 30 seconds in total, which outlasts the restart of a node. */
 const RETRY_DELAYS_MS = [100, 500, 1000, 2000, 4000, 8000, 15_000];
 
@@ -41,7 +55,7 @@ export async function retry<T>(run: ImportRun, step: () => Promise<T>): Promise<
     try {
       return await step();
     } catch (error) {
-      if (!(error instanceof ImportError) || !error.isTransient) throw error;
+      if (!(error instanceof S3Error) || !isTransient(error)) throw error;
       const delayMs = RETRY_DELAYS_MS[attempt];
       if (delayMs === undefined) throw await toFinalError(run, error);
       await sleep(run.clock, delayMs);
@@ -50,9 +64,9 @@ export async function retry<T>(run: ImportRun, step: () => Promise<T>): Promise<
 }
 
 /** Tells an outage from a single unreadable object, for which MinIO also returns 503. */
-async function toFinalError({ source, target }: ImportRun, { message }: ImportError): Promise<Error> {
+async function toFinalError({ source, target }: ImportRun, { message }: S3Error): Promise<Error> {
   const probes = await Promise.allSettled([source, target].map((endpoint) => endpoint.send('GET', { path: '' })));
-  const isOutage = probes.some((probe) => probe.status === 'rejected' && (probe.reason as ImportError).isTransient);
+  const isOutage = probes.some((probe) => probe.status === 'rejected' && isTransient(probe.reason));
   return isOutage
     ? new CommandFailure(EXIT.ERROR, `${message}; run the command again to resume`)
     : new ImportError(message);
@@ -64,7 +78,7 @@ export async function attempt(run: ImportRun, subject: Subject, step: () => Prom
     await step();
     return true;
   } catch (error) {
-    if (!(error instanceof ImportError)) throw error;
+    if (!isReportable(error)) throw error;
     run.report.addProblem(subject, error.message);
     return false;
   }

@@ -2,11 +2,12 @@
 import { hash } from 'node:crypto';
 import type { StoredVersionJson } from '../../../common/domain/import-state.ts';
 import type { HttpResponse } from '../../../common/ports/http-client.ts';
+import { unquote, type ListedVersion } from '../../../common/s3-client/listing.ts';
+import type { Fields, Message } from '../../../common/s3-client/s3-client.ts';
+import { isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
 import { encodeComponent } from '../../../common/s3-client/signing.ts';
 import { getChildText, type XmlElement } from '../../../common/s3-client/xml-response.ts';
-import { ImportError, isResponse, type Fields, type Message } from './endpoint.ts';
-import { unquote, type ListedVersion } from './listing.ts';
-import type { ImportRun } from './run.ts';
+import { ImportError, type ImportRun } from './run.ts';
 
 export interface SourceBucket {
   readonly name: string;
@@ -135,7 +136,7 @@ async function readProtection(
     source
       .sendForXml(rootName, 'GET', { ...address, query: { ...address.query, [subresource]: '' } })
       .catch((error: unknown) => {
-        const isUnset = error instanceof ImportError && NO_LOCK_CODES.includes(error.code);
+        const isUnset = error instanceof S3Error && NO_LOCK_CODES.includes(error.code);
         if (isUnset || isResponse(error, 501)) return null;
         throw error;
       });

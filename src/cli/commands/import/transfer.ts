@@ -2,10 +2,12 @@
 import { createHash, hash } from 'node:crypto';
 import pMap from 'p-map';
 import type { HttpDownload, HttpResponse } from '../../../common/ports/http-client.ts';
+import { unquote } from '../../../common/s3-client/listing.ts';
+import { formatCompletion, type Fields, type Message } from '../../../common/s3-client/s3-client.ts';
+import { ignoreStatus, isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
 import { getChildText } from '../../../common/s3-client/xml-response.ts';
-import { ignoreStatus, ImportError, isResponse, type Endpoint, type Fields, type Message } from './endpoint.ts';
-import { unquote } from './listing.ts';
-import { ensureKmsKey, retry, type ImportRun } from './run.ts';
+import type { Endpoint } from './endpoint.ts';
+import { ensureKmsKey, ImportError, isTransient, retry, type ImportRun } from './run.ts';
 import { isEncrypted, pickMetadata, SSE_HEADER, toProtectionHeaders, type SourceObject } from './source-object.ts';
 
 /** Selects one part of an object in a GET request. */
@@ -134,7 +136,7 @@ async function findParts({ source }: ImportRun, { etag, size, request }: SourceO
   const response = await source
     .send('HEAD', { ...request, query: { ...request.query, partNumber: '1' } })
     .catch((error: unknown) => {
-      if (error instanceof ImportError && !error.isTransient) return null;
+      if (error instanceof S3Error && !isTransient(error)) return null;
       throw error;
     });
   const count = Number(response?.headers.get('x-amz-mp-parts-count'));
@@ -173,7 +175,7 @@ async function copyParts(
     path,
     query: { 'dht-import-upload': uploadId, versionId: object.versionId },
     headers: { ...commit, ...customerKey, 'x-amz-mp-object-size': String(object.size) },
-    body: Buffer.from(`<CompleteMultipartUpload>${parts.map(formatPart).join('')}</CompleteMultipartUpload>`),
+    body: formatCompletion(parts.map(describePart)),
   };
   await retry(run, () => run.target.send('POST', completion));
   return parts.map(({ sha256 }) => sha256);
@@ -196,10 +198,9 @@ function checkMultipartEtag({ etag, headers }: SourceObject, parts: readonly Sen
     throw new ImportError("the data that the source returned does not match the object's ETag");
 }
 
-function formatPart({ headers }: SentPart, index: number): string {
+function describePart({ headers }: SentPart): Fields {
   const checksum = findChecksum(headers);
-  const element = checksum && `<Checksum${checksum.algorithm}>${checksum.value}</Checksum${checksum.algorithm}>`;
-  return `<Part><PartNumber>${index + 1}</PartNumber><ETag>${headers.get('etag') ?? ''}</ETag>${element ?? ''}</Part>`;
+  return { ETag: headers.get('etag') ?? '', ...(checksum && { [`Checksum${checksum.algorithm}`]: checksum.value }) };
 }
 
 async function openSource({ source }: ImportRun, object: SourceObject, selector: Selector): Promise<HttpDownload> {

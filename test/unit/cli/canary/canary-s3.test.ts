@@ -7,7 +7,7 @@ import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import { NO_FINDINGS, type Findings } from '../../../../src/cli/canary/canary-state.ts';
 import { Canary, type CanaryOptions } from '../../../../src/cli/canary/canary.ts';
 import { cleanUpBucket } from '../../../../src/cli/canary/cleanup.ts';
-import { S3Client } from '../../../../src/cli/canary/s3-client.ts';
+import { S3Requests } from '../../../../src/cli/canary/s3-requests.ts';
 import { getTablePrefix } from '../../../../src/model/records/row-names.ts';
 import { PromMeter } from '../../../../src/platform/metrics/prom-meter.ts';
 import {
@@ -18,6 +18,7 @@ import {
 } from '../../../../src/common/ports/http-client.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { MIN_PART_BYTES, S3Client } from '../../../e2e/histories/s3-client.ts';
 import { sendRequest } from '../../../e2e/histories/target.ts';
 import { ROOT_KEY, S3Gateway } from '../../../support/s3-gateway.ts';
 
@@ -49,6 +50,8 @@ afterEach(async () => {
   await gateway.stop();
 });
 
+const getConnection = () => ({ gateways: [`http://${gateway.host}`], accessKey: ROOT_KEY, timeoutMs: 60_000 });
+
 function start(options: Partial<CanaryOptions> = {}): { readonly canary: Canary; readonly meter: PromMeter } {
   const send: HttpClient['send'] = (request) => {
     requests.push({ ...request, body: null });
@@ -59,16 +62,9 @@ function start(options: Partial<CanaryOptions> = {}): { readonly canary: Canary;
   const canary = new Canary(
     { clock, random, http, meter, log: (line) => logLines.push(line) },
     {
-      ...{
-        api: 'auto',
-        bucket: BUCKET,
-        prefix: 'canary/',
-        seed: 'abc',
-        objects: OBJECT_COUNT,
-        rate: 1000,
-        sizeMax: 2000,
-      },
-      ...{ gateways: [`http://${gateway.host}`], token: `${ROOT_KEY.id}:${ROOT_KEY.secret}`, timeoutMs: 60_000 },
+      ...{ bucket: BUCKET, prefix: 'canary/', seed: 'abc', objects: OBJECT_COUNT, rate: 1000, sizeMax: 2000 },
+      ...getConnection(),
+      partBytes: MIN_PART_BYTES,
       ...options,
     },
   );
@@ -107,10 +103,8 @@ test('signs its requests, uses multipart uploads and keeps few versions', async 
   await waitForVersionDeletes(20);
   await stop(canary);
   expect(canary.findings).toEqual(NO_FINDINGS);
-  const s3Requests = requests.filter(({ url }) => !url.endsWith('/v1/objects/canary/state'));
-  expect(s3Requests.filter(({ headers }) => !headers['authorization']?.startsWith('AWS4-HMAC-SHA256'))).toEqual([]);
+  expect(requests.filter(({ headers }) => !headers['authorization']?.startsWith('AWS4-HMAC-SHA256'))).toEqual([]);
   expect(listStoredNames(VERSION_PREFIX).length).toBeLessThanOrEqual(4 * OBJECT_COUNT);
-  expect(await meter.text()).toContain('dht_canary_s3_enabled 1\n');
   expect(await meter.text()).not.toMatch(/result="(error|conflict|unknown|unavailable)"} [1-9]/);
 });
 
@@ -118,13 +112,14 @@ test('removes a version from the saved state before deleting that version', asyn
   const prematurelyDeletedIds: string[] = [];
   intercept = (request) => {
     const id = new URL(request.url).searchParams.get('versionId');
-    const state = gateway.registers.entries.get('canary/state')?.body.toString() ?? '';
+    const state = gateway.registers.entries.get(`${BUCKET}-state/canary/state`)?.body.toString() ?? '';
     if (request.method === 'DELETE' && id !== null && state.includes(`["${id}",`)) prematurelyDeletedIds.push(id);
     return sendRequest(request);
   };
   start({ objects: 1 });
   await waitForVersionDeletes(5);
   expect(prematurelyDeletedIds).toEqual([]);
+  expect(gateway.registers.entries.get(`${BUCKET}-state/canary/state`)?.body.toString()).toContain('"slots"');
 });
 
 test('does not abort an upload that is in flight', async () => {
@@ -253,7 +248,8 @@ test('deletes only its own unused objects and multipart uploads', async () => {
   await waitForVersionDeletes(5);
   await stop(restarted);
   await client.stageUpload('canary/0', body);
-  expect(await cleanUpBucket(client, 'canary/')).toMatchObject({ kind: 'clean' });
+  const deps = { http: { send: sendRequest }, clock: new NodeClock(), random: new NodeRandom() };
+  expect(await cleanUpBucket(new S3Requests(deps, getConnection(), BUCKET), 'canary/')).toMatchObject({ kind: 'clean' });
   expect(await listKeys()).toEqual(unrelatedKeys);
   expect(listStoredNames(OPEN_UPLOAD_PREFIX)).toHaveLength(2);
 });
@@ -261,7 +257,7 @@ test('deletes only its own unused objects and multipart uploads', async () => {
 test('deletes nothing when it cannot save its state', async () => {
   await client.ensureVersionedBucket();
   await client.putObject('canary/1.7', Buffer.from('x'));
-  const first = start({ rate: 1000, api: 's3' }).canary;
+  const first = start({ rate: 1000 }).canary;
   const isListing = (): boolean => countRequests('GET', /\?versions/) > 0;
   intercept = (request) =>
     request.url.endsWith('/state') && isListing()
@@ -272,42 +268,19 @@ test('deletes nothing when it cannot save its state', async () => {
   expect(countRequests('DELETE', /./)).toBe(0);
 });
 
-test('keeps its state when it switches between /v1 and S3', async () => {
-  for (const api of ['v1', 's3', 'v1', 's3'] as const) {
-    const { canary } = start({ api });
-    const target = requests.length + 60;
-    await waitUntil(() => requests.length > target);
-    await stop(canary);
-  }
-  expect(logLines.map((line) => line.split(' ')[0])).toEqual(['starting', 'starting', 'resuming', 'resuming']);
-});
-
-test('falls back to /v1 with a warning if creating the bucket is denied, unless S3 is required', async () => {
-  const key = await gateway.addUser('limited', [{ resource: 'canary/', permissions: ['read', 'write', 'delete'] }]);
-  const token = `${key.id}:${key.secret}`;
-  const { canary, meter } = start({ token });
-  await waitUntil(() => countRequests('PUT', /v1\/objects\/canary\/\d/) > 0);
-  await stop(canary);
-  expect(logLines[0]).toMatch(/^WARNING: .*AccessDenied.*falling back to \/v1/);
-  expect(await meter.text()).toContain('dht_canary_s3_enabled 0\n');
-
-  logLines = [];
-  start({ token, api: 's3' });
-  await waitUntil(() => logLines.length > 0);
-  expect(logLines[0]).toMatch(/^waiting for the cluster: .*AccessDenied/);
-});
-
-test('logs which settings to check when the credential is rejected', async () => {
-  start({ token: `${ROOT_KEY.id}:wrong-secret` });
-  await waitUntil(() => logLines.length > 0);
-  expect(logLines[0]).toMatch(/DHT_ERR_UNAUTHORIZED.*DHT_TOKEN/);
-});
-
-test('sends a token without a name as a bearer token and logs that requests are unsigned', async () => {
-  const authorization = `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
-  intercept = (request) => sendRequest({ ...request, headers: { ...request.headers, authorization } });
-  start({ token: 'bare' });
+test('exits if its state is lost together with the bucket', async () => {
+  const { canary } = start();
   await waitForVersionDeletes(1);
-  expect(new Set(requests.map(({ headers }) => headers['authorization']))).toEqual(new Set(['Bearer bare']));
-  expect(logLines[0]).toContain('unsigned');
+  const body = Buffer.from('<Error><Code>NoSuchBucket</Code></Error>');
+  intercept = (request) =>
+    request.url.endsWith('/state') ? Promise.resolve({ status: 404, headers: new Map(), body }) : sendRequest(request);
+  expect(await canary.whenStopped).toBe('superseded');
+});
+
+test('waits, and logs which settings to check, if its key is wrong or may not create the buckets', async () => {
+  start({ accessKey: { ...ROOT_KEY, secret: 'wrong-secret' } });
+  await waitUntil(() => logLines.length > 0);
+  expect(logLines[0]).toMatch(/^waiting for the cluster: .*SignatureDoesNotMatch.*DHT_TOKEN/);
+  start({ accessKey: await gateway.addUser('limited', []) });
+  await waitUntil(() => logLines.some((line) => /AccessDenied.*DHT_TOKEN/.test(line)));
 });

@@ -4,25 +4,25 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { Canary, type CanaryOptions } from '../../../../src/cli/canary/canary.ts';
-import { V1Requests } from '../../../../src/cli/canary/v1-requests.ts';
 import { NO_FINDINGS, getStateKey, type Findings } from '../../../../src/cli/canary/canary-state.ts';
-import { cleanUpV1Objects } from '../../../../src/cli/canary/cleanup.ts';
+import { cleanUpBucket } from '../../../../src/cli/canary/cleanup.ts';
+import { S3Requests } from '../../../../src/cli/canary/s3-requests.ts';
 import { PromMeter } from '../../../../src/platform/metrics/prom-meter.ts';
 import type { HttpClient } from '../../../../src/common/ports/http-client.ts';
 import { Simulation } from '../../../simulation/harness/simulation.ts';
 import { FakeCanaryCluster, type FakeStoredObject } from './fake-cluster.ts';
 
 const OPTIONS: CanaryOptions = {
-  api: 'v1',
   bucket: 'dht-canary',
   gateways: ['http://a', 'http://b'],
-  token: 'secret',
+  accessKey: null,
   timeoutMs: 10_000,
   prefix: 'canary/',
   seed: 'abc',
   objects: 12,
   rate: 10,
   sizeMax: 2000,
+  partBytes: 2000,
 };
 
 interface TestContext {
@@ -257,17 +257,18 @@ describe('a canary', () => {
     });
   });
 
-  test('respects its rate and object count, and sends its token', async () => {
+  test('respects its rate and object count, and signs its requests', async () => {
     await runSimulation(15, async ({ cluster, start, waitMinutes }) => {
-      const { canary } = start({ rate: 2, objects: 3 });
+      const { canary } = start({ rate: 2, objects: 3, accessKey: { id: 'id', secret: 'secret' } });
       await waitMinutes(10);
       canary.stop();
-      const operations = cluster.requests.filter(({ url }) => !url.endsWith('/state'));
-      expect(operations.length).toBeGreaterThan(1000);
+      // The other requests are parts of these operations, or belong to audits.
+      const operations = cluster.requests.filter(({ url }) => /\/\d(\?uploads=)?$/.test(url));
+      expect(operations.length).toBeGreaterThan(900);
       expect(operations.length).toBeLessThanOrEqual(1200);
       expect(new Set(operations.map(({ url }) => new URL(url).pathname)).size).toBe(3);
       expect(new Set(operations.map(({ url }) => new URL(url).host))).toEqual(new Set(['a', 'b']));
-      expect(cluster.requests.every(({ headers }) => headers['authorization'] === 'Bearer secret')).toBe(true);
+      expect(cluster.requests.every(({ headers }) => headers['authorization']?.includes('Credential=id/'))).toBe(true);
     });
   });
 
@@ -288,20 +289,19 @@ describe('a canary', () => {
     });
   });
 
-  test('exits when cleanup deletes its objects', async () => {
+  test('exits when cleanup deletes its state, and cleanup keeps the objects of others', async () => {
     await runSimulation(17, async ({ simulation, cluster, start, waitMinutes }) => {
-      cluster.objects.set('other', { body: Buffer.from('x'), etag: '"x"' });
+      const foreign = ['other', 'canary/1.jpg', 'canary/other/0', 'canary/../payroll/a'];
+      for (const key of foreign) cluster.objects.set(key, { body: Buffer.from('x'), etag: '"x"' });
       const { canary } = start();
       await waitMinutes(2);
-      const requests = new V1Requests(
-        { http: cluster, random: simulation.random.fork('clean'), clock: simulation.clock },
-        OPTIONS,
-      );
-      expect((await cleanUpV1Objects(requests, OPTIONS.prefix)).kind).toBe('clean');
+      const deps = { http: cluster, random: simulation.random.fork('clean'), clock: simulation.clock };
+      const cleanUp = (bucket: string): Promise<unknown> => cleanUpBucket(new S3Requests(deps, OPTIONS, bucket), 'canary/');
+      expect(await cleanUp('dht-canary-state')).toEqual({ kind: 'clean', removed: 1 });
       expect(await canary.whenStopped).toBe('superseded');
       await waitMinutes(1);
-      await cleanUpV1Objects(requests, OPTIONS.prefix);
-      expect([...cluster.objects.keys()]).toEqual(['other']);
+      await cleanUp(OPTIONS.bucket);
+      expect([...cluster.objects.keys()]).toEqual(foreign);
       expect(canary.findings.lost).toBe(0);
     });
   });

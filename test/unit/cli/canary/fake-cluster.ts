@@ -1,7 +1,9 @@
 /**
- * A fake linearizable object store in virtual time. It injects faults that a correct cluster may exhibit: rejections,
- * timeouts and delayed writes. Tests inject consistency bugs through the hooks.
+ * A fake linearizable S3 server in virtual time. It injects faults that a correct cluster may exhibit: rejections,
+ * timeouts and delayed writes. Tests inject consistency bugs through the hooks. Every version has the ID "null", which
+ * the canary does not audit; canary-s3.test.ts covers the audits.
  */
+import { hash } from 'node:crypto';
 import {
   NoResponseError,
   type HttpClient,
@@ -14,11 +16,11 @@ import { chance } from '../../../simulation/harness/sim-random.ts';
 
 export interface FakeStoredObject {
   readonly body: Buffer;
-  /** The quoted version token. */
   readonly etag: string;
 }
 
 export class FakeCanaryCluster implements HttpClient {
+  /** By key; the keys of the canary's two buckets do not overlap. */
   readonly objects = new Map<string, FakeStoredObject>();
   readonly requests: HttpRequest[] = [];
   /** Probability that a request is rejected or times out. */
@@ -29,7 +31,9 @@ export class FakeCanaryCluster implements HttpClient {
   interceptRead: (name: string, stored: FakeStoredObject | null) => FakeStoredObject | null = (_name, stored) => stored;
   readonly #clock: SimClock;
   readonly #random: Random;
-  #writeCount = 0;
+  /** The parts of each open upload, by ID. */
+  readonly #uploads = new Map<string, Buffer[]>();
+  #uploadCount = 0;
 
   constructor(clock: SimClock, random: Random) {
     this.#clock = clock;
@@ -45,7 +49,7 @@ export class FakeCanaryCluster implements HttpClient {
       case 0:
         throw new NoResponseError('no response from http://x (connect ECONNREFUSED)', false);
       case 1:
-        return buildErrorResponse(503, { code: 'DHT_ERR_NO_QUORUM', outcome: 'not-applied' });
+        return buildErrorResponse(503, 'ServiceUnavailable');
       case 2:
         await this.#clock.sleep(request.idleTimeoutMs);
         throw new NoResponseError('no response from http://x (Headers Timeout Error)', true);
@@ -66,57 +70,68 @@ export class FakeCanaryCluster implements HttpClient {
   }
 
   #handle(request: HttpRequest): HttpResponse {
+    const { pathname, searchParams: query } = new URL(request.url);
+    const [, bucket = '', name = ''] = /^\/([^/]+)\/?(.*)$/.exec(pathname) ?? [];
+    if (name === '') return this.#handleBucket(bucket, query);
+    const body = Buffer.from(request.body ?? []);
+    if (query.has('uploads')) {
+      const id = String(++this.#uploadCount);
+      this.#uploads.set(id, []);
+      return buildXmlResponse('InitiateMultipartUploadResult', `<UploadId>${id}</UploadId>`);
+    }
+    const parts = this.#uploads.get(query.get('uploadId') ?? '');
+    if (query.has('uploadId') && parts === undefined) return buildErrorResponse(404, 'NoSuchUpload');
+    if (parts === undefined) return this.#handleObject(request, name, body);
+    if (request.method === 'PUT') {
+      parts[Number(query.get('partNumber')) - 1] = body;
+      return buildResponse(200, { etag: '"part"' });
+    }
+    this.#uploads.delete(query.get('uploadId') ?? '');
+    const { status, headers } = this.#handleObject(request, name, Buffer.concat(parts));
+    return status === 200
+      ? buildXmlResponse('CompleteMultipartUploadResult', `<ETag>${headers.get('etag')}</ETag>`)
+      : buildErrorResponse(412, 'PreconditionFailed');
+  }
+
+  #handleBucket(bucket: string, query: URLSearchParams): HttpResponse {
+    if (query.has('versioning')) return buildXmlResponse('VersioningConfiguration', '<Status>Enabled</Status>');
+    if (query.has('uploads')) return buildXmlResponse('ListMultipartUploadsResult', '');
+    const versions = [...this.objects.keys()]
+      .filter((key) => key.startsWith(query.get('prefix') ?? '') && key.endsWith('state') === bucket.endsWith('state'))
+      .map((key) => `<Version><Key>${key}</Key><LastModified>2026-01-01T00:00:00Z</LastModified></Version>`);
+    return buildXmlResponse('ListVersionsResult', versions.join(''));
+  }
+
+  #handleObject(request: HttpRequest, name: string, body: Buffer): HttpResponse {
     const { method, headers } = request;
-    const target = new URL(request.url);
-    const name = decodeURIComponent(target.pathname.slice('/v1/objects/'.length));
-    if (name === '')
-      return buildResponse(
-        200,
-        {},
-        Buffer.from(
-          JSON.stringify({
-            objects: [...this.objects.keys()]
-              .filter((key) => key.startsWith(target.searchParams.get('prefix') ?? ''))
-              .slice(0, 10)
-              .map((key) => ({ name: key })),
-            commonPrefixes: [],
-          }),
-        ),
-      );
     const stored = this.objects.get(name) ?? null;
     if (method === 'GET') {
       const returnedObject = this.interceptRead(name, stored);
       return returnedObject === null
-        ? buildErrorResponse(404, { code: 'DHT_ERR_NOT_FOUND' })
-        : buildResponse(200, buildVersionHeaders(returnedObject.etag), returnedObject.body);
+        ? buildErrorResponse(404, 'NoSuchKey')
+        : buildResponse(200, { etag: returnedObject.etag }, returnedObject.body);
     }
     const isPreconditionMet =
       (headers['if-match'] === undefined || headers['if-match'] === stored?.etag) &&
       (headers['if-none-match'] === undefined || stored === null);
-    if (!isPreconditionMet)
-      return buildErrorResponse(412, { code: 'DHT_ERR_PRECONDITION_FAILED', outcome: 'not-applied' });
-    const etag = `"${(this.#writeCount += 1)}"`;
+    if (!isPreconditionMet) return buildErrorResponse(412, 'PreconditionFailed');
+    const etag = `"${hash('md5', body)}"`;
     if (this.shouldPersist(name, request)) {
       if (method === 'DELETE') this.objects.delete(name);
-      else this.objects.set(name, { body: Buffer.from(request.body ?? []), etag });
+      else this.objects.set(name, { body, etag });
     }
-    return buildResponse(
-      method === 'DELETE' ? 204 : 200,
-      method === 'DELETE' ? {} : buildVersionHeaders(etag),
-      Buffer.alloc(0),
-    );
+    return method === 'DELETE' ? buildResponse(204, { 'x-amz-version-id': 'null' }) : buildResponse(200, { etag });
   }
 }
 
-function buildResponse(status: number, headers: Readonly<Record<string, string>>, body: Buffer): HttpResponse {
+function buildResponse(status: number, headers: Record<string, string>, body: Buffer = Buffer.alloc(0)): HttpResponse {
   return { status, headers: new Map(Object.entries(headers)), body };
 }
 
-function buildErrorResponse(status: number, value: unknown): HttpResponse {
-  return buildResponse(status, {}, Buffer.from(JSON.stringify(value)));
+function buildXmlResponse(root: string, content: string, status = 200): HttpResponse {
+  return buildResponse(status, {}, Buffer.from(`<${root}>${content}</${root}>`));
 }
 
-/** Every object has the same ETag, which never matches, so that a client must use the version token. */
-function buildVersionHeaders(quotedToken: string): Record<string, string> {
-  return { etag: '"content"', 'x-dht-version': quotedToken.replaceAll('"', '') };
+function buildErrorResponse(status: number, code: string): HttpResponse {
+  return buildXmlResponse('Error', `<Code>${code}</Code>`, status);
 }

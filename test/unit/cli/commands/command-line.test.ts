@@ -650,60 +650,41 @@ describe('formatting', () => {
 });
 
 describe('dht canary', () => {
-  const emptyListing = jsonResponse(200, { objects: [], commonPrefixes: [] });
+  const noSuchBucket = { status: 404, headers: new Map(), body: Buffer.from('<Error><Code>NoSuchBucket</Code></Error>') };
 
   test('serves metrics, uses every gateway and prints its findings on exit', async () => {
-    adapters.handler = ({ method, url }) => {
+    adapters.handler = ({ method }) => {
       if (adapters.requests.length > 60) adapters.stop();
-      if (method === 'GET') return NOT_FOUND;
-      return {
-        ...jsonResponse(201, {}),
-        headers: new Map([
-          ['etag', `"${url.length}"`],
-          ['x-dht-version', '1'],
-        ]),
-      };
+      return method === 'GET' ? noSuchBucket : { status: 200, headers: new Map([['etag', '"1"']]), body: Buffer.alloc(0) };
     };
-    expect(
-      await run([
-        'canary',
-        '--api',
-        'v1',
-        '--url',
-        'http://a:1',
-        '--url',
-        'http://b:2/',
-        '--port',
-        '7',
-        '--objects',
-        '4',
-        '--json',
-      ]),
-    ).toBe(EXIT.OK);
+    const args = ['canary', '--url', 'http://a:1', '--url', 'http://b:2/', '--port', '7', '--objects', '4', '--json'];
+    expect(await run(args)).toBe(EXIT.OK);
+    expect(adapters.requests.filter(({ headers }) => 'authorization' in headers)).toEqual([]);
     expect(new Set(adapters.requests.map(({ url }) => new URL(url).host))).toEqual(new Set(['a:1', 'b:2']));
     expect(adapters.stderr).toContain('serving metrics on port 7');
     expect(adapters.metricsListeners).toEqual([]);
     expect(JSON.parse(adapters.stdout)).toMatchObject({ stale: 0, corrupt: 0 });
   });
 
-  test('reads the gateways and token from the environment', async () => {
-    adapters.handler = ({ method }) => (method === 'DELETE' ? { ...emptyListing, status: 204 } : emptyListing);
-    expect(await run(['canary', '--clean', '--api', 'v1'], { DHT_URL: 'http://a:1, http://b:2', DHT_TOKEN: 't' })).toBe(
-      EXIT.OK,
-    );
-    expect(adapters.requests.every(({ headers }) => headers['authorization'] === 'Bearer t')).toBe(true);
-    expect(adapters.stdout).toBe('1 object removed\n');
-  });
+  test.each([{ DHT_TOKEN: 'id:a:secret\n' }, { DHT_ROOT_ACCESS_KEY: 'id', DHT_ROOT_SECRET_KEY: 'secret' }])(
+    'cleans up the state first, and signs with the key in %j',
+    async (environment) => {
+      adapters.handler = () => noSuchBucket;
+      expect(await run(['canary', '--clean'], { DHT_URL: 'http://a:1, http://b:2', ...environment })).toBe(EXIT.OK);
+      expect(adapters.requests.map(({ url }) => new URL(url).pathname)).toEqual(['/dht-canary-state', '/dht-canary']);
+      expect(adapters.requests.every(({ headers }) => headers['authorization']?.includes('Credential=id/'))).toBe(true);
+      expect(adapters.stdout).toBe('0 objects removed\n');
+    },
+  );
 
   test.each([
     [['canary', 'x'], 'too many arguments'],
     [['canary', '--url', 'a'], 'invalid --url "a"'],
-    [['canary', '--api', 'v2'], 'Allowed choices are auto, s3, v1'],
+    [['canary', '--token', 'no-secret'], 'ACCESS_KEY:SECRET_KEY'],
     [['canary', '--bucket', 'A'], 'invalid bucket name'],
-    [['canary', '--bucket', 'canary'], '--prefix must not start with'],
+    [['canary', '--bucket', 'a'.repeat(58)], 'invalid bucket name'],
     [['canary', '--rate', '0'], 'Expected an integer from 1 to 1000'],
     [['canary', '--max-size', '0'], 'Expected an integer from 1 to 16777216'],
-    [['canary', '--size-max', '0'], 'Expected an integer from 1 to 16777216'],
     [['canary', '--prefix', 'canary'], 'invalid --prefix "canary"'],
     [['canary', '--prefix', '../x/'], 'invalid --prefix "../x/"'],
   ])('rejects %j with a usage error', async (args, message) => {

@@ -16,8 +16,8 @@ const run = (args: readonly string[], environment: Record<string, string> = {}):
   runCommandLine(args, adapters.createDeps(), { environment, program: ['dht'], version: '1', nodeFlags: [] });
 const getLastAuthorization = (): string | undefined => adapters.requests.at(-1)?.headers['authorization'];
 
-describe.each([['ls'], ['canary', '--clean', '--api=v1']])('token handling in dht %s %s', (...command) => {
-  const args = command.filter((word) => word !== undefined);
+describe('token handling', () => {
+  const args = ['ls'];
 
   test.each([`${TOKEN}\n`, `${TOKEN}\r\n`, ` ${TOKEN} \n\n`, `\ufeff${TOKEN}`])(
     'ignores surrounding whitespace in %j',

@@ -1,24 +1,21 @@
 /**
- * A minimal S3 client used by the canary and by the consistency and chaos tests. Unlike an SDK, it never retries, and
- * it distinguishes "definitely not applied" from "outcome unknown".
+ * The S3 client of the consistency and chaos tests. Unlike an SDK, it never retries, and it distinguishes "definitely
+ * not applied" from "outcome unknown". That makes it part of the oracle, so it is separate from the production client.
  *
  * @see S3 API Reference; "Authenticating Requests (AWS Signature Version 4)"
  */
-import { NoResponseError, type HttpResponse } from '../../common/ports/http-client.ts';
-import { signWithAccessKey, type AccessKey, type S3Request } from '../../common/s3-client/signing.ts';
-import { getChildText, parseXml, type XmlElement } from '../../common/s3-client/xml-response.ts';
+import { NoResponseError, type HttpResponse } from '../../../src/common/ports/http-client.ts';
+import { signWithAccessKey, type AccessKey, type S3Request } from '../../../src/common/s3-client/signing.ts';
+import { getChildText, parseXml, type XmlElement } from '../../../src/common/s3-client/xml-response.ts';
 
 export type { AccessKey, S3Request };
 
 /** Minimum size in bytes of every part of a multipart upload except the last. */
 export const MIN_PART_BYTES = 5 * 2 ** 20;
 
-/** A token without a name has no access key ID, so it is sent as a bearer token instead of being used for SigV4. */
-export type S3Credential = AccessKey | { readonly bearerToken: string };
-
 export interface S3ClientOptions {
   readonly bucket: string;
-  readonly credential: S3Credential;
+  readonly credential: AccessKey;
   /** Returns the gateway for the next request as `http://host:port`. */
   readonly endpoint: () => string;
   /** Throws NoResponseError on network errors and timeouts. */
@@ -157,16 +154,6 @@ export class S3Client {
     return this.#send('DELETE', key, { uploadId });
   }
 
-  /** Returns the first page (up to 1000) of incomplete multipart uploads. */
-  async listUploads(prefix: string): Promise<S3Result<{ readonly uploads: Omit<StagedUpload, 'etags'>[] }>> {
-    const page = await this.#sendForXml('ListMultipartUploadsResult', 'GET', '', { uploads: '', prefix });
-    if (page.kind !== 'ok') return page;
-    const uploads = page.root.children
-      .filter(({ name }) => name === 'Upload')
-      .map((upload) => ({ key: getChildText(upload, 'Key'), uploadId: getChildText(upload, 'UploadId') }));
-    return { kind: 'ok', uploads };
-  }
-
   /** Returns all versions and delete markers under `prefix`, by key and then newest first. */
   async listVersions(prefix: string): Promise<S3Result<{ readonly versions: readonly ObjectVersion[] }>> {
     const pages = await this.#list('ListVersionsResult', { versions: '', prefix }, (page) => ({
@@ -260,9 +247,7 @@ export class S3Client {
 }
 
 /** Adds the authentication headers. The signature covers the body. `nowMs` is Unix time in milliseconds. */
-export function signRequest(request: S3Request, credential: S3Credential, nowMs: number): S3Request {
-  if ('bearerToken' in credential)
-    return { ...request, headers: { ...request.headers, authorization: `Bearer ${credential.bearerToken}` } };
+export function signRequest(request: S3Request, credential: AccessKey, nowMs: number): S3Request {
   const headers = { ...request.headers, ...(request.body !== null && { 'content-type': 'application/octet-stream' }) };
   return signWithAccessKey({ ...request, headers }, credential, 'us-east-1', nowMs);
 }

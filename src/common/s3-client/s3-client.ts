@@ -1,0 +1,195 @@
+/**
+ * The path-style S3 client of bucket replication, `dht import` and the canary. Unlike an SDK, it never retries, and
+ * its errors tell whether a write may have been applied.
+ *
+ * @see S3 API Reference
+ */
+import { hash } from 'node:crypto';
+import type { Clock } from '../ports/clock.ts';
+import { NoResponseError, type HttpClient, type HttpRequest, type HttpResponse } from '../ports/http-client.ts';
+import { NO_RESPONSE, parseErrorResponse, S3Error } from './s3-error.ts';
+import { encodeComponent, signWithAccessKey, type AccessKey, type S3Request } from './signing.ts';
+import { getChildText, parseXml, type XmlElement } from './xml-response.ts';
+
+export type Fields = Readonly<Record<string, string>>;
+
+export interface Message {
+  /** "BUCKET/KEY", "BUCKET" or "", not encoded. Relative to the client's bucket, if it has one. */
+  readonly path: string;
+  readonly query?: Fields;
+  /** Names must be lowercase. */
+  readonly headers?: Fields;
+  readonly body?: Buffer;
+}
+
+/** Only dht accepts a bearer credential, ACCESS_KEY:SECRET_KEY. Null sends anonymous requests. */
+export type S3Credential = { readonly key: AccessKey; readonly region: string } | { readonly bearer: string } | null;
+
+export interface S3ClientDeps {
+  readonly http: Pick<HttpClient, 'send'>;
+  readonly clock: Clock;
+}
+
+export interface S3ClientOptions {
+  /** Returns the origin for the next request, such as `https://s3.example.com`. */
+  readonly pickEndpoint: () => string;
+  readonly credential: S3Credential;
+  readonly bucket?: string;
+  readonly idleTimeoutMs: number;
+  /** For requests with a body. Defaults to `idleTimeoutMs`. */
+  readonly writeIdleTimeoutMs?: number;
+  readonly errorPrefix?: string;
+}
+
+/** S3 can report an error after it has sent the status 200. */
+const ERROR_DOCUMENT = /^\s*(?:<\?xml[^>]*>\s*)?<Error[\s>]/;
+const ERROR_DOCUMENT_SCAN_BYTES = 300;
+
+/** Every method throws S3Error. */
+export class S3Client {
+  readonly #deps: S3ClientDeps;
+  readonly #options: S3ClientOptions;
+  /** The server's time minus ours, once it has rejected a request as RequestTimeTooSkewed. */
+  #clockOffsetMs = 0;
+
+  constructor(deps: S3ClientDeps, options: S3ClientOptions) {
+    this.#deps = deps;
+    this.#options = options;
+  }
+
+  /** Sends any request whose response is not object data. */
+  async send(method: HttpRequest['method'], message: Message): Promise<HttpResponse> {
+    return this.checkResponse(await this.#transmit(method, message));
+  }
+
+  /** Returns the root element of the response, which must be named `rootName`. */
+  async sendForXml(rootName: string, method: HttpRequest['method'], message: Message): Promise<XmlElement> {
+    return this.#parseResult(rootName, await this.#transmit(method, message));
+  }
+
+  /** Buffers the data, which may look like an error document. */
+  async getObject(message: Message): Promise<HttpResponse> {
+    const response = await this.#transmit('GET', message);
+    if (response.status >= 300 || !response.headers.has('etag')) throw this.#toError(response);
+    return response;
+  }
+
+  /** Returns the response headers, which include an ETag. */
+  putObject(path: string, headers: Fields, body: Buffer): Promise<HttpResponse['headers']> {
+    return this.#putData({ path, headers, body });
+  }
+
+  /** Deletes the object, or one version permanently. Returns the response headers. */
+  async deleteObject(path: string, versionId?: string, headers: Fields = {}): Promise<HttpResponse['headers']> {
+    const response = await this.send('DELETE', { path, query: versionId === undefined ? {} : { versionId }, headers });
+    // Some servers return an empty 200 instead of 204, but a body is a proxy's page.
+    if (response.status !== 204 && response.body.length > 0) throw this.#toError(response);
+    return response.headers;
+  }
+
+  /** Starts a multipart upload and returns its ID. */
+  async createUpload(path: string, headers: Fields): Promise<string> {
+    const message = { path, query: { uploads: '' }, headers };
+    return getChildText(await this.sendForXml('InitiateMultipartUploadResult', 'POST', message), 'UploadId');
+  }
+
+  /** Returns the response headers, which include an ETag. */
+  uploadPart(path: string, uploadId: string, partNumber: number, body: Buffer): Promise<HttpResponse['headers']> {
+    return this.#putData({ path, query: { uploadId, partNumber: String(partNumber) }, body });
+  }
+
+  /** Returns the response headers, with the object's ETag added. @param etags - Those of parts 1, 2 and so on. */
+  async completeUpload(
+    path: string,
+    uploadId: string,
+    etags: readonly string[],
+    headers: Fields = {},
+  ): Promise<HttpResponse['headers']> {
+    const response = await this.#transmit('POST', {
+      path,
+      query: { uploadId },
+      headers: { ...headers, 'content-type': 'application/xml' },
+      body: formatCompletion(etags.map((etag) => ({ ETag: etag }))),
+    });
+    const root = this.#parseResult('CompleteMultipartUploadResult', response);
+    return new Map(response.headers).set('etag', getChildText(root, 'ETag'));
+  }
+
+  async abortUpload(path: string, uploadId: string): Promise<void> {
+    await this.send('DELETE', { path, query: { uploadId } });
+  }
+
+  protected prepareRequest(method: HttpRequest['method'], message: Message): HttpRequest {
+    const { pickEndpoint, bucket = '', idleTimeoutMs, writeIdleTimeoutMs = idleTimeoutMs } = this.#options;
+    const { query = {}, headers = {}, body = null } = message;
+    const path = [bucket, message.path].filter((part) => part !== '').join('/');
+    const search = Object.entries(query).map(([name, value]) => `${name}=${encodeComponent(value)}`);
+    const target = path.split('/').map(encodeComponent).join('/') + (search.length > 0 ? `?${search.join('&')}` : '');
+    // Buckets with Object Lock require Content-MD5, and so do most bucket settings.
+    const bodyHeaders = body && {
+      'content-type': 'application/octet-stream',
+      'content-md5': hash('md5', body, 'base64'),
+    };
+    const request = { method, url: `${pickEndpoint()}/${target}`, headers: { ...bodyHeaders, ...headers }, body };
+    return { ...this.#authenticate(request), idleTimeoutMs: body === null ? idleTimeoutMs : writeIdleTimeoutMs };
+  }
+
+  protected checkResponse(response: HttpResponse): HttpResponse {
+    const start = response.body.toString('latin1', 0, ERROR_DOCUMENT_SCAN_BYTES);
+    if (response.status >= 300 || ERROR_DOCUMENT.test(start)) throw this.#toError(response);
+    return response;
+  }
+
+  /** Returns a rejection handler for the HTTP client's methods. */
+  protected rethrowNoResponse(_request: HttpRequest): (error: unknown) => never {
+    return (error) => {
+      if (!(error instanceof NoResponseError)) throw error;
+      const message = `${this.#options.errorPrefix ?? ''}${error.message}`;
+      throw new S3Error(message, { code: NO_RESPONSE, mayHaveApplied: error.mayHaveArrived });
+    };
+  }
+
+  #transmit(method: HttpRequest['method'], message: Message): Promise<HttpResponse> {
+    const request = this.prepareRequest(method, message);
+    return this.#deps.http.send(request).catch(this.rethrowNoResponse(request));
+  }
+
+  #authenticate(request: S3Request): S3Request {
+    const { credential } = this.#options;
+    if (credential === null) return request;
+    if ('bearer' in credential)
+      return { ...request, headers: { ...request.headers, authorization: `Bearer ${credential.bearer}` } };
+    const nowMs = this.#deps.clock.wallNow() + this.#clockOffsetMs;
+    return signWithAccessKey(request, credential.key, credential.region, nowMs);
+  }
+
+  async #putData(message: Message): Promise<HttpResponse['headers']> {
+    const response = await this.send('PUT', message);
+    // A proxy's page must not pass for a stored object.
+    if (!response.headers.has('etag')) throw this.#toError(response);
+    return response.headers;
+  }
+
+  #parseResult(rootName: string, response: HttpResponse): XmlElement {
+    const root = response.status < 300 ? parseXml(response.body) : null;
+    if (root?.name !== rootName) throw this.#toError(response);
+    return root;
+  }
+
+  #toError(response: HttpResponse): S3Error {
+    const error = parseErrorResponse(response, this.#options.errorPrefix);
+    const serverMs = Date.parse(response.headers.get('date') ?? '');
+    if (error.code === 'RequestTimeTooSkewed' && !Number.isNaN(serverMs))
+      this.#clockOffsetMs = serverMs - this.#deps.clock.wallNow();
+    return error;
+  }
+}
+
+/** Returns the body of CompleteMultipartUpload. @param parts - The elements of each part, such as ETag, by name. */
+export function formatCompletion(parts: readonly Fields[]): Buffer {
+  const elements = parts.map((part, index) => {
+    const fields = Object.entries({ PartNumber: index + 1, ...part });
+    return `<Part>${fields.map(([name, value]) => `<${name}>${value}</${name}>`).join('')}</Part>`;
+  });
+  return Buffer.from(`<CompleteMultipartUpload>${elements.join('')}</CompleteMultipartUpload>`);
+}

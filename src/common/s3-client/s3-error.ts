@@ -1,0 +1,67 @@
+/** The failures of outgoing S3 requests. */
+import type { HttpResponse } from '../ports/http-client.ts';
+import { getChildText, parseXml } from './xml-response.ts';
+
+/** The code of an S3Error for a network error or a timeout. */
+export const NO_RESPONSE = 'NoResponse';
+
+const MAX_MESSAGE_LENGTH = 300;
+
+type S3ErrorDetails = Partial<Pick<S3Error, 'status' | 'code' | 'headers' | 'mayHaveApplied'>>;
+
+/** An S3 server rejected a request, did not respond, or returned something unusable. The message has no secret. */
+export class S3Error extends Error {
+  override readonly name = 'S3Error';
+  /** Null unless the error describes a response. */
+  readonly status: number | null;
+  /** The S3 error code, NO_RESPONSE, or "". */
+  readonly code: string;
+  readonly headers: HttpResponse['headers'];
+  /** False only if a write was definitely not applied. Otherwise it may even be applied later. */
+  readonly mayHaveApplied: boolean;
+
+  constructor(message: string, { status, code, headers, mayHaveApplied }: S3ErrorDetails = {}) {
+    super(message);
+    this.status = status ?? null;
+    this.code = code ?? '';
+    this.headers = headers ?? new Map();
+    this.mayHaveApplied = mayHaveApplied ?? true;
+  }
+
+  /** Whether the request addressed a delete marker. */
+  get isDeleteMarker(): boolean {
+    return this.headers.get('x-amz-delete-marker') === 'true';
+  }
+}
+
+/** Describes an error response, or a 2xx response that lacks the expected result, such as a proxy's page. */
+export function parseErrorResponse({ status, headers, body }: HttpResponse, messagePrefix = ''): S3Error {
+  const root = parseXml(body);
+  const code = root?.name === 'Error' ? getChildText(root, 'Code') : '';
+  const detail = root === null || code === '' ? 'without an S3 result' : `${code}: ${getChildText(root, 'Message')}`;
+  // S3 errors do not indicate whether a write was applied, so the outcome of every 5xx is unknown. The same holds for
+  // OperationAborted, which CompleteMultipartUpload returns if an earlier attempt may have been applied.
+  const mayHaveApplied = status < 300 || status >= 500 || code === 'OperationAborted';
+  const message = `${messagePrefix}status ${status} ${detail}`.slice(0, MAX_MESSAGE_LENGTH);
+  return new S3Error(message, { status, code, headers, mayHaveApplied });
+}
+
+export function isResponse(error: unknown, ...statuses: readonly number[]): error is S3Error {
+  return error instanceof S3Error && statuses.includes(error.status ?? 0);
+}
+
+/** Returns a rejection handler that yields null for these statuses. */
+export function ignoreStatus(...statuses: readonly number[]): (error: unknown) => null {
+  return (error) => {
+    if (isResponse(error, ...statuses)) return null;
+    throw error;
+  };
+}
+
+/** Returns a rejection handler that yields null for this S3 error code. */
+export function ignoreCode(code: string): (error: unknown) => null {
+  return (error) => {
+    if (error instanceof S3Error && error.code === code) return null;
+    throw error;
+  };
+}
