@@ -593,6 +593,31 @@ describe('dht import', () => {
       expect(await runImport([], client)).toMatchObject(result);
     });
 
+    test('reads settings and ACLs as XML, whatever their formatting', async () => {
+      const reformat: Partial<HttpClient> = {
+        send: async (request) => {
+          const response = await http.send(request);
+          if (!request.url.includes(source.host) || !/[?&](acl|publicAccessBlock)=/.test(request.url)) return response;
+          const text = response.body.toString().replaceAll('<Grant>', '<Grant >').replaceAll('>true<', ' >true<');
+          return { ...response, body: Buffer.from(text) };
+        },
+      };
+      const block = (flags: string): string =>
+        `<PublicAccessBlockConfiguration>${flags}</PublicAccessBlockConfiguration>`;
+      const ignoreAcls = '<IgnorePublicAcls>true</IgnorePublicAcls>';
+      await write(source, 'PUT', '/shared', 'data', { 'x-amz-acl': 'authenticated-read' });
+      await write(source, 'PUT', '?acl', '', { 'x-amz-acl': 'authenticated-read' });
+      await write(
+        source,
+        'PUT',
+        '?publicAccessBlock',
+        block(`${ignoreAcls}<BlockPublicPolicy>true</BlockPublicPolicy>`),
+      );
+      await write(target, 'PUT', '');
+      await write(target, 'PUT', '?publicAccessBlock', block(ignoreAcls));
+      expect(await runImport([], reformat)).toMatchObject(failsWith('without its ACL', 'grants access to other'));
+    });
+
     test('copies an empty object that is listed without an ETag', async () => {
       await write(source, 'PUT', '/a');
       const client = editListing((page) => page.replace(/(?<=<ETag>)[^<]*/, '""'));

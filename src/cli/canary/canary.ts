@@ -229,8 +229,7 @@ export class Canary {
       this.#metrics.recordSkip();
       return;
     }
-    if (this.#deps.clock.monotonicNow() >= this.#nextGcAtMs)
-      this.#trackInFlight(this.#collectGarbage());
+    if (this.#deps.clock.monotonicNow() >= this.#nextGcAtMs) this.#trackInFlight(this.#collectGarbage());
     const step = this.#chooseNextStep();
     if (step === null) return;
     const { kind, slot } = step;

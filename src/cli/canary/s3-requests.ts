@@ -32,7 +32,10 @@ export interface StoredObject {
 }
 
 /** `object` is null if it is absent, and `versionId` then identifies the delete marker, if the request hit one. */
-export type CanaryReadResult = RequestResult<{ readonly object: StoredObject | null; readonly versionId: string | null }>;
+export type CanaryReadResult = RequestResult<{
+  readonly object: StoredObject | null;
+  readonly versionId: string | null;
+}>;
 
 /** `etag` is null for a delete. `conflict` is a failed precondition. */
 export type CanaryWriteResult =
@@ -66,7 +69,9 @@ export class S3Requests {
   ensureBucket({ isVersioned }: { readonly isVersioned: boolean }): Promise<RequestResult> {
     const client = this.#client;
     return attemptWrite(async () => {
-      const root = await client.sendForXml('VersioningConfiguration', 'GET', VERSIONING).catch(ignoreCode('NoSuchBucket'));
+      const root = await client
+        .sendForXml('VersioningConfiguration', 'GET', VERSIONING)
+        .catch(ignoreCode('NoSuchBucket'));
       if (root === null) await client.send('PUT', { path: '' }).catch(ignoreCode('BucketAlreadyOwnedByYou'));
       if (isVersioned && (root === null || getChildText(root, 'Status') !== 'Enabled'))
         await client.send('PUT', { ...VERSIONING, body: ENABLE_VERSIONING });
@@ -94,7 +99,12 @@ export class S3Requests {
   }
 
   /** Like `put`, but as a multipart upload. */
-  async putMultipart(key: string, body: Buffer, replaces: string | null, partBytes: number): Promise<CanaryWriteResult> {
+  async putMultipart(
+    key: string,
+    body: Buffer,
+    replaces: string | null,
+    partBytes: number,
+  ): Promise<CanaryWriteResult> {
     const client = this.#client;
     // Until CompleteMultipartUpload is sent, no failure can change the object.
     const upload = await attemptRead(async () => {

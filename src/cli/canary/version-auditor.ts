@@ -20,7 +20,10 @@ export interface AuditorDeps {
   readonly report: (finding: keyof Findings, subject: string) => void;
   /** Saves the canary's state. False if that failed or another canary has taken over. */
   readonly save: () => Promise<boolean>;
-  readonly measure: <T extends { readonly kind: CanaryResult }>(op: CanaryOperation, send: () => Promise<T>) => Promise<T>;
+  readonly measure: <T extends { readonly kind: CanaryResult }>(
+    op: CanaryOperation,
+    send: () => Promise<T>,
+  ) => Promise<T>;
 }
 
 export class VersionAuditor {

@@ -35,7 +35,11 @@ export function registerCanaryCommand(program: Command, context: CommandContext)
     .command('canary')
     .summary('continuously verify durability and export metrics')
     .description('Continuously write, read and verify objects. Repeat --url to use several gateways.')
-    .option('--bucket <name>', 'versioned bucket; NAME-state holds the state. Both are created if missing', 'dht-canary')
+    .option(
+      '--bucket <name>',
+      'versioned bucket; NAME-state holds the state. Both are created if missing',
+      'dht-canary',
+    )
     .option('--prefix <prefix>', 'key prefix of the canary objects', 'canary/')
     .option('--listen <host>', 'address that serves /metrics and /livez', 'localhost')
     .option('--port <port>', 'port that serves /metrics and /livez', createIntegerParser(0, MAX_PORT), 9465)

@@ -128,7 +128,6 @@ function parseEntries(bucket: string, page: XmlElement): ListedVersion[] {
     });
 }
 
-
 function decodeKey(page: XmlElement, key: string): string {
   if (getChildText(page, 'EncodingType') !== 'url') return key;
   try {

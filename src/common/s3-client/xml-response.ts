@@ -11,6 +11,17 @@ export function getChildText(element: XmlElement, childName: string): string {
   return element.children.find(({ name }) => name === childName)?.text ?? '';
 }
 
+/** Returns the elements with this name at any depth, in document order. */
+export function findElements(root: XmlElement | null, name: string): XmlElement[] {
+  return (root?.children ?? []).flatMap((child) => (child.name === name ? [child] : findElements(child, name)));
+}
+
+/** The inverse of `parseXml`, without attributes. */
+export function formatXml({ name, children, text }: XmlElement): string {
+  const escaped = text.replace(/[&<>]/g, (character) => `&#${character.charCodeAt(0)};`);
+  return `<${name}>${children.length === 0 ? escaped : children.map(formatXml).join('')}</${name}>`;
+}
+
 /** Returns the root element, or null if the body is not XML. */
 export function parseXml(body: Buffer): XmlElement | null {
   const document: XmlElement = { name: '', children: [], text: '' };

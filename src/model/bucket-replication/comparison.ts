@@ -122,8 +122,7 @@ async function compareObject(comparison: Comparison, object: ListedKey, range: B
   if (range === null) return null;
   return await compareBytes(comparison, object, copy.get('etag') ?? '', range).catch((error: unknown): Finding => {
     if (error instanceof ModelError && error.code === 'KmsKeyDisabled') return { key, kind: 'not-replicable' };
-    if (error instanceof S3Error && (error.status === 404 || error.status === 412))
-      return { key, kind: 'outdated' };
+    if (error instanceof S3Error && (error.status === 404 || error.status === 412)) return { key, kind: 'outdated' };
     throw error;
   });
 }

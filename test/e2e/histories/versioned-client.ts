@@ -7,12 +7,7 @@
  * unless a retry succeeds.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import {
-  MIN_PART_BYTES,
-  type S3Client,
-  type S3Failure,
-  type S3WriteResult,
-} from './s3-client.ts';
+import { MIN_PART_BYTES, type S3Client, type S3Failure, type S3WriteResult } from './s3-client.ts';
 import type { ModelCondition } from '../../simulation/harness/checkers/object-model.ts';
 import { between, chance, pick, type SimRandom } from '../../simulation/harness/sim-random.ts';
 import type { HistoryResult } from './history-file.ts';

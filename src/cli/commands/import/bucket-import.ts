@@ -1,9 +1,16 @@
 /** Creates the buckets, imports the keys of one bucket after another, and then applies the remaining settings. */
 import { listBuckets, listUploads } from '../../../common/s3-client/listing.ts';
 import { ignoreStatus, isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
-import { getChildText, parseXml } from '../../../common/s3-client/xml-response.ts';
+import { findElements, parseXml } from '../../../common/s3-client/xml-response.ts';
 import { CommandFailure, EXIT } from '../exit-code.ts';
-import { applySetting, copyQuota, copySetting, readSetting, reportUnportableSettings } from './bucket-settings.ts';
+import {
+  applySetting,
+  copyQuota,
+  copySetting,
+  hasValue,
+  readSetting,
+  reportUnportableSettings,
+} from './bucket-settings.ts';
 import { HiddenKeyFinder } from './hidden-keys.ts';
 import { importKey, reconcileDeletion, toSubject } from './key-import.ts';
 import { listHistories, listVersions } from './listing.ts';
@@ -129,7 +136,7 @@ async function prepareBucket(run: ImportRun, name: string, isMinioServer: boolea
   const hasMinioAccessRules = isMinio && !(await retry(run, () => supportsPublicAccessBlock(run, name)));
   const versioning = await readSetting(run, source, name, 'versioning');
   // Otherwise the listing would fall back to the current versions alone.
-  if (versioning?.includes('<Status>Enabled') === true)
+  if (versioning !== null && hasValue(versioning, 'Status', 'Enabled'))
     await retry(run, () => source.send('GET', { path: name, query: { versions: '', 'max-keys': '1' } }));
   const lock = await readSetting(run, source, name, 'object-lock');
   const ignoresSubresources = await retry(run, () => isListingReturned(run, name, ['tagging', 'acl']));
@@ -151,12 +158,12 @@ async function prepareBucket(run: ImportRun, name: string, isMinioServer: boolea
 }
 
 async function copyVersioning(run: ImportRun, bucket: string, document: Buffer): Promise<void> {
-  const root = parseXml(document);
-  const status = root !== null && getChildText(root, 'Status') === 'Enabled' ? 'Enabled' : 'Suspended';
+  const status = hasValue(document, 'Status', 'Enabled') ? 'Enabled' : 'Suspended';
   const body = Buffer.from(`<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`);
   const subject = { bucket, setting: 'versioning' };
   await attempt(run, subject, () => applySetting(run, bucket, 'versioning', body));
-  if (/<ExcludedPrefixes>|<ExcludeFolders>true|<MfaDelete>Enabled/.test(document.toString()))
+  const hasExclusions = findElements(parseXml(document), 'ExcludedPrefixes').length > 0;
+  if (hasExclusions || hasValue(document, 'ExcludeFolders', 'true') || hasValue(document, 'MfaDelete', 'Enabled'))
     run.report.addProblem(subject, 'dht supports neither excluded prefixes and folders nor MFA delete');
 }
 

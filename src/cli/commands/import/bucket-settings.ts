@@ -2,7 +2,13 @@
 import { z } from 'zod';
 import { canonicalizePolicy } from '../../../common/domain/canonical-policy.ts';
 import { ignoreStatus, isResponse } from '../../../common/s3-client/s3-error.ts';
-import { getChildText, parseXml, type XmlElement } from '../../../common/s3-client/xml-response.ts';
+import {
+  findElements,
+  formatXml,
+  getChildText,
+  parseXml,
+  type XmlElement,
+} from '../../../common/s3-client/xml-response.ts';
 import { addImpliedActions } from '../../../model/access/implied-actions.ts';
 import type { Endpoint } from './endpoint.ts';
 import { attempt, ensureKmsKey, ImportError, retry, type ImportRun } from './run.ts';
@@ -18,7 +24,6 @@ const UNPORTABLE_SETTINGS = {
 
 /** These are reported even if only dht has them, because they could expose or expire what the source does not. */
 const RISKY_SETTINGS = ['policy', 'lifecycle'];
-const IGNORES_PUBLIC_ACLS = 'IgnorePublicAcls>true';
 
 /** MinIO accepts and ignores ACLs, so applications may have been uploading private objects as public-read. */
 const IGNORE_PUBLIC_ACLS = Buffer.from(
@@ -51,6 +56,11 @@ export async function readSetting(
   }
 }
 
+/** Returns whether the XML document has such an element at any depth. */
+export function hasValue(document: Buffer, name: string, value: string): boolean {
+  return findElements(parseXml(document), name).some(({ text }) => text.trim() === value);
+}
+
 /** @param document - The source's setting. */
 export async function applySetting(run: ImportRun, bucket: string, name: string, document: Buffer): Promise<void> {
   const existing = await readSetting(run, run.target, bucket, name);
@@ -58,11 +68,18 @@ export async function applySetting(run: ImportRun, bucket: string, name: string,
   if (existing !== null && !isInterim(name, existing, document))
     throw new ImportError('dht has a different setting, which is kept');
   await change(run, bucket, name, async () => {
-    const keyId = name === 'encryption' ? /<KMSMasterKeyID>([^<]+)</.exec(document.toString())?.[1] : undefined;
-    const body =
-      keyId === undefined ? document : Buffer.from(document.toString().replace(keyId, await ensureKmsKey(run, keyId)));
+    const body = name === 'encryption' ? await translateKmsKey(run, document) : document;
     await run.target.send('PUT', { path: bucket, query: { [name]: '' }, body });
   });
+}
+
+/** Replaces the source's KMS key ID in a default encryption setting with the name of a key in dht. */
+async function translateKmsKey(run: ImportRun, document: Buffer): Promise<Buffer> {
+  const root = parseXml(document);
+  const [keyId] = findElements(root, 'KMSMasterKeyID');
+  if (root === null || keyId === undefined || keyId.text.trim() === '') return document;
+  keyId.text = await ensureKmsKey(run, keyId.text.trim());
+  return Buffer.from(formatXml(root));
 }
 
 /**
@@ -129,14 +146,11 @@ function testsEmptyValue(conditions: unknown): boolean {
 
 /** Returns whether dht's setting is only a step toward the source's, and may be replaced by it. */
 function isInterim(name: string, existing: Buffer, document: Buffer): boolean {
-  if (name === 'object-lock') return !existing.includes('<Rule>');
+  if (name === 'object-lock') return findElements(parseXml(existing), 'Rule').length === 0;
   // `dht server` creates buckets with IgnorePublicAcls.
   if (name === 'publicAccessBlock')
     return (
-      existing
-        .toString()
-        .match(/\w+>true/g)
-        ?.join() === IGNORES_PUBLIC_ACLS && document.includes(IGNORES_PUBLIC_ACLS)
+      describe(name, existing) === describe(name, IGNORE_PUBLIC_ACLS) && hasValue(document, 'IgnorePublicAcls', 'true')
     );
   const denials = name === 'policy' ? pickDenials(document) : null;
   return denials !== null && describe(name, denials) === describe(name, existing);
@@ -174,8 +188,10 @@ export async function reportUnportableSettings(run: ImportRun, bucket: string): 
       if ((await readSetting(run, run.target, bucket, setting)) === null) throw new ImportError(advice);
     });
   await attempt(run, { bucket, setting: 'acl' }, async () => {
-    const countGrants = async (endpoint: Endpoint): Promise<number> =>
-      (await readSetting(run, endpoint, bucket, 'acl'))?.toString().match(/<Grant>/g)?.length ?? 0;
+    const countGrants = async (endpoint: Endpoint): Promise<number> => {
+      const acl = await readSetting(run, endpoint, bucket, 'acl');
+      return findElements(acl && parseXml(acl), 'Grant').length;
+    };
     if ((await countGrants(run.source)) > Math.max(await countGrants(run.target), 1))
       throw new ImportError('it grants access to other accounts; use a bucket policy instead');
   });
@@ -222,7 +238,7 @@ function describe(name: string, document: Buffer): string {
 
 function describeXml(element: XmlElement): string[] {
   const { name, children } = element;
-  const text = name === 'KMSMasterKeyID' ? (element.text.split(/[:/]/).at(-1) ?? '') : element.text.trim();
+  const text = (name === 'KMSMasterKeyID' ? (element.text.split(/[:/]/).at(-1) ?? '') : element.text).trim();
   if (children.length === 0) {
     const isDefault = text === '' || text === 'false' || name === 'ID' || (name === 'MfaDelete' && text !== 'Enabled');
     return isDefault ? [] : [`${name}=${text}`];

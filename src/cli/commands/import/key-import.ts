@@ -1,5 +1,9 @@
 /** Brings one key up to date. It keeps no state: each step starts from what dht has, and so can be repeated. */
-import { importStateSchema, type ImportStateJson, type StoredVersionJson } from '../../../common/domain/import-state.ts';
+import {
+  importStateSchema,
+  type ImportStateJson,
+  type StoredVersionJson,
+} from '../../../common/domain/import-state.ts';
 import type { ListedVersion } from '../../../common/s3-client/listing.ts';
 import type { Fields, Message } from '../../../common/s3-client/s3-client.ts';
 import { isResponse, S3Error } from '../../../common/s3-client/s3-error.ts';
@@ -7,7 +11,15 @@ import { isListed, readOldestFirst, type History } from './listing.ts';
 import { reportUnportableAttributes } from './omissions.ts';
 import type { Subject } from './report.ts';
 import { attempt, ImportError, isReportable, retry, type ImportRun } from './run.ts';
-import { addressVersion, isEncrypted, pickMetadata, readSourceObject, toProtectionHeaders, type SourceBucket, type SourceObject } from './source-object.ts';
+import {
+  addressVersion,
+  isEncrypted,
+  pickMetadata,
+  readSourceObject,
+  toProtectionHeaders,
+  type SourceBucket,
+  type SourceObject,
+} from './source-object.ts';
 import { abortUpload, copyData, createUpload, digestDownload, hasSameData, isCheckedOnWrite } from './transfer.ts';
 
 /**

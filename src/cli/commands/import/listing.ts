@@ -1,5 +1,10 @@
 /** Lists versions in the order of an import, oldest first, in bounded memory. */
-import { listObjectPages, listVersionPages, type ListedVersion, type Listing } from '../../../common/s3-client/listing.ts';
+import {
+  listObjectPages,
+  listVersionPages,
+  type ListedVersion,
+  type Listing,
+} from '../../../common/s3-client/listing.ts';
 import type { Fields } from '../../../common/s3-client/s3-client.ts';
 import { isResponse } from '../../../common/s3-client/s3-error.ts';
 import type { Endpoint } from './endpoint.ts';

@@ -1,5 +1,6 @@
 /** Reports what an import cannot carry over although every listed version was copied. */
 import { ignoreStatus } from '../../../common/s3-client/s3-error.ts';
+import { findElements, parseXml } from '../../../common/s3-client/xml-response.ts';
 import type { Endpoint } from './endpoint.ts';
 import type { Subject } from './report.ts';
 import { isReportable, retry, type ImportRun } from './run.ts';
@@ -31,6 +32,6 @@ export async function reportUnportableAttributes(
 async function countGrants(run: ImportRun, endpoint: Endpoint, { request }: SourceObject): Promise<number> {
   const message = { path: request.path, query: { ...request.query, acl: '' } };
   const response = await retry(run, () => endpoint.send('GET', message)).catch(ignoreStatus(400, 404, 405, 501));
-  const grants = response?.body.toString().match(/<Grant>.*?<\/Grant>/gs) ?? [];
-  return grants.length - (grants.some((grant) => !grant.includes('<URI>')) ? 1 : 0);
+  const grants = findElements(response && parseXml(response.body), 'Grant');
+  return grants.length - (grants.some((grant) => findElements(grant, 'URI').length === 0) ? 1 : 0);
 }

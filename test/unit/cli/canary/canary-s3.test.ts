@@ -249,7 +249,9 @@ test('deletes only its own unused objects and multipart uploads', async () => {
   await stop(restarted);
   await client.stageUpload('canary/0', body);
   const deps = { http: { send: sendRequest }, clock: new NodeClock(), random: new NodeRandom() };
-  expect(await cleanUpBucket(new S3Requests(deps, getConnection(), BUCKET), 'canary/')).toMatchObject({ kind: 'clean' });
+  expect(await cleanUpBucket(new S3Requests(deps, getConnection(), BUCKET), 'canary/')).toMatchObject({
+    kind: 'clean',
+  });
   expect(await listKeys()).toEqual(unrelatedKeys);
   expect(listStoredNames(OPEN_UPLOAD_PREFIX)).toHaveLength(2);
 });

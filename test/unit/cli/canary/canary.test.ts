@@ -296,7 +296,8 @@ describe('a canary', () => {
       const { canary } = start();
       await waitMinutes(2);
       const deps = { http: cluster, random: simulation.random.fork('clean'), clock: simulation.clock };
-      const cleanUp = (bucket: string): Promise<unknown> => cleanUpBucket(new S3Requests(deps, OPTIONS, bucket), 'canary/');
+      const cleanUp = (bucket: string): Promise<unknown> =>
+        cleanUpBucket(new S3Requests(deps, OPTIONS, bucket), 'canary/');
       expect(await cleanUp('dht-canary-state')).toEqual({ kind: 'clean', removed: 1 });
       expect(await canary.whenStopped).toBe('superseded');
       await waitMinutes(1);

@@ -4,7 +4,11 @@ import { NoResponseError, type HttpResponse } from '../../../../src/common/ports
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 
-const respond = (status: number, text: string): HttpResponse => ({ status, headers: new Map(), body: Buffer.from(text) });
+const respond = (status: number, text: string): HttpResponse => ({
+  status,
+  headers: new Map(),
+  body: Buffer.from(text),
+});
 const page = (status: number): HttpResponse => respond(status, '<html>');
 const error = (status: number, code: string): HttpResponse => respond(status, `<Error><Code>${code}</Code></Error>`);
 
@@ -18,7 +22,12 @@ test.each([
   { cause: 'OperationAborted', response: error(409, 'OperationAborted'), read: 'unavailable', write: 'unknown' },
   { cause: 'NoSuchKey', response: error(404, 'NoSuchKey'), read: 'ok', write: 'conflict' },
   { cause: 'a timeout', response: new NoResponseError('', true), read: 'unavailable', write: 'unknown' },
-  { cause: 'a refused connection', response: new NoResponseError('', false), read: 'unavailable', write: 'unavailable' },
+  {
+    cause: 'a refused connection',
+    response: new NoResponseError('', false),
+    read: 'unavailable',
+    write: 'unavailable',
+  },
 ])('after $cause, a read is $read, a write is $write, and nothing is retried', async ({ response, read, write }) => {
   let count = 0;
   const send = (): Promise<HttpResponse> => {

@@ -650,12 +650,18 @@ describe('formatting', () => {
 });
 
 describe('dht canary', () => {
-  const noSuchBucket = { status: 404, headers: new Map(), body: Buffer.from('<Error><Code>NoSuchBucket</Code></Error>') };
+  const noSuchBucket = {
+    status: 404,
+    headers: new Map(),
+    body: Buffer.from('<Error><Code>NoSuchBucket</Code></Error>'),
+  };
 
   test('serves metrics, uses every gateway and prints its findings on exit', async () => {
     adapters.handler = ({ method }) => {
       if (adapters.requests.length > 60) adapters.stop();
-      return method === 'GET' ? noSuchBucket : { status: 200, headers: new Map([['etag', '"1"']]), body: Buffer.alloc(0) };
+      return method === 'GET'
+        ? noSuchBucket
+        : { status: 200, headers: new Map([['etag', '"1"']]), body: Buffer.alloc(0) };
     };
     const args = ['canary', '--url', 'http://a:1', '--url', 'http://b:2/', '--port', '7', '--objects', '4', '--json'];
     expect(await run(args)).toBe(EXIT.OK);
