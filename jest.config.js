@@ -20,7 +20,7 @@ const SLOW_TESTS = [
   'test/integration/drives.test.ts',
   'test/integration/fuzz/peer-requests.test.ts',
   'test/integration/http-clients.test.ts',
-  'test/integration/kubernetes-tokens.test.ts',
+  'test/integration/kubernetes-root-key.test.ts',
   'test/integration/minio-server.test.ts',
   'test/integration/misconfigured-node.test.ts',
   'test/integration/multipart-availability.test.ts',
@@ -58,6 +58,7 @@ const RELEASE_TESTS = [
   'test/deploy/kube/declaration.kube.ts',
   'test/deploy/kube/minio-compat.kube.ts',
   'test/deploy/kube/snapshot-restore.kube.ts',
+  'test/deploy/kube/upgrade.kube.ts',
   'test/simulation/must-fail/shrinking.test.ts',
 ];
 

@@ -23,8 +23,8 @@ annotations:
   artifacthub.io/prerelease: "true"
   artifacthub.io/changes: |
     - kind: changed
-      description: The gateway requires a token, which the first pod generates.
-    - kind: changed
-      description: The default image is the locally built dht:<appVersion>.
+      description: The first pod generates a root key. On upgrade, the token "first" becomes that key.
+    - kind: removed
+      description: gateway.auth.existingSecret, gateway.auth.usersSecret, canary.tokenSecret and canary.api.
     - kind: added
-      description: Probes use a dedicated port.
+      description: gateway.auth.rootKeySecret and canary.accessKeySecret.

@@ -34,7 +34,7 @@ imagePullSecrets: []
 replicaCount: 3
 
 cluster:
-  # -- Existing Secret with a `secret` key of at least 32 bytes. The nodes add `clusterId` and `tokens` to it. If empty,
+  # -- Existing Secret with a `secret` key of at least 32 bytes. The nodes add `clusterId` and `rootKey` to it. If empty,
   # the chart creates `<fullname>-cluster` and the first pod populates it.
   existingSecret: ""
   # -- Replicas per object, capped at the number of nodes. For an existing cluster, run `dht topology replicas` first.
@@ -80,8 +80,9 @@ shutdown:
 terminationGracePeriodSeconds: 3600
 
 kubernetes:
-  # -- Lets nodes use the Kubernetes API to detect scale-downs and generate the cluster secret. If false,
-  # cluster.existingSecret is required and SIGTERM is treated as a restart unless shutdown.leavePolicy is always.
+  # -- Lets nodes use the Kubernetes API to detect scale-downs and generate the cluster secret and root key. If false,
+  # cluster.existingSecret and gateway.auth.rootKeySecret are required, and SIGTERM is treated as a restart unless
+  # shutdown.leavePolicy is always.
   enabled: true
   # -- Reads each pod's zone from its Kubernetes node. Needed for zone-aware placement before Kubernetes 1.35. Adds a
   # ClusterRole that may get nodes.
@@ -154,13 +155,10 @@ gateway:
     hostnames: []
   auth:
     # -- Disables authentication, allowing anonymous reads and writes. By default, all requests except health checks and
-    # metrics require a token, which the first node generates.
+    # metrics require an access key, and the first node generates the root key.
     anonymous: false
-    # -- Existing Secret whose `tokens` key has one `name:token` pair per line.
-    existingSecret: ""
-    # -- Existing Secret whose `users.json` key lists users and access keys to create if missing. Superseded by
-    # `declaration.users`.
-    usersSecret: ""
+    # -- Existing Secret whose `rootKey` key holds ACCESS_KEY:SECRET_KEY, to use instead of a generated root key.
+    rootKeySecret: ""
   tls:
     # -- Existing Secret of type kubernetes.io/tls. Enables HTTPS on the gateway.
     existingSecret: ""
@@ -464,26 +462,20 @@ canary:
   enabled: false
   # -- Gateway URLs, used round-robin. Defaults to the client Service.
   urls: []
-  # -- API to test: s3, v1, or auto (S3, falling back to /v1 with a warning if the bucket cannot be set up).
-  api: auto
-  # -- Versioned S3 bucket for canary objects, created if missing.
+  # -- Versioned bucket for canary objects. It and `<bucket>-state` are created if missing.
   bucket: dht-canary
   # -- Number of canary objects.
   objects: 64
   # -- Operations per second. 40% are writes or version audits and the rest are reads.
   rate: 5
-  # -- Maximum object size in bytes. Over S3, one object is occasionally 5 MiB larger to exercise multipart upload.
+  # -- Maximum object size in bytes. One object is occasionally 5 MiB larger to exercise multipart upload.
   sizeMaxBytes: 262144
   # -- Request timeout in seconds. The outcome of a timed-out write is treated as unknown.
   timeoutSeconds: 10
   # -- Key prefix of canary objects.
   prefix: canary/
-  tokenSecret:
-    # -- Existing Secret with a dedicated canary token. Defaults to the first gateway token.
-    name: ""
-    # -- Secret key that holds the credential, as NAME:TOKEN or KEY:SECRET. A bare token also works but cannot sign
-    # requests.
-    key: token
+  # -- Existing Secret whose `key` key holds ACCESS_KEY:SECRET_KEY for the canary. Defaults to the root key.
+  accessKeySecret: ""
   # -- Existing Secret whose `ca.crt` key holds the CA of the gateway certificate, if that CA is not publicly trusted.
   caSecret: ""
   # -- Canary metrics port.

@@ -74,7 +74,7 @@ rules:
     resources: ["statefulsets"]
     resourceNames: ["dht"]
     verbs: ["get"]
-  # The cluster secret and cluster ID, written by the nodes.
+  # The cluster secret, root key and cluster ID, written by the nodes.
   - apiGroups: [""]
     resources: ["secrets"]
     resourceNames: ["dht-cluster"]
@@ -317,6 +317,8 @@ spec:
               value: dht
             - name: DHT_KUBERNETES_SECRET
               value: dht-cluster
+            - name: DHT_KUBERNETES_SECRET_DIR
+              value: /etc/dht/cluster
             - name: DHT_LEAVE_POLICY
               value: auto
             - name: DHT_REAP_AFTER
@@ -328,13 +330,9 @@ spec:
               value: "10"
             - name: DHT_HTTP_DRAIN
               value: "30"
-            - name: DHT_GATEWAY_TOKENS_FILE
-              value: /etc/dht/cluster/tokens
-            - name: DHT_KUBERNETES_TOKENS
-              value: "true"
             # For the CLI inside the pod: kubectl exec dht-0 -- dht ls
             - name: DHT_TOKEN_FILE
-              value: /etc/dht/cluster/tokens
+              value: /etc/dht/cluster/rootKey
             - name: DHT_METRICS_PER_PEER
               value: "false"
             - name: DHT_METRICS_BUCKETS

@@ -3,6 +3,20 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
+    'src/model/identity/legacy-token.ts',
+    ['test/unit/model/identity/auth-requirement.test.ts'],
+    [
+      ['upgrade: a token that the cluster revoked is valid', 'if (isStored === true) return true;', ''],
+      ['upgrade: a token that the node revoked is valid', '?.includes(fingerprint) ?? true', ' === null'],
+      ['upgrade: unreadable token revocations revoke nothing', '?? true', '?? false'],
+    ],
+  ),
+  ...createMutants(
+    'src/platform/kubernetes/cluster-agreement.ts',
+    ['test/unit/platform/kubernetes/kubernetes-cluster-info.test.ts'],
+    [['upgrade: a removed root key returns as the token', 'record.tokensMigrated === null', 'true']],
+  ),
+  ...createMutants(
     'src/model/identity/keyring.ts',
     ['test/unit/model/identity/keyring.test.ts'],
     [
@@ -22,6 +36,8 @@ export const MUTANTS: readonly Mutant[] = [
       ['rotation: a revoked root key becomes current', '|| revoked.includes(fingerprint)', ''],
       ['rotation: a restart forgets the revoked root keys', 'this.#save(JSON.stringify(this.#revocations));', ''],
       ['rotation: any node may reuse a revoked root key', 'mayReuseRootKey?.() !== true', 'false'],
+      ['upgrade: a revoked token replaces the root key', "await this.#legacyToken.isRevoked(rootKey, 'current')", 'false'],
+      ['upgrade: a rollback revives a rotated token', 'await this.#legacyToken.revoke(previous);', ';'],
       ['rotation: the root key needs no quorum', "freshness === 'current' ?", 'false ?'],
     ],
   ),

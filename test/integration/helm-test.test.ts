@@ -1,4 +1,4 @@
-/** Runs the `helm test` scripts against a real node that requires a token and serves HTTPS. */
+/** Runs the `helm test` scripts against a real node that has a root key and serves HTTPS. */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { spawn } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
@@ -7,7 +7,7 @@ import { CERTIFICATE, CERTIFICATE_KEY, RENEWED_CERTIFICATE } from '../support/ga
 import { RealCluster, type RealNode } from '../support/real-cluster.ts';
 
 const SCRIPTS = path.resolve(import.meta.dirname, '../../charts/dht/files');
-const TOKEN = 'a-token-of-the-installation';
+const SECRET_KEY = 'a-secret-key-of-the-installation';
 
 let cluster: RealCluster;
 let node: RealNode;
@@ -16,15 +16,15 @@ const filePath = (name: string): string => path.join(cluster.directory, name);
 
 beforeAll(async () => {
   cluster = await RealCluster.create();
-  writeFileSync(filePath('tokens'), `web: ${TOKEN}\r\nci:another-token-of-the-file\n`);
+  writeFileSync(filePath('rootKey'), `root:${SECRET_KEY}\n`);
   writeFileSync(filePath('tls.crt'), CERTIFICATE);
   writeFileSync(filePath('tls.key'), CERTIFICATE_KEY);
   writeFileSync(filePath('other.crt'), RENEWED_CERTIFICATE);
   node = await cluster.startNew(
     [],
     [
-      '--gateway-tokens-file',
-      filePath('tokens'),
+      '--root-key-file',
+      filePath('rootKey'),
       '--tls-cert-file',
       filePath('tls.crt'),
       '--tls-key-file',
@@ -51,12 +51,12 @@ async function runScript(
   const code = await new Promise((resolve) => {
     child.once('close', resolve);
   });
-  expect(output).not.toContain(TOKEN);
+  expect(output).not.toContain(SECRET_KEY);
   return { isOk: code === 0, output };
 }
 
-test('object-test.mjs writes, reads and deletes an object using the first token in the file', async () => {
-  const environment = { TOKENS_FILE: filePath('tokens'), CERTIFICATE_FILE: filePath('tls.crt') };
+test('object-test.mjs writes, reads and deletes an object with the root key', async () => {
+  const environment = { ROOT_KEY_FILE: filePath('rootKey'), CERTIFICATE_FILE: filePath('tls.crt') };
   expect(await runScript('object-test.mjs', [node.url], environment)).toEqual({
     isOk: true,
     output: expect.stringContaining('Object write, read and delete succeeded'),
@@ -64,14 +64,14 @@ test('object-test.mjs writes, reads and deletes an object using the first token 
 });
 
 test('object-test.mjs fails if the gateway presents an untrusted certificate', async () => {
-  const environment = { TOKENS_FILE: filePath('tokens'), CERTIFICATE_FILE: filePath('other.crt') };
+  const environment = { ROOT_KEY_FILE: filePath('rootKey'), CERTIFICATE_FILE: filePath('other.crt') };
   expect(await runScript('object-test.mjs', [node.url], environment)).toEqual({
     isOk: false,
     output: expect.stringContaining('certificate'),
   });
 });
 
-test("ring-test.mjs checks the cluster's member count without a token", async () => {
+test("ring-test.mjs checks the cluster's member count without credentials", async () => {
   expect(await runScript('ring-test.mjs', ['127.0.0.1', String(node.adminPort), '1'], {})).toEqual({
     isOk: true,
     output: expect.stringContaining('All 1 pods belong to one cluster'),

@@ -17,7 +17,7 @@ gateway:
   s3Domain: s3.example.org
   trustedProxies: [10.0.0.0/8]
   stsMaxDuration: 604800
-  auth: { existingSecret: gateway-tokens, usersSecret: first-users }
+  auth: { rootKeySecret: root-key }
   tls: { existingSecret: gateway-tls }
 console: { publicUrl: https://files.example.org, ingress: { enabled: true, className: nginx, hosts: [console.example.org] } }
 oidc:
@@ -42,7 +42,7 @@ metrics:
   podMonitor: { enabled: true, labels: { release: prometheus } }
   prometheusRule: { enabled: true, labels: { release: prometheus }, alertLabels: { team: storage }, disabled: [DhtStorageSlow], overrides: { DhtTargetDown: { for: 10m, severity: critical } } }
   dashboards: { enabled: true, folder: Storage, annotations: { example.org/team: storage }, namespace: monitoring }
-canary: { enabled: true, rate: 2, tokenSecret: { name: canary-token }, caSecret: gateway-ca, nodeSelector: { pool: small } }
+canary: { enabled: true, rate: 2, accessKeySecret: canary-key, caSecret: gateway-ca, nodeSelector: { pool: small } }
 podSecurityContext: { runAsUser: null, runAsGroup: null, fsGroup: null }
 config: { DHT_HTTP_CONNECTIONS_MAX: "20000" }
 extraEnv: [{ name: TZ, value: "{{ .Release.Name }}" }]

@@ -1,4 +1,4 @@
 kubernetes: { enabled: false }
 cluster: { existingSecret: my-ring }
-gateway: { auth: { existingSecret: gateway-tokens } }
+gateway: { auth: { rootKeySecret: root-key } }
 replicaCount: null

@@ -1,15 +1,13 @@
 // helm test: writes, reads and deletes a random object through the client Service. The argument is the gateway URL. Set
-// TOKENS_FILE if authentication is enabled and CERTIFICATE_FILE for HTTPS.
+// ROOT_KEY_FILE if authentication is enabled and CERTIFICATE_FILE for HTTPS.
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import http from 'node:http';
 import https from 'node:https';
 
 const [gateway] = process.argv.slice(2);
-const { TOKENS_FILE, CERTIFICATE_FILE } = process.env;
-// Each line is name:token. Use the first token.
-const token =
-  TOKENS_FILE === undefined ? '' : readFileSync(TOKENS_FILE, 'utf8').trim().split('\n')[0].split(':').pop().trim();
+const { ROOT_KEY_FILE, CERTIFICATE_FILE } = process.env;
+const rootKey = ROOT_KEY_FILE === undefined ? '' : readFileSync(ROOT_KEY_FILE, 'utf8').trim();
 // The certificate is issued for the external hostname, not for this Service, so pin it and skip the hostname check.
 const tlsOptions =
   CERTIFICATE_FILE === undefined
@@ -17,10 +15,11 @@ const tlsOptions =
     : { ca: readFileSync(CERTIFICATE_FILE), allowPartialTrustChain: true, checkServerIdentity: () => undefined };
 const options = {
   ...tlsOptions,
-  headers: token === '' ? {} : { authorization: `Bearer ${token}` },
+  headers: rootKey === '' ? {} : { authorization: `Bearer ${rootKey}` },
   signal: AbortSignal.timeout(60_000),
 };
-const url = `${gateway}/v1/objects/helm-test/${randomBytes(8).toString('hex')}`;
+// A name without a slash needs no bucket, so the test leaves nothing behind.
+const url = `${gateway}/v1/objects/helm-test-${randomBytes(8).toString('hex')}`;
 
 async function expectStatus(label, status, method, requestBody) {
   const response = await new Promise((resolve, reject) => {

@@ -1,5 +1,5 @@
 // helm test: verifies that all pods belong to one cluster and that every token range has a quorum. Arguments: headless
-// Service domain, admin port, replica count (0 if unknown). Health and metrics endpoints need no token.
+// Service domain, admin port, replica count (0 if unknown). Health and metrics endpoints need no credentials.
 import { promises as dns } from 'node:dns';
 
 const [domain, port, replicas] = process.argv.slice(2);

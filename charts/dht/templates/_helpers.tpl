@@ -82,23 +82,10 @@ kustomize.toolkit.fluxcd.io/prune: disabled
 {{- default (printf "%s-cluster" (include "dht.fullname" .)) .Values.cluster.existingSecret -}}
 {{- end -}}
 
-{{/* Name of the Secret that holds the gateway `tokens`. Empty if authentication is disabled. */}}
-{{- define "dht.tokensSecretName" -}}
+{{/* Name of the Secret that holds `rootKey`. Empty if authentication is disabled. */}}
+{{- define "dht.rootKeySecretName" -}}
 {{- if not .Values.gateway.auth.anonymous -}}
-{{- default (include "dht.secretName" .) .Values.gateway.auth.existingSecret -}}
-{{- end -}}
-{{- end -}}
-
-{{/*
-Non-empty if an upgrade or reinstall finds the Secret of a cluster that predates tokens and so stays unauthenticated.
-Used only by the notes; the nodes detect this themselves. Empty if there is no API server to query.
-*/}}
-{{- define "dht.predatesTokens" -}}
-{{- if and (not .Values.cluster.existingSecret) (eq (include "dht.tokensSecretName" .) (include "dht.secretName" .)) -}}
-{{- $data := get (lookup "v1" "Secret" .Release.Namespace (include "dht.secretName" .)) "data" | default dict -}}
-{{- if and (get $data "clusterId") (has (get $data "tokens" | b64dec) (list "" "anonymous")) -}}
-true
-{{- end -}}
+{{- default (include "dht.secretName" .) .Values.gateway.auth.rootKeySecret -}}
 {{- end -}}
 {{- end -}}
 
@@ -198,7 +185,7 @@ true
 
 {{/* Validates combinations of values and reports all errors together. */}}
 {{- define "dht.validate" -}}
-{{- $errors := list -}}
+{{- $errors := include "dht.removedValueErrors" . | fromJsonArray -}}
 {{- if ne .Values.podManagementPolicy "Parallel" -}}
 {{- $errors = append $errors "podManagementPolicy must be Parallel: OrderedReady deadlocks because the first pod is not ready until its peers start" -}}
 {{- end -}}
@@ -227,23 +214,24 @@ true
 {{- if gt (int .Values.cluster.bootstrapExpect) (int .Values.cluster.seedCount) -}}
 {{- $errors = append $errors (printf "cluster.bootstrapExpect (%d) must not exceed cluster.seedCount (%d)" (int .Values.cluster.bootstrapExpect) (int .Values.cluster.seedCount)) -}}
 {{- end -}}
-{{- if and .Values.gateway.auth.anonymous .Values.gateway.auth.existingSecret -}}
-{{- $errors = append $errors "gateway.auth has both anonymous and existingSecret: set only one of them" -}}
+{{- if and .Values.gateway.auth.anonymous .Values.gateway.auth.rootKeySecret -}}
+{{- $errors = append $errors "gateway.auth has both anonymous and rootKeySecret: set only one of them" -}}
 {{- end -}}
-{{- if not (or .Values.kubernetes.enabled .Values.gateway.auth.anonymous .Values.gateway.auth.existingSecret) -}}
-{{- $errors = append $errors "kubernetes.enabled=false requires gateway.auth.existingSecret or gateway.auth.anonymous=true: nodes cannot generate a token without the Kubernetes API" -}}
+{{- if not (or .Values.kubernetes.enabled .Values.gateway.auth.anonymous .Values.gateway.auth.rootKeySecret) -}}
+{{- $errors = append $errors "kubernetes.enabled=false requires gateway.auth.rootKeySecret or gateway.auth.anonymous=true: nodes cannot generate a root key without the Kubernetes API" -}}
 {{- end -}}
 {{- if $errors -}}
 {{- fail (printf "\n\nInvalid dht values:\n- %s\n" (join "\n- " $errors)) -}}
 {{- end -}}
+{{- include "dht.rejectGatewayTokens" . -}}
 {{- end -}}
 
 {{/*
 Pod spec for `helm test`, with the node's image and security context. Takes a dict with root, script and args.
-Set isClient to mount the gateway tokens and certificate.
+Set isClient to mount the root key and certificate.
 */}}
 {{- define "dht.testPod" -}}
-{{- $tokens := ternary (include "dht.tokensSecretName" .root) "" (default false .isClient) -}}
+{{- $rootKey := ternary (include "dht.rootKeySecretName" .root) "" (default false .isClient) -}}
 {{- $certificate := ternary .root.Values.gateway.tls.existingSecret "" (default false .isClient) -}}
 restartPolicy: Never
 automountServiceAccountToken: false
@@ -261,11 +249,11 @@ containers:
       {{- range .args }}
       - {{ . | quote }}
       {{- end }}
-    {{- if or $tokens $certificate }}
+    {{- if or $rootKey $certificate }}
     env:
-      {{- if $tokens }}
-      - name: TOKENS_FILE
-        value: /etc/dht-token/tokens
+      {{- if $rootKey }}
+      - name: ROOT_KEY_FILE
+        value: /etc/dht-root-key/rootKey
       {{- end }}
       {{- if $certificate }}
       - name: CERTIFICATE_FILE
@@ -284,9 +272,9 @@ containers:
       - name: scripts
         mountPath: /etc/dht-test
         readOnly: true
-      {{- if $tokens }}
-      - name: token
-        mountPath: /etc/dht-token
+      {{- if $rootKey }}
+      - name: root-key
+        mountPath: /etc/dht-root-key
         readOnly: true
       {{- end }}
       {{- if $certificate }}
@@ -298,13 +286,13 @@ volumes:
   - name: scripts
     configMap:
       name: {{ include "dht.fullname" .root }}-test-scripts
-  {{- with $tokens }}
-  - name: token
+  {{- with $rootKey }}
+  - name: root-key
     secret:
       secretName: {{ . }}
       items:
-        - key: tokens
-          path: tokens
+        - key: rootKey
+          path: rootKey
   {{- end }}
   {{- with $certificate }}
   - name: certificate

@@ -1,6 +1,6 @@
 {{- $canary := .Values.canary }}
 {{- if $canary.enabled }}
-{{- $tokenSecret := default (include "dht.tokensSecretName" .) $canary.tokenSecret.name }}
+{{- $keySecret := default (include "dht.rootKeySecretName" .) $canary.accessKeySecret }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -50,7 +50,6 @@ spec:
             - canary
             - "--listen=::"
             - --port={{ $canary.port }}
-            - --api={{ $canary.api }}
             - --bucket={{ $canary.bucket }}
             - --objects={{ $canary.objects }}
             - --rate={{ $canary.rate }}
@@ -62,9 +61,9 @@ spec:
           env:
             - name: DHT_URL
               value: {{ default (printf "%s://%s:%v" (ternary "https" "http" (ne .Values.gateway.tls.existingSecret "")) (include "dht.fullname" .) .Values.gateway.service.port) (join "," $canary.urls) | quote }}
-            {{- if $tokenSecret }}
+            {{- if $keySecret }}
             - name: DHT_TOKEN_FILE
-              value: /etc/dht/token/token
+              value: /etc/dht/access-key/key
             {{- end }}
             {{- if $canary.caSecret }}
             - name: NODE_EXTRA_CA_CERTS
@@ -84,11 +83,11 @@ spec:
             failureThreshold: 6
           resources:
             {{- toYaml $canary.resources | nindent 12 }}
-          {{- if or $tokenSecret $canary.caSecret }}
+          {{- if or $keySecret $canary.caSecret }}
           volumeMounts:
-            {{- if $tokenSecret }}
-            - name: token
-              mountPath: /etc/dht/token
+            {{- if $keySecret }}
+            - name: access-key
+              mountPath: /etc/dht/access-key
               readOnly: true
             {{- end }}
             {{- if $canary.caSecret }}
@@ -97,13 +96,14 @@ spec:
               readOnly: true
             {{- end }}
       volumes:
-        {{- if $tokenSecret }}
-        - name: token
+        {{- if $keySecret }}
+        # Not optional, so the pod waits until the first node has generated the root key.
+        - name: access-key
           secret:
-            secretName: {{ $tokenSecret }}
+            secretName: {{ $keySecret }}
             items:
-              - key: {{ ternary $canary.tokenSecret.key "tokens" (ne $canary.tokenSecret.name "") }}
-                path: token
+              - key: {{ ternary "rootKey" "key" (empty $canary.accessKeySecret) }}
+                path: key
         {{- end }}
         {{- if $canary.caSecret }}
         - name: gateway-ca

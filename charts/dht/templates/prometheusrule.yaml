@@ -4,24 +4,20 @@
 {{- $nodeMatcher := printf "\"%s\",namespace=\"%s\"" (include "dht.fullname" .) .Release.Namespace }}
 {{- $canaryMatcher := printf "\"%s\",namespace=\"%s\"" (include "dht.canaryName" .) .Release.Namespace }}
 {{- $text := .Files.Get "files/rules.yaml" | replace "job=\"dht-canary\"" (printf "job=%s" $canaryMatcher) | replace "job=\"dht\"" (printf "job=%s" $nodeMatcher) | replace "statefulset=\"dht\"" (printf "statefulset=%s" $nodeMatcher) }}
-{{- /* Previous alert names remain valid in `disabled` and `overrides`. */}}
-{{- $aliases := dict "DhtRebalanceStuck" "DhtMoveStuck" "DhtRedundancyDegraded" "DhtRingNotSafe" }}
 {{- $known := dict }}
 {{- $groups := list }}
 {{- range $group := (fromYaml $text).groups }}
 {{- $rules := list }}
 {{- range $rule := $group.rules }}
-{{- $alias := get $aliases (default "" $rule.alert) | default $rule.alert }}
 {{- if hasKey $rule "alert" }}
-{{- $_ := set $known $alias true }}
 {{- $_ := set $known $rule.alert true }}
-{{- $override := default (dict) (or (get $options.overrides $rule.alert) (get $options.overrides $alias)) }}
+{{- $override := default (dict) (get $options.overrides $rule.alert) }}
 {{- with $override.for }}{{ $_ := set $rule "for" . }}{{ end }}
 {{- with $override.severity }}{{ $_ := set $rule.labels "severity" . }}{{ end }}
 {{- $_ := set $rule "labels" (merge $rule.labels $options.alertLabels) }}
 {{- $_ := set $rule.annotations "runbook_url" (printf "%s/%s.md" (trimSuffix "/" $options.runbookBaseUrl) $rule.alert) }}
 {{- end }}
-{{- if not (and (hasKey $rule "alert") (or (has $rule.alert $options.disabled) (has $alias $options.disabled))) }}
+{{- if not (and (hasKey $rule "alert") (has $rule.alert $options.disabled)) }}
 {{- $rules = append $rules $rule }}
 {{- end }}
 {{- end }}

@@ -9,7 +9,7 @@ rules:
     resources: ["statefulsets"]
     resourceNames: [{{ include "dht.fullname" . | quote }}]
     verbs: ["get"]
-  # The cluster secret and cluster ID, written by the nodes.
+  # The cluster secret, root key and cluster ID, written by the nodes.
   - apiGroups: [""]
     resources: ["secrets"]
     resourceNames: [{{ include "dht.secretName" . | quote }}]

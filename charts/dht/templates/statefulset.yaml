@@ -156,10 +156,6 @@ spec:
               value: {{ .Values.gateway.maxConcurrentRequests | quote }}
             - name: DHT_ALLOWED_HOSTS
               value: {{ include "dht.allowedHosts" . | quote }}
-            {{- if .Values.gateway.auth.usersSecret }}
-            - name: DHT_USERS_FILE
-              value: /etc/dht/users/users.json
-            {{- end }}
             {{- if $hasOidc }}
             - name: DHT_OIDC_PROVIDERS_FILE
               value: /etc/dht/oidc/providers.json
@@ -228,6 +224,8 @@ spec:
               value: {{ include "dht.fullname" . }}
             - name: DHT_KUBERNETES_SECRET
               value: {{ include "dht.secretName" . }}
+            - name: DHT_KUBERNETES_SECRET_DIR
+              value: /etc/dht/cluster
             {{- if .Values.kubernetes.zoneFromNode }}
             - name: DHT_KUBERNETES_ZONE
               value: "true"
@@ -247,17 +245,19 @@ spec:
               value: {{ .Values.shutdown.drainDelaySeconds | quote }}
             - name: DHT_HTTP_DRAIN
               value: {{ .Values.shutdown.httpDrainSeconds | quote }}
-            {{- if not .Values.gateway.auth.anonymous }}
-            {{- $tokensFile := printf "/etc/dht/%s/tokens" (ternary "gateway-auth" "cluster" (ne .Values.gateway.auth.existingSecret "")) }}
-            - name: DHT_GATEWAY_TOKENS_FILE
-              value: {{ $tokensFile }}
-            {{- if not .Values.gateway.auth.existingSecret }}
-            - name: DHT_KUBERNETES_TOKENS
+            {{- if .Values.gateway.auth.anonymous }}
+            - name: DHT_ANONYMOUS
               value: "true"
+            {{- else }}
+            {{- $rootKeyFile := "/etc/dht/cluster/rootKey" }}
+            {{- if .Values.gateway.auth.rootKeySecret }}
+            {{- $rootKeyFile = "/etc/dht/root-key/rootKey" }}
+            - name: DHT_ROOT_KEY_FILE
+              value: {{ $rootKeyFile }}
             {{- end }}
             # For the CLI inside the pod: kubectl exec {{ include "dht.fullname" . }}-0 -- dht ls
             - name: DHT_TOKEN_FILE
-              value: {{ $tokensFile }}
+              value: {{ $rootKeyFile }}
             {{- end }}
             {{- if .Values.gateway.tls.existingSecret }}
             - name: DHT_TLS_CERT_FILE
@@ -333,14 +333,9 @@ spec:
             - name: cluster
               mountPath: /etc/dht/cluster
               readOnly: true
-            {{- if .Values.gateway.auth.existingSecret }}
-            - name: gateway-auth
-              mountPath: /etc/dht/gateway-auth
-              readOnly: true
-            {{- end }}
-            {{- if .Values.gateway.auth.usersSecret }}
-            - name: users
-              mountPath: /etc/dht/users
+            {{- if .Values.gateway.auth.rootKeySecret }}
+            - name: root-key
+              mountPath: /etc/dht/root-key
               readOnly: true
             {{- end }}
             {{- if .Values.gateway.tls.existingSecret }}
@@ -384,15 +379,13 @@ spec:
         - name: cluster
           secret:
             secretName: {{ include "dht.secretName" . }}
-        {{- with .Values.gateway.auth.existingSecret }}
-        - name: gateway-auth
+        {{- with .Values.gateway.auth.rootKeySecret }}
+        - name: root-key
           secret:
             secretName: {{ . }}
-        {{- end }}
-        {{- with .Values.gateway.auth.usersSecret }}
-        - name: users
-          secret:
-            secretName: {{ . }}
+            items:
+              - key: rootKey
+                path: rootKey
         {{- end }}
         {{- with .Values.gateway.tls.existingSecret }}
         - name: gateway-tls

@@ -131,6 +131,8 @@ function checkCombinations(settings: NodeSettings): void {
     fail('DHT_CLUSTER_SECRET and --cluster-secret-file are mutually exclusive');
   if (settings.kubernetesZone && (kubernetesSecret === null || settings.machine === ''))
     fail('--kubernetes-zone requires --kubernetes-secret and --machine (the name of the Kubernetes node)');
+  if (settings.kubernetesSecretDir !== null && kubernetesSecret === null)
+    fail('--kubernetes-secret-dir requires --kubernetes-secret');
   if ((rootAccessKey === null) !== (settings.rootSecretKey === null))
     fail('DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY must be set together');
   if (rootAccessKey !== null && settings.rootKeyFile !== null)

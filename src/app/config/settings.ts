@@ -269,8 +269,12 @@ export const settingsSchema = z.object({
   }),
   kubernetesSecret: setting(KUBERNETES_NAME, null, {
     help:
-      'Secret shared by all nodes. The nodes populate its "secret" and "clusterId" entries if they are empty. An ' +
-      'existing --cluster-secret-file takes precedence over the "secret" entry.',
+      'Secret shared by all nodes. The nodes populate its "secret", "clusterId" and "rootKey" entries if they are ' +
+      'empty. An existing --cluster-secret-file takes precedence over "secret". A node with a root key of its own, ' +
+      'or with --anonymous, does not use "rootKey".',
+  }),
+  kubernetesSecretDir: setting(FILE, null, {
+    help: 'Directory at which --kubernetes-secret is mounted, so that a restart can read the root key without the API.',
   }),
   kubernetesZone: setting(BOOLEAN, false, {
     help:

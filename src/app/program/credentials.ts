@@ -77,7 +77,7 @@ export async function loadClusterSecret(
 }
 
 /** Returns null if the file is missing or empty, as a mounted Secret is until the first node populates it. */
-async function readIfPresent(
+export async function readIfPresent(
   files: Pick<NodeLocalFiles, 'read'>,
   path: string,
   bytesMax: number,
@@ -120,13 +120,22 @@ export async function watchGatewayTls(
 export async function loadRootKey(settings: NodeSettings, files: SettingFiles): Promise<NodeSettings> {
   if (settings.rootKeyFile === null) return settings;
   const text = (await files.read(settings.rootKeyFile, MAX_SECRET_FILE_BYTES)).toString('utf8').trim();
+  return withRootKey(settings, text, '--root-key-file');
+}
+
+/**
+ * @param text - ACCESS_KEY:SECRET_KEY.
+ * @param source - Where the text came from, for the error message.
+ * @throws DhtError DHT_ERR_SETTING_INVALID if the text is malformed.
+ */
+export function withRootKey(settings: NodeSettings, text: string, source: string): NodeSettings {
   const separator = text.indexOf(':');
   const rootAccessKey = ACCESS_KEY.schema.safeParse(text.slice(0, Math.max(separator, 0))).data;
   const rootSecretKey = SECRET_KEY.schema.safeParse(text.slice(separator + 1)).data;
   if (rootAccessKey === undefined || rootSecretKey === undefined)
     throw new DhtError(
       'DHT_ERR_SETTING_INVALID',
-      `--root-key-file must contain ACCESS_KEY:SECRET_KEY (access key: ${ACCESS_KEY.allowedValues}; ` +
+      `${source} must contain ACCESS_KEY:SECRET_KEY (access key: ${ACCESS_KEY.allowedValues}; ` +
         `secret key: ${SECRET_KEY.allowedValues})`,
     );
   return { ...settings, rootAccessKey, rootSecretKey };

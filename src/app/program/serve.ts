@@ -37,7 +37,7 @@ import {
   loadRootKey,
 } from './credentials.ts';
 import type { SupervisorLink } from './drives/supervisor-link.ts';
-import { loadInstallation, monitorInstallation, resolveZone } from './installation.ts';
+import { loadInstallation, loadInstallationRootKey, monitorInstallation, resolveZone, type InstallationRootKey } from './installation.ts';
 import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
@@ -103,7 +103,9 @@ export async function serve(
   const connections = getEffectiveConnectionLimits(parsedSettings, log);
   const files = createSettingFiles(parsedSettings, clock);
   void files.checkPermissions(log);
-  const settings = await loadRootKey(parsedSettings, files);
+  const configured = await loadRootKey(parsedSettings, files);
+  const installation = await loadInstallation(configured, { clock, random, log, meter });
+  const { settings, migrateToken } = await loadInstallationRootKey(configured, installation, { files, log });
   let renewTls: (identity: TlsIdentity) => void = () => undefined;
   const tls = await watchGatewayTls(settings, { clock, files, log }, (identity) => {
     renewTls(identity);
@@ -144,7 +146,6 @@ export async function serve(
   });
   supervisor?.attach({ clock, state, servers, stop: () => onSignal('supervisor') });
 
-  const installation = await loadInstallation(settings, { clock, random, log, meter });
   state.waitReason = 'waiting for the cluster secret';
   secret = await loadClusterSecret(settings, { files, clock, random, log }, installation);
   state.waitReason = null;
@@ -180,7 +181,7 @@ export async function serve(
   if (installation !== null) monitorInstallation(installation, node, clock, log);
 
   const dropSecondSecret = (): void => network.dropSecondSecret();
-  const provisioning = { services, hasSecret: secret !== null, whenRestored, dropSecondSecret };
+  const provisioning = { services, hasSecret: secret !== null, whenRestored, dropSecondSecret, migrateToken };
   const onProvisioned = (): void => void (state.isProvisioned = true);
   startBackgroundWork(settings, node, { ...provisioning, onProvisioned }, { clock, log });
   const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
@@ -200,6 +201,7 @@ interface Provisioning {
   readonly whenRestored: Promise<void>;
   /** Stops accepting peer connections with the second cluster secret. */
   readonly dropSecondSecret: () => void;
+  readonly migrateToken?: InstallationRootKey['migrateToken'];
   readonly onProvisioned?: () => void;
 }
 
@@ -207,7 +209,7 @@ interface Provisioning {
 export function startBackgroundWork(
   { buckets, declarationFile, rootAccessKey, anonymous }: NodeSettings,
   node: DhtNode,
-  { services, hasSecret, whenRestored, dropSecondSecret, onProvisioned }: Provisioning,
+  { services, hasSecret, whenRestored, dropSecondSecret, migrateToken, onProvisioned }: Provisioning,
   { clock, log }: { readonly clock: Clock; readonly log: Log },
 ): void {
   const { store, keyring, identities, authRequirement } = services;
@@ -220,6 +222,7 @@ export function startBackgroundWork(
     } else if (services.wrappingKeys().length > 1) log.info('The keyring accepts both cluster secrets');
     // The root key is shared with other nodes in encrypted form, and decrypting it requires the cluster secret.
     await authRequirement.enable(hasSecret ? identities : null);
+    await migrateToken?.(authRequirement.isRootKeyRevoked);
     for (const name of buckets)
       if ((await store.buckets.find(name)) === null) await store.buckets.create(name, { owner: 'root' }, true);
     if (declarationFile !== null) services.declarations.watch(declarationFile, createFileReader(clock));

@@ -28,12 +28,13 @@ export interface ClusterRecord {
   readonly clusterId: string | null;
   /** UID of the StatefulSet in which cluster `clusterId` last started. */
   readonly statefulSetUid: string | null;
-  /** Gateway credentials as `name:token` lines, or ANONYMOUS_ACCESS. */
+  /** ACCESS_KEY:SECRET_KEY. */
+  readonly rootKey: string | null;
+  /** The gateway tokens of release 0.3.0. Never written, so that a rollback finds them unchanged. */
   readonly tokens: string | null;
+  /** Set once `tokens` has been considered for `rootKey`. */
+  readonly tokensMigrated: string | null;
 }
-
-/** Value of `tokens` that disables gateway authentication. */
-export const ANONYMOUS_ACCESS = 'anonymous';
 
 export type ClusterRecordOutcome =
   | { readonly kind: 'record'; readonly record: ClusterRecord; readonly version: string }

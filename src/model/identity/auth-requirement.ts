@@ -19,6 +19,7 @@ import { SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Documents } from '../documents/documents.ts';
 import { AUTH_REQUIRED_NAME } from '../documents/reserved-names.ts';
 import type { Credential, Freshness } from './identities.ts';
+import { LEGACY_TOKEN_NAME, LegacyToken } from './legacy-token.ts';
 
 export interface AuthRequirementDeps {
   readonly documents: Documents;
@@ -71,6 +72,7 @@ export const QUORUM_WAIT_MS = 1_000;
 
 export class AuthRequirement {
   readonly #deps: AuthRequirementDeps;
+  readonly #legacyToken: LegacyToken;
   /** Each takes about 50 ms to compute. There is one per configured or stored root key; clients cannot add any. */
   readonly #fingerprints = new Map<string, string>();
   #isRequired: boolean | null = null;
@@ -84,6 +86,7 @@ export class AuthRequirement {
 
   constructor(deps: AuthRequirementDeps) {
     this.#deps = deps;
+    this.#legacyToken = new LegacyToken(deps, QUORUM_WAIT_MS);
   }
 
   /** Null until the record has been read, from the cluster or from this node's saved copy. */
@@ -105,7 +108,7 @@ export class AuthRequirement {
     const ageMs = this.#readAt === null ? Infinity : elapsedMs(this.#readAt, this.#deps.clock.monotonicNow());
     if (ageMs >= SETTINGS_CACHE.maxAgeMs) await (freshness === 'current' ? this.refresh() : this.#tryRefresh());
     const isUnknown = this.#hasRestoreFailed && this.#revocations === null && this.#readAt === null;
-    return isUnknown || this.#isListed(key);
+    return isUnknown || this.#isListed(key) || (await this.#legacyToken.isRevoked(key, freshness));
   }
 
   /**
@@ -124,10 +127,13 @@ export class AuthRequirement {
     // A record of release 0.2 has no fingerprint, so the shared key is the only trace of the previous root key.
     const legacyKey = current === undefined && root !== null ? await sharing?.readSharedRootKey(root) : null;
     const legacy = legacyKey ? this.#getFingerprint(legacyKey, salt) : undefined;
+    if (await this.#legacyToken.isRevoked(rootKey, 'current')) this.#apply({ salt, revoked: [fingerprint] });
     const record = await this.#update((stored) => rotate(this.#resolveRevocations(stored), fingerprint, legacy));
     this.#apply(record);
     await this.#lastSave;
     if (record.current !== fingerprint || this.#isRootKeyRevoked) return;
+    const previous = record.root === LEGACY_TOKEN_NAME ? await sharing?.readSharedRootKey(record.root) : null;
+    if (previous && this.#isListed(previous)) await this.#legacyToken.revoke(previous);
     await sharing?.shareRootKey(record.root ?? null);
     if (record.root !== rootKey.id)
       await documents.update(AUTH_REQUIRED_NAME, ({ value }) =>

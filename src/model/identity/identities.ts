@@ -35,6 +35,7 @@ import { AccessKeyStore, type KeyAttributes, type KeyDeletionReason, type Stored
 import { changePolicies, Groups } from './groups.ts';
 import { pickAttributes, validateAttributes, type KeyAttributeChange } from './key-attributes.ts';
 import type { Keyring, StoredSecret } from './keyring.ts';
+import { LEGACY_TOKEN_NAME } from './legacy-token.ts';
 import { mergePermissions, Policies, type Permissions } from './policies.ts';
 import {
   changeGroups,
@@ -141,7 +142,7 @@ export class Identities {
   async findKey(id: string, freshness: Freshness = 'current'): Promise<ResolvedAccessKey | null> {
     const root = this.#deps.rootKey();
     if (root !== null && root.id === id && (await this.#deps.isRootKeyRevoked?.(root, freshness)) !== true)
-      return { ...root, user: createAdminUser(ROOT) };
+      return { ...root, user: createRootUser(id) };
     if (!KEY_ID.test(id)) return null;
     const key = await this.#keys.getCached(id);
     const now = this.#deps.clock.wallNow();
@@ -149,7 +150,7 @@ export class Identities {
     const record = key.user === ROOT ? ROOT_RECORD : await this.#users.get(USER_PREFIX + key.user);
     // A key can outlive its user if deleting the user failed midway. A new user of that name must not inherit the key.
     if (record === null || record.isDisabled || getUserId(record) !== (key.userId ?? key.user)) return null;
-    const owner = hasPolicies(record) ? await this.#resolvePolicies(record) : toPlainUser(record);
+    const owner = key.user === ROOT ? createRootUser(id) : await this.resolveUser(record);
     const user = key.policy === undefined ? owner : restrictUser(owner, { policy: this.#parseInlinePolicy(key) });
     const secret = await this.#decryptSecret(key);
     // A revoked root key is still stored if its rotation was interrupted.
@@ -557,6 +558,11 @@ export function validateSecret(secret: string): void {
     throw invalidRequestError(
       `A secret key must have ${MIN_SECRET_LENGTH} to ${MAX_SECRET_LENGTH} printable ASCII characters.`,
     );
+}
+
+/** A root key that was the token "first" keeps that token's canonical ID, and with it its buckets and sessions. */
+function createRootUser(keyId: string): User {
+  return { ...createAdminUser(ROOT), ...(keyId === LEGACY_TOKEN_NAME && { id: LEGACY_TOKEN_NAME }) };
 }
 
 function rootKeyDeletionError(): DhtError {

@@ -1,7 +1,7 @@
 /**
  * A pod's interface to its Kubernetes installation (one StatefulSet and its shared Secret). It provides the cluster
- * secret, authorizes bootstrap, verifies the cluster ID, chooses the action on SIGTERM and detects members whose pods
- * were removed by a scale-down.
+ * secret and the root key, authorizes bootstrap, verifies the cluster ID, chooses the action on SIGTERM and detects
+ * members whose pods were removed by a scale-down.
  *
  * None of this is on the data path. During a Kubernetes API outage a running cluster keeps serving. Only the initial
  * secret fetch, bootstrap and decommissioning are delayed or skipped.
@@ -10,7 +10,7 @@ import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { ClusterInfo, DesiredNodes, HostZone, BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { ClusterAgreement } from './cluster-agreement.ts';
+import { ClusterAgreement, type ProposedRootKey } from './cluster-agreement.ts';
 import { parseOrdinal } from './ordinal.ts';
 import { ORPHAN_CHECK_INTERVAL_MS, findOrphanMembers, type OrphanCheckInput } from './orphan-members.ts';
 import { decideShutdown, type LeavePolicy, type ShutdownDecision } from './shutdown-decision.ts';
@@ -56,9 +56,14 @@ export class Installation {
     return this.#agreement.ensureSecret();
   }
 
-  /** Returns the gateway tokens, waiting until they are stored in the Secret. */
-  ensureTokens(allowLegacyAnonymous: boolean): Promise<string> {
-    return this.#agreement.ensureTokens(allowLegacyAnonymous);
+  /** See `ClusterAgreement.proposeRootKey`. Waits until the Secret is readable. */
+  proposeRootKey(): Promise<ProposedRootKey> {
+    return this.#agreement.proposeRootKey();
+  }
+
+  /** See `ClusterAgreement.migrateToken`. Waits until the key is stored in the Secret. */
+  migrateToken(token: string | null): Promise<string> {
+    return this.#agreement.migrateToken(token);
   }
 
   /** Returns the initial cluster size (the desired replica count, at most three), or null if it cannot be read. */

@@ -165,7 +165,9 @@ export class KubernetesClusterInfo implements ClusterInfo {
       secret: decodeEntry(data?.['secret']),
       clusterId: decodeEntry(data?.['clusterId']),
       statefulSetUid: decodeEntry(data?.['statefulSetUid']),
+      rootKey: decodeEntry(data?.['rootKey']),
       tokens: decodeEntry(data?.['tokens']),
+      tokensMigrated: decodeEntry(data?.['tokensMigrated']),
     };
     return { kind: 'record', record, version };
   }

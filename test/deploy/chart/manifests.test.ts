@@ -197,9 +197,10 @@ describe('node configuration', () => {
     expect([settings.kubernetesStatefulSet, settings.kubernetesSecret]).toEqual(['dht', 'dht-cluster']);
   });
 
-  test('the node and the CLI read tokens from the mounted Secret', () => {
-    const { DHT_GATEWAY_TOKENS_FILE: file, DHT_TOKEN_FILE: cliFile, DHT_CLUSTER_SECRET_FILE: secret } = environment;
-    expect([file, cliFile, path.dirname(secret ?? '')]).toEqual(['/etc/dht/cluster/tokens', file, '/etc/dht/cluster']);
+  test('the node and the CLI read the root key from the mounted Secret', () => {
+    const { DHT_KUBERNETES_SECRET_DIR: directory, DHT_TOKEN_FILE: cliFile, DHT_CLUSTER_SECRET_FILE: file } = environment;
+    expect([directory, cliFile]).toEqual([path.dirname(file ?? ''), '/etc/dht/cluster/rootKey']);
+    expect(environment).not.toHaveProperty('DHT_ANONYMOUS');
   });
 
   test('the container runs the node without a shell', () => {

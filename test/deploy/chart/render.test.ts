@@ -209,12 +209,12 @@ describeIfHelm('rendering', () => {
   });
 
   test.each([
-    ['default token', [], 'dht-cluster tokens', 'dht-cluster tokens'],
-    ['existing gateway Secret', ['gateway.auth.existingSecret=existing'], 'existing tokens', 'existing tokens'],
-    ['dedicated canary Secret', ['canary.tokenSecret.name=custom'], 'custom token', 'dht-cluster tokens'],
+    ['generated root key', [], 'dht-cluster rootKey', 'dht-cluster rootKey'],
+    ['supplied root key', ['gateway.auth.rootKeySecret=existing'], 'existing rootKey', 'existing rootKey'],
+    ['dedicated canary Secret', ['canary.accessKeySecret=custom'], 'custom key', 'dht-cluster rootKey'],
     ['none', ['gateway.auth.anonymous=true'], null, null],
   ])(
-    'the canary and test pods receive tokens only as mounted files: %s',
+    'the canary and test pods receive keys only as mounted files: %s',
     (_title, overrides, canarySecret, testSecret) => {
       const resources = parseManifests(
         renderOrThrow(['canary.enabled=true', ...overrides].flatMap((set) => ['--set', set])),
@@ -249,15 +249,21 @@ describeIfHelm('rendering', () => {
 
   test.each<[string, string, readonly string[]]>([
     [
-      'anonymous access combined with a token Secret',
-      'both anonymous and existingSecret',
-      ['gateway.auth.anonymous=true', 'gateway.auth.existingSecret=tokens'],
+      'anonymous access combined with a root key',
+      'both anonymous and rootKeySecret',
+      ['gateway.auth.anonymous=true', 'gateway.auth.rootKeySecret=key'],
     ],
     [
-      'disabled Kubernetes API access without a token Secret',
-      'requires gateway.auth.existingSecret',
+      'disabled Kubernetes API access without a root key',
+      'requires gateway.auth.rootKeySecret',
       ['kubernetes.enabled=false', 'cluster.existingSecret=existing'],
     ],
+    ['the removed tokens Secret', 'gateway.auth.rootKeySecret', ['gateway.auth.existingSecret=tokens']],
+    ['the removed users file', 'use declaration.users', ['gateway.auth.usersSecret=users']],
+    ['the removed canary token', 'use canary.accessKeySecret', ['canary.tokenSecret.name=token']],
+    ['the removed canary API', 'always uses S3', ['canary.api=v1']],
+    ['a removed alert name', 'use DhtRebalanceStuck', ['metrics.prometheusRule.disabled={DhtMoveStuck}']],
+    ['an override of one', 'use DhtRedundancyDegraded', ['metrics.prometheusRule.overrides.DhtRingNotSafe.for=7m']],
     ['OrderedReady', 'podManagementPolicy must be Parallel', ['podManagementPolicy=OrderedReady']],
     [
       'a grace period shorter than the shutdown',
@@ -287,6 +293,15 @@ describeIfHelm('rendering', () => {
       overrides.flatMap((set) => ['--set', set]),
     );
     expect(outcome.kind === 'failed' ? outcome.message : '').toContain(message);
+  });
+
+  test.each([
+    ['their old defaults, which --reuse-values passes on', '', 'auto'],
+    ['null, as the error messages advise', 'null', 'null'],
+  ])('accepts the removed values with %s', (_title, name, api) => {
+    const names = ['gateway.auth.existingSecret', 'gateway.auth.usersSecret', 'canary.tokenSecret.name'];
+    const values = [...names.map((key) => `${key}=${name}`), `canary.api=${api}`, 'canary.tokenSecret.key=token'];
+    expect(renderOrThrow(['--set', values.join()])).toBe(renderOrThrow([]));
   });
 
   test('reports all validation errors together', () => {

@@ -146,15 +146,6 @@ describeWithHelm('PrometheusRule', () => {
     });
   });
 
-  test('accepts the previous names of renamed alerts', () => {
-    const releaseRules = renderRules([
-      '--set',
-      'metrics.prometheusRule.disabled={DhtMoveStuck},metrics.prometheusRule.overrides.DhtRingNotSafe.for=7m',
-    ]);
-    expect(releaseRules.some(({ alert }) => alert === 'DhtRebalanceStuck')).toBe(false);
-    expect(releaseRules.find(({ alert }) => alert === 'DhtRedundancyDegraded')?.for).toBe('7m');
-  });
-
   test('rejects an unknown alert name', () => {
     const outcome = render('one', 'space', [
       '--set',

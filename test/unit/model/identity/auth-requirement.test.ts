@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import { Documents } from '../../../../src/model/documents/documents.ts';
-import { AUTH_REQUIRED_NAME } from '../../../../src/model/documents/reserved-names.ts';
+import { AUTH_REQUIRED_NAME, REVOKED_TOKEN_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
 import { AuthRequirement } from '../../../../src/model/identity/auth-requirement.ts';
 import { Identities, type Credential, type Freshness } from '../../../../src/model/identity/identities.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
@@ -163,4 +163,52 @@ test('a full disk accepts enabling authentication and rotating the key', async (
   for (const key of [OLD, NEW_ID]) await startNode(key);
   const node = createNode(OLD);
   expect([await node.accepts(OLD), node.requirement.isRequired]).toEqual([false, true]);
+});
+
+describe('the token "first" of release 0.3.0 as the root key', () => {
+  const FIRST = { id: 'first', secret: 'secret-of-the-first-token' };
+  /** As that release computes it. */
+  const FINGERPRINT = '0428622aab56b810a0e4f290356211ca';
+  const REVOCATION = REVOKED_TOKEN_PREFIX + FINGERPRINT;
+
+  test('keeps its canonical ID on every node, and stays valid for a rollback', async () => {
+    await startNode(FIRST);
+    for (const { identities, documents } of [await startNode(FIRST), createNode(null)]) {
+      expect((await identities.findKey('first'))?.user).toMatchObject({ name: 'root', id: 'first' });
+      expect(await documents.read(REVOCATION)).toBeNull();
+    }
+  });
+
+  test.each(['cluster', 'node'])('is never valid if the %s has its revocation, and replaces no key', async (place) => {
+    const other = await startNode(OLD);
+    const node = createNode(FIRST);
+    await (place === 'cluster'
+      ? node.documents.write(REVOCATION, {}, { kind: 'absent' })
+      : node.localReplica.writeState('token-state', JSON.stringify({ loaded: [], revoked: [FINGERPRINT] })));
+    expect(await node.accepts(FIRST)).toBe(false);
+    await node.requirement.enable(node.identities);
+    clock.nowMs += 5_000;
+    expect([node.requirement.isRootKeyRevoked, await other.accepts(FIRST), await other.accepts(OLD)]).toEqual([
+      true,
+      false,
+      true,
+    ]);
+  });
+
+  test.each([
+    { title: 'revoked', saved: JSON.stringify({ revoked: [FINGERPRINT] }), isRevoked: true },
+    { title: 'unreadable', saved: '{', isRevoked: true },
+    { title: 'not revoked', saved: JSON.stringify({ revoked: [] }), isRevoked: false },
+  ])('without a quorum, follows the saved state: $title', async ({ saved, isRevoked }) => {
+    const { localReplica, requirement } = createNode(FIRST);
+    await localReplica.writeState('token-state', saved);
+    loseQuorum();
+    expect(await requirement.isRevoked(FIRST, 'last-known')).toBe(isRevoked);
+  });
+
+  test.each([NEW_ID, { ...NEW_ID, id: 'first' }])('is revoked for a rollback too by a rotation to $id', async (next) => {
+    await startNode(FIRST);
+    const { documents, accepts } = await startNode(next);
+    expect([await documents.read(REVOCATION), await accepts(next)]).toEqual([expect.anything(), true]);
+  });
 });

@@ -131,25 +131,61 @@ describe('coordination through the Secret', () => {
     expect(await createAgreement().ensureSecret()).toBe('an operator-provided cluster secret');
   });
 
-  test('concurrent nodes of a new installation agree on one initial API token', async () => {
-    const [a, b] = await Promise.all([createAgreement().ensureTokens(true), createAgreement().ensureTokens(true)]);
-    expect(a).toMatch(/^first:[0-9a-f]{48}$/);
-    expect(b).toBe(a);
+  const TOKEN = 'first:0123456789abcdef0123';
+  const GENERATED = { rootKey: expect.stringMatching(/^root:[0-9a-f]{48}$/), isToken: false };
+
+  test('concurrent nodes of a new installation agree on one root key', async () => {
+    const [a, b] = await Promise.all([createAgreement().proposeRootKey(), createAgreement().proposeRootKey()]);
+    expect([a, b]).toEqual([GENERATED, a]);
     await createAgreement().recordMember('bootstrapped', 'u1');
-    expect(await createAgreement().ensureTokens(true)).toBe(a);
+    expect(await createAgreement().proposeRootKey()).toEqual(a);
   });
 
-  test('a cluster that predates API tokens keeps anonymous access unless the caller disallows it', async () => {
-    api.updateSecret({ secret: 'an operator-provided cluster secret', clusterId: 'old' });
-    expect(await createAgreement().ensureTokens(true)).toBe('anonymous');
-    expect(await createAgreement().ensureTokens(false)).toBe('anonymous');
-    api.updateSecret({ tokens: '' });
-    expect(await createAgreement().ensureTokens(false)).toMatch(/^first:/);
+  test('an existing cluster without a root key gets a generated one', async () => {
+    api.updateSecret({ secret: 'an operator-provided cluster secret', clusterId: 'old', rootKey: '', tokens: '' });
+    expect(await createAgreement().proposeRootKey()).toEqual(GENERATED);
   });
 
-  test('keeps tokens set by an operator', async () => {
-    api.updateSecret({ tokens: 'web:a-token-of-the-operator\n' });
-    expect(await createAgreement().ensureTokens(true)).toBe('web:a-token-of-the-operator');
+  test.each([TOKEN, 'anonymous'])('keeps a root key set by an operator, although tokens is %s', async (tokens) => {
+    api.updateSecret({ rootKey: 'admin:a-key-of-the-operator\n', tokens });
+    expect(await createAgreement().proposeRootKey()).toEqual({ rootKey: 'admin:a-key-of-the-operator', isToken: false });
+  });
+
+  test('the token "first" becomes the root key only once, and stays in the Secret', async () => {
+    api.updateSecret({ tokens: `${TOKEN}\n` });
+    const { tokens } = api.secret.data ?? {};
+    expect(await createAgreement().proposeRootKey()).toEqual({ rootKey: TOKEN, isToken: true });
+    expect(api.secret.data).toEqual({ tokens });
+    expect(await createAgreement().migrateToken(TOKEN)).toBe(TOKEN);
+    expect(await createAgreement().proposeRootKey()).toEqual({ rootKey: TOKEN, isToken: false });
+
+    api.updateSecret({ rootKey: '' });
+    expect(await createAgreement().proposeRootKey()).toEqual(GENERATED);
+    api.updateSecret({ rootKey: '' });
+    expect(await createAgreement().migrateToken(TOKEN)).toEqual(GENERATED.rootKey);
+    expect(api.secret.data?.['tokens']).toBe(tokens);
+  });
+
+  test('a revoked token is replaced by a generated key, which slower nodes then use too', async () => {
+    api.updateSecret({ tokens: TOKEN });
+    const rootKey = await createAgreement().migrateToken(null);
+    expect([rootKey, await createAgreement().migrateToken(TOKEN)]).toEqual([GENERATED.rootKey, rootKey]);
+  });
+
+  test.each([
+    { title: 'another name', tokens: 'web:0123456789abcdef0123', advice: 'access keys' },
+    { title: 'a longer name', tokens: 'firstborn:0123456789abcdef0123', advice: 'access keys' },
+    { title: 'a second token', tokens: `${TOKEN}\nweb:0123456789abcdef4567`, advice: 'access keys' },
+    { title: 'two tokens named "first"', tokens: `${TOKEN}\nfirst:0123456789abcdef4567`, advice: 'access keys' },
+    { title: 'a token too long for a secret key', tokens: TOKEN + 'a'.repeat(109), advice: 'access keys' },
+    { title: 'disabled authentication', tokens: 'anonymous', advice: 'gateway.auth.anonymous=true' },
+  ])('tokens with $title stop the upgrade and leave the Secret unchanged', async ({ tokens, advice }) => {
+    api.updateSecret({ tokens });
+    const before = api.secret;
+    const message = await createAgreement().proposeRootKey().catch(String);
+    expect(message).toContain(advice);
+    expect(message).not.toContain('0123456789');
+    expect(api.secret).toEqual(before);
   });
 
   test('retries until the API recovers', async () => {
@@ -172,16 +208,16 @@ describe('bootstrapping when the Secret records another cluster', () => {
   const oldClaim = (name: string): object => ({ metadata: { name, creationTimestamp: '2026-01-31T23:59:59Z' } });
 
   beforeEach(() => {
-    api.updateSecret({ secret: 'kept', tokens: 'first:kept', clusterId: 'old', statefulSetUid: 'u1' });
+    api.updateSecret({ secret: 'kept', rootKey: 'root:kept', clusterId: 'old', statefulSetUid: 'u1' });
     api.statefulSet = { metadata: { uid: 'u2', creationTimestamp: INSTALLED_AT }, spec: { replicas: 3 } };
     api.claims = [newClaim('data-dht-0'), oldClaim('data-other-dht-0'), oldClaim('data-dht-backup-0')];
   });
 
-  test('is permitted once after a reinstall on new volumes, and keeps the secret and tokens', async () => {
+  test('is permitted once after a reinstall on new volumes, and keeps the secret and the root key', async () => {
     expect(await createAgreement().claimBootstrap('new', 'u2')).toEqual({ kind: 'authorized' });
     expect(await createAgreement().claimBootstrap('new', 'u2')).toEqual({ kind: 'authorized' });
     expect((await createAgreement().claimBootstrap('third', 'u2')).kind).toBe('denied');
-    expect(['clusterId', 'secret', 'tokens'].map(readSecretEntry)).toEqual(['new', 'kept', 'first:kept']);
+    expect(['clusterId', 'secret', 'rootKey'].map(readSecretEntry)).toEqual(['new', 'kept', 'root:kept']);
   });
 
   test.each<[string, string, () => unknown]>([
