@@ -125,16 +125,20 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   kube: {
     description:
-      'long chart tests, snapshots, web identity and declarations; needs Helm, kubectl, a cluster and DHT_TEST_IMAGE',
+      'long chart tests and the Helm upgrade; needs Helm, kubectl, a cluster, DHT_TEST_IMAGE and DHT_TEST_OLD_IMAGE',
     checkPrerequisites: () => {
       requireCommand('helm', 'version');
       requireCommand('kubectl', 'version', '--client');
+      requireOldCommit();
+      if ((process.env['DHT_TEST_OLD_IMAGE'] ?? '') === '')
+        throw new Error('Set DHT_TEST_OLD_IMAGE to an image of release 0.3.0.');
     },
     commands: [
       [...JEST, '--selectProjects', 'kube'],
       [...JEST, 'snapshot-restore.kube'],
       [...JEST, 'web-identity.kube'],
       [...JEST, 'declaration.kube'],
+      [...JEST, 'upgrade.kube'],
     ],
     environment: { KUBE_LONG_RUN: '1' },
   },

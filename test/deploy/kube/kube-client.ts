@@ -103,24 +103,17 @@ export class KubeClient {
     return value === undefined ? null : Buffer.from(value, 'base64').toString();
   }
 
-  async removeSecretEntry(name: string, entry: string): Promise<void> {
+  /** @param value - Null removes the entry. */
+  async writeSecretEntry(name: string, entry: string, value: string | null): Promise<void> {
     const secret = await this.core.readNamespacedSecret({ namespace: this.namespace, name });
-    delete secret.data?.[entry];
-    await this.core.replaceNamespacedSecret({ namespace: this.namespace, name, body: secret });
+    const { [entry]: _, ...data } = secret.data ?? {};
+    const body = { ...secret, data, stringData: value === null ? {} : { [entry]: value } };
+    await this.core.replaceNamespacedSecret({ namespace: this.namespace, name, body });
   }
 
-  /**
-   * Returns the first gateway token of a release. "anonymous" or an empty string means that authentication is disabled.
-   */
-  async readToken(release: string): Promise<string> {
-    const tokens = await this.readSecretEntry(`${getHelmFullName(release)}-cluster`, 'tokens').catch(() => null);
-    return /^(?:[\w.-]+:)?(\S*)/.exec(tokens ?? '')?.[1] ?? '';
-  }
-
-  /** Returns the first `name:token` line of the cluster Secret, or "" if there is none. It is also an S3 key pair. */
-  async readNamedToken(release: string): Promise<string> {
-    const tokens = await this.readSecretEntry(`${getHelmFullName(release)}-cluster`, 'tokens').catch(() => null);
-    return /^[\w.-]+:\S+/.exec(tokens ?? '')?.[0] ?? '';
+  /** Returns the generated root key of a release as ACCESS_KEY:SECRET_KEY, or "" if there is none. */
+  async readRootKey(release: string): Promise<string> {
+    return (await this.readSecretEntry(`${getHelmFullName(release)}-cluster`, 'rootKey').catch(() => null)) ?? '';
   }
 
   async deletePod(name: string, gracePeriodSeconds: number): Promise<void> {
@@ -172,10 +165,10 @@ export async function uninstall(client: KubeClient, release: string): Promise<vo
   await runHelm('uninstall', release, '--namespace', client.namespace, '--wait', '--timeout', '5m');
 }
 
-/** Returns the Helm arguments that select the image under test. */
-export function buildImageArguments(): readonly string[] {
-  if (IMAGE === '') return [];
-  const [, repository = '', tag = ''] = IMAGE_NAME.exec(IMAGE) ?? [];
+/** Returns the Helm arguments that select an image, by default the one under test. */
+export function buildImageArguments(image = IMAGE): readonly string[] {
+  if (image === '') return [];
+  const [, repository = '', tag = ''] = IMAGE_NAME.exec(image) ?? [];
   return ['--set', `image.registry=,image.repository=${repository},image.tag=${tag}`];
 }
 

@@ -63,7 +63,7 @@ describe('Helm chart on Kubernetes', () => {
   async function storeObjects(): Promise<void> {
     for (let i = 0; i < OBJECT_COUNT; i++) {
       const body = randomBytes(i % 10 === 0 ? 2_000_000 : 20_000 + 500 * i);
-      const name = `initial/${i}`;
+      const name = `initial-${i}`;
       const { status } = await requestWithRetry('PUT', `${url}/v1/objects/${name}`, body);
       if (status !== 201) throw new Error(`PUT ${name}: ${status}`);
       objects.set(name, sha256Hex(body));
@@ -118,7 +118,7 @@ describe('Helm chart on Kubernetes', () => {
     label: string,
     action: () => Promise<void>,
   ): Promise<{ unavailable: readonly number[]; streamedBytes: number; requiredBytes: number }> {
-    const load = new BackgroundLoad(url, `load/${label.replaceAll(' ', '-')}`);
+    const load = new BackgroundLoad(url, `load-${label.replaceAll(' ', '-')}`);
     const monitor = await ClusterMonitor.start(client, RELEASE);
     await action();
     const result = await monitor.stop();
@@ -148,9 +148,9 @@ describe('Helm chart on Kubernetes', () => {
     url = await client.getServiceUrl(RELEASE);
   });
 
-  test('requires the token generated at install', async () => {
+  test('requires the root key generated at install', async () => {
     expect((await sendRequest('GET', `${url}/v1/objects`)).status).toBe(401);
-    setBearerToken(await client.readToken(RELEASE));
+    setBearerToken(await client.readRootKey(RELEASE));
     expect((await sendRequest('GET', `${url}/v1/objects`)).status).toBe(200);
   });
 
@@ -296,7 +296,7 @@ describe('Helm chart on Kubernetes', () => {
   test('a reinstall on the old volumes preserves the cluster ID, encrypted objects and access keys', async () => {
     const [pod] = await client.listPods(RELEASE);
     const { clusterId } = await fetchAdminJson<NodeView>(pod?.ip ?? '', '/v1/node');
-    const headers = { authorization: `Bearer ${await client.readToken(RELEASE)}`, 'content-type': 'application/json' };
+    const headers = { authorization: `Bearer ${await client.readRootKey(RELEASE)}`, 'content-type': 'application/json' };
     await fetch(`${url}/v1/users/anna`, { method: 'PUT', headers, body: '{"mayCreateBuckets":true}' });
     const created = await fetch(`${url}/v1/users/anna/keys`, { method: 'POST', headers, body: '{}' });
     const { accessKey, secretKey } = (await created.json()) as { accessKey: string; secretKey: string };
@@ -362,7 +362,7 @@ describe('Helm chart on Kubernetes', () => {
     ids.add((await client.readSecretEntry('other-dht-cluster', 'clusterId')) ?? 'none');
     expect(otherPods.length).toBe(2);
     expect(ids.size).toBe(2);
-    expect((await sendRequest('GET', `${await client.getServiceUrl('other')}/v1/objects/initial/0`)).status).toBe(404);
+    expect((await sendRequest('GET', `${await client.getServiceUrl('other')}/v1/objects/initial-0`)).status).toBe(404);
     const { members } = await fetchAdminJson<RingView>(otherPods[0]?.ip ?? '', '/v1/ring').catch(() => ({
       members: [],
     }));
@@ -408,7 +408,7 @@ describe('Helm chart on Kubernetes', () => {
   });
 
   test('runs without Kubernetes API access when given a Secret', async () => {
-    const stringData = { secret: randomBytes(32).toString('hex'), tokens: `tests:${await client.readToken(RELEASE)}` };
+    const stringData = { secret: randomBytes(32).toString('hex'), rootKey: await client.readRootKey(RELEASE) };
     await client.core.createNamespacedSecret({
       namespace: client.namespace,
       body: { metadata: { name: 'existing' }, stringData },
@@ -418,7 +418,7 @@ describe('Helm chart on Kubernetes', () => {
       'no-api',
       'kubernetes.enabled=false',
       'cluster.existingSecret=existing',
-      'gateway.auth.existingSecret=existing',
+      'gateway.auth.rootKeySecret=existing',
     );
     await client.waitUntilReady('no-api', 3, READY_TIMEOUT_MS);
     expect(await runHelm('test', 'no-api', '--namespace', client.namespace)).toContain('Succeeded');
@@ -434,27 +434,34 @@ describe('Helm chart on Kubernetes', () => {
     await uninstall(client, 'no-api');
   });
 
-  test('an upgrade keeps authentication disabled on a cluster that predates tokens', async () => {
-    const allowsAnonymous = async (): Promise<boolean> =>
-      (await fetch(`${await client.getServiceUrl('old')}/v1/objects`)).status === 200;
-    await install(client, 'old', 'replicaCount=1', 'gateway.auth.anonymous=true');
-    const [before] = await client.waitUntilReady('old', 1, READY_TIMEOUT_MS);
-    await pollUntil(
-      async () => (await client.readSecretEntry('old-dht-cluster', 'clusterId')) !== null,
-      READY_TIMEOUT_MS,
-      'the cluster ID is recorded',
-    );
-    await client.removeSecretEntry('old-dht-cluster', 'tokens');
-    await install(client, 'old', 'replicaCount=1');
-    await pollUntil(
-      async () => (await client.listPods('old')).every(({ uid, isReady }) => isReady && uid !== before?.uid),
-      READY_TIMEOUT_MS,
-      'the pod is replaced',
-    );
-    expect(await allowsAnonymous()).toBe(true);
-    expect(await runHelm('get', 'notes', 'old', '--namespace', client.namespace)).toContain('predates tokens');
-    expect(await runHelm('test', 'old', '--namespace', client.namespace)).toContain('Succeeded');
-    await uninstall(client, 'old');
+  test('only gateway.auth.anonymous opens the gateway, and removing the root key rotates it', async () => {
+    const getStatus = async (key: string | null): Promise<number> => {
+      const headers = key === null ? {} : { authorization: `Bearer ${key}` };
+      return (await fetch(`${await client.getServiceUrl('open')}/v1/objects`, { headers })).status;
+    };
+    const deploy = async (...values: readonly string[]): Promise<void> => {
+      const [before] = await client.listPods('open');
+      await install(client, 'open', 'replicaCount=1', 'shutdown.drainDelaySeconds=0', ...values);
+      await pollUntil(
+        async () =>
+          (await client.listPods('open')).some(({ uid, isReady }) => isReady && uid !== before?.uid) &&
+          (await getStatus(null)) < 500,
+        READY_TIMEOUT_MS,
+        'the new pod serves requests',
+      );
+    };
+    await deploy('gateway.auth.anonymous=true');
+    expect(await getStatus(null)).toBe(200);
+
+    await deploy();
+    const oldKey = await client.readRootKey('open');
+    expect([await getStatus(null), await getStatus(oldKey)]).toEqual([401, 200]);
+
+    await client.writeSecretEntry('open-dht-cluster', 'rootKey', null);
+    await deploy('podAnnotations.restarted=once');
+    const newKey = await client.readRootKey('open');
+    expect([await getStatus(null), await getStatus(oldKey), await getStatus(newKey)]).toEqual([401, 401, 200]);
+    await uninstall(client, 'open');
   });
 
   const testWithPartitions = isCommandSet('DHT_TEST_NODE_CUT') && isCommandSet('DHT_TEST_NODE_HEAL') ? test : test.skip;
@@ -471,12 +478,12 @@ describe('Helm chart on Kubernetes', () => {
         const body = randomBytes(3000);
         const { status } = await requestWithRetry(
           'PUT',
-          `http://${survivor?.ip ?? ''}:8080/v1/objects/partition/${i}`,
+          `http://${survivor?.ip ?? ''}:8080/v1/objects/partition-${i}`,
           body,
           20_000,
         );
         expect([200, 201]).toContain(status);
-        partitionWrites.set(`partition/${i}`, sha256Hex(body));
+        partitionWrites.set(`partition-${i}`, sha256Hex(body));
       }
       expect(await findLostKeys(`http://${survivor?.ip ?? ''}:8080`)).toEqual([]);
     } finally {

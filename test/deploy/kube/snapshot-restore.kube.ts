@@ -47,8 +47,8 @@ function runInPod(pod: string, script: string, redirection: string): Promise<str
 
 async function connect(): Promise<{ url: string; storage: s3.S3Client }> {
   const url = await client.getServiceUrl(RELEASE);
-  const [accessKeyId = '', secretAccessKey = ''] = (await client.readNamedToken(RELEASE)).split(':');
-  setBearerToken(await client.readToken(RELEASE));
+  const [accessKeyId = '', secretAccessKey = ''] = (await client.readRootKey(RELEASE)).split(':');
+  setBearerToken(await client.readRootKey(RELEASE));
   const credentials = { accessKeyId, secretAccessKey };
   const options = { endpoint: url, region: 'us-east-1', forcePathStyle: true, maxAttempts: 8, credentials };
   return { url, storage: new s3.S3Client(options) };
