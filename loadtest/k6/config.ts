@@ -3,7 +3,7 @@
  *
  * - BASE_URL, ADMIN_URL: comma-separated gateways, and admin ports to scrape for memory and event loop delay.
  * - API: `s3` (default) or `v1`. BUCKET: the S3 bucket, created with versioning enabled if necessary.
- * - TOKEN: `name:token`, used as access key and secret key; only the first line counts. Unset: anonymous requests.
+ * - TOKEN: `ACCESS_KEY:SECRET_KEY`. Unset: anonymous requests.
  * - PROFILE, SEED, DURATION (seconds), RATE (per second).
  * - SUMMARY_FILE: path of the JSON report. KEYS_FILE: input of `verify`. ACKED_LOG=1: log each acknowledged write.
  * - ENVIRONMENT: JSON description of the target, for the report.
@@ -50,12 +50,12 @@ function parseApi(text: string): 's3' | 'v1' {
   throw new Error(`Invalid API "${text}": expected s3 or v1`);
 }
 
-/**
- * Parses `name:token`. Returns null for "anonymous", which the Helm chart's Secret holds if authentication is disabled.
- */
 function parseToken(text: string): Credentials | null {
-  const [, accessKey = 'first', secretKey = ''] = /^(?:([\w.-]+):)?\s*(\S*)/.exec(text) ?? [];
-  return secretKey === '' || secretKey === 'anonymous' ? null : { accessKey, secretKey };
+  if (text.trim() === '') return null;
+  const [, accessKey, secretKey] = /^([^:]+):(.+)$/.exec(text.trim()) ?? [];
+  if (accessKey === undefined || secretKey === undefined)
+    throw new Error('Invalid TOKEN: expected ACCESS_KEY:SECRET_KEY');
+  return { accessKey, secretKey };
 }
 
 function readUrls(name: string, fallback: string): readonly string[] {

@@ -41,6 +41,12 @@ export function buildRequest(
   return { url, headers: signRequest({ method, origin, path, query, headers, body }, credentials) };
 }
 
+/** Builds an S3 CreateBucket request, whichever API is under test. */
+export function buildCreateBucketRequest(origin: string, name: string): ReturnType<typeof buildRequest> {
+  const request = { method: 'PUT', origin, path: `/${name}`, query: '', headers: {}, body: null };
+  return { url: origin + request.path, headers: credentials === null ? {} : signRequest(request, credentials) };
+}
+
 export function buildBearerHeader(): StringMap {
-  return credentials === null ? {} : { authorization: `Bearer ${credentials.secretKey}` };
+  return credentials === null ? {} : { authorization: `Bearer ${credentials.accessKey}:${credentials.secretKey}` };
 }

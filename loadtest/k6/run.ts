@@ -6,7 +6,7 @@ import { sleep } from 'k6';
 import http from 'k6/http';
 import type { Options, Scenario } from 'k6/options';
 import { describeResponse, getVersion, type HttpResponse } from '../lib/responses.ts';
-import { SeededRandom, type KeySpace } from '../lib/keys.ts';
+import { KEY_ROOT, SeededRandom, type KeySpace } from '../lib/keys.ts';
 import { mergeThresholds, type Thresholds } from '../lib/thresholds.ts';
 import { generatePayload } from '../lib/payload.ts';
 import { PREPARED_LINE } from '../lib/log-lines.ts';
@@ -25,7 +25,13 @@ import {
   summaryFile,
   readRunnerEnvironment,
 } from './config.ts';
-import { buildBearerHeader, buildRequest, buildGenerationHeader, type ApiRequest } from './requests.ts';
+import {
+  buildBearerHeader,
+  buildCreateBucketRequest,
+  buildRequest,
+  buildGenerationHeader,
+  type ApiRequest,
+} from './requests.ts';
 import { toHttpResponse, logAcked } from './store.ts';
 
 const READY_TIMEOUT_SECONDS = 60;
@@ -147,10 +153,10 @@ function call(origin: string, request: ApiRequest): HttpResponse {
 function waitUntilReady(url: string): void {
   const deadline = Date.now() + 1000 * READY_TIMEOUT_SECONDS;
   for (;;) {
-    const response = api === 's3' ? ensureBucket(url) : call(url, { method: 'GET', key: '', query: { limit: '1' } });
+    const response = api === 's3' ? ensureBucket(url) : ensureV1Bucket(url);
     if (response.status === 200) return;
     if (response.status === 401 || response.status === 403)
-      throw new Error(`${url} denied access; set TOKEN to name:token. ${describeResponse(response)}`);
+      throw new Error(`${url} denied access; set TOKEN to ACCESS_KEY:SECRET_KEY. ${describeResponse(response)}`);
     if (Date.now() > deadline)
       throw new Error(`${url} not ready after ${READY_TIMEOUT_SECONDS} s: ${describeResponse(response)}`);
     sleep(1);
@@ -165,6 +171,14 @@ function ensureBucket(url: string): HttpResponse {
   if (response.status !== 200 || response.text().includes('<Status>Enabled</Status>')) return response;
   const body = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
   return call(url, { method: 'PUT', ...versioning, body });
+}
+
+/** Creates the unversioned bucket of the /v1 keys if it is missing. Returns a listing, which is 200 on success. */
+function ensureV1Bucket(origin: string): HttpResponse {
+  const { url, headers } = buildCreateBucketRequest(origin, KEY_ROOT);
+  const response = toHttpResponse(http.request('PUT', url, null, { headers, timeout: '30s', tags: TAGS }));
+  if (response.status !== 200 && response.status !== 409) return response;
+  return call(origin, { method: 'GET', key: '', query: { prefix: `${KEY_ROOT}/`, limit: '1' } });
 }
 
 function fetchVersion(url: string): string | null {

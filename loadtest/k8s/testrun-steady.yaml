@@ -20,7 +20,7 @@ spec:
         value: http://dht-0.dht-headless:9464,http://dht-1.dht-headless:9464,http://dht-2.dht-headless:9464
       - name: TOKEN
         valueFrom:
-          secretKeyRef: { name: dht-cluster, key: tokens }
+          secretKeyRef: { name: dht-cluster, key: rootKey }
       - name: PROFILE
         value: ci
       # Change the seed for each run to avoid reusing the keys of the previous run.

@@ -1,11 +1,14 @@
 /** Object keys and seeded distributions for key choice and body size. A seed yields the same values in k6 and Node. */
 
+/** The first segment of every key. /v1 reads it as the name of a bucket. */
+export const KEY_ROOT = 'load';
+
 /** The keys of one run, under `load/<scenario>/<seed>/`, so that runs with different seeds do not collide. */
 export class KeySpace {
   readonly prefix: string;
 
   constructor(scenario: string, seed: number) {
-    this.prefix = `load/${scenario}/${seed}/`;
+    this.prefix = `${KEY_ROOT}/${scenario}/${seed}/`;
   }
 
   /** Returns a preloaded key, which is never deleted. */

@@ -32,7 +32,7 @@ export async function createClusterTarget(release: string, namespace: string, al
     machine: describeMachine(),
     ...(adminUrls[0] !== undefined && (await fetchBuildInfo(adminUrls[0]))),
   };
-  const token = await client.readNamedToken(release);
+  const token = await client.readRootKey(release);
   const faults = allowFaults ? createClusterFaults(client, release, replicas) : null;
   if (isReachable)
     return { baseUrls: [serviceUrl], adminUrls, token, environment, faults, stop: () => Promise.resolve() };

@@ -23,7 +23,7 @@ export const USAGE = `npm run loadtest -- SCENARIO [options]
   --keys-file FILE         for verify: acknowledged.json from an earlier run
   --no-verify              skip the final read-back of acknowledged objects
 
-Requires k6 on the PATH or in K6. TOKEN=name:token is the S3 access key and secret key; --release reads it from the
+Requires k6 on the PATH or in K6. TOKEN is ACCESS_KEY:SECRET_KEY; --release reads the root key from the
 cluster Secret. BUCKET names the S3 bucket (default loadtest).
 Reports: loadtest/reports/.`;
 

@@ -12,14 +12,12 @@ const SCALE_OUT_NODES = 2;
 export async function startLocalTarget(size: number): Promise<Target> {
   const cluster = await RealCluster.create();
   try {
-    // Use the same token format as the Helm chart, which names its generated token "first".
-    const secretKey = randomBytes(24).toString('hex');
-    const token = `first:${secretKey}`;
-    const tokensFile = path.join(cluster.directory, 'tokens');
-    await writeFile(tokensFile, token, { mode: 0o600 });
+    const token = `root:${randomBytes(24).toString('hex')}`;
+    const rootKeyFile = path.join(cluster.directory, 'root-key');
+    await writeFile(rootKeyFile, token, { mode: 0o600 });
     const start = async (node: RealNode, seed: RealNode | null): Promise<RealNode> => {
-      node.authorization = `Bearer ${secretKey}`;
-      cluster.start(node, ['--gateway-tokens-file', tokensFile, ...(seed === null ? [] : ['--join', seed.name])]);
+      node.authorization = `Bearer ${token}`;
+      cluster.start(node, ['--root-key-file', rootKeyFile, ...(seed === null ? [] : ['--join', seed.name])]);
       await cluster.waitUntilReady(node);
       return node;
     };

@@ -5,7 +5,7 @@ import type { Environment } from '../lib/report.ts';
 export interface Target {
   readonly baseUrls: readonly string[];
   readonly adminUrls: readonly string[];
-  /** Default for the TOKEN environment variable: `name:token`, or empty if authentication is disabled. */
+  /** Default for the TOKEN environment variable: ACCESS_KEY:SECRET_KEY, or empty if authentication is disabled. */
   readonly token: string;
   readonly environment: Partial<Environment>;
   /** Null if the runner cannot inject faults. Each method returns a description for the log. */

@@ -36,7 +36,11 @@ export const MUTANTS: readonly Mutant[] = [
       ['rotation: a revoked root key becomes current', '|| revoked.includes(fingerprint)', ''],
       ['rotation: a restart forgets the revoked root keys', 'this.#save(JSON.stringify(this.#revocations));', ''],
       ['rotation: any node may reuse a revoked root key', 'mayReuseRootKey?.() !== true', 'false'],
-      ['upgrade: a revoked token replaces the root key', "await this.#legacyToken.isRevoked(rootKey, 'current')", 'false'],
+      [
+        'upgrade: a revoked token replaces the root key',
+        "await this.#legacyToken.isRevoked(rootKey, 'current')",
+        'false',
+      ],
       ['upgrade: a rollback revives a rotated token', 'await this.#legacyToken.revoke(previous);', ';'],
       ['rotation: the root key needs no quorum', "freshness === 'current' ?", 'false ?'],
     ],

@@ -103,11 +103,14 @@ test(
   4 * READY_TIMEOUT_MS,
 );
 
-test.each(['', 'root:a-key-of-the-operator'])('another token keeps the pod from starting (rootKey "%s")', async (rootKey) => {
-  api.updateSecret({ rootKey, tokens: `${TOKEN}\nweb:another-token-of-the-operator` });
-  launch();
-  await node.exited;
-  const isExplained = (): boolean => readFileSync(node.logFile, 'utf8').includes('tokens that would stop working');
-  await waitUntil(() => Promise.resolve(isExplained()), READY_TIMEOUT_MS, 'the log has instructions');
-  expect(readSecretEntry('rootKey')).toBe(rootKey);
-});
+test.each(['', 'root:a-key-of-the-operator'])(
+  'another token keeps the pod from starting (rootKey "%s")',
+  async (rootKey) => {
+    api.updateSecret({ rootKey, tokens: `${TOKEN}\nweb:another-token-of-the-operator` });
+    launch();
+    await node.exited;
+    const isExplained = (): boolean => readFileSync(node.logFile, 'utf8').includes('tokens that would stop working');
+    await waitUntil(() => Promise.resolve(isExplained()), READY_TIMEOUT_MS, 'the log has instructions');
+    expect(readSecretEntry('rootKey')).toBe(rootKey);
+  },
+);

@@ -26,7 +26,7 @@ export interface LoadResponse {
 
 let token: string | null = null;
 
-/** Sets the bearer token for all later requests. It is ignored if authentication is disabled. */
+/** Sets the ACCESS_KEY:SECRET_KEY of all later requests. It is ignored if authentication is disabled. */
 export function setBearerToken(value: string): void {
   token = value;
 }
@@ -98,7 +98,7 @@ export class BackgroundLoad {
 
   constructor(url: string, prefix: string, concurrency = 3) {
     this.#url = url;
-    this.#workers = Array.from({ length: concurrency }, (_, worker) => this.#run(`${prefix}/${worker}`));
+    this.#workers = Array.from({ length: concurrency }, (_, worker) => this.#run(`${prefix}-${worker}`));
   }
 
   async stop(): Promise<LoadReport> {
@@ -114,7 +114,7 @@ export class BackgroundLoad {
 
   async #run(prefix: string): Promise<void> {
     for (let i = 0; this.#isRunning; i++) {
-      const name = `${prefix}/${i % 50}`;
+      const name = `${prefix}-${i % 50}`;
       const body = randomBytes(1000 + (i % 3000));
       await this.#measure(async () => {
         const put = await requestWithRetry('PUT', `${this.#url}/v1/objects/${name}`, body, RETRY_TIMEOUT_MS, () => {

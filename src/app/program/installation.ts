@@ -75,7 +75,8 @@ export async function loadInstallationRootKey(
   if (rootAccessKey !== null || mounted !== null) parseLegacyTokens(await readMounted('tokens'), true);
   if (rootAccessKey !== null) return { settings };
 
-  const { rootKey, isToken } = mounted === null ? await installation.proposeRootKey() : { rootKey: mounted, isToken: false };
+  const { rootKey, isToken } =
+    mounted === null ? await installation.proposeRootKey() : { rootKey: mounted, isToken: false };
   const migrateToken = async (isRevoked: boolean): Promise<void> => {
     if ((await installation.migrateToken(isRevoked ? null : rootKey)) === rootKey) return;
     log.error('The token "first" cannot be the root key; restarting with the "rootKey" entry of the Secret');

@@ -37,7 +37,13 @@ import {
   loadRootKey,
 } from './credentials.ts';
 import type { SupervisorLink } from './drives/supervisor-link.ts';
-import { loadInstallation, loadInstallationRootKey, monitorInstallation, resolveZone, type InstallationRootKey } from './installation.ts';
+import {
+  loadInstallation,
+  loadInstallationRootKey,
+  monitorInstallation,
+  resolveZone,
+  type InstallationRootKey,
+} from './installation.ts';
 import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';

@@ -35,7 +35,10 @@ export class LegacyToken {
   constructor(deps: LegacyTokenDeps, quorumWaitMs: number) {
     this.#deps = deps;
     this.#quorumWaitMs = quorumWaitMs;
-    this.#records = new DocumentCache(deps.documents, deps.clock, () => true, { ...SETTINGS_CACHE, absentValue: false });
+    this.#records = new DocumentCache(deps.documents, deps.clock, () => true, {
+      ...SETTINGS_CACHE,
+      absentValue: false,
+    });
   }
 
   /**

@@ -198,7 +198,11 @@ describe('node configuration', () => {
   });
 
   test('the node and the CLI read the root key from the mounted Secret', () => {
-    const { DHT_KUBERNETES_SECRET_DIR: directory, DHT_TOKEN_FILE: cliFile, DHT_CLUSTER_SECRET_FILE: file } = environment;
+    const {
+      DHT_KUBERNETES_SECRET_DIR: directory,
+      DHT_TOKEN_FILE: cliFile,
+      DHT_CLUSTER_SECRET_FILE: file,
+    } = environment;
     expect([directory, cliFile]).toEqual([path.dirname(file ?? ''), '/etc/dht/cluster/rootKey']);
     expect(environment).not.toHaveProperty('DHT_ANONYMOUS');
   });

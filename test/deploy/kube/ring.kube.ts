@@ -296,7 +296,10 @@ describe('Helm chart on Kubernetes', () => {
   test('a reinstall on the old volumes preserves the cluster ID, encrypted objects and access keys', async () => {
     const [pod] = await client.listPods(RELEASE);
     const { clusterId } = await fetchAdminJson<NodeView>(pod?.ip ?? '', '/v1/node');
-    const headers = { authorization: `Bearer ${await client.readRootKey(RELEASE)}`, 'content-type': 'application/json' };
+    const headers = {
+      authorization: `Bearer ${await client.readRootKey(RELEASE)}`,
+      'content-type': 'application/json',
+    };
     await fetch(`${url}/v1/users/anna`, { method: 'PUT', headers, body: '{"mayCreateBuckets":true}' });
     const created = await fetch(`${url}/v1/users/anna/keys`, { method: 'POST', headers, body: '{}' });
     const { accessKey, secretKey } = (await created.json()) as { accessKey: string; secretKey: string };

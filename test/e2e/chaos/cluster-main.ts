@@ -46,7 +46,7 @@ deleted if all scenarios pass. Exits with a nonzero code if a check fails or a r
 Optional environment variables; see test/e2e/chaos/README.md:
   DHT_TEST_IMAGE            the image to install (default: the chart's)
   DHT_TEST_CONTAINER_KILL   a program that sends SIGKILL to a container (default: through the Kubernetes API)
-  TOKEN                     NAME:TOKEN of an existing release (default: from its cluster Secret)`;
+  TOKEN                     ACCESS_KEY:SECRET_KEY for an existing release (default: its root key)`;
 
 const { values } = parseToolArguments(USAGE, {
   options: {
@@ -118,10 +118,10 @@ else await cluster.watch();
 const enforcesTiming = !values.busy && !cluster.usesPortForward;
 const route = cluster.usesPortForward ? 'pods reached by port forwarding' : 'pods reached directly';
 console.log(`${route}; timing limits are ${enforcesTiming ? '' : 'not '}enforced`);
-const token = process.env['TOKEN'] ?? (await client.readNamedToken(release));
+const token = process.env['TOKEN'] ?? (await client.readRootKey(release));
 if (token !== '') setBearerToken(token);
 if ((await sendRequest('GET', `${cluster.serviceUrl}/v1/objects?limit=1`)).status === 401)
-  fail('The release requires authentication: set TOKEN to NAME:TOKEN');
+  fail('The release requires authentication: set TOKEN to ACCESS_KEY:SECRET_KEY');
 for (const scenario of selected) {
   console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.description}`);
   const outcome = await runOnCluster(scenario);
@@ -176,7 +176,7 @@ async function runOnCluster(scenario: ClusterScenario): Promise<OracleResult> {
       clients: Number(values.clients),
       directory,
       healthyTimeoutMs: HEALTHY_TIMEOUT_MS,
-      keyPrefix: `chaos/${scenario.name}-${Date.now().toString(36)}/`,
+      keyPrefix: `chaos-${scenario.name}-${Date.now().toString(36)}-`,
       print: console.log,
     },
   );

@@ -25,7 +25,7 @@ export interface K6LoadOptions {
   /** Called again for the final verification, because a reinstall changes the Service address. */
   readonly url: () => string;
   readonly api: 's3' | 'v1';
-  /** `name:token`, or empty if authentication is disabled. */
+  /** ACCESS_KEY:SECRET_KEY, or empty if authentication is disabled. */
   readonly token: string;
   readonly directory: string;
 }

@@ -498,6 +498,8 @@ export class LocalCluster implements ChaosCluster {
         '--bootstrap-expect',
         String(BOOTSTRAP_NODE_COUNT),
         ...this.#credentials.mount(node),
+        // The scenarios send unauthenticated requests. Without this, the first node would generate a root key.
+        '--anonymous',
         '--kubernetes-namespace',
         'store',
         '--kubernetes-stateful-set',

@@ -23,7 +23,7 @@ import { LOOSE_LIMITS, type AvailabilityLimits, type Scenario, type ScenarioCont
 export interface OracleOptions {
   /** The API that the workload and the availability probe use. Defaults to s3; `Scenario.api` takes precedence. */
   readonly api?: Api;
-  /** NAME:TOKEN or KEY:SECRET, if authentication is enabled. */
+  /** ACCESS_KEY:SECRET_KEY, if authentication is enabled. */
   readonly token?: string;
   readonly seed: number;
   readonly clients: number;

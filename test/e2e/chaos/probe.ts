@@ -124,7 +124,7 @@ export function quantile(sorted: readonly number[], q: number): number {
 function buildRequest(method: 'GET' | 'PUT', url: string, target: Target, index: number): S3Request {
   const body = method === 'PUT' ? BODY : null;
   if (target.api === 'v1')
-    return { method, url: `${url}/v1/objects/probe/${index}`, headers: target.authHeaders, body };
+    return { method, url: `${url}/v1/objects/probe-${index}`, headers: target.authHeaders, body };
   const request = { method, url: `${url}/${target.bucket}/probe/${index}`, headers: {}, body };
   return signRequest(request, target.accessKey, Date.now());
 }

@@ -212,7 +212,7 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     isShort: true,
     allowedExitCodes: [1],
     steps: async (cluster, context) => {
-      for (let i = 0; i < 4; i++) await putFixture(cluster, `fixture/${i}`);
+      for (let i = 0; i < 4; i++) await putFixture(cluster, `fixture-${i}`);
       for (const kind of ['body-bit-flip', 'missing-body', 'truncated-log', 'log-bit-flip'] as const) {
         const fileCount = await cluster.corruptFiles(2, kind);
         context.logAction(`node 2 is killed; corruption "${kind}" applied to ${fileCount} files`);
@@ -222,8 +222,8 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
         context.report(`${kind}: healthy ${(ms / 1000).toFixed(1)} s after the node was ready`);
         for (let i = 0; i < 4; i++) {
           for (const node of cluster.nodes) {
-            const { status, bytes } = await fetchWithRetry(node.objectUrl(`fixture/${i}`), 'GET');
-            if (status !== 200 || !bytes.equals(createFixture(`fixture/${i}`)))
+            const { status, bytes } = await fetchWithRetry(node.objectUrl(`fixture-${i}`), 'GET');
+            if (status !== 200 || !bytes.equals(createFixture(`fixture-${i}`)))
               context.fail(
                 `${kind}: wrong response for fixture/${i} through ${node.name} (status ${status}, ` +
                   `${bytes.length} bytes)`,

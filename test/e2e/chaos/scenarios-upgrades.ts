@@ -133,7 +133,7 @@ export const UPGRADE_SCENARIOS: readonly Scenario[] = [
 /** Writes a key through each node, reads it through all nodes, and deletes it through another node. */
 async function checkOperations(cluster: ChaosCluster, context: ScenarioContext, label: string): Promise<void> {
   const { nodes } = cluster;
-  const key = (i: number): string => `mixed/${i}`;
+  const key = (i: number): string => `mixed-${i}`;
   const sendRequest = async (
     i: number,
     j: number,

@@ -50,7 +50,7 @@ describe('on a real cluster', () => {
   });
 
   test('a wrong secret key fails the run', async () => {
-    expect(await runLoadTest(['smoke', '--url', target.baseUrls.join()], 'first:wrong')).toMatchObject({
+    expect(await runLoadTest(['smoke', '--url', target.baseUrls.join()], 'root:wrong')).toMatchObject({
       status: 2,
       text: expect.stringContaining('SignatureDoesNotMatch'),
     });

@@ -206,9 +206,12 @@ describe('the token "first" of release 0.3.0 as the root key', () => {
     expect(await requirement.isRevoked(FIRST, 'last-known')).toBe(isRevoked);
   });
 
-  test.each([NEW_ID, { ...NEW_ID, id: 'first' }])('is revoked for a rollback too by a rotation to $id', async (next) => {
-    await startNode(FIRST);
-    const { documents, accepts } = await startNode(next);
-    expect([await documents.read(REVOCATION), await accepts(next)]).toEqual([expect.anything(), true]);
-  });
+  test.each([NEW_ID, { ...NEW_ID, id: 'first' }])(
+    'is revoked for a rollback too by a rotation to $id',
+    async (next) => {
+      await startNode(FIRST);
+      const { documents, accepts } = await startNode(next);
+      expect([await documents.read(REVOCATION), await accepts(next)]).toEqual([expect.anything(), true]);
+    },
+  );
 });

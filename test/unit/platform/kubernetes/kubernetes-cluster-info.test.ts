@@ -148,7 +148,10 @@ describe('coordination through the Secret', () => {
 
   test.each([TOKEN, 'anonymous'])('keeps a root key set by an operator, although tokens is %s', async (tokens) => {
     api.updateSecret({ rootKey: 'admin:a-key-of-the-operator\n', tokens });
-    expect(await createAgreement().proposeRootKey()).toEqual({ rootKey: 'admin:a-key-of-the-operator', isToken: false });
+    expect(await createAgreement().proposeRootKey()).toEqual({
+      rootKey: 'admin:a-key-of-the-operator',
+      isToken: false,
+    });
   });
 
   test('the token "first" becomes the root key only once, and stays in the Secret', async () => {
