@@ -6,6 +6,8 @@ const HTTP = ['test/integration/single-sign-on.test.ts'];
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/oidc/jwt.ts', UNIT, [
     ['any algorithm is accepted', "algorithm === header['alg']", 'true'],
+    ['an unverified email address is accepted', 'mark !== undefined &&', 'false &&'],
+    ['an unverified email address is accepted in another claim', 'value.toLowerCase() === email', 'false'],
     ['any audience is accepted', '[aud].flat().includes(candidate)', 'true'],
     ['expired tokens are accepted', 'exp * 1000 + CLOCK_TOLERANCE_MS <= nowMs', 'false'],
     ['tokens are accepted early', 'nbf * 1000 - CLOCK_TOLERANCE_MS > nowMs', 'false'],
@@ -13,11 +15,13 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/oidc/providers.ts', UNIT, [['any issuer is accepted', '&& issuer.value === iss', '']]),
   ...createMutants('src/model/oidc/provider.ts', UNIT, [
     ['signatures are not verified', 'await this.#verifySignature(token, header);', ''],
+    ['an unverified email address is a subject', "rejectUnverified(claims, 'sub', [subject]);", ''],
     ['rotated keys are not fetched', 'await this.#keys.refresh()', 'cachedKeys'],
     ['the discovery document may name another issuer', "metadata['issuer'] !== issuer", 'false'],
   ]),
   ...createMutants('src/model/oidc/remote-document.ts', UNIT, [
     ['withdrawn keys stay valid', '< FRESH_MS', '< MAX_STALE_MS'],
+    ['withdrawn keys are used without an outage', '!(error instanceof OutageError)', 'false'],
     ['keys outlast any outage', '< MAX_STALE_MS', '< Infinity'],
     ['every bad token causes a fetch', '< COOLDOWN_MS', '< 0'],
     ['any number of requests waits for a provider', '> MAX_WAITERS', '> Infinity'],

@@ -74,6 +74,24 @@ export function readGroupsClaim(claims: JsonObject, name: string): readonly stri
   throw new OidcError('claims', `The "${name}" claim must be a string or an array of strings.`);
 }
 
+/**
+ * At many providers, anyone can enter any email address, and it may be copied into other claims, such as "sub".
+ *
+ * @param values - Of the claim `name`.
+ * @throws OidcError if "NAME_verified" marks the claim as unverified, or if a value is an unverified email address.
+ * @see [OpenID Connect Core 1.0] "Standard Claims"
+ */
+export function rejectUnverified(claims: JsonObject, name: string, values: readonly string[]): void {
+  const email = typeof claims['email'] === 'string' ? claims['email'].toLowerCase() : null;
+  const isEmail = values.some((value) => value.toLowerCase() === email);
+  for (const markName of [`${name}_verified`, ...(isEmail ? ['email_verified'] : [])]) {
+    const mark = findClaim(claims, markName);
+    // Some providers send the boolean as a string.
+    if (mark !== undefined && mark !== true && mark !== 'true')
+      throw new OidcError('claims', `The "${name}" claim is not verified: "${markName}" is not true.`);
+  }
+}
+
 /** Finds a claim by its name, or else by a path such as "realm_access.roles". */
 export function findClaim(claims: JsonObject, name: string): unknown {
   const getField = (value: unknown, field: string): unknown =>

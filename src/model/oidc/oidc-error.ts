@@ -24,3 +24,10 @@ export class OidcError extends Error {
     this.reason = reason;
   }
 }
+
+/** The provider did not respond, or reported a temporary failure. Only then may its last signing keys be used. */
+export class OutageError extends OidcError {
+  constructor(message: string) {
+    super('unavailable', message);
+  }
+}

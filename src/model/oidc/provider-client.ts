@@ -4,6 +4,7 @@ import type { HttpClient, HttpDownload, HttpRequest, HttpResponse } from '../../
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { JsonObject } from '../../common/ports/openid.ts';
 import { parseJsonObject, quote } from './jwt.ts';
+import { OutageError } from './oidc-error.ts';
 import { isAllowedUrl, type ProviderConfig } from './provider-config.ts';
 
 export interface ProviderClientDeps {
@@ -40,6 +41,7 @@ export class ProviderClient {
       ...(token !== null && { authorization: `Bearer ${token}` }),
     };
     const { status, body } = await this.send({ method: 'GET', url, headers, body: null });
+    if (status >= 500 || status === 429) throw new OutageError(`${url} returned status ${status}`);
     if (status !== 200) throw new Error(`${url} returned status ${status}`);
     const json = parseJsonObject(body);
     if (json === null) throw new Error(`${url} did not return a JSON object`);
@@ -54,9 +56,10 @@ export class ProviderClient {
     const download = this.#http.client.download({ ...request, idleTimeoutMs: REQUEST_TIMEOUT_MS });
     // The idle timeout alone would let a response trickle in for hours.
     const deadline = Promise.withResolvers<never>();
-    const timer = this.#deps.clock.after(REQUEST_TIMEOUT_MS, () => deadline.reject(new Error(`${url} timed out`)));
+    const timer = this.#deps.clock.after(REQUEST_TIMEOUT_MS, () => deadline.reject(new OutageError(`${url} timed out`)));
     try {
-      return await Promise.race([download.then((response) => readResponse(url, response)), deadline.promise]);
+      const response = download.then((started) => readResponse(url, started), rethrowAsOutage);
+      return await Promise.race([response, deadline.promise]);
     } catch (error) {
       download.then(({ body }) => body.cancel()).catch(() => undefined);
       throw error;
@@ -69,10 +72,15 @@ export class ProviderClient {
 async function readResponse(url: string, { body, ...head }: HttpDownload): Promise<HttpResponse> {
   const chunks: Uint8Array[] = [];
   let size = 0;
-  for (let chunk = await body.next(); chunk !== null; chunk = await body.next()) {
+  const next = () => body.next().catch(rethrowAsOutage);
+  for (let chunk = await next(); chunk !== null; chunk = await next()) {
     size += chunk.length;
     if (size > MAX_RESPONSE_BYTES) throw new Error(`${url} returned more than ${MAX_RESPONSE_BYTES} bytes`);
     chunks.push(chunk);
   }
   return { ...head, body: Buffer.concat(chunks) };
+}
+
+function rethrowAsOutage(error: unknown): never {
+  throw new OutageError(error instanceof Error ? error.message : String(error));
 }

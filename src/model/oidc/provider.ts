@@ -18,8 +18,9 @@ import {
   quote,
   readGroupsClaim,
   readNameClaim,
+  rejectUnverified,
 } from './jwt.ts';
-import { OidcError } from './oidc-error.ts';
+import { OidcError, OutageError } from './oidc-error.ts';
 import { ProviderClient, type ProviderClientDeps } from './provider-client.ts';
 import { isAllowedUrl, type ConsoleConfig, type ProviderConfig } from './provider-config.ts';
 import { RemoteDocument } from './remote-document.ts';
@@ -125,10 +126,11 @@ export class Provider {
     const { claims, ...identity } = await this.#verify(redeemed.idToken, [client.clientId]);
     // Many providers leave profile claims out of the ID token.
     const { nameClaim, groupsClaim = nameClaim } = this.config;
-    const isComplete = [nameClaim, groupsClaim].every((name) => findClaim(claims, name) !== undefined);
+    const needed = [nameClaim, groupsClaim, ...(nameClaim === 'email' ? ['email_verified'] : [])];
+    const isComplete = needed.every((name) => findClaim(claims, name) !== undefined);
     const hasUserInfo = 'userinfo_endpoint' in flow.metadata;
     const userInfo = isComplete || !hasUserInfo ? {} : await redeemed.fetchUserInfo(identity.subject);
-    return { ...identity, readProfile: () => this.#readProfile({ ...userInfo, ...claims }) };
+    return { ...identity, readProfile: () => this.#readProfile(claims, userInfo) };
   }
 
   async #createFlow({ url, clientId }: ConsoleConfig, secret: string): Promise<CodeFlow> {
@@ -154,7 +156,9 @@ export class Provider {
     await this.#verifySignature(token, header);
     const audience = checkAudience(claims, audiences);
     checkValidityPeriod(claims, this.#deps.clock.wallNow());
-    return { provider: this.config.name, subject: readNameClaim(claims, 'sub'), issuer, audience, claims };
+    const subject = readNameClaim(claims, 'sub');
+    rejectUnverified(claims, 'sub', [subject]);
+    return { provider: this.config.name, subject, issuer, audience, claims };
   }
 
   async #verifySignature(token: string, { kid, alg }: JsonObject): Promise<void> {
@@ -172,10 +176,17 @@ export class Provider {
       throw new OidcError('signature', `The token's signature does not match the keys of provider "${name}".`);
   }
 
-  #readProfile(claims: JsonObject): Profile {
+  #readProfile(tokenClaims: JsonObject, userInfo: JsonObject = {}): Profile {
     const { nameClaim, groupsClaim } = this.config;
+    const claims = { ...userInfo, ...tokenClaims };
+    const name = readNameClaim(claims, nameClaim);
     const groups = groupsClaim === undefined ? [] : readGroupsClaim(claims, groupsClaim);
-    return { name: readNameClaim(claims, nameClaim), groups };
+    // One source may have the address and the other its mark, and neither may override a mark of the other.
+    for (const source of [claims, { ...tokenClaims, ...userInfo }]) {
+      rejectUnverified(source, nameClaim, [name]);
+      if (groupsClaim !== undefined) rejectUnverified(source, groupsClaim, groups);
+    }
+    return { name, groups };
   }
 
   async #readOwnIssuer(): Promise<string> {
@@ -220,7 +231,8 @@ export class Provider {
   #toUnavailableError(error: unknown): OidcError {
     const [provider, detail] = [this.config.name, describe(error)];
     this.#deps.log.warn('OIDC provider is unavailable', { provider, detail });
-    return new OidcError('unavailable', `Provider "${provider}" is unavailable: ${detail}`);
+    const message = `Provider "${provider}" is unavailable: ${detail}`;
+    return error instanceof OutageError ? new OutageError(message) : new OidcError('unavailable', message);
   }
 }
 

@@ -1,7 +1,7 @@
 /** Caches a provider's discovery document or signing keys. Clients cannot cause more than one fetch per cooldown. */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { OidcError } from './oidc-error.ts';
+import { OidcError, OutageError } from './oidc-error.ts';
 
 /** A withdrawn key is accepted for this long. */
 export const FRESH_MS = 5 * 60_000;
@@ -30,6 +30,8 @@ export class RemoteDocument<T> {
     try {
       return await this.refresh();
     } catch (error) {
+      // Any other failure, such as too many waiting requests, can be caused by a client with a withdrawn key.
+      if (!(error instanceof OutageError)) throw error;
       if (cached !== null && this.#getAgeMs(cached.loadedAt) < MAX_STALE_MS) return cached.value;
       throw error;
     }

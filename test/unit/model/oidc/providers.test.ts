@@ -26,6 +26,7 @@ class Fixture {
   readonly timers: (() => void)[] = [];
   readonly providers: Providers;
   elapsedMs = 0;
+  status = 200;
   /** Returns the body of a response, or null for one that never ends. */
   respond = (url: string): unknown => this.issuer.getDocument(url);
 
@@ -68,7 +69,7 @@ class Fixture {
     const chunks = [Buffer.from(JSON.stringify(json))];
     const next = (): Promise<Buffer | null> =>
       json === null ? new Promise(() => undefined) : Promise.resolve(chunks.pop() ?? null);
-    return { status: 200, headers: new Map(), body: { next, cancel: () => undefined } };
+    return { status: this.status, headers: new Map(), body: { next, cancel: () => undefined } };
   }
 }
 
@@ -110,6 +111,22 @@ describe('token verification', () => {
   ])('case %#: a token with a wrong claim or header gets a precise error', async (claims, header, expected) => {
     const fixture = new Fixture({ groupsClaim: 'groups' });
     expect(await fixture.verify(fixture.issuer.sign(claims, header))).toMatch(expected);
+  });
+
+  test.each([
+    { config: { nameClaim: 'email' }, claims: { email_verified: false }, isValid: false },
+    { config: { nameClaim: 'email' }, claims: { email_verified: 'false' }, isValid: false },
+    { config: { nameClaim: 'email' }, claims: { email_verified: 'true' }, isValid: true },
+    { config: { nameClaim: 'email' }, claims: { email_verified: true }, isValid: true },
+    { config: { nameClaim: 'login' }, claims: { login: 'Ann@corp', email_verified: false }, isValid: false },
+    { config: { nameClaim: 'a.mail' }, claims: { a: { mail: 'b@corp', mail_verified: false } }, isValid: false },
+    { config: { groupsClaim: 'email' }, claims: { email_verified: false }, isValid: false },
+    { config: { nameClaim: 'login' }, claims: { login: 'x', sub: 'ann@corp', email_verified: false }, isValid: false },
+    { config: {}, claims: { email_verified: false }, isValid: true },
+  ])('case %#: an unverified email address is no subject, name or group', async ({ config, claims, isValid }) => {
+    const fixture = new Fixture(config);
+    const result = await fixture.verify(fixture.issuer.sign({ email: 'ann@corp', ...claims }));
+    expect(result).toMatch(isValid ? /^valid$/ : /^claims: .*not verified/);
   });
 
   test('rejects a token that is signed with another key, even if it embeds that key', async () => {
@@ -202,6 +219,22 @@ describe('signing keys', () => {
     expect(await fixture.verify()).toContain(message);
   });
 
+  test.each([
+    { status: 503, fields: {}, expected: /^valid$/ },
+    { status: 429, fields: {}, expected: /^valid$/ },
+    { status: 404, fields: {}, expected: /^unavailable: / },
+    { status: 200, fields: { keys: null }, expected: /^unavailable: / },
+    { status: 200, fields: { padding: 'x'.repeat(300_000) }, expected: /^unavailable: / },
+    { status: 200, fields: { keys: [] }, expected: /^signature: / },
+  ])('case %#: are used when outdated only during an outage', async ({ status, fields, expected }) => {
+    const fixture = new Fixture();
+    await fixture.verify();
+    fixture.respond = (url) => ({ ...fixture.issuer.getDocument(url), ...fields });
+    fixture.status = status;
+    fixture.elapsedMs += FRESH_MS;
+    expect(await fixture.verify()).toMatch(expected);
+  });
+
   test('are not awaited past the deadline', async () => {
     const fixture = new Fixture();
     fixture.respond = () => null;
@@ -211,7 +244,7 @@ describe('signing keys', () => {
     expect(await result).toMatch(/^unavailable: .*timed out/);
   });
 
-  test('are awaited by a limited number of requests, and the others use the last keys', async () => {
+  test('are awaited by a limited number of requests, and the others do not use withdrawn keys', async () => {
     const fixture = new Fixture();
     const token = fixture.issuer.sign();
     const verifyBehindOthers = async (): Promise<string> => {
@@ -229,7 +262,7 @@ describe('signing keys', () => {
     fixture.elapsedMs += COOLDOWN_MS;
     expect(await fixture.verify()).toBe('valid');
     fixture.elapsedMs += FRESH_MS;
-    expect(await verifyBehindOthers()).toBe('valid');
+    expect(await verifyBehindOthers()).toMatch(/^unavailable: Too many requests are waiting/);
   });
 
   test("of Kubernetes are fetched with the pod's current token, which also names the issuer", async () => {
