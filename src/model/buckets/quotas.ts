@@ -134,15 +134,15 @@ export class QuotaReservation {
     this.#reserved = NO_STORAGE;
   }
 
+  /** Omits the usage, because a client that may write need not be allowed to list. */
   #createRejection(isOverMetadata: boolean): ModelError {
     const limits = this.#limits;
-    const { bytes, objects, metadataBytes } = addAmounts(this.#ledger.used, this.#reserved, -1);
     const amounts = [
-      ...(limits.bytes === null ? [] : [`${bytes} of ${limits.bytes} bytes`]),
-      ...(limits.objects === null ? [] : [`${objects} of ${limits.objects} objects`]),
-      ...(isOverMetadata ? [`${metadataBytes} of ${getMetadataLimit(limits)} bytes of metadata`] : []),
+      ...(limits.bytes === null ? [] : [`${limits.bytes} bytes`]),
+      ...(limits.objects === null ? [] : [`${limits.objects} objects`]),
+      ...(isOverMetadata ? [`${getMetadataLimit(limits)} bytes of metadata`] : []),
     ];
-    return new ModelError('QuotaExceeded', `Bucket quota exceeded (using ${amounts.join(' and ')}).`);
+    return new ModelError('QuotaExceeded', `Bucket quota exceeded (limit ${amounts.join(' and ')}).`);
   }
 }
 

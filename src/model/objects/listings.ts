@@ -1,10 +1,12 @@
 /**
- * Lists objects and versions. A page of an S3 listing reads one extra entry so that IsTruncated is exact. The next page
+ * Lists objects and versions. A page reads one extra entry so that its truncation is exact. The next page
  * resumes after the last entry by name and sequence number, regardless of concurrent writes.
  */
 import pMap from 'p-map';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import {
+  encodeCursor,
   findCommonPrefix,
   getResumeBound,
   parseCursor,
@@ -28,6 +30,7 @@ import { readPage } from '../records/scan.ts';
 import { isWellFormedVersionId, NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
 import { KeyRegisters } from '../transaction/key-registers.ts';
 import { checkMissingVersionId } from '../transaction/plans.ts';
+import { getBucketPrefix } from './authorizer.ts';
 import { VersionRowScanner, type KeySelection } from './noncurrent-versions.ts';
 import { revealDigests } from './object-reader.ts';
 
@@ -93,6 +96,8 @@ export interface VersionsPage {
 export interface NamesRequest extends PageRequest {
   /** The cursor of the previous page (list-cursor.ts), or null for the first page. */
   readonly cursor: string | null;
+  /** For a prefix that spans buckets. Returns the "bucket/" prefixes among the names that the caller may not list. */
+  readonly findUnlistable?: (names: readonly string[]) => Promise<ReadonlySet<string>>;
 }
 
 export interface ListedName extends ListedEntry<ObjectVersion> {
@@ -103,7 +108,7 @@ export interface ListedName extends ListedEntry<ObjectVersion> {
 export interface NamesPage {
   readonly objects: readonly ListedName[];
   readonly commonPrefixes: readonly string[];
-  /** Null on the last page. Any other page can be short or even empty. */
+  /** Null on the last page. */
   readonly cursor: string | null;
 }
 
@@ -133,7 +138,8 @@ export class Listings {
 
   /** Lists one page of the current objects in the authorized bucket. @throws ModelError NoSuchBucket. */
   async listKeys(authz: Authorization, request: KeysRequest): Promise<KeysPage> {
-    const { delimiter, limit, after } = request;
+    const { delimiter, limit } = request;
+    const after = request.after && resolvePosition(request.after, request);
     const bucket = await this.#getBucket(authz);
     const root = `${bucket.name}/`;
     const from = after && getResumeBound({ ...after, text: root + after.text });
@@ -157,7 +163,7 @@ export class Listings {
    */
   async listVersions(authz: Authorization, request: VersionsRequest): Promise<VersionsPage> {
     const bucket = await this.#getBucket(authz);
-    await this.#checkMarker(bucket, request.after);
+    await this.#checkMarker(bucket, request);
     const versions: ListedVersion[] = [];
     const commonPrefixes: string[] = [];
     const countFree = (): number => request.limit - versions.length - commonPrefixes.length;
@@ -177,31 +183,62 @@ export class Listings {
   }
 
   /**
-   * Lists one page of current objects by full name, inside and outside buckets. If the prefix spans buckets, the caller
-   * must remove the entries of those that the client may not list.
+   * Lists one page of current objects by full name. The entries and the cursor depend only on what the caller may list,
+   * whatever cursor the request has.
    */
-  async listNames(authz: Authorization, { prefix, delimiter, limit, cursor }: NamesRequest): Promise<NamesPage> {
+  async listNames(authz: Authorization, request: NamesRequest): Promise<NamesPage> {
+    const { prefix, limit, cursor } = request;
     if (isReservedName(prefix)) return { objects: [], commonPrefixes: [], cursor: null };
-    // A forged cursor could start among the reserved names, and the returned cursor would then disclose one.
-    const start = cursor === null ? '' : parseCursor(cursor)?.text;
-    const isFromStart = start !== undefined && (start === '' || isReservedName(start));
-    const position = isFromStart ? { cursor: null, from: FIRST_CLIENT_NAME } : { cursor };
-    const page = await this.#readHeads({ prefix, delimiter, limit, ...position });
+    const position = cursor === null ? null : parseCursor(cursor);
+    if (cursor !== null && position === null) throw new DhtError('DHT_ERR_REQUEST_INVALID', 'The cursor is invalid.');
+    const isFromStart = position === null || position.text === '' || isReservedName(position.text);
+    const start = isFromStart ? null : encodeCursor(resolvePosition(position, request));
+    const entries = await this.#findNames(authz, { ...request, limit: limit + 1, cursor: start });
+    if (authz.bucketId !== undefined && entries.some(lacksBucketId))
+      await this.#deps.buckets.checkNotDeleted({ name: authz.bucket ?? '', id: authz.bucketId });
+    const listed = entries.slice(0, limit);
+    const last = entries.length > limit ? listed.at(-1) : undefined;
+    return {
+      objects: await this.#toListedNames(listed),
+      commonPrefixes: listed.flatMap(({ name, head }) => (head === null ? [name] : [])),
+      cursor: last ? encodeCursor({ kind: last.head === null ? 'prefix' : 'name', text: last.name }) : null,
+    };
+  }
+
+  /** Returns at least `limit` entries that the caller may list, unless there are fewer. */
+  async #findNames(authz: Authorization, request: NamesRequest): Promise<readonly HeadEntry[]> {
+    const { prefix, delimiter, findUnlistable } = request;
+    const found: HeadEntry[] = [];
+    let { limit, cursor } = request;
+    do {
+      const page = await this.#readHeads({ prefix, delimiter, limit, cursor, from: FIRST_CLIENT_NAME });
+      const hidden = (await findUnlistable?.(page.entries.map(({ name }) => name))) ?? new Set();
+      const listable = page.entries.filter(({ name }) => !hidden.has(getBucketPrefix(name)));
+      found.push(...(await this.#filterNames(authz, request, listable)));
+      const lastBucket = getBucketPrefix(parseCursor(page.cursor ?? '')?.text ?? '');
+      cursor = hidden.has(lastBucket) ? encodeCursor({ kind: 'prefix', text: lastBucket }) : page.cursor;
+      limit = MAX_LIST_PAGE_SIZE;
+    } while (cursor !== null && found.length < request.limit);
+    return found;
+  }
+
+  /** Removes the keys of deleted buckets, and the common prefixes behind which the caller may list nothing. */
+  #filterNames(authz: Authorization, request: NamesRequest, entries: readonly HeadEntry[]): Promise<HeadEntry[]> {
     const verdicts = new Map<string, Promise<boolean>>();
-    const entries = await filterConcurrently(page.entries, ({ name, head }) => {
+    return filterConcurrently(entries, async ({ name, head }) => {
+      // A common prefix can end inside the name of a bucket.
+      if (head === null && request.findUnlistable !== undefined && !name.includes('/')) {
+        const probe = { ...request, prefix: name, delimiter: '/', limit: 1, cursor: null };
+        return (await this.#findNames(authz, probe)).length > 0;
+      }
       const bucketName = splitName(name)?.bucket;
       if (bucketName === undefined || head?.bucket === null) return true;
-      if (head === null) return this.#isNamePrefixVisible(bucketName, name);
+      if (head === null) return await this.#isNamePrefixVisible(bucketName, name);
       const { id } = head.bucket;
       const verdict = verdicts.get(bucketName + id) ?? this.#isBucketIdVisible(authz, bucketName, id);
       verdicts.set(bucketName + id, verdict);
-      return verdict;
+      return await verdict;
     });
-    // The cursor contains a name too.
-    if (authz.bucketId !== undefined && (page.cursor !== null || entries.some(lacksBucketId)))
-      await this.#deps.buckets.checkNotDeleted({ name: authz.bucket ?? '', id: authz.bucketId });
-    const commonPrefixes = entries.flatMap(({ name, head }) => (head === null ? [name] : []));
-    return { objects: await this.#toListedNames(entries), commonPrefixes, cursor: page.cursor };
   }
 
   async #getBucket({ bucket: name, bucketId }: Authorization): Promise<Bucket> {
@@ -246,11 +283,13 @@ export class Listings {
   }
 
   /** Only a key with imported versions can have a version ID of an unknown form. */
-  async #checkMarker(bucket: Bucket, marker: VersionMarker | null): Promise<void> {
+  async #checkMarker(bucket: Bucket, { after: marker, prefix, delimiter }: VersionsRequest): Promise<void> {
     if (marker === null || marker.versionId === null || isWellFormedVersionId(marker.versionId)) return;
+    // The error must not depend on a key that the listing would not show.
+    const isListed = marker.key.startsWith(prefix) && findCommonPrefix(marker.key, prefix, delimiter) === null;
     const key = new KeyRegisters(this.#deps.registers, `${bucket.name}/${marker.key}`);
     const canExist = Buffer.byteLength(marker.key) <= MAX_OBJECT_KEY_BYTES;
-    checkMissingVersionId(canExist ? (await key.readHead()).head : EMPTY_HEAD, marker.versionId);
+    checkMissingVersionId(isListed && canExist ? (await key.readHead()).head : EMPTY_HEAD, marker.versionId);
   }
 
   /**
@@ -339,16 +378,17 @@ export class Listings {
 
 /**
  * Returns the position after which a listing resumes. A marker inside a common prefix skips that whole prefix, which
- * does not sort after the marker. Source: [S3] "ListObjects".
+ * does not sort after the marker. Otherwise, forged cursors could search the keys behind a common prefix, which a
+ * policy on s3:delimiter may hide. Source: [S3] "ListObjects".
  */
-export function resolveMarker(marker: string, { prefix, delimiter }: Omit<PageRequest, 'limit'>): ListPosition {
-  const commonPrefix = marker.startsWith(prefix) ? findCommonPrefix(marker, prefix, delimiter) : null;
-  return commonPrefix === null ? { kind: 'name', text: marker } : { kind: 'prefix', text: commonPrefix };
+function resolvePosition(position: ListPosition, { prefix, delimiter }: PageRequest): ListPosition {
+  const commonPrefix = position.text.startsWith(prefix) ? findCommonPrefix(position.text, prefix, delimiter) : null;
+  return commonPrefix === null ? position : { kind: 'prefix', text: commonPrefix };
 }
 
 /** Returns the lower bound of the heads after a marker. It includes the marker's key if older versions can follow. */
 function getVersionsBound(root: string, { key, versionId }: VersionMarker, request: PageRequest): ListLowerBound {
-  const { kind, text } = resolveMarker(key, request);
+  const { kind, text } = resolvePosition({ kind: 'name', text: key }, request);
   if (kind === 'name' && versionId !== null) return { name: root + key, isInclusive: true };
   return getResumeBound({ kind, text: root + text });
 }

@@ -1,7 +1,7 @@
 import type { ListPosition } from '../../../common/domain/list-cursor.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { resolveMarker, type KeysPage } from '../../../model/objects/listings.ts';
+import type { KeysPage } from '../../../model/objects/listings.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import {
   buildVersionNodes,
@@ -18,7 +18,7 @@ export async function listObjects(request: S3Request, authz: Authorization, buck
   const { prefix, encode } = listing;
   const marker = request.query.get('marker') ?? '';
   await respondWithKeys(request, authz, bucket, listing, {
-    after: marker === '' ? null : resolveMarker(marker, listing),
+    after: marker === '' ? null : { kind: 'name', text: marker },
     hasOwner: true,
     extraNodes: ({ next }) => [
       // As on AWS, ListObjects (V1) does not encode Prefix.
@@ -43,7 +43,7 @@ export async function listObjectsV2(request: S3Request, authz: Authorization, bu
         ? parseToken(token)
         : startAfter === ''
           ? null
-          : resolveMarker(startAfter, listing),
+          : { kind: 'name', text: startAfter },
     hasOwner: request.parseFlag('?fetch-owner'),
     extraNodes: ({ next, objects, commonPrefixes }) => [
       ['Prefix', encode(prefix)],

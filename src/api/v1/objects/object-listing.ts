@@ -1,9 +1,8 @@
 /** GET /v1/objects returns one page of a cluster-wide object listing as JSON. */
 import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
-import { encodeCursor, parseCursor } from '../../../common/domain/list-cursor.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
-import type { NamesPage, NamesRequest } from '../../../model/objects/listings.ts';
-import { getBucketPrefix, type AccessQuery } from '../../../model/objects/authorizer.ts';
+import type { NamesRequest } from '../../../model/objects/listings.ts';
+import type { AccessQuery } from '../../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import type { RequestContext } from '../../http/request-context.ts';
 import { formatEtag } from './entity-tag.ts';
@@ -22,8 +21,9 @@ export async function listObjects(
   authz: Authorization,
   request: NamesRequest,
 ): Promise<void> {
-  const { objects, commonPrefixes, cursor } = await context.runListing(request.limit, async () =>
-    filterUnauthorized(store, caller, request, await store.listings.listNames(authz, request)),
+  const findUnlistable = (names: readonly string[]) => store.authorizer.findUnlistable(caller, names);
+  const { objects, commonPrefixes, cursor } = await context.runListing(request.limit, () =>
+    store.listings.listNames(authz, request.prefix.includes('/') ? request : { ...request, findUnlistable }),
   );
   const entries = objects.map(({ name, version, revision }) => ({
     name,
@@ -33,34 +33,6 @@ export async function listObjects(
     modified: new Date(version.modifiedMs).toISOString(),
   }));
   context.respondJson({ objects: entries, commonPrefixes, ...(cursor !== null && { cursor }) });
-}
-
-/** Filters a page that spans several buckets, keeping only the buckets that the caller may list. */
-async function filterUnauthorized(
-  store: ObjectModel,
-  caller: Omit<AccessQuery, 'action'>,
-  { prefix }: NamesRequest,
-  page: NamesPage,
-): Promise<NamesPage> {
-  if (prefix.includes('/')) return page;
-  // The cursor also reveals an object key, possibly one that is not on the page.
-  const cursorPosition = page.cursor === null ? null : parseCursor(page.cursor);
-  const names = [
-    ...page.objects.map(({ name }) => name),
-    ...page.commonPrefixes,
-    ...(cursorPosition === null ? [] : [cursorPosition.text]),
-  ];
-  const hiddenBuckets = await store.authorizer.findUnlistable(caller, names);
-  const isVisible = (name: string): boolean => !hiddenBuckets.has(getBucketPrefix(name));
-  return {
-    ...page,
-    objects: page.objects.filter(({ name }) => isVisible(name)),
-    commonPrefixes: page.commonPrefixes.filter(isVisible),
-    cursor:
-      cursorPosition === null || isVisible(cursorPosition.text)
-        ? page.cursor
-        : encodeCursor({ kind: 'prefix', text: getBucketPrefix(cursorPosition.text) }),
-  };
 }
 
 /** Returns the listing request, or an error message if a parameter is invalid. */

@@ -61,21 +61,29 @@ describe('objects outside any bucket', () => {
   });
 });
 
-test.each(['get', 'keyPrefixes', 'versionPrefixes', 'namePrefixes', 'cursor'] as const)(
+async function readWhileRecreating(read: (typeof READS)[number] | 'cursor'): Promise<unknown> {
+  const fixture = await StoreFixture.create();
+  const reads = await authorizeReads(fixture);
+  const [isPaused, mayResume] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  fixture.runBefore(
+    (_, name) => name.startsWith(BUCKET),
+    () => (isPaused.resolve(), mayResume.promise),
+  );
+  const result = reads[read]();
+  await isPaused.promise;
+  await fixture.recreateBucket();
+  await writeObjects(fixture);
+  mayResume.resolve();
+  return await result;
+}
+
+test.each(['get', 'keyPrefixes', 'versionPrefixes', 'namePrefixes'] as const)(
   'a bucket that is re-created during %s is not revealed',
   async (read) => {
-    const fixture = await StoreFixture.create();
-    const reads = await authorizeReads(fixture);
-    const [isPaused, mayResume] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-    fixture.runBefore(
-      (_, name) => name.startsWith(BUCKET),
-      () => (isPaused.resolve(), mayResume.promise),
-    );
-    const result = reads[read]();
-    await isPaused.promise;
-    await fixture.recreateBucket();
-    await writeObjects(fixture);
-    mayResume.resolve();
-    await expect(result).rejects.toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
+    await expect(readWhileRecreating(read)).rejects.toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
   },
 );
+
+test('a bucket that is re-created during a listing is not revealed by the cursor', async () => {
+  expect(await readWhileRecreating('cursor')).toEqual({ objects: [], commonPrefixes: [], cursor: null });
+});
