@@ -17,7 +17,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['policy: an Allow matches a reused user name', '(isDeny && candidate === name)', 'candidate === name'],
     ['policy: a Deny ignores a reused user name', '(isDeny && candidate === name)', 'false'],
     ['policy: any action matches', '!== isNotAction;', '!== null;'],
-    ['policy: any resource matches', '!== isNotResource,', '!== null,'],
+    ['policy: any resource matches', '!== isNotResource;', '!== null;'],
     ['policy: an unknown value counts as absent', 'if (values === undefined) this.#unknownValueCount++;', ''],
     ['policy: condition keys apply to every action', 'appliesTo(key, primaryAction ?? action) ?', 'true ?'],
     ['public access: a negated condition counts as a restriction', '!candidate.isNegated &&', ''],

@@ -14,7 +14,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ]),
   ...createMutants('src/api/s3/s3-operations.ts', TESTS, [
-    ['writing is enough to import', "onResource('s3:ImportObject', handle)", "onResource('s3:PutObject', handle)"],
+    ['writing is enough to import', "action: 's3:ImportObject',", "action: 's3:PutObject',"],
   ]),
   ...createMutants('src/api/s3/object-headers.ts', TESTS, [
     ['any write may set a past retention', "authz.action === 's3:ImportObject'", 'true'],

@@ -37,7 +37,11 @@ export const MUTANTS: readonly Mutant[] = [
       ["/v1 lists a deleted bucket's keys", "(await buckets.getIdState(name, id)) === 'live'", 'true'],
       ['an authorization lists a later bucket of the same name', 'bucket.id !== (bucketId ?? bucket.id)', 'false'],
       ['a /v1 authorization lists a later bucket of the same name', 'if (bucketId !== undefined)', 'if (false)'],
-      ['a forged cursor starts among the reserved names', "position.text === '' || isReservedName(position.text)", "start === ''"],
+      [
+        'a forged cursor starts among the reserved names',
+        "position.text === '' || isReservedName(position.text)",
+        "start === ''",
+      ],
     ],
   ),
 ];

@@ -65,7 +65,11 @@ test('forged cursors cannot search behind a common prefix if a policy requires t
     const target = `/home?list-type=2&prefix=&delimiter=%2F&continuation-token=${token}`;
     const { status, text } = await gateway.send('GET', target, { credential });
     const cursor = encodeCursor({ kind: 'name', text: `home/${key}` });
-    return [status, text.includes('<CommonPrefixes>'), await list(credential, `prefix=home/&delimiter=/&cursor=${cursor}`)];
+    return [
+      status,
+      text.includes('<CommonPrefixes>'),
+      await list(credential, `prefix=home/&delimiter=/&cursor=${cursor}`),
+    ];
   };
   expect(await probe('a')).toEqual([200, true, { objects: [], commonPrefixes: ['home/bert/'] }]);
   expect(await probe('bert/a')).toEqual(await probe('bert/z'));

@@ -33,7 +33,11 @@ const DEFERRED_CONDITION_KEYS: ReadonlyMap<string, RegExp> = new Map([
   ['PutObjectRetention', /^s3:object-lock-/],
   ['PutObjectLegalHold', /^s3:object-lock-/],
 ]);
-const UPLOAD_OPERATIONS: readonly string[] = ['UploadPart', 'UploadPartCopy', 'CompleteMultipartUpload'];
+const UPLOAD_OPERATIONS = ['UploadPart', 'UploadPartCopy', 'CompleteMultipartUpload', 'CompleteImportUpload'];
+/** Their versionId parameter names the version that they create. */
+const VERSION_IMPORTS = ['ImportObject', 'ImportDeleteMarker', 'CompleteImportUpload'];
+
+export type RequiredActions = Pick<AccessQuery, 'action' | 'effects'>;
 
 /**
  * Authorizes an operation on the bucket or object in the request's address.
@@ -44,21 +48,18 @@ const UPLOAD_OPERATIONS: readonly string[] = ['UploadPart', 'UploadPartCopy', 'C
 export async function authorizeOperation(
   request: S3Request,
   operation: string,
-  action: Action,
+  { action, effects }: RequiredActions,
   bucket: Bucket,
 ): Promise<Authorization> {
   const key = request.key === '' ? null : request.key;
-  const versionId = request.query.get('versionId') ?? null;
+  const versionId = VERSION_IMPORTS.includes(operation) ? null : (request.query.get('versionId') ?? null);
   const hasConditions = bucket.access.policy !== null || hasIdentityPolicies(request.principal);
   const options = hasConditions ? await resolveConditionOptions(request, operation) : {};
   const authorize = (requiredAction: Action): Promise<Authorization> =>
-    request.authorize(
-      versionId === null ? requiredAction : toVersionedAction(requiredAction),
-      bucket,
-      key,
-      versionId,
-      options,
-    );
+    request.authorize(versionId === null ? requiredAction : toVersionedAction(requiredAction), bucket, key, versionId, {
+      ...options,
+      effects,
+    });
   const authz = await authorize(action);
   if (action !== 's3:GetObjectAttributes') return authz;
   const readAuthz = await authorize('s3:GetObject');
@@ -68,7 +69,8 @@ export async function authorizeOperation(
 async function resolveConditionOptions(request: S3Request, operation: string): Promise<Partial<AccessQuery>> {
   if (!UPLOAD_OPERATIONS.includes(operation))
     return deferConditionKeys(request, DEFERRED_CONDITION_KEYS.get(operation));
-  const upload = await request.store.uploads.find(request, request.query.get('uploadId') ?? '');
+  const id = request.query.get('uploadId') ?? request.query.get('dht-import-upload') ?? '';
+  const upload = await request.store.uploads.find(request, id);
   // The upload does not exist, so nothing will be written. The handler returns NoSuchUpload, or the earlier result if
   // this is a retried completion.
   if (upload === null) return deferConditionKeys(request, NEW_OBJECT_CONDITION_KEYS);

@@ -6,6 +6,7 @@
 import type { Action } from '../../model/access/actions.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { S3Error } from '../http/s3-error.ts';
+import type { RequiredActions } from './authorization.ts';
 import { handlePreflight } from './cors.ts';
 import { InputSet, type RequestInputs } from './operation-inputs.ts';
 import type { Address, ResourceHandler, S3Request } from './s3-request.ts';
@@ -86,7 +87,7 @@ export type Handler =
   /** Needs no existing bucket. */
   | { readonly scope: 'service'; readonly action: Action; readonly handle: (request: S3Request) => Promise<void> }
   /** Runs after the action is authorized on the bucket or object that the URL identifies. */
-  | { readonly scope: 'resource'; readonly action: Action; readonly handle: ResourceHandler }
+  | ({ readonly scope: 'resource'; readonly handle: ResourceHandler } & RequiredActions)
   /** Performs its own authorization, because the keys or the credentials are in the body. */
   | { readonly scope: 'body'; readonly handle: (request: S3Request, bucket: Bucket) => Promise<void> | void };
 
@@ -147,6 +148,24 @@ const COPY_SOURCE = [
   ...READ_CONDITIONS.map((name) => `x-amz-copy-source-${name}`),
 ];
 
+const READ_VERSION_STATE = [
+  's3:GetObject',
+  's3:GetObjectVersion',
+  's3:GetObjectTagging',
+  's3:GetObjectVersionTagging',
+  's3:GetObjectRetention',
+  's3:GetObjectLegalHold',
+] as const;
+const REPLACE_PROTECTION = [
+  's3:PutObjectTagging',
+  's3:PutObjectVersionTagging',
+  's3:DeleteObjectTagging',
+  's3:DeleteObjectVersionTagging',
+  's3:PutObjectRetention',
+  's3:BypassGovernanceRetention',
+  's3:PutObjectLegalHold',
+] as const;
+
 /** The form fields of POST Object that correspond to PutObject headers. */
 const POST_FIELDS = new InputSet([
   ...NEW_OBJECT_HEADERS,
@@ -162,7 +181,13 @@ const onService = (action: Action, handle: (request: S3Request) => Promise<void>
   action,
   handle,
 });
-const onImport = (handle: ResourceHandler): Handler => onResource('s3:ImportObject', handle);
+/** @param effects - The actions of the ordinary operations that have the same effect, so that their Deny applies. */
+const onImport = (effects: readonly [Action, ...Action[]], handle: ResourceHandler): Handler => ({
+  scope: 'resource',
+  action: 's3:ImportObject',
+  effects,
+  handle,
+});
 const selfAuthorized = (handle: Extract<Handler, { scope: 'body' }>['handle']): Handler => ({ scope: 'body', handle });
 
 function define(name: string, route: string, handler: Handler, inputs: readonly string[] = []): Operation {
@@ -483,33 +508,47 @@ export const OPERATIONS: readonly Operation[] = [
   ),
 
   // Extensions for `dht import`. See docs/internals/import.md.
-  define('GetImportState', 'GET /BUCKET/KEY?dht-import', onImport(getImportState), [VERSION_ID]),
-  define('ImportObject', 'PUT /BUCKET/KEY?dht-import', onImport(importObject), [
+  define('GetImportState', 'GET /BUCKET/KEY?dht-import', onImport(READ_VERSION_STATE, getImportState), [VERSION_ID]),
+  define('ImportObject', 'PUT /BUCKET/KEY?dht-import', onImport(['s3:PutObject'], importObject), [
     ...BODY_HEADERS,
     ...NEW_OBJECT_HEADERS,
     ...IMPORTED_IDENTITY,
     'x-amz-dht-etag',
   ]),
-  define('ImportDeleteMarker', 'POST /BUCKET/KEY?dht-import', onImport(importDeleteMarker), IMPORTED_IDENTITY),
-  define('DeleteImportedVersion', 'DELETE /BUCKET/KEY?dht-import', onImport(deleteImportedVersion), [VERSION_ID]),
-  define('ImportProtection', 'PUT /BUCKET/KEY?dht-import-protection', onImport(importProtection), [
+  define(
+    'ImportDeleteMarker',
+    'POST /BUCKET/KEY?dht-import',
+    onImport(['s3:DeleteObject'], importDeleteMarker),
+    IMPORTED_IDENTITY,
+  ),
+  define(
+    'DeleteImportedVersion',
+    'DELETE /BUCKET/KEY?dht-import',
+    onImport(['s3:DeleteObject', 's3:DeleteObjectVersion'], deleteImportedVersion),
+    [VERSION_ID],
+  ),
+  define('ImportProtection', 'PUT /BUCKET/KEY?dht-import-protection', onImport(REPLACE_PROTECTION, importProtection), [
     VERSION_ID,
     'x-amz-tagging',
     ...['x-amz-object-lock-mode', 'x-amz-object-lock-retain-until-date', 'x-amz-object-lock-legal-hold'],
   ]),
-  define('CreateImportUpload', 'POST /BUCKET/KEY?dht-import-uploads', onImport(createMultipartUpload), [
-    ...NEW_OBJECT_HEADERS,
-    'x-amz-checksum-algorithm',
-    'x-amz-checksum-type',
-  ]),
-  define('CompleteImportUpload', 'POST /BUCKET/KEY?dht-import-upload', onImport(completeImportUpload), [
-    ...BODY_HEADERS,
-    ...IMPORTED_IDENTITY,
-    SSE_C,
-    'x-amz-dht-etag',
-    'x-amz-mp-object-size',
-  ]),
-  define('AbortImportUpload', 'DELETE /BUCKET/KEY?dht-import-upload', onImport(abortImportUpload)),
+  define(
+    'CreateImportUpload',
+    'POST /BUCKET/KEY?dht-import-uploads',
+    onImport(['s3:PutObject'], createMultipartUpload),
+    [...NEW_OBJECT_HEADERS, 'x-amz-checksum-algorithm', 'x-amz-checksum-type'],
+  ),
+  define(
+    'CompleteImportUpload',
+    'POST /BUCKET/KEY?dht-import-upload',
+    onImport(['s3:PutObject'], completeImportUpload),
+    [...BODY_HEADERS, ...IMPORTED_IDENTITY, SSE_C, 'x-amz-dht-etag', 'x-amz-mp-object-size'],
+  ),
+  define(
+    'AbortImportUpload',
+    'DELETE /BUCKET/KEY?dht-import-upload',
+    onImport(['s3:AbortMultipartUpload'], abortImportUpload),
+  ),
 ];
 
 /** Subresources that have S3 operations which this server does not implement. */

@@ -3,7 +3,7 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import type { Action } from '../../model/access/actions.ts';
 import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../model/access/condition-keys.ts';
-import type { Authorization } from '../../model/access/decision.ts';
+import { findDeniedEffect, type Authorization } from '../../model/access/decision.ts';
 import type { ConditionValues } from '../../model/access/policy.ts';
 import { getCanonicalId, type Principal, type User } from '../../model/access/principal.ts';
 import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
@@ -173,6 +173,18 @@ export class S3Request {
       (await store.authorizer.authorize(accessRequest, await this.reloadBucket(bucket), key)) !== null;
     this.context.accessChecks.register(action, isAllowed);
     return authz;
+  }
+
+  /**
+   * For a request that affects the objects under a prefix without needing permission on them, such as a lifecycle rule.
+   *
+   * @throws S3Error AccessDenied if a Deny covers one of the actions for any of these objects.
+   */
+  checkEffects(effects: readonly Action[], { name, access }: Bucket, prefix: string): void {
+    const denied = findDeniedEffect(this, effects, { bucket: name, prefix, settings: access });
+    if (denied === null) return;
+    this.context.audit?.recordDecision(false, denied);
+    throw new S3Error('AccessDenied', `The request has the effect of ${denied}, which a policy denies.`);
   }
 
   /** Returns the bucket's current settings, or `bucket` itself if it has since been deleted or recreated. */

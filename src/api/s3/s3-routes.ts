@@ -108,7 +108,7 @@ export class S3Routes {
     request.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
     // These handlers authorize the request themselves, because the keys or credentials are in the body.
     if (handler.scope === 'body') return await handler.handle(request, bucket);
-    const authz = await authorizeOperation(request, operation.name, handler.action, bucket);
+    const authz = await authorizeOperation(request, operation.name, handler, bucket);
     await handler.handle(request, authz, bucket);
   }
 }

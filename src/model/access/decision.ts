@@ -7,7 +7,7 @@
  * bucket policy, and the bucket and object ACLs may each allow. Everything else is denied.
  */
 import { aclAllows, BUCKET_PERMISSIONS, OBJECT_PERMISSIONS, type Acl } from './acl.ts';
-import type { Action } from './actions.ts';
+import { getResourceType, type Action } from './actions.ts';
 import { expandGrants, splitResource } from './grants.ts';
 import {
   evaluatePolicy,
@@ -60,6 +60,8 @@ export type AuthorizationSource = 'user' | 'bucket-owner' | 'grant' | 'policy' |
 export interface AccessRequest {
   readonly principal: Principal;
   readonly action: Action;
+  /** Further actions whose effect the request has. Each of them must be allowed too. */
+  readonly effects?: readonly Action[] | undefined;
   /** Null for ListBuckets, or for a /v1 object name outside any bucket. */
   readonly bucket: string | null;
   /** Null for a bucket-level action. */
@@ -154,6 +156,48 @@ const UPLOAD_OPTIONS: readonly Action[] = ['s3:PutObjectAcl', 's3:PutObjectTaggi
 
 /** Evaluates an access request. Performs no I/O. */
 export function decide(request: AccessRequest): Decision {
+  const decision = decideAction(request);
+  if (decision.kind !== 'granted' || request.effects === undefined) return decision;
+  const decisions = request.effects.map((action) => decideAction({ ...request, action }));
+  return decisions.find(({ kind }) => kind !== 'granted') ?? decision;
+}
+
+/** The objects or buckets on which an operation has an effect. */
+export interface Scope {
+  /** Null for all buckets. */
+  readonly bucket: string | null;
+  /** Of the keys. */
+  readonly prefix: string;
+  /** May be omitted for administrators, to whom bucket policies do not apply. */
+  readonly settings?: Pick<BucketAccess, 'policy'>;
+}
+
+/**
+ * Returns the first action that a Deny could forbid anywhere in the scope, or null. It is for operations that act on
+ * many objects at once or later, such as a lifecycle rule, and so cannot be authorized object by object.
+ */
+export function findDeniedEffect(
+  { principal, conditionValues: requestValues }: Pick<AccessRequest, 'principal' | 'conditionValues'>,
+  effects: readonly Action[],
+  { bucket, prefix, settings }: Scope,
+): Action | null {
+  const user = principal.kind === 'user' ? principal : null;
+  const bucketPolicy = user !== null && hasAdminParent(user) ? null : settings?.policy;
+  const policies = [user?.policy ?? [], ...(user?.sessionPolicies ?? []), bucketPolicy ?? []];
+  const denials = policies.map((policy) => policy.filter(({ isDeny }) => isDeny));
+  // The keys of the S3 service describe an object or a listing, and could have any value.
+  const conditionValues: ConditionValues = (key) =>
+    key.startsWith('aws:') || key === 's3:x-amz-content-sha256' ? requestValues(key) : undefined;
+  const isDenied = (action: Action): boolean => {
+    const key = bucket !== null && getResourceType(action) === 'object' ? prefix : null;
+    const isPrefix = bucket === null || key !== null;
+    const request = { principal, action, bucket: bucket ?? '', key, isPrefix, conditionValues };
+    return denials.some((policy) => evaluatePolicy(policy, request) !== 'none');
+  };
+  return effects.find(isDenied) ?? null;
+}
+
+function decideAction(request: AccessRequest): Decision {
   const { principal } = request;
   if (ADMIN_ACTIONS.includes(request.action) && !isAdmin(principal)) return DENIED;
   if (principal.kind !== 'user') return decideByResource(request, false);

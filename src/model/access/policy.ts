@@ -14,7 +14,14 @@ import { ADDRESS_BITS, parseRange, type IpRange } from './ip-range.ts';
 import { isConditionMet, type Condition, type MatchContext } from './policy-condition.ts';
 import { ARN_PREFIX, type Policy, type Statement } from './policy-parser.ts';
 import { getCanonicalId, getPrincipalName, type Principal } from './principal.ts';
-import { matchesWildcard, type Budget, type Variable } from './wildcard.ts';
+import {
+  canExtend,
+  matchesWildcard,
+  substituteVariables,
+  type Budget,
+  type Pattern,
+  type Variable,
+} from './wildcard.ts';
 
 export type { ConditionValues } from './condition-keys.ts';
 export { parsePolicy, parseStoredPolicy, type Policy, type PrincipalIds } from './policy-parser.ts';
@@ -32,6 +39,8 @@ export interface PolicyRequest {
   readonly primaryAction?: Action;
   readonly bucket: string;
   readonly key: string | null;
+  /** The request stands for every resource whose ARN starts with its own. A statement applies if it may to any. */
+  readonly isPrefix?: boolean;
   readonly conditionValues: ConditionValues;
   readonly isVersioned?: boolean;
   /** The action sets the ACL, tags or lock of the object being uploaded. */
@@ -97,15 +106,13 @@ class Evaluation implements MatchContext {
 
   /** Returns undefined if the result depends on an unknown value. */
   applies(statement: Statement): boolean | undefined {
-    const { isDeny, principals, resources, isNotResource, conditions } = statement;
+    const { isDeny, principals, conditions } = statement;
     const [id, name] = [getCanonicalId(this.#request.principal), getPrincipalName(this.#request.principal)];
     if (!principals.some((candidate) => candidate === '*' || candidate === id || (isDeny && candidate === name)))
       return false;
     if (!matchesAction(statement, this.#request.action, this.budget)) return false;
     const tests = [
-      () =>
-        resources.some((pattern) => matchesWildcard(pattern, this.#resource, this.budget, this.resolve)) !==
-        isNotResource,
+      () => this.#matchesResource(statement),
       ...conditions.map((condition) => () => isConditionMet(condition, this.#getValues(condition.key), this)),
     ];
     let isKnown = true;
@@ -116,6 +123,16 @@ class Evaluation implements MatchContext {
       else if (!isSatisfied) return false;
     }
     return isKnown ? true : undefined;
+  }
+
+  #matchesResource({ resources, isNotResource }: Statement): boolean {
+    const matches = (pattern: Pattern): boolean => matchesWildcard(pattern, this.#resource, this.budget, this.resolve);
+    if (this.#request.isPrefix !== true) return resources.some(matches) !== isNotResource;
+    // Only a pattern that ends in "*" excludes everything under the prefix.
+    if (isNotResource) return !resources.some((pattern) => pattern.at(-1)?.length === 0 && matches(pattern));
+    return resources.some(
+      (pattern) => matches(pattern) || canExtend(substituteVariables(pattern, this.resolve) ?? [], this.#resource),
+    );
   }
 
   readonly resolve = ({ key, fallback }: Variable): string | null =>

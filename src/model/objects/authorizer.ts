@@ -16,7 +16,7 @@ export interface AuthorizerDeps {
   readonly reader: Pick<ObjectReader, 'findForAuthorization'>;
 }
 
-export interface AccessQuery extends Pick<AccessRequest, 'isProvisional' | 'mode' | 'sharedBudget'> {
+export interface AccessQuery extends Pick<AccessRequest, 'effects' | 'isProvisional' | 'mode' | 'sharedBudget'> {
   readonly principal: Principal;
   readonly action: Action;
   readonly conditionValues: ConditionValues;
@@ -157,6 +157,7 @@ function toAccessRequest(
   return {
     principal: query.principal,
     action: query.action,
+    effects: query.effects,
     mode: query.mode,
     sharedBudget: query.sharedBudget,
     // Unknown object tags never count in the client's favor, because the handler would not authorize again.

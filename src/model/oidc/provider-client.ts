@@ -56,7 +56,9 @@ export class ProviderClient {
     const download = this.#http.client.download({ ...request, idleTimeoutMs: REQUEST_TIMEOUT_MS });
     // The idle timeout alone would let a response trickle in for hours.
     const deadline = Promise.withResolvers<never>();
-    const timer = this.#deps.clock.after(REQUEST_TIMEOUT_MS, () => deadline.reject(new OutageError(`${url} timed out`)));
+    const timer = this.#deps.clock.after(REQUEST_TIMEOUT_MS, () =>
+      deadline.reject(new OutageError(`${url} timed out`)),
+    );
     try {
       const response = download.then((started) => readResponse(url, started), rethrowAsOutage);
       return await Promise.race([response, deadline.promise]);

@@ -5,6 +5,8 @@
  * ExpiredObjectDeleteMarker is true and false respectively, `kept` is NewerNoncurrentVersions, and `form` is the XML
  * syntax that the filter used. Source: [S3] "Lifecycle configuration elements".
  */
+import { isDeepStrictEqual } from 'node:util';
+import type { Action } from '../../../model/access/actions.ts';
 import { DAY_MS, type LifecycleRule } from '../../../model/buckets/lifecycle-rules.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { createDeleteHandler, readConfiguration, createSizeLimitedChange } from '../bucket-configuration.ts';
@@ -39,6 +41,9 @@ export const putBucketLifecycleConfiguration: ResourceHandler = async (request, 
   const root = await readConfiguration(request, 'LifecycleConfiguration');
   let count = 0;
   const lifecycle = parseLifecycle(root, () => `${request.context.requestId}-${++count}`);
+  for (const rule of lifecycle)
+    if (rule.isEnabled && !bucket.lifecycle.some((existing) => isDeepStrictEqual(existing, rule)))
+      request.checkEffects(listEffects(rule), bucket, rule.prefix);
   await request.store.buckets.update(
     bucket,
     createSizeLimitedChange({ lifecycle, transitionMinimumSize: minimumSize }),
@@ -47,6 +52,14 @@ export const putBucketLifecycleConfiguration: ResourceHandler = async (request, 
 };
 
 export const deleteBucketLifecycle = createDeleteHandler({ lifecycle: [] });
+
+function listEffects({ expiration, noncurrent, abortUploadsDays }: LifecycleRule): readonly Action[] {
+  const effects: Action[] = [];
+  if (expiration !== null) effects.push('markers' in expiration ? 's3:DeleteObjectVersion' : 's3:DeleteObject');
+  if (noncurrent !== null) effects.push('s3:DeleteObjectVersion');
+  if (abortUploadsDays !== null) effects.push('s3:AbortMultipartUpload');
+  return effects;
+}
 
 /**
  * @param newId - Generates an ID for a rule that has none.

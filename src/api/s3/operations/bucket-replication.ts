@@ -10,6 +10,7 @@ const ARN_PREFIX = 'arn:aws:s3:::';
 const MAX_ID_LENGTH = 255;
 /** All bucket settings share one size-limited record. */
 const MAX_CONFIG_BYTES = 8 * 1024;
+const COPY_EFFECTS = ['s3:ListBucket', 's3:GetObject', 's3:GetObjectVersion', 's3:GetObjectTagging'] as const;
 
 export const getBucketReplication = createGetHandler(
   ({ replication = null }) =>
@@ -30,6 +31,7 @@ export const putBucketReplication: ResourceHandler = async (request, _authz, buc
     bucket.replication?.rules.find((rule) => rule.isEnabled && rule.prefix === prefix)?.sinceMs ?? configuredMs;
   const rules = elements.map((element) => parseRule(element, getSinceMs));
   checkRules(rules);
+  for (const { isEnabled, prefix } of rules) if (isEnabled) request.checkEffects(COPY_EFFECTS, bucket, prefix);
   const config = { role: root.childText('Role') ?? '', destination, rules, configuredMs };
   if (Buffer.byteLength(JSON.stringify(config)) > MAX_CONFIG_BYTES)
     throw new S3Error('MaxMessageLengthExceeded', `The replication rules are limited to ${MAX_CONFIG_BYTES} bytes.`);

@@ -1,17 +1,20 @@
 /**
  * The operations of `dht import`, which write versions with the IDs, ETags and times that another store gave them. All
- * require s3:ImportObject. Source: docs/internals/import.md.
+ * require s3:ImportObject, and obey a Deny of the actions that have the same effect.
+ * Source: docs/internals/import.md.
  */
 import type { ImportStateJson, StoredVersionJson } from '../../../common/domain/import-state.ts';
 import { ModelError } from '../../../common/domain/model-error.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { getImportOrigin, type Version } from '../../../model/records/object-version.ts';
+import { NULL_VERSION_ID } from '../../../model/records/seq.ts';
 import { checkImportedRetention, requireUnedited } from '../../../model/transaction/import-rules.ts';
 import type { Precondition } from '../../../model/transaction/guards.ts';
 import type { ImportedIdentity } from '../../../model/transaction/plans.ts';
 import type { Upload } from '../../../model/uploads/upload-records.ts';
 import { S3Error } from '../../http/s3-error.ts';
+import { authorizeCompletion } from '../authorization.ts';
 import { parseChecksumTrailer, parseExpectedChecksum } from '../checksum-headers.ts';
 import { parseIsoDate } from '../dates.ts';
 import { parseEncryptionRequest } from '../encryption-headers.ts';
@@ -46,7 +49,7 @@ export async function getImportState(request: S3Request, authz: Authorization): 
 }
 
 export async function importObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
-  const imported = { ...parseIdentity(request), etag: parseEtag(request) };
+  const imported = { ...parseIdentity(request, bucket), etag: parseEtag(request) };
   const object = { ...(await parseObjectHeaders(request, authz, bucket)), encryption: parseEncryptionRequest(request) };
   const { isClientWaiting } = request.context;
   const result = await withUploadBody(request, MAX_PUT_BYTES, parseExpectedChecksum(request, null), (body) =>
@@ -57,8 +60,8 @@ export async function importObject(request: S3Request, authz: Authorization, buc
   if (result !== null) request.respond(200, ['x-amz-version-id', imported.versionId]);
 }
 
-export async function importDeleteMarker(request: S3Request, authz: Authorization): Promise<void> {
-  const imported = parseIdentity(request);
+export async function importDeleteMarker(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
+  const imported = parseIdentity(request, bucket);
   const { isClientWaiting } = request.context;
   await writeOnce(request, authz, imported, (precondition) =>
     request.store.objects.delete(authz, { imported, precondition, isClientWaiting }),
@@ -66,14 +69,15 @@ export async function importDeleteMarker(request: S3Request, authz: Authorizatio
   request.respond(200, ['x-amz-version-id', imported.versionId, 'x-amz-delete-marker', 'true']);
 }
 
-export async function completeImportUpload(request: S3Request, authz: Authorization): Promise<void> {
-  const imported = { ...parseIdentity(request), etag: parseEtag(request) };
+export async function completeImportUpload(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
+  const imported = { ...parseIdentity(request, bucket), etag: parseEtag(request) };
   const document = await request.readBody(MAX_COMPLETION_BYTES, parseChecksumTrailer(request));
   await request.context.runBulkWrite('parts', async () => {
     const completion = { ...(await parseCompletion(request, document)), imported };
     await writeOnce(request, authz, imported, async (precondition) => {
-      const { id } = await getImportUpload(request, authz);
-      await request.store.uploads.complete(authz, id, { ...completion, precondition });
+      const upload = await getImportUpload(request, authz);
+      await authorizeCompletion(request, bucket, upload);
+      await request.store.uploads.complete(authz, upload.id, { ...completion, precondition });
     });
   });
   request.respond(200, ['x-amz-version-id', imported.versionId]);
@@ -164,8 +168,12 @@ function requireVersionId(request: S3Request): string {
   return versionId;
 }
 
-function parseIdentity(request: S3Request): ImportedIdentity {
+/** @throws S3Error InvalidArgument, or AccessDenied if the version could replace one that must not be deleted. */
+function parseIdentity(request: S3Request, bucket: Bucket): ImportedIdentity {
   const versionId = requireVersionId(request);
+  // With versioning enabled, an ordinary write never destroys the null version.
+  if (versionId === NULL_VERSION_ID && bucket.versioning === 'enabled')
+    request.checkEffects(['s3:DeleteObjectVersion'], bucket, request.key);
   const time = request.header(TIME_HEADER) ?? '';
   const modifiedMs = parseIsoDate(time);
   if (modifiedMs === null || modifiedMs < 0 || modifiedMs > request.context.wallNow() + MAX_FUTURE_MS)

@@ -1,7 +1,7 @@
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { buildVersionHeader } from '../object-headers.ts';
-import { findVersion, readSubresource, reauthorize, updateProtection } from '../object-version.ts';
+import { findVersion, parseVersionId, readSubresource, reauthorize, updateProtection } from '../object-version.ts';
 import type { S3Request } from '../s3-request.ts';
 import { checkTags, encodeTagQuery, parseTagging, buildTaggingDocument, TAGS_HEADER } from '../tag-document.ts';
 
@@ -14,6 +14,11 @@ export async function putObjectTagging(request: S3Request, authz: Authorization,
   const tags = parseTagging(await readSubresource(request, 'Tagging'));
   checkTags(tags);
   const finalAuthz = await reauthorize(request.withHeader(TAGS_HEADER, encodeTagQuery(tags)), authz, bucket);
+  if (tags.length === 0) {
+    const versionId = parseVersionId(request);
+    const action = versionId === null ? 's3:DeleteObjectTagging' : 's3:DeleteObjectVersionTagging';
+    await request.authorize(action, bucket, request.key, versionId, { mode: 'unless-denied' });
+  }
   // Policies and lifecycle rules match tags, so any change can revoke access or make the object expire.
   await updateProtection(request, finalAuthz, bucket, {
     event: 'ObjectTagging:Put',
