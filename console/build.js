@@ -1,10 +1,25 @@
 /** Bundles the console into one HTML file with inline script and style, so that its CSP can block all other sources. */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { pathToFileURL } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import * as esbuild from 'esbuild-wasm';
 
 /** Limit on the gzipped size. */
 const MAX_PAGE_BYTES = 200 * 1024;
+
+/** Reduces each operation to its `Endpoint`, which keeps the schemas and zod out of the page. */
+const stripSchemas = {
+  name: 'strip-schemas',
+  setup(build) {
+    build.onLoad({ filter: /common.operations.[\w-]+\.ts$/ }, async ({ path: file }) => {
+      if (file.endsWith('operation.ts')) return undefined;
+      const lines = Object.entries(await import(pathToFileURL(file).href)).map(
+        ([name, { port, method, path }]) => `export const ${name} = ${JSON.stringify({ port, method, path })};`,
+      );
+      return { contents: lines.join('\n') };
+    });
+  },
+};
 
 const consoleDirectory = new URL('.', import.meta.url);
 const { outputFiles } = await esbuild.build({
@@ -12,6 +27,7 @@ const { outputFiles } = await esbuild.build({
   absWorkingDir: new URL('page', consoleDirectory).pathname,
   outdir: 'out',
   bundle: true,
+  plugins: [stripSchemas],
   minify: true,
   write: false,
   format: 'iife',

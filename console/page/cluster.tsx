@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { MemberView, NodeView, RingEvent, RingView } from '../../src/node/status/node-service.ts';
-import { RING_EVENT_KINDS } from '../../src/node/status/node-service.ts';
+import { RING_EVENT_KINDS } from '../../src/common/domain/ring-events.ts';
 import { fetchJson, formatError } from './api.ts';
 import { formatBytes, formatCount, formatPercent, formatDuration } from './formats.ts';
 import { Capacity } from './capacity.tsx';

@@ -9,7 +9,7 @@ import { ERRORS } from '../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES, MAX_OBJECT_BYTES } from '../common/domain/limits.ts';
 import type { WriteReceipt } from '../common/domain/object-operation.ts';
 import type * as status from '../node/status/node-service.ts';
-import { RING_EVENT_KINDS } from '../node/status/node-service.ts';
+import { RING_EVENT_KINDS } from '../common/domain/ring-events.ts';
 import { sendText } from './http/express-app.ts';
 import type { RequestIds } from './http/request-ids.ts';
 import * as requests from './request-schemas.ts';

@@ -4,12 +4,10 @@ import { configFileSchema, userSchema } from '../common/domain/api-types.ts';
 import { MAX_FILES_PAGE_SIZE, MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../common/domain/limits.ts';
 import { parseAddress } from '../common/domain/node-address.ts';
 import { MAX_REPLICATION_FACTOR, MAX_WEIGHT, MIN_WEIGHT } from '../common/domain/topology.ts';
-import { USER_PERMISSIONS } from '../model/access/actions.ts';
-import { ROLES } from '../model/access/principal.ts';
+import { USER_PERMISSIONS, ROLES } from '../common/domain/permissions.ts';
 import { WEBHOOK_FIELDS } from '../common/domain/webhook.ts';
-import { PROVIDER_NAME, SUBJECT } from '../model/access/web-identity.ts';
+import { PROVIDER_NAME, SUBJECT, RECORD_NAME } from '../common/domain/identity-names.ts';
 import { TARGET_FIELDS } from '../common/domain/replication-target.ts';
-import { RECORD_NAME } from '../model/documents/collections.ts';
 import { isBucketName } from '../model/buckets/bucket.ts';
 import { parseQueryText } from './http/object-name.ts';
 

@@ -1,6 +1,6 @@
 /** Authorization through the S3 API: ownership, ACLs, policy conditions, Block Public Access and backup clients. */
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import type { UserPermission } from '../../src/model/access/actions.ts';
+import type { UserPermission } from '../../src/common/domain/permissions.ts';
 import { BUCKET_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import type { ObjectModel } from '../../src/model/object-model.ts';
 import type { ObjectProtection } from '../../src/model/records/object-version.ts';

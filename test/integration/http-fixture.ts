@@ -6,7 +6,7 @@ import { AuditLog } from '../../src/api/http/audit-log.ts';
 import { Authenticator } from '../../src/api/http/authenticator.ts';
 import type { DeploymentPlatform } from '../../src/api/admin/membership-changes.ts';
 import { createAdminApp } from '../../src/api/admin/admin-app.ts';
-import { USER_PERMISSIONS } from '../../src/model/access/actions.ts';
+import { USER_PERMISSIONS } from '../../src/common/domain/permissions.ts';
 import { createConsoleApp } from '../../src/api/console/console-app.ts';
 import { SignInLinks } from '../../src/api/console/sign-in-links.ts';
 import { createGatewayApp } from '../../src/api/gateway-app.ts';

@@ -8,7 +8,7 @@ import { CommandFailure, EXIT } from '../../src/cli/commands/exit-code.ts';
 import { WINDOW_VERSIONS } from '../../src/cli/commands/import/listing.ts';
 import { NoResponseError, type HttpClient } from '../../src/common/ports/http-client.ts';
 import { encodeComponent } from '../../src/common/s3-client/signing.ts';
-import { USER_PERMISSIONS } from '../../src/model/access/actions.ts';
+import { USER_PERMISSIONS } from '../../src/common/domain/permissions.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { fc } from '../support/property-testing.ts';

@@ -4,7 +4,8 @@
  */
 import { hash } from 'node:crypto';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
-import { USER_PERMISSIONS, getRequiredPermission, type UserPermission } from '../../src/model/access/actions.ts';
+import { getRequiredPermission } from '../../src/model/access/actions.ts';
+import { USER_PERMISSIONS, type UserPermission } from '../../src/common/domain/permissions.ts';
 import type { Grant, User } from '../../src/model/access/principal.ts';
 import { KEY_PREFIX } from '../../src/model/documents/reserved-names.ts';
 import { encodeCursor } from '../../src/common/domain/list-cursor.ts';

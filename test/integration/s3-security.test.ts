@@ -4,7 +4,7 @@
  */
 import { createHmac } from 'node:crypto';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import type { UserPermission } from '../../src/model/access/actions.ts';
+import type { UserPermission } from '../../src/common/domain/permissions.ts';
 import { ROOT_KEY, S3Gateway, type BearerRequestInit } from '../support/s3-gateway.ts';
 import { buildPresignedQuery } from '../support/sign-request.ts';
 

@@ -16,6 +16,7 @@ const ROOT = path.resolve(import.meta.dirname, '../..');
 const MODULES = {
   domain: 'src/common/domain',
   encoding: 'src/common/encoding',
+  operations: 'src/common/operations',
   ports: 'src/common/ports',
   pacing: 'src/common/pacing',
   s3Client: 'src/common/s3-client',
@@ -70,7 +71,7 @@ type Module = keyof typeof MODULES;
 
 const RANKS: readonly (readonly Module[])[] = [
   ['domain'],
-  ['encoding'],
+  ['encoding', 'operations'],
   ['ring', 'register', 'liveness', 'protocol', 'ports', 'access'],
   ['layout', 'pacing', 's3Client'],
   ['membership', 'storage', 'peer'],
@@ -103,6 +104,7 @@ const KV_DEPENDENCIES = [...COMMON, 'protocol', 'ring', 'layout', 'register', 's
 const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   domain: [],
   encoding: ['domain'],
+  operations: ['domain'],
   ring: ['domain'],
   register: ['domain'],
   liveness: ['domain'],
@@ -144,6 +146,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   canary: ['domain', 'ports', 's3Client'],
   api: [
     ...MODEL_WRITES,
+    'operations',
     'status',
     'identity',
     'oidc',
@@ -161,7 +164,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   metrics: ['domain', 'ports'],
   runtime: ['domain', 'encoding', 'ports', 'pacing'],
   config: ['domain', 'ports', 'access'],
-  commands: ['domain', 'ports', 'access', 's3Client', 'canary'],
+  commands: ['domain', 'operations', 'ports', 'access', 's3Client', 'canary'],
   minio: [...upToRank(17), 'api'],
   program: upToRank(19),
   main: upToRank(20),
@@ -208,6 +211,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
     'documents',
     'declaration',
     'domain',
+    'operations',
     'status',
     'oidc',
     'fsck',

@@ -3,7 +3,9 @@
  * from these schemas. The console page must use `import type`, to keep zod out of its bundle.
  */
 import { z } from 'zod';
+import { ERRORS } from './error-catalog.ts';
 import { MAX_OBJECT_NAME_BYTES } from './limits.ts';
+import { RING_EVENT_KINDS } from './ring-events.ts';
 import { SPACE_LEVELS } from './space-level.ts';
 
 type DeepReadonly<T> = T extends object ? { readonly [Key in keyof T]: DeepReadonly<T[Key]> } : T;
@@ -16,6 +18,22 @@ const number = z.number();
 const boolean = z.boolean();
 const timestamp = z.iso.datetime();
 const s3Actions = strings.describe('S3 actions that the caller is allowed to perform.');
+
+/** @see [RFC 9457] "Problem Details for HTTP APIs" */
+export const problemSchema = z.object({
+  type: string,
+  title: string,
+  status: int,
+  code: z.enum(Object.keys(ERRORS)),
+  detail: string,
+  retryable: boolean,
+  requestId: string,
+  outcome: z.enum(['not-applied', 'unknown']).optional().describe('Whether a failed write may have been applied.'),
+  currentEtag: string.nullish().describe('After a failed precondition. Null if the object does not exist.'),
+  currentVersion: string.nullish().describe('The x-dht-version token that goes with currentEtag.'),
+  name: string.nullish().describe('For form uploads, the file that failed.'),
+  parts: z.array(z.looseObject({})).optional().describe('For form uploads, the result of each part.'),
+});
 
 export const grantSchema = z.object({ resource: string, permissions: strings });
 export type GrantJson = InferJson<typeof grantSchema>;
@@ -471,6 +489,37 @@ export const ringSchema = z.object({
   warnings: strings,
 });
 export type RingJson = InferJson<typeof ringSchema>;
+
+export const healthSchema = z.object({ status: z.enum(['ok', 'unavailable']), reason: string });
+
+export const eventSchema = z.object({
+  id: string,
+  at: timestamp,
+  kind: z.enum(RING_EVENT_KINDS),
+  member: string.nullable(),
+  epoch: int,
+  count: int.nullable().describe('The number of token ranges in a "moved" event, or of objects in a "repaired" event.'),
+  message: string,
+});
+
+export const capacitySchema = z.object({
+  history: z.array(z.object({ atMs: number, bodyBytes: int })),
+  firstFull: z
+    .object({ name: string, seconds: number, measuredSeconds: number })
+    .nullable()
+    .describe('The member that is projected to run out of space first.'),
+  members: z.array(
+    z.object({
+      name: string,
+      capacity: z
+        .record(
+          z.enum(['totalBytes', 'freeBytes', 'bodyBytes', 'rangesLeft', 'bytesLeft', 'copyBytesPerSecond']),
+          number,
+        )
+        .nullable(),
+    }),
+  ),
+});
 
 export const explanationSchema = z.object({
   name: string,

@@ -2,13 +2,7 @@
  * Maps each S3 action to the user permission that it requires. The native /v1 API uses the same actions. For example,
  * `GET /v1/objects/photos/a.jpg` is s3:GetObject on key a.jpg in bucket photos.
  */
-
-/**
- * Permissions that a user can be granted on a bucket or a key prefix. `administer` covers bucket settings, ACLs and
- * Object Lock. `backup` allows listing, reading and any write that cannot destroy an existing version.
- */
-export const USER_PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'] as const;
-export type UserPermission = (typeof USER_PERMISSIONS)[number];
+import type { UserPermission } from '../../common/domain/permissions.ts';
 
 const ACTIONS = {
   's3:ListAllMyBuckets': 'list',

@@ -1,5 +1,5 @@
 /** The identity behind a request: a user, with grants, policies and roles, or an anonymous client. */
-import type { UserPermission } from './actions.ts';
+import type { Role, UserPermission } from '../../common/domain/permissions.ts';
 import { deniesService } from './identity-policy.ts';
 import type { Policy } from './policy-parser.ts';
 
@@ -10,13 +10,6 @@ export interface Grant {
   readonly resource: string;
   readonly permissions: readonly UserPermission[];
 }
-
-/**
- * `viewer` reads status and events. `operator` adds and removes nodes.
- * `admin` is unrestricted, including users, access keys and recovery.
- */
-export const ROLES = ['viewer', 'operator', 'admin'] as const;
-export type Role = (typeof ROLES)[number];
 
 export interface User {
   readonly kind: 'user';

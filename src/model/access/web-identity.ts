@@ -6,9 +6,6 @@ export interface WebIdentity {
   readonly subject: string;
 }
 
-export const PROVIDER_NAME = /^[a-z0-9][a-z0-9-]{0,31}$/;
-/** OpenID Connect allows 255 ASCII characters. */
-export const SUBJECT = /^[^\p{C}]{1,255}$/u;
 export const MAX_WEB_IDENTITIES = 100;
 
 export function isSameWebIdentity(a: WebIdentity, b: WebIdentity): boolean {

@@ -3,9 +3,10 @@ import { z } from 'zod';
 import { TARGET_FIELDS } from '../../common/domain/replication-target.ts';
 import { WEBHOOK_NAME } from '../../common/domain/webhook.ts';
 import { PERMISSIONS } from '../access/acl.ts';
-import { USER_PERMISSIONS } from '../access/actions.ts';
+import { USER_PERMISSIONS } from '../../common/domain/permissions.ts';
 import { isBucketName, OBJECT_OWNERSHIPS, type Bucket, type BucketSettings } from '../buckets/bucket.ts';
-import { COLLECTIONS, RECORD_NAME, type CollectionName, type RecordOf } from '../documents/collections.ts';
+import { COLLECTIONS, type CollectionName, type RecordOf } from '../documents/collections.ts';
+import { RECORD_NAME } from '../../common/domain/identity-names.ts';
 import {
   DECLARATION_PREFIX,
   PROVISIONED_PREFIX,

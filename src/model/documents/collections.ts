@@ -3,13 +3,11 @@
  * all property names of the schemas are part of the stored format and of the configuration file format.
  */
 import { z } from 'zod';
+import { RECORD_NAME } from '../../common/domain/identity-names.ts';
 import { TARGET_FIELDS, TARGET_NAME } from '../../common/domain/replication-target.ts';
 import { WEBHOOK_NAME, webhookDefinitionSchema } from '../../common/domain/webhook.ts';
 import type { CollectionDefinition, NamedRecord, Referrer } from './collection.ts';
 import { BUCKET_PREFIX, toCollectionPrefix, USER_PREFIX } from './reserved-names.ts';
-
-/** Excludes "," and "/", which separate names in lists and paths. */
-export const RECORD_NAME = /^[A-Za-z0-9][\w+=.@:-]{0,127}$/;
 
 const RECORD_NAMES = { pattern: RECORD_NAME, rule: '1 to 128 characters: letters, digits and _ + = . @ : -' };
 const recordName = z.string().regex(RECORD_NAME);

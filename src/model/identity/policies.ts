@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { DENY_EVERYTHING, parseIdentityPolicy, parseStoredIdentityPolicy } from '../access/identity-policy.ts';
 import type { Policy } from '../access/policy-parser.ts';
-import type { Role } from '../access/principal.ts';
+import type { Role } from '../../common/domain/permissions.ts';
 import { Collection, type CollectionDeps, type DeleteOptions, type SaveMode } from '../documents/collection.ts';
 import { COLLECTIONS, type RecordOf } from '../documents/collections.ts';
 

@@ -1,8 +1,8 @@
 /** The stored form of a user. It is not a principal, because its policies and groups are only names. */
 import { hash } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { USER_PERMISSIONS, type UserPermission } from '../access/actions.ts';
-import { ROLES, type Grant, type Role, type User } from '../access/principal.ts';
+import { USER_PERMISSIONS, type UserPermission, ROLES, type Role } from '../../common/domain/permissions.ts';
+import type { Grant, User } from '../access/principal.ts';
 import { isSameWebIdentity, MAX_WEB_IDENTITIES, type WebIdentity } from '../access/web-identity.ts';
 import type { NamedRecord } from '../documents/collection.ts';
 import type { Document } from '../documents/documents.ts';

@@ -4,7 +4,7 @@
  * @see [RFC 7519] "Registered Claim Names"; [RFC 8725] "Best Practices"
  */
 import type { JsonObject } from '../../common/ports/openid.ts';
-import { SUBJECT } from '../access/web-identity.ts';
+import { SUBJECT } from '../../common/domain/identity-names.ts';
 import { OidcError } from './oidc-error.ts';
 
 /** With HMAC, anyone who knows the client secret could sign tokens. */

@@ -6,7 +6,7 @@
 import { z } from 'zod';
 import { parseJsonSetting } from '../../common/domain/json-setting.ts';
 import { isLoopback } from '../../common/domain/node-address.ts';
-import { PROVIDER_NAME } from '../access/web-identity.ts';
+import { PROVIDER_NAME } from '../../common/domain/identity-names.ts';
 
 const MAX_PROVIDERS = 20;
 const MAX_SESSION_SECONDS = 12 * 3600;

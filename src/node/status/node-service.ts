@@ -5,6 +5,7 @@
  * The views are serialized as the JSON API responses, so their field names are public. Most are derived from the
  * schemas in api-types.ts, which documents the fields.
  */
+import type { RingEventKind } from '../../common/domain/ring-events.ts';
 import type {
   ExplanationJson,
   NodeJson,
@@ -100,26 +101,6 @@ export interface HealthView {
   readonly isOk: boolean;
   readonly reason: string;
 }
-
-export const RING_EVENT_KINDS = [
-  'layout',
-  'joining',
-  'joined',
-  'leaving',
-  'left',
-  'suspected',
-  'refuted',
-  'down',
-  'restarting',
-  'returned',
-  'moved',
-  'repaired',
-] as const;
-/**
- * `layout`: a new layout was adopted. `moved`: a rebalance finished. `suspected` is followed by `refuted` or `down`.
- * `returned`: a down or restarting member is back. `repaired`: no known object is under-replicated.
- */
-export type RingEventKind = (typeof RING_EVENT_KINDS)[number];
 
 /** A cluster event, as observed by this node. */
 export interface RingEvent {

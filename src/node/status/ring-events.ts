@@ -3,7 +3,8 @@ import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
-import type { Liveness, RingEventKind } from './node-service.ts';
+import type { Liveness } from './node-service.ts';
+import type { RingEventKind } from '../../common/domain/ring-events.ts';
 
 export interface ClusterSnapshot {
   /** Null if the node has no cluster. */

@@ -11,7 +11,7 @@ import { DhtError, type ErrorCode } from '../../../common/domain/error-catalog.t
 import { changePolicies } from '../../../model/identity/groups.ts';
 import { USER_NAME, validateCredential, type Credential } from '../../../model/identity/identities.ts';
 import { pickAttributes, validateAttributes } from '../../../model/identity/key-attributes.ts';
-import { RECORD_NAME } from '../../../model/documents/collections.ts';
+import { RECORD_NAME } from '../../../common/domain/identity-names.ts';
 import { BUILT_IN_POLICIES } from '../../../model/identity/policies.ts';
 import {
   changeGroups,

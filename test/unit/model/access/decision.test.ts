@@ -1,6 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { CANNED_ACLS, expandAcl, isPublicAcl, type Acl, type CannedAcl } from '../../../../src/model/access/acl.ts';
-import { USER_PERMISSIONS, type Action } from '../../../../src/model/access/actions.ts';
+import type { Action } from '../../../../src/model/access/actions.ts';
+import { USER_PERMISSIONS } from '../../../../src/common/domain/permissions.ts';
 import {
   decide,
   type AccessRequest,

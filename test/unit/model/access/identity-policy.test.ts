@@ -3,10 +3,9 @@ import {
   getRequiredPermission,
   getResourceType,
   RESOURCE_ACTIONS,
-  USER_PERMISSIONS,
   type Action,
-  type UserPermission,
 } from '../../../../src/model/access/actions.ts';
+import { USER_PERMISSIONS, type UserPermission } from '../../../../src/common/domain/permissions.ts';
 import { decide, type AccessRequest, type BucketAccess } from '../../../../src/model/access/decision.ts';
 import { parseIdentityPolicy } from '../../../../src/model/access/identity-policy.ts';
 import { parseStoredPolicy, type Policy } from '../../../../src/model/access/policy.ts';

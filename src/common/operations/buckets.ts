@@ -1,0 +1,124 @@
+/** Bucket operations that have no S3 equivalent. */
+import { z } from 'zod';
+import * as api from '../domain/api-types.ts';
+import { MAX_OBJECT_NAME_BYTES } from '../domain/limits.ts';
+import { responseField, text } from './inputs.ts';
+import { ADMIN_WRITE, AUTHENTICATED, defineOperation } from './operation.ts';
+
+const quotaLimit = z.int().min(0).nullable().default(null).describe('Null for no limit.');
+const replicationCursor = z.string().max(4096).nullable().default(null).describe('The cursor of the previous page.');
+const restoreSource = z
+  .string()
+  .regex(/^[a-z0-9-]{1,63}\/[a-z0-9.-]{3,63}$/, 'Expected TARGET/BUCKET')
+  .nullable()
+  .default(null)
+  .describe("TARGET/BUCKET. Defaults to the destination of the bucket's replication rules.");
+
+const BUCKET_NOT_FOUND = { DHT_ERR_NOT_FOUND: 'The bucket does not exist.' };
+const NOT_REPLICATED = { DHT_ERR_NOT_FOUND: 'The bucket does not exist or is not replicated.' };
+const TARGET_ERRORS = { ...NOT_REPLICATED, DHT_ERR_CONFLICT: 'The target cannot be read.' };
+
+export const ListBuckets = defineOperation({
+  name: 'ListBuckets',
+  route: 'GET /v1/buckets',
+  summary: "List the buckets that the caller can access, with their usage and the caller's permissions",
+  port: 'gateway',
+  permission: 's3:ListAllMyBuckets',
+  credentials: AUTHENTICATED,
+  output: api.bucketListSchema,
+});
+
+export const GetBucketPermissions = defineOperation({
+  name: 'GetBucketPermissions',
+  route: 'GET /v1/buckets/:bucket/permissions',
+  summary: "Get the caller's object permissions in a bucket",
+  port: 'gateway',
+  permission: 'none',
+  credentials: AUTHENTICATED,
+  query: z.object({ prefix: text(MAX_OBJECT_NAME_BYTES).default('').describe('The key prefix to evaluate.') }),
+  output: api.permissionsSchema,
+});
+
+export const GetBucketQuota = defineOperation({
+  name: 'GetBucketQuota',
+  route: 'GET /v1/buckets/:bucket/quota',
+  summary: 'Get the quota and usage of a bucket',
+  port: 'gateway',
+  permission: 's3:GetBucketQuota',
+  credentials: AUTHENTICATED,
+  output: api.quotaSchema,
+  errors: BUCKET_NOT_FOUND,
+});
+
+export const PutBucketQuota = defineOperation({
+  name: 'PutBucketQuota',
+  route: 'PUT /v1/buckets/:bucket/quota',
+  summary: 'Set the quota of a bucket and recount its usage',
+  port: 'gateway',
+  permission: 's3:PutBucketQuota',
+  credentials: AUTHENTICATED,
+  body: z
+    .strictObject({ bytes: quotaLimit, objects: quotaLimit, used: responseField })
+    .refine(({ bytes, objects }) => bytes !== null || objects !== null, 'Specify bytes, objects, or both'),
+  output: api.quotaSchema,
+  errors: BUCKET_NOT_FOUND,
+});
+
+export const DeleteBucketQuota = defineOperation({
+  name: 'DeleteBucketQuota',
+  route: 'DELETE /v1/buckets/:bucket/quota',
+  summary: 'Remove the quota of a bucket',
+  port: 'gateway',
+  permission: 's3:PutBucketQuota',
+  credentials: AUTHENTICATED,
+  errors: BUCKET_NOT_FOUND,
+});
+
+export const PutBucketOwner = defineOperation({
+  name: 'PutBucketOwner',
+  route: 'PUT /v1/buckets/:bucket/owner',
+  summary: 'Transfer a bucket to another user. Returns once all nodes enforce the new ownership',
+  ...ADMIN_WRITE,
+  body: z.strictObject({ user: z.string().describe('The name of the new owner.') }),
+  errors: { DHT_ERR_NOT_FOUND: 'The bucket or the user does not exist.' },
+});
+
+export const VerifyBucketReplication = defineOperation({
+  name: 'VerifyBucketReplication',
+  route: 'POST /v1/buckets/:bucket/replication/verify',
+  summary: 'Compare one page of a bucket with its replication destination',
+  ...ADMIN_WRITE,
+  body: z
+    .strictObject({ cursor: replicationCursor, deep: z.boolean().default(false).describe('Also compare every byte.') })
+    .prefault({}),
+  output: api.replicationPageSchema,
+  errors: TARGET_ERRORS,
+});
+
+export const ListRestorableObjects = defineOperation({
+  name: 'ListRestorableObjects',
+  route: 'POST /v1/buckets/:bucket/replication/missing',
+  summary: 'List one page of the off-site copies whose keys a bucket lacks',
+  ...ADMIN_WRITE,
+  body: z.strictObject({ from: restoreSource, cursor: replicationCursor }).prefault({}),
+  output: api.restorePageSchema,
+  errors: TARGET_ERRORS,
+});
+
+export const RestoreReplicatedObject = defineOperation({
+  name: 'RestoreReplicatedObject',
+  route: 'POST /v1/buckets/:bucket/replication/restore',
+  summary: 'Restore an object, or its next part, from the off-site copy',
+  ...ADMIN_WRITE,
+  body: z.strictObject({ from: restoreSource, key: z.string().min(1).max(4096) }),
+  output: api.restoreStepSchema,
+  errors: TARGET_ERRORS,
+});
+
+export const ResumeBucketReplication = defineOperation({
+  name: 'ResumeBucketReplication',
+  route: 'POST /v1/buckets/:bucket/replication/resume',
+  summary: 'Put the rules that an import or a snapshot restore has held into effect',
+  ...ADMIN_WRITE,
+  errors: NOT_REPLICATED,
+});

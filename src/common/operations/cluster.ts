@@ -1,0 +1,268 @@
+/** Node and cluster management. As in Chord, the routes call the cluster a "ring". */
+import { z } from 'zod';
+import * as api from '../domain/api-types.ts';
+import { MAX_FILES_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../domain/limits.ts';
+import { parseAddress } from '../domain/node-address.ts';
+import { MAX_REPLICATION_FACTOR, MAX_WEIGHT, MIN_WEIGHT } from '../domain/topology.ts';
+import { flag, pageSize, text } from './inputs.ts';
+import { AUTHENTICATED, defineOperation, DIRECT, PERMANENT_DIRECT } from './operation.ts';
+
+const MAX_SEEDS = 100;
+const MAX_MEMBER_BYTES = 4096;
+/** Enough for a report in which every name has the maximum length and needs escaping. */
+const MAX_FSCK_REPORT_BYTES = 512 * 1024;
+
+const STATUS = { port: 'admin', permission: 'viewer', credentials: AUTHENTICATED, requires: 'node' } as const;
+const MANAGEMENT = { port: 'admin', permission: 'operator', credentials: DIRECT, requires: 'node' } as const;
+/** For responses that name buckets or objects. */
+const ADMIN_STATUS = { port: 'admin', permission: 'admin', credentials: AUTHENTICATED } as const;
+
+export const GetNode = defineOperation({
+  name: 'GetNode',
+  route: 'GET /v1/node',
+  summary: 'Get the status of this node',
+  ...STATUS,
+  query: z.object({
+    files: flag.describe(
+      'Include the keys that this node stores as primary replica (files) and as secondary replica (backUpFiles). ' +
+        'Requires the admin role.',
+    ),
+    limit: pageSize(MAX_FILES_PAGE_SIZE).default(MAX_FILES_PAGE_SIZE).describe('Maximum number of keys per page.'),
+    cursor: z
+      .string()
+      .regex(/^[A-Za-z0-9_.~=-]{1,200}$/, 'Expected the cursor of a previous page')
+      .optional()
+      .describe('The cursor of the previous page.'),
+  }),
+  output: api.nodeSchema,
+});
+
+export const GetCluster = defineOperation({
+  name: 'GetCluster',
+  route: 'GET /v1/ring',
+  summary: "Get this node's view of the members, liveness, token ranges, rebalancing and redundancy",
+  ...STATUS,
+  output: api.ringSchema,
+});
+
+export const GetCapacity = defineOperation({
+  name: 'GetCapacity',
+  route: 'GET /v1/ring/capacity',
+  summary: 'Get the disk usage of each member, and the data that remains to be streamed',
+  ...STATUS,
+  output: api.capacitySchema,
+});
+
+export const StreamEvents = defineOperation({
+  name: 'StreamEvents',
+  route: 'GET /v1/events',
+  summary: 'Stream cluster events as server-sent events, starting with the retained history',
+  ...STATUS,
+  headers: { 'Last-Event-ID': 'Resume after this event.' },
+  output: api.eventSchema,
+  outputType: 'text/event-stream',
+  errors: { DHT_ERR_OVERLOADED: 'Too many event streams are open.' },
+});
+
+export const ExplainPlacement = defineOperation({
+  name: 'ExplainPlacement',
+  route: 'GET /v1/ring/lookup',
+  summary: 'Get the hash, token range, preference list and replica states of an object',
+  ...ADMIN_STATUS,
+  requires: 'node',
+  query: z.object({ name: z.string().describe('The object key.') }),
+  output: api.explanationSchema,
+});
+
+export const PreviewMembershipChange = defineOperation({
+  name: 'PreviewMembershipChange',
+  route: 'GET /v1/ring/preview',
+  summary: 'Estimate the data movement, duration and risks of adding or removing a node',
+  ...MANAGEMENT,
+  credentials: AUTHENTICATED,
+  query: z
+    .object({
+      add: text(MAX_MEMBER_BYTES).optional().describe('The host of the new node. May be empty.'),
+      remove: text(MAX_MEMBER_BYTES).optional().describe('The member to remove, as host:port.'),
+    })
+    .refine(
+      ({ add, remove }) => (add === undefined) !== (remove === undefined),
+      'Specify either add=HOST or remove=MEMBER',
+    ),
+  output: api.previewSchema,
+  errors: { DHT_ERR_REQUEST_INVALID: 'The member does not exist.' },
+});
+
+export const RemoveMember = defineOperation({
+  name: 'RemoveMember',
+  route: 'POST /v1/ring/remove',
+  summary: 'Start to decommission a live member, or to remove one that is down',
+  ...MANAGEMENT,
+  credentials: AUTHENTICATED,
+  body: z.strictObject({ member: z.string().min(1).describe('host:port') }),
+  maxBodyBytes: MAX_MEMBER_BYTES,
+  output: api.ringSchema,
+  status: 202,
+  errors: {
+    DHT_ERR_REQUEST_INVALID: 'The member does not exist.',
+    DHT_ERR_CONFLICT: 'Rejected, for the reason shown by the preview.',
+  },
+});
+
+export const ChangeTopology = defineOperation({
+  name: 'ChangeTopology',
+  route: 'POST /v1/ring/topology',
+  summary: 'Change the replication factor or the weights of members. Done once the cluster status has isSettled',
+  ...MANAGEMENT,
+  body: z
+    .strictObject({
+      replicationFactor: z.int().min(1).max(MAX_REPLICATION_FACTOR).optional(),
+      weights: z
+        .record(z.string(), z.union([z.number().min(MIN_WEIGHT).max(MAX_WEIGHT), z.literal('auto')]))
+        .optional()
+        .describe('By member (host:port). "auto" is the usable GiB of the volume.'),
+      dryRun: z.boolean().default(false),
+      acceptFewerReplicas: z.boolean().default(false).describe('Required to lower the replication factor.'),
+    })
+    .refine(
+      ({ replicationFactor, weights = {} }) => replicationFactor !== undefined || Object.keys(weights).length > 0,
+      'Specify replicationFactor or weights',
+    ),
+  output: api.topologyChangeSchema,
+  errors: {
+    DHT_ERR_REQUEST_INVALID: 'A member does not exist.',
+    DHT_ERR_CONFLICT: 'Rejected, for the reason shown by a dry run, or not confirmed.',
+  },
+});
+
+export const JoinCluster = defineOperation({
+  name: 'JoinCluster',
+  route: 'POST /v1/node/join',
+  summary: 'Join a cluster through any of the seeds, or bootstrap a new cluster if the list is empty',
+  ...MANAGEMENT,
+  body: z.strictObject({
+    seeds: z
+      .array(z.string().refine((seed) => (parseAddress(seed)?.port ?? 0) !== 0, 'Expected host:port'))
+      .max(MAX_SEEDS),
+  }),
+  output: api.nodeSchema,
+  errors: {
+    DHT_ERR_CONFLICT: 'The node belongs to another cluster.',
+    DHT_ERR_NO_SEED_ANSWERED: 'No seed responded in time.',
+  },
+});
+
+export const LeaveCluster = defineOperation({
+  name: 'LeaveCluster',
+  route: 'POST /v1/node/leave',
+  summary: 'Start to decommission this node',
+  ...MANAGEMENT,
+  query: z.object({
+    force: flag.describe(
+      'Skip the safety checks, and leave even if fewer nodes than the replication factor would remain.',
+    ),
+  }),
+  output: api.nodeSchema,
+  status: 202,
+  errors: { DHT_ERR_CONFLICT: 'The node cannot leave safely, or not in its current state.' },
+});
+
+export const RecoverCluster = defineOperation({
+  name: 'RecoverCluster',
+  route: 'POST /v1/ring/recover',
+  summary:
+    'Force-remove the members that are down after permanent loss of quorum. Without acceptDataLoss, only reports ' +
+    'what would be lost',
+  ...MANAGEMENT,
+  body: z.strictObject({
+    acceptDataLoss: z.boolean().default(false),
+    acceptSystemRecordLoss: z.boolean().default(false),
+  }),
+  output: api.ringSchema,
+  errors: {
+    DHT_ERR_CONFLICT:
+      'Nothing to recover, data loss was not accepted (see "detail"), or a surviving node rejected the recovery.',
+  },
+});
+
+export const CheckObjects = defineOperation({
+  name: 'CheckObjects',
+  route: 'GET /v1/fsck',
+  summary: 'Check one page of object versions for damage',
+  ...ADMIN_STATUS,
+  query: z.object({
+    prefix: text(MAX_OBJECT_NAME_BYTES).default('').describe('BUCKET/, BUCKET/PREFIX, or "" for all objects.'),
+    deep: flag.describe('Also read every byte of every replica.'),
+    cursor: z
+      .string()
+      .optional()
+      .describe('The cursor of the previous page, which must have the same prefix and deep.'),
+  }),
+  output: api.fsckPageSchema,
+  errors: { DHT_ERR_NOT_FOUND: 'The prefix matches neither a bucket nor an object.' },
+});
+
+export const GetCheckResults = defineOperation({
+  name: 'GetCheckResults',
+  route: 'GET /v1/fsck/results',
+  summary: 'Get the last runs of dht fsck and the known damage',
+  ...ADMIN_STATUS,
+  output: api.fsckResultsSchema,
+});
+
+export const RecordCheckResults = defineOperation({
+  name: 'RecordCheckResults',
+  route: 'POST /v1/fsck/results',
+  summary: 'Store the result of a completed run of dht fsck',
+  port: 'admin',
+  permission: 'admin',
+  credentials: PERMANENT_DIRECT,
+  body: api.fsckReportSchema,
+  maxBodyBytes: MAX_FSCK_REPORT_BYTES,
+  output: api.fsckResultsSchema,
+});
+
+export const GetCheckSummary = defineOperation({
+  name: 'GetCheckSummary',
+  route: 'GET /v1/fsck/summary',
+  summary: 'Get the stored results of dht fsck, without names',
+  ...STATUS,
+  requires: 'quorum',
+  output: api.fsckSummarySchema,
+});
+
+export const GetActivity = defineOperation({
+  name: 'GetActivity',
+  route: 'GET /v1/activity',
+  summary: 'Get the requests of the last 15 minutes and the replication lag, for the whole cluster',
+  ...STATUS,
+  requires: 'quorum',
+  output: api.activitySchema,
+});
+
+export const GetReplicationLag = defineOperation({
+  name: 'GetReplicationLag',
+  route: 'GET /v1/activity/replication',
+  summary: 'Get the lag of each replicated bucket',
+  ...ADMIN_STATUS,
+  output: api.replicationLagSchema,
+});
+
+export const GetWebhookLag = defineOperation({
+  name: 'GetWebhookLag',
+  route: 'GET /v1/activity/webhooks',
+  summary: 'Get the backlog of each webhook',
+  ...ADMIN_STATUS,
+  output: api.webhookLagSchema,
+});
+
+export const CreateSignInLink = defineOperation({
+  name: 'CreateSignInLink',
+  route: 'POST /v1/sign-in-link',
+  summary: 'Create a single-use console sign-in link, valid for 10 minutes',
+  port: 'admin',
+  permission: 'admin',
+  credentials: PERMANENT_DIRECT,
+  output: api.signInLinkSchema,
+  errors: { DHT_ERR_CONFLICT: 'No administrator access key is configured on this node.' },
+});

@@ -1,0 +1,186 @@
+/** Cluster-wide configuration: webhooks, replication targets, KMS keys, declarations, and export and import. */
+import { z } from 'zod';
+import * as api from '../domain/api-types.ts';
+import { MAX_CONFIG_FILE_BYTES, MAX_DECLARATION_BYTES } from '../domain/limits.ts';
+import { TARGET_FIELDS } from '../domain/replication-target.ts';
+import { WEBHOOK_FIELDS } from '../domain/webhook.ts';
+import { dryRunQuery, pageQuery } from './inputs.ts';
+import { ADMIN_READ, ADMIN_WRITE, defineOperation } from './operation.ts';
+
+const NO_SECRET = { DHT_ERR_SECRET_NEEDED: 'No secret is configured for encrypting keys.' };
+const KMS_KEY_ERRORS = { DHT_ERR_NOT_FOUND: 'The KMS key does not exist.', ...NO_SECRET };
+
+export const ListWebhooks = defineOperation({
+  name: 'ListWebhooks',
+  route: 'GET /v1/webhooks',
+  summary: 'List the webhooks of bucket notifications, without their tokens',
+  ...ADMIN_READ,
+  output: api.webhookListSchema,
+});
+
+export const PutWebhook = defineOperation({
+  name: 'PutWebhook',
+  route: 'PUT /v1/webhooks/:webhook',
+  summary: 'Register a webhook',
+  ...ADMIN_WRITE,
+  body: z.strictObject({
+    ...WEBHOOK_FIELDS,
+    replace: z.boolean().default(false).describe('Replace the webhook if it exists.'),
+  }),
+  output: api.webhookSchema,
+  errors: { DHT_ERR_CONFLICT: 'The webhook already exists.', ...NO_SECRET },
+});
+
+export const DeleteWebhook = defineOperation({
+  name: 'DeleteWebhook',
+  route: 'DELETE /v1/webhooks/:webhook',
+  summary: 'Unregister a webhook that no bucket uses',
+  ...ADMIN_WRITE,
+  query: dryRunQuery,
+  errors: {
+    DHT_ERR_NOT_FOUND: 'The webhook does not exist.',
+    DHT_ERR_CONFLICT: "A bucket uses the webhook, or it is declared in the node's settings.",
+  },
+});
+
+export const TestWebhook = defineOperation({
+  name: 'TestWebhook',
+  route: 'POST /v1/webhooks/:webhook/test',
+  summary: 'Send a test event',
+  ...ADMIN_WRITE,
+  output: api.webhookTestSchema,
+  errors: {
+    DHT_ERR_NOT_FOUND: 'The webhook does not exist.',
+    DHT_ERR_CONFLICT: 'The receiver did not accept the event.',
+  },
+});
+
+export const ListReplicationTargets = defineOperation({
+  name: 'ListReplicationTargets',
+  route: 'GET /v1/targets',
+  summary: 'List replication targets, without their secret keys',
+  ...ADMIN_READ,
+  output: api.targetListSchema,
+});
+
+export const PutReplicationTarget = defineOperation({
+  name: 'PutReplicationTarget',
+  route: 'PUT /v1/targets/:replicationTarget',
+  summary: 'Check and register a replication target',
+  ...ADMIN_WRITE,
+  body: z.strictObject({
+    endpoint: TARGET_FIELDS.endpoint,
+    region: TARGET_FIELDS.region.default('us-east-1'),
+    accessKey: TARGET_FIELDS.accessKey,
+    secretKey: TARGET_FIELDS.secret,
+    replace: z.boolean().default(false).describe('Replace the target if it exists.'),
+  }),
+  output: api.targetSchema,
+  errors: { DHT_ERR_CONFLICT: 'The target already exists.', ...NO_SECRET },
+});
+
+export const DeleteReplicationTarget = defineOperation({
+  name: 'DeleteReplicationTarget',
+  route: 'DELETE /v1/targets/:replicationTarget',
+  summary: 'Unregister a replication target that no bucket uses',
+  ...ADMIN_WRITE,
+  query: dryRunQuery,
+  errors: {
+    DHT_ERR_NOT_FOUND: 'The target does not exist.',
+    DHT_ERR_CONFLICT: 'A bucket is replicated to the target.',
+  },
+});
+
+export const ListKmsKeys = defineOperation({
+  name: 'ListKmsKeys',
+  route: 'GET /v1/kms/keys',
+  summary: 'List KMS keys, in no particular order',
+  ...ADMIN_READ,
+  query: pageQuery,
+  output: api.kmsKeyListSchema,
+});
+
+export const CreateKmsKey = defineOperation({
+  name: 'CreateKmsKey',
+  route: 'PUT /v1/kms/keys/:targetKmsKey',
+  summary: 'Create a KMS key',
+  ...ADMIN_WRITE,
+  output: api.kmsKeySchema,
+  errors: { DHT_ERR_CONFLICT: 'The key already exists.', ...NO_SECRET },
+});
+
+export const RotateKmsKey = defineOperation({
+  name: 'RotateKmsKey',
+  route: 'POST /v1/kms/keys/:targetKmsKey/rotate',
+  summary: 'Add a key version for new writes',
+  ...ADMIN_WRITE,
+  output: api.kmsKeySchema,
+  errors: { ...KMS_KEY_ERRORS, DHT_ERR_CONFLICT: 'The key has too many versions.' },
+});
+
+export const DisableKmsKey = defineOperation({
+  name: 'DisableKmsKey',
+  route: 'POST /v1/kms/keys/:targetKmsKey/disable',
+  summary: 'Disable a KMS key (effective on all nodes within seconds)',
+  ...ADMIN_WRITE,
+  output: api.kmsKeySchema,
+  errors: KMS_KEY_ERRORS,
+});
+
+export const EnableKmsKey = defineOperation({
+  name: 'EnableKmsKey',
+  route: 'POST /v1/kms/keys/:targetKmsKey/enable',
+  summary: 'Enable a KMS key',
+  ...ADMIN_WRITE,
+  output: api.kmsKeySchema,
+  errors: KMS_KEY_ERRORS,
+});
+
+export const GetDeclarationStatus = defineOperation({
+  name: 'GetDeclarationStatus',
+  route: 'GET /v1/declaration',
+  summary: 'Get the applied revision of the declaration, and its conflicts',
+  ...ADMIN_READ,
+  output: api.declarationStatusSchema,
+});
+
+export const ValidateDeclaration = defineOperation({
+  name: 'ValidateDeclaration',
+  route: 'POST /v1/declaration/validate',
+  summary: 'Check a declaration and list what it would change',
+  ...ADMIN_WRITE,
+  body: z.strictObject({ text: z.string().describe('The file, in YAML or JSON.') }),
+  // Escaping quotes and line breaks can double the size of the file.
+  maxBodyBytes: 2 * MAX_DECLARATION_BYTES,
+  output: api.declarationPlanSchema,
+});
+
+/** A POST, so that the audit log records an export even if it omits reads. */
+export const ExportConfig = defineOperation({
+  name: 'ExportConfig',
+  route: 'POST /v1/config/export',
+  summary: 'Export bucket settings, users, keys and replication targets, encrypted',
+  ...ADMIN_WRITE,
+  output: api.configFileSchema,
+  errors: NO_SECRET,
+});
+
+export const ImportConfig = defineOperation({
+  name: 'ImportConfig',
+  route: 'POST /v1/config/import',
+  summary: 'Import one page of an exported configuration',
+  ...ADMIN_WRITE,
+  body: z.strictObject({
+    file: api.configFileSchema,
+    secrets: z
+      .array(z.string().max(4096))
+      .max(2)
+      .default([])
+      .describe("The exporting cluster's secret, if it differs."),
+    dryRun: z.boolean().default(false),
+    offset: z.int().min(0).default(0).describe('The offset that the previous page returned.'),
+  }),
+  maxBodyBytes: MAX_CONFIG_FILE_BYTES,
+  output: api.configImportSchema,
+  errors: NO_SECRET,
+});

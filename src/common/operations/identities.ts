@@ -1,0 +1,309 @@
+/** Users, access keys, identity policies and groups. */
+import { z } from 'zod';
+import * as api from '../domain/api-types.ts';
+import { MAX_IAM_EXPORT_BYTES } from '../domain/limits.ts';
+import { PROVIDER_NAME, RECORD_NAME, SUBJECT } from '../domain/identity-names.ts';
+import { ROLES, USER_PERMISSIONS } from '../domain/permissions.ts';
+import { dryRunQuery, MAX_CURSOR_BYTES, pageQuery, responseField, text } from './inputs.ts';
+import { ADMIN_READ, ADMIN_WRITE, defineOperation, PERMANENT_DIRECT } from './operation.ts';
+
+const MAX_GRANTS = 1000;
+
+/** An array of `values`, deduplicated and sorted into their declared order. */
+const subsetOf = <T extends string>(values: readonly T[], minLength = 0) =>
+  z
+    .array(
+      z
+        .string()
+        .pipe(z.enum(values))
+        .meta({ enum: [...values] }),
+    )
+    .min(minLength)
+    .transform((selected) => values.filter((value) => selected.includes(value)));
+
+const grant = z.strictObject({
+  resource: z
+    .string()
+    .regex(/^$|\//, 'Expected BUCKET/, BUCKET/PREFIX, or "" for all buckets')
+    .describe('BUCKET/, BUCKET/PREFIX, or "" for all buckets.'),
+  permissions: subsetOf(USER_PERMISSIONS, 1),
+});
+const recordNames = z.array(z.string().regex(RECORD_NAME, 'Expected the name of a policy or group')).max(100);
+const createMode = z.literal('create').optional().describe('Fail if the name is taken.');
+const PRECONDITION_FIELDS = {
+  mode: createMode,
+  version: z.string().optional().describe('From GET. Fail if the record has since been changed or deleted.'),
+};
+const HAS_ONE_PRECONDITION = [
+  ({ mode, version }: { mode?: unknown; version?: unknown }) => mode === undefined || version === undefined,
+  'Specify mode or version, not both',
+] as const;
+const policyText = z.string('Expected the policy as a string of JSON');
+const expiry = z.string().transform(Date.parse).pipe(z.number('Expected a timestamp such as 2027-01-31T00:00:00Z'));
+const groupChange = z.strictObject({
+  attach: recordNames.optional().describe('Policies to attach.'),
+  detach: recordNames.optional().describe('Policies to detach.'),
+  isDisabled: z.boolean().optional(),
+});
+
+const USER_NOT_FOUND = { DHT_ERR_NOT_FOUND: 'The user does not exist.' };
+const KEY_NOT_FOUND = { DHT_ERR_NOT_FOUND: 'The access key does not exist.' };
+
+export const ListUsers = defineOperation({
+  name: 'ListUsers',
+  route: 'GET /v1/users',
+  summary: 'List users, in name order',
+  ...ADMIN_READ,
+  query: pageQuery,
+  output: api.userListSchema,
+});
+
+export const GetUser = defineOperation({
+  name: 'GetUser',
+  route: 'GET /v1/users/:targetUser',
+  summary: 'Get a user',
+  ...ADMIN_READ,
+  output: api.userSchema,
+  errors: USER_NOT_FOUND,
+});
+
+export const PutUser = defineOperation({
+  name: 'PutUser',
+  route: 'PUT /v1/users/:targetUser',
+  summary: 'Create a user or replace its permissions',
+  ...ADMIN_WRITE,
+  body: z
+    .strictObject({
+      grants: z.array(grant).max(MAX_GRANTS).default([]),
+      mayCreateBuckets: z.boolean().default(false),
+      roles: subsetOf(ROLES).prefault([]),
+      policies: recordNames.optional().describe('If omitted, the attached policies stay.'),
+      groups: recordNames.optional().describe('If omitted, the memberships stay.'),
+      isDisabled: z.boolean().optional().describe('If omitted, the status stays.'),
+      ...PRECONDITION_FIELDS,
+      webIdentities: api.userSchema.shape.webIdentities.describe(
+        'From GET. Fail if the user has other web identities.',
+      ),
+      name: responseField,
+      id: responseField,
+      managedBy: responseField,
+    })
+    .refine(...HAS_ONE_PRECONDITION)
+    .prefault({}),
+  output: api.userSchema,
+  errors: {
+    DHT_ERR_NOT_FOUND: 'A policy or group does not exist, or the user with the given version does not.',
+    DHT_ERR_CONFLICT: 'The user already exists, or does not have the given version.',
+  },
+});
+
+export const UpdateUser = defineOperation({
+  name: 'UpdateUser',
+  route: 'PATCH /v1/users/:targetUser',
+  summary: 'Attach or detach policies, join or leave groups, or enable or disable a user',
+  ...ADMIN_WRITE,
+  body: groupChange.extend({
+    join: recordNames.optional().describe('Groups to join.'),
+    leave: recordNames.optional().describe('Groups to leave.'),
+  }),
+  output: api.userSchema,
+  errors: { DHT_ERR_NOT_FOUND: 'The user, a policy or a group does not exist.' },
+});
+
+export const DeleteUser = defineOperation({
+  name: 'DeleteUser',
+  route: 'DELETE /v1/users/:targetUser',
+  summary: 'Delete a user and its access keys',
+  ...ADMIN_WRITE,
+  errors: { DHT_ERR_REQUEST_INVALID: 'The root user cannot be deleted.', ...USER_NOT_FOUND },
+});
+
+export const ChangeUserTrust = defineOperation({
+  name: 'ChangeUserTrust',
+  route: 'POST /v1/users/:targetUser/trust',
+  summary: 'Allow or forbid an OIDC subject to act as the user',
+  ...ADMIN_WRITE,
+  body: z.strictObject({
+    provider: z.string().regex(PROVIDER_NAME, 'Expected the name of an OIDC provider'),
+    subject: z.string().regex(SUBJECT, 'Expected 1 to 255 printable characters').describe('The "sub" claim.'),
+    trusted: z.boolean().describe('False removes the trust.'),
+  }),
+  output: api.userSchema,
+  errors: { DHT_ERR_NOT_FOUND: 'The user or the provider does not exist.' },
+});
+
+export const ListAccessKeys = defineOperation({
+  name: 'ListAccessKeys',
+  route: 'GET /v1/keys',
+  summary: 'List access keys, without their secrets',
+  ...ADMIN_READ,
+  query: pageQuery.extend({
+    user: text(MAX_CURSOR_BYTES).optional().describe("Returns only this user's keys, in a single page."),
+  }),
+  output: api.keyListSchema,
+});
+
+export const CreateAccessKey = defineOperation({
+  name: 'CreateAccessKey',
+  route: 'POST /v1/users/:targetUser/keys',
+  summary: 'Create an access key. Its secret cannot be retrieved later',
+  ...ADMIN_WRITE,
+  body: z
+    .strictObject({
+      accessKey: z.string().optional().describe('Imports an existing key. If omitted, a random key is generated.'),
+      secretKey: z.string().optional(),
+      expires: expiry.optional(),
+      policy: policyText
+        .optional()
+        .describe("An inline policy, which limits the key to part of its user's permissions."),
+      name: z.string().optional(),
+      description: z.string().optional(),
+    })
+    .refine(
+      ({ accessKey, secretKey }) => (accessKey === undefined) === (secretKey === undefined),
+      'Specify both accessKey and secretKey, or neither to generate them',
+    )
+    .prefault({}),
+  output: api.newKeySchema,
+  errors: {
+    ...USER_NOT_FOUND,
+    DHT_ERR_CONFLICT: 'The access key already exists.',
+    DHT_ERR_SECRET_NEEDED: 'No secret is configured for encrypting access keys.',
+  },
+});
+
+export const UpdateAccessKey = defineOperation({
+  name: 'UpdateAccessKey',
+  route: 'PATCH /v1/keys/:targetAccessKeyId',
+  summary: 'Change an access key. An omitted property keeps its value, and null removes it',
+  ...ADMIN_WRITE,
+  body: z.strictObject({
+    policy: policyText.nullish(),
+    isDisabled: z.boolean().optional(),
+    name: z.string().nullish(),
+    description: z.string().nullish(),
+    expires: expiry.nullish(),
+  }),
+  output: api.keySchema,
+  errors: KEY_NOT_FOUND,
+});
+
+export const DeleteAccessKey = defineOperation({
+  name: 'DeleteAccessKey',
+  route: 'DELETE /v1/keys/:targetAccessKeyId',
+  summary: 'Delete an access key (effective on all nodes within seconds)',
+  ...ADMIN_WRITE,
+  errors: { DHT_ERR_REQUEST_INVALID: 'The root key cannot be deleted.', ...KEY_NOT_FOUND },
+});
+
+export const ListPolicies = defineOperation({
+  name: 'ListPolicies',
+  route: 'GET /v1/policies',
+  summary: 'List the built-in and stored identity policies, in name order',
+  ...ADMIN_READ,
+  query: pageQuery,
+  output: api.policyListSchema,
+});
+
+export const GetPolicy = defineOperation({
+  name: 'GetPolicy',
+  route: 'GET /v1/policies/:targetPolicy',
+  summary: 'Get an identity policy',
+  ...ADMIN_READ,
+  output: api.policySchema,
+  errors: { DHT_ERR_NOT_FOUND: 'The policy does not exist.' },
+});
+
+export const PutPolicy = defineOperation({
+  name: 'PutPolicy',
+  route: 'PUT /v1/policies/:targetPolicy',
+  summary: 'Create or replace an identity policy',
+  ...ADMIN_WRITE,
+  body: z.strictObject({ document: policyText, ...PRECONDITION_FIELDS }).refine(...HAS_ONE_PRECONDITION),
+  output: api.policySchema,
+  errors: {
+    DHT_ERR_NOT_FOUND: 'The policy with the given version does not exist.',
+    DHT_ERR_CONFLICT: 'The policy already exists or does not have the given version, or there are too many.',
+  },
+});
+
+export const DeletePolicy = defineOperation({
+  name: 'DeletePolicy',
+  route: 'DELETE /v1/policies/:targetPolicy',
+  summary: 'Delete an identity policy, if it exists',
+  ...ADMIN_WRITE,
+  query: dryRunQuery,
+  errors: {
+    DHT_ERR_REQUEST_INVALID: 'A built-in policy cannot be deleted.',
+    DHT_ERR_CONFLICT: 'The policy is attached to a user or group.',
+  },
+});
+
+export const ListGroups = defineOperation({
+  name: 'ListGroups',
+  route: 'GET /v1/groups',
+  summary: 'List groups, in name order',
+  ...ADMIN_READ,
+  query: pageQuery,
+  output: api.groupListSchema,
+});
+
+export const GetGroup = defineOperation({
+  name: 'GetGroup',
+  route: 'GET /v1/groups/:targetGroup',
+  summary: 'Get a group and its members',
+  ...ADMIN_READ,
+  output: api.groupDetailsSchema,
+  errors: { DHT_ERR_NOT_FOUND: 'The group does not exist.' },
+});
+
+export const PutGroup = defineOperation({
+  name: 'PutGroup',
+  route: 'PUT /v1/groups/:targetGroup',
+  summary: 'Create a group or replace the given properties',
+  ...ADMIN_WRITE,
+  body: z
+    .strictObject({ policies: recordNames.exactOptional(), isDisabled: z.boolean().exactOptional(), mode: createMode })
+    .prefault({}),
+  output: api.groupSchema,
+  errors: {
+    DHT_ERR_NOT_FOUND: 'A policy does not exist.',
+    DHT_ERR_CONFLICT: 'The group already exists, or there are too many.',
+  },
+});
+
+export const UpdateGroup = defineOperation({
+  name: 'UpdateGroup',
+  route: 'PATCH /v1/groups/:targetGroup',
+  summary: 'Attach or detach policies, or enable or disable a group',
+  ...ADMIN_WRITE,
+  body: groupChange,
+  output: api.groupSchema,
+  errors: { DHT_ERR_NOT_FOUND: 'The group or a policy does not exist.' },
+});
+
+export const DeleteGroup = defineOperation({
+  name: 'DeleteGroup',
+  route: 'DELETE /v1/groups/:targetGroup',
+  summary: 'Delete a group, if it exists',
+  ...ADMIN_WRITE,
+  query: dryRunQuery,
+  errors: { DHT_ERR_CONFLICT: 'The group has members.' },
+});
+
+/** Served by the MinIO adapter, which knows the file format. */
+export const ImportIam = defineOperation({
+  name: 'ImportIam',
+  route: 'POST /minio/admin/v3/dht/import-iam',
+  summary: 'Import one page of the file of "mc admin cluster iam export"',
+  ...ADMIN_WRITE,
+  credentials: PERMANENT_DIRECT,
+  body: z.strictObject({
+    zip: z.string().describe('The file, in base64.'),
+    dryRun: z.boolean(),
+    sourceRootUser: z.string().optional().describe("The access key of MinIO's root user."),
+    offset: z.int().nonnegative(),
+  }),
+  maxBodyBytes: MAX_IAM_EXPORT_BYTES * 1.5,
+  output: api.iamImportSchema,
+});

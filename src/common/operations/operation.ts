@@ -1,0 +1,151 @@
+/**
+ * The declaration of a JSON operation. Routing, authorization, validation, the audit log, the OpenAPI documents and the
+ * clients of the CLI and the console all derive from it.
+ *
+ * This file is part of the console's bundle, so it may import only types.
+ */
+import type { z } from 'zod';
+import type { InferJson } from '../domain/api-types.ts';
+import type { ErrorCode } from '../domain/error-catalog.ts';
+import type { Role } from '../domain/permissions.ts';
+
+export type Port = 'gateway' | 'admin' | 'console';
+export type Method = 'GET' | 'HEAD' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
+
+/**
+ * What the caller must be allowed: a role, an S3 action on the resource that the request names, or nothing. A `probe`
+ * also skips authentication and the cross-site check.
+ */
+export type Permission = Role | `s3:${string}` | 'none' | 'probe';
+
+/**
+ * A request can be of several kinds, such as a URL that is presigned with temporary credentials. The operation must
+ * accept all of them.
+ */
+export type CredentialKind =
+  /** No credentials, although authentication is enabled. */
+  | 'anonymous'
+  | 'access-key'
+  /** Issued by STS, or by single sign-on. */
+  | 'temporary'
+  | 'presigned-url'
+  | 'operator-token'
+  /** Any request on the console port, including those that it relays to the other ports. */
+  | 'console';
+
+/** For changes that a browser session must not be able to make. */
+export const PERMANENT_DIRECT: readonly CredentialKind[] = ['access-key', 'operator-token'];
+export const DIRECT: readonly CredentialKind[] = [...PERMANENT_DIRECT, 'temporary'];
+/** For changes that would outlive temporary credentials, such as a new user. */
+export const PERMANENT: readonly CredentialKind[] = [...PERMANENT_DIRECT, 'console'];
+export const AUTHENTICATED: readonly CredentialKind[] = [...PERMANENT, 'temporary'];
+export const ANYONE: readonly CredentialKind[] = [...AUTHENTICATED, 'anonymous'];
+
+/** The access rules of the gateway's administrative operations. */
+export const ADMIN_READ = { port: 'gateway', permission: 'admin', credentials: AUTHENTICATED } as const;
+export const ADMIN_WRITE = { port: 'gateway', permission: 'admin', credentials: PERMANENT } as const;
+
+/** What the gate needs to know about a route. */
+export interface AccessRule {
+  /** The `operation` field of the audit log, and the OpenAPI operation ID. */
+  readonly name: string;
+  readonly port: Port;
+  readonly permission: Permission;
+  readonly credentials: readonly CredentialKind[];
+  /**
+   * What must be running. Operations that diagnose or recover a cluster need only the `node` or the `process`. They
+   * accept the root key unless this node knows that it is revoked. Defaults to `quorum`.
+   */
+  readonly requires?: 'process' | 'node' | 'quorum';
+}
+
+export interface Declaration extends AccessRule {
+  /** Each `:parameter` of the path is an input, and a field of the audit log. `*parameter` may contain slashes. */
+  readonly route: `${Method} /${string}`;
+  readonly summary: string;
+  /** Receives percent-decoded strings. A write rejects all other parameters, including an undeclared `dryRun`. */
+  readonly query?: z.ZodObject;
+  /** Describes the request headers that the handler reads, by name. */
+  readonly headers?: Readonly<Record<string, string>>;
+  /** If omitted, a write accepts only an empty body or `{}`. */
+  readonly body?: z.ZodType;
+  /** Defaults to 64 KiB. */
+  readonly maxBodyBytes?: number;
+  /** The media type of a request body that is not JSON. The handler reads it. */
+  readonly bodyType?: string;
+  readonly output?: z.ZodType;
+  /** The media type of a response that the handler sends itself. */
+  readonly outputType?: string;
+  /** Of a successful response. Defaults to 200, or to 204 if there is no output. */
+  readonly status?: number;
+  /** Describes further statuses that are not problem details. */
+  readonly otherStatuses?: Readonly<Record<number, string>>;
+  /** When each error occurs. Errors that any operation can return need no entry. */
+  readonly errors?: Readonly<Partial<Record<ErrorCode, string>>>;
+}
+
+/** All that a client needs at run time. In the console's bundle, an operation has only these properties. */
+export interface Endpoint {
+  readonly port: Port;
+  readonly method: Method;
+  readonly path: string;
+}
+
+export type Operation = Declaration & Endpoint;
+
+export function defineOperation<const D extends Declaration>(declaration: D): D & Endpoint {
+  const [method, path] = declaration.route.split(' ') as [Method, string];
+  return { ...declaration, method, path };
+}
+
+type ParameterNames<Path> = Path extends `${string}/${':' | '*'}${infer Rest}`
+  ? Rest extends `${infer Name}/${infer Tail}`
+    ? Name | ParameterNames<`/${Tail}`>
+    : Rest
+  : never;
+type PathInput<O extends Operation> = Readonly<Record<ParameterNames<O['route']>, string>>;
+/** A client passes the parsed values, such as booleans and numbers, and may omit those with a default. */
+type QueryInput<Query> = {
+  readonly [Name in keyof z.input<Query>]:
+    z.output<Query>[Name & keyof z.output<Query>] | (undefined & z.input<Query>[Name]);
+};
+type BodyInput<Body> =
+  undefined extends z.input<Body>
+    ? { readonly body?: Frozen<z.input<Body>> }
+    : { readonly body: Frozen<z.input<Body>> };
+type Frozen<T> = T extends object ? { readonly [Key in keyof T]: Frozen<T[Key]> } : T;
+
+/** What a client passes: the path and query parameters by name, and the `body`. */
+export type Input<O extends Operation> = PathInput<O> &
+  (O extends { readonly query: infer Query } ? QueryInput<Query> : unknown) &
+  (O extends { readonly body: infer Body } ? BodyInput<Body> : unknown);
+
+/** What a handler receives: the `Input` after validation, with defaults applied. */
+export type ValidInput<O extends Operation> = PathInput<O> &
+  (O extends { readonly query: infer Query } ? z.output<Query> : unknown) &
+  (O extends { readonly body: infer Body } ? { readonly body: z.output<Body> } : unknown);
+
+export type Output<O extends Operation> = O extends { readonly output: infer Schema } ? InferJson<Schema> : void;
+
+export interface EncodedRequest {
+  readonly method: Method;
+  /** The path and query, percent-encoded. */
+  readonly target: string;
+  /** To be sent as JSON, unless it is undefined. */
+  readonly body: unknown;
+}
+
+/** Query parameters that are undefined, null or false are omitted. */
+export function encodeRequest<O extends Operation>({ method, path }: O, input: Input<O>): EncodedRequest {
+  const { body, ...parameters } = input as Record<string, string | number | boolean | null | undefined>;
+  const encode = (value: string | number | boolean): string => encodeURIComponent(String(value).toWellFormed());
+  const encodedPath = path.replace(/([:*])(\w+)/g, (_match, sigil: string, name: string) => {
+    const encoded = encode(parameters[name] ?? '');
+    delete parameters[name];
+    return sigil === '*' ? encoded.replaceAll('%2F', '/') : encoded;
+  });
+  const query = Object.entries(parameters).flatMap(([name, value]) =>
+    value === undefined || value === null || value === false ? [] : `${name}=${encode(value)}`,
+  );
+  return { method, target: query.length === 0 ? encodedPath : `${encodedPath}?${query.join('&')}`, body };
+}

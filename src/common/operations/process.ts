@@ -1,0 +1,71 @@
+/** Operations that describe the process, and work before its node has started. */
+import { z } from 'zod';
+import { healthSchema } from '../domain/api-types.ts';
+import { ANYONE, AUTHENTICATED, defineOperation } from './operation.ts';
+
+const OPEN = { port: 'admin', credentials: ANYONE, requires: 'process' } as const;
+const PROBE = { ...OPEN, permission: 'probe', output: healthSchema } as const;
+const OPEN_API = {
+  route: 'GET /v1/openapi.json',
+  summary: 'Get the OpenAPI 3.1 document of this port',
+  requires: 'process',
+  output: z.looseObject({}),
+  outputType: 'application/json',
+} as const;
+
+export const CheckLiveness = defineOperation({
+  name: 'CheckLiveness',
+  route: 'GET /livez',
+  summary: 'Liveness probe',
+  ...PROBE,
+});
+
+export const CheckReadiness = defineOperation({
+  name: 'CheckReadiness',
+  route: 'GET /readyz',
+  summary: 'Readiness probe',
+  ...PROBE,
+  otherStatuses: { 503: 'The node is not serving.' },
+});
+
+export const CheckStartup = defineOperation({
+  name: 'CheckStartup',
+  route: 'GET /startupz',
+  summary: 'Startup probe',
+  ...PROBE,
+  otherStatuses: { 503: 'The node is still starting.' },
+});
+
+export const CheckClusterHealth = defineOperation({
+  name: 'CheckClusterHealth',
+  route: 'GET /healthz/cluster',
+  summary: 'Check that the cluster is available',
+  ...PROBE,
+  otherStatuses: { 503: 'No quorum, or too many full nodes.' },
+});
+
+/** Needs no credentials, so metrics must never expose user names or object keys. */
+export const GetMetrics = defineOperation({
+  name: 'GetMetrics',
+  route: 'GET /metrics',
+  summary: 'Get Prometheus metrics',
+  ...OPEN,
+  permission: 'none',
+  outputType: 'text/plain',
+});
+
+export const GetGatewayOpenApi = defineOperation({
+  name: 'GetGatewayOpenApi',
+  ...OPEN_API,
+  port: 'gateway',
+  permission: 'none',
+  credentials: ANYONE,
+});
+
+export const GetAdminOpenApi = defineOperation({
+  name: 'GetAdminOpenApi',
+  ...OPEN_API,
+  port: 'admin',
+  permission: 'viewer',
+  credentials: AUTHENTICATED,
+});

@@ -1,0 +1,19 @@
+/** The table of all JSON operations. The files below export nothing else, so an operation cannot be left out. */
+import * as buckets from './buckets.ts';
+import * as cluster from './cluster.ts';
+import * as configuration from './configuration.ts';
+import * as consoleOperations from './console.ts';
+import * as identities from './identities.ts';
+import * as objects from './objects.ts';
+import type { Operation } from './operation.ts';
+import * as processOperations from './process.ts';
+
+export const OPERATIONS: readonly Operation[] = [
+  objects,
+  buckets,
+  identities,
+  configuration,
+  cluster,
+  processOperations,
+  consoleOperations,
+].flatMap((module) => Object.values<Operation>(module));
