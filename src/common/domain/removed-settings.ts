@@ -9,6 +9,7 @@ const REPLACEMENTS: Readonly<Record<string, string>> = {
     'set a root key with --root-key-file or DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY, and create an access key ' +
     'for each client with "dht user add"; see docs/operations/credentials.md',
   '--kubernetes-tokens': 'the nodes use the "rootKey" entry of --kubernetes-secret, which they generate by default',
+  '--size-max': 'use --max-size of "dht canary"',
   '--users-file':
     'declare users in --declaration-file; the users and keys that it created remain. See docs/guides/declarations.md',
 };

@@ -825,7 +825,7 @@ describe('dht user', () => {
       url.endsWith('/') ? { status: 200, headers: new Map(), body: buckets } : jsonResponse(200, anna);
   });
 
-  test('add accepts role names and their deprecated aliases', async () => {
+  test('add accepts several roles', async () => {
     adapters.handler = () => jsonResponse(200, { user: 'bob', accessKey: 'id', secretKey: 'secret' });
     expect(await run(['user', 'add', 'bob', '--role', 'viewer', '--role', 'admin'])).toBe(EXIT.OK);
     expect(JSON.parse(String(adapters.requests[0]?.body))).toMatchObject({ roles: ['viewer', 'admin'] });

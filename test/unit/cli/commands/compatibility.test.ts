@@ -39,6 +39,11 @@ describe('argument forms', () => {
     expect(adapters.stdout).toMatch(output);
   });
 
+  test('names the replacement of a removed option', async () => {
+    expect(await run('canary --size-max=1KB')).toBe(EXIT.USAGE);
+    expect(adapters.stderr).toMatch(/--size-max has been removed: use --max-size/);
+  });
+
   test('omits the value of an unknown option from the error', async () => {
     expect(await run("ls --json --tokn=it's-hunter2")).toBe(EXIT.USAGE);
     expect(adapters.stderr).toContain("'--tokn'");
