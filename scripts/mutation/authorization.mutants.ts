@@ -8,6 +8,15 @@ const ROUTE_TESTS = ['test/integration/permissions.test.ts'];
 
 /** Injected authorization bugs, each as [description of the bug, original code, replacement code]. */
 export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(
+    'src/model/objects/authorizer.ts',
+    ['test/integration/built-in-bucket.test.ts'],
+    [
+      ['a name with a slash needs no bucket', "authz === null || !name.includes('/')", 'true'],
+      ['NoSuchBucket precedes authorization', "authz === null || !name.includes('/')", "!name.includes('/')"],
+      ['an object without a bucket can be overwritten', "query.action !== 's3:PutObject' && (await", '(await'],
+    ],
+  ),
   ...createMutants('src/model/access/policy.ts', POLICY_TESTS, [
     ['policy: Deny is ignored', "else if (applies && statement.isDeny) return 'deny';", ''],
     ['policy: an Allow overrides an unresolved Deny', "applies && result === 'none'", 'applies'],
@@ -270,6 +279,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/model/buckets/buckets.ts',
     ['test/unit/model/buckets/delete-bucket.test.ts'],
-    [['any user may adopt /v1 objects', '!mayAdopt && (await this.#hasVersions(name, null))', 'false']],
+    [['any user may adopt /v1 objects', '!mayAdopt && (await this.hasUnadoptedObjects(name))', 'false']],
   ),
 ];

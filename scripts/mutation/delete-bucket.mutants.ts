@@ -19,7 +19,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/model/buckets/buckets.ts', TESTS, [
     ['the emptiness check ignores delete markers', 'includesHidden: true', 'includesHidden: false'],
-    ['the emptiness check ignores adopted objects', '(bucket === null || bucket.id === id)', 'bucket?.id === id'],
+    ['the emptiness check ignores adopted objects', 'isInBucket(head, id)', 'bucket.id === id'],
     ['a bucket that is not empty is deleted', 'if (await this.#hasVersions(name, id))', 'if (false)'],
     ['a non-empty bucket is not reopened', 'await this.#reopen(name); throw error;', 'throw error;'],
     ['a bucket reopened before the listing is deleted', "bucket.state !== 'closing'", 'false'],
@@ -61,7 +61,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['the versions of a deleted bucket are inherited', "return 'purge';", "return 'proceed';"],
   ]),
   ...createMutants('src/model/objects/object-reader.ts', TESTS, [
-    ['the objects of another bucket are readable', 'if (!isOwnBucket)', 'if (false)'],
+    ['the objects of another bucket are readable', 'if (!isInBucket(head, bucketId))', 'if (false)'],
   ]),
   ...createMutants(
     'src/api/s3/operations/delete-bucket.ts',
@@ -93,7 +93,7 @@ export const MUTANTS: readonly Mutant[] = [
         'events.some(({ bucketId }) => bucketId === id) || (bucket',
         '(bucket',
       ],
-      ['a latest-state flag does not block DeleteBucket', 'id && isDirty', 'id && false'],
+      ['a latest-state flag does not block DeleteBucket', '&& isDirty', '&& false'],
       [
         'event segments do not block DeleteBucket',
         'decodeRow<EventSegment>(record).events.some(({ bucketId }) => bucketId === id)',

@@ -32,7 +32,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/model/objects/listings.ts',
     ['test/unit/model/objects/listing-visibility.test.ts'],
     [
-      ["a bucket lists its predecessor's keys", '(head?.bucket?.id ?? bucket.id) === bucket.id', 'true'],
+      ["a bucket lists its predecessor's keys", 'isInBucket(head, bucket.id)', 'true'],
       ["a bucket lists its predecessor's common prefixes", 'return firstId !== id;', 'return false;'],
       ["/v1 lists a deleted bucket's keys", "(await buckets.getIdState(name, id)) === 'live'", 'true'],
       ['an authorization lists a later bucket of the same name', 'bucket.id !== (bucketId ?? bucket.id)', 'false'],

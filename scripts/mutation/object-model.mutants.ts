@@ -118,7 +118,7 @@ export const MUTANTS: readonly Mutant[] = [
       'decodeVersionRow(register.record).version',
     ],
     ['a read does not revalidate a miss', 'if (!(await key.isHeadUnchanged(snapshot))) continue;', ''],
-    ['a read returns the object of a deleted bucket', 'head.bucket === null || head.bucket.id === bucketId', 'true'],
+    ['a read returns the object of a deleted bucket', 'isInBucket(head, bucketId)', 'true'],
   ]),
   ...createMutants('src/model/objects/noncurrent-versions.ts', TESTS, [
     ['a listing ignores pending changes', 'overlayPending(head, toVersionRow(stored.seq), stored)', 'stored'],
@@ -153,7 +153,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/buckets/buckets.ts', TESTS, [
     [
       'DeleteBucket discards undelivered events',
-      'events.some(({ bucketId }) => bucketId === id) || (bucket?.id === id && isDirty)',
+      'events.some(({ bucketId }) => bucketId === id) || (bucket.id === id && !isBuiltIn(bucket) && isDirty)',
       'false',
     ],
     [

@@ -8,6 +8,7 @@ import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
 import { RESYNC_PREFIX, toCollectionPrefix } from '../../src/model/documents/reserved-names.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { createTestObjectStore } from '../support/object-model-factory.ts';
+import { putWithoutBucket } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 
 type Interceptor = (request: HttpRequest, forward: () => Promise<HttpResponse>) => Promise<HttpResponse>;
@@ -402,7 +403,7 @@ describe('delivery', () => {
 describe('comparison', () => {
   test('the backfill includes adopted objects, and resumes after the last finished page', async () => {
     await source.send('DELETE', '/data');
-    await source.sendWithToken('PUT', '/v1/objects/data/adopted', { key: ADMIN, body: 'a' });
+    await putWithoutBucket(source.store, 'data/adopted', 'a');
     await source.send('PUT', '/data');
     for (let i = 0; i < 200; i++) await put(`filler${i}`, '');
     await put('z', 'b');

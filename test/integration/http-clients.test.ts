@@ -61,6 +61,8 @@ beforeAll(async () => {
     node.on('exit', () => reject(new Error(`Node exited: ${log}`)));
   });
   origin = `http://127.0.0.1:${/"httpPort":(\d+)/.exec(log)?.[1] ?? ''}`;
+  for (const bucket of ['curl', 'form', 'python', 'fetch', 'http'])
+    await fetch(`${origin}/${bucket}`, { method: 'PUT' });
 });
 
 afterAll(async () => {
@@ -210,9 +212,9 @@ with requests.get(url, stream=True) as response:
 assert requests.get(url, headers={'If-None-Match': etag}).status_code == 304
 assert requests.put(url, data=b'x', headers={'If-Match': '"other"'}).status_code == 412
 files = [('f', ('naïve €.txt', b'one')), ('f', ('large', open('large', 'rb')))]
-response = requests.post(origin + '/v1/objects', params={'prefix': 'py/'}, files=files)
-assert [part['name'] for part in response.json()] == ['py/naïve €.txt', 'py/large'], response.text
-assert requests.get(origin + '/v1/objects/py/naïve €.txt').content == b'one'
+response = requests.post(origin + '/v1/objects', params={'prefix': 'python/'}, files=files)
+assert [part['name'] for part in response.json()] == ['python/naïve €.txt', 'python/large'], response.text
+assert requests.get(origin + '/v1/objects/python/naïve €.txt').content == b'one'
 response = requests.post(origin + '/v1/objects', files={'f': ('../up', b'x')})
 assert response.status_code == 400 and response.json()['code'] == 'DHT_ERR_NAME_DOT_SEGMENT'
 `;

@@ -340,6 +340,13 @@ export class HttpFixture {
     };
   }
 
+  /** Needs an open gateway. Leaves no trace in `node.updates`. */
+  async createBucket(name: string): Promise<void> {
+    const response = await fetch(`http://127.0.0.1:${this.port}/${name}`, { method: 'PUT' });
+    if (!response.ok) throw new Error(await response.text());
+    this.node.updates.length = 0;
+  }
+
   fetchObject(target: string, init?: RequestInit): Promise<Response> {
     return fetch(`http://127.0.0.1:${this.port}/v1/objects/${target}`, init);
   }

@@ -9,6 +9,7 @@ import { toCollectionPrefix } from '../../src/model/documents/reserved-names.ts'
 import type { Credential } from '../../src/model/identity/identities.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { encodeForm, FORM_TYPE } from '../support/raw-request.ts';
+import { putWithoutBucket } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 
 let gateway: S3Gateway;
@@ -167,7 +168,7 @@ test('the creator of a bucket loses access with the admin role', async () => {
 });
 
 test('a /v1 listing omits what a policy denies, even to an administrator', async () => {
-  for (const name of ['logs/a', 'loose/a']) await change('PUT', `objects/${name}`, {});
+  for (const name of ['logs/a', 'loose/a']) await putWithoutBucket(gateway.store, name, 'data');
   await attach(NO_PHOTOS, { ...NO_PHOTOS, Resource: arn('loose') });
   await change('PATCH', 'users/anna', { attach: ['consoleAdmin'] });
   expect(await getStatus('GET', 'users', undefined, anna)).toBe(200);

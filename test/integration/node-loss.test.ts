@@ -7,7 +7,7 @@ import { RealCluster, waitUntil, type RealNode } from '../support/real-cluster.t
 
 const ENTRY_POINT = path.resolve(import.meta.dirname, '../../src/app/main.ts');
 const TEST_TIMEOUT_MS = 120_000;
-const KEYS = Array.from({ length: 30 }, (_, i) => `dir/file ${i}`);
+const KEYS = Array.from({ length: 30 }, (_, i) => `file ${i}`);
 
 let cluster: RealCluster;
 afterEach(() => cluster.stop(), 30_000);

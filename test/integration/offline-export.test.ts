@@ -233,7 +233,7 @@ test('renames the objects whose keys cannot be paths', async () => {
   expect((await fs.readdir(root)).sort()).toEqual(['data', 'out']);
 });
 
-test('a name outside any bucket cannot write to the directory of the manifest', async () => {
+test('a name in the built-in bucket cannot write to the directory of the manifest', async () => {
   await fixture.peer.objects.put(await fixture.authorizeName('_DHT/partial/0'), buildPut('data'));
   await replicate([0, 1]);
   await stopNodes();

@@ -340,9 +340,10 @@ describe('dht dev', () => {
       return { code: await program.exit, stdout: program.stdout, errors: program.stderr };
     };
     fs.writeFileSync(path.join(directory, 'hello.txt'), 'hello, ring\n');
-    expect(await run('put', 'hello.txt', '--name', 'greetings/hello.txt', '--url', gatewayUrl(0))).toMatchObject({
-      code: 0,
-    });
+    const put = ['put', 'hello.txt', '--name', 'greetings/hello.txt', '--url', gatewayUrl(0)];
+    expect(await run(...put)).toMatchObject({ code: 4, errors: expect.stringContaining('NoSuchBucket') });
+    await fetch(`${gatewayUrl(0)}/greetings`, { method: 'PUT' });
+    expect(await run(...put)).toMatchObject({ code: 0 });
     expect(await run('get', 'greetings/hello.txt', '--url', gatewayUrl(1))).toMatchObject({
       code: 0,
       stdout: 'greetings/hello.txt  12 B\n',

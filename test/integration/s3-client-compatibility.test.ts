@@ -3,6 +3,7 @@
  */
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { putWithoutBucket } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 import { buildSignedHeaders, buildPresignedQuery } from '../support/sign-request.ts';
 
@@ -119,7 +120,7 @@ test('large objects written through /v1 to a versioned bucket have distinct, sta
 test('/v1 cannot create an object with an empty key in an existing bucket', async () => {
   const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
   expect((await gateway.sendWithToken('PUT', '/v1/objects/data/', { key, body: 'x' })).status).toBe(403);
-  expect((await gateway.sendWithToken('PUT', '/v1/objects/adopted/', { key, body: 'x' })).status).toBe(201);
+  await putWithoutBucket(gateway.store, 'adopted/', 'x');
   await gateway.send('PUT', '/adopted');
   expect((await gateway.sendWithToken('DELETE', '/v1/objects/adopted/', { key })).status).toBe(204);
 });

@@ -2,6 +2,7 @@
 import { hash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { KEY_PREFIX } from '../../src/model/documents/reserved-names.ts';
+import { putWithoutBucket } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 
 type Headers = Readonly<Record<string, string>>;
@@ -448,7 +449,7 @@ test('/v1 cannot write a key that is too long for S3, and DeleteObjects removes 
     const init = { key: `${ROOT_KEY.id}:${ROOT_KEY.secret}`, body: 'x' };
     return (await gateway.sendWithToken('PUT', `/v1/objects/long/${'k'.repeat(length)}`, init)).status;
   };
-  expect(await put(1025)).toBe(201);
+  await putWithoutBucket(gateway.store, `long/${'k'.repeat(1025)}`, 'x');
   await expectOk('PUT', '/long');
   expect([await put(1024), await put(1026)]).toEqual([201, 400]);
   await expectOk('DELETE', `/long/${'k'.repeat(1024)}`);

@@ -46,19 +46,20 @@ const uploadForm = async (...parts: Buffer[]): Promise<readonly Result[]> =>
 
 describe('form upload', () => {
   test('stores each file of a browser form with its name and type, and returns results in order', async () => {
+    await fixture.createBucket('files');
     // The form has an empty text field, two files from one input, an empty file input, and the submit button.
     const results = await uploadForm(
       part('Content-Disposition: form-data; name="comment"', ''),
-      file('häuser/dach %22rot%22.jpg', 'JPEG', 'image/jpeg; q="1"'),
+      file('files/häuser/dach %22rot%22.jpg', 'JPEG', 'image/jpeg; q="1"'),
       file('empty.txt', ''),
       part('Content-Disposition: form-data; name="other"; filename=""\r\nContent-Type: application/octet-stream', ''),
       part('Content-Disposition: form-data; name="send"', ''),
     );
     expect(results).toMatchObject([
-      { name: 'häuser/dach "rot".jpg', size: 4, durableCopies: 1 },
+      { name: 'files/häuser/dach "rot".jpg', size: 4, durableCopies: 1 },
       { name: 'empty.txt', size: 0 },
     ]);
-    expect(getStoredBody('häuser/dach "rot".jpg')).toBe('JPEG');
+    expect(getStoredBody('files/häuser/dach "rot".jpg')).toBe('JPEG');
     expect([...fixture.node.storedObjects.values()][0]?.record.contentType).toBe('image/jpeg; q="1"');
   });
 
@@ -72,12 +73,13 @@ describe('form upload', () => {
     ['a trailing backslash before another parameter', 'filename="a\\"; size=3', 'a\\'],
     ['semicolons and equals signs', 'filename="a; filename=b; c"', 'a; filename=b; c'],
     ['control characters', 'filename="\t\x01\x7f"', '\t\x01\x7f'],
-    ['directories', 'filename="/dir/sub//a"', '/dir/sub//a'],
+    ['directories', 'filename="files/sub//a"', 'files/sub//a'],
     ['leading and trailing spaces', 'filename=" a "', ' a '],
     ['non-ASCII characters', 'filename="\u{1f600} \u00e9"', '\u{1f600} \u00e9'],
     ['no surrounding quotes', 'filename=a.txt', 'a.txt'],
     ['RFC 8187 encoding', 'filename="x"; filename*=utf-8\'en\'%e2%82%ac%2522', '\u20ac%22'],
   ])('stores a file whose name has %s', async (_label, parameter, name) => {
+    await fixture.createBucket('files');
     const results = await uploadForm(
       part(`Content-Disposition: form-data; name="f"; ${parameter}`, 'x'),
       file('other', 'y'),
@@ -113,16 +115,19 @@ describe('form upload', () => {
   });
 
   test('stores small and large files from fetch byte for byte', async () => {
+    await fixture.createBucket('files');
     const sizes = [0, 1, MAX_INLINE_BODY_BYTES, MAX_INLINE_BODY_BYTES + 1, 5 * MIB + 3, 2];
     const form = new FormData();
     for (const size of sizes)
       form.append('f', new Blob([Buffer.alloc(size, `${size} \r\n--${BOUNDARY}`)]), `of-${size}`);
-    const results = await readResults(await fetch(url('?prefix=up%2Fload+ed/'), { method: 'POST', body: form }));
-    expect(results.map(({ name, size }) => [name, size])).toEqual(sizes.map((size) => [`up/load ed/of-${size}`, size]));
+    const results = await readResults(await fetch(url('?prefix=files%2Fload+ed/'), { method: 'POST', body: form }));
+    expect(results.map(({ name, size }) => [name, size])).toEqual(
+      sizes.map((size) => [`files/load ed/of-${size}`, size]),
+    );
     for (const size of sizes)
       expect(
         fixture.node.storedObjects
-          .get(`up/load ed/of-${size}`)
+          .get(`files/load ed/of-${size}`)
           ?.body.equals(Buffer.alloc(size, `${size} \r\n--${BOUNDARY}`)),
       ).toBe(true);
   });

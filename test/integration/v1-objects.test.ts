@@ -32,11 +32,12 @@ async function restartWithOffsetClock(
 
 describe('object operations', () => {
   test("PUT returns 201 on create and 200 on overwrite, with the object's metadata", async () => {
-    const created = await put('a/b.txt', 'hello');
+    await fixture.createBucket('files');
+    const created = await put('files/b.txt', 'hello');
     expect(created.status).toBe(201);
     const result = (await created.json()) as Record<string, unknown>;
     expect(result).toMatchObject({
-      name: 'a/b.txt',
+      name: 'files/b.txt',
       size: 5,
       sha256: createHash('sha256').update('hello').digest('hex'),
       etag: `"${createHash('md5').update('hello').digest('hex')}"`,
@@ -45,7 +46,7 @@ describe('object operations', () => {
     expect(created.headers.get('etag')).toBe(result['etag']);
     expect(created.headers.get('x-dht-version')).toBe(result['version']);
     expect(created.headers.get('x-request-id')).toMatch(/^[0-9a-f]{12}-\w+$/);
-    expect((await put('a/b.txt', 'hello again')).status).toBe(200);
+    expect((await put('files/b.txt', 'hello again')).status).toBe(200);
   });
 
   test('GET returns the body and headers', async () => {
@@ -222,15 +223,16 @@ describe('object key', () => {
     ['a%25b', 'a%b'],
     ['%2525', '%25'],
     ['a+b', 'a+b'],
-    ['a//b/', 'a//b/'],
-    ['/', '/'],
+    ['files/a//b/', 'files/a//b/'],
+    ['files//', 'files//'],
     ['...', '...'],
-    ['.hidden/..x', '.hidden/..x'],
+    ['files/.hidden/..x', 'files/.hidden/..x'],
     ['%E2%82%AC', '€'],
     ['%EF%BB%BFbom', '\ufeffbom'],
     ['a%3Fb?consistency=linearizable', 'a?b'],
     ['a'.repeat(MAX_OBJECT_NAME_BYTES), 'a'.repeat(MAX_OBJECT_NAME_BYTES)],
   ])('%p is decoded as %p', async (target, name) => {
+    await fixture.createBucket('files');
     const response = await fixture.sendRaw(
       Buffer.from(
         `PUT /v1/objects/${target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 1\r\n\r\nx`,
@@ -248,7 +250,8 @@ describe('object key', () => {
 
   test('each entry of the Big List of Naughty Strings round-trips or gets a DHT_ERR_NAME error', async () => {
     let storedCount = 0;
-    for (const [index, name] of blns.entries()) {
+    await fixture.createBucket('files');
+    for (const [index, name] of blns.map((text) => (text.includes('/') ? `files/${text}` : text)).entries()) {
       const target = encodeURIComponent(name.toWellFormed()).replaceAll('.', '%2e');
       const response = await fixture.sendRaw(
         `PUT /v1/objects/${target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: ` +

@@ -6,6 +6,8 @@ import { createAdminUser } from '../../src/model/access/principal.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
 import { ObjectModel, type ObjectModelDeps } from '../../src/model/object-model.ts';
 import { createJobsOptions, type JobsOptions } from '../../src/model/jobs/jobs.ts';
+import { BUILT_IN_BUCKET } from '../../src/model/buckets/bucket.ts';
+import { NO_PROTECTION } from '../../src/model/records/object-version.ts';
 import { EventQueue } from '../simulation/harness/event-queue.ts';
 import { SimClock } from '../simulation/harness/sim-clock.ts';
 import { SimLog } from '../simulation/harness/sim-log.ts';
@@ -56,4 +58,18 @@ export function authorizeOwner(bucket: string, key: string): Authorization {
   const decision = decide({ ...request, conditionValues: () => [] });
   if (decision.kind !== 'granted') throw new Error('Expected the owner to be authorized.');
   return decision.authorization;
+}
+
+export function authorizeBuiltIn(name: string): Authorization {
+  return authorizeOwner(BUILT_IN_BUCKET.name, name);
+}
+
+/** Stores an object as release 0.3.0 did for a /v1 name whose first segment was not a bucket. */
+export async function putWithoutBucket(store: ObjectModel, name: string, text: string): Promise<void> {
+  await store.objects.put(authorizeBuiltIn(name), {
+    body: { data: Buffer.from(text), checksumAlgorithm: null },
+    metadata: { contentType: '', user: [], headers: {} },
+    protection: NO_PROTECTION,
+    encryption: null,
+  });
 }

@@ -16,7 +16,7 @@ import type { Upload } from '../../src/model/uploads/upload-records.ts';
 import { EventQueue } from '../simulation/harness/event-queue.ts';
 import { SimClock } from '../simulation/harness/sim-clock.ts';
 import { MemoryObjects } from './memory-objects.ts';
-import { createTestObjectStore, authorizeOwner } from './object-model-factory.ts';
+import { authorizeBuiltIn, createTestObjectStore, authorizeOwner } from './object-model-factory.ts';
 
 export const BUCKET = 'photos';
 export const LEGAL_HOLD = { legalHold: 'ON' } as const;
@@ -87,9 +87,10 @@ export class StoreFixture {
     );
   }
 
-  /** Authorizes a /v1 write, which is outside any bucket unless the first segment of the name is one. */
+  /** Authorizes a /v1 write as release 0.3.0 did, which used the built-in bucket if the name's bucket was missing. */
   async authorizeName(name = `${BUCKET}/a`): Promise<Authorization> {
     const request = { principal: createAdminUser('anna'), action: 's3:PutObject', conditionValues: () => [] } as const;
+    if ((await this.peer.buckets.find(name.split('/')[0] ?? '')) === null) return authorizeBuiltIn(name);
     return assertDefined(await this.peer.authorizer.authorizeName(request, name), 'authorization');
   }
 

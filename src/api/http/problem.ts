@@ -136,7 +136,6 @@ export function encodeRawProblem(cause: string, requestId: string): Buffer {
 const MODEL_ERROR_CODES: Readonly<Partial<Record<ModelErrorCode, ErrorCode>>> = {
   BadDigest: 'DHT_ERR_DIGEST_MISMATCH',
   KmsKeyDisabled: 'DHT_ERR_FORBIDDEN',
-  NoSuchBucket: 'DHT_ERR_NOT_FOUND',
   ObjectLocked: 'DHT_ERR_FORBIDDEN',
   OperationAborted: 'DHT_ERR_CONFLICT',
   PreconditionFailed: 'DHT_ERR_PRECONDITION_FAILED',
@@ -146,5 +145,11 @@ const MODEL_ERROR_CODES: Readonly<Partial<Record<ModelErrorCode, ErrorCode>>> = 
 /** Gives an error of the object model its /v1 error code. */
 export function toDhtError(error: DhtError | ModelError): DhtError {
   if (error instanceof DhtError) return error;
+  // An object request can miss the bucket or the object, and both have one code.
+  if (error.code === 'NoSuchBucket')
+    return new DhtError(
+      'DHT_ERR_NOT_FOUND',
+      `NoSuchBucket: the bucket "${error.details['BucketName'] ?? ''}" does not exist.`,
+    );
   return new DhtError(MODEL_ERROR_CODES[error.code] ?? 'DHT_ERR_REQUEST_INVALID', error.message);
 }

@@ -129,7 +129,10 @@ async function authenticate({ access, requestIds }: BucketRoutesDeps, req: Reque
 /** @throws DhtError DHT_ERR_FORBIDDEN, or DHT_ERR_NOT_FOUND if the action is allowed but the bucket does not exist. */
 async function authorize({ store, caller, name, req }: BucketRequest, action: Action): Promise<Bucket> {
   const bucket = await store.buckets.findUncached(name);
-  const authz = await store.authorizer.authorize({ ...caller, action }, bucket, null);
+  const query = { ...caller, action };
+  const { authorizer } = store;
+  const authz =
+    bucket === null ? authorizer.authorizeService(query, null) : await authorizer.authorize(query, bucket, null);
   getAudit(req)?.recordDecision(authz !== null, action);
   if (authz === null) {
     const required = ADMIN_ACTIONS.includes(action)

@@ -8,7 +8,7 @@
  */
 import { aclAllows, BUCKET_PERMISSIONS, OBJECT_PERMISSIONS, type Acl } from './acl.ts';
 import { getResourceType, type Action } from './actions.ts';
-import { expandGrants, splitResource } from './grants.ts';
+import { BUILT_IN_BUCKET_NAME, expandGrants, splitResource } from './grants.ts';
 import {
   evaluatePolicy,
   isPublicPolicy,
@@ -62,7 +62,7 @@ export interface AccessRequest {
   readonly action: Action;
   /** Further actions whose effect the request has. Each of them must be allowed too. */
   readonly effects?: readonly Action[] | undefined;
-  /** Null for ListBuckets, or for a /v1 object name outside any bucket. */
+  /** Null for ListBuckets. */
   readonly bucket: string | null;
   /** Null for a bucket-level action. */
   readonly key: string | null;
@@ -86,6 +86,11 @@ export interface AccessRequest {
    * lock of the object being uploaded. With `unless-denied`, the action is allowed unless a policy denies it.
    */
   readonly mode?: 'upload-option' | 'unless-denied' | undefined;
+}
+
+/** Returns the name under which an object is stored. */
+export function formatName(bucket: string, key: string): string {
+  return bucket === BUILT_IN_BUCKET_NAME ? key : `${bucket}/${key}`;
 }
 
 class IssuedAuthorization {
@@ -117,8 +122,8 @@ class IssuedAuthorization {
 
   /** The full name of the resource: "bucket/key", or "bucket" for a bucket-level action. */
   get name(): string {
-    if (this.bucket === null) return this.key ?? '';
-    return this.key === null ? this.bucket : `${this.bucket}/${this.key}`;
+    const bucket = this.bucket ?? '';
+    return this.key === null ? bucket : formatName(bucket, this.key);
   }
 
   get isIssued(): boolean {
@@ -219,10 +224,10 @@ function evaluateUser({ policy, sessionPolicies }: User, request: AccessRequest)
   return result !== 'deny' && limits.includes('unknown') ? 'unknown' : result;
 }
 
-/** A /v1 name outside any bucket is evaluated as if its first segment were a bucket. */
+/** A name in the built-in bucket that has a first segment is evaluated as if that segment were its bucket. */
 function toIdentityRequest(request: AccessRequest): PolicyRequest {
   const { action, bucket, key } = request;
-  if (bucket !== null || key === null) return toPolicyRequest(request, bucket ?? '*');
+  if (bucket !== BUILT_IN_BUCKET_NAME || key === null) return toPolicyRequest(request, bucket ?? '*');
   const [first, rest] = splitResource(key);
   if (action !== 's3:ListBucket') return { ...toPolicyRequest(request, first), key: rest };
   const conditionValues: ConditionValues = (name) => (name === 's3:prefix' ? [rest] : request.conditionValues(name));

@@ -14,6 +14,9 @@ interface Rule {
   readonly conditions: readonly Condition[];
 }
 
+/** Not a valid bucket name. The ARN of the /v1 name `a.txt` is therefore `arn:aws:s3:::/a.txt`. */
+export const BUILT_IN_BUCKET_NAME = '';
+
 const LIST_ACTIONS = new Set<Action>(['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads']);
 
 /**
@@ -38,12 +41,12 @@ export function expandGrants(grants: readonly Grant[]): Policy {
 }
 
 /**
- * Splits a /v1 name or prefix at its first slash. A name that does not start with a segment is in the bucket "", so
- * that the ARN of a bucket never matches it.
+ * Splits a /v1 name or prefix at its first slash. A name that does not start with a segment is in the built-in
+ * bucket, so that the ARN of no other bucket matches it.
  */
 export function splitResource(name: string): readonly [bucket: string, key: string] {
   const at = name.indexOf('/');
-  return at > 0 ? [name.slice(0, at), name.slice(at + 1)] : ['', name];
+  return at > 0 ? [name.slice(0, at), name.slice(at + 1)] : [BUILT_IN_BUCKET_NAME, name];
 }
 
 function toStatements(grants: readonly Grant[]): Policy {

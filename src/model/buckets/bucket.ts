@@ -2,10 +2,12 @@
 import { LRUCache } from 'lru-cache';
 import type { Acl } from '../access/acl.ts';
 import type { BucketAccess, PublicAccessBlock } from '../access/decision.ts';
+import { BUILT_IN_BUCKET_NAME } from '../access/grants.ts';
 import { parseStoredPolicy, type Policy, type PrincipalIds } from '../access/policy.ts';
 import type { ManagedKey } from '../encryption/object-cipher.ts';
 import type { RetentionMode, Tags } from '../records/object-version.ts';
 import type { Seq } from '../records/seq.ts';
+import { BUILT_IN_STAMP } from '../records/records.ts';
 import type { LifecycleRule } from './lifecycle-rules.ts';
 import { getWebhookName, toSubscriptionId, type NotificationRule } from './notification-rules.ts';
 import type { ReplicationConfig } from './replication-rules.ts';
@@ -210,6 +212,20 @@ export function toBucket(record: Exclude<BucketRecord, { state: 'deleted' }>, ge
   };
   return { ...settings, generation, access };
 }
+
+/**
+ * Holds the /v1 names without a slash, under those names. It also serves what releases up to 0.3.0 stored under a
+ * prefix that is not a bucket. It has default settings and no owner, and S3 cannot address it.
+ */
+export const BUILT_IN_BUCKET: Bucket = {
+  ...newBucket(''),
+  ...BUILT_IN_STAMP,
+  name: BUILT_IN_BUCKET_NAME,
+  firstId: BUILT_IN_STAMP.id,
+  createdMs: 0,
+  // Without an ID, an authorization can cover a listing that spans buckets.
+  access: { owner: '', acl: [], policy: null, publicAccessBlock: null, hasAcls: false, isVersioned: false },
+};
 
 const NAME = /^[a-z0-9](?:[a-z0-9.-]{1,61})[a-z0-9]$/;
 const IP_ADDRESS = /^\d+\.\d+\.\d+\.\d+$/;

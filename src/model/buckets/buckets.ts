@@ -23,7 +23,7 @@ import { DocumentCache, SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Document, Documents } from '../documents/documents.ts';
 import { BUCKET_PREFIX } from '../documents/reserved-names.ts';
 import { decodeHead, decodeRow } from '../records/record-codec.ts';
-import type { EventSegment } from '../records/records.ts';
+import { BUILT_IN_STAMP, isBuiltIn, isInBucket, type EventSegment } from '../records/records.ts';
 import { getTablePrefix } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
 import { toSeq, type Seq } from '../records/seq.ts';
@@ -111,6 +111,7 @@ export class Buckets {
    * `unknown` ID means that the bucket's record was lost or restored from an older copy.
    */
   async getIdState(name: string, id: Seq): Promise<'live' | 'deleted' | 'unknown'> {
+    if (isBuiltIn({ id })) return 'live';
     const record = await this.#readRecord(name);
     if (record === null || id < record.firstId || id > record.id) return 'unknown';
     if (id < record.id || record.state === 'deleted') return 'deleted';
@@ -193,7 +194,7 @@ export class Buckets {
   /**
    * Creates a bucket.
    *
-   * @param mayAdopt - Whether the bucket may take over objects that /v1 has already stored under its name.
+   * @param mayAdopt - Whether the bucket may take over the objects that release 0.3.0 stored under its name.
    * @throws ModelError BucketAlreadyExists, BucketAlreadyOwnedByYou or InvalidBucketName.
    */
   async create(name: string, settings: Partial<BucketSettings> & { owner: string }, mayAdopt: boolean): Promise<void> {
@@ -204,7 +205,7 @@ export class Buckets {
       );
     const existing = await this.#deps.documents.read(BUCKET_PREFIX + name);
     const isAvailable = existing === null || parseBucket(existing) === null;
-    if (isAvailable && !mayAdopt && (await this.#hasVersions(name, null)))
+    if (isAvailable && !mayAdopt && (await this.hasUnadoptedObjects(name)))
       throw new ModelError(
         'BucketAlreadyExists',
         `Objects already exist under ${name}/. Only an administrator can create a bucket over them.`,
@@ -218,9 +219,9 @@ export class Buckets {
       : new ModelError('BucketAlreadyExists', 'The requested bucket name is not available.');
   }
 
-  /** Whether /v1 has stored objects under a name that no bucket has. */
+  /** Whether release 0.3.0 has stored objects under a name that no bucket has. */
   hasUnadoptedObjects(name: string): Promise<boolean> {
-    return this.#hasVersions(name, null);
+    return this.#hasVersions(name, BUILT_IN_STAMP.id);
   }
 
   /**
@@ -382,14 +383,15 @@ export class Buckets {
    *
    * @throws ModelError BucketNotEmpty if a key without versions has undelivered changes.
    */
-  async #hasVersions(name: string, id: Seq | null): Promise<boolean> {
+  async #hasVersions(name: string, id: Seq): Promise<boolean> {
     const heads = { prefix: `${name}/`, limit: EMPTINESS_PAGE_SIZE, includesHidden: true };
     for await (const { record } of scanRecords(this.#deps.registers, heads)) {
-      const { current, bucket, events, dirty } = decodeHead(record);
-      if (current !== null && (bucket === null || bucket.id === id)) return true;
+      const head = decodeHead(record);
+      const { current, bucket, events, dirty } = head;
+      if (current !== null && isInBucket(head, id)) return true;
       // A dead target must not keep the bucket alive. It misses only deletes, and so keeps more than it should.
       const isDirty = Object.keys(dirty).some((subscription) => subscription !== REPLICATION_SUBSCRIPTION);
-      if (events.some(({ bucketId }) => bucketId === id) || (bucket?.id === id && isDirty))
+      if (events.some(({ bucketId }) => bucketId === id) || (bucket.id === id && !isBuiltIn(bucket) && isDirty))
         throw createUndeliveredEventsError();
     }
     return false;

@@ -91,7 +91,6 @@ export class ObjectExport implements ExportSource {
 
   /** Omitting a key needs positive evidence, so an unknown or unreadable bucket counts as live. */
   async #isBucketDeleted(keyName: string, { bucket }: Head): Promise<boolean> {
-    if (bucket === null) return false;
     const { id } = bucket;
     const name = splitName(keyName)?.bucket ?? '';
     if (name === this.#lastBucket.name && id === this.#lastBucket.id) return this.#lastBucket.isDeleted;

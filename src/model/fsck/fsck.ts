@@ -150,7 +150,7 @@ class PageChecker {
   }
 
   #getBucketState(name: string, { bucket, current }: Head): ReturnType<Buckets['getIdState']> {
-    if (bucket === null || current === null) return Promise.resolve('live');
+    if (current === null) return Promise.resolve('live');
     const bucketName = splitName(name)?.bucket ?? '';
     const cacheKey = `${bucketName}/${bucket.id}`;
     const state = this.#bucketStates.get(cacheKey) ?? this.#deps.buckets.getIdState(bucketName, bucket.id);

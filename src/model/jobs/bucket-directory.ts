@@ -11,6 +11,7 @@ import type { LifecycleRule } from '../buckets/lifecycle-rules.ts';
 import type { Documents } from '../documents/documents.ts';
 import { BUCKET_PREFIX } from '../documents/reserved-names.ts';
 import type { Seq } from '../records/seq.ts';
+import { isBuiltIn } from '../records/records.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 
 export interface ListedBucket {
@@ -76,12 +77,9 @@ export class BucketDirectory {
   }
 }
 
-/**
- * Classifies the bucket ID of a head or an upload. Null stands for a /v1 object that was written outside any bucket,
- * which a live bucket adopts.
- */
-export function classifyBucketId(bucket: BucketSummary, id: Seq | null): 'live' | 'deleted' | 'unknown' {
-  if (id === null) return bucket.isDeleted ? 'unknown' : 'live';
+/** Classifies the bucket ID of a head or an upload. A live bucket also contains heads with the built-in ID. */
+export function classifyBucketId(bucket: BucketSummary, id: Seq): 'live' | 'deleted' | 'unknown' {
+  if (isBuiltIn({ id })) return bucket.isDeleted ? 'unknown' : 'live';
   if (id < bucket.firstId || id > bucket.id) return 'unknown';
   return id < bucket.id || bucket.isDeleted ? 'deleted' : 'live';
 }

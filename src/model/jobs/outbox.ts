@@ -12,7 +12,7 @@ import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { decodeHead, decodeRow, encodeHead, encodeRow } from '../records/record-codec.ts';
-import type { EventSegment, Head, OutboxEvent } from '../records/records.ts';
+import { isBuiltIn, isInBucket, type EventSegment, type Head, type OutboxEvent } from '../records/records.ts';
 import { formatRowName, getTablePrefix, parseRowName } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
 import { toSeq, type Seq } from '../records/seq.ts';
@@ -125,7 +125,7 @@ export class Outbox {
     const change = (state: RegisterState, ballot: Ballot): RegisterChange => {
       const record = getLiveRecord(state);
       const head = record && decodeHead(record);
-      if (head?.bucket?.id !== bucket.id) return KEEP;
+      if (head?.bucket.id !== bucket.id) return KEEP;
       return encodeHead({ ...head, dirty: { ...head.dirty, [subscription]: toSeq(ballot) } }, 'current');
     };
     const name = `${bucket.name}/${key}`;
@@ -160,7 +160,7 @@ export class Outbox {
     const request = { limit: FLUSH_PAGE_SIZE, includesHidden: true };
     for await (const { name, record } of scanRecords(registers, { ...request, prefix: `${bucket}/` })) {
       const head = decodeHead(record);
-      if (head.current !== null && (head.bucket?.id ?? id) === id) return;
+      if (head.current !== null && isInBucket(head, id)) return;
       yield { name, subscriptions: listSubscriptions(head), segmentId: null };
     }
     const prefix = `${getTablePrefix('events')}${bucket}/`;
@@ -203,8 +203,8 @@ export class Outbox {
   async #sendBatch(name: string, subscription: string, events: OutboxEvent[], head: Head | null): Promise<void> {
     for (const [bucketId, group] of Map.groupBy(events, (event) => event.bucketId))
       await this.#send(name, bucketId, subscription, group);
-    // A head outside any bucket has inherited its flags from a deleted one.
-    if (head?.bucket && Object.hasOwn(head.dirty, subscription))
+    // A head of the built-in bucket has inherited its flags from a deleted one.
+    if (head !== null && !isBuiltIn(head.bucket) && Object.hasOwn(head.dirty, subscription))
       await this.#send(name, head.bucket.id, subscription, []);
   }
 

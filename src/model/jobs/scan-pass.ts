@@ -130,7 +130,7 @@ export class ScanPass {
 
   async #visitKey(bucket: BucketSummary, { name, head, versions }: KeyContents): Promise<void> {
     const { lifecycle, transactions, sleeper } = this.#deps;
-    const state = classifyBucketId(bucket, head.bucket?.id ?? null);
+    const state = classifyBucketId(bucket, head.bucket.id);
     if (state === 'deleted' && head.current !== null) await this.#start('orphans', () => transactions.purge(name));
     if (state !== 'live') return;
     const finder = bucket.rules.length > 0 ? new CandidateFinder(bucket.rules, name, lifecycle.getTime()) : null;

@@ -10,6 +10,7 @@ import type { Uploads } from '../uploads/uploads.ts';
 import { createClusterSource, readKeys, readUploads } from './bucket-contents.ts';
 import type { JobMetrics } from './job-metrics.ts';
 import { createThrottle } from './throttle.ts';
+import { isInBucket } from '../records/records.ts';
 
 export interface UsageRecountsDeps {
   readonly registers: Registers;
@@ -59,7 +60,7 @@ export class UsageRecounts {
     let total = NO_STORAGE;
     for await (const { name, head, versions } of readKeys(source, bucketName, null)) {
       if (sleeper.isStopped) return;
-      if ((head.bucket?.id ?? bucket.id) !== bucket.id) continue;
+      if (!isInBucket(head, bucket.id)) continue;
       for await (const version of versions) total = addAmounts(total, measureStoredVersion(name, version));
     }
     for await (const { upload } of readUploads(source, bucketName, null)) {

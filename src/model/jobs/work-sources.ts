@@ -110,7 +110,7 @@ async function recoverHead({ registers, buckets, transactions }: KeyWorkDeps, na
   await key.applyPending(snapshot);
   // A later commit has pending changes of its own.
   await key.trimHead(found.record.version, (latest, isSame) => (isSame ? { ...latest, pending: [] } : null));
-  if (head.current === null || head.bucket === null) return;
+  if (head.current === null) return;
   if ((await buckets.find(getBucketName(name)))?.id !== head.bucket.id) await transactions.purge(name);
 }
 

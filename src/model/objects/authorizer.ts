@@ -1,12 +1,13 @@
 /** Loads the bucket and object state that access/decision.ts needs, and returns its authorization. */
-import { decide, type AccessRequest, type ObjectAccess, type Authorization } from '../access/decision.ts';
+import { decide, formatName, type AccessRequest, type ObjectAccess, type Authorization } from '../access/decision.ts';
 import { OBJECT_PERMISSIONS } from '../access/acl.ts';
 import type { Action } from '../access/actions.ts';
 import { EXISTING_TAG, type ConditionValues } from '../access/condition-keys.ts';
 import { getNewBucketOwner, hasIdentityPolicies, isAdmin, type Principal } from '../access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
-import { splitName, type Bucket } from '../buckets/bucket.ts';
+import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
+import { BUILT_IN_BUCKET, splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { snapshotAccess, type ObjectVersion } from '../records/object-version.ts';
 import type { ObjectReader } from './object-reader.ts';
@@ -38,13 +39,17 @@ export class Authorizer {
    * @returns Null if access is denied.
    * @throws DhtError if the object must be read and no quorum is available.
    */
-  async authorize(query: AccessQuery, bucket: Bucket | null, key: string | null): Promise<Authorization | null> {
+  async authorize(query: AccessQuery, bucket: Bucket, key: string | null): Promise<Authorization | null> {
     const decision = decide(toAccessRequest(query, bucket, key, undefined));
     if (decision.kind !== 'needs-object') return decision.kind === 'granted' ? decision.authorization : null;
     const version =
-      key === null || bucket === null
+      key === null
         ? null
-        : await this.#deps.reader.findForAuthorization(`${bucket.name}/${key}`, bucket.id, query.versionId ?? null);
+        : await this.#deps.reader.findForAuthorization(
+            formatName(bucket.name, key),
+            bucket.id,
+            query.versionId ?? null,
+          );
     const authz = this.authorizeVersion(query, bucket, key, version);
     if (authz !== null || version !== null || key === null || OBJECT_PERMISSIONS[query.action] !== 'READ') return authz;
     // A client that may list the key gets NoSuchKey instead of AccessDenied. The authorization is void if the key is
@@ -69,7 +74,7 @@ export class Authorizer {
   /** Like `authorize`, for an object version that has already been read. `version` is null if it does not exist. */
   authorizeVersion(
     query: AccessQuery,
-    bucket: Bucket | null,
+    bucket: Bucket,
     key: string | null,
     version: ObjectVersion | null,
   ): Authorization | null {
@@ -93,8 +98,9 @@ export class Authorizer {
   }
 
   /**
-   * Like `authorize`, for a /v1 name. The name is in a bucket if its first segment is the name of one.
+   * Like `authorize`, for a /v1 name. Its first segment is its bucket. A name without a slash is in the built-in one.
    *
+   * @throws ModelError NoSuchBucket, only to a principal that would have access.
    * @throws DhtError DHT_ERR_REQUEST_INVALID for a write to a bucket with a key that is too long for S3.
    */
   async authorizeName(query: AccessQuery, name: string): Promise<Authorization | null> {
@@ -102,14 +108,25 @@ export class Authorizer {
     // or delete an existing one.
     const isKeyless = name.indexOf('/') === name.length - 1;
     const isRestricted = query.action === 's3:PutObject' || !isAdmin(query.principal);
-    if (isKeyless && isRestricted && (await this.#deps.buckets.find(name.slice(0, -1))) !== null) return null;
+    if (isKeyless && (await this.#deps.buckets.find(name.slice(0, -1))) !== null)
+      return isRestricted ? null : await this.authorize(query, BUILT_IN_BUCKET, name);
     const location = splitName(name);
     const bucket = location === null ? null : await this.#deps.buckets.find(location.bucket);
-    if (bucket === null || location === null) return await this.authorize(query, null, name);
+    if (bucket === null || location === null) return await this.#authorizeBuiltIn(query, name);
     const authz = await this.authorize(query, bucket, location.key);
     if (authz !== null && query.action === 's3:PutObject' && Buffer.byteLength(location.key) > MAX_OBJECT_KEY_BYTES)
       throw new DhtError('DHT_ERR_REQUEST_INVALID', `A key in a bucket has at most ${MAX_OBJECT_KEY_BYTES} bytes.`);
     return authz;
+  }
+
+  /** An object that release 0.3.0 stored under a prefix that is not a bucket can still be read and deleted. */
+  async #authorizeBuiltIn(query: AccessQuery, name: string): Promise<Authorization | null> {
+    const authz = await this.authorize(query, BUILT_IN_BUCKET, name);
+    if (authz === null || !name.includes('/')) return authz;
+    const isStored = async (): Promise<boolean> =>
+      (await this.#deps.reader.findForAuthorization(name, BUILT_IN_BUCKET.id, null)) !== null;
+    if (query.action !== 's3:PutObject' && (await isStored())) return authz;
+    throw createNoSuchBucketError(name.slice(0, name.indexOf('/')));
   }
 
   /** Authorizes a /v1 listing by prefix. If the prefix lies within a bucket, that bucket's settings apply. */
@@ -117,7 +134,7 @@ export class Authorizer {
     const at = prefix.indexOf('/');
     const bucket = at < 0 ? null : await this.#deps.buckets.find(prefix.slice(0, at));
     return bucket === null
-      ? await this.authorize({ ...query, action: 's3:ListBucket' }, null, prefix)
+      ? await this.authorize({ ...query, action: 's3:ListBucket' }, BUILT_IN_BUCKET, prefix)
       : await this.authorize(toListingQuery(query, prefix.slice(at + 1)), bucket, null);
   }
 
@@ -133,7 +150,7 @@ export class Authorizer {
     // Identity policies also govern the names that have a first segment but are not in a bucket.
     const listing = { ...query, action: 's3:ListBucket' } as const;
     for (const segment of hasIdentityPolicies(query.principal) ? unseen : [])
-      if (segment !== '' && this.authorizeVersion(listing, null, `${segment}/`, null) === null)
+      if (segment !== '' && this.authorizeVersion(listing, BUILT_IN_BUCKET, `${segment}/`, null) === null)
         hidden.add(`${segment}/`);
     return hidden;
   }

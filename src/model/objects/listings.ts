@@ -25,7 +25,7 @@ import { FIRST_CLIENT_NAME } from '../documents/reserved-names.ts';
 import type { Ciphers } from '../encryption/object-cipher.ts';
 import type { ObjectVersion, Version } from '../records/object-version.ts';
 import { decodeHead } from '../records/record-codec.ts';
-import { EMPTY_HEAD, type Head } from '../records/records.ts';
+import { EMPTY_HEAD, isBuiltIn, isInBucket, type Head } from '../records/records.ts';
 import { readPage } from '../records/scan.ts';
 import { isWellFormedVersionId, NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
 import { KeyRegisters } from '../transaction/key-registers.ts';
@@ -232,7 +232,7 @@ export class Listings {
         return (await this.#findNames(authz, probe)).length > 0;
       }
       const bucketName = splitName(name)?.bucket;
-      if (bucketName === undefined || head?.bucket === null) return true;
+      if (bucketName === undefined || (head !== null && isBuiltIn(head.bucket))) return true;
       if (head === null) return await this.#isNamePrefixVisible(bucketName, name);
       const { id } = head.bucket;
       const verdict = verdicts.get(bucketName + id) ?? this.#isBucketIdVisible(authz, bucketName, id);
@@ -328,7 +328,7 @@ export class Listings {
       // A further page is needed only behind invisible keys. Skipping those must not take longer with a low limit.
       const limit: number = cursor === null ? request.limit : MAX_LIST_PAGE_SIZE;
       const page = await this.#readHeads({ ...request, limit, cursor });
-      yield page.entries.filter(({ head }) => (head?.bucket?.id ?? bucket.id) === bucket.id);
+      yield page.entries.filter(({ head }) => head === null || isInBucket(head, bucket.id));
       ({ cursor } = page);
     } while (cursor !== null);
   }
@@ -393,9 +393,9 @@ function getVersionsBound(root: string, { key, versionId }: VersionMarker, reque
   return getResumeBound({ kind, text: root + text });
 }
 
-/** True for a common prefix, and for an object that was written outside any bucket. */
+/** True for a common prefix, and for an object that was written to the built-in bucket. */
 function lacksBucketId({ head }: HeadEntry): boolean {
-  return head === null || head.bucket === null;
+  return head === null || isBuiltIn(head.bucket);
 }
 
 /** Whether the name had an earlier bucket. A write that lost to its deletion can have left a head behind. */

@@ -9,7 +9,7 @@ import { isProtectedEtag, type Ciphers, type CustomerKey, type ObjectCipher } fr
 import { verifyContent } from '../records/content-mac.ts';
 import type { DeleteMarker, ObjectVersion, Version } from '../records/object-version.ts';
 import { createLegacyRecordError, decodeVersionRow } from '../records/record-codec.ts';
-import { overlayPending, type Head } from '../records/records.ts';
+import { BUILT_IN_STAMP, isInBucket, overlayPending, type Head } from '../records/records.ts';
 import { toVersionRow } from '../records/row-names.ts';
 import { NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
 import { createAccessChangedError, createBucketMismatchError, isStillAuthorized } from '../transaction/guards.ts';
@@ -82,7 +82,10 @@ export class ObjectReader {
   /** Opens a version. @throws ModelError InvalidRequest for a wrong SSE-C key, KmsKeyDisabled, or InvalidArgument. */
   async get(authz: Authorization, options: ReadOptions): Promise<FoundObject | Absent> {
     const { name } = authz;
-    const stored = checkAccess(authz, await this.#read(name, authz.bucketId ?? null, options.versionId, options));
+    const stored = checkAccess(
+      authz,
+      await this.#read(name, authz.bucketId ?? BUILT_IN_STAMP.id, options.versionId, options),
+    );
     if (stored?.version.kind !== 'object') return toAbsent(stored);
     const { register, revision } = stored;
     const { encryption } = stored.version.content;
@@ -114,7 +117,10 @@ export class ObjectReader {
   /** Returns object metadata only. Does not require the SSE-C key. */
   async find(authz: Authorization, versionId: string | null): Promise<FoundMetadata | Absent> {
     const { name } = authz;
-    const stored = checkAccess(authz, await this.#read(name, authz.bucketId ?? null, versionId, METADATA_ONLY));
+    const stored = checkAccess(
+      authz,
+      await this.#read(name, authz.bucketId ?? BUILT_IN_STAMP.id, versionId, METADATA_ONLY),
+    );
     if (stored?.version.kind !== 'object') return toAbsent(stored);
     const version = await revealDigests(this.#deps.ciphers, name, stored.version, null);
     return { kind: 'found', name, version, revision: stored.revision, isStalePossible: false };
@@ -126,7 +132,7 @@ export class ObjectReader {
    */
   async findDeleteRevision({ name, bucketId }: Authorization): Promise<string> {
     const { head } = await new KeyRegisters(this.#deps.registers, name).readHead();
-    return head.bucket !== null && head.bucket.id === bucketId && head.current?.kind !== 'object' ? head.revision : '';
+    return head.bucket.id === bucketId && head.current?.kind !== 'object' ? head.revision : '';
   }
 
   /** Returns the version on which an authorization depends, or null if it is missing or is a delete marker. */
@@ -137,7 +143,7 @@ export class ObjectReader {
 
   async #read(
     name: string,
-    bucketId: Seq | null,
+    bucketId: Seq,
     id: string | null,
     { consistency, wantBody }: Omit<GetRequest, 'name'>,
     rejectsInvalidId = true,
@@ -149,10 +155,9 @@ export class ObjectReader {
       // It may be the only surviving copy of the object (decodeHead), so it must not pass for a missing key.
       if (found !== null && found.record.value === undefined) throw createLegacyRecordError();
       const { current, revision } = head;
-      const isOwnBucket = head.bucket === null || head.bucket.id === bucketId;
       if (current !== null && found !== null) {
-        if (!isOwnBucket) return await this.#hideForeignKey(name, head);
-        if (head.bucket === null && bucketId !== null)
+        if (!isInBucket(head, bucketId)) return await this.#hideForeignKey(name, head);
+        if (head.bucket.id !== bucketId)
           await this.#deps.buckets.checkNotDeleted({ name: splitName(name)?.bucket ?? '', id: bucketId });
         if (id === null || id === current.id) return { version: current, revision, register: found };
         const noncurrent = await readNoncurrent(key, head, id, wantBody);
@@ -168,7 +173,7 @@ export class ObjectReader {
 
   /** Handles a key that was written to a bucket other than the one for which the request was authorized. */
   async #hideForeignKey(name: string, { bucket }: Head): Promise<null> {
-    const state = await this.#deps.buckets.getIdState(splitName(name)?.bucket ?? '', bucket?.id ?? '');
+    const state = await this.#deps.buckets.getIdState(splitName(name)?.bucket ?? '', bucket.id);
     if (state === 'deleted') return null;
     throw createBucketMismatchError(state);
   }

@@ -7,7 +7,7 @@ import { ModelError } from '../../common/domain/model-error.ts';
 import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/object-operation.ts';
 import type { Authorization } from '../access/decision.ts';
 import { getCanonicalId } from '../access/principal.ts';
-import { splitName, type Bucket } from '../buckets/bucket.ts';
+import type { Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { matchesFilter } from '../buckets/notification-rules.ts';
 import type { Quotas } from '../buckets/quotas.ts';
@@ -40,13 +40,7 @@ import {
   requestVersionQuota,
   withReservation,
 } from '../transaction/commit-results.ts';
-import {
-  createBucketCreatedError,
-  createGuard,
-  findAuthorizedBucket,
-  mayContainMd5,
-  type Precondition,
-} from '../transaction/guards.ts';
+import { createGuard, findAuthorizedBucket, mayContainMd5, type Precondition } from '../transaction/guards.ts';
 import {
   findVersion,
   planAdd,
@@ -181,10 +175,10 @@ export class Objects {
         freesSpace,
         isClientWaiting: request.isClientWaiting,
       });
-    const commit = await (bucket === null || bucket.versioning === 'off'
+    const commit = await (bucket.versioning === 'off'
       ? run(guard, true)
       : this.#mark(authz, bucket, guard, (markGuard) => runMarkerWrite(bucket, markGuard, run)));
-    const isMarker = commit !== null && commit.bucket !== null && commit.bucket.versioning !== 'off';
+    const isMarker = commit !== null && commit.bucket.versioning !== 'off';
     return {
       marker: isMarker ? getAddedVersion(commit, { kind: 'delete-marker' }, imported) : null,
       destroyed: commit?.change?.destroyed ?? null,
@@ -228,7 +222,7 @@ export class Objects {
     const guard = createGuard(authz, null, 'version');
     const { buckets, quotas } = this.#deps;
     const bucket = await findAuthorizedBucket(buckets, authz);
-    const queuesEvent = (bucket?.notifications ?? []).some((rule) => matchesFilter(rule, authz.key ?? '', event));
+    const queuesEvent = (bucket.notifications ?? []).some((rule) => matchesFilter(rule, authz.key ?? '', event));
     // The plan can run several times, and only its last run commits.
     const growth = { latest: 0, reserved: 0 };
     const commit = await withReservation(quotas, bucket, { amount: NO_STORAGE }, (reservation) => {
@@ -244,8 +238,7 @@ export class Objects {
         return this.#run(authz, bucket, { plan, event, freesSpace, obeysBacklogLimit });
       });
     });
-    if (commit !== null && bucket !== null)
-      quotas.release(bucket, { ...NO_STORAGE, metadataBytes: growth.reserved - growth.latest });
+    if (commit !== null) quotas.release(bucket, { ...NO_STORAGE, metadataBytes: growth.reserved - growth.latest });
     return commit?.change?.subject?.id ?? null;
   }
 
@@ -254,14 +247,14 @@ export class Objects {
     checkMetadataSize(request);
     const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
     const guard = createGuard(authz, precondition, 'key');
-    const encryption = request.encryption ?? bucket?.encryption ?? null;
+    const encryption = request.encryption ?? bucket.encryption ?? null;
     const cipher =
       encryption === null ? null : await this.#deps.ciphers.create(authz.name, encryption, request.identity?.opId);
     const size = getDeclaredSize(request.body);
     // A retry must reach the Paxos round, because its own earlier attempt may be what fails the precondition.
     if (precondition !== null && (size ?? Infinity) > MAX_INLINE_BODY_BYTES && !request.identity?.opId)
       await this.#deps.transactions.check({ name: authz.name, bucket }, guard);
-    const amount = bucket?.quota ? measureVersion(authz.name, size ?? 0, request) : NO_STORAGE;
+    const amount = bucket.quota ? measureVersion(authz.name, size ?? 0, request) : NO_STORAGE;
     const quota = requestVersionQuota(this.#deps.transactions, { name: authz.name, bucket }, amount, size === null);
     return await withReservation(this.#deps.quotas, bucket, quota, async (reservation) => {
       // The fingerprint of an idempotent write covers its content.
@@ -281,7 +274,8 @@ export class Objects {
       const [signed, identity, currentBucket] = await Promise.all([
         signContent(this.#deps.ciphers, authz.name, content, cipher),
         this.#identify(authz.name, request, ['put', precondition?.id, sha256, metadata], cipher),
-        this.#recheckBucket(authz, request.body),
+        // The settings may have changed while the body arrived.
+        findAuthorizedBucket(this.#deps.buckets, authz),
       ]).catch((error: unknown) => {
         this.#deps.registers.discardBody(body.staged);
         throw error;
@@ -316,16 +310,6 @@ export class Objects {
     return { ...identity, fingerprint: mac ?? hash('sha256', text, 'hex') };
   }
 
-  /** Returns the bucket's settings, which may have changed while the body arrived. */
-  async #recheckBucket(authz: Authorization, { data }: BodyInput): Promise<Bucket | null> {
-    const { buckets } = this.#deps;
-    // A slow /v1 upload must not enter a bucket that was created over its name. Absence is never cached, so a buffered
-    // body is spared this read.
-    const location = authz.bucket === null && !Buffer.isBuffer(data) ? splitName(authz.name) : null;
-    if (location !== null && (await buckets.find(location.bucket)) !== null) throw createBucketCreatedError();
-    return await findAuthorizedBucket(buckets, authz);
-  }
-
   async #share(
     authz: Authorization,
     source: NonNullable<AddOperation['source']>,
@@ -338,7 +322,7 @@ export class Objects {
     const guard = createGuard(authz, request.precondition ?? null, 'key');
     const draft: ObjectDraft = { kind: 'object', content, metadata, protection };
     // Without versioning, the copy replaces its source and takes no additional space.
-    const keptBytes = bucket?.versioning === 'off' ? content.size : 0;
+    const keptBytes = bucket.versioning === 'off' ? content.size : 0;
     const amount = measureVersion(authz.name, content.size - keptBytes, request);
     const quota = requestVersionQuota(this.#deps.transactions, { name: authz.name, bucket }, amount);
     const commit = await withReservation(this.#deps.quotas, bucket, quota, () =>
@@ -378,7 +362,7 @@ export class Objects {
 
   async #run(
     { name, principal }: Authorization,
-    bucket: Bucket | null,
+    bucket: Bucket,
     request: Omit<TransactionRequest, 'name' | 'bucket' | 'event'> & {
       readonly event: NonNullable<TransactionRequest['event']>['type'];
     },
@@ -451,12 +435,8 @@ function measureGrowth(version: ObjectVersion, set: Partial<ObjectProtection>): 
 }
 
 /** A small body is cheap to rewrite, which also gives the copy the checksum that AWS would. */
-function canShareContent(
-  { version: { content }, cipher }: FoundObject,
-  request: CopyObject,
-  bucket: Bucket | null,
-): boolean {
-  const encryption = request.encryption ?? bucket?.encryption ?? null;
+function canShareContent({ version: { content }, cipher }: FoundObject, request: CopyObject, bucket: Bucket): boolean {
+  const encryption = request.encryption ?? bucket.encryption ?? null;
   const isSameEncryption =
     cipher === null || encryption === null ? cipher === encryption : cipher.satisfies(encryption);
   const isSameChecksum =

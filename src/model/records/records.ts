@@ -19,6 +19,21 @@ export interface BucketStamp {
   readonly generation: Seq;
 }
 
+/** The stamp of the built-in bucket, which has no record and never changes. A stored head omits it. */
+export const BUILT_IN_STAMP: BucketStamp = { id: '', generation: '' };
+
+export function isBuiltIn({ id }: Pick<BucketStamp, 'id'>): boolean {
+  return id === BUILT_IN_STAMP.id;
+}
+
+/**
+ * Whether a head under a bucket's name belongs to the bucket with this ID. Releases up to 0.3.0 also wrote heads with
+ * the built-in stamp under names that had no bucket. They belong to the bucket that has the name now.
+ */
+export function isInBucket({ bucket }: Head, id: Seq): boolean {
+  return bucket.id === id || isBuiltIn(bucket);
+}
+
 /** A committed change to a row. It holds absolute values, so applying it again is harmless. */
 export type PendingChange =
   | { readonly kind: 'delete'; readonly row: RowId }
@@ -73,8 +88,8 @@ export interface Head {
   readonly isArchivable: boolean;
   /** Some version may have an imported ID. */
   readonly hasAliases: boolean;
-  /** Null for a /v1 object that was written outside any bucket. */
-  readonly bucket: BucketStamp | null;
+  /** The bucket of the last commit. */
+  readonly bucket: BucketStamp;
   readonly pending: readonly PendingChange[];
   /** Oldest first. */
   readonly events: readonly OutboxEvent[];
@@ -88,7 +103,7 @@ export const EMPTY_HEAD: Head = {
   nullSeq: null,
   isArchivable: false,
   hasAliases: false,
-  bucket: null,
+  bucket: BUILT_IN_STAMP,
   pending: [],
   events: [],
   dirty: {},

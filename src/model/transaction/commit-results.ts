@@ -19,7 +19,7 @@ export function getAddedVersion(
   draft: ObjectDraft | MarkerDraft,
   imported: ImportedIdentity | null,
 ): Version {
-  const replayed = { draft, imported, isNull: bucket?.versioning !== 'enabled', prev: null };
+  const replayed = { draft, imported, isNull: bucket.versioning !== 'enabled', prev: null };
   return assignIdentity(change?.current.kind === 'added' ? change.current : replayed, ballot);
 }
 
@@ -44,11 +44,11 @@ export function measureStoredVersion(name: string, version: Version): StorageAmo
 /** Returns the quota request for a new version, which replaces the null version unless versioning is enabled. */
 export function requestVersionQuota(
   transactions: Transactions,
-  target: { readonly name: string; readonly bucket: Bucket | null },
+  target: { readonly name: string; readonly bucket: Bucket },
   amount: StorageAmount,
   isOpenEnded = false,
 ): QuotaRequest {
-  if (target.bucket?.versioning === 'enabled') return { amount };
+  if (target.bucket.versioning === 'enabled') return { amount };
   const measureReplaced = async (): Promise<StorageAmount> => {
     const version = await transactions.findNullVersion(target);
     return version === null ? NO_STORAGE : measureStoredVersion(target.name, version);
@@ -63,11 +63,11 @@ export function requestVersionQuota(
  */
 export async function withReservation<T>(
   quotas: Quotas,
-  bucket: Bucket | null,
+  bucket: Bucket,
   request: QuotaRequest,
   write: (reservation: QuotaReservation | null) => Promise<T>,
 ): Promise<T> {
-  if (bucket === null || bucket.quota === null) return await write(null);
+  if (bucket.quota === null) return await write(null);
   const reservation = await quotas.reserve(bucket, request);
   let isStored = true;
   try {
@@ -87,7 +87,7 @@ export async function withReservation<T>(
  */
 export function releaseDestroyed(quotas: Quotas, name: string, commit: Commit | null, keptBytes = 0): void {
   const version = commit?.change?.destroyed;
-  if (!version || !commit.bucket?.quota) return;
+  if (!version || commit.bucket.quota === null) return;
   const object = version.kind === 'object' ? version : null;
   quotas.release(commit.bucket, measureVersion(name, (object?.content.size ?? 0) - keptBytes, object));
 }

@@ -2,7 +2,7 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { createNoSuchBucketError, ModelError } from '../../common/domain/model-error.ts';
 import type { Authorization } from '../access/decision.ts';
-import type { Bucket } from '../buckets/bucket.ts';
+import { BUILT_IN_BUCKET, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { snapshotAccess, type Version } from '../records/object-version.ts';
 import { revealEtag, type Guard } from './plans.ts';
@@ -76,29 +76,24 @@ export function createAccessChangedError(): DhtError {
   return new DhtError('DHT_ERR_OVERLOADED', "the object's permissions changed during the request");
 }
 
-/** Retryable: the next attempt is authorized for the new bucket. */
-export function createBucketCreatedError(): DhtError {
-  return new DhtError('DHT_ERR_OVERLOADED', 'the bucket was created during the request');
-}
-
 /**
- * Returns the cached settings of the authorized bucket, or null for a /v1 name outside any bucket.
+ * Returns the cached settings of the authorized bucket.
  *
  * @throws ModelError NoSuchBucket if the bucket was deleted or re-created after authorization.
  */
 export async function findAuthorizedBucket(
   buckets: Pick<Buckets, 'find'>,
   { bucket: name, bucketId }: Authorization,
-): Promise<Bucket | null> {
-  if (name === null) return null;
-  const bucket = await buckets.find(name);
-  if (bucket === null || bucket.id !== (bucketId ?? bucket.id)) throw createNoSuchBucketError(name);
+): Promise<Bucket> {
+  if (name === BUILT_IN_BUCKET.name) return BUILT_IN_BUCKET;
+  const bucket = await buckets.find(name ?? '');
+  if (bucket === null || bucket.id !== (bucketId ?? bucket.id)) throw createNoSuchBucketError(name ?? '');
   return bucket;
 }
 
 /** For a key whose head names a bucket that is not the request's and is not known to be deleted. */
 export function createBucketMismatchError(idState: 'live' | 'unknown'): DhtError {
   return idState === 'live'
-    ? createBucketCreatedError()
+    ? new DhtError('DHT_ERR_OVERLOADED', 'the bucket was created during the request')
     : new DhtError('DHT_ERR_DATA_DAMAGED', 'The object belongs to a bucket of which the cluster has no record.');
 }

@@ -3,7 +3,14 @@ import { formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/
 import type { Bucket } from '../buckets/bucket.ts';
 import { findNotificationRule, getWebhookName } from '../buckets/notification-rules.ts';
 import type { Version } from '../records/object-version.ts';
-import type { ChangeEvent, EventType, Head, PendingChange } from '../records/records.ts';
+import {
+  BUILT_IN_STAMP,
+  isBuiltIn,
+  type ChangeEvent,
+  type EventType,
+  type Head,
+  type PendingChange,
+} from '../records/records.ts';
 import { formatVersionId, NULL_VERSION_ID, toSeq } from '../records/seq.ts';
 import type { Change, NewVersion } from './plans.ts';
 
@@ -32,7 +39,7 @@ export function isOutboxFull({ events }: Head): boolean {
  */
 export function buildNextHead(
   head: Head,
-  bucket: Bucket | null,
+  bucket: Bucket,
   change: Change,
   source: EventSource | null,
   ballot: Ballot,
@@ -48,12 +55,12 @@ export function buildNextHead(
     nullSeq: isNullAdded ? added.seq : head.nullSeq,
     isArchivable: added === null ? next.kind === 'promoted' || head.isArchivable : !isNullAdded,
     hasAliases: head.hasAliases || (next.kind === 'added' && next.imported !== null && !isNullAdded),
-    bucket: bucket === null ? null : { id: bucket.id, generation: bucket.generation },
+    bucket: isBuiltIn(bucket) ? BUILT_IN_STAMP : { id: bucket.id, generation: bucket.generation },
     pending: added === null ? change.pending : change.pending.map((pending) => recordCompletion(pending, added)),
     events: isOutboxFull(head) ? [] : head.events,
     dirty: head.dirty,
   };
-  if (bucket === null || bucket.subscriptions.length === 0 || source === null) return committed;
+  if (bucket.subscriptions.length === 0 || source === null) return committed;
   const event = describeChange(bucket, change, source, ballot);
   return event === null ? committed : publish(committed, bucket, name, { ...event, ...selectMetadata(bucket, added) });
 }

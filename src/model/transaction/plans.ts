@@ -31,8 +31,8 @@ export type Plan<T> = Generator<(key: KeyRegisters, ciphers: Ciphers) => Promise
 export interface PlanContext {
   /** Has no pending changes, or they have been applied. */
   readonly head: Head;
-  /** At least as new as the settings of the head's last commit. Null for a /v1 object outside any bucket. */
-  readonly bucket: Bucket | null;
+  /** At least as new as the settings of the head's last commit. */
+  readonly bucket: Bucket;
   readonly nowMs: number;
 }
 
@@ -99,7 +99,7 @@ export function* planAdd(context: PlanContext, operation: AddOperation): Plan<Ch
   yield* refs.add(draft, shared === null);
   yield* guard(current, context);
 
-  const isNull = imported === null ? bucket?.versioning !== 'enabled' : imported.versionId === NULL_VERSION_ID;
+  const isNull = imported === null ? bucket.versioning !== 'enabled' : imported.versionId === NULL_VERSION_ID;
   if (imported !== null && !isNull) yield* checkImportable(context, imported.versionId);
   const victim = isNull ? yield* findVersion(head, NULL_VERSION_ID) : null;
   if (imported !== null && getImportOrigin(draft) !== null) {
@@ -130,7 +130,7 @@ export function* planDelete(
   guard: Guard,
   imported: ImportedIdentity | null,
 ): Plan<Change | null> {
-  const isVersioned = context.bucket !== null && context.bucket.versioning !== 'off';
+  const isVersioned = context.bucket.versioning !== 'off';
   const draft: MarkerDraft = { kind: 'delete-marker', ...(imported !== null && { origin: 'imported' }) };
   if (isVersioned) return yield* planAdd(context, { draft, guard, imported });
   if (imported !== null) throw new ModelError('InvalidRequest', 'Only a versioned bucket can import a delete marker.');
@@ -266,7 +266,7 @@ function* findUnchangedSource(head: Head, source: NonNullable<AddOperation['sour
 }
 
 function* checkImportable({ head, bucket }: PlanContext, versionId: string): Plan<void> {
-  if (bucket === null || bucket.versioning === 'off')
+  if (bucket.versioning === 'off')
     throw new ModelError('InvalidRequest', 'Only a versioned bucket can import a version ID.');
   if ((yield* findVersion(head, versionId)) !== null)
     throw new ModelError('OperationAborted', `Version ${versionId} already exists.`);
@@ -282,15 +282,15 @@ function completeDraft(
   const content = shared?.content ?? draft.content;
   // A multipart upload keeps the encryption that it was created with.
   const isNewUpload = shared === null && content.data.kind === 'upload';
-  if (content.encryption === null && bucket !== null && bucket.encryption !== null && !isNewUpload)
+  if (content.encryption === null && bucket.encryption !== null && !isNewUpload)
     throw new DhtError('DHT_ERR_OVERLOADED', 'default encryption was enabled during the request');
   const retention = draft.protection.retention ?? (imported === null ? getDefaultRetention(bucket, nowMs) : null);
   if (shared === null && retention === draft.protection.retention) return draft;
   return { ...draft, content, protection: { ...draft.protection, retention } };
 }
 
-function getDefaultRetention(bucket: Bucket | null, nowMs: number): Retention | null {
-  const rule = bucket?.objectLock?.default ?? null;
+function getDefaultRetention(bucket: Bucket, nowMs: number): Retention | null {
+  const rule = bucket.objectLock?.default ?? null;
   if (rule === null) return null;
   return { mode: rule.mode, untilMs: nowMs + (rule.unit === 'Years' ? rule.count * YEAR_DAYS : rule.count) * DAY_MS };
 }

@@ -24,12 +24,12 @@ import {
   type UpdateRequest,
 } from '../../common/domain/register-update.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { splitName, type Bucket } from '../buckets/bucket.ts';
+import { BUILT_IN_BUCKET, splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Ciphers } from '../encryption/object-cipher.ts';
 import type { Version } from '../records/object-version.ts';
 import { decodeHead, encodeHead } from '../records/record-codec.ts';
-import { EMPTY_HEAD, type Head } from '../records/records.ts';
+import { EMPTY_HEAD, isBuiltIn, isInBucket, type Head } from '../records/records.ts';
 import { formatRowName, toVersionRow } from '../records/row-names.ts';
 import { NULL_VERSION_ID } from '../records/seq.ts';
 import type { ChangeFeed } from './change-feed.ts';
@@ -59,8 +59,8 @@ export interface TransactionDeps {
 export interface TransactionRequest {
   /** The key's full name, "bucket/key". */
   readonly name: string;
-  /** The bucket for which the request was authorized, possibly with stale settings. Null outside any bucket. */
-  readonly bucket: Bucket | null;
+  /** The bucket for which the request was authorized, possibly with stale settings. */
+  readonly bucket: Bucket;
   readonly plan: (context: PlanContext) => Plan<Change | null>;
   /** Null if consumers of the outbox need not see the change. */
   readonly event: EventSource | null;
@@ -80,7 +80,7 @@ export interface Commit {
   readonly change: Change | null;
   readonly ballot: Ballot;
   /** The settings under which the change was planned. */
-  readonly bucket: Bucket | null;
+  readonly bucket: Bucket;
   /** The key had no current object. */
   readonly isCreated: boolean;
   readonly receipt: WriteReceipt;
@@ -119,7 +119,7 @@ export class Transactions {
     const key = new KeyRegisters(this.#deps.registers, name);
     const { head } = await key.readHead();
     // The version may not belong to the request's bucket, and a rejection would reveal it. The commit decides.
-    if (head.current !== null && head.bucket?.id !== bucket?.id) return;
+    if (head.current !== null && head.bucket.id !== bucket.id) return;
     const plan = guard(head.current, { head, bucket, nowMs: this.#deps.clock.wallNow() });
     await runPlan(plan, key, this.#deps.ciphers);
   }
@@ -128,7 +128,7 @@ export class Transactions {
   async findNullVersion({ name, bucket }: Pick<TransactionRequest, 'name' | 'bucket'>): Promise<Version | null> {
     const key = new KeyRegisters(this.#deps.registers, name);
     const { head } = await key.readHead();
-    if (head.bucket !== null && head.bucket.id !== bucket?.id) return null;
+    if (!isInBucket(head, bucket.id)) return null;
     return await runPlan(findVersion(head, NULL_VERSION_ID), key, this.#deps.ciphers);
   }
 
@@ -138,7 +138,7 @@ export class Transactions {
     for (;;) {
       const snapshot = await key.readHead();
       const { current, bucket } = snapshot.head;
-      if (current === null || bucket === null) return;
+      if (current === null) return;
       if ((await this.#deps.buckets.getIdState(getBucketName(name), bucket.id)) !== 'deleted') return;
       await purgeCurrent(this.#deps, key, snapshot);
     }
@@ -149,7 +149,7 @@ class Transaction {
   readonly #deps: TransactionDeps;
   readonly #request: TransactionRequest;
   readonly #key: KeyRegisters;
-  #bucket: Bucket | null;
+  #bucket: Bucket;
   /** Any of these rounds may turn out to be the one that took effect. */
   readonly #proposals: { readonly ballot: Ballot; readonly change: Change }[] = [];
   #mayUseBody = false;
@@ -164,8 +164,7 @@ class Transaction {
   async run(): Promise<Commit | null> {
     const { name, bucket, body = null, freesSpace = false, obeysBacklogLimit = !freesSpace } = this.#request;
     try {
-      if (bucket !== null && bucket.subscriptions.length > 0 && obeysBacklogLimit)
-        await this.#deps.checkBacklog(bucket);
+      if (bucket.subscriptions.length > 0 && obeysBacklogLimit) await this.#deps.checkBacklog(bucket);
       const commit = await this.#deps.registers.serialize(name, (onConflict) => this.#commit(onConflict));
       if (commit !== null) await this.#confirmBucket(commit);
       if (commit !== null) this.#notifyListeners(commit);
@@ -178,14 +177,13 @@ class Transaction {
   #notifyListeners({ bucket, change, ballot }: Commit): void {
     const { changeFeed } = this.#deps;
     const { name, event: source } = this.#request;
-    if (bucket === null || change === null || source === null || changeFeed?.isRecording(bucket) !== true) return;
+    if (change === null || source === null || changeFeed?.isRecording(bucket) !== true) return;
     const event = describeChange(bucket, change, source, ballot);
     if (event !== null) changeFeed.record(bucket, { key: name.slice(bucket.name.length + 1), event });
   }
 
   async #commit(onConflict: () => Promise<void>): Promise<Commit | null> {
-    const bucket = this.#bucket;
-    const inRound = bucket === null || bucket.versioning === 'off' ? await this.#commitInRound() : RESTART;
+    const inRound = this.#bucket.versioning === 'off' ? await this.#commitInRound() : RESTART;
     return inRound === RESTART ? await this.#retry(onConflict) : inRound;
   }
 
@@ -319,8 +317,8 @@ class Transaction {
   /** Whether the head's last commit used this bucket, and settings that are no newer than this request's. */
   #isBucketCurrent({ current, bucket: stamp }: Head): boolean {
     const bucket = this.#bucket;
-    if (stamp === null) return bucket === null || current === null;
-    return stamp.id === bucket?.id && stamp.generation <= bucket.generation;
+    if (current === null && isBuiltIn(stamp)) return true;
+    return stamp.id === bucket.id && stamp.generation <= bucket.generation;
   }
 
   /** Reloads stale settings, so that they cannot destroy what was written or locked under newer ones. */
@@ -328,13 +326,12 @@ class Transaction {
     if (this.#isBucketCurrent(head)) return 'proceed';
     const { buckets } = this.#deps;
     const name = getBucketName(this.#request.name);
-    if (this.#bucket !== null) {
+    if (!isBuiltIn(this.#bucket)) {
       const bucket = await buckets.findUncached(name);
       if (bucket?.id !== this.#bucket.id) throw createNoSuchBucketError(name);
       this.#bucket = bucket;
     }
-    // A bucket adopts the /v1 objects that were written under its name before it was created.
-    if (head.current === null || head.bucket === null || head.bucket.id === this.#bucket?.id) return 'proceed';
+    if (head.current === null || isInBucket(head, this.#bucket.id)) return 'proceed';
     const state = await buckets.getIdState(name, head.bucket.id);
     if (state === 'deleted') return 'purge';
     throw createBucketMismatchError(state);
@@ -342,7 +339,7 @@ class Transaction {
 
   /** DeleteBucket may have scanned this key before the commit. Nothing is rolled back: the leftover is invisible. */
   async #confirmBucket({ bucket, change }: Commit): Promise<void> {
-    if (bucket === null) return;
+    if (isBuiltIn(bucket)) return;
     const addsContent = change === null || change.current.kind === 'added' || bucket.subscriptions.length > 0;
     if (!addsContent) return;
     const exists = await this.#deps.buckets.confirmExists(bucket).catch((error: unknown) => {
@@ -361,7 +358,8 @@ export const allowAny: Guard = function* () {};
 async function purgeCurrent(deps: TransactionDeps, key: KeyRegisters, snapshot: HeadSnapshot): Promise<void> {
   const { head } = snapshot;
   await key.applyPending(snapshot);
-  const plan = planDeleteVersion({ head, bucket: null, nowMs: 0 }, null, allowAny, 'all');
+  // The deleted bucket's settings are gone, so the defaults stand in for them.
+  const plan = planDeleteVersion({ head, bucket: BUILT_IN_BUCKET, nowMs: 0 }, null, allowAny, 'all');
   const { change, error } = await decide(plan, key, deps.ciphers);
   if (change === null) throw error ?? new Error('A purge must destroy a version.');
   const outcome = await deps.registers.update({
@@ -372,7 +370,7 @@ async function purgeCurrent(deps: TransactionDeps, key: KeyRegisters, snapshot: 
     change: (state, ballot) => {
       if (!isUnchanged(getLiveRecord(state), snapshot)) return KEEP;
       // No request can read the promoted version, so it needs no body.
-      const next = buildNextHead(head, null, change, null, ballot);
+      const next = buildNextHead(head, BUILT_IN_BUCKET, change, null, ballot);
       return encodeHead({ ...next, bucket: head.bucket, events: [], dirty: {} }, 'none');
     },
   });
@@ -419,8 +417,8 @@ async function settle(key: KeyRegisters, { pending }: Change, version: Ballot): 
 }
 
 /** A retry must not find an attempt that was committed to an earlier bucket of the same name. */
-function scopeOperationId(opId: OpId, bucket: Bucket | null): OpId {
-  return bucket === null ? opId : (hash('sha256', bucket.id + opId, 'hex').slice(0, ID_HEX_LENGTH) as OpId);
+function scopeOperationId(opId: OpId, bucket: Bucket): OpId {
+  return isBuiltIn(bucket) ? opId : (hash('sha256', bucket.id + opId, 'hex').slice(0, ID_HEX_LENGTH) as OpId);
 }
 
 function getBucketName(name: string): string {

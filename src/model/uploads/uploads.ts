@@ -11,7 +11,7 @@ import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Authorization } from '../access/decision.ts';
 import { getCanonicalId } from '../access/principal.ts';
-import type { Bucket, StorageAmount } from '../buckets/bucket.ts';
+import { BUILT_IN_BUCKET, type Bucket, type StorageAmount } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
 import {
@@ -136,7 +136,7 @@ export class Uploads {
     checkMetadataSize(request);
     const { registers, ciphers, quotas, clock, random } = this.#deps;
     const { name } = authz;
-    const bucket = await this.#getBucket(authz);
+    const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
     const encryption = request.encryption ?? bucket.encryption;
     const cipher = encryption === null ? null : await ciphers.create(name, encryption);
     const initiatedMs = Math.floor(clock.wallNow());
@@ -281,7 +281,8 @@ export class Uploads {
     const stored = await this.#measureForQuota(upload, bucket);
     await transactions.run({
       name: upload.name,
-      bucket,
+      // If no bucket has the name, the built-in one does.
+      bucket: bucket ?? BUILT_IN_BUCKET,
       *plan() {
         if (guard) yield* guard();
         return yield* planAbort(upload.id);
@@ -333,7 +334,7 @@ export class Uploads {
     if (upload.protection.origin !== undefined && imported === null)
       throw new ModelError('InvalidRequest', 'The multipart upload belongs to an import.');
     const { draft, content, manifest } = await this.#prepareCompletion(upload, request);
-    const bucket = await this.#getBucket(authz);
+    const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
     const guard = createGuard(authz, precondition, 'key');
     // The manifest of a rejected request stays until the upload is closed.
     if (precondition !== null) await transactions.check({ name, bucket }, guard);
@@ -346,7 +347,7 @@ export class Uploads {
       const stored = await this.#measureForQuota(upload, bucket);
       const commit = await transactions.run({
         name,
-        bucket: await this.#getBucket(authz),
+        bucket: await findAuthorizedBucket(this.#deps.buckets, authz),
         plan: (context) => planAdd(context, { draft, guard, imported }),
         event: { type: 'ObjectCreated:CompleteMultipartUpload', principal: getCanonicalId(authz.principal) },
         isClientWaiting: request.isClientWaiting,
@@ -438,12 +439,6 @@ export class Uploads {
       if (error instanceof DhtError) return null;
       throw error;
     });
-  }
-
-  async #getBucket(authz: Authorization): Promise<Bucket> {
-    const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
-    if (bucket === null) throw new ModelError('InvalidRequest', 'A multipart upload must be in a bucket.');
-    return bucket;
   }
 }
 

@@ -179,7 +179,7 @@ export class BuggyCluster implements ChaosCluster {
     };
     service.get = async (request) => {
       const { name } = request;
-      if (name.includes('probe/') && stored.has(name) && this.#shouldTrigger('unavailable'))
+      if (name.includes('probe') && stored.has(name) && this.#shouldTrigger('unavailable'))
         return { kind: 'unavailable', code: 'DHT_ERR_NO_QUORUM', detail: 'injected' };
       const outcome = await get(request);
       if (outcome.kind !== 'found' || outcome.body === null || !isWorkloadKey(name)) return outcome;

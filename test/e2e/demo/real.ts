@@ -12,7 +12,7 @@ import { readPeakRssMiB } from '../../support/process-memory.ts';
 import { RealCluster, type RealNode } from '../../support/real-cluster.ts';
 import { findClusterProblem, pollUntilHealthy } from '../../support/cluster-health.ts';
 import { parseToolArguments } from '../../support/tool-arguments.ts';
-import { generateHugeBody, selectLocalFiles, hashStream, type Source } from './sources.ts';
+import { BUCKET, generateHugeBody, selectLocalFiles, hashStream, type Source } from './sources.ts';
 import { getDigest, putSource } from './transfer.ts';
 
 const CONCURRENCY = 16;
@@ -168,6 +168,7 @@ try {
   // The large object comes first, so that its transfer overlaps all the others.
   const sources = Number(args.huge) > 0 ? [generateHugeBody(Number(args.huge), Number(args.seed)), ...files] : files;
   await cluster.startStable(5);
+  check((await fetch(`${pickNode(0).url}/${BUCKET}`, { method: 'PUT' })).ok, 'the bucket is created');
   const [seed, leaving] = cluster.nodes as [RealNode, RealNode];
 
   console.log(`Storing ${sources.length} objects, ${formatMiB(sources.reduce((sum, { size }) => sum + size, 0))}`);

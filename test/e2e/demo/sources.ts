@@ -12,6 +12,7 @@ const MAX_INLINE_BYTES = 131_072;
 const MAX_LARGE_BYTES = 100 * 2 ** 20;
 const MAX_LARGE_FILES = 400;
 const MAX_SCANNED_FILES = 50_000;
+export const BUCKET = 'files';
 const BLOCK_BYTES = 2 ** 20;
 
 export interface Source {
@@ -61,7 +62,7 @@ async function walk(root: string): Promise<Source[]> {
       if (entry.isDirectory()) pending.push(file);
       if (!entry.isFile()) continue;
       const size = (await stat(file)).size;
-      files.push({ name: file.slice(1), size, open: () => createReadStream(file, { highWaterMark: BLOCK_BYTES }) });
+      files.push({ name: BUCKET + file, size, open: () => createReadStream(file, { highWaterMark: BLOCK_BYTES }) });
     }
   }
   return files;
@@ -80,7 +81,7 @@ export function generateHugeBody(mib: number, seed: number): Source {
     }
   };
   return {
-    name: `huge/${mib} MiB`,
+    name: `${BUCKET}/${mib} MiB`,
     size: mib * BLOCK_BYTES,
     open: () => Readable.from(generateBlocks(), { objectMode: true, highWaterMark: 2 }),
   };

@@ -87,7 +87,7 @@ async function listKeys(node: AuditedNode, target: Target, prefix: string): Prom
 }
 
 /**
- * Checks that every node lists each acknowledged key under `set/`, and no key whose write definitely failed. The
+ * Checks that every node lists each acknowledged key under `set-`, and no key whose write definitely failed. The
  * workload writes each of these keys exactly once. `op.f` is Jepsen's field name for the operation type.
  */
 export async function auditListings(
@@ -96,7 +96,7 @@ export async function auditListings(
   prefix = '',
 ): Promise<string[]> {
   const violations: string[] = [];
-  const setPrefix = `${prefix}set/`;
+  const setPrefix = `${prefix}set-`;
   const writes = toHistoryEntries(lines).filter(({ key, op }) => key.startsWith(setPrefix) && op.f === 'put');
   const acknowledgedKeys = writes.filter(({ result }) => result?.kind === 'stored').map(({ key }) => key);
   const possiblyWrittenKeys = new Set(

@@ -2,7 +2,7 @@
  * The workload whose history is checked for linearizability. Clients operate on a small set of keys. Each key is
  * replaced by a new key after a fixed number of operations, to keep the linearizability search short.
  *
- * An additional client writes each key under `set/` exactly once, as in Jepsen's set test. At the end, every key whose
+ * An additional client writes each key under `set-` exactly once, as in Jepsen's set test. At the end, every key whose
  * write was acknowledged must be readable and listed.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -72,7 +72,7 @@ export async function runWorkload(
   const nextKey = (slot: number): string => {
     const operationCount = operationsBySlot.get(slot) ?? 0;
     operationsBySlot.set(slot, operationCount + 1);
-    const key = `${prefix}k/${slot}-${Math.floor(operationCount / OPERATIONS_PER_KEY)}`;
+    const key = `${prefix}k-${slot}-${Math.floor(operationCount / OPERATIONS_PER_KEY)}`;
     keys.add(key);
     return key;
   };
@@ -87,7 +87,7 @@ export async function runWorkload(
   const runSetClient = async (): Promise<void> => {
     const client = createClient('set', deps, random.fork('set'), knownVersions);
     for (let i = 0; !isStopped(); i++) {
-      const key = `${prefix}set/${String(i).padStart(5, '0')}`;
+      const key = `${prefix}set-${String(i).padStart(5, '0')}`;
       keys.add(key);
       await client.put(key, { kind: 'absent' });
       await sleep(setIntervalMs);

@@ -228,9 +228,11 @@ describe('object key', () => {
   );
 
   test('round-trips through PUT, GET and listing, or is rejected with a DHT_ERR_NAME code', async () => {
+    await fixture.createBucket('files');
     await fc.assert(
-      fc.asyncProperty(names, async (name) => {
-        fixture.node.registers.entries.clear();
+      fc.asyncProperty(names, async (key) => {
+        const name = key.includes('/') ? `files/${key}` : key;
+        for (const stored of fixture.node.storedObjects.keys()) fixture.node.registers.entries.delete(stored);
         const isAllowed =
           Buffer.byteLength(name) <= MAX_OBJECT_NAME_BYTES &&
           !name.includes('\0') &&

@@ -85,8 +85,8 @@ test.each<readonly [string, Partial<AccessRequest>, boolean]>([
   ['a listing inside the prefix', { action: 's3:ListBucket', key: null, conditionValues: () => ['2026/'] }, true],
   ['a listing outside the prefix', { action: 's3:ListBucket', key: null, conditionValues: () => ['2025/'] }, false],
   ['a listing of the whole bucket', { action: 's3:ListBucket', key: null }, false],
-  ['a matching name outside any bucket', { bucket: null, settings: null, key: 'photos/2026/x' }, true],
-  ['a non-matching name outside any bucket', { bucket: null, settings: null, key: 'photos/2025/x' }, false],
+  ['a matching name in the built-in bucket', { bucket: '', settings: null, key: 'photos/2026/x' }, true],
+  ['a non-matching name in the built-in bucket', { bucket: '', settings: null, key: 'photos/2025/x' }, false],
 ])('evaluates a grant on photos/2026/ for %s', (_name, overrides, isGranted) => {
   const reader = user('bert', [{ resource: 'photos/2026/', permissions: ['read', 'list'] }]);
   expect(getDecision(reader, overrides)).toBe(isGranted ? 'granted' : 'denied');

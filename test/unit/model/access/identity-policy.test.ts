@@ -165,7 +165,7 @@ describe('evaluation', () => {
     const user = withPolicy(allow('s3:*', [arn('photos'), arn('photos/*')]));
     for (const action of ['s3:GetObject', 's3:ListBucket'] as const) {
       const results = ['photos/a', 'photos', '/photos/a', ''].map((key) =>
-        evaluate(user, action, { bucket: null, settings: null, key }),
+        evaluate(user, action, { bucket: '', settings: null, key }),
       );
       expect(results).toEqual(['granted', 'denied', 'denied', 'denied']);
     }

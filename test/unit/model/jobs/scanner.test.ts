@@ -34,7 +34,7 @@ describe('usage', () => {
     await fixture.complete(await fixture.startUpload('4444', 'completed'));
     await fixture.startUpload('88888888', 'open');
     await fixture.peer.uploads.abort(await fixture.startUpload('aborted'));
-    const plain = { name: `${BUCKET}/plain`, principal: createAdminUser('anna'), bucket: null } as Authorization;
+    const plain = { name: `${BUCKET}/plain`, principal: createAdminUser('anna'), bucket: '' } as Authorization;
     await fixture.peer.objects.put(plain, buildPut('0'.repeat(16)));
     const { generation } = await fixture.peer.buckets.get(BUCKET);
     expect(await getUsage(fixture)).toBeNull();

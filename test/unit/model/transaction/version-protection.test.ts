@@ -160,15 +160,13 @@ describe('a slow upload fails', () => {
     expect(String(fixture.registers.entries.get(AUTHZ.name)?.body)).toBe('data');
   });
 
-  test('through /v1 if a bucket was created over its name', async () => {
+  test('through the built-in bucket if a bucket was created over its name', async () => {
     const fixture = await StoreFixture.create();
     await fixture.peer.buckets.delete(BUCKET);
     const authz = await fixture.authorizeName();
-    const create = () => fixture.run(fixture.peer.buckets.create(BUCKET, { owner: 'bob' }, false));
-    await expect(fixture.node.objects.put(authz, buildStreamedPut('late', create))).rejects.toMatchObject(RETRY);
-    expect(await fixture.listVersionBodies()).toEqual([]);
+    await fixture.run(fixture.peer.buckets.create(BUCKET, { owner: 'bob' }, false));
     await fixture.put('data');
-    await expect(fixture.node.objects.put(authz, LATE)).rejects.toMatchObject(RETRY);
+    await expect(fixture.node.objects.delete(authz, {})).rejects.toMatchObject(RETRY);
     expect(await fixture.listVersionBodies()).toEqual(['data']);
   });
 });
