@@ -17,6 +17,11 @@ export const MUTANTS: readonly Mutant[] = [
       ['an object without a bucket can be overwritten', "query.action !== 's3:PutObject' && (await", '(await'],
     ],
   ),
+  ...createMutants(
+    'src/api/http/request-memory.ts',
+    ['test/integration/revocation.test.ts'],
+    [['a request that waited for memory ignores a revocation', 'await request.accessChecks.recheckIfDue();', '']],
+  ),
   ...createMutants('src/model/access/policy.ts', POLICY_TESTS, [
     ['policy: Deny is ignored', "else if (applies && statement.isDeny) return 'deny';", ''],
     ['policy: an Allow overrides an unresolved Deny', "applies && result === 'none'", 'applies'],

@@ -7,6 +7,7 @@ import sax from 'sax';
 import { createMetricsApp } from '../../src/api/admin/metrics-app.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';
 import { withRequestContext } from '../../src/api/http/request-context.ts';
+import { MemoryBudget } from '../../src/api/http/memory-budget.ts';
 import { PromMeter } from '../../src/platform/metrics/prom-meter.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
@@ -46,7 +47,9 @@ test('concurrent scrapes of the admin port are coalesced, and a later scrape get
 test('concurrent scrapes of the canary are coalesced, and a later scrape gets fresh metrics', async () => {
   const metrics = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
   const deps = { clock: new NodeClock(), log: silentLog, metrics, requestIds: new RequestIds(new NodeRandom()) };
-  const server = createServer(withRequestContext(deps, createMetricsApp(deps))).listen(0, '127.0.0.1');
+  const server = createServer(
+    withRequestContext({ ...deps, memoryBudget: new MemoryBudget(deps.clock) }, createMetricsApp(deps)),
+  ).listen(0, '127.0.0.1');
   await once(server, 'listening');
   const { port } = server.address() as AddressInfo;
   await expectCoalescedScrapes(() => fetch(`http://127.0.0.1:${port}/metrics`)).finally(() => server.close());

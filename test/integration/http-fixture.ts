@@ -15,6 +15,7 @@ import { encodeRawProblem } from '../../src/api/http/problem.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';
 import { isApiPath, parseRequestTarget } from '../../src/api/http/request-target.ts';
 import { withRequestContext } from '../../src/api/http/request-context.ts';
+import { MemoryBudget } from '../../src/api/http/memory-budget.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { createLazyAdminApi } from '../../src/compat/minio/admin/lazy-admin-api.ts';
 import { MinioRoutes } from '../../src/compat/minio/minio-routes.ts';
@@ -201,8 +202,9 @@ export class HttpFixture {
       { write: (line) => fixture.auditLines.push(line), wallNow: () => clock.wallNow() },
       { includesReads: auditReads },
     );
+    const memoryBudget = new MemoryBudget(clock);
     const listen = async (app: RequestListener, identity: TlsIdentity | null): Promise<void> => {
-      const listener = withRequestContext({ clock, log, requestIds, audit }, app);
+      const listener = withRequestContext({ clock, log, requestIds, audit, memoryBudget }, app);
       servers.push(await HttpServer.start(listener, { ...serverOptions, tls: identity }));
     };
     const hostBucket = createHostBucketResolver('s3.test');

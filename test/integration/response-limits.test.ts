@@ -1,13 +1,12 @@
-/** Memory limits for responses that are fully buffered. */
+/** Requests reserve memory for their work and their responses. */
 import { once } from 'node:events';
-import { request, ServerResponse, type ClientRequest, type IncomingMessage } from 'node:http';
+import { request, ServerResponse, type ClientRequest } from 'node:http';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
-import { RequestContext } from '../../src/api/http/request-context.ts';
-import { ResponseMemory } from '../../src/api/http/response-memory.ts';
+import { estimateListingBytes } from '../../src/api/http/request-memory.ts';
 import { authorizeOwner } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 
-const MIB = 2 ** 20;
 const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
 let gateway: S3Gateway;
 
@@ -21,23 +20,6 @@ afterEach(async () => {
   await gateway.stop();
 });
 
-/** Reserves all but 20 KiB of the client's share of the gateway's response memory. */
-async function exhaustClientMemory(): Promise<void> {
-  await gateway.send('PUT', '/files/medium', { body: 'x'.repeat(30_000) });
-  const reserve = jest.spyOn(ResponseMemory.prototype, 'reserve');
-  await gateway.send('GET', '/files/medium');
-  (reserve.mock.contexts[0] as ResponseMemory).reserve('', 96 * MIB - 20 * 1024);
-}
-
-test('one client can reserve at most three quarters of the response memory', () => {
-  const memory = new ResponseMemory();
-  memory.reserve('a', 96 * MIB);
-  expect(() => memory.reserve('a', 1)).toThrow('Too many large responses');
-  memory.reserve('b', 24 * MIB);
-  memory.release('a', 96 * MIB);
-  memory.reserve('a', 78 * MIB);
-});
-
 test('a buffered response does not keep the rest of the object or a Buffer pool slab in memory', async () => {
   await gateway.send('PUT', '/files/medium', { body: 'x'.repeat(100_000) });
   const end = jest.spyOn(ServerResponse.prototype, 'end');
@@ -47,49 +29,90 @@ test('a buffered response does not keep the rest of the object or a Buffer pool 
   expect(bodies.map((body) => body.buffer.byteLength - body.length)).toEqual([0, 0]);
 });
 
-test("listings are rejected while a client's unread responses exceed its memory limit", async () => {
+/** Resolves once the request has a response, which nobody reads. */
+async function sendWithoutReading(target: string, bearer: string): Promise<ClientRequest> {
+  const headers = { authorization: `Bearer ${bearer}` };
+  const pendingRequest = request(`http://${gateway.host}${target}`, { headers, agent: false });
+  await once(pendingRequest.on('error', () => undefined).end(), 'response');
+  return pendingRequest;
+}
+
+async function waitForUsedBytes(byteCount: number): Promise<void> {
+  while (gateway.memoryBudget.usedBytes !== byteCount) await sleep(5);
+}
+
+test('a listing holds the size of its response until the client reads it or disconnects', async () => {
   // Each escaped quote takes six bytes, so a page is 6 MB, which exceeds the kernel's socket buffers.
   const quotes = '%22'.repeat(1000);
   for (let i = 0; i < 1000; i++) await gateway.sendWithToken('PUT', `/files/${quotes}${i}`, { key });
-  const pendingRequests: ClientRequest[] = [];
-  try {
-    let status: number | undefined = 200;
-    while (status === 200 && pendingRequests.length < 30) {
-      const pendingRequest = request(`http://${gateway.host}/files`, {
-        headers: { authorization: `Bearer ${key}` },
-        agent: false,
-      });
-      pendingRequests.push(pendingRequest);
-      status = ((await once(pendingRequest.end(), 'response')) as [IncomingMessage])[0].statusCode;
-    }
-    expect(status).toBe(503);
-    expect((await gateway.send('GET', '/files?max-keys=1')).status).toBe(200);
-  } finally {
-    for (const pendingRequest of pendingRequests) pendingRequest.destroy();
-  }
-  while ((await gateway.send('GET', '/files')).status === 503);
+  const pendingRequest = await sendWithoutReading('/files', key);
+  expect(gateway.memoryBudget.usedBytes / 1e6).toBeCloseTo(6.3, 0);
+  pendingRequest.destroy();
+  await waitForUsedBytes(0);
 }, 120_000);
 
-test('the memory limit applies to GetObject, listings and DeleteObjects', async () => {
-  for (let i = 0; i < 25; i++) {
-    await gateway.send('PUT', `/files/${'k'.repeat(1000)}${i}`);
-    await gateway.send('POST', `/files/${'k'.repeat(1000)}${i}?uploads`);
-  }
-  await exhaustClientMemory();
-  for (const target of ['/files/medium', '/files?versions', '/files?uploads'])
-    expect((await gateway.send('GET', target)).code).toBe('SlowDown');
-  expect((await gateway.sendWithToken('GET', '/v1/objects?prefix=files/', { key })).status).toBe(503);
-  const body = `<Delete>${`<Object><Key>${'k'.repeat(1000)}</Key></Object>`.repeat(25)}</Delete>`;
-  expect((await gateway.send('POST', '/files?delete', { body })).code).toBe('SlowDown');
-}, 60_000);
+test('memory stays reserved while the work continues after a disconnect', async () => {
+  const gate = Promise.withResolvers<void>();
+  const list = gateway.registers.list.bind(gateway.registers);
+  const spy = jest.spyOn(gateway.registers, 'list').mockImplementation((query) => gate.promise.then(() => list(query)));
+  const pendingRequest = request(`http://${gateway.host}/files`, { headers: { authorization: `Bearer ${key}` } });
+  pendingRequest.on('error', () => undefined).end();
+  while (spy.mock.calls.length === 0) await sleep(5);
+  pendingRequest.socket?.resetAndDestroy();
+  await sleep(50);
+  expect(gateway.memoryBudget.usedBytes).toBe(estimateListingBytes(1000));
+  gate.resolve();
+  await waitForUsedBytes(0);
+});
 
-test('the response to a /v1 form upload counts against the memory limit, even if every file is denied', async () => {
+test('without memory, large reads fail, small requests succeed, and other work waits', async () => {
+  await gateway.send('PUT', '/files/medium', { body: 'x'.repeat(30_000) });
+  const id = /<UploadId>([^<]+)/.exec((await gateway.send('POST', '/files/a?uploads')).text)?.[1] ?? '';
+  const padding = ' '.repeat(4000);
+  const acquire = jest.spyOn(gateway.memoryBudget, 'acquire');
+  const list = jest.spyOn(gateway.registers, 'list');
+  const release = gateway.exhaustMemory();
+  expect((await gateway.send('GET', '/files/medium')).code).toBe('SlowDown');
+  expect((await gateway.sendWithToken('GET', '/v1/objects/files/medium', { key })).status).toBe(503);
+  expect((await gateway.send('PUT', '/files/small', { body: 'x' })).status).toBe(200);
+  expect((await gateway.send('GET', '/files/small')).status).toBe(200);
+
+  const listings = ['/', '/files', '/files?versions', '/files?uploads', '/v1/objects?prefix=files/', '/v1/buckets'];
+  const form = { 'content-type': 'application/x-www-form-urlencoded' };
+  const waiting = [
+    ...listings.map((target) => gateway.sendWithToken('GET', target, { key })),
+    gateway.send('POST', '/files?delete', { body: '<Delete><Object><Key>b</Key></Object></Delete>' }),
+    gateway.send('DELETE', `/files/a?uploadId=${id}`),
+    gateway.send('PUT', '/files?tagging', { body: `<Tagging><TagSet/></Tagging>${padding}` }),
+    gateway.sendWithToken('PUT', '/v1/buckets/files/quota', { key, body: `{"objects":5}${padding}` }),
+  ];
+  const sts = gateway.send('POST', '/', { headers: form, body: `Action=Unknown&Padding=${padding}` });
+  while (acquire.mock.calls.length <= waiting.length) await sleep(5);
+  expect(await Promise.race([...waiting, sts, sleep(50, 'waiting')])).toBe('waiting');
+  expect(list).not.toHaveBeenCalled();
+  release();
+  expect((await Promise.all(waiting)).filter(({ status }) => status >= 300)).toEqual([]);
+  expect((await sts).status).toBe(400);
+  await waitForUsedBytes(0);
+});
+
+test('a committed write gets its response even if the memory has run out meanwhile', async () => {
+  const remove = gateway.store.objects.delete.bind(gateway.store.objects);
+  jest.spyOn(gateway.store.objects, 'delete').mockImplementation((...args) => {
+    gateway.exhaustMemory();
+    return remove(...args);
+  });
+  const body = `<Delete>${`<Object><Key>${'k'.repeat(1000)}</Key></Object>`.repeat(25)}</Delete>`;
+  expect((await gateway.send('POST', '/files?delete', { body })).text.match(/<Deleted>/g)).toHaveLength(25);
+});
+
+test('a /v1 form upload whose response outgrows the memory stops, even if every file is denied', async () => {
   const { id, secret } = await gateway.addUser('anna');
-  await exhaustClientMemory();
+  jest.spyOn(gateway.memoryBudget, 'canResize').mockReturnValue(false);
   const body = new FormData();
   for (let i = 0; i < 50; i++) body.append('file', new Blob([]), `${'k'.repeat(1000)}${i}`);
   const response = await gateway.sendWithToken('POST', '/v1/objects', { key: `${id}:${secret}`, body });
-  expect(await response.json()).toMatchObject({ code: 'DHT_ERR_OVERLOADED' });
+  expect(await response.json()).toMatchObject({ code: 'DHT_ERR_OVERLOADED', parts: expect.any(Array) });
 });
 
 test('an error response echoes only a limited amount of client input', async () => {
@@ -99,27 +122,17 @@ test('an error response echoes only a limited amount of client input', async () 
   expect(text.length).toBeLessThan(16 * 1024);
 });
 
-test("limits each user's incomplete JSON request bodies without blocking other users", async () => {
-  const { id, secret } = await gateway.addUser('anna');
-  const path = '/v1/buckets/files/quota';
-  const headers = { authorization: `Bearer ${id}:${secret}`, 'content-length': 2, expect: '100-continue' };
-  const pendingRequests: ClientRequest[] = [];
-  try {
-    let status: number | undefined = 100;
-    while (status === 100 && pendingRequests.length < 60) {
-      const pendingRequest = request(`http://${gateway.host}${path}`, { method: 'PUT', headers, agent: false });
-      pendingRequests.push(pendingRequest.on('error', () => undefined));
-      status = await new Promise((resolve) => {
-        pendingRequest.on('continue', () => resolve(100)).on('response', ({ statusCode }) => resolve(statusCode));
-      });
-    }
-    expect(status).toBe(503);
-    expect((await gateway.sendWithToken('PUT', path, { key, body: '{"objects":5}' })).status).toBe(200);
-  } finally {
-    for (const pendingRequest of pendingRequests) pendingRequest.destroy();
-  }
-  while ((await gateway.sendWithToken('PUT', path, { key: `${id}:${secret}`, body: '{}' })).status === 503);
-}, 60_000);
+test('a JSON request holds memory while it waits for its body, however short that is', async () => {
+  const headers = { authorization: `Bearer ${key}`, 'content-length': 2, expect: '100-continue' };
+  const pendingRequest = request(`http://${gateway.host}/v1/buckets/files/quota`, { method: 'PUT', headers });
+  await once(
+    pendingRequest.on('error', () => undefined),
+    'continue',
+  );
+  expect(gateway.memoryBudget.usedBytes).toBeGreaterThan(256 * 1024);
+  pendingRequest.destroy();
+  await waitForUsedBytes(0);
+});
 
 test('ListMultipartUploads finds every upload across internal pages', async () => {
   for (let i = 0; i < 100; i++) await gateway.send('POST', `/files/a/${i}?uploads`);
@@ -197,10 +210,10 @@ test('the caches of buckets and parsed policies are bounded', async () => {
 
 test('ListParts and ListMultipartUploads reserve memory for a full page even with a lower limit', async () => {
   const id = /<UploadId>([^<]+)/.exec((await gateway.send('POST', '/files/a?uploads')).text)?.[1] ?? '';
-  const runListing = jest.spyOn(RequestContext.prototype, 'runListing');
+  const acquire = jest.spyOn(gateway.memoryBudget, 'acquire');
   await gateway.send('GET', `/files/a?max-parts=1&uploadId=${id}`);
   await gateway.send('GET', '/files?max-uploads=1&uploads');
-  expect(runListing.mock.calls.map(([entryCount]) => entryCount)).toEqual([1000, 1000]);
+  expect(acquire.mock.calls.map(([, bytes]) => bytes)).toEqual([1000, 1000].map(estimateListingBytes));
 });
 
 test.each([

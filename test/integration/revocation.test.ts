@@ -4,7 +4,6 @@ import { request } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, jest, test } from '@jest/globals';
 import type { UserPermission, Role } from '../../src/common/domain/permissions.ts';
-import { FairSemaphore } from '../../src/common/pacing/fair-semaphore.ts';
 import { S3Gateway } from '../support/s3-gateway.ts';
 import { buildSignedHeaders } from '../support/sign-request.ts';
 
@@ -127,8 +126,8 @@ test('a queued DeleteObjects does not block other users, and fails if its grant 
   const buildDeleteBody = (key: string): string => `<Delete><Object><Key>${key}</Key></Object></Delete>`;
   const deleteKey = (key: string): Promise<unknown> =>
     gateway.send('POST', '/queue?delete', { body: buildDeleteBody(key), credential }).catch(() => null);
-  const requests = Array.from({ length: 32 }, () => deleteKey('slow'));
-  while (spy.mock.calls.filter(([, , key]) => key === 'slow').length < 24) await sleep(10);
+  const requests = Array.from({ length: 31 }, () => deleteKey('slow'));
+  while (spy.mock.calls.filter(([, , key]) => key === 'slow').length < 31) await sleep(10);
   requests.push(deleteKey('kept'));
   await sleep(2_500);
 
@@ -167,9 +166,7 @@ test.each(['grant', 'policy'])('a running DeleteObjects stops when its %s is rev
 });
 
 test('a queued listing fails if its access key, grant or bucket policy is revoked', async () => {
-  const gate = Promise.withResolvers<void>();
-  let queuedCount = 0;
-  const run = Object.getOwnPropertyDescriptor(FairSemaphore.prototype, 'run')?.value as FairSemaphore['run'];
+  const acquire = jest.spyOn(gateway.memoryBudget, 'acquire');
   const prepareListing = async (
     name: string,
     target: string,
@@ -187,7 +184,7 @@ test('a queued listing fails if its access key, grant or bucket policy is revoke
     else await saveUser(['list', 'read']);
     return async () => {
       const response = gateway.send('GET', target.replace('NAME', name), { credential }).catch(() => null);
-      while (queuedCount < cases.length) await sleep(10);
+      while (acquire.mock.calls.length < cases.length) await sleep(10);
       if (revocation === 'key') await gateway.identities.deleteKey(credential.id);
       if (revocation === 'grant') await saveUser(['read']);
       if (revocation === 'policy') await gateway.send('DELETE', `/${name}?policy`);
@@ -200,19 +197,13 @@ test('a queued listing fails if its access key, grant or bucket policy is revoke
   const listingStarters = await Promise.all(
     cases.map(({ target, revocation }, i) => prepareListing(`listing${i}`, target, revocation)),
   );
-  const spy = jest.spyOn(FairSemaphore.prototype, 'run').mockImplementation(async function (
-    this: FairSemaphore,
-    ...args
-  ) {
-    queuedCount++;
-    await gate.promise;
-    return await run.apply(this, args);
-  });
+  acquire.mockClear();
+  const release = gateway.exhaustMemory();
   const outcomes = Promise.all(listingStarters.map((start) => start()));
-  while (queuedCount < cases.length) await sleep(10);
+  while (acquire.mock.calls.length < cases.length) await sleep(10);
   await sleep(2_500);
-  spy.mockRestore();
-  gate.resolve();
+  acquire.mockRestore();
+  release();
   const succeeded = await outcomes;
   expect(cases.filter((_, i) => succeeded[i])).toEqual(cases.filter(({ revocation }) => revocation === 'none'));
 }, 30_000);

@@ -1,11 +1,18 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { withRequestContext } from '../../src/api/http/request-context.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';
+import { MemoryBudget } from '../../src/api/http/memory-budget.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { silentLog } from './silent-log.ts';
 
-const deps = { clock: new NodeClock(), log: silentLog, requestIds: new RequestIds(new NodeRandom()) };
+const clock = new NodeClock();
+const deps = {
+  clock,
+  memoryBudget: new MemoryBudget(clock),
+  log: silentLog,
+  requestIds: new RequestIds(new NodeRandom()),
+};
 const attachContext = withRequestContext(deps, () => undefined);
 
 /** Returns a request that has only the given fields and a context. */

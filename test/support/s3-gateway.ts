@@ -20,6 +20,7 @@ import { Authenticator } from '../../src/api/http/authenticator.ts';
 import { encodeRawProblem } from '../../src/api/http/problem.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';
 import { withRequestContext } from '../../src/api/http/request-context.ts';
+import { MemoryBudget, BUDGET_BYTES, Reservation } from '../../src/api/http/memory-budget.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { Identities, type Credential } from '../../src/model/identity/identities.ts';
 import type { KmsKeys } from '../../src/model/encryption/kms-keys.ts';
@@ -86,6 +87,7 @@ export class S3Gateway {
   readonly #server: HttpServer;
   readonly store: ObjectModel;
   readonly sessions: Sessions;
+  readonly memoryBudget: MemoryBudget;
 
   private constructor(
     parts: Pick<S3Gateway, 'registers' | 'identities' | 'keyring' | 'kmsKeys' | 'replication' | 'routes'> & {
@@ -93,6 +95,7 @@ export class S3Gateway {
       readonly notifications: Notifications;
       readonly store: ObjectModel;
       readonly sessions: Sessions;
+      readonly memoryBudget: MemoryBudget;
     },
   ) {
     this.registers = parts.registers;
@@ -105,6 +108,7 @@ export class S3Gateway {
     this.#server = parts.server;
     this.store = parts.store;
     this.sessions = parts.sessions;
+    this.memoryBudget = parts.memoryBudget;
   }
 
   /**
@@ -213,8 +217,9 @@ export class S3Gateway {
     const routes = stack.flatMap(({ route }) =>
       Object.keys(route?.methods ?? {}).map((method) => `${method.toUpperCase()} ${route?.path ?? ''}`),
     );
+    const memoryBudget = new MemoryBudget(clock);
     const audit = onAudit ? new AuditLog({ write: onAudit, wallNow: () => clock.wallNow() }) : null;
-    const server = await HttpServer.start(withRequestContext({ clock, log, requestIds, audit }, app), {
+    const server = await HttpServer.start(withRequestContext({ clock, log, requestIds, audit, memoryBudget }, app), {
       ...HTTP_SERVER_OPTIONS,
       formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
     });
@@ -229,6 +234,7 @@ export class S3Gateway {
       store,
       sessions,
       notifications,
+      memoryBudget,
     });
   }
 
@@ -242,6 +248,14 @@ export class S3Gateway {
     this.replication.stop();
     this.notifications.stop();
     await this.#server.close(0);
+  }
+
+  /** Reserves the whole memory budget. Returns a function that releases it. */
+  exhaustMemory(): () => void {
+    const holder = { isClientWaiting: () => true, isBlockedOnClient: () => false, evict: () => undefined };
+    const reservation = new Reservation(holder, 'test', false);
+    this.memoryBudget.resize(reservation, BUDGET_BYTES);
+    return () => this.memoryBudget.resize(reservation, 0);
   }
 
   /** Creates a user with one access key. */

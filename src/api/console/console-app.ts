@@ -23,7 +23,6 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { isBucketName, splitName } from '../../model/buckets/bucket.ts';
 import type { Authenticator } from '../http/authenticator.ts';
-import { collectBody } from '../http/body-collector.ts';
 import { invalidRequest, parseJsonBody, validate } from '../http/json-requests.ts';
 import { sendJson, sendProblem, sendText, addFallbackHandlers, createExpressApp } from '../http/express-app.ts';
 import type { RequestIds } from '../http/request-ids.ts';
@@ -32,6 +31,7 @@ import { buildPresignedQuery } from '../http/signature.ts';
 import { finishSsoBody, shareLinkBody, shareLinkExpiry, signInBody, startSsoBody } from '../request-schemas.ts';
 import { parseQueryText } from '../http/object-name.ts';
 import { getAudit, getContext } from '../http/request-context.ts';
+import { collectDocument } from '../http/signed-body.ts';
 import type { SignInLinks } from './sign-in-links.ts';
 import { ConsoleSessions } from './sessions.ts';
 import { hasSsoCookie, SingleSignOn, type FederatedCaller, type SingleSignOnServices } from './single-sign-on.ts';
@@ -296,7 +296,7 @@ function resolveGatewayUrl(req: IncomingMessage, { publicUrl, httpPort, isTls, s
 }
 
 async function readJsonBody(req: IncomingMessage, res: ServerResponse): Promise<unknown> {
-  const outcome = await collectBody(req, res, MAX_BODY_BYTES);
+  const outcome = await collectDocument(req, res, MAX_BODY_BYTES);
   if (outcome.kind !== 'body') throw invalidRequest('The request body is too large or incomplete.');
   return parseJsonBody(outcome.bytes);
 }

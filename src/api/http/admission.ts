@@ -6,31 +6,16 @@
  */
 import type { IncomingMessage } from 'node:http';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
-import { getCanonicalId } from '../../model/access/principal.ts';
-import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Authenticator, AuthRejection } from './authenticator.ts';
 import { createDisconnectResult, type AuditFields } from './audit-log.ts';
 import { getContentLength, hasRequestBody } from './body-collector.ts';
-import { getContext, type RequestContext, type Metering } from './request-context.ts';
+import { getContext, type RequestContext } from './request-context.ts';
 import { GatewayMetrics, type Route } from './gateway-metrics.ts';
 import type { OperationMetrics } from './operation-metrics.ts';
 import { RequestSlots } from './request-slots.ts';
-import { ResponseMemory } from './response-memory.ts';
 import { ConcurrencyLimiter } from './concurrency-limiter.ts';
-
-/** Limits the total entries of all listings in progress. An entry typically takes 2 KiB, and at most 25 KiB. */
-const MAX_LISTED_ENTRIES = 8000;
-/**
- * Concurrency limit for batch deletes. Multipart completions and aborts share a second limit of the same size. Each of
- * these requests uses a few MiB.
- */
-const MAX_BULK_WRITES = 32;
-/**
- * One user may occupy at most this fraction of each limit above, because listings and bulk writes can run for minutes.
- */
-const MAX_USER_SHARE = 3 / 4;
 
 export interface AdmissionDeps {
   readonly clock: Clock;
@@ -65,7 +50,8 @@ export interface AdmissionHandler {
 
 export class Admission {
   readonly #deps: AdmissionDeps;
-  readonly #metering: Omit<Metering, 'route'>;
+  readonly #metrics: GatewayMetrics;
+  readonly #operations: OperationMetrics;
   readonly #requestSlots: RequestSlots;
   readonly #uploadSlots: RequestSlots;
   readonly #limiter: ConcurrencyLimiter;
@@ -76,32 +62,19 @@ export class Admission {
     this.#requestSlots = new RequestSlots(clock, options.requestsMax);
     this.#uploadSlots = new RequestSlots(clock, options.uploadsMax);
     this.#limiter = new ConcurrencyLimiter(clock);
-    const metrics = new GatewayMetrics(deps.meter, () => this.#requestSlots.usedCount);
-    const createSemaphore = (capacity: number): FairSemaphore =>
-      new FairSemaphore(clock, capacity, capacity * MAX_USER_SHARE);
-    const listingSemaphore = createSemaphore(MAX_LISTED_ENTRIES);
-    const bulkWrites = {
-      keys: createSemaphore(MAX_BULK_WRITES),
-      parts: createSemaphore(MAX_BULK_WRITES),
-    };
-    this.#metering = {
-      metrics,
-      operations,
-      responseMemory: new ResponseMemory(),
-      listingSemaphore,
-      bulkWrites,
-    };
+    this.#metrics = new GatewayMetrics(deps.meter, () => this.#requestSlots.usedCount);
+    this.#operations = operations;
   }
 
   begin(req: IncomingMessage, handler: AdmissionHandler): void {
     const context = getContext(req);
     const audit = context.beginAudit();
     audit?.set(handler.describe?.() ?? {});
-    context.metering = { ...this.#metering, route: handler.route };
+    context.metering = { metrics: this.#metrics, operations: this.#operations, route: handler.route };
     if (handler.operation !== undefined) context.operation = handler.operation;
-    const completion = this.#admit(context, handler)
-      .finally(() => context.accessChecks.clear())
-      .catch((error: unknown) => handler.onError(context, error));
+    const completion = context.runHandler(() =>
+      this.#admit(context, handler).catch((error: unknown) => handler.onError(context, error)),
+    );
     // Audit the request as a client disconnect, unless sending a response has already finished the audit entry.
     if (audit !== undefined) void completion.then(() => audit.finish(createDisconnectResult(context.requestId)));
   }
@@ -116,9 +89,6 @@ export class Admission {
       return handler.reject(context, identity);
     }
     const client = getClientId(req);
-    context.client = client;
-    const user = getCanonicalId(identity.principal);
-    context.queueKey = user === null ? `client ${client}` : `user ${user}`;
     const releaseSlots = this.#acquireSlots(context, client);
     if (releaseSlots === null) {
       context.metrics?.recordRejection('overload');
@@ -128,7 +98,6 @@ export class Admission {
       const whenDequeued = this.#limiter.begin(client);
       if (whenDequeued === null || (await context.waitUntilDequeued(whenDequeued))) await handler.serve(context);
     } finally {
-      context.runDeferredReleases();
       this.#limiter.end();
       releaseSlots();
     }

@@ -88,8 +88,9 @@ export function sendText(
 ): void {
   const body = typeof text === 'string' ? Buffer.from(text) : text;
   const context = getContext(res.req);
+  // A Buffer is shared between responses, or has been charged by the caller.
+  if (typeof text === 'string') context.holdResponse(status, body.length);
   context.audit?.finish({ requestId, status });
-  context.accessChecks.clear();
   res.writeHead(status, {
     'content-type': contentType,
     'content-length': body.length,
@@ -117,6 +118,7 @@ export function sendProblem(
   const problem = { code, detail, requestId };
   getAudit(req)?.finish({ requestId, status: ERRORS[code].status, error: code });
   const body = encodeProblem(problem);
+  getContext(req).holdResponse(ERRORS[code].status, body.length);
   if (shouldCloseConnection(req, code)) res.setHeader('connection', 'close');
   res.writeHead(ERRORS[code].status, { ...buildProblemHeaders(problem, body.length), ...headers });
   res.end(body);

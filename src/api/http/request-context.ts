@@ -3,10 +3,10 @@
  * and records it exactly once in the metrics and the audit log.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
-import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import { ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../common/domain/instant.ts';
 import { assert } from '../../common/domain/assert.ts';
-import type { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
+import { getClientKey } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { RequestAudit, AuditLog } from './audit-log.ts';
@@ -18,18 +18,26 @@ import { KeepAlive, type KeepAliveOptions } from './keep-alive.ts';
 import { UNKNOWN_OPERATION, type OperationMetrics } from './operation-metrics.ts';
 import { shouldCloseConnection, encodeProblem, buildProblemHeaders, type Problem } from './problem.ts';
 import type { EvictableRequest } from './request-slots.ts';
-import { SMALL_RESPONSE_BYTES, type ResponseMemory } from './response-memory.ts';
 import { AccessChecks } from './revocation.ts';
 import { getDirectClient, type RemoteClient } from './remote-client.ts';
 import type { RequestIds } from './request-ids.ts';
 import type { Payload } from './signature.ts';
-import { ANONYMOUS, getPrincipalName, type Principal, type User } from '../../model/access/principal.ts';
+import { RequestMemory, UNCOUNTED_BYTES } from './request-memory.ts';
+import type { MemoryBudget } from './memory-budget.ts';
+import {
+  ANONYMOUS,
+  getPrincipalName,
+  getCanonicalId,
+  type Principal,
+  type User,
+} from '../../model/access/principal.ts';
 import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
 
 export interface RequestContextDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly requestIds: RequestIds;
+  readonly memoryBudget: MemoryBudget;
   /** Null or omitted if auditing is off. */
   readonly audit?: AuditLog | null;
 }
@@ -52,11 +60,6 @@ export interface Metering {
   readonly metrics: GatewayMetrics;
   readonly operations: OperationMetrics;
   readonly route: Route;
-  readonly responseMemory: ResponseMemory;
-  /** Limits the total number of entries in listings that are being built. */
-  readonly listingSemaphore: FairSemaphore;
-  /** Limits concurrent batch deletes (`keys`) and multipart completions and aborts (`parts`). */
-  readonly bulkWrites: Readonly<Record<'keys' | 'parts', FairSemaphore>>;
 }
 
 const UNAUTHENTICATED: RequestIdentity = { kind: 'accepted', principal: ANONYMOUS, payload: null, isPresigned: false };
@@ -64,8 +67,6 @@ const UNAUTHENTICATED: RequestIdentity = { kind: 'accepted', principal: ANONYMOU
 const CONTEXT = Symbol('context');
 /** How long a half-closed client is assumed to be waiting for its response. Far longer than a write takes. */
 const HALF_CLOSED_MS = 5_000;
-/** A listing is charged for at least this many entries, because skipping delete markers can read a whole page. */
-const MIN_LISTING_ENTRIES = 100;
 
 /** Optional fields and headers of an error response, which is an RFC 9457 problem details document. */
 export type ProblemExtras = Omit<Problem, 'code' | 'detail' | 'requestId'> & {
@@ -99,14 +100,10 @@ export class RequestContext implements EvictableRequest {
   readonly #bytes = { received: 0, sent: 0 };
   /** When the client's half-close was first observed. */
   #halfClosedAt: MonotonicMs | null = null;
-  #reservedBytes = 0;
+  #memory: RequestMemory | null = null;
+  #isHandling = false;
   #keepAlive: KeepAlive | null = null;
   #remote: RemoteClient | null = null;
-  readonly #deferredReleases: (() => void)[] = [];
-  /** The client ID against which response memory is charged. Set on admission. */
-  client = '';
-  /** The fair-queuing key, set on admission. It identifies the user, or the client if the request is anonymous. */
-  queueKey = '';
   readonly req: IncomingMessage;
   readonly res: ServerResponse;
   readonly requestId: string;
@@ -157,6 +154,12 @@ export class RequestContext implements EvictableRequest {
     return getPrincipalName(this.identity.principal);
   }
 
+  /** The key for fair sharing. It identifies the user, or the address if the request is anonymous. */
+  get queueKey(): string {
+    const user = getCanonicalId(this.identity.principal);
+    return user === null ? `client ${getClientKey(this.remote.address ?? undefined)}` : `user ${user}`;
+  }
+
   /** Starts the audit entry, unless one exists. Returns undefined if auditing is off. */
   beginAudit(): RequestAudit | undefined {
     return (this.audit ??= this.#deps.audit?.begin(this));
@@ -201,62 +204,44 @@ export class RequestContext implements EvictableRequest {
     return this.#keepAlive !== null && this.res.headersSent && !this.res.writableEnded;
   }
 
-  /**
-   * Raises the memory reserved for the response to `byteCount`. It is released once the response is sent or abandoned.
-   *
-   * @throws DhtError DHT_ERR_OVERLOADED if the client would exceed its share, or has disconnected.
-   */
-  reserveMemory(byteCount: number): void {
-    if (byteCount <= Math.max(this.#reservedBytes, SMALL_RESPONSE_BYTES)) return;
-    if (this.res.closed) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
-    const { responseMemory } = this.metering as Metering;
-    responseMemory.reserve(this.client, byteCount - this.#reservedBytes);
-    if (this.#reservedBytes === 0)
-      this.res.once('close', () => responseMemory.release(this.client, this.#reservedBytes));
-    this.#reservedBytes = byteCount;
+  /** The request's share of the memory budget. It is released when the response closes. */
+  get memory(): RequestMemory {
+    if (this.#memory !== null) return this.#memory;
+    this.res.once('close', () => this.#releaseMemoryIfDone());
+    return (this.#memory = new RequestMemory(this.#deps.memoryBudget, this));
   }
 
   /**
-   * Runs `list` once the node has memory for its entries.
-   *
-   * @param entryCount - The maximum number of entries that `list` keeps in memory.
-   * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while queued, DHT_ERR_FORBIDDEN if its access was
-   *   revoked meanwhile.
+   * Runs the request's handler. Its memory stays reserved until it returns, which can be long after the client has
+   * disconnected. The caller's policies are then dropped, because a slow reader would pin them in memory.
    */
-  runListing<T>(entryCount: number, list: () => Promise<T>): Promise<T> {
-    return this.#runQueued(
-      (this.metering as Metering).listingSemaphore,
-      Math.max(entryCount, MIN_LISTING_ENTRIES),
-      list,
-    );
+  async runHandler(handle: () => Promise<void>): Promise<void> {
+    this.#isHandling = true;
+    try {
+      await handle();
+    } finally {
+      this.#isHandling = false;
+      this.#releaseMemoryIfDone();
+      if (this.res.writableEnded) {
+        this.accessChecks.clear();
+        this.identity = UNAUTHENTICATED;
+        this.session = null;
+      }
+    }
+  }
+
+  #releaseMemoryIfDone(): void {
+    if (this.res.closed && !this.#isHandling) this.#memory?.release();
   }
 
   /**
-   * Runs a write whose memory grows with its number of keys or stored parts, subject to a concurrency limit.
+   * Charges a complete response to the memory budget, in place of the memory that building it took.
    *
-   * @param write - Must not wait for the client.
-   * @throws DhtError DHT_ERR_OVERLOADED if the client disconnected while queued, DHT_ERR_FORBIDDEN if its access was
-   *   revoked meanwhile.
+   * @throws DhtError DHT_ERR_OVERLOADED, only for a GET. A write has taken effect, so its response must be sent.
    */
-  runBulkWrite<T>(kind: keyof Metering['bulkWrites'], write: () => Promise<T>): Promise<T> {
-    return this.#runQueued((this.metering as Metering).bulkWrites[kind], 1, write);
-  }
-
-  #runQueued<T>(semaphore: FairSemaphore, weight: number, work: () => Promise<T>): Promise<T> {
-    return semaphore.run(this.queueKey, weight, async () => {
-      if (!this.isClientWaiting()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
-      await this.accessChecks.recheckIfDue();
-      return await work();
-    });
-  }
-
-  /** Defers a resource cleanup until the handler has returned, which can be long after the client disconnects. */
-  deferRelease(release: () => void): void {
-    this.#deferredReleases.push(release);
-  }
-
-  runDeferredReleases(): void {
-    for (const release of this.#deferredReleases.splice(0)) release();
+  holdResponse(status: number, length: number): void {
+    if ((this.#memory === null && length <= UNCOUNTED_BYTES) || this.res.closed) return;
+    this.memory.holdResponse(length, this.req.method === 'GET' && status < 400);
   }
 
   /**
@@ -266,8 +251,7 @@ export class RequestContext implements EvictableRequest {
    * @throws DhtError DHT_ERR_OVERLOADED for a GET if the client has too many unread responses. Nothing is sent then.
    */
   respond(status: number, headers: string[] | null, body: Buffer | null): void {
-    // Only a GET may be rejected for lack of memory. A write has already taken effect, so its response must be sent.
-    if (this.req.method === 'GET' && status < 400 && !this.res.closed) this.reserveMemory(body?.length ?? 0);
+    this.holdResponse(status, body?.length ?? 0);
     this.#keepAlive?.stop();
     const prologue = this.hasEarlyHeaders ? this.#keepAlive?.options.prologue : undefined;
     if (headers === null) {

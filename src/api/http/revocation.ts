@@ -44,7 +44,7 @@ export class AccessChecks {
     this.#checks.set(name, check);
   }
 
-  /** Call it once the response is complete. Otherwise a slow reader would pin bucket settings in memory. */
+  /** Drops the checks, which reference policies and bucket settings. */
   clear(): void {
     this.#checks.clear();
   }

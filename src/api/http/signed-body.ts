@@ -1,12 +1,33 @@
-/** Verifies the payload hash of signed requests to the JSON routes of /v1 and the admin port. */
+/** Buffers JSON and form documents within the memory budget, and verifies their payload hash. */
 import { hash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { collectBody, type BodyOutcome } from './body-collector.ts';
+import { collectBody, getContentLength, hasRequestBody, type BodyOutcome } from './body-collector.ts';
 import { getContext } from './request-context.ts';
+import { estimateDocumentBytes } from './request-memory.ts';
+
+/** A request that waits for its body also holds its headers and its caller's policies. */
+const PENDING_REQUEST_BYTES = 256 * 1024;
 
 /**
- * Like `collectBody`, but also checks the body against the request's signature.
+ * Like `collectBody`, but first reserves the memory to buffer and parse the body.
+ *
+ * @throws DhtError DHT_ERR_OVERLOADED
+ */
+export async function collectDocument(
+  req: IncomingMessage,
+  res: ServerResponse,
+  maxBytes: number,
+): Promise<BodyOutcome> {
+  if (hasRequestBody(req)) {
+    const length = Math.min(getContentLength(req) ?? maxBytes, maxBytes);
+    await getContext(req).memory.reserve(estimateDocumentBytes(length) + (req.complete ? 0 : PENDING_REQUEST_BYTES));
+  }
+  return await collectBody(req, res, maxBytes);
+}
+
+/**
+ * Like `collectDocument`, but also checks the body against the request's signature.
  *
  * @throws DhtError DHT_ERR_REQUEST_INVALID if the hash does not match or the body is aws-chunked.
  */
@@ -18,7 +39,7 @@ export async function collectSignedBody(
   const { payload } = getContext(req).identity;
   if (payload?.kind === 'chunked')
     throw new DhtError('DHT_ERR_REQUEST_INVALID', 'Only S3 supports aws-chunked bodies.');
-  const body = await collectBody(req, res, maxBytes);
+  const body = await collectDocument(req, res, maxBytes);
   if (body.kind === 'body' && payload?.kind === 'hashed' && hash('sha256', body.bytes, 'hex') !== payload.sha256)
     throw new DhtError('DHT_ERR_REQUEST_INVALID', 'The body does not match x-amz-content-sha256.');
   return body;

@@ -46,7 +46,7 @@ export async function rejectCopyPayload(request: S3Request): Promise<void> {
   const declaredLength = headers['x-amz-decoded-content-length'] ?? headers['content-length'];
   const isChunked = declaredLength === undefined && headers['transfer-encoding'] !== undefined;
   const length = isChunked
-    ? (await request.readBody(MAX_CHUNKED_BODY_BYTES, null)).length
+    ? (await request.readBody(MAX_CHUNKED_BODY_BYTES, { checksum: null })).length
     : Number(declaredLength ?? 0);
   if (length > 0) throw new S3Error('UnexpectedContent', 'A copy request must not have a body.');
 }

@@ -212,9 +212,10 @@ export class S3Request {
    * Reads and verifies an XML or JSON request body.
    *
    * @param checksum - Overridden by CompleteMultipartUpload, whose checksum header describes the object.
+   * @param workBytes - Memory to reserve for the operation, in addition to that for the body.
    */
-  readBody(maxBytes: number, checksum = parseExpectedChecksum(this, null)): Promise<Buffer> {
-    return readDocument(this, maxBytes, checksum);
+  readBody(maxBytes: number, { checksum = parseExpectedChecksum(this, null), workBytes = 0 } = {}): Promise<Buffer> {
+    return readDocument(this, maxBytes, checksum, workBytes);
   }
 
   /** @param headers - Alternating names and values. */

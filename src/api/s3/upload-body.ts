@@ -5,13 +5,13 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
-import { getCanonicalId } from '../../model/access/principal.ts';
 import { digestBytes, type BodyDigests, type BodyInput } from '../../model/transaction/body-pipeline.ts';
 import { S3Error } from '../http/s3-error.ts';
-import { getContentLength, collectBody } from '../http/body-collector.ts';
+import { getContentLength, collectBody, hasRequestBody } from '../http/body-collector.ts';
 import { compactBuffer } from '../http/chunk-queue.ts';
 import type { RequestContext, RequestIdentity } from '../http/request-context.ts';
 import { RequestBody } from '../http/request-body.ts';
+import { estimateDocumentBytes } from '../http/request-memory.ts';
 import { AwsChunkedDecoder } from './aws-chunked.ts';
 import { toChecksumHeaderName, type ExpectedChecksum, type HeaderSource } from './checksum-headers.ts';
 import type { XmlDocumentName } from './xml-schemas.ts';
@@ -22,18 +22,6 @@ interface BodyRequest extends HeaderSource {
   readonly req: RequestContext['req'];
   readonly identity: RequestIdentity;
 }
-
-/**
- * Per-user limit on buffered XML and JSON bodies. These are read before authorization, so without a limit any user
- * could exhaust memory.
- */
-const MAX_USER_DOCUMENT_BYTES = 32 * 2 ** 20;
-/**
- * Documents up to this size are exempt from the per-user limit. The limit on concurrent requests bounds their memory.
- */
-const SMALL_DOCUMENT_BYTES = 64 * 1024;
-/** Buffered bytes per canonical user ID. Anonymous clients share the key null. */
-const bufferedDocumentBytes = new Map<string | null, number>();
 
 /**
  * Passes the request's object data to `write`: as a Buffer if it is small, and otherwise as a stream. Returns null if
@@ -222,30 +210,30 @@ export function verifyChecksum(expected: string | null, { checksum }: BodyDigest
 }
 
 /**
- * Buffers and verifies a body such as an XML document. Its size counts against the user's memory limit until the
- * handler returns.
+ * Buffers and verifies a body such as an XML document, after reserving the memory to parse it and to respond.
  *
  * @param maxBytes - Limit on the decoded length.
- * @throws S3Error MaxMessageLengthExceeded, SlowDown, IncompleteBody, or any verification error.
+ * @param workBytes - Further memory that the handler needs. It is reserved now, because it could not wait later.
+ * @throws S3Error MaxMessageLengthExceeded, IncompleteBody, or any verification error; DhtError DHT_ERR_OVERLOADED.
  */
 export async function readDocument(
   request: BodyRequest,
   maxBytes: number,
   expected: ExpectedChecksum | null,
+  workBytes: number,
 ): Promise<Buffer> {
   const createTooLongError = (): S3Error =>
     new S3Error('MaxMessageLengthExceeded', `The body is longer than ${maxBytes} bytes.`);
   if ((getDecodedLength(request) ?? 0) > maxBytes) throw createTooLongError();
   const body = new UploadBody(request, maxBytes, expected);
+  const maxLength = body.size ?? (hasRequestBody(request.req) ? maxBytes : 0);
+  await request.context.memory.reserve(estimateDocumentBytes(maxLength) + workBytes);
   const chunks: Buffer[] = [];
-  const user = getCanonicalId(request.identity.principal);
   let length = 0;
-  request.context.deferRelease(() => addBufferedBytes(user, -length));
   try {
     for (let chunk = await body.next(); chunk !== null && length <= maxBytes; chunk = await body.next()) {
       chunks.push(chunk);
       length += chunk.length;
-      checkBufferedBytes(addBufferedBytes(user, chunk.length), length);
     }
   } catch (error) {
     throw error instanceof DhtError && error.code === 'DHT_ERR_TOO_LARGE'
@@ -260,48 +248,9 @@ export async function readDocument(
   return bytes;
 }
 
-/**
- * Counts `byteCount` against the user's limit on buffered documents until `work` has finished and the response has been
- * sent or abandoned. A large response stays in memory until the client reads it.
- *
- * @param countedBytes - The part of `byteCount` that `readDocument` has already counted.
- * @throws S3Error SlowDown, without starting `work`.
- */
-export async function withDocumentMemory<T>(
-  { identity, context: { res } }: BodyRequest,
-  byteCount: number,
-  countedBytes: number,
-  work: () => Promise<T>,
-): Promise<T> {
-  const user = getCanonicalId(identity.principal);
-  try {
-    checkBufferedBytes(addBufferedBytes(user, byteCount - countedBytes), byteCount);
-    return await work();
-  } finally {
-    addBufferedBytes(user, countedBytes - byteCount);
-    if (res.writableEnded && !res.closed) {
-      addBufferedBytes(user, byteCount);
-      res.once('close', () => addBufferedBytes(user, -byteCount));
-    }
-  }
-}
-
 /** Parses a body from `readDocument` without blocking the event loop. */
 export function parseXmlBody(request: BodyRequest, body: Buffer, document: XmlDocumentName): Promise<XmlElement> {
   return parseXmlInSlices(body, document, request.context.clock);
-}
-
-function checkBufferedBytes(userBytes: number, requestBytes: number): void {
-  if (userBytes > MAX_USER_DOCUMENT_BYTES && requestBytes > SMALL_DOCUMENT_BYTES)
-    throw new S3Error('SlowDown', 'Too many large request bodies are in flight for this user.');
-}
-
-/** Returns the user's new total. */
-function addBufferedBytes(user: string | null, byteCount: number): number {
-  const total = (bufferedDocumentBytes.get(user) ?? 0) + byteCount;
-  if (total === 0) bufferedDocumentBytes.delete(user);
-  else bufferedDocumentBytes.set(user, total);
-  return total;
 }
 
 /**

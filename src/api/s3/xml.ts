@@ -109,8 +109,7 @@ export async function parseXmlInSlices(bytes: Buffer, document: XmlDocumentName,
   for (let count = 1; ; count++) {
     const step = steps.next();
     if (step.done === true) return step.value;
-    // Never yield within the first 64 KiB. Documents that small are exempt from the memory limit, so yielding could
-    // leave an unbounded number of them half-parsed in memory.
+    // Most documents fit in the first batch, and need no timer.
     if (count > WRITES_PER_TICK && count % WRITES_PER_TICK === 1)
       await new Promise<void>((resolve) => {
         clock.after(0, resolve);

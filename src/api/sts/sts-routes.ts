@@ -9,10 +9,11 @@ import { hash } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import type { Admission } from '../http/admission.ts';
 import type { Authenticator } from '../http/authenticator.ts';
-import { collectBody, discardBody, hasRequestBody } from '../http/body-collector.ts';
+import { discardBody, hasRequestBody } from '../http/body-collector.ts';
 import { getContext, type RequestContext } from '../http/request-context.ts';
 import { S3_BUCKET_ROUTE } from '../http/gateway-metrics.ts';
 import { getRawQueryValue, parseRequestTarget } from '../http/request-target.ts';
+import { collectDocument } from '../http/signed-body.ts';
 import { serializeXml, type XmlNode } from '../s3/xml.ts';
 import { STS_ACTIONS } from './sts-actions.ts';
 import { StsError, toStsError } from './sts-error.ts';
@@ -60,7 +61,7 @@ export class StsRoutes {
 
   async #serve(context: RequestContext): Promise<void> {
     const { req, res, requestId } = context;
-    const body = await collectBody(req, res, MAX_BODY_BYTES);
+    const body = await collectDocument(req, res, MAX_BODY_BYTES);
     if (body.kind === 'aborted') return;
     if (body.kind === 'too-large') throw validationError(`The body is too large (limit ${MAX_BODY_BYTES} bytes).`);
     const parameters = parseParameters(req, body.bytes);

@@ -12,18 +12,10 @@ import type {
   UsageJson,
 } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { FairShares } from '../../common/pacing/fair-shares.ts';
 import { getRequiredPermission, type Action } from '../../model/access/actions.ts';
 import { ADMIN_ACTIONS } from '../../model/access/decision.ts';
 import type { ConditionValues } from '../../model/access/condition-keys.ts';
-import {
-  ANONYMOUS,
-  createAdminUser,
-  getPrincipalName,
-  hasIdentityPolicies,
-  isAdmin,
-  ROOT_USER,
-} from '../../model/access/principal.ts';
+import { ANONYMOUS, createAdminUser, hasIdentityPolicies, isAdmin, ROOT_USER } from '../../model/access/principal.ts';
 import { listNamedFolders } from '../../model/access/visibility.ts';
 import type { Bucket, Usage } from '../../model/buckets/bucket.ts';
 import type { UsageLookup } from '../../model/buckets/usage.ts';
@@ -31,7 +23,6 @@ import type { Identities } from '../../model/identity/identities.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { rejectMissingCredentials, type Authenticator } from '../http/authenticator.ts';
-import { hasRequestBody } from '../http/body-collector.ts';
 import { requireRole } from '../http/express-app.ts';
 import {
   jsonMiddleware,
@@ -43,8 +34,8 @@ import {
 } from '../http/json-requests.ts';
 import type { RequestIds } from '../http/request-ids.ts';
 import { createConditionValues } from '../http/condition-values.ts';
-import { ResponseMemory } from '../http/response-memory.ts';
 import { getAudit, getContext } from '../http/request-context.ts';
+import { BUCKET_LISTING_BYTES, estimateDocumentBytes } from '../http/request-memory.ts';
 import { anyObject, permissionsQuery, putOwnerBody, putQuotaBody } from '../request-schemas.ts';
 
 export interface BucketRoutesDeps {
@@ -62,10 +53,6 @@ interface BucketRequest extends JsonRequest<unknown> {
   readonly caller: Caller;
 }
 
-/** These routes bypass admission control and buffer the body before authorization, so they need a separate limit. */
-const MAX_BODIES_IN_FLIGHT = 64;
-/** Includes queued listings. */
-const MAX_LISTINGS_IN_FLIGHT = 256;
 /** Per bucket. Each costs a policy evaluation. */
 const MAX_CHECKED_FOLDERS = 50;
 /** The actions for which the console has controls. */
@@ -84,21 +71,14 @@ const USAGE_ACTIONS: readonly Action[] = ['s3:GetBucketQuota', 's3:ListBucketVer
 
 export function addBucketRoutes(router: Router, deps: BucketRoutesDeps): void {
   const jsonRoute = jsonMiddleware(deps.requestIds, deps.store);
-  const bodySlots = new FairShares(MAX_BODIES_IN_FLIGHT);
-  const listingSlots = new FairShares(MAX_LISTINGS_IN_FLIGHT);
-  const responseMemory = new ResponseMemory();
   const withAuthentication =
     (handler: (request: BucketRequest) => Promise<unknown>): RequestHandler =>
     async (req: Request, res: Response) => {
       const caller = await authenticate(deps, req);
       const serve = jsonRoute({ schema: anyObject }, (store, request) => handler({ ...request, store, caller }));
-      if (!hasRequestBody(req)) return await serve(req, res);
-      await withSlot(bodySlots, caller, 'request bodies', () => serve(req, res));
+      await getContext(req).runHandler(() => serve(req, res));
     };
-  router.get(
-    '/v1/buckets',
-    withAuthentication((request) => listBuckets(request, listingSlots, responseMemory)),
-  );
+  router.get('/v1/buckets', withAuthentication(listBuckets));
   router.get('/v1/buckets/:name/permissions', withAuthentication(getPermissions));
   router
     .route('/v1/buckets/:name/quota')
@@ -144,21 +124,11 @@ async function authorize({ store, caller, name, req }: BucketRequest, action: Ac
   return bucket;
 }
 
-async function withSlot<T>(slots: FairShares, caller: Caller, resource: string, work: () => Promise<T>): Promise<T> {
-  const user = getPrincipalName(caller.principal) ?? '';
-  if (!slots.canAcquire(user)) throw new DhtError('DHT_ERR_OVERLOADED', `Too many ${resource} are in flight.`);
-  slots.acquire(user);
-  return await work().finally(() => slots.release(user));
-}
-
-async function listBuckets(
-  { store, caller, req, res }: BucketRequest,
-  listingSlots: FairShares,
-  responseMemory: ResponseMemory,
-): Promise<BucketListJson | undefined> {
+async function listBuckets({ store, caller, req, res }: BucketRequest): Promise<BucketListJson> {
   if (store.authorizer.authorizeService({ ...caller, action: 's3:ListAllMyBuckets' }, null) === null)
     throw new DhtError('DHT_ERR_FORBIDDEN', 'Access denied: a policy denies s3:ListAllMyBuckets.');
-  // Read on first use, so that a queued listing does not hold the usage of every bucket.
+  const { memory } = getContext(req);
+  await memory.reserve(BUCKET_LISTING_BYTES);
   let allUsage: Promise<UsageLookup> | undefined;
   const findUsage = async (bucket: Bucket): Promise<Usage | null> =>
     mayReadUsage(store, caller, bucket) ? (await (allUsage ??= store.jobs.getAllUsage()))(bucket) : null;
@@ -171,17 +141,19 @@ async function listBuckets(
     folders: findListablePrefixes(store, caller, bucket),
     used: toUsageJson(await findUsage(bucket)),
   });
-  const buckets = await withSlot(listingSlots, caller, 'bucket listings', () =>
-    store.buckets.listFor(caller.principal, summarize, () => !res.closed, { conditionValues: caller.conditionValues }),
-  );
-  // Recheck access, because the listing may have been queued for minutes.
+  // Nothing limits the number of buckets, so the reservation grows with the result.
+  let resultLength = 0;
+  const collect = async (bucket: Bucket): Promise<BucketSummaryJson> => {
+    const summary = await summarize(bucket);
+    resultLength += JSON.stringify(summary).length;
+    await memory.reserve(estimateDocumentBytes(resultLength));
+    return summary;
+  };
+  const { principal, conditionValues } = caller;
+  const buckets = await store.buckets.listFor(principal, collect, () => !res.closed, { conditionValues });
+  // Recheck access, because the listing may have taken minutes.
   if (!(await getContext(req).accessChecks.recheck()))
     throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
-  if (res.closed) return undefined;
-  const user = getPrincipalName(caller.principal) ?? '';
-  const byteCount = JSON.stringify({ buckets }, null, 2).length;
-  responseMemory.reserve(user, byteCount);
-  res.once('close', () => responseMemory.release(user, byteCount));
   return { buckets };
 }
 

@@ -5,6 +5,7 @@ import { createMetricsApp } from '../../api/admin/metrics-app.ts';
 import { encodeRawProblem } from '../../api/http/problem.ts';
 import { RequestIds } from '../../api/http/request-ids.ts';
 import { withRequestContext } from '../../api/http/request-context.ts';
+import { MemoryBudget } from '../../api/http/memory-budget.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import type { MetricsServer } from '../../common/ports/metrics-server.ts';
 import { deriveAdminToken, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
@@ -71,14 +72,17 @@ function createMetricsServer(clock: NodeClock, random: NodeRandom): MetricsServe
     meter,
     listen: async ({ host, port }) => {
       const app = createMetricsApp({ clock, log, metrics: meter, requestIds });
-      const server = await HttpServer.start(withRequestContext({ clock, log, requestIds }, app), {
-        host,
-        port,
-        connectionsMax: MAX_ADMIN_CONNECTIONS,
-        progress: HTTP_STALL_THRESHOLDS,
-        tls: null,
-        formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
-      });
+      const server = await HttpServer.start(
+        withRequestContext({ clock, log, requestIds, memoryBudget: new MemoryBudget(clock) }, app),
+        {
+          host,
+          port,
+          connectionsMax: MAX_ADMIN_CONNECTIONS,
+          progress: HTTP_STALL_THRESHOLDS,
+          tls: null,
+          formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
+        },
+      );
       return { port: server.port, close: () => server.close(ADMIN_DRAIN_MS) };
     },
   };

@@ -23,6 +23,7 @@ import { translatePortFlags } from '../../compat/minio/server/server-arguments.t
 import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
 import type { OperationMetrics } from '../../api/http/operation-metrics.ts';
 import { withRequestContext, getContext } from '../../api/http/request-context.ts';
+import { MemoryBudget } from '../../api/http/memory-budget.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { AdminServices } from '../../compat/minio/admin/admin-call.ts';
 import { createLazyAdminApi } from '../../compat/minio/admin/lazy-admin-api.ts';
@@ -119,6 +120,7 @@ interface AppContext extends ServersDeps {
   readonly settings: NodeSettings;
   readonly state: ServerState;
   readonly requestIds: RequestIds;
+  readonly memoryBudget: MemoryBudget;
   readonly throttle: SignInThrottle;
   readonly hostBucket: ReturnType<typeof createHostBucketResolver>;
   /** The client-facing servers that have started so far. */
@@ -195,6 +197,7 @@ function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerS
     settings,
     state,
     requestIds: new RequestIds(deps.random),
+    memoryBudget: new MemoryBudget(deps.clock),
     throttle: new SignInThrottle(deps.clock, deps.meter),
     // The console sends path-style requests, even if its own host name is under the S3 domain.
     hostBucket: (req) => (getContext(req).isConsole ? '' : parseHostBucket(req)),

@@ -14,10 +14,9 @@ import { HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { createNoSuchBucketError, ModelError } from '../../common/domain/model-error.ts';
-import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ConditionValues } from '../access/condition-keys.ts';
-import { getCanonicalId, type Principal } from '../access/principal.ts';
+import type { Principal } from '../access/principal.ts';
 import { createBucketFilter } from '../access/visibility.ts';
 import { DocumentCache, SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Document, Documents } from '../documents/documents.ts';
@@ -64,8 +63,6 @@ export interface BucketsDeps {
 /** A name refers to whichever bucket currently has it. A `Bucket` never refers to a later bucket of the same name. */
 export type BucketTarget = string | Pick<Bucket, 'name' | 'id'>;
 
-/** Concurrent listings of all buckets. Each holds every name. */
-const LISTING_CONCURRENCY = 4;
 const READ_CONCURRENCY = 32;
 /** Milliseconds for which a scan of buckets may block the event loop. */
 const SCAN_SLICE_MS = 10;
@@ -76,7 +73,6 @@ const RECENT_DELETION_MS = 24 * 3600_000;
 /** Every method throws DhtError if the system records have no quorum. */
 export class Buckets {
   readonly #deps: BucketsDeps;
-  readonly #listings: FairSemaphore;
   readonly #cache: DocumentCache<Bucket>;
   /** Confirmations that have not started yet, by bucket name. Each resolves to the ID of the open bucket, or null. */
   readonly #queuedChecks = new Map<string, Promise<Seq | null>>();
@@ -84,7 +80,6 @@ export class Buckets {
 
   constructor(deps: BucketsDeps) {
     this.#deps = deps;
-    this.#listings = new FairSemaphore(deps.clock, LISTING_CONCURRENCY);
     this.#cache = new DocumentCache(deps.documents, deps.clock, parseBucket);
   }
 
@@ -167,7 +162,7 @@ export class Buckets {
    * Lists the buckets that the principal owns or has a grant or policy for. Merely public buckets are not listed.
    *
    * @param summarize - Must not retain the bucket, whose settings can take hundreds of KiB.
-   * @param isClientWaiting - False once the client has disconnected; a queued listing then fails.
+   * @param isClientWaiting - False once the client has disconnected; the listing then fails.
    * @param page - Selects the first `limit` such buckets whose names start with `prefix` and follow `after`.
    */
   async listFor<T>(
@@ -177,17 +172,14 @@ export class Buckets {
     { prefix = '', after = '', limit = Infinity, conditionValues = () => undefined }: BucketListOptions = {},
   ): Promise<readonly T[]> {
     if (principal.kind === 'anonymous') return [];
-    const user = getCanonicalId(principal);
     const isVisible = createBucketFilter(principal, conditionValues);
     const summaries: T[] = [];
-    await this.#listings.run(user ?? '', 1, async () => {
+    const names = (await this.listNames()).filter((name) => name.startsWith(prefix) && name > after);
+    const visit = async (bucket: Bucket): Promise<void> => {
       if (!isClientWaiting()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
-      const names = (await this.listNames()).filter((name) => name.startsWith(prefix) && name > after);
-      const visit = async (bucket: Bucket): Promise<void> => {
-        if (summaries.length < limit && isVisible(bucket)) summaries.push(await summarize(bucket));
-      };
-      await this.scan(names, visit, () => summaries.length >= limit);
-    });
+      if (summaries.length < limit && isVisible(bucket)) summaries.push(await summarize(bucket));
+    };
+    await this.scan(names, visit, () => summaries.length >= limit);
     return summaries;
   }
 

@@ -1,6 +1,7 @@
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
+import { BULK_WRITE_BYTES } from '../../http/request-memory.ts';
 import type { RequestedPart } from '../../../model/uploads/completion.ts';
 import { MAX_PARTS } from '../../../model/uploads/uploads.ts';
 import { authorizeCompletion, authorizePrecondition } from '../authorization.ts';
@@ -21,21 +22,11 @@ import { parseXmlBody } from '../upload-body.ts';
 import { malformedXml, type XmlElement } from '../xml.ts';
 
 /** Large enough for 10,000 parts, each with a checksum. */
-export const MAX_COMPLETION_BYTES = 4 * 2 ** 20;
+const MAX_COMPLETION_BYTES = 4 * 2 ** 20;
 
 export async function completeMultipartUpload(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
-  const document = await request.readBody(MAX_COMPLETION_BYTES, parseChecksumTrailer(request));
-  await request.context.runBulkWrite('parts', () => completeFromDocument(request, authz, bucket, document));
-}
-
-async function completeFromDocument(
-  request: S3Request,
-  authz: Authorization,
-  bucket: Bucket,
-  document: Buffer,
-): Promise<void> {
   const { uploads } = request.store;
-  const completion = await parseCompletion(request, document);
+  const completion = await readCompletion(request);
   const upload = await uploads.find(authz, getUploadId(request));
   if (upload !== null) await authorizeCompletion(request, await request.reloadBucket(bucket), upload);
   const precondition = parseWritePrecondition(request, upload && (await uploads.revealPrecondition(upload)));
@@ -59,8 +50,10 @@ async function completeFromDocument(
   );
 }
 
-/** Parses the list of parts, and the headers that describe the whole object. */
-export async function parseCompletion(request: S3Request, document: Buffer) {
+/** Reads the list of parts, and the headers that describe the whole object. */
+export async function readCompletion(request: S3Request) {
+  const checksum = parseChecksumTrailer(request);
+  const document = await request.readBody(MAX_COMPLETION_BYTES, { checksum, workBytes: BULK_WRITE_BYTES });
   return {
     parts: parseParts(await parseXmlBody(request, document, 'CompleteMultipartUpload')),
     size: parseObjectSize(request),

@@ -6,11 +6,11 @@ import { hasIdentityPolicies } from '../../../model/access/principal.ts';
 import type { Budget } from '../../../model/access/wildcard.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
+import { BULK_WRITE_BYTES } from '../../http/request-memory.ts';
 import { parseDeletePrecondition } from '../conditions.ts';
 import { toS3Error } from '../error-mapping.ts';
 import { checkVersionId } from '../object-version.ts';
 import { accessDenied, parseKey, type S3Request } from '../s3-request.ts';
-import { withDocumentMemory } from '../upload-body.ts';
 import { malformedXml, parseXmlInSlices, type XmlElement, type XmlNode } from '../xml.ts';
 import { deleteObjectOrVersion } from './delete-object.ts';
 
@@ -22,10 +22,6 @@ const MAX_BODY_BYTES = 4 * 2 ** 20;
 const MAX_ANONYMOUS_BODY_BYTES = 256 * 1024;
 /** Limits policy evaluation for an anonymous request to about 50 ms. Any remaining keys are denied. */
 const MAX_ANONYMOUS_POLICY_STEPS = 20_000_000;
-/** Maximum length of each byte value after XML escaping. */
-const ESCAPED_LENGTHS = Uint8Array.from({ length: 256 }, (_, byte) =>
-  byte < 0x20 || '"&<>'.includes(String.fromCharCode(byte)) ? 6 : 1,
-);
 const DELETE_CONCURRENCY = 16;
 /** Maps each conditional header of DeleteObject to the equivalent child of an Object element. */
 const CONDITION_ELEMENTS: Readonly<Record<string, string>> = {
@@ -36,23 +32,7 @@ const CONDITION_ELEMENTS: Readonly<Record<string, string>> = {
 
 export async function deleteObjects(request: S3Request, initialBucket: Bucket): Promise<void> {
   const maxBytes = request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_BODY_BYTES : MAX_BODY_BYTES;
-  const body = await request.readBody(maxBytes);
-  const byteCount = estimateResponseBytes(body);
-  request.context.reserveMemory(byteCount);
-  await withDocumentMemory(request, byteCount, body.length, () =>
-    request.context.runBulkWrite('keys', () => deleteEntries(request, initialBucket, body)),
-  );
-}
-
-/** Estimates the size of the response, which repeats the keys and escapes some characters with up to six bytes. */
-function estimateResponseBytes(body: Buffer): number {
-  // The "<" and ">" of the request's tags also count as six bytes, which leaves room for the response's extra elements.
-  let sum = 0;
-  for (let index = 0; index < body.length; index++) sum += ESCAPED_LENGTHS[body[index] as number] as number;
-  return sum;
-}
-
-async function deleteEntries(request: S3Request, initialBucket: Bucket, body: Buffer): Promise<void> {
+  const body = await request.readBody(maxBytes, { workBytes: BULK_WRITE_BYTES });
   const root = await parseXmlInSlices(body, 'Delete', request.context.clock);
   // The policy or ACL may have changed while the body arrived.
   const bucket = await request.reloadBucket(initialBucket);

@@ -14,8 +14,9 @@ import type { Precondition } from '../../../model/transaction/guards.ts';
 import type { ImportedIdentity } from '../../../model/transaction/plans.ts';
 import type { Upload } from '../../../model/uploads/upload-records.ts';
 import { S3Error } from '../../http/s3-error.ts';
+import { BULK_WRITE_BYTES } from '../../http/request-memory.ts';
 import { authorizeCompletion } from '../authorization.ts';
-import { parseChecksumTrailer, parseExpectedChecksum } from '../checksum-headers.ts';
+import { parseExpectedChecksum } from '../checksum-headers.ts';
 import { parseIsoDate } from '../dates.ts';
 import { parseEncryptionRequest } from '../encryption-headers.ts';
 import { parseLockHeaders, parseObjectHeaders } from '../object-headers.ts';
@@ -23,7 +24,7 @@ import { checkVersionId, parseVersionId, updateProtection } from '../object-vers
 import { invalidArgument, type S3Request } from '../s3-request.ts';
 import { checkTags, parseTagQuery, TAGS_HEADER } from '../tag-document.ts';
 import { withUploadBody } from '../upload-body.ts';
-import { MAX_COMPLETION_BYTES, parseCompletion } from './complete-multipart-upload.ts';
+import { readCompletion } from './complete-multipart-upload.ts';
 import { MAX_PUT_BYTES } from './put-object.ts';
 
 const TIME_HEADER = 'x-amz-dht-last-modified';
@@ -71,22 +72,18 @@ export async function importDeleteMarker(request: S3Request, authz: Authorizatio
 
 export async function completeImportUpload(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const imported = { ...parseIdentity(request, bucket), etag: parseEtag(request) };
-  const document = await request.readBody(MAX_COMPLETION_BYTES, parseChecksumTrailer(request));
-  await request.context.runBulkWrite('parts', async () => {
-    const completion = { ...(await parseCompletion(request, document)), imported };
-    await writeOnce(request, authz, imported, async (precondition) => {
-      const upload = await getImportUpload(request, authz);
-      await authorizeCompletion(request, bucket, upload);
-      await request.store.uploads.complete(authz, upload.id, { ...completion, precondition });
-    });
+  const completion = { ...(await readCompletion(request)), imported };
+  await writeOnce(request, authz, imported, async (precondition) => {
+    const upload = await getImportUpload(request, authz);
+    await authorizeCompletion(request, bucket, upload);
+    await request.store.uploads.complete(authz, upload.id, { ...completion, precondition });
   });
   request.respond(200, ['x-amz-version-id', imported.versionId]);
 }
 
 export async function abortImportUpload(request: S3Request, authz: Authorization): Promise<void> {
-  await request.context.runBulkWrite('parts', async () => {
-    await request.store.uploads.abort(await getImportUpload(request, authz));
-  });
+  await request.context.memory.reserve(BULK_WRITE_BYTES);
+  await request.store.uploads.abort(await getImportUpload(request, authz));
   request.respond(204);
 }
 

@@ -4,6 +4,7 @@ import { formatIsoDate } from '../dates.ts';
 import type { S3Request } from '../s3-request.ts';
 import { loadDisplayNames } from '../user-lookup.ts';
 import type { XmlNode } from '../xml.ts';
+import { BUCKET_LISTING_BYTES } from '../../http/request-memory.ts';
 
 export async function listBuckets(request: S3Request): Promise<void> {
   const { store, principal, query, conditionValues } = request;
@@ -13,6 +14,7 @@ export async function listBuckets(request: S3Request): Promise<void> {
   const isInRegion = (query.get('bucket-region') || request.region) === request.region;
   const summarize = ({ name, createdMs }: Bucket): Pick<Bucket, 'name' | 'createdMs'> => ({ name, createdMs });
   const range = { prefix, after: continuationToken, limit: isInRegion ? limit + 1 : 0, conditionValues };
+  await request.context.memory.reserve(BUCKET_LISTING_BYTES);
   const buckets = await store.buckets.listFor(principal, summarize, request.context.isClientWaiting, range);
   await request.context.accessChecks.recheckIfDue();
   const page = buckets.slice(0, limit);

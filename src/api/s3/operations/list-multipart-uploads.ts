@@ -7,6 +7,7 @@ import { createKeyEncoder } from '../listing-request.ts';
 import type { S3Request } from '../s3-request.ts';
 import { loadDisplayNames } from '../user-lookup.ts';
 import type { XmlNode } from '../xml.ts';
+import { estimateListingBytes } from '../../http/request-memory.ts';
 
 /** Lists open multipart uploads, ordered by key and initiation time. */
 export async function listMultipartUploads(request: S3Request, _authz: Authorization, bucket: Bucket): Promise<void> {
@@ -18,9 +19,14 @@ export async function listMultipartUploads(request: S3Request, _authz: Authoriza
   const limit = Math.min(request.parseIntegerParameter('max-uploads', 1000, 0, 2 ** 31 - 1), 1000);
   const encode = createKeyEncoder(request);
   // The model reads full pages regardless of `max-uploads`.
-  const { uploads, commonPrefixes, next } = await request.context.runListing(MAX_LIST_PAGE_SIZE, () =>
-    store.uploads.list(bucket, { prefix, delimiter, keyMarker, idMarker, limit }),
-  );
+  await request.context.memory.reserve(estimateListingBytes(MAX_LIST_PAGE_SIZE));
+  const { uploads, commonPrefixes, next } = await store.uploads.list(bucket, {
+    prefix,
+    delimiter,
+    keyMarker,
+    idMarker,
+    limit,
+  });
   const owners = uploads.map(({ owner }) => owner);
   const names = await loadDisplayNames(request, owners);
   request.respondXml([

@@ -3,6 +3,7 @@ import type { Authorization } from '../../../model/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { KeysPage } from '../../../model/objects/listings.ts';
 import { S3Error } from '../../http/s3-error.ts';
+import { estimateListingBytes } from '../../http/request-memory.ts';
 import {
   buildVersionNodes,
   buildPageNodes,
@@ -70,10 +71,9 @@ async function respondWithKeys(
   { after, hasOwner, extraNodes }: KeyListingOptions,
 ): Promise<void> {
   const { prefix, delimiter, limit, encode } = listing;
-  const { page, buildOwner } = await request.context.runListing(limit, async () => {
-    const keys = await request.store.listings.listKeys(authz, { prefix, delimiter, limit, after });
-    return { page: keys, buildOwner: hasOwner ? await loadOwnerNodes(request, bucket, keys.objects) : null };
-  });
+  await request.context.memory.reserve(estimateListingBytes(limit));
+  const page = await request.store.listings.listKeys(authz, { prefix, delimiter, limit, after });
+  const buildOwner = hasOwner ? await loadOwnerNodes(request, bucket, page.objects) : null;
   const contents = page.objects.map(({ key, version }): XmlNode => [
     'Contents',
     [['Key', encode(key)], ...buildVersionNodes(version), buildOwner?.(version) ?? null],

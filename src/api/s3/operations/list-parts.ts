@@ -9,6 +9,7 @@ import { buildAbortHeaders } from '../object-headers.ts';
 import type { S3Request } from '../s3-request.ts';
 import { loadDisplayNames } from '../user-lookup.ts';
 import type { XmlNode } from '../xml.ts';
+import { estimateListingBytes } from '../../http/request-memory.ts';
 
 export async function listParts(request: S3Request, authz: Authorization, bucketSettings: Bucket): Promise<void> {
   const { store, bucket, key } = request;
@@ -16,9 +17,12 @@ export async function listParts(request: S3Request, authz: Authorization, bucket
   const marker = request.parseIntegerParameter('part-number-marker', 0, 0, 2 ** 31 - 1);
   const limit = Math.min(request.parseIntegerParameter('max-parts', 1000, 0, 2 ** 31 - 1), 1000);
   // Reserve memory for a full page, because the store reads a full page regardless of `max-parts`.
-  const { parts, isTruncated } = await request.context.runListing(MAX_LIST_PAGE_SIZE, () =>
-    store.uploads.listParts(upload, { after: marker, limit, customerKey: parseCustomerKey(request) }),
-  );
+  await request.context.memory.reserve(estimateListingBytes(MAX_LIST_PAGE_SIZE));
+  const { parts, isTruncated } = await store.uploads.listParts(upload, {
+    after: marker,
+    limit,
+    customerKey: parseCustomerKey(request),
+  });
   const names = await loadDisplayNames(request, [upload.owner]);
   const nextMarker = parts.at(-1)?.number;
   request.respondXml(

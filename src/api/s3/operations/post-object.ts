@@ -16,6 +16,7 @@ import { parseFormSignature } from '../../http/signature.ts';
 import type { FormPart } from '../../http/form-reader.ts';
 import { RequestBody } from '../../http/request-body.ts';
 import type { RequestIdentity } from '../../http/request-context.ts';
+import { estimateDocumentBytes } from '../../http/request-memory.ts';
 import { buildChecksumHeaders, parseExpectedChecksum } from '../checksum-headers.ts';
 import { parseEncryptionRequest } from '../encryption-headers.ts';
 import { buildNewVersionHeaders, parseObjectHeaders } from '../object-headers.ts';
@@ -54,6 +55,8 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
   };
   try {
     const form = await readPostForm(req.headers, body, MAX_PUT_BYTES);
+    const fieldLength = [...form.fields].reduce((sum, [name, value]) => sum + name.length + value.length, 0);
+    await context.memory.reserve(estimateDocumentBytes(fieldLength));
     // Reload the bucket, because its policy or ACL may have changed while the form fields were being received.
     await storeFile(request, await request.reloadBucket(bucket), inputs, form, matchesSignedHash);
   } catch (error) {

@@ -105,7 +105,7 @@ export async function uploadForm(
       responseBytes += Buffer.byteLength(JSON.stringify(result));
       if (responseBytes > MAX_RESPONSE_BYTES)
         throw new DhtError('DHT_ERR_TOO_LARGE', `The response would exceed ${MAX_RESPONSE_BYTES} bytes.`);
-      context.reserveMemory(MEMORY_PER_RESPONSE_BYTE * responseBytes);
+      await context.memory.reserve(MEMORY_PER_RESPONSE_BYTE * responseBytes);
     }
   } catch (error) {
     if (body.failure !== null) return context.metrics?.recordAbort('upload');

@@ -8,6 +8,7 @@ import type { RequestContext } from '../../http/request-context.ts';
 import { formatEtag } from './entity-tag.ts';
 import { parseQueryText } from '../../http/object-name.ts';
 import { getRawQueryValue, checkUnknownParameters } from '../../http/request-target.ts';
+import { estimateListingBytes } from '../../http/request-memory.ts';
 
 /** Large enough for an object key plus overhead, in any encoding. */
 const MAX_CURSOR_BYTES = 4 * MAX_OBJECT_NAME_BYTES;
@@ -22,8 +23,10 @@ export async function listObjects(
   request: NamesRequest,
 ): Promise<void> {
   const findUnlistable = (names: readonly string[]) => store.authorizer.findUnlistable(caller, names);
-  const { objects, commonPrefixes, cursor } = await context.runListing(request.limit, () =>
-    store.listings.listNames(authz, request.prefix.includes('/') ? request : { ...request, findUnlistable }),
+  await context.memory.reserve(estimateListingBytes(request.limit));
+  const { objects, commonPrefixes, cursor } = await store.listings.listNames(
+    authz,
+    request.prefix.includes('/') ? request : { ...request, findUnlistable },
   );
   const entries = objects.map(({ name, version, revision }) => ({
     name,

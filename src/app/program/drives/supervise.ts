@@ -7,6 +7,7 @@ import { encodeRawProblem } from '../../../api/http/problem.ts';
 import { getForwardedClient } from '../../../api/http/remote-client.ts';
 import { RequestIds } from '../../../api/http/request-ids.ts';
 import { withRequestContext, getContext } from '../../../api/http/request-context.ts';
+import { MemoryBudget } from '../../../api/http/memory-budget.ts';
 import { EXIT } from '../../../cli/commands/exit-code.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
@@ -105,8 +106,9 @@ async function openAdminPorts(settings: NodeSettings, deps: AdminDeps): Promise<
   const { requestIds, supervisor } = deps;
   const { listen, adminListen } = getBindInterfaces(settings);
   const limits = getConfiguredConnectionLimits(settings);
+  const memoryBudget = new MemoryBudget(deps.clock);
   const start = (app: App, host: string, port: number, connectionsMax: number): Promise<HttpServer> =>
-    HttpServer.start(withRequestContext(deps, app), {
+    HttpServer.start(withRequestContext({ ...deps, memoryBudget }, app), {
       host,
       port,
       connectionsMax,

@@ -7,13 +7,14 @@ import { hash } from 'node:crypto';
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { createDisconnectResult } from '../../../api/http/audit-log.ts';
 import type { Authenticator } from '../../../api/http/authenticator.ts';
-import { collectBody, discardBody, hasRequestBody } from '../../../api/http/body-collector.ts';
+import { discardBody, hasRequestBody } from '../../../api/http/body-collector.ts';
 import { addFallbackHandlers, createExpressApp, sendText } from '../../../api/http/express-app.ts';
 import { requireStarted, validate } from '../../../api/http/json-requests.ts';
 import type { RequestIds } from '../../../api/http/request-ids.ts';
 import { parseRequestTarget } from '../../../api/http/request-target.ts';
 import { S3Error } from '../../../api/http/s3-error.ts';
 import { getAudit, getContext } from '../../../api/http/request-context.ts';
+import { collectDocument } from '../../../api/http/signed-body.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import { isAdmin, isTemporary, type User } from '../../../model/access/principal.ts';
 import type { AdminCall, AdminServices } from './admin-call.ts';
@@ -153,7 +154,7 @@ class CallDispatcher {
 
 /** Returns null if the client has disconnected. */
 async function readBody(res: ServerResponse, sha256: string): Promise<Buffer | null> {
-  const outcome = await collectBody(res.req, res, MAX_BODY_BYTES);
+  const outcome = await collectDocument(res.req, res, MAX_BODY_BYTES);
   if (outcome.kind === 'aborted') return null;
   if (outcome.kind === 'too-large')
     throw new S3Error('EntityTooLarge', `Request body too large (limit ${MAX_BODY_BYTES} bytes).`);

@@ -6,6 +6,7 @@ import { Authenticator } from '../../../../../src/api/http/authenticator.ts';
 import { encodeRawProblem } from '../../../../../src/api/http/problem.ts';
 import { RequestIds } from '../../../../../src/api/http/request-ids.ts';
 import { withRequestContext } from '../../../../../src/api/http/request-context.ts';
+import { MemoryBudget } from '../../../../../src/api/http/memory-budget.ts';
 import type { DeriveArgon2Key } from '../../../../../src/common/ports/argon2.ts';
 import { BodyCipher } from '../../../../../src/compat/minio/admin/body-cipher.ts';
 import { createLazyAdminApi } from '../../../../../src/compat/minio/admin/lazy-admin-api.ts';
@@ -64,10 +65,13 @@ export async function startAdminApi() {
   const deps = { clock, random, log, access, requestIds, deriveArgon2Key, services: () => services };
   const audit = new AuditLog({ write, wallNow: () => clock.wallNow() });
   const app = createLazyAdminApi(deps, { record: () => undefined });
-  const server = await HttpServer.start(withRequestContext({ ...deps, audit }, app), {
-    ...HTTP_SERVER_OPTIONS,
-    formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
-  });
+  const server = await HttpServer.start(
+    withRequestContext({ ...deps, audit, memoryBudget: new MemoryBudget(clock) }, app),
+    {
+      ...HTTP_SERVER_OPTIONS,
+      formatErrorResponse: (code) => encodeRawProblem(code, requestIds.next()),
+    },
+  );
   const host = `127.0.0.1:${server.port}`;
   return {
     gateway,

@@ -1,0 +1,202 @@
+/**
+ * The memory budget that the requests on all ports of a process share. A request reserves an upper bound before it
+ * buffers a document, builds a listing or starts a bulk write, and keeps the size of its response until that is sent.
+ *
+ * A client may hold only a multiple of the memory that remains free, so some always remains for others. A request that
+ * holds memory never waits for more, which rules out deadlock. Object data is not counted: it is streamed through
+ * buffers of a fixed size, which the request slots bound.
+ *
+ * Source: [DynamicThresholds] "The DT scheme".
+ *
+ * @see docs/reference/s3.md#limits
+ */
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { SlotMap } from '../../common/domain/slot-map.ts';
+import { FairShares } from '../../common/pacing/fair-shares.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+
+/** With the request slots, the connections and the node itself, this fits in 1 GiB and a heap of 512 MiB. */
+export const BUDGET_BYTES = 256 * 2 ** 20;
+/** For new work, one client may hold as much as remains free: half of the budget. */
+const QUEUED_SHARE_FACTOR = 1;
+/** A request that cannot wait gets more, so that a client's own listings do not make its downloads fail. */
+const IMMEDIATE_SHARE_FACTOR = 3;
+/** A larger estimate is capped, because it would fit only on an idle node. Only administrators send such requests. */
+const MAX_QUEUED_BYTES = BUDGET_BYTES / 4;
+const MAX_WAITERS = 1024;
+/** Shorter than the read timeout of the AWS SDKs, so that they get an error that they retry. */
+export const MAX_WAIT_MS = 30_000;
+const CHECK_INTERVAL_MS = 1_000;
+/** A request may be evicted once its reservation has not changed for this long. */
+export const MIN_HOLD_MS = 3_000;
+
+export interface MemoryHolder {
+  isClientWaiting(): boolean;
+  /** Whether progress depends on the client sending more of the body or reading more of the response. */
+  isBlockedOnClient(): boolean;
+  /** Closes the connection, which must eventually release the memory. */
+  evict(): void;
+}
+
+/** The memory of one request. Only the budget changes it. */
+export class Reservation {
+  readonly holder: MemoryHolder;
+  readonly client: string;
+  readonly isAnonymous: boolean;
+  bytes = 0;
+  /** Set while `bytes` is not 0. */
+  slot: { readonly id: number; readonly resizedAt: MonotonicMs } | null = null;
+
+  constructor(holder: MemoryHolder, client: string, isAnonymous: boolean) {
+    this.holder = holder;
+    this.client = client;
+    this.isAnonymous = isAnonymous;
+  }
+}
+
+interface Waiter {
+  readonly reservation: Reservation;
+  readonly bytes: number;
+  readonly since: MonotonicMs;
+  readonly resolve: () => void;
+}
+
+export class MemoryBudget {
+  readonly #clock: Clock;
+  readonly #reservations = new SlotMap<Reservation>();
+  readonly #bytesByClient = new Map<string, number>();
+  /** One queue per client. The map's order is the round-robin order. */
+  readonly #queues = new Map<string, Waiter[]>();
+  readonly #waiterShares = new FairShares(MAX_WAITERS);
+  #usedBytes = 0;
+  #anonymousBytes = 0;
+  #isChecking = false;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  get usedBytes(): number {
+    return this.#usedBytes;
+  }
+
+  /**
+   * Fills an empty reservation. It stays empty if the queue is full, the wait times out or the client disconnects.
+   *
+   * @returns Null if that was decided immediately, and otherwise a promise that resolves once it is.
+   */
+  acquire(reservation: Reservation, estimatedBytes: number): Promise<void> | null {
+    const { client } = reservation;
+    const bytes = Math.min(estimatedBytes, MAX_QUEUED_BYTES);
+    if (this.#queues.size === 0 && this.#fits(reservation, bytes, QUEUED_SHARE_FACTOR)) {
+      this.resize(reservation, bytes);
+      return null;
+    }
+    if (!this.#waiterShares.canAcquire(client)) return null;
+    this.#waiterShares.acquire(client);
+    return new Promise((resolve) => {
+      const queue = this.#queues.get(client) ?? [];
+      queue.push({ reservation, bytes, since: this.#clock.monotonicNow(), resolve });
+      this.#queues.set(client, queue);
+      this.#startWaiters();
+      if (!this.#isChecking) this.#scheduleCheck();
+    });
+  }
+
+  /** Whether the reservation may be resized to `bytes` without waiting. */
+  canResize(reservation: Reservation, bytes: number): boolean {
+    return bytes <= reservation.bytes || this.#fits(reservation, bytes - reservation.bytes, IMMEDIATE_SHARE_FACTOR);
+  }
+
+  /** Sets the size of a reservation without checking the client's share. 0 releases it. */
+  resize(reservation: Reservation, bytes: number): void {
+    const { client, slot } = reservation;
+    const addedBytes = bytes - reservation.bytes;
+    const clientBytes = (this.#bytesByClient.get(client) ?? 0) + addedBytes;
+    if (clientBytes > 0) this.#bytesByClient.set(client, clientBytes);
+    else this.#bytesByClient.delete(client);
+    this.#usedBytes += addedBytes;
+    if (reservation.isAnonymous) this.#anonymousBytes += addedBytes;
+    reservation.bytes = bytes;
+    if (slot !== null) this.#reservations.delete(slot.id);
+    reservation.slot =
+      bytes > 0 ? { id: this.#reservations.add(reservation), resizedAt: this.#clock.monotonicNow() } : null;
+    if (addedBytes < 0) this.#startWaiters();
+  }
+
+  #fits({ client, isAnonymous }: Reservation, addedBytes: number, shareFactor: number, freedBytes = 0): boolean {
+    // Addresses are cheap, so each anonymous client is also charged for the memory of all anonymous clients.
+    const heldBytes = (this.#bytesByClient.get(client) ?? 0) + (isAnonymous ? this.#anonymousBytes - freedBytes : 0);
+    return heldBytes + addedBytes <= shareFactor * (BUDGET_BYTES - this.#usedBytes + freedBytes - addedBytes);
+  }
+
+  #startWaiters(): void {
+    for (const [client, queue] of this.#queues) {
+      const { reservation, bytes, resolve } = queue[0] as Waiter;
+      if (!this.#fits(reservation, bytes, QUEUED_SHARE_FACTOR)) {
+        // Let memory drain for a user who holds none. Otherwise smaller requests could overtake this one forever.
+        if (!reservation.isAnonymous && !this.#bytesByClient.has(client)) return;
+        continue;
+      }
+      queue.shift();
+      this.#waiterShares.release(client);
+      this.resize(reservation, bytes);
+      // Start on a timer, so that a queue of CPU-bound requests still yields to the event loop.
+      this.#clock.after(0, resolve);
+      this.#queues.delete(client);
+      if (queue.length > 0) this.#queues.set(client, queue);
+    }
+  }
+
+  /** Checks the queues periodically for as long as a request waits. */
+  #scheduleCheck(): void {
+    this.#isChecking = this.#queues.size > 0;
+    if (!this.#isChecking) return;
+    this.#clock.after(CHECK_INTERVAL_MS, () => {
+      this.#expireWaiters();
+      this.#startWaiters();
+      const starved = [...this.#queues].flatMap(([client, [first]]) =>
+        first === undefined || this.#bytesByClient.has(client) ? [] : [first],
+      );
+      const waiter = starved.find(({ reservation }) => !reservation.isAnonymous) ?? starved[0];
+      if (waiter !== undefined) this.#evictFor(waiter);
+      this.#scheduleCheck();
+    });
+  }
+
+  #expireWaiters(): void {
+    const now = this.#clock.monotonicNow();
+    for (const [client, queue] of this.#queues) {
+      const { waiting = [], expired = [] } = Object.groupBy(queue, ({ reservation, since }) =>
+        reservation.holder.isClientWaiting() && elapsedMs(since, now) < MAX_WAIT_MS ? 'waiting' : 'expired',
+      );
+      if (waiting.length > 0) this.#queues.set(client, waiting);
+      else this.#queues.delete(client);
+      for (const { resolve } of expired) {
+        this.#waiterShares.release(client);
+        resolve();
+      }
+    }
+  }
+
+  /**
+   * Makes room for a client that holds nothing, by disconnecting slow requests of the clients that hold the most.
+   * Shares alone would let a few clients keep the whole budget by never reading their responses.
+   */
+  #evictFor({ reservation, bytes }: Waiter): void {
+    const now = this.#clock.monotonicNow();
+    const getClientBytes = ({ client }: Reservation): number => this.#bytesByClient.get(client) ?? 0;
+    const candidates = [...this.#reservations.values()]
+      .filter(({ isAnonymous }) => isAnonymous || !reservation.isAnonymous)
+      .filter(({ holder, slot }) => elapsedMs(slot?.resizedAt ?? now, now) >= MIN_HOLD_MS && holder.isBlockedOnClient())
+      .sort((a, b) => getClientBytes(b) - getClientBytes(a) || b.bytes - a.bytes);
+    let freedBytes = 0;
+    const victims: MemoryHolder[] = [];
+    for (const candidate of candidates) {
+      if (this.#fits(reservation, bytes, QUEUED_SHARE_FACTOR, freedBytes)) break;
+      freedBytes += candidate.bytes;
+      victims.push(candidate.holder);
+    }
+    for (const victim of victims) victim.evict();
+  }
+}
