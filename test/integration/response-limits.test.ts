@@ -225,3 +225,13 @@ test.each([
   const body = `<CORSConfiguration><CORSRule>${rule}${exposed}</CORSRule></CORSConfiguration>`;
   expect((await gateway.send('PUT', '/files?cors', { body })).status).toBe(status);
 });
+
+test.each([
+  [10, 200],
+  [11, 400],
+])('%i CORS rules with 100 AllowedHeader values each return %i', async (count, status) => {
+  const headers = '<AllowedHeader>a*</AllowedHeader>'.repeat(100);
+  const rule = `<CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod>${headers}</CORSRule>`;
+  const body = `<CORSConfiguration>${rule.repeat(count)}</CORSConfiguration>`;
+  expect((await gateway.send('PUT', '/files?cors', { body })).status).toBe(status);
+});

@@ -9,13 +9,18 @@ import type { XmlElement, XmlNode } from './xml.ts';
 
 /** Bounds the work of an unauthenticated preflight, which compares each header with every AllowedHeader. */
 const MAX_PREFLIGHT_HEADERS = 100;
+/** In all rules together, for the same reason. */
+const MAX_ALLOWED_HEADERS = 1000;
 /** Limits the size of a rule's AllowedMethod and ExposeHeader lists, which every matching response includes. */
 const MAX_RESPONSE_LIST_BYTES = 4096;
 const METHODS = ['GET', 'PUT', 'POST', 'DELETE', 'HEAD'];
 
 /** @throws S3Error InvalidRequest. */
 export function parseCors(root: XmlElement): readonly CorsRule[] {
-  return root.childrenNamed('CORSRule').map((rule): CorsRule => {
+  const rules = root.childrenNamed('CORSRule');
+  if (rules.flatMap((rule) => rule.childrenNamed('AllowedHeader')).length > MAX_ALLOWED_HEADERS)
+    throw new S3Error('InvalidRequest', `The rules have more than ${MAX_ALLOWED_HEADERS} AllowedHeader values.`);
+  return rules.map((rule): CorsRule => {
     const parseAll = (name: string, isValid: (text: string) => boolean, requirement: string): readonly string[] =>
       rule.childrenNamed(name).map(({ text }) => {
         if (isValid(text)) return text;

@@ -83,7 +83,8 @@ export function isConditionMet(condition: Condition, actual: readonly string[], 
   const { operator, isNegated, isIfExists, setOperator, matchesAny } = condition;
   if (operator === 'Null') return matchesAny(String(actual.length === 0), context);
   if (actual.length === 0 && isIfExists) return true;
-  const isMatch = (value: string): boolean => matchesAny(value, context);
+  // Both the request and the condition can have thousands of values. An exhausted budget denies the request anyway.
+  const isMatch = (value: string): boolean => context.budget.steps >= 0 && matchesAny(value, context);
   if (setOperator === null) return actual.some(isMatch) !== isNegated;
   const isSatisfied = (value: string): boolean => isMatch(value) !== isNegated;
   return setOperator === 'ForAllValues' ? actual.every(isSatisfied) : actual.some(isSatisfied);

@@ -135,8 +135,10 @@ class Evaluation implements MatchContext {
     );
   }
 
-  readonly resolve = ({ key, fallback }: Variable): string | null =>
-    this.#getValues(canonicalizeConditionKey(key) ?? key)[0] ?? fallback;
+  readonly resolve = ({ key, fallback }: Variable): string | null => {
+    this.budget.steps -= key.length;
+    return this.#getValues(canonicalizeConditionKey(key) ?? key)[0] ?? fallback;
+  };
 
   #getValues(key: string): readonly string[] {
     if (!this.#values.has(key)) this.#values.set(key, getRequestValues(this.#request, key));

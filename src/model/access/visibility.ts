@@ -1,4 +1,5 @@
 /** Derives from a user's policies what to show in bucket listings and in the console. It authorizes nothing. */
+import { MAX_OBJECT_NAME_BYTES } from '../../common/domain/limits.ts';
 import { RESOURCE_ACTIONS } from './actions.ts';
 import { canonicalizeConditionKey, type ConditionValues } from './condition-keys.ts';
 import { expandGrants } from './grants.ts';
@@ -8,6 +9,8 @@ import { getCanonicalId, hasAdminParent, type User } from './principal.ts';
 import { canExtend, matchesWildcard, substituteVariables, type Pattern } from './wildcard.ts';
 
 type BucketFilter = (name: string) => boolean;
+
+const MAX_ARN_LENGTH = ARN_PREFIX.length + MAX_OBJECT_NAME_BYTES;
 
 /**
  * Returns the test for the buckets that ListBuckets shows. A policy shows every bucket if it allows
@@ -79,12 +82,13 @@ export function mayCreateSomeBucket(user: User): boolean {
   return isAllowed && (user.sessionPolicies ?? []).every(allows);
 }
 
-/** Drops the patterns with a variable that has no value, because they match nothing. */
+/** Drops the patterns that match nothing, because a variable has no value or they are longer than any name. */
 function resolvePatterns(patterns: readonly Pattern[], request: PolicyRequest): readonly Pattern[] {
   return patterns.flatMap((pattern) => {
     const resolved = substituteVariables(
       pattern,
       ({ key, fallback }) => getRequestValues(request, canonicalizeConditionKey(key) ?? key)?.[0] ?? fallback,
+      MAX_ARN_LENGTH,
     );
     return resolved === null ? [] : [resolved];
   });

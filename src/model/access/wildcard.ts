@@ -54,11 +54,22 @@ export function listVariables(pattern: Pattern): readonly Variable[] {
   return pattern.flat().filter((token) => typeof token === 'object');
 }
 
-/** Replaces each variable with its value as literal text. Returns null if a variable has no value. */
-export function substituteVariables(pattern: Pattern, resolve: (variable: Variable) => string | null): Pattern | null {
+/**
+ * Replaces each variable with its value as literal text.
+ *
+ * @returns Null if a variable has no value, or if the result could match only text longer than `maxLength`. Values are
+ *   not copied, but a caller that joins them needs this limit: a pattern can repeat a long header a hundred times.
+ */
+export function substituteVariables(
+  pattern: Pattern,
+  resolve: (variable: Variable) => string | null,
+  maxLength = Infinity,
+): Pattern | null {
   const segments = pattern.map((segment) =>
     segment.map((token) => (typeof token === 'object' ? resolve(token) : token)),
   );
+  const length = segments.flat().reduce((sum, token) => sum + (typeof token === 'string' ? token.length : 1), 0);
+  if (length > maxLength) return null;
   return segments.every((segment): segment is Token[] => !segment.includes(null)) ? segments : null;
 }
 

@@ -88,12 +88,12 @@ export class Authorizer {
    * @param prefix - The key prefix that the actions apply to, or null for bucket-level actions.
    */
   filterAllowed(
-    { principal, conditionValues }: Omit<AccessQuery, 'action'>,
+    { principal, conditionValues, sharedBudget }: Omit<AccessQuery, 'action'>,
     { name, access }: Bucket,
     prefix: string | null,
     actions: readonly Action[],
   ): readonly Action[] {
-    const request = { principal, conditionValues, bucket: name, key: prefix, settings: access };
+    const request = { principal, conditionValues, sharedBudget, bucket: name, key: prefix, settings: access };
     return actions.filter((action) => decide({ ...request, action }).kind !== 'denied');
   }
 

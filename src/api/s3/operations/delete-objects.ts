@@ -22,6 +22,8 @@ const MAX_BODY_BYTES = 4 * 2 ** 20;
 const MAX_ANONYMOUS_BODY_BYTES = 256 * 1024;
 /** Limits policy evaluation for an anonymous request to about 50 ms. Any remaining keys are denied. */
 const MAX_ANONYMOUS_POLICY_STEPS = 20_000_000;
+/** Ten times as much for a user, which only a policy that is designed to be slow exceeds. */
+const MAX_USER_POLICY_STEPS = 200_000_000;
 const DELETE_CONCURRENCY = 16;
 /** Maps each conditional header of DeleteObject to the equivalent child of an Object element. */
 const CONDITION_ELEMENTS: Readonly<Record<string, string>> = {
@@ -40,7 +42,7 @@ export async function deleteObjects(request: S3Request, initialBucket: Bucket): 
   if (objects.some((object) => object.childText('Key') === '')) throw malformedXml('Key must not be empty');
   const isQuiet = root.childText('Quiet') === 'true';
   const results: XmlNode[] = [];
-  const budget = { steps: request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_POLICY_STEPS : Infinity };
+  const budget = { steps: request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_POLICY_STEPS : MAX_USER_POLICY_STEPS };
   // Versions of the same key must be deleted sequentially.
   const byKey = Map.groupBy(objects, (object) => object.requireChild('Key').text);
   const groups = [...byKey].sort(([a], [b]) => compareNames(a, b)).map(([, versions]) => versions);

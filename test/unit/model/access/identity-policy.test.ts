@@ -11,10 +11,10 @@ import { parseIdentityPolicy } from '../../../../src/model/access/identity-polic
 import { parseStoredPolicy, type Policy } from '../../../../src/model/access/policy.ts';
 import {
   createAdminUser,
-  hasRole,
-  isAdmin,
   restrictUser,
   retainsPermissions,
+  hasRole,
+  isAdmin,
   type User,
 } from '../../../../src/model/access/principal.ts';
 import { createBucketFilter, listNamedFolders } from '../../../../src/model/access/visibility.ts';
@@ -236,6 +236,13 @@ describe('visibility', () => {
     const Condition = { StringLike: { 's3:prefix': ['${aws:username}/*', '*'] } };
     const user = withPolicy(allow('s3:ListBucket', arn('home'), { Condition }));
     expect(['home', 'other'].map((name) => listNamedFolders(user, name, () => []))).toEqual([['anna/'], []]);
+  });
+
+  test('does not expand variables beyond the longest name', () => {
+    const Condition = { StringLike: { 's3:prefix': ['${aws:Referer}/', `${'${aws:Referer}'.repeat(100)}/`] } };
+    const user = withPolicy(allow('s3:ListBucket', '*', { Condition }));
+    const referer = 'r'.repeat(1000);
+    expect(listNamedFolders(user, 'home', () => [referer]).map(({ length }) => length)).toEqual([1001]);
   });
 });
 

@@ -2,9 +2,9 @@ import { describe, expect, test } from '@jest/globals';
 import type { Action } from '../../../../src/model/access/actions.ts';
 import {
   evaluatePolicy,
-  isPublicPolicy,
   parsePolicy,
   parseStoredPolicy,
+  isPublicPolicy,
   type Policy,
   type PolicyResult,
 } from '../../../../src/model/access/policy.ts';
@@ -425,5 +425,29 @@ describe('the work limit for wildcard matching', () => {
     const policy = createPolicy(statement({ Effect: 'Deny', ...elements }), statement());
     expect(evaluate(policy, { key, values: { 'aws:Referer': ['a'.repeat(16_384)] } })).toBe('deny');
     expect(evaluate(policy, { key: 'a', values: { 'aws:Referer': ['a'] } })).toBe('allow');
+  });
+});
+
+describe('a request with thousands of values', () => {
+  const tagKeys = Array.from({ length: 4000 }, (_, i) => i.toString(36));
+  const misses = tagKeys.map(() => '_');
+  const longVariable = `\${s3:RequestObjectTag/${'k'.repeat(15_000)}}`;
+
+  test.each([
+    { against: 'thousands of patterns', Effect: 'Deny', operator: 'ForAnyValue:StringLike', patterns: misses },
+    { against: 'a negated condition', Effect: 'Allow', operator: 'ForAllValues:StringNotLike', patterns: misses },
+    {
+      against: 'a variable with a long name',
+      Effect: 'Deny',
+      operator: 'ForAnyValue:StringLike',
+      patterns: [`${longVariable}_`],
+    },
+  ])('is denied soon after it exhausts the budget against $against', ({ Effect, operator, patterns }) => {
+    const Condition = { [operator]: { 's3:RequestObjectTagKeys': patterns } };
+    const policy = createPolicy(statement({ Effect, Action: 's3:PutObject', Condition }));
+    const sharedBudget = { steps: 1_000_000 };
+    const request = { principal: ANNA, action: 's3:PutObject', bucket: 'photos', key: 'a', sharedBudget } as const;
+    expect(evaluatePolicy(policy, { ...request, conditionValues: () => tagKeys })).toBe('deny');
+    expect(sharedBudget.steps).toBeGreaterThan(0);
   });
 });
