@@ -1,5 +1,6 @@
 /** Assembles the bucket and object services on top of the linearizable registers. */
 import type { Registers } from '../common/domain/register-update.ts';
+import type { TaskScope } from '../common/pacing/task-scope.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import type { DigestWorkers } from '../common/ports/digest-workers.ts';
 import type { Log } from '../common/ports/log.ts';
@@ -34,6 +35,8 @@ export interface ObjectModelDeps extends JobsEnvironment, Pick<BucketsDeps, 'buc
 }
 
 export class ObjectModel {
+  /** Owns the background tasks of the model and of the services on top of it. */
+  readonly scope: TaskScope;
   readonly documents: Documents;
   readonly ciphers: Ciphers;
   readonly buckets: Buckets;
@@ -68,6 +71,7 @@ export class ObjectModel {
     });
     const uploadData = new UploadData(deps);
     const services = { ...deps, documents, buckets, quotas, transactions, uploadData };
+    this.scope = deps.scope;
     this.documents = documents;
     this.ciphers = deps.ciphers;
     this.buckets = buckets;
@@ -85,9 +89,5 @@ export class ObjectModel {
   /** Starts the background jobs: crash recovery, garbage collection, the outbox, lifecycle rules and usage scans. */
   start(): void {
     this.jobs.start();
-  }
-
-  stop(): void {
-    this.jobs.stop();
   }
 }

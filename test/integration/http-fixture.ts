@@ -42,6 +42,7 @@ import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import type { ProgressOptions } from '../../src/platform/runtime/progress-watchdog.ts';
+import { createTestScope } from '../support/test-scope.ts';
 import { FakeNode } from './fake-node.ts';
 
 interface HttpFixtureOptions {
@@ -148,7 +149,7 @@ export class HttpFixture {
     const documents = new Documents(registers);
     const { keyring, kmsKeys, ciphers } = createTestEncryption(registers, { clock });
     const store = new ObjectModel(
-      { registers, clock, random: new NodeRandom(), log, meter, localReplica, ciphers },
+      { registers, scope: createTestScope(clock), clock, random: new NodeRandom(), log, meter, localReplica, ciphers },
       createJobsOptions(),
     );
     const identities = new Identities({

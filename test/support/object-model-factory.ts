@@ -16,6 +16,7 @@ import type { MemoryObjects } from './memory-objects.ts';
 import { MemoryReplica } from './memory-replica.ts';
 import { RecordingMeter } from './recording-meter.ts';
 import { createTestEncryption } from './test-encryption.ts';
+import { createTestScope } from './test-scope.ts';
 
 /**
  * Creates one node's object store.
@@ -34,6 +35,7 @@ export function createTestObjectStore(
   return new ObjectModel(
     {
       ...ports,
+      scope: createTestScope(ports.clock),
       registers: registers.connect(),
       isSingleNode: () => clock === undefined,
       log: new SimLog(() => undefined, {}),

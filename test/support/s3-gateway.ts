@@ -43,6 +43,7 @@ import { buildSignedHeaders } from './sign-request.ts';
 import { silentLog } from './silent-log.ts';
 import { TEST_WRAPPING_KEY } from './test-encryption.ts';
 import { HTTP_SERVER_OPTIONS } from './builders.ts';
+import { createTestScope } from './test-scope.ts';
 
 export const ROOT_KEY: Credential = { id: 'root-key', secret: 'secret-of-the-root-key' };
 
@@ -128,9 +129,11 @@ export class S3Gateway {
     ];
     const { keyring, kmsKeys, ciphers } = createEncryptionServices({ documents, clock, random, wrappingKeys });
     const identities = new Identities({ documents, keyring, clock, random, log, rootKey: () => ROOT_KEY });
+    const scope = createTestScope(clock);
     const store = new ObjectModel(
       {
         registers,
+        scope,
         clock,
         random,
         log,
@@ -173,11 +176,13 @@ export class S3Gateway {
     const authRequirement = new AuthRequirement({ documents, localReplica, clock, random, log, rootKey: ROOT_KEY });
     const notifications = createTestNotifications({ store, keyring, clock, getDisplayName });
     const configBackup = new ConfigBackup({
+      scope,
       ...{ documents, keyring, identities, authRequirement, kmsKeys, clock, random, deriveWrappingKey },
       replication,
       buckets: store.buckets,
     });
     const declarations = new Declarations({
+      scope,
       ...{ documents, keyring, identities, kmsKeys, clock, log },
       buckets: store.buckets,
       meter: new RecordingMeter(),
@@ -244,9 +249,7 @@ export class S3Gateway {
   }
 
   async stop(): Promise<void> {
-    this.store.stop();
-    this.replication.stop();
-    this.notifications.stop();
+    this.store.scope.stop();
     await this.#server.close(0);
   }
 

@@ -160,7 +160,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
     'declaration',
     'model',
   ],
-  kubernetes: ['domain', 'ports', 'status'],
+  kubernetes: ['domain', 'ports', 'pacing', 'status'],
   metrics: ['domain', 'ports'],
   runtime: ['domain', 'encoding', 'ports', 'pacing'],
   config: ['domain', 'ports', 'access'],

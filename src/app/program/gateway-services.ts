@@ -1,4 +1,5 @@
 /** Builds the gateway's object, bucket and identity services on top of the node's replicated key-value store. */
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { Documents } from '../../model/documents/documents.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
@@ -45,6 +46,7 @@ export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaul
   readonly declaredWebhooks?: readonly WebhookDefinition[];
   /** Whether a single node may return to a root key that was replaced, as MinIO does. Defaults to false. */
   readonly mayReuseRootKey?: boolean;
+  readonly scope: TaskScope;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -72,7 +74,7 @@ export interface GatewayServices extends S3Service {
 }
 
 export function createGatewayServices(settings: NodeSettings, deps: GatewayServicesDeps): GatewayServices {
-  const { node: startedNode, isInMaintenance, clusterSecret, clock, random, log, meter, audit } = deps;
+  const { node: startedNode, isInMaintenance, clusterSecret, scope, clock, random, log, meter, audit } = deps;
   const node = (): DhtNode | null => (isInMaintenance() ? null : startedNode());
   const registers = createLazyRegisters(node);
   const { rootAccessKey, rootSecretKey } = settings;
@@ -106,6 +108,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
   const store = new ObjectModel(
     {
       registers,
+      scope,
       clock,
       random: random.fork('objects'),
       log,
@@ -177,12 +180,13 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     kmsKeys,
     replication,
     buckets: store.buckets,
+    scope,
     clock,
     random,
     deriveWrappingKey,
   });
   const declarations = new Declarations({
-    ...{ documents, keyring, identities, kmsKeys, clock, log, meter },
+    ...{ documents, keyring, identities, kmsKeys, scope, clock, log, meter },
     buckets: store.buckets,
     onChange: (change) => audit?.recordDeclaredChange(change),
   });

@@ -1,14 +1,14 @@
 /** Handles a stop signal: drains clients, then either leaves the cluster or stops for a restart. */
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import type { Installation } from '../../platform/kubernetes/installation.ts';
 import { decideShutdown } from '../../platform/kubernetes/shutdown-decision.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
-import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { HttpServer } from '../../platform/runtime/http-server.ts';
 
 export interface GracefulShutdownDeps {
-  readonly clock: Clock;
+  readonly scope: TaskScope;
   readonly log: Log;
   readonly node: DhtNode;
   readonly gateway: HttpServer;
@@ -28,15 +28,14 @@ export class GracefulShutdown {
 
   /** Starts the shutdown in response to a signal. */
   begin(signal: string): void {
-    const { clock, log, gateway } = this.#deps;
+    const { scope, log, gateway } = this.#deps;
     log.info('Node stopping', { signal });
     gateway.drain();
-    const drainDelay = new Promise<void>((resolve) => {
-      clock.after(this.#settings.drainDelay * 1000, resolve);
+    const drainDelay = scope.wait(this.#settings.drainDelay * 1000);
+    // Not a task of the scope, which would only log a failure. Here it must end the process.
+    void Promise.all([this.#chooseShutdownAction(), drainDelay]).then(async ([decision]) => {
+      if (!scope.isStopped) await this.#executeShutdownAction(decision);
     });
-    void Promise.all([this.#chooseShutdownAction(), drainDelay]).then(([decision]) =>
-      this.#executeShutdownAction(decision),
-    );
   }
 
   /** Closes the gateway before stopping the node, because in-flight requests need the node. Idempotent. */

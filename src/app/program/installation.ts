@@ -1,6 +1,8 @@
 /** Connects a node to its Kubernetes installation (its StatefulSet and shared Secret). */
 import path from 'node:path';
 import { EXIT } from '../../cli/commands/exit-code.ts';
+import { assertDefined } from '../../common/domain/assert.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { Installation } from '../../platform/kubernetes/installation.ts';
 import { KubernetesClusterInfo } from '../../platform/kubernetes/kubernetes-cluster-info.ts';
@@ -9,7 +11,6 @@ import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
-import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import type { SettingFiles } from '../../platform/runtime/setting-files.ts';
 import { readIfPresent, withRootKey } from './credentials.ts';
@@ -33,16 +34,19 @@ export interface InstallationRootKey {
 /** Returns null unless the Kubernetes settings are set. */
 export async function loadInstallation(
   settings: NodeSettings,
-  deps: { readonly clock: NodeClock; readonly random: NodeRandom; readonly log: Log; readonly meter: PromMeter },
+  deps: { readonly scope: TaskScope; readonly random: NodeRandom; readonly log: Log; readonly meter: PromMeter },
 ): Promise<Installation | null> {
   const { kubernetesNamespace, kubernetesStatefulSet, kubernetesSecret } = settings;
   if (kubernetesNamespace === null || kubernetesStatefulSet === null || kubernetesSecret === null) return null;
-  const info = await KubernetesClusterInfo.load(deps, {
-    namespace: kubernetesNamespace,
-    statefulSet: kubernetesStatefulSet,
-    secret: kubernetesSecret,
-    callTimeoutMs: KUBERNETES_CALL_TIMEOUT_MS,
-  });
+  const info = await KubernetesClusterInfo.load(
+    { ...deps, clock: deps.scope.clock },
+    {
+      namespace: kubernetesNamespace,
+      statefulSet: kubernetesStatefulSet,
+      secret: kubernetesSecret,
+      callTimeoutMs: KUBERNETES_CALL_TIMEOUT_MS,
+    },
+  );
   return new Installation(
     { ...deps, info, random: deps.random.fork('installation') },
     {
@@ -98,20 +102,14 @@ export async function resolveZone(
  * Exits the process if the node's cluster ID differs from the ID in the Secret. Also reports orphans: members whose
  * pods were removed by a scale-down before they could leave the cluster.
  */
-export function monitorInstallation(installation: Installation, node: DhtNode, clock: NodeClock, log: Log): void {
-  const check = (): void => {
-    const { clusterId } = node.view();
-    if (clusterId === null) {
-      clock.after(CLUSTER_ID_POLL_MS, check);
-      return;
-    }
-    void installation.checkClusterId(clusterId).then((mismatch) => {
-      if (mismatch === null) return;
-      log.error('Cluster ID does not match the Kubernetes installation', { detail: mismatch });
-      exitProcess(EXIT.ERROR);
-    });
-  };
-  check();
+export function monitorInstallation(installation: Installation, node: DhtNode, scope: TaskScope, log: Log): void {
+  scope.run('cluster-id-check', async () => {
+    if (!(await scope.waitUntil(() => node.view().clusterId !== null, CLUSTER_ID_POLL_MS))) return;
+    const mismatch = await installation.checkClusterId(assertDefined(node.view().clusterId, 'the cluster ID'));
+    if (mismatch === null) return;
+    log.error('Cluster ID does not match the Kubernetes installation', { detail: mismatch });
+    exitProcess(EXIT.ERROR);
+  });
   node.setExpectedMembers(() => installation.desiredMembers);
   installation.watchOrphans(
     () => node.listMemberDowntimes(),

@@ -1,4 +1,4 @@
-import type { Clock } from '../../common/ports/clock.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 
 /** Time after startup by which the other members should have responded. */
@@ -20,10 +20,10 @@ interface MembershipSource {
  */
 export function warnIfMembersMissing(
   node: MembershipSource,
-  { clock, log }: { readonly clock: Clock; readonly log: Log },
+  { scope, log }: { readonly scope: TaskScope; readonly log: Log },
   dataDirectory: string,
 ): void {
-  clock.after(STARTUP_GRACE_MS, () => {
+  scope.after(STARTUP_GRACE_MS, 'member-check', () => {
     // The other members are running then, and the mismatch is logged with its own remedy.
     if (node.hasSecretMismatch) return;
     const { members } = node.ring();

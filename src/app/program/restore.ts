@@ -1,6 +1,6 @@
 /** Holds back clients and background work until a restore from snapshots is complete (src/model/restore). */
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
-import type { Clock } from '../../common/ports/clock.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { reconcileSnapshots } from '../../model/restore/reconciliation.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
@@ -8,18 +8,27 @@ import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 export interface RestoreDeps {
   /** Called with the reason why the node must reject clients, and with null once it may serve them. */
   readonly onMaintenance: (reason: string | null) => void;
-  readonly clock: Clock;
+  readonly scope: TaskScope;
   readonly log: Log;
 }
 
 /** Sets the maintenance reason before it first yields. Never rejects. */
-export async function completeRestore(node: DhtNode, { onMaintenance, clock, log }: RestoreDeps): Promise<void> {
+export async function completeRestore(node: DhtNode, { onMaintenance, scope, log }: RestoreDeps): Promise<void> {
   const restore = node.unfinishedRestore;
   if (restore === null) return;
   const onProgress = (detail: string): void => onMaintenance(`${restore.by}: ${detail}`);
   onProgress('reconciling objects');
   const isResponsible = (): boolean => node.localReplica.getRank(SYSTEM_POSITION) === 0;
-  await reconcileSnapshots({ registers: node.objects, restore, isResponsible, onProgress, clock, log });
+  await reconcileSnapshots({
+    registers: node.objects,
+    restore,
+    isResponsible,
+    onProgress,
+    scope,
+    clock: scope.clock,
+    log,
+  });
+  if (scope.isStopped) return;
   await node.finishRestore();
   log.info('Restore complete', { epoch: restore.epoch });
   onMaintenance(null);

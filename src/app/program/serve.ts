@@ -1,5 +1,6 @@
 /** Runs a node from startup to exit: loads credentials, opens the ports, starts the node and shuts it down. */
 import { EXIT } from '../../cli/commands/exit-code.ts';
+import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { getBindInterfaces } from '../config/parse-settings.ts';
 import { formatAddress, isLoopback } from '../../common/domain/node-address.ts';
@@ -13,7 +14,6 @@ import { PromMeter } from '../../platform/metrics/prom-meter.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { NodeTermination } from '../../node/lifecycle/node-options.ts';
 import { rejectChangedHostName } from '../../node/lifecycle/previous-identity.ts';
-import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { checkPortIsFree } from '../../platform/runtime/bind-server.ts';
 import { deriveAdminToken, type ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
@@ -103,17 +103,20 @@ export async function serve(
 ): Promise<void> {
   const version = readProgramVersion();
   const clock = new NodeClock();
+  // The supervisor needs heartbeats during the shutdown too. Everything else ends with the node.
+  const processScope = new TaskScope(clock, log);
+  const scope = processScope.createChild();
   const random = new NodeRandom();
   const meter = new PromMeter(getBuildInfo());
   registerLoopDelayMetrics(meter);
   const connections = getEffectiveConnectionLimits(parsedSettings, log);
   const files = createSettingFiles(parsedSettings, clock);
-  void files.checkPermissions(log);
+  scope.run('permission-check', () => files.checkPermissions(log));
   const configured = await loadRootKey(parsedSettings, files);
-  const installation = await loadInstallation(configured, { clock, random, log, meter });
+  const installation = await loadInstallation(configured, { scope, random, log, meter });
   const { settings, migrateToken } = await loadInstallationRootKey(configured, installation, { files, log });
   let renewTls: (identity: TlsIdentity) => void = () => undefined;
-  const tls = await watchGatewayTls(settings, { clock, files, log }, (identity) => {
+  const tls = await watchGatewayTls(settings, { scope, files, log }, (identity) => {
     renewTls(identity);
   });
   const state: ServerState = { ...INITIAL_STATE };
@@ -127,12 +130,13 @@ export async function serve(
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
     clusterSecret: () => secret,
+    scope,
     clock,
     random,
     log,
     meter,
   });
-  await watchOidcProviders(settings, { clock, files, log }, services.federation.providers);
+  await watchOidcProviders(settings, { scope, files, log }, services.federation.providers);
   const servers = await openServers(
     settings,
     { clock, random, log, meter, connections, version, tls, services, audit: audit?.log ?? null, supervisor, minio },
@@ -150,7 +154,7 @@ export async function serve(
   onStopSignal((signal) => {
     onSignal(signal);
   });
-  supervisor?.attach({ clock, state, servers, stop: () => onSignal('supervisor') });
+  supervisor?.attach({ scope: processScope, state, servers, stop: () => onSignal('supervisor') });
 
   state.waitReason = 'waiting for the cluster secret';
   secret = await loadClusterSecret(settings, { files, clock, random, log }, installation);
@@ -180,24 +184,23 @@ export async function serve(
     state.maintenanceReason = reason;
     node.setMaintenanceReason(reason);
   };
-  const whenRestored = completeRestore(node, { onMaintenance, clock, log });
+  const whenRestored = completeRestore(node, { onMaintenance, scope, log });
   const { host, port, nodeId } = node.view();
   log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
-  monitorStartup(settings, node, { clock, log });
-  if (installation !== null) monitorInstallation(installation, node, clock, log);
+  monitorStartup(settings, node, { scope, log });
+  if (installation !== null) monitorInstallation(installation, node, scope, log);
 
   const dropSecondSecret = (): void => network.dropSecondSecret();
   const provisioning = { services, hasSecret: secret !== null, whenRestored, dropSecondSecret, migrateToken };
   const onProvisioned = (): void => void (state.isProvisioned = true);
-  startBackgroundWork(settings, node, { ...provisioning, onProvisioned }, { clock, log });
-  const shutdown = new GracefulShutdown(settings, { clock, log, node, gateway, installation });
+  startBackgroundWork(settings, node, { ...provisioning, onProvisioned }, { scope, log });
+  const shutdown = new GracefulShutdown(settings, { scope, log, node, gateway, installation });
   onSignal = (signal) => {
     state.drainReason = 'draining: the node received a stop signal';
     services.notifications.listeners.stop();
     shutdown.begin(signal);
   };
-  void node.whenTerminated.then((termination) => supervisor?.reportTermination(termination));
-  await exitWhenStopped(node, { installation, shutdown, servers, audit, log });
+  await exitWhenStopped(node, { supervisor, processScope, shutdown, servers, audit, log });
 }
 
 interface Provisioning {
@@ -216,7 +219,7 @@ export function startBackgroundWork(
   { buckets, declarationFile, rootAccessKey, anonymous }: NodeSettings,
   node: DhtNode,
   { services, hasSecret, whenRestored, dropSecondSecret, migrateToken, onProvisioned }: Provisioning,
-  { clock, log }: { readonly clock: Clock; readonly log: Log },
+  { scope, log }: { readonly scope: TaskScope; readonly log: Log },
 ): void {
   const { store, keyring, identities, authRequirement } = services;
   const provision = async (): Promise<void> => {
@@ -231,44 +234,35 @@ export function startBackgroundWork(
     await migrateToken?.(authRequirement.isRootKeyRevoked);
     for (const name of buckets)
       if ((await store.buckets.find(name)) === null) await store.buckets.create(name, { owner: 'root' }, true);
-    if (declarationFile !== null) services.declarations.watch(declarationFile, createFileReader(clock));
+    if (declarationFile !== null) services.declarations.watch(declarationFile, createFileReader(scope.clock));
   };
-  const provisionWhenReady = (): void => {
-    if (!node.readiness().isOk) return void clock.after(READY_POLL_MS, provisionWhenReady);
-    provision().then(
-      () => {
+  const provisionWhenReady = async (): Promise<void> => {
+    for (; await waitUntilReady(node, scope); await scope.wait(RETRY_MS)) {
+      try {
+        await provision();
         node.setKeyringFailure(null);
-        onProvisioned?.();
-      },
-      (error: unknown) => {
+        return onProvisioned?.();
+      } catch (error) {
         if (error instanceof DhtError && error.code === 'DHT_ERR_SECRET_NEEDED') node.setKeyringFailure(error.message);
         else log.warn('Cannot store the root key and the configured buckets yet; retrying', { detail: String(error) });
-        clock.after(RETRY_MS, provisionWhenReady);
-      },
-    );
+      }
+    }
   };
   // Another node may enable authentication, or revoke this node's root key, by starting with a new root key.
-  const pollAuthMode = (): void => {
-    clock.after(rootAccessKey === null ? AUTH_POLL_MS : ROOT_KEY_POLL_MS, () => {
-      authRequirement
-        .refresh()
-        .catch(() => undefined)
-        .finally(pollAuthMode);
-    });
-  };
-  void authRequirement.restore();
-  if (rootAccessKey !== null || !anonymous) pollAuthMode();
+  if (rootAccessKey !== null || !anonymous)
+    scope.every(rootAccessKey === null ? AUTH_POLL_MS : ROOT_KEY_POLL_MS, 'auth-refresh', () =>
+      authRequirement.refresh(),
+    );
+  scope.run('auth-restore', () => authRequirement.restore());
   store.start();
-  void node.whenTerminated.then(() => store.stop());
   services.replication.start();
-  void node.whenTerminated.then(() => services.replication.stop());
-  void node.whenTerminated.then(() => services.declarations.stop());
-  void node.whenTerminated.then(() => services.notifications.stop());
-  void whenRestored.then(provisionWhenReady);
+  void whenRestored.then(() => scope.run('provisioning', provisionWhenReady));
+  void node.whenTerminated.then(() => scope.stop());
 }
 
 interface ExitDeps {
-  readonly installation: Installation | null;
+  readonly supervisor: SupervisorLink | null;
+  readonly processScope: TaskScope;
   readonly shutdown: GracefulShutdown;
   readonly servers: Servers;
   readonly audit: Audit | null;
@@ -278,14 +272,15 @@ interface ExitDeps {
 /** Waits for the node to stop, closes the servers and exits the process. */
 async function exitWhenStopped(
   node: DhtNode,
-  { installation, shutdown, servers, audit, log }: ExitDeps,
+  { supervisor, processScope, shutdown, servers, audit, log }: ExitDeps,
 ): Promise<void> {
   const termination = await node.whenTerminated;
-  installation?.stop();
+  supervisor?.reportTermination(termination);
   // Skip the graceful stop after a disk failure, because the disk may never respond.
   if (termination.kind !== 'failed') await shutdown.stop();
   await servers.close();
   await audit?.flush();
+  processScope.stop();
   logExitReason(termination, log);
   exitProcess(termination.kind === 'stopped' || termination.kind === 'left' ? EXIT.OK : EXIT.ERROR);
 }
@@ -349,11 +344,13 @@ async function startNode(
 function monitorStartup(
   settings: NodeSettings,
   node: DhtNode,
-  { clock, log }: { readonly clock: NodeClock; readonly log: Log },
+  { scope, log }: { readonly scope: TaskScope; readonly log: Log },
 ): void {
-  logWhenReady(node, clock, log);
-  warnIfMembersMissing(node, { clock, log }, settings.dataDir);
-  warnIfHostsUnresolved(settings, { clock, log, resolve: (host) => new NameResolver().resolve(host) });
+  scope.run('readiness-log', async () => {
+    if (await waitUntilReady(node, scope)) log.info('Ready', { reason: node.readiness().reason });
+  });
+  warnIfMembersMissing(node, { scope, log }, settings.dataDir);
+  warnIfHostsUnresolved(settings, { scope, log, resolve: (host) => new NameResolver().resolve(host) });
 }
 
 function warnIfInsecure(
@@ -368,10 +365,9 @@ function warnIfInsecure(
   else if (!hasTls) log.warn('Gateway traffic is not encrypted', { reason: '--tls-cert-file is not set' });
 }
 
-function logWhenReady(node: DhtNode, clock: NodeClock, log: Log): void {
-  const { isOk, reason } = node.readiness();
-  if (isOk) log.info('Ready', { reason });
-  else clock.after(READY_POLL_MS, () => logWhenReady(node, clock, log));
+/** Returns false if the scope stops first. */
+function waitUntilReady(node: DhtNode, scope: TaskScope): Promise<boolean> {
+  return scope.waitUntil(() => node.readiness().isOk, READY_POLL_MS);
 }
 
 function logExitReason(termination: NodeTermination, log: Log): void {

@@ -1,6 +1,6 @@
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { getAdvertisedAddress } from '../config/parse-settings.ts';
-import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 
 /** Allows time for the DNS records of nodes that start together to appear. */
@@ -15,10 +15,10 @@ const POD_DNS_GRACE_MS = 60_000;
 export function warnIfHostsUnresolved(
   settings: NodeSettings,
   {
-    clock,
+    scope,
     log,
     resolve,
-  }: { readonly clock: Clock; readonly log: Log; readonly resolve: (host: string) => Promise<unknown> },
+  }: { readonly scope: TaskScope; readonly log: Log; readonly resolve: (host: string) => Promise<unknown> },
 ): void {
   const local = {
     flag: settings.advertise === null ? '--host' : '--advertise',
@@ -29,7 +29,7 @@ export function warnIfHostsUnresolved(
       detail: `${flag} "${host}" does not resolve, so ${effect}. Correct the name, add it to DNS, or use an IP address`,
     });
   };
-  clock.after(settings.kubernetesStatefulSet === null ? DNS_GRACE_MS : POD_DNS_GRACE_MS, () => {
+  scope.after(settings.kubernetesStatefulSet === null ? DNS_GRACE_MS : POD_DNS_GRACE_MS, 'dns-check', () => {
     resolve(local.host).catch(() => warn(local, 'other nodes cannot reach this node'));
     for (const host of new Set(settings.join.map((address) => address.host)))
       if (host !== local.host)

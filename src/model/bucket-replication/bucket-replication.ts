@@ -2,7 +2,7 @@
 import type { ReplicationPageJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
-import { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -32,6 +32,7 @@ import type { Registers } from '../../common/domain/register-update.ts';
 
 export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
   readonly store: {
+    readonly scope: TaskScope;
     readonly documents: Documents;
     readonly buckets: Buckets;
     readonly reader: ObjectReader;
@@ -55,12 +56,10 @@ export class BucketReplication {
   readonly targets: Targets;
   readonly resync: Resync;
   readonly #deps: BucketReplicationDeps;
-  readonly #sleeper: Sleeper;
   readonly #comparison: ComparisonDeps;
 
   constructor(deps: BucketReplicationDeps) {
-    const { documents, buckets, reader, listings, jobs } = deps.store;
-    const sleeper = new Sleeper(deps.clock);
+    const { documents, buckets, reader, listings, jobs, scope } = deps.store;
     const base = {
       ...deps,
       documents,
@@ -68,7 +67,7 @@ export class BucketReplication {
       reader,
       listings,
       jobs,
-      sleeper,
+      scope,
       metrics: new ReplicationMetrics(deps),
     };
     const targets = new Targets(base);
@@ -77,7 +76,6 @@ export class BucketReplication {
     this.targets = targets;
     this.resync = new Resync({ ...base, targets, replicator, getSettleMs });
     this.#deps = deps;
-    this.#sleeper = sleeper;
     this.#comparison = { listings, targets, replicator };
     jobs.registerConsumer(REPLICATION_SUBSCRIPTION, async ({ bucket, key }) => {
       if (isReplicated(bucket)) await replicator.replicate(bucket, key);
@@ -86,11 +84,7 @@ export class BucketReplication {
 
   /** Starts the periodic comparison. Changes are delivered by the outbox. */
   start(): void {
-    void this.resync.run();
-  }
-
-  stop(): void {
-    this.#sleeper.stop();
+    this.resync.start();
   }
 
   /**

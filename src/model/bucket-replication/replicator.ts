@@ -1,7 +1,7 @@
 /** Brings one key at the target to its current state. Source: protocol#outbox. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
-import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { S3Error } from '../../common/s3-client/s3-error.ts';
 import type { Action } from '../access/actions.ts';
 import { decide, type Authorization } from '../access/decision.ts';
@@ -36,7 +36,7 @@ export interface ReplicatorDeps {
   readonly targets: Targets;
   readonly transfers: Transfers;
   readonly metrics: ReplicationMetrics;
-  readonly sleeper: Sleeper;
+  readonly scope: TaskScope;
 }
 
 /** The outbox stops waiting for a delivery after 30 seconds, so its own limits do not cover long transfers. */
@@ -72,7 +72,7 @@ export class Replicator {
     this.#checkNotHeld(bucket);
     const name = `${bucket.name}/${key}`;
     const previous = this.#running.get(name);
-    if (previous !== undefined) await this.#deps.sleeper.withTimeout(previous, BUSY_WAIT_MS);
+    if (previous !== undefined) await this.#deps.scope.withTimeout(previous, BUSY_WAIT_MS);
     if (this.#running.has(name) || !this.#hasRoom(bucket)) throw new BusyError('Earlier transfers are still running.');
     const work = this.#converge(bucket, key, rule.replicatesDeletes).finally(() => this.#running.delete(name));
     const recordFailure = (error: unknown): void => {
@@ -179,7 +179,7 @@ export class Replicator {
   }
 
   #isAhead(copy: ReadonlyMap<string, string>, bucket: Bucket, revision: string): boolean {
-    return isAheadOfSource(copy, bucket, revision, this.#deps.sleeper.clock.wallNow());
+    return isAheadOfSource(copy, bucket, revision, this.#deps.scope.clock.wallNow());
   }
 
   /** Returns true if the key has changed since `version` was read, which explains a newer copy without any loss. */

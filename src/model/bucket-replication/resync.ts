@@ -3,7 +3,7 @@
  * daily from then on. Any node may do it. The cursor is a system record, so that another node can resume.
  */
 import { hash } from 'node:crypto';
-import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { DAY_MS } from '../buckets/lifecycle-rules.ts';
 import { REPLICATION_LEASE_PREFIX, RESYNC_PREFIX } from '../documents/reserved-names.ts';
@@ -15,7 +15,7 @@ import { createHeldError, isReplicated, type ReplicatedBucket } from './replicat
 export interface ResyncDeps extends ComparisonDeps, LeaseDeps {
   readonly buckets: Pick<Buckets, 'findUncached' | 'isReplicationHeld'>;
   readonly metrics: ReplicationMetrics;
-  readonly sleeper: Sleeper;
+  readonly scope: TaskScope;
   /** Milliseconds after which every node writes with a bucket's new settings. */
   readonly getSettleMs: () => number;
 }
@@ -54,14 +54,14 @@ export class Resync {
     await this.#deps.documents.write(RESYNC_PREFIX + name, progress, { kind: 'none' });
   }
 
-  /** Polls until the sleeper is stopped. */
-  async run(): Promise<void> {
-    const { sleeper } = this.#deps;
-    for (await sleeper.wait(POLL_INTERVAL_MS); !sleeper.isStopped; await sleeper.wait(POLL_INTERVAL_MS))
-      for (const name of await this.listBucketNames().catch(() => [])) {
+  /** Polls until the scope stops. */
+  start(): void {
+    this.#deps.scope.every(POLL_INTERVAL_MS, 'replication-resync', async () => {
+      for (const name of await this.listBucketNames()) {
         if (this.#running.size >= MAX_CONCURRENT_BUCKETS) await Promise.race(this.#running.values());
         void this.runIfDue(name);
       }
+    });
   }
 
   /** Runs or resumes the bucket's comparison, unless another node does. Never rejects; the next poll retries. */
@@ -78,10 +78,10 @@ export class Resync {
   }
 
   async #comparePages(name: string): Promise<void> {
-    const { documents, buckets, clock, sleeper } = this.#deps;
+    const { documents, buckets, clock, scope } = this.#deps;
     const lease = new Lease(this.#deps, `${REPLICATION_LEASE_PREFIX}resync/${name}`);
     try {
-      while (!sleeper.isStopped) {
+      while (!scope.isStopped) {
         const document = await documents.read(RESYNC_PREFIX + name);
         if (document === null) return;
         const progress = document.value as Progress;
@@ -98,7 +98,7 @@ export class Resync {
         if (!isNew && progress.cursor === null && ageMs < DAY_MS) return;
         await lease.hold();
         // A write under the previous settings sets no flag, so it must be visible before the listing starts.
-        if (isNew) await sleeper.wait(this.#deps.getSettleMs());
+        if (isNew) await scope.wait(this.#deps.getSettleMs());
         const cursor = await this.#repairPage(bucket, isNew ? null : progress.cursor);
         const next: Progress = { configId, cursor, savedMs: clock.wallNow() };
         await documents.write(RESYNC_PREFIX + name, next, toCondition(document.version));
@@ -110,8 +110,8 @@ export class Resync {
 
   /** Returns the next cursor. */
   async #repairPage(bucket: ReplicatedBucket, cursor: string | null): Promise<string | null> {
-    const { replicator, sleeper } = this.#deps;
-    if (sleeper.isStopped) throw new BusyError('The node is stopping.');
+    const { replicator, scope } = this.#deps;
+    if (scope.isStopped) throw new BusyError('The node is stopping.');
     const page = await comparePage(this.#deps, bucket, cursor);
     for (const { key, kind } of page.differences) {
       if (kind === 'foreign') continue;

@@ -5,7 +5,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
-import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import type { Fields } from '../../common/s3-client/s3-client.ts';
 import { S3Error } from '../../common/s3-client/s3-error.ts';
@@ -33,12 +33,12 @@ const PROBE_MAX_AGE_MS = 60_000;
 const PROBE_BODY = Buffer.from('dht-encryption-check');
 
 export class Transfers {
-  readonly #deps: LeaseDeps & { readonly sleeper: Sleeper };
+  readonly #deps: LeaseDeps & { readonly scope: TaskScope };
   readonly #memory: FairSemaphore;
   /** When each destination last passed the encryption probe, by bucket URL. */
   readonly #probedAt = new LRUCache<string, MonotonicMs>({ max: 1024 });
 
-  constructor(deps: LeaseDeps & { readonly sleeper: Sleeper }) {
+  constructor(deps: LeaseDeps & { readonly scope: TaskScope }) {
     this.#deps = deps;
     this.#memory = new FairSemaphore(deps.clock, MEMORY_BYTES, MEMORY_BYTES / 2);
   }
@@ -119,7 +119,7 @@ export class Transfers {
 
   #withBytes<T>({ targetName, source }: Transfer, range: ByteRange, send: (body: Buffer) => Promise<T>): Promise<T> {
     return this.#memory.run(targetName, range.length, async () => {
-      if (this.#deps.sleeper.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'The node is stopping.');
+      if (this.#deps.scope.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'The node is stopping.');
       return await send(await readRange(source, range));
     });
   }

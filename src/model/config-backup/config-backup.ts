@@ -10,6 +10,7 @@ import { z } from 'zod';
 import { CONFIG_FORMAT, type ConfigFileJson, type ConfigImportJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_CONFIG_FILE_BYTES, MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { NamedRecord } from '../documents/collection.ts';
@@ -22,6 +23,7 @@ import { exportedConfigSchema, MARKER_PREFIXES, toPortableSettings, type Exporte
 import { openCollections, planImport, type ImportDeps } from './import-steps.ts';
 
 export interface ConfigBackupDeps extends ImportDeps {
+  readonly scope: TaskScope;
   readonly random: Random;
   readonly deriveWrappingKey: (secret: Buffer) => Buffer;
 }
@@ -72,7 +74,7 @@ export class ConfigBackup {
    * @throws DhtError DHT_ERR_REQUEST_INVALID for a wrong secret or an invalid file.
    */
   async import({ file, secrets, dryRun, offset }: ImportRequest): Promise<ConfigImportJson> {
-    const { keyring, clock, deriveWrappingKey } = this.#deps;
+    const { keyring, scope, deriveWrappingKey } = this.#deps;
     const keys = secrets.map((secret) => deriveWrappingKey(Buffer.from(secret)));
     const masterKey = keyring.unwrapExported(file.keyring, keys);
     if (masterKey === null)
@@ -91,7 +93,8 @@ export class ConfigBackup {
     }
     this.#forgetImport();
     if (offset + PAGE_SIZE >= total) return { entries, total, offset: null };
-    this.#unfinished = { file, config, expiry: clock.after(NEXT_PAGE_TIMEOUT_MS, () => this.#forgetImport()) };
+    const expiry = scope.after(NEXT_PAGE_TIMEOUT_MS, 'config-import-expiry', () => this.#forgetImport());
+    this.#unfinished = { file, config, expiry };
     return { entries, total, offset: offset + PAGE_SIZE };
   }
 

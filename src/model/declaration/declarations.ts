@@ -7,7 +7,7 @@ import {
 } from '../../common/domain/api-types.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { MAX_DECLARATION_BYTES } from '../../common/domain/limits.ts';
-import type { Timer } from '../../common/ports/clock.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { declareLabels, type Meter } from '../../common/ports/meter.ts';
@@ -19,6 +19,7 @@ import { readRevision } from './revision-record.ts';
 export interface DeclarationsDeps extends ReconcilerDeps {
   readonly log: Log;
   readonly meter: Meter;
+  readonly scope: TaskScope;
 }
 
 type Files = Pick<LocalFiles, 'read'>;
@@ -38,8 +39,6 @@ export class Declarations {
   #lastContent: string | null = null;
   /** Null if the current content has yet to be reconciled. */
   #reconciledAt: MonotonicMs | null = null;
-  #timer: Timer | null = null;
-  #isStopped = false;
 
   constructor(deps: DeclarationsDeps) {
     this.#deps = deps;
@@ -58,22 +57,14 @@ export class Declarations {
     });
   }
 
-  /** Polls the file and the secret files that it names, until `stop`. */
+  /** Polls the file and the secret files that it names, until the scope stops. */
   watch(file: string, files: Files): void {
     this.#status = { state: 'pending', revision: null, detail: null };
-    const poll = async (): Promise<void> => {
-      const delayMs = await this.#poll(file, files).catch((error: unknown) => {
+    const poll = (): Promise<number | void> =>
+      this.#poll(file, files).catch((error: unknown) => {
         this.#report({ ...this.#status, state: 'pending', detail: toError(error).message });
-        return POLL_MS;
       });
-      if (!this.#isStopped) this.#timer = this.#deps.clock.after(delayMs, () => void poll());
-    };
-    void poll();
-  }
-
-  stop(): void {
-    this.#isStopped = true;
-    this.#timer?.cancel();
+    this.#deps.scope.every(POLL_MS, 'declaration', poll, { startsNow: true });
   }
 
   /** @throws DhtError if no quorum is available. */

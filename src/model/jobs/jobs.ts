@@ -9,7 +9,7 @@ import {
   type WebhookBacklog,
 } from '../../common/domain/activity.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
-import { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -41,6 +41,8 @@ export { createJobsOptions, type JobsOptions } from './jobs-options.ts';
 
 /** What the jobs need from the node. */
 export interface JobsEnvironment {
+  /** Once it stops, no job starts anything further. Operations in flight may still complete. */
+  readonly scope: TaskScope;
   readonly localReplica: LocalReplica;
   readonly meter: Meter;
   readonly onLifecycleAction?: ((action: LifecycleAction) => void) | undefined;
@@ -62,7 +64,6 @@ export class Jobs {
   /** The length of a lifecycle rule's day in milliseconds. */
   readonly dayMs: number;
   readonly #deps: JobsDeps;
-  readonly #sleeper: Sleeper;
   readonly #outbox: Outbox;
   readonly #backlog: OutboxBacklog;
   readonly #sweepers: readonly WorkSweeper[];
@@ -70,9 +71,8 @@ export class Jobs {
   readonly #recounts: UsageRecounts;
 
   constructor(deps: JobsDeps, options: JobsOptions) {
-    const sleeper = new Sleeper(deps.clock);
     const metrics = new JobMetrics(deps.meter, deps.log, () => ({ scan: this.#scanner.ageMs, usage: reports.ageMs }));
-    const services = { ...deps, sleeper, metrics };
+    const services = { ...deps, metrics };
     const outbox = new Outbox(services);
     const backlog = new OutboxBacklog(services, options.maxBacklogEvents);
     const sources = [createKeyWork({ ...deps, outbox, backlog }), createUploadWork(new UploadCollector(deps), metrics)];
@@ -81,7 +81,6 @@ export class Jobs {
     const lifecycle = new Lifecycle(deps, options.dayMs);
     this.dayMs = options.dayMs;
     this.#deps = deps;
-    this.#sleeper = sleeper;
     this.#outbox = outbox;
     this.#backlog = backlog;
     this.#sweepers = sources.map((source) => new WorkSweeper(services, source, options));
@@ -90,12 +89,7 @@ export class Jobs {
   }
 
   start(): void {
-    for (const job of [...this.#sweepers, this.#scanner]) void job.run();
-  }
-
-  /** Starts nothing further. Operations in flight may still complete. The jobs cannot be started again. */
-  stop(): void {
-    this.#sleeper.stop();
+    for (const job of [...this.#sweepers, this.#scanner]) job.start();
   }
 
   /**

@@ -8,7 +8,7 @@ import type { Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { KEEP, type RegisterChange, type Registers, type RegisterState } from '../../common/domain/register-update.ts';
-import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { decodeHead, decodeRow, encodeHead, encodeRow } from '../records/record-codec.ts';
@@ -35,7 +35,7 @@ export type OutboxConsumer = (delivery: Delivery, subscription: string) => Promi
 export interface OutboxDeps {
   readonly registers: Registers;
   readonly buckets: Pick<Buckets, 'find' | 'findUncached' | 'confirmExists' | 'getIdState'>;
-  readonly sleeper: Sleeper;
+  readonly scope: TaskScope;
 }
 
 export interface DeliveryOptions {
@@ -98,7 +98,7 @@ export class Outbox {
     // A paused writer can add a segment at any time, but only with copies of events that are also elsewhere.
     let from = progress.segmentId === null ? null : { id: progress.segmentId, isInclusive: false };
     if (from !== null && segmentId !== null && segmentId <= from.id) from = { id: segmentId, isInclusive: true };
-    for (let count = 0; count < maxBatches && !this.#deps.sleeper.isStopped; count++) {
+    for (let count = 0; count < maxBatches && !this.#deps.scope.isStopped; count++) {
       const batch = await this.#readBatch(key, from);
       const events = selectEvents(batch, subscription);
       const unsent = events.filter(({ seq }) => !progress.delivered.includes(seq));
@@ -136,19 +136,19 @@ export class Outbox {
 
   /** Tries for a few seconds to deliver the changes of a bucket that has no objects. Never rejects. */
   async flush(bucket: Bucket): Promise<void> {
-    const { sleeper } = this.#deps;
-    const startedAt = sleeper.clock.monotonicNow();
+    const { scope } = this.#deps;
+    const startedAt = scope.clock.monotonicNow();
     const failed = new Set<string>();
     const deliverAll = async (): Promise<void> => {
       for await (const { name, subscriptions, segmentId } of this.#listWaiting(bucket)) {
-        if (elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= FLUSH_TIMEOUT_MS) return;
+        if (elapsedMs(startedAt, scope.clock.monotonicNow()) >= FLUSH_TIMEOUT_MS) return;
         const deliveries = subscriptions
           .filter((id) => !failed.has(id))
           .map((id) => this.deliver(name, id, { segmentId, maxBatches: Infinity }).catch(() => failed.add(id)));
         await Promise.all(deliveries);
       }
     };
-    await sleeper.withTimeout(deliverAll(), FLUSH_TIMEOUT_MS).catch(() => undefined);
+    await scope.withTimeout(deliverAll(), FLUSH_TIMEOUT_MS).catch(() => undefined);
   }
 
   /** Ends at the first object, because the bucket cannot be deleted then. */
@@ -216,7 +216,7 @@ export class Outbox {
     const consumer = this.#consumers.get(subscription.split('/', 1)[0] ?? '');
     if (consumer === undefined) throw new Error(`Subscription ${subscription} has no consumer.`);
     const delivery = consumer({ bucket, key, events }, subscription).then(() => true);
-    if ((await this.#deps.sleeper.withTimeout(delivery, DELIVERY_TIMEOUT_MS)) === null)
+    if ((await this.#deps.scope.withTimeout(delivery, DELIVERY_TIMEOUT_MS)) === null)
       throw new Error(`The consumer of subscription ${subscription} timed out.`);
   }
 

@@ -4,7 +4,7 @@
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
-import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica, Span } from '../../common/ports/local-replica.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -28,7 +28,7 @@ export interface ScanPassDeps {
   readonly transactions: Pick<Transactions, 'purge'>;
   readonly uploads: Pick<Uploads, 'abort' | 'measure'>;
   readonly clock: Clock;
-  readonly sleeper: Sleeper;
+  readonly scope: TaskScope;
   readonly metrics: JobMetrics;
   readonly log: Log;
 }
@@ -71,12 +71,12 @@ export class ScanPass {
   }
 
   /**
-   * Scans to the end, or until the sleeper is stopped. Returns the usage, or null if the count is incomplete.
+   * Scans to the end, or until the scope is stopped. Returns the usage, or null if the count is incomplete.
    *
    * @throws DhtError if the buckets cannot be listed. Calling it again resumes the scan.
    */
   async run(): Promise<ScanCounts | null> {
-    const { directory, sleeper, metrics } = this.#deps;
+    const { directory, scope, metrics } = this.#deps;
     for await (const listed of directory.list(this.#position.bucket)) {
       if (listed.name !== this.#position.bucket) this.#position = { bucket: listed.name, phase: 'keys', after: null };
       await this.#scanBucket(listed).catch((error: unknown) => {
@@ -85,7 +85,7 @@ export class ScanPass {
       });
       await Promise.all(this.#actions);
       this.#logReport();
-      if (sleeper.isStopped) return null;
+      if (scope.isStopped) return null;
     }
     for (const job of ['lifecycle', 'orphans'] as const) metrics.setScanBacklog(job, this.#failures[job]);
     this.#getSpans();
@@ -117,8 +117,8 @@ export class ScanPass {
 
   /** Moves the cursor past a register. Returns false if the scan must stop. */
   async #advance(after: string): Promise<boolean> {
-    const { localReplica, clock, sleeper } = this.#deps;
-    if (sleeper.isStopped) return false;
+    const { localReplica, clock, scope } = this.#deps;
+    if (scope.isStopped) return false;
     this.#position = { ...this.#position, after };
     if (elapsedMs(this.#savedAt, clock.monotonicNow()) < this.#options.saveIntervalMs) return true;
     await Promise.all(this.#actions);
@@ -129,13 +129,13 @@ export class ScanPass {
   }
 
   async #visitKey(bucket: BucketSummary, { name, head, versions }: KeyContents): Promise<void> {
-    const { lifecycle, transactions, sleeper } = this.#deps;
+    const { lifecycle, transactions, scope } = this.#deps;
     const state = classifyBucketId(bucket, head.bucket.id);
     if (state === 'deleted' && head.current !== null) await this.#start('orphans', () => transactions.purge(name));
     if (state !== 'live') return;
     const finder = bucket.rules.length > 0 ? new CandidateFinder(bucket.rules, name, lifecycle.getTime()) : null;
     for await (const version of versions) {
-      if (sleeper.isStopped) return;
+      if (scope.isStopped) return;
       this.#count(bucket, measureStoredVersion(name, version));
       const candidate = finder?.visit(version);
       if (candidate) await this.#expire(bucket, name, candidate);

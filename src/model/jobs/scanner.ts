@@ -32,20 +32,24 @@ export class Scanner {
     return this.#finishedMs === null ? 0 : this.#deps.clock.wallNow() - this.#finishedMs;
   }
 
-  /** Scans periodically until the sleeper is stopped. */
-  async run(): Promise<void> {
-    const { localReplica, clock, sleeper } = this.#deps;
+  /** Scans periodically until the scope stops. After a failure, it resumes from the saved cursor. */
+  start(): void {
+    this.#deps.scope.every(RETRY_DELAY_MS, 'scan', () => this.#run(), { startsNow: true });
+  }
+
+  async #run(): Promise<void> {
+    const { localReplica, clock, scope } = this.#deps;
     const { scanIntervalMs, maxScanPauseMs, pollIntervalMs } = this.#options;
     let state = (await loadScanState(localReplica)) ?? (await this.#scheduleScan(0));
     this.#finishedMs = state.cursor.finishedMs;
     for (;;) {
       // The saved time may come from a clock that was ahead.
       const delayMs = Math.min(state.cursor.startMs - clock.wallNow(), maxScanPauseMs + scanIntervalMs);
-      await sleeper.wait(state.cursor.position === null && delayMs > 0 ? delayMs : pollIntervalMs);
-      while (localReplica.getOwnership() === null && !sleeper.isStopped) await sleeper.wait(pollIntervalMs);
+      await scope.wait(state.cursor.position === null && delayMs > 0 ? delayMs : pollIntervalMs);
+      await scope.waitUntil(() => localReplica.getOwnership() !== null, pollIntervalMs);
       const startedAt = clock.monotonicNow();
       const isCounted = await this.#scan(state.cursor.position === null ? this.#createState() : state);
-      if (sleeper.isStopped) return;
+      if (scope.isStopped) return;
       const pauseMs = Math.min(maxScanPauseMs, PAUSE_FACTOR * elapsedMs(startedAt, clock.monotonicNow()));
       state = await this.#scheduleScan(isCounted ? pauseMs : 0);
     }
@@ -70,23 +74,23 @@ export class Scanner {
 
   /** Returns false if the scan could not count usage. */
   async #scan(state: ScanState): Promise<boolean> {
-    const { sleeper, metrics, reports } = this.#deps;
-    const throttle = createThrottle(sleeper, THROTTLE_RECORDS, THROTTLE_PAUSE_MS);
+    const { scope, metrics, reports } = this.#deps;
+    const throttle = createThrottle(scope, THROTTLE_RECORDS, THROTTLE_PAUSE_MS);
     const pass = new ScanPass(this.#deps, { ...this.#options, throttle }, state);
     let counts: ScanCounts | null | undefined;
-    while (counts === undefined && !sleeper.isStopped)
+    while (counts === undefined && !scope.isStopped)
       counts = await pass.run().catch(async (error: unknown) => {
         metrics.recordFailure('usage', null, error);
-        await sleeper.wait(Math.min(RETRY_DELAY_MS, this.#options.scanIntervalMs));
+        await scope.wait(Math.min(RETRY_DELAY_MS, this.#options.scanIntervalMs));
         return undefined;
       });
-    if (sleeper.isStopped || !pass.hasBuckets) return true;
+    if (scope.isStopped || !pass.hasBuckets) return true;
     // A full disk refuses the report, which must not hold up lifecycle rules.
     if (counts)
       await reports.submit(counts, state.cursor.startMs).catch((error: unknown) => {
         metrics.recordFailure('usage', null, error);
       });
-    void reports.publishWhenComplete();
+    scope.run('usage-publication', () => reports.publishWhenComplete());
     return counts !== null;
   }
 

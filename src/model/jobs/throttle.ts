@@ -1,4 +1,4 @@
-import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 
 /** Resolves when the caller may go on. The unit of `cost` is reading one record from the local disk. */
 export type Throttle = (cost: number) => Promise<void>;
@@ -8,13 +8,13 @@ export const UNTHROTTLED: Throttle = () => Promise.resolve();
 export const NAME_COST = 1 / 32;
 
 /** Returns a throttle that pauses for `pauseMs` after each `budget` of cost. */
-export function createThrottle(sleeper: Sleeper, budget: number, pauseMs: number): Throttle {
+export function createThrottle(scope: TaskScope, budget: number, pauseMs: number): Throttle {
   let spent = 0;
   return async (cost) => {
     spent += cost;
     if (spent < budget) return;
     const delayMs = (spent / budget) * pauseMs;
     spent = 0;
-    await sleeper.wait(delayMs);
+    await scope.wait(delayMs);
   };
 }

@@ -1,6 +1,6 @@
 /** Counts single buckets on request, by listing them, so that a new quota need not wait for the next scan. */
 import type { Registers } from '../../common/domain/register-update.ts';
-import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
@@ -18,7 +18,7 @@ export interface UsageRecountsDeps {
   readonly uploads: Pick<Uploads, 'measure'>;
   readonly quotas: Pick<Quotas, 'invalidateUsage'>;
   readonly clock: Clock;
-  readonly sleeper: Sleeper;
+  readonly scope: TaskScope;
   readonly metrics: JobMetrics;
 }
 
@@ -52,19 +52,19 @@ export class UsageRecounts {
   }
 
   async #count(bucketName: string): Promise<void> {
-    const { registers, buckets, uploads, quotas, clock, sleeper } = this.#deps;
+    const { registers, buckets, uploads, quotas, clock, scope } = this.#deps;
     const bucket = await buckets.find(bucketName);
     if (bucket === null) return;
     const countedMs = clock.wallNow();
-    const source = createClusterSource(registers, createThrottle(sleeper, THROTTLE_RECORDS, THROTTLE_PAUSE_MS));
+    const source = createClusterSource(registers, createThrottle(scope, THROTTLE_RECORDS, THROTTLE_PAUSE_MS));
     let total = NO_STORAGE;
     for await (const { name, head, versions } of readKeys(source, bucketName, null)) {
-      if (sleeper.isStopped) return;
+      if (scope.isStopped) return;
       if (!isInBucket(head, bucket.id)) continue;
       for await (const version of versions) total = addAmounts(total, measureStoredVersion(name, version));
     }
     for await (const { upload } of readUploads(source, bucketName, null)) {
-      if (sleeper.isStopped) return;
+      if (scope.isStopped) return;
       if (upload?.bucketId === bucket.id) total = addAmounts(total, await uploads.measure(upload));
     }
     await updateValue<UsageRecord>(registers, BUCKET_USAGE_PREFIX + bucketName, (stored) =>

@@ -9,7 +9,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_HLC_SKEW_MS, MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { SYSTEM_POSITION, USAGE_PREFIX } from '../../common/domain/partition.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
-import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica, Ownership, Span } from '../../common/ports/local-replica.ts';
 import type { StorageAmount } from '../buckets/bucket.ts';
@@ -35,7 +35,7 @@ export interface UsageReportsDeps {
   readonly localReplica: Pick<LocalReplica, 'getRank'>;
   readonly quotas: Pick<Quotas, 'invalidateUsage'>;
   readonly clock: Clock;
-  readonly sleeper: Sleeper;
+  readonly scope: TaskScope;
   readonly metrics: JobMetrics;
 }
 
@@ -111,17 +111,17 @@ export class UsageReports {
    * wait of an earlier one. Never rejects.
    */
   async publishWhenComplete(): Promise<void> {
-    const { sleeper, metrics } = this.#deps;
+    const { scope, metrics } = this.#deps;
     const call = ++this.#callCount;
     await this.#attempt;
     let delayMs = this.#options.pollIntervalMs;
-    while (call === this.#callCount && this.#isPublisher() && !sleeper.isStopped) {
+    while (call === this.#callCount && this.#isPublisher() && !scope.isStopped) {
       this.#attempt = this.publish({ isForced: false }).catch((error: unknown) => {
         metrics.recordFailure('usage', null, error);
         return false;
       });
       if (await this.#attempt) return;
-      await sleeper.wait(delayMs);
+      await scope.wait(delayMs);
       delayMs = Math.min(2 * delayMs, MAX_POLL_INTERVAL_MS);
     }
   }
@@ -209,7 +209,7 @@ export class UsageReports {
   }
 
   async #writeTotals(totals: Map<string, BucketTotal>, countedMs: number): Promise<void> {
-    const { registers, sleeper } = this.#deps;
+    const { registers, scope } = this.#deps;
     const request = { prefix: BUCKET_USAGE_PREFIX, limit: MAX_LIST_PAGE_SIZE, includesHidden: true };
     for await (const { name, record } of scanRecords(registers, request)) {
       const bucket = name.slice(BUCKET_USAGE_PREFIX.length);
@@ -219,7 +219,7 @@ export class UsageReports {
       else totals.set(bucket, total);
     }
     const write = async ([bucket, total]: [string, BucketTotal]): Promise<void> => {
-      if (sleeper.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'the node is stopping');
+      if (scope.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'the node is stopping');
       // A recount of this bucket may have finished since the scans began.
       await updateValue<UsageRecord>(registers, BUCKET_USAGE_PREFIX + bucket, (stored) =>
         this.#isNewer(stored, countedMs) ? null : { ...total, countedMs },

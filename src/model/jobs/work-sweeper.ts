@@ -5,7 +5,7 @@
  */
 import { equalBallots, formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
-import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalEntry, LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Backlog, JobMetrics, WorkJob } from './job-metrics.ts';
@@ -52,7 +52,7 @@ export interface WorkSource {
 export interface WorkSweeperDeps {
   readonly localReplica: LocalReplica;
   readonly clock: Clock;
-  readonly sleeper: Sleeper;
+  readonly scope: TaskScope;
   readonly metrics: JobMetrics;
 }
 
@@ -102,7 +102,7 @@ export class WorkSweeper {
     this.#deps = deps;
     this.#source = source;
     this.#options = options;
-    this.#throttle = createThrottle(deps.sleeper, PAGE_SIZE, THROTTLE_PAUSE_MS);
+    this.#throttle = createThrottle(deps.scope, PAGE_SIZE, THROTTLE_PAUSE_MS);
   }
 
   /** Returns the undelivered changes in this node's own ranges by subscription and bucket, as of the last sweep. */
@@ -110,14 +110,11 @@ export class WorkSweeper {
     return this.#sweptDeliveries;
   }
 
-  /** Sweeps until the sleeper is stopped. */
-  async run(): Promise<void> {
-    const { sleeper } = this.#deps;
-    for (await sleeper.wait(this.#options.pollIntervalMs); !sleeper.isStopped;) {
-      await this.#sweep();
-      await sleeper.wait(this.#options.pollIntervalMs);
-    }
-    for (const queue of this.#queues.values()) queue.clear();
+  /** Sweeps until the scope stops. */
+  start(): void {
+    const { scope } = this.#deps;
+    scope.every(this.#options.pollIntervalMs, 'work-sweep', () => this.#sweep());
+    scope.onStop(() => this.#queues.forEach((queue) => queue.clear()));
   }
 
   /**
@@ -162,17 +159,17 @@ export class WorkSweeper {
   }
 
   async *#listEntries(throttle: Throttle): AsyncGenerator<readonly [LocalEntry, rank: number]> {
-    const { localReplica, sleeper } = this.#deps;
+    const { localReplica, scope } = this.#deps;
     for (const [first, before] of this.#source.ranges) {
       const isInRange = (name: string): boolean => before === null || compareNames(name, before) < 0;
       for (let after: string | null = first; after !== null && isInRange(after);) {
         const { entries, next } = localReplica.scanWork(after, PAGE_SIZE);
         for (const entry of entries) {
-          const rank = isInRange(entry.name) && !sleeper.isStopped ? localReplica.getRank(entry.position) : null;
+          const rank = isInRange(entry.name) && !scope.isStopped ? localReplica.getRank(entry.position) : null;
           if (rank !== null) yield [entry, rank];
         }
         await throttle(entries.length * NAME_COST);
-        after = sleeper.isStopped ? null : next;
+        after = scope.isStopped ? null : next;
       }
     }
   }

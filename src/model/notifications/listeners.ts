@@ -1,8 +1,7 @@
 /** Serves ListenBucketNotification by polling every member's change feed. Best effort. Source: protocol#outbox. */
 import type { ChangeFetcher } from '../../common/domain/change-feed.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { Sleeper } from '../../common/pacing/sleeper.ts';
-import type { Clock } from '../../common/ports/clock.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
@@ -13,7 +12,7 @@ import { buildEventRecord, type EventRecordDeps } from './event-record.ts';
 export interface ListenersDeps extends EventRecordDeps {
   readonly buckets: Pick<Buckets, 'find'>;
   readonly fetchChanges: ChangeFetcher;
-  readonly clock: Clock;
+  readonly scope: TaskScope;
   readonly meter: Meter;
 }
 
@@ -23,13 +22,13 @@ const MAX_LISTENERS_PER_CLIENT = 32;
 
 export class Listeners {
   readonly #deps: ListenersDeps;
-  readonly #sleeper: Sleeper;
+  readonly #scope: TaskScope;
   /** One entry per listener. */
   readonly #clients: string[] = [];
 
   constructor(deps: ListenersDeps) {
     this.#deps = deps;
-    this.#sleeper = new Sleeper(deps.clock);
+    this.#scope = deps.scope.createChild();
     const gauge = deps.meter.gauge({
       name: 'dht_jobs_notification_listeners',
       help: 'Open ListenBucketNotification requests, such as those of mc watch.',
@@ -48,9 +47,9 @@ export class Listeners {
     this.#admit(client);
     try {
       const cursors = new Map<string, number>();
-      while (!this.#sleeper.isStopped && (await this.#deps.buckets.find(bucket.name))?.id === bucket.id) {
+      while (!this.#scope.isStopped && (await this.#deps.buckets.find(bucket.name))?.id === bucket.id) {
         yield await this.#poll(bucket, filter, cursors);
-        await this.#sleeper.wait(POLL_INTERVAL_MS);
+        await this.#scope.wait(POLL_INTERVAL_MS);
       }
     } finally {
       this.#clients.splice(this.#clients.indexOf(client), 1);
@@ -59,7 +58,7 @@ export class Listeners {
 
   /** Ends all listeners, which would otherwise delay a shutdown, and admits no more. */
   stop(): void {
-    this.#sleeper.stop();
+    this.#scope.stop();
   }
 
   #admit(client: string): void {

@@ -1,7 +1,7 @@
 /** Bucket notifications: webhooks, the rules that select them, and listeners. Source: docs/guides/notifications.md. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
-import { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { toNotificationSettings, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
@@ -17,9 +17,10 @@ import { Webhooks, type WebhooksDeps } from './webhooks.ts';
 export interface NotificationsDeps
   extends
     Omit<WebhooksDeps, 'documents'>,
-    Omit<ListenersDeps, 'buckets' | 'ciphers'>,
-    Omit<WebhookClientDeps, 'sleeper'> {
+    Omit<ListenersDeps, 'buckets' | 'ciphers' | 'scope'>,
+    Omit<WebhookClientDeps, 'scope'> {
   readonly store: {
+    readonly scope: TaskScope;
     readonly documents: Documents;
     readonly buckets: Buckets;
     readonly ciphers: Ciphers;
@@ -33,24 +34,17 @@ export class Notifications {
   readonly webhooks: Webhooks;
   readonly listeners: Listeners;
   readonly #buckets: Buckets;
-  readonly #sleeper: Sleeper;
   readonly #client: WebhookClient;
 
   constructor(deps: NotificationsDeps) {
-    const { documents, buckets, ciphers, jobs } = deps.store;
-    const base = { ...deps, documents, buckets, ciphers, sleeper: new Sleeper(deps.clock) };
+    const { documents, buckets, ciphers, jobs, scope } = deps.store;
+    const base = { ...deps, documents, buckets, ciphers, scope };
     this.webhooks = new Webhooks(base);
     this.listeners = new Listeners(base);
     this.#buckets = buckets;
-    this.#sleeper = base.sleeper;
     this.#client = new WebhookClient(base);
     const consumer = new WebhookConsumer({ ...base, webhooks: this.webhooks, client: this.#client });
     jobs.registerConsumer(WEBHOOK_CONSUMER, (delivery, subscription) => consumer.deliver(delivery, subscription));
-  }
-
-  stop(): void {
-    this.listeners.stop();
-    this.#sleeper.stop();
   }
 
   /**

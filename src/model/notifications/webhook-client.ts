@@ -1,13 +1,13 @@
 import { LRUCache } from 'lru-cache';
 import type { BodyReader } from '../../common/domain/object-operation.ts';
 import type { WebhookDefinition } from '../../common/domain/webhook.ts';
-import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { NoResponseError, type HttpClient } from '../../common/ports/http-client.ts';
 
 export interface WebhookClientDeps {
   /** @param ca - PEM certificates, or null for the default authorities. */
   readonly createHttpClient: (ca: string | null) => Pick<HttpClient, 'download'>;
-  readonly sleeper: Sleeper;
+  readonly scope: TaskScope;
 }
 
 /** The receiver did not accept a request. The message contains neither the URL's path nor the response body. */
@@ -19,12 +19,12 @@ const MAX_DRAINED_BYTES = 64 * 1024;
 const MAX_CACHED_CLIENTS = 64;
 
 export class WebhookClient {
-  readonly #sleeper: Sleeper;
+  readonly #scope: TaskScope;
   /** By CA. Each has its own connections. */
   readonly #clients: LRUCache<string, Pick<HttpClient, 'download'>>;
 
-  constructor({ createHttpClient, sleeper }: WebhookClientDeps) {
-    this.#sleeper = sleeper;
+  constructor({ createHttpClient, scope }: WebhookClientDeps) {
+    this.#scope = scope;
     this.#clients = new LRUCache({ max: MAX_CACHED_CLIENTS, memoMethod: (ca) => createHttpClient(ca || null) });
   }
 
@@ -46,7 +46,7 @@ export class WebhookClient {
       .catch((error: unknown) => {
         throw error instanceof NoResponseError ? new WebhookError(error.message) : error;
       });
-    await this.#sleeper.withTimeout(drain(response.body), DRAIN_TIMEOUT_MS).catch(() => null);
+    await this.#scope.withTimeout(drain(response.body), DRAIN_TIMEOUT_MS).catch(() => null);
     response.body.cancel();
     if (response.status < 200 || response.status > 299)
       throw new WebhookError(`${new URL(endpoint).origin} responded with status ${response.status}`);

@@ -1,7 +1,7 @@
 /** Sends the outbox's events to webhooks, one request per event. Source: protocol#outbox. */
 import { LRUCache } from 'lru-cache';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import { findNotificationRule, getWebhookName } from '../buckets/notification-rules.ts';
@@ -15,7 +15,7 @@ import type { Webhooks } from './webhooks.ts';
 export interface WebhookConsumerDeps extends EventRecordDeps {
   readonly webhooks: Pick<Webhooks, 'find'>;
   readonly client: Pick<WebhookClient, 'post'>;
-  readonly sleeper: Sleeper;
+  readonly scope: TaskScope;
   readonly meter: Meter;
   readonly log: Log;
 }
@@ -51,15 +51,15 @@ export class WebhookConsumer {
 
   /** @see OutboxConsumer */
   async deliver(delivery: Delivery, subscription: string): Promise<void> {
-    const { sleeper } = this.#deps;
+    const { scope } = this.#deps;
     const { bucket, key, events } = delivery;
-    const startedAt = sleeper.clock.monotonicNow();
+    const startedAt = scope.clock.monotonicNow();
     const progressKey = JSON.stringify([subscription, bucket.name, key]);
     const earlier = this.#accepted.get(progressKey);
     const accepted = new Set(events.map(({ seq }) => seq).filter((seq) => earlier?.has(seq)));
     try {
       for (const event of events.filter(({ seq }) => !accepted.has(seq))) {
-        if (sleeper.isStopped || elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= TIME_SLICE_MS)
+        if (scope.isStopped || elapsedMs(startedAt, scope.clock.monotonicNow()) >= TIME_SLICE_MS)
           throw new Error('The delivery ran out of time and will be continued.');
         await this.#send(getWebhookName(subscription) ?? '', delivery, event);
         accepted.add(event.seq);
@@ -89,7 +89,7 @@ export class WebhookConsumer {
 
   #recordFailure(webhook: string, bucket: string, error: unknown): void {
     this.#requests.add(1, { result: 'failed' });
-    const now = this.#deps.sleeper.clock.monotonicNow();
+    const now = this.#deps.scope.clock.monotonicNow();
     if (now - (this.#warnedAt.get(webhook) ?? -Infinity) < WARNING_INTERVAL_MS) return;
     this.#warnedAt.set(webhook, now);
     const detail = error instanceof Error ? error.message : String(error);

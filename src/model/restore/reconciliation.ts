@@ -11,7 +11,7 @@ import { findPartitionKey } from '../../common/domain/partition.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import { mayFollowFirstSnapshot, SALVAGE_PREFIX } from '../../common/domain/restore.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { SNAPSHOT_RESTORE_PREFIX } from '../documents/reserved-names.ts';
@@ -28,6 +28,7 @@ export interface ReconciliationDeps {
   /** Whether this node should do the work. It is safe for several to do so. */
   readonly isResponsible: () => boolean;
   readonly onProgress: (detail: string) => void;
+  readonly scope: TaskScope;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -35,12 +36,11 @@ export interface ReconciliationDeps {
 const POLL_MS = 250;
 const KEY_CONCURRENCY = 16;
 
-/** Resolves once the cluster is reconciled. Retries for as long as registers are unavailable. */
+/** Resolves once the cluster is reconciled or the scope stops. Retries for as long as registers are unavailable. */
 export async function reconcileSnapshots(deps: ReconciliationDeps): Promise<void> {
-  const { registers, restore, onProgress, log } = deps;
+  const { registers, restore, onProgress, scope, log } = deps;
   const name = SNAPSHOT_RESTORE_PREFIX + String(restore.epoch);
-  const sleeper = new Sleeper(deps.clock);
-  for (let lastError = ''; ; await sleeper.wait(POLL_MS)) {
+  for (let lastError = ''; !scope.isStopped; await scope.wait(POLL_MS)) {
     try {
       const done = await registers.get({ name, consistency: 'linearizable', wantBody: false });
       if (done.kind === 'found') return;

@@ -20,7 +20,8 @@
  *
  * Reads and writes of the Secret are retried indefinitely. Source: protocol#bootstrap, I2.
  */
-import type { Clock } from '../../common/ports/clock.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { BootstrapAuthorization, ClusterInfo, ClusterRecord } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -28,7 +29,7 @@ import { parseLegacyTokens } from './legacy-tokens.ts';
 
 export interface ClusterAgreementDeps {
   readonly info: ClusterInfo;
-  readonly clock: Clock;
+  readonly scope: TaskScope;
   readonly random: Random;
   readonly log: Log;
 }
@@ -166,9 +167,9 @@ export class ClusterAgreement {
     }
   }
 
-  #sleep(delayMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.#deps.clock.after(delayMs, resolve);
-    });
+  /** @throws DhtError DHT_ERR_NOT_READY if the scope has stopped, which ends every retry loop. */
+  async #sleep(delayMs: number): Promise<void> {
+    await this.#deps.scope.wait(delayMs);
+    if (this.#deps.scope.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'The node is stopping.');
   }
 }

@@ -6,7 +6,7 @@
  * None of this is on the data path. During a Kubernetes API outage a running cluster keeps serving. Only the initial
  * secret fetch, bootstrap and decommissioning are delayed or skipped.
  */
-import type { Clock, Timer } from '../../common/ports/clock.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterInfo, DesiredNodes, HostZone, BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -17,7 +17,7 @@ import { decideShutdown, type LeavePolicy, type ShutdownDecision } from './shutd
 
 export interface InstallationDeps {
   readonly info: ClusterInfo;
-  readonly clock: Clock;
+  readonly scope: TaskScope;
   readonly random: Random;
   readonly log: Log;
 }
@@ -42,7 +42,6 @@ export class Installation {
   #uidAtStart: string | null = null;
   /** The previous read of the StatefulSet. A member counts as orphaned only if two consecutive reads agree. */
   #previousRead: DesiredNodes | null = null;
-  #timer: Timer | null = null;
   #desiredMembers: number | null = null;
 
   constructor(deps: InstallationDeps, options: InstallationOptions) {
@@ -124,18 +123,9 @@ export class Installation {
     });
   }
 
-  /** Periodically reports orphans (down members whose pods were removed by a scale-down) until `stop` is called. */
+  /** Periodically reports orphans (down members whose pods were removed by a scale-down). */
   watchOrphans(members: () => OrphanCheckInput['members'], onOrphans: (names: readonly string[]) => void): void {
-    this.#timer = this.#deps.clock.after(ORPHAN_CHECK_INTERVAL_MS, () => {
-      void this.#checkForOrphans(members, onOrphans).then(() => {
-        if (this.#timer !== null) this.watchOrphans(members, onOrphans);
-      });
-    });
-  }
-
-  stop(): void {
-    this.#timer?.cancel();
-    this.#timer = null;
+    this.#deps.scope.every(ORPHAN_CHECK_INTERVAL_MS, 'orphan-check', () => this.#checkForOrphans(members, onOrphans));
   }
 
   async #checkForOrphans(
@@ -176,9 +166,7 @@ export class Installation {
       const result = await read();
       if (result.kind !== 'unknown' || attempt >= maxAttempts) return result;
       this.#deps.log.warn(`Cannot read ${subject}`, { detail: result.detail });
-      await new Promise<void>((resolve) => {
-        this.#deps.clock.after(RETRY_DELAY_MS, resolve);
-      });
+      await this.#deps.scope.wait(RETRY_DELAY_MS);
     }
   }
 }

@@ -6,12 +6,12 @@
  * updated. Each distinct error is logged once.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { Clock } from '../../common/ports/clock.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { Log } from '../../common/ports/log.ts';
 
 export interface FileReloaderDeps {
-  readonly clock: Clock;
+  readonly scope: TaskScope;
   readonly files: Pick<LocalFiles, 'read'>;
   readonly log: Log;
 }
@@ -54,12 +54,7 @@ export async function watchFiles(deps: FileReloaderDeps, watched: WatchedFiles):
       lastLoggedError = detail;
     }
   };
-  const scheduleReload = (): void => {
-    deps.clock.after(RELOAD_INTERVAL_MS, () => {
-      void reload().then(scheduleReload);
-    });
-  };
-  scheduleReload();
+  deps.scope.every(RELOAD_INTERVAL_MS, 'file-reload', reload);
 }
 
 const readContents = ({ files }: FileReloaderDeps, { paths, bytesMax }: WatchedFiles): Promise<readonly Buffer[]> =>

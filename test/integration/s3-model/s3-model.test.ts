@@ -62,7 +62,7 @@ beforeAll(async () => {
   await gateway.replication.targets.add('self', connection, false);
   await gateway.notifications.webhooks.add({ name: 'hook', endpoint: 'http://hook', authToken: null, ca: null }, false);
   // A backfill would write to the fixture during later scenarios.
-  gateway.replication.stop();
+  gateway.store.scope.stop();
   const { entries } = gateway.registers;
   const stored = [...entries];
   restoreFixture = async () => {

@@ -13,6 +13,7 @@ import type { Scenario } from '../../support/scenario.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { BUCKET, buildPut, PLAIN_OBJECT } from '../../support/store-fixture.ts';
 import { createTestEncryption } from '../../support/test-encryption.ts';
+import { createTestScope } from '../../support/test-scope.ts';
 import { SIM_METER } from '../harness/sim-meter.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { runOnNodes } from './run-scenario.ts';
@@ -28,7 +29,7 @@ function createGateway(scenario: Scenario, node: SimNode): { model: ObjectModel;
   const { clock, random } = scenario.sim;
   const { ciphers, keyring } = createTestEncryption(registers, { clock, random });
   const deps = { clock, random, registers, localReplica, ciphers, log: silentLog, meter: SIM_METER };
-  const model = new ObjectModel(deps, createJobsOptions());
+  const model = new ObjectModel({ ...deps, scope: createTestScope(deps.clock) }, createJobsOptions());
   return { model, identities: new Identities({ ...deps, documents: model.documents, keyring, rootKey: () => null }) };
 }
 

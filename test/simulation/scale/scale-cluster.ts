@@ -8,7 +8,10 @@ import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { parseClusterSecret } from '../../../src/platform/runtime/cluster-secret.ts';
+import { createTestScope } from '../../support/test-scope.ts';
 import { createDhtInstance } from '../harness/dht-program.ts';
+import { ProcessClock } from '../harness/process-clock.ts';
+import { ProcessGate } from '../harness/process-gate.ts';
 import { SimCluster } from '../harness/sim-cluster.ts';
 import { SimLog } from '../harness/sim-log.ts';
 import { SIM_METER } from '../harness/sim-meter.ts';
@@ -31,6 +34,8 @@ const SILENT_LOG = new SimLog(() => undefined, {});
 export interface ScaleNode {
   readonly node: DhtNode;
   readonly services: GatewayServices;
+  /** Counts the pending timers of the services. */
+  readonly gate: ProcessGate;
 }
 
 /** Bootstraps a cluster and runs `steps` on it. @throws Error if the simulation fails. */
@@ -87,9 +92,13 @@ export class ScaleCluster {
   /** Starts the jobs and polls that the server runs on top of each node. */
   startBackgroundWork(): void {
     const provisioning = { hasSecret: true, whenRestored: Promise.resolve(), dropSecondSecret() {} };
-    const ports = { clock: this.sim.clock, log: SILENT_LOG };
     for (const { node, services } of this.nodes)
-      startBackgroundWork(SETTINGS, node, { ...provisioning, services }, ports);
+      startBackgroundWork(
+        SETTINGS,
+        node,
+        { ...provisioning, services },
+        { scope: services.store.scope, log: SILENT_LOG },
+      );
   }
 
   /** Counts the traffic until `run` resolves. */
@@ -102,17 +111,20 @@ export class ScaleCluster {
   }
 
   #createServices(node: DhtNode): ScaleNode {
+    const gate = new ProcessGate(this.sim.clock);
+    const clock = new ProcessClock(this.sim.clock, gate, { skewMs: 0 });
     const services = createGatewayServices(SETTINGS, {
       node: () => node,
       isInMaintenance: () => false,
       clusterSecret: () => CLUSTER_SECRET,
-      clock: this.sim.clock,
+      scope: createTestScope(clock),
+      clock,
       random: this.sim.random.fork(`services ${this.nodes.length}`),
       log: SILENT_LOG,
       meter: SIM_METER,
       audit: null,
     });
-    return { node, services };
+    return { node, services, gate };
   }
 
   async #waitForQuiescence(): Promise<void> {

@@ -1,8 +1,8 @@
 /** A supervised node's connection to the drive supervisor. */
 import { isSameToken } from '../../../api/http/credentials.ts';
+import type { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { assertNever } from '../../../common/domain/assert.ts';
-import type { Clock } from '../../../common/ports/clock.ts';
 import type { NodeTermination } from '../../../node/lifecycle/node-options.ts';
 import { exitProcess } from '../../../platform/runtime/exit-process.ts';
 import { connectToParent, type Connection } from '../../../platform/runtime/supervised-process.ts';
@@ -16,7 +16,7 @@ import {
 } from './drive-state.ts';
 
 export interface SupervisedNode {
-  readonly clock: Clock;
+  readonly scope: TaskScope;
   readonly state: ServerState;
   readonly servers: Servers;
   /** Starts the node's graceful shutdown. */
@@ -62,11 +62,7 @@ export class SupervisorLink implements Supervision {
   /** Starts to report the node's state and to accept connections. */
   attach(node: SupervisedNode): void {
     this.#node = node;
-    const sendHeartbeat = (): void => {
-      this.#report();
-      node.clock.after(HEARTBEAT_MS, sendHeartbeat);
-    };
-    sendHeartbeat();
+    node.scope.every(HEARTBEAT_MS, 'heartbeat', () => this.#report(), { startsNow: true });
   }
 
   hasForwarded({ headers }: Parameters<App>[0]): boolean {

@@ -1,5 +1,6 @@
 /** Runs one node process per drive, restarts those that fail, and hands each connection to one that can serve it. */
 import { EXIT } from '../../../cli/commands/exit-code.ts';
+import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import { findDirectoryOverlap, listDataDirectories } from '../../config/data-directories.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
@@ -55,11 +56,12 @@ export class Supervisor {
   #connectionCount = 0;
   #hasMember = false;
   #isReconciling = false;
-  #isStopping = false;
+  readonly #scope: TaskScope;
 
   constructor(settings: NodeSettings, deps: SupervisorDeps) {
     this.#settings = settings;
     this.#deps = deps;
+    this.#scope = new TaskScope(deps.clock, deps.log);
     this.proxyToken = deps.random.hex(SECRET_BYTES);
     this.#drives = listDataDirectories(settings.dataDir).map(
       (directory) =>
@@ -73,7 +75,7 @@ export class Supervisor {
   }
 
   get isStopping(): boolean {
-    return this.#isStopping;
+    return this.#scope.isStopped;
   }
 
   listStatuses(): readonly DriveStatus[] {
@@ -104,12 +106,12 @@ export class Supervisor {
         drives: group.join(', '),
       });
     await this.#reconcile(inspections, ports);
-    if (!this.#isStopping && !this.#drives.some(({ isRunning }) => isRunning))
+    if (!this.#scope.isStopped && !this.#drives.some(({ isRunning }) => isRunning))
       throw new DhtError(
         'DHT_ERR_DISK_FAILED',
         `no drive is usable. ${listDriveWarnings(this.listStatuses()).join('. ')}`,
       );
-    this.#tick(ports);
+    this.#scope.every(TICK_MS, 'supervision', () => this.#tick(ports), { startsNow: true });
   }
 
   /**
@@ -119,7 +121,7 @@ export class Supervisor {
    */
   async stop(closeListeners: () => void): Promise<void> {
     const { drainDelay, httpDrain } = this.#settings;
-    this.#isStopping = true;
+    this.#scope.stop();
     this.#broadcast({ kind: 'drain' });
     await this.#waitUntil(() => false, drainDelay * 1000);
     closeListeners();
@@ -143,8 +145,6 @@ export class Supervisor {
   }
 
   #tick(ports: PublicPorts): void {
-    if (this.#isStopping) return;
-    this.#deps.clock.after(TICK_MS, () => this.#tick(ports));
     for (const drive of this.#drives) drive.checkHeartbeat(HEARTBEAT_TIMEOUT_MS);
     const warnings = listDriveWarnings(this.listStatuses());
     for (const drive of this.#drives) drive.sendWarnings(warnings);
@@ -194,7 +194,7 @@ export class Supervisor {
       // A node on a full drive can still serve reads and deletes.
       if (inspection.nodeDirectories.length === 0) return block(String(error));
     }
-    if (!isDue || this.#isStopping) return;
+    if (!isDue || this.#scope.isStopped) return;
     const indexBytes = getIndexMemoryBudget(this.#settings.indexMemory);
     const assignment = { directory, port: decision.port, manifest, driveCount: this.#drives.length, indexBytes };
     drive.start(deriveNodeSettings(this.#settings, assignment), directoryId, ports);
@@ -213,7 +213,7 @@ export class Supervisor {
   }
 
   #handleExit(): void {
-    if (this.#isStopping) return;
+    if (this.#scope.isStopped) return;
     // A restart cannot fix an invalid setting. One node alone may have rejected its own file system or secret file.
     const started = this.#drives.filter(({ isRunning, exitCode }) => isRunning || exitCode !== null);
     const isRejected = started.length > 0 && started.every(({ exitCode }) => exitCode === EXIT.USAGE);

@@ -13,6 +13,7 @@ import { Notifications } from '../../../../src/model/notifications/notifications
 import { ObjectModel } from '../../../../src/model/object-model.ts';
 import type { OutboxEvent } from '../../../../src/model/records/records.ts';
 import { MemoryReplica } from '../../../support/memory-replica.ts';
+import { createTestScope } from '../../../support/test-scope.ts';
 import { checkEvents, checkVersionOrder, type ObservedChange, type ReceivedEvent } from './notification-oracle.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
 import type { SeedReport } from '../memory/register-run.ts';
@@ -119,7 +120,7 @@ class NotificationRun {
     const ports = { clock, random, log: new SimLog(() => undefined, {}), meter: SIM_METER };
     const localReplica = new MemoryReplica(this.#registers.memory);
     const deps = { ...ports, registers, localReplica, ciphers, isSingleNode: () => false };
-    const model = new ObjectModel(deps, createJobsOptions());
+    const model = new ObjectModel({ ...deps, scope: createTestScope(deps.clock) }, createJobsOptions());
     const notifications = new Notifications({
       ...{ ...ports, store: model, keyring, region: '' },
       declaredWebhooks: RULES.map(({ id }) => ({ name: id, endpoint: `http://${id}`, authToken: null, ca: null })),

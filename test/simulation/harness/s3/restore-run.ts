@@ -9,6 +9,7 @@ import { reconcileSnapshots } from '../../../../src/model/restore/reconciliation
 import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/upload-collector.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
+import { createTestScope } from '../../../support/test-scope.ts';
 import { createRestorePlan, type FaultPlan } from '../fault-plan.ts';
 import { FaultRunner } from '../fault-runner.ts';
 import type { SeedReport } from '../memory/register-run.ts';
@@ -155,12 +156,13 @@ class RestoreRun {
     const log = new SimLog((_, text) => (this.counts.droppedVersions += Number(text.startsWith('Dropped'))), {});
     if (restore !== null) {
       const isResponsible = (): boolean => localReplica.getRank(SYSTEM_POSITION) === 0;
-      await reconcileSnapshots({ registers, restore, isResponsible, onProgress: () => undefined, clock, log });
+      const scope = createTestScope(clock);
+      await reconcileSnapshots({ registers, restore, isResponsible, onProgress: () => undefined, scope, clock, log });
       await node.finishRestore();
     }
     const { ciphers } = createTestEncryption(registers, ports);
     const deps = { ...ports, registers, localReplica, ciphers, log, meter: SIM_METER, isSingleNode: () => false };
-    const model = new ObjectModel(deps, createJobsOptions(DAY_MS));
+    const model = new ObjectModel({ ...deps, scope: createTestScope(deps.clock) }, createJobsOptions(DAY_MS));
     this.#models.set(node, { model, exited });
     model.start();
   }

@@ -12,6 +12,7 @@ import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';
 import type { OutboxConsumer } from '../../../../src/model/jobs/outbox.ts';
 import { ObjectModel } from '../../../../src/model/object-model.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
+import { createTestScope } from '../../../support/test-scope.ts';
 import { ProcessClock, type WallSkew } from '../process-clock.ts';
 import type { ProcessGate } from '../process-gate.ts';
 import { SimLog } from '../sim-log.ts';
@@ -97,8 +98,9 @@ export class S3Workload {
     const ports = { clock: new ProcessClock(this.#sim.clock, gate, this.skew), random };
     const { ciphers } = createTestEncryption(registers, ports);
     const log = new SimLog(() => undefined, {});
+    const scope = createTestScope(ports.clock);
     const model = new ObjectModel(
-      { ...ports, registers, localReplica, ciphers, log, meter: SIM_METER, isSingleNode: () => false },
+      { ...ports, scope, registers, localReplica, ciphers, log, meter: SIM_METER, isSingleNode: () => false },
       { ...createJobsOptions(DAY_MS), scanIntervalMs: 4 * DAY_MS, takeoverDelayMs: 2_000 },
     );
     for (const { id } of SUBSCRIPTIONS) model.jobs.registerConsumer(id, this.#createConsumer(gate));

@@ -13,6 +13,7 @@ import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { MemoryReplica } from '../../../support/memory-replica.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';
 import { ManualClock } from '../../../support/replica-cluster.ts';
+import { createTestScope } from '../../../support/test-scope.ts';
 
 function createNode(isSingleNode = false): DhtNode {
   const objects = new MemoryObjects();
@@ -21,11 +22,13 @@ function createNode(isSingleNode = false): DhtNode {
 
 function createServices(node: DhtNode, secret: string, deps: Partial<GatewayServicesDeps>): GatewayServices {
   const settings = { rootAccessKey: 'root', rootSecretKey: secret, lifecycleDay: 86_400, metricsBuckets: 0 };
+  const clock = deps.clock ?? new ManualClock();
   return createGatewayServices(settings as NodeSettings, {
     node: () => node,
     isInMaintenance: () => false,
     clusterSecret: () => null,
-    clock: new ManualClock(),
+    scope: createTestScope(clock),
+    clock,
     random: new NodeRandom(),
     log: new RecordingLog(),
     meter: new PromMeter(getBuildInfo()),

@@ -2,6 +2,7 @@ import { setImmediate as nextTick } from 'node:timers/promises';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { warnIfMembersMissing } from '../../../../src/app/program/missing-members.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';
+import { createTestScope } from '../../../support/test-scope.ts';
 import { FakeAdapters } from '../../cli/commands/fake-adapters.ts';
 
 describe('missing member warning', () => {
@@ -18,7 +19,7 @@ describe('missing member warning', () => {
     const { clock } = new FakeAdapters().createDeps();
     warnIfMembersMissing(
       { hasSecretMismatch, view: () => ({ nodeId: '0' }), ring: () => ({ members }) },
-      { clock, log },
+      { scope: createTestScope(clock), log },
       './data',
     );
     await nextTick();

@@ -2,6 +2,7 @@ import { expect, test } from '@jest/globals';
 import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
 import { warnIfHostsUnresolved } from '../../../../src/app/program/unresolved-hosts.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';
+import { createTestScope } from '../../../support/test-scope.ts';
 import { FakeAdapters } from '../../cli/commands/fake-adapters.ts';
 
 async function collectWarnings(...args: readonly string[]): Promise<readonly unknown[]> {
@@ -10,7 +11,11 @@ async function collectWarnings(...args: readonly string[]): Promise<readonly unk
   const log = new RecordingLog();
   const resolve = (host: string): Promise<unknown> =>
     host === 'known' ? Promise.resolve('') : Promise.reject(Error());
-  warnIfHostsUnresolved(outcome.settings, { clock: new FakeAdapters().createDeps().clock, log, resolve });
+  warnIfHostsUnresolved(outcome.settings, {
+    scope: createTestScope(new FakeAdapters().createDeps().clock),
+    log,
+    resolve,
+  });
   await new Promise((done) => {
     setImmediate(done);
   });

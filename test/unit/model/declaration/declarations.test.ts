@@ -10,6 +10,7 @@ import { DeclarationNode } from '../../../support/declaration-node.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
 import { RecordingMeter } from '../../../support/recording-meter.ts';
 import { silentLog } from '../../../support/silent-log.ts';
+import { createTestScope } from '../../../support/test-scope.ts';
 
 const ANNA = '- { name: anna, policies: [readonly], keys: [{ accessKey: anna, secretKeyFile: keys/anna }] }\n';
 const withBucket = (fields: string): string => `{ revision: 1, buckets: [{ name: photos, ${fields} }] }`;
@@ -66,7 +67,7 @@ test('a node applies only a file that is complete, valid and unchanged for two p
   };
   const node = new DeclarationNode(new MemoryObjects().connect(), new NodeClock(), new NodeRandom());
   const meter = new RecordingMeter();
-  const declarations = new Declarations({ ...node.deps, clock, meter, log: silentLog });
+  const declarations = new Declarations({ ...node.deps, scope: createTestScope(clock), clock, meter, log: silentLog });
   const poll = async (text: string | null, count: number): Promise<string> => {
     if (text === null) files.delete('/etc/d.yaml');
     else files.set('/etc/d.yaml', text);

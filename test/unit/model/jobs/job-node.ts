@@ -41,7 +41,7 @@ export class JobNode {
 
   /** Loses everything but the replica's records and files. */
   restart(): void {
-    this.model.stop();
+    this.model.scope.stop();
     this.meter = new RecordingMeter();
     this.model = this.#create();
     this.model.start();

@@ -81,7 +81,7 @@ describe('usage', () => {
     new JobNode(fixture, { name: 'a', spans: quarters(0, 2) }).start();
     const slow = new JobNode(fixture, { name: 'b', spans: quarters(2, 4) }).start();
     await fixture.advance(6 * MINUTE_MS);
-    slow.model.stop();
+    slow.model.scope.stop();
     await fill(fixture, 100);
     await fixture.advance(5 * MINUTE_MS);
     expect(await getUsage(fixture)).toMatchObject({ objects: 20 });
@@ -218,7 +218,7 @@ describe('after a restart', () => {
     const fixture = await StoreFixture.create();
     const node = new JobNode(fixture).start();
     await fixture.advance(4 * MINUTE_MS);
-    node.model.stop();
+    node.model.scope.stop();
     await fixture.advance(2 * MINUTE_MS);
     node.restart();
     await fixture.advance(1);

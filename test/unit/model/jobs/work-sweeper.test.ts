@@ -188,7 +188,7 @@ describe('garbage collection', () => {
 test('a stopped node starts nothing', async () => {
   const fixture = await StoreFixture.create();
   await leaveGarbage(fixture);
-  new JobNode(fixture).start().model.stop();
+  new JobNode(fixture).start().model.scope.stop();
   fixture.registers.takeCosts();
   await fixture.advance(DAY_MS);
   expect(fixture.registers.costs).toMatchObject({ reads: 0, rounds: 0, listings: 0 });

@@ -12,6 +12,7 @@ import { KeyRegisters } from '../../../../src/model/transaction/key-registers.ts
 import type { MemoryObjects } from '../../../support/memory-objects.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { BUCKET, LEGAL_HOLD, PLAIN_OBJECT, StoreFixture } from '../../../support/store-fixture.ts';
+import { createTestScope } from '../../../support/test-scope.ts';
 import { AUTHZ, collectAll, completeParts, createUpload, listRows, putPart } from '../uploads/upload-fixture.ts';
 
 type Snapshot = MemoryObjects['entries'];
@@ -41,7 +42,7 @@ async function reconcile(salvaged: readonly Snapshot[] | null = []): Promise<voi
     await registers.update({ name: formatSalvageName(AUTHZ.name, ''), opId: null, change: () => encodeRow({}) });
   const restore = { epoch: 2, atMs: clock.wallNow() };
   const deps = { registers, restore, clock, log: silentLog, isResponsible: () => true, onProgress: () => undefined };
-  await fixture.run(reconcileSnapshots(deps));
+  await fixture.run(reconcileSnapshots({ ...deps, scope: createTestScope(clock) }));
   expect(listRows(fixture, 'salvage')).toEqual([]);
 }
 
@@ -290,7 +291,8 @@ describe('with unreadable registers', () => {
     const log = { ...silentLog, error: (_message: string, fields?: unknown) => void errors.push(fields) };
     const onProgress = (detail: string): void => void (retryCount += Number(detail.startsWith('retrying')));
     const restore = { epoch: 2, atMs: clock.wallNow() };
-    return fixture.run(reconcileSnapshots({ registers, restore, clock, log, isResponsible: () => true, onProgress }));
+    const ports = { scope: createTestScope(clock), clock, log };
+    return fixture.run(reconcileSnapshots({ registers, restore, ...ports, isResponsible: () => true, onProgress }));
   }
 
   test('logs and skips an upload row that is corrupt on every replica', async () => {

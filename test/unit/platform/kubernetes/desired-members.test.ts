@@ -3,6 +3,7 @@ import { Installation } from '../../../../src/platform/kubernetes/installation.t
 import type { ClusterInfo, DesiredNodes } from '../../../../src/common/ports/cluster-info.ts';
 import { Simulation } from '../../../simulation/harness/simulation.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';
+import { createTestScope } from '../../../support/test-scope.ts';
 
 const THREE_REPLICAS: DesiredNodes = { kind: 'known', uid: 'u', replicas: 3, firstOrdinal: 0, isDeleting: false };
 
@@ -16,8 +17,9 @@ test('the desired member count follows the latest StatefulSet read, and is null 
     readRecord: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
     updateRecord: () => Promise.resolve({ kind: 'unknown', detail: 'unused' }),
   };
+  const scope = createTestScope(sim.clock);
   const installation = new Installation(
-    { info, clock: sim.clock, random: sim.random, log: new RecordingLog() },
+    { info, scope, random: sim.random, log: new RecordingLog() },
     { podName: 'dht-0', statefulSet: 'dht', leavePolicy: 'auto', orphanRemovalDelayMs: 600_000 },
   );
   const { violations } = await sim.run(async () => {
@@ -38,7 +40,7 @@ test('the desired member count follows the latest StatefulSet read, and is null 
       await sim.clock.sleep(60_000);
       expect([next.kind, installation.desiredMembers]).toEqual([next.kind, expected]);
     }
-    installation.stop();
+    scope.stop();
   });
   expect(violations).toEqual([]);
 });

@@ -7,6 +7,7 @@ import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { MockApi } from '../../../support/mock-kubernetes-api.ts';
+import { createTestScope } from '../../../support/test-scope.ts';
 
 /** Long enough for a slow machine. The timeout test uses its own, shorter value. */
 const CALL_TIMEOUT_MS = 30_000;
@@ -109,7 +110,7 @@ describe('desired replica count', () => {
 
 describe('coordination through the Secret', () => {
   const createAgreement = (): ClusterAgreement =>
-    new ClusterAgreement({ info, clock: new NodeClock(), random: new NodeRandom(), log: silentLog });
+    new ClusterAgreement({ info, scope: createTestScope(new NodeClock()), random: new NodeRandom(), log: silentLog });
 
   test('concurrent nodes agree on one generated secret', async () => {
     const [a, b, c] = await Promise.all([
@@ -204,7 +205,7 @@ describe('coordination through the Secret', () => {
 
 describe('bootstrapping when the Secret records another cluster', () => {
   const createAgreement = (): ClusterAgreement =>
-    new ClusterAgreement({ info, clock: new NodeClock(), random: new NodeRandom(), log: silentLog });
+    new ClusterAgreement({ info, scope: createTestScope(new NodeClock()), random: new NodeRandom(), log: silentLog });
   const readSecretEntry = (name: string): string => Buffer.from(api.secret.data?.[name] ?? '', 'base64').toString();
   const INSTALLED_AT = '2026-02-01T00:00:00Z';
   const newClaim = (name: string): object => ({ metadata: { name, creationTimestamp: INSTALLED_AT } });

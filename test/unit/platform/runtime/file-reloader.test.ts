@@ -4,6 +4,7 @@ import type { Log } from '../../../../src/common/ports/log.ts';
 import { RELOAD_INTERVAL_MS, watchFiles } from '../../../../src/platform/runtime/file-reloader.ts';
 import { flushMicrotasks, ManualClock } from '../../../support/replica-cluster.ts';
 import { silentLog } from '../../../support/silent-log.ts';
+import { createTestScope } from '../../../support/test-scope.ts';
 
 let clock: ManualClock;
 let fileContents: Map<string, string>;
@@ -18,7 +19,7 @@ const apply = ([cert, key]: readonly Buffer[]): void => {
 const startWatching = (): Promise<void> =>
   watchFiles(
     {
-      clock,
+      scope: createTestScope(clock),
       files: {
         read: (path) =>
           fileContents.has(path)
