@@ -12,7 +12,7 @@ const stripSchemas = {
   name: 'strip-schemas',
   setup(build) {
     build.onLoad({ filter: /common.operations.[\w-]+\.ts$/ }, async ({ path: file }) => {
-      if (file.endsWith('operation.ts')) return undefined;
+      if (/(?:operation|client)\.ts$/.test(file)) return undefined;
       const lines = Object.entries(await import(pathToFileURL(file).href)).map(
         ([name, { port, method, path }]) => `export const ${name} = ${JSON.stringify({ port, method, path })};`,
       );

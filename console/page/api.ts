@@ -1,4 +1,7 @@
 /** HTTP client for the gateway and admin APIs, which the node serves on the console port. Uses the session cookie. */
+import { ApiClient } from '../../src/common/operations/client.ts';
+import { ConsoleSignIn, ConsoleSignInByOidc } from '../../src/common/operations/console.ts';
+import type { EncodedRequest, Endpoint, Port } from '../../src/common/operations/operation.ts';
 
 export class ApiError extends Error {
   readonly status: number;
@@ -11,6 +14,10 @@ export class ApiError extends Error {
 
 /** CSRF protection: a cross-origin page cannot set a custom header. */
 export const CSRF_HEADERS = { 'x-console': '1' };
+
+const SIGN_IN_PATHS = [ConsoleSignIn.path, ConsoleSignInByOidc.path];
+/** The console port relays the requests under these prefixes to the other ports. */
+export const PORT_PREFIXES: Readonly<Record<Port, string>> = { console: '', gateway: '/gateway', admin: '/admin' };
 
 /** `onExpired` is called when a request is rejected with status 401. */
 export const session = { onExpired: (): void => undefined };
@@ -31,20 +38,23 @@ export async function apiFetch(path: string, init: RequestInit = {}): Promise<Re
     throw new ApiError(0, 'Cannot connect to the node.');
   }
   if (response.ok) return response;
-  if (response.status === 401 && path !== '/session' && path !== '/oidc/session') session.onExpired();
+  if (response.status === 401 && !SIGN_IN_PATHS.includes(path)) session.onExpired();
   throw new ApiError(response.status, parseErrorMessage(await response.text(), response.status));
 }
 
-export async function fetchJson<T>(path: string, init?: RequestInit): Promise<T> {
-  return (await (await apiFetch(path, init)).json()) as T;
+class ConsoleClient extends ApiClient {
+  protected async send({ port }: Endpoint, { method, target, body }: EncodedRequest): Promise<unknown> {
+    const json = body !== undefined && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } };
+    const response = await apiFetch(PORT_PREFIXES[port] + target, { method, ...json });
+    return response.status === 204 ? undefined : await response.json();
+  }
 }
+
+/** Throws as `apiFetch` does. */
+export const api = new ConsoleClient();
 
 export async function fetchXml(path: string, init?: RequestInit): Promise<Document> {
   return parseXml(await (await apiFetch(path, init)).text());
-}
-
-export function sendJson<T>(method: string, path: string, value: unknown): Promise<T> {
-  return fetchJson(path, { method, body: JSON.stringify(value), headers: { 'content-type': 'application/json' } });
 }
 
 export function parseXml(text: string): Document {

@@ -1,8 +1,9 @@
 /** Disk usage, usage history, and a forecast of when the first disk will be full. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import { GetCapacity } from '../../src/common/operations/cluster.ts';
 import type { CapacityView } from '../../src/node/status/node-service.ts';
-import { fetchJson } from './api.ts';
+import { api } from './api.ts';
 import { formatBytes, formatCount, formatDate, formatDuration } from './formats.ts';
 import { ErrorMessage, useRequest } from './widgets.tsx';
 
@@ -13,7 +14,7 @@ const YEAR_SECONDS = 365 * 24 * 3600;
 const TIME_RANGES = { '1 day': DAY_MS, '30 days': 30 * DAY_MS, '1 year': 365 * DAY_MS } as const;
 
 export function Capacity(): JSX.Element {
-  const { value, error, reload } = useRequest(() => fetchJson<CapacityView>('/admin/v1/ring/capacity'), []);
+  const { value, error, reload } = useRequest(() => api.call(GetCapacity), []);
   useEffect(() => {
     const timer = setInterval(reload, POLL_INTERVAL_MS);
     return () => clearInterval(timer);

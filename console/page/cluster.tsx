@@ -3,7 +3,8 @@ import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { MemberView, NodeView, RingEvent, RingView } from '../../src/node/status/node-service.ts';
 import { RING_EVENT_KINDS } from '../../src/common/domain/ring-events.ts';
-import { fetchJson, formatError } from './api.ts';
+import { GetCluster, GetNode, StreamEvents } from '../../src/common/operations/cluster.ts';
+import { api, PORT_PREFIXES, formatError } from './api.ts';
 import { formatBytes, formatCount, formatPercent, formatDuration } from './formats.ts';
 import { Capacity } from './capacity.tsx';
 import { AddNode, RebalanceProgress, RemoveNode } from './topology-changes.tsx';
@@ -27,10 +28,7 @@ export function Cluster({ isOperator }: { readonly isOperator: boolean }): JSX.E
       if (isLoading || document.hidden) return;
       isLoading = true;
       try {
-        const [ring, node] = await Promise.all([
-          fetchJson<RingView>('/admin/v1/ring'),
-          fetchJson<NodeView>('/admin/v1/node'),
-        ]);
+        const [ring, node] = await Promise.all([api.call(GetCluster), api.call(GetNode)]);
         setState({ ring, node });
         setError('');
       } catch (failure) {
@@ -39,7 +37,7 @@ export function Cluster({ isOperator }: { readonly isOperator: boolean }): JSX.E
       isLoading = false;
     };
     const timer = setInterval(() => void refresh(), POLL_INTERVAL_MS);
-    const source = new EventSource('/admin/v1/events');
+    const source = new EventSource(PORT_PREFIXES[StreamEvents.port] + StreamEvents.path);
     const onEvent = ({ data }: MessageEvent<string>): void => {
       const event = JSON.parse(data) as RingEvent;
       setEvents((previous) =>

@@ -1,7 +1,8 @@
 /** The section of the Users view that shows the state of --declaration-file. */
 import type { JSX } from 'preact';
 import type { DeclarationStatusJson } from '../../src/common/domain/api-types.ts';
-import { fetchJson } from './api.ts';
+import { GetDeclarationStatus } from '../../src/common/operations/configuration.ts';
+import { api } from './api.ts';
 import { formatCount, formatDate } from './formats.ts';
 import { ErrorMessage, useRequest } from './widgets.tsx';
 
@@ -15,7 +16,7 @@ const FILE_PROBLEMS: Partial<Record<DeclarationStatusJson['node']['state'], stri
 
 /** Renders nothing in a cluster without a declaration. */
 export function DeclarationStatus(): JSX.Element {
-  const { value, error } = useRequest(() => fetchJson<DeclarationStatusJson>('/gateway/v1/declaration'), []);
+  const { value, error } = useRequest(() => api.call(GetDeclarationStatus), []);
   if (value === null || (value.cluster === null && value.node.state === 'off')) return <ErrorMessage text={error} />;
   const { cluster, node } = value;
   const problem = FILE_PROBLEMS[node.state];

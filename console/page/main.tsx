@@ -2,7 +2,14 @@
 import { render, type JSX } from 'preact';
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import type { SessionJson as Session } from '../../src/common/domain/api-types.ts';
-import { fetchJson, sendJson, session, formatError } from './api.ts';
+import {
+  ConsoleSignIn,
+  ConsoleSignInByOidc,
+  ConsoleSignOut,
+  GetConsoleSession,
+  StartOidcSignIn,
+} from '../../src/common/operations/console.ts';
+import { api, session, formatError } from './api.ts';
 import { Buckets } from './buckets.tsx';
 import { DeletedObjects } from './deleted-objects.tsx';
 import { Metrics } from './metrics.tsx';
@@ -13,7 +20,7 @@ import { Cluster } from './cluster.tsx';
 import { UploadTray } from './upload-tray.tsx';
 import { UploadQueue } from './uploads.ts';
 import { Webhooks } from './webhooks.tsx';
-import { ActionForm, Field, ErrorMessage, IsTemporary, useRequest } from './widgets.tsx';
+import { ActionForm, Field, ErrorMessage, getFormValue, IsTemporary, useRequest } from './widgets.tsx';
 
 function useHash(): string {
   const [hash, setHash] = useState(location.hash);
@@ -37,7 +44,7 @@ function App(): JSX.Element | null {
     if (link !== null) {
       // The token is single-use, so remove it from the URL.
       location.replace('#/');
-      await sendJson('POST', '/session', { link }).catch((failure) => {
+      await api.call(ConsoleSignIn, { body: { link } }).catch((failure) => {
         setLinkError(formatError(failure));
         showErrorToast(failure);
       });
@@ -46,9 +53,9 @@ function App(): JSX.Element | null {
       const query = location.search;
       // The authorization code is single-use, so remove it from the URL.
       history.replaceState(null, '', '/');
-      await sendJson('POST', '/oidc/session', { query }).catch((failure) => setLinkError(formatError(failure)));
+      await api.call(ConsoleSignInByOidc, { body: { query } }).catch((failure) => setLinkError(formatError(failure)));
     }
-    return await fetchJson<Session>('/session');
+    return await api.call(GetConsoleSession);
   };
   const hash = useHash();
   const { value, error, reload } = useRequest(loadSession, []);
@@ -79,11 +86,12 @@ function SignIn({
   onDone,
 }: Pick<Session, 'providers'> & { readonly error: string; readonly onDone: () => void }): JSX.Element {
   const redirect = async (provider: string): Promise<void> => {
-    const { url } = await sendJson<{ readonly url: string }>('POST', '/oidc/start', { provider, origin });
+    const { url } = await api.call(StartOidcSignIn, { body: { provider, origin } });
     location.assign(url);
   };
   const signIn = async (fields: FormData): Promise<void> => {
-    await sendJson('POST', '/session', { accessKey: fields.get('key'), secretKey: fields.get('secret') });
+    const body = { accessKey: getFormValue(fields, 'key'), secretKey: getFormValue(fields, 'secret') };
+    await api.call(ConsoleSignIn, { body });
     onDone();
   };
   return (
@@ -133,7 +141,7 @@ function Console({
   const view = Object.hasOwn(views, route) ? route : 'files';
   const [bucket = '', ...folders] = route === 'files' || route === 'deleted' ? parts.map(decodeURIComponent) : [];
   const signOut = async (): Promise<void> => {
-    await sendJson('DELETE', '/session', {});
+    await api.call(ConsoleSignOut);
     location.hash = '#/';
     onSignOut();
   };

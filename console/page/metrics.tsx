@@ -1,15 +1,15 @@
 /** Metrics page: requests, bucket sizes, disk use, replication lag and the results of `dht fsck`. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
-import type {
-  ActivityJson,
-  FsckResultsJson,
-  FsckSummaryJson,
-  LagJson,
-  ReplicationLagJson,
-} from '../../src/common/domain/api-types.ts';
-import type { CapacityView } from '../../src/node/status/node-service.ts';
-import { fetchJson } from './api.ts';
+import type { FsckSummaryJson, LagJson } from '../../src/common/domain/api-types.ts';
+import {
+  GetActivity,
+  GetCapacity,
+  GetCheckResults,
+  GetCheckSummary,
+  GetReplicationLag,
+} from '../../src/common/operations/cluster.ts';
+import { api } from './api.ts';
 import { Bars, type Bar } from './charts.tsx';
 import { formatBytes, formatCount, formatDate, formatDuration, formatPercent } from './formats.ts';
 import { listBuckets } from './objects.ts';
@@ -29,7 +29,7 @@ interface Polled<T> {
 }
 
 /** Waits `intervalMs` after each response, so that slow responses do not pile up. Pauses while the page is hidden. */
-function usePolling<T>(load: () => Promise<T>, intervalMs: number): Polled<T> {
+export function usePolling<T>(load: () => Promise<T>, intervalMs = POLL_INTERVAL_MS): Polled<T> {
   const timer = useRef<ReturnType<typeof setTimeout> | undefined>(undefined);
   const schedule = (): void => {
     timer.current = setTimeout(() => (document.hidden ? schedule() : request.reload()), intervalMs);
@@ -39,12 +39,8 @@ function usePolling<T>(load: () => Promise<T>, intervalMs: number): Polled<T> {
   return request;
 }
 
-export function useAdminApi<T>(path: string, intervalMs = POLL_INTERVAL_MS): Polled<T> {
-  return usePolling(() => fetchJson<T>(`/admin/v1/${path}`), intervalMs);
-}
-
 export function Metrics({ isAdmin }: { readonly isAdmin: boolean }): JSX.Element {
-  const { value: activity, error } = useAdminApi<ActivityJson>('activity');
+  const { value: activity, error } = usePolling(() => api.call(GetActivity));
   return (
     <>
       <div class="toolbar">
@@ -111,7 +107,7 @@ function BucketSizes({ isAdmin }: { readonly isAdmin: boolean }): JSX.Element {
 }
 
 function DiskUse(): JSX.Element {
-  const { value, error } = useAdminApi<CapacityView>('ring/capacity', SLOW_POLL_INTERVAL_MS);
+  const { value, error } = usePolling(() => api.call(GetCapacity), SLOW_POLL_INTERVAL_MS);
   const bars = (value?.members ?? []).map(({ name: label, capacity }): Bar => {
     if (capacity === null) return { label, text: 'No reply', fraction: null, tone: 'bad' };
     const { totalBytes, freeBytes, bodyBytes } = capacity;
@@ -143,7 +139,7 @@ function TotalLag(lag: LagJson): JSX.Element {
 }
 
 function LagByBucket(): JSX.Element {
-  const { value, error } = useAdminApi<ReplicationLagJson>('activity/replication', SLOW_POLL_INTERVAL_MS);
+  const { value, error } = usePolling(() => api.call(GetReplicationLag), SLOW_POLL_INTERVAL_MS);
   if (value === null) return <ErrorMessage text={error} />;
   const { buckets, missingNodes } = value;
   if (buckets.length === 0) return <p class="muted">No bucket is replicated to another S3 service.</p>;
@@ -167,7 +163,7 @@ function LagByBucket(): JSX.Element {
 }
 
 function FsckResults({ isAdmin }: { readonly isAdmin: boolean }): JSX.Element {
-  const { value, error } = useAdminApi<FsckSummaryJson>('fsck/summary');
+  const { value, error } = usePolling(() => api.call(GetCheckSummary));
   return (
     <Card title="Object check" error={error}>
       {value?.lastRun === null && (
@@ -204,7 +200,7 @@ function FsckSummary({ damaged, lastRun, lastFullRunAt }: FsckSummaryJson & { re
 }
 
 function DamagedVersions(): JSX.Element {
-  const { value, error } = useRequest(() => fetchJson<FsckResultsJson>('/admin/v1/fsck/results'), []);
+  const { value, error } = useRequest(() => api.call(GetCheckResults), []);
   if (value === null) return <ErrorMessage text={error} />;
   return (
     <>

@@ -1,7 +1,9 @@
 /** Object details panel: preview, presigned URL, properties, tags, versions and rename. */
 import type { JSX } from 'preact';
 import { useContext, useEffect, useState } from 'preact/hooks';
-import { apiFetch, toObjectUrl, toResourcePath, sendJson } from './api.ts';
+import { CreateShareLink } from '../../src/common/operations/console.ts';
+import { DeleteObject, PutObject } from '../../src/common/operations/objects.ts';
+import { api, apiFetch, toObjectUrl, toResourcePath } from './api.ts';
 import { formatBytes, formatDate, getBaseName } from './formats.ts';
 import { showToast, showErrorToast } from './toast.tsx';
 import {
@@ -159,10 +161,7 @@ function Share({ bucket, objectKey }: { readonly bucket: string; readonly object
   const [url, setUrl] = useState('');
   const createUrl = async (fields: FormData): Promise<void> => {
     const path = toResourcePath(bucket, objectKey);
-    const link = await sendJson<{ readonly url: string }>('POST', '/links', {
-      path,
-      seconds: Number(fields.get('seconds')),
-    });
+    const link = await api.call(CreateShareLink, { body: { path, seconds: Number(fields.get('seconds')) } });
     setUrl(link.url);
   };
   return (

@@ -1,15 +1,8 @@
 /** S3 bucket and object operations used by the console. */
 import type { BucketSummaryJson } from '../../src/common/domain/api-types.ts';
-import {
-  ApiError,
-  apiFetch,
-  fetchJson,
-  fetchXml,
-  escapeXml,
-  toObjectUrl,
-  toResourcePath,
-  getElementText,
-} from './api.ts';
+import { GetBucketPermissions, ListBuckets } from '../../src/common/operations/buckets.ts';
+import { GetObject } from '../../src/common/operations/objects.ts';
+import { api, ApiError, apiFetch, fetchXml, escapeXml, toObjectUrl, toResourcePath, getElementText } from './api.ts';
 
 export interface Entry {
   /** The full object key, or for a folder the common prefix including its trailing slash. */
@@ -39,13 +32,12 @@ const XML_HEADERS = { 'content-type': 'application/xml' };
 const DELETE_BATCH_SIZE = 1000;
 
 export async function listBuckets(): Promise<readonly BucketInfo[]> {
-  return (await fetchJson<{ readonly buckets: readonly BucketInfo[] }>('/gateway/v1/buckets')).buckets;
+  return (await api.call(ListBuckets)).buckets;
 }
 
 /** Returns the actions allowed on objects under the prefix `folder`. */
 export async function getAllowedActions(bucket: string, folder: string): Promise<AllowedActions> {
-  const path = `/gateway/v1/buckets/${encodeURIComponent(bucket)}/permissions?prefix=${encodeURIComponent(folder)}`;
-  return (await fetchJson<{ readonly may: AllowedActions }>(path)).may;
+  return (await api.call(GetBucketPermissions, { bucket, prefix: folder })).may;
 }
 
 /** Yields ListObjectsV2 results page by page. A recursive listing omits the delimiter. */

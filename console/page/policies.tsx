@@ -1,20 +1,25 @@
 /** The sections of the Users view that manage groups and identity policies. */
 import type { ComponentChildren, JSX } from 'preact';
 import { useContext, useState } from 'preact/hooks';
-import type {
-  GroupDetailsJson,
-  GroupJson,
-  GroupListJson,
-  PolicyJson,
-  PolicyListJson,
-} from '../../src/common/domain/api-types.ts';
-import { apiFetch, fetchJson, sendJson } from './api.ts';
+import type { GroupDetailsJson, GroupJson, PolicyJson } from '../../src/common/domain/api-types.ts';
+import {
+  DeleteGroup,
+  DeletePolicy,
+  GetGroup,
+  GetPolicy,
+  ListGroups,
+  ListPolicies,
+  PutGroup,
+  PutPolicy,
+  UpdateGroup,
+} from '../../src/common/operations/identities.ts';
+import { GetObject } from '../../src/common/operations/objects.ts';
+import { api } from './api.ts';
 import { DeclaredLabel, DeclaredWarning } from './declaration.tsx';
 import { showErrorToast } from './toast.tsx';
 import { ActionForm, Dialog, ErrorMessage, Field, getFormValue, IsTemporary, useRequest } from './widgets.tsx';
 
-type Collection = 'groups' | 'policies';
-
+const PAGE_SIZE = 200;
 const NEW_GROUP: GroupDetailsJson = { name: '', policies: [], isDisabled: false, managedBy: null, members: [] };
 const NEW_POLICY: PolicyJson = {
   name: '',
@@ -32,9 +37,6 @@ const NEW_POLICY: PolicyJson = {
   }),
 };
 
-const toPath = (collection: Collection, name: string): string =>
-  `/gateway/v1/${collection}/${encodeURIComponent(name)}`;
-
 /** Returns the entries of a comma-separated text field. */
 export function getFormList(fields: FormData, name: string): readonly string[] {
   return getFormValue(fields, name)
@@ -42,18 +44,8 @@ export function getFormList(fields: FormData, name: string): readonly string[] {
     .filter((entry) => entry !== '');
 }
 
-async function fetchPages<Page extends { readonly cursor: string | null }>(collection: Collection): Promise<Page[]> {
-  const pages: Page[] = [];
-  for (let query: string | null = ''; query !== null;) {
-    const page: Page = await fetchJson<Page>(`/gateway/v1/${collection}?limit=200${query}`);
-    pages.push(page);
-    query = page.cursor === null ? null : `&cursor=${encodeURIComponent(page.cursor)}`;
-  }
-  return pages;
-}
-
 export function Groups(): JSX.Element {
-  const pages = useRequest(() => fetchPages<GroupListJson>('groups'), []);
+  const pages = useRequest(() => api.listPages(ListGroups, PAGE_SIZE), []);
   const [edited, setEdited] = useState<GroupDetailsJson | null>(null);
   const summarize = ({ policies, isDisabled }: GroupJson): string =>
     `${isDisabled ? 'disabled, ' : ''}${policies.join(', ') || 'no policies'}`;
@@ -66,14 +58,14 @@ export function Groups(): JSX.Element {
         .flatMap(({ groups }) => groups)
         .map((group) => ({ ...group, summary: summarize(group) }))}
       onCreate={() => setEdited(NEW_GROUP)}
-      onOpen={(name) => fetchJson<GroupDetailsJson>(toPath('groups', name)).then(setEdited)}
+      onOpen={(targetGroup) => api.call(GetGroup, { targetGroup }).then(setEdited)}
     >
       {edited !== null && (
         <RecordDialog
-          collection="groups"
+          noun="group"
           record={edited}
-          toBody={(fields) => ({ policies: getFormList(fields, 'policies'), isDisabled: fields.has('disabled') })}
-          toChange={(fields) => toGroupChange(edited, fields)}
+          save={(name, fields) => saveGroup(name, edited, fields)}
+          remove={() => api.call(DeleteGroup, { targetGroup: edited.name })}
           onClose={() => setEdited(null)}
           onChange={pages.reload}
         >
@@ -89,18 +81,27 @@ export function Groups(): JSX.Element {
   );
 }
 
-/** Returns only what was edited, so that saving does not undo a change made since the dialog opened. */
-function toGroupChange(group: GroupJson, fields: FormData): object {
+function saveGroup(targetGroup: string, group: GroupJson, fields: FormData): Promise<unknown> {
   const policies = getFormList(fields, 'policies');
-  return {
+  const isDisabled = fields.has('disabled');
+  if (group === NEW_GROUP) return api.call(PutGroup, { targetGroup, body: { policies, isDisabled, mode: 'create' } });
+  // Send only what was edited, so that saving does not undo a change made since the dialog opened.
+  const body = {
     attach: policies.filter((name) => !group.policies.includes(name)),
     detach: group.policies.filter((name) => !policies.includes(name)),
-    ...(fields.has('disabled') !== group.isDisabled && { isDisabled: !group.isDisabled }),
+    ...(isDisabled !== group.isDisabled && { isDisabled }),
   };
+  return api.call(UpdateGroup, { targetGroup, body });
+}
+
+function savePolicy(targetPolicy: string, policy: PolicyJson, fields: FormData): Promise<unknown> {
+  const document = getFormValue(fields, 'document');
+  const condition = policy === NEW_POLICY ? ({ mode: 'create' } as const) : { version: policy.version };
+  return api.call(PutPolicy, { targetPolicy, body: { document, ...condition } });
 }
 
 export function Policies(): JSX.Element {
-  const pages = useRequest(() => fetchPages<PolicyListJson>('policies'), []);
+  const pages = useRequest(() => api.listPages(ListPolicies, PAGE_SIZE), []);
   const [edited, setEdited] = useState<PolicyJson | null>(null);
   const policies = (pages.value ?? []).flatMap((page) => page.policies);
   return (
@@ -110,7 +111,7 @@ export function Policies(): JSX.Element {
       error={pages.error}
       rows={policies.map((policy) => ({ ...policy, summary: policy.isBuiltIn ? 'built-in' : '' }))}
       onCreate={() => setEdited(NEW_POLICY)}
-      onOpen={(name) => fetchJson<PolicyJson>(toPath('policies', name)).then(setEdited)}
+      onOpen={(targetPolicy) => api.call(GetPolicy, { targetPolicy }).then(setEdited)}
     >
       {edited?.isBuiltIn === true && (
         <Dialog title={edited.name} onClose={() => setEdited(null)}>
@@ -119,9 +120,10 @@ export function Policies(): JSX.Element {
       )}
       {edited?.isBuiltIn === false && (
         <RecordDialog
-          collection="policies"
+          noun="policy"
           record={edited}
-          toBody={(fields) => ({ document: getFormValue(fields, 'document'), version: edited.version })}
+          save={(name, fields) => savePolicy(name, edited, fields)}
+          remove={() => api.call(DeletePolicy, { targetPolicy: edited.name })}
           onClose={() => setEdited(null)}
           onChange={pages.reload}
         >
@@ -188,17 +190,15 @@ function Section(props: {
 }
 
 function RecordDialog(props: {
-  readonly collection: Collection;
+  readonly noun: string;
   readonly record: Pick<GroupJson, 'name' | 'managedBy'>;
-  readonly toBody: (fields: FormData) => object;
-  /** If given, an existing record is saved with PATCH. */
-  readonly toChange?: (fields: FormData) => object;
+  readonly save: (name: string, fields: FormData) => Promise<unknown>;
+  readonly remove: () => Promise<void>;
   readonly onClose: () => void;
   readonly onChange: () => void;
   readonly children: ComponentChildren;
 }): JSX.Element {
-  const { collection, record, onClose } = props;
-  const noun = collection === 'groups' ? 'group' : 'policy';
+  const { noun, record, onClose } = props;
   const isNew = record.name === '';
   const isReadOnly = useContext(IsTemporary);
   const finish = (): void => {
@@ -206,12 +206,10 @@ function RecordDialog(props: {
     props.onChange();
   };
   const save = async (fields: FormData): Promise<void> => {
-    const path = toPath(collection, isNew ? getFormValue(fields, 'name') : record.name);
-    if (!isNew && props.toChange !== undefined) await sendJson('PATCH', path, props.toChange(fields));
-    else await sendJson('PUT', path, { ...props.toBody(fields), ...(isNew && { mode: 'create' }) });
+    await props.save(isNew ? getFormValue(fields, 'name') : record.name, fields);
     finish();
   };
-  const remove = (): Promise<void> => apiFetch(toPath(collection, record.name), { method: 'DELETE' }).then(finish);
+  const remove = (): Promise<void> => props.remove().then(finish);
   return (
     <Dialog title={isNew ? `Create ${noun}` : record.name} onClose={onClose}>
       <DeclaredWarning managedBy={record.managedBy} noun={noun} />

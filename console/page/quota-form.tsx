@@ -2,7 +2,8 @@
 import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
 import type { QuotaJson as Quota } from '../../src/common/domain/api-types.ts';
-import { apiFetch, fetchJson, sendJson } from './api.ts';
+import { DeleteBucketQuota, GetBucketQuota, PutBucketQuota } from '../../src/common/operations/buckets.ts';
+import { api } from './api.ts';
 import { formatBytes, formatCount, formatDate } from './formats.ts';
 import { ActionForm, Field, ErrorMessage, getFormValue, useRequest } from './widgets.tsx';
 
@@ -13,8 +14,7 @@ const UNIT_NAMES = Object.keys(UNITS) as readonly Unit[];
 const POLL_INTERVAL_MS = 1_000;
 
 export function QuotaForm({ bucket }: { readonly bucket: string }): JSX.Element {
-  const path = `/gateway/v1/buckets/${encodeURIComponent(bucket)}/quota`;
-  const { value, error, reload } = useRequest(() => fetchJson<Quota>(path), [path]);
+  const { value, error, reload } = useRequest(() => api.call(GetBucketQuota, { bucket }), [bucket]);
   // `used` is null until the first usage scan finishes. `used.counted` is the time of the latest scan.
   const isScanning = value !== null && value.used === null && (value.bytes ?? value.objects) !== null;
   useEffect(() => {
@@ -31,8 +31,8 @@ export function QuotaForm({ bucket }: { readonly bucket: string }): JSX.Element 
     const isUnchanged = sizeInput === size && unitInput === unit;
     const bytes = sizeInput === '' ? null : isUnchanged ? currentBytes : toBytes(sizeInput, unitInput);
     const objects = objectsInput === '' ? null : Number(objectsInput);
-    if (bytes === null && objects === null) await apiFetch(path, { method: 'DELETE' });
-    else await sendJson('PUT', path, { bytes, objects });
+    if (bytes === null && objects === null) await api.call(DeleteBucketQuota, { bucket });
+    else await api.call(PutBucketQuota, { bucket, body: { bytes, objects } });
     reload();
   };
   return (

@@ -7,8 +7,9 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { PreviewJson as Preview } from '../../src/common/domain/api-types.ts';
+import { GetCapacity, PreviewMembershipChange, RemoveMember } from '../../src/common/operations/cluster.ts';
 import type { CapacityView, MemberView, RingView } from '../../src/node/status/node-service.ts';
-import { fetchJson, sendJson } from './api.ts';
+import { api } from './api.ts';
 import { formatBytes, formatCount, formatDuration } from './formats.ts';
 import { showToast } from './toast.tsx';
 import { ActionForm, CopyField, Dialog, Field, getFormValue, ErrorMessage, useRequest } from './widgets.tsx';
@@ -17,10 +18,7 @@ const POLL_INTERVAL_MS = 2000;
 
 export function AddNode({ onClose }: { readonly onClose: () => void }): JSX.Element {
   const [host, setHost] = useState('');
-  const { value, error } = useRequest(
-    () => fetchJson<Preview>(`/admin/v1/ring/preview?add=${encodeURIComponent(host)}`),
-    [host],
-  );
+  const { value, error } = useRequest(() => api.call(PreviewMembershipChange, { add: host }), [host]);
   return (
     <Dialog title="Add node" onClose={onClose}>
       <ErrorMessage text={error} />
@@ -59,12 +57,9 @@ export function RemoveNode({
   readonly isDown: boolean;
   readonly onClose: () => void;
 }): JSX.Element {
-  const { value, error } = useRequest(
-    () => fetchJson<Preview>(`/admin/v1/ring/preview?remove=${encodeURIComponent(name)}`),
-    [name],
-  );
+  const { value, error } = useRequest(() => api.call(PreviewMembershipChange, { remove: name }), [name]);
   const remove = async (): Promise<void> => {
-    await sendJson('POST', '/admin/v1/ring/remove', { member: name });
+    await api.call(RemoveMember, { body: { member: name } });
     showToast(`${name} is being removed.`);
     onClose();
   };
@@ -148,7 +143,7 @@ export function RebalanceProgress({ ring }: { readonly ring: RingView }): JSX.El
     setRemaining(NO_REMAINING_WORK);
     if (!isRebalancing) return;
     const poll = (): void => {
-      fetchJson<CapacityView>('/admin/v1/ring/capacity').then(
+      api.call(GetCapacity).then(
         ({ members }) => setRemaining((previous) => sumRemainingWork(members, previous)),
         // The cluster page already reports connection errors.
         () => undefined,

@@ -4,12 +4,20 @@ import { useContext, useState } from 'preact/hooks';
 import type {
   GrantJson as Grant,
   KeyJson as Key,
-  KeyListJson,
   NewKeyJson as NewKey,
   UserJson as User,
-  UserListJson,
 } from '../../src/common/domain/api-types.ts';
-import { apiFetch, fetchJson, sendJson } from './api.ts';
+import {
+  CreateAccessKey,
+  DeleteAccessKey,
+  DeleteUser,
+  GetUser,
+  ListAccessKeys,
+  ListUsers,
+  PutUser,
+  UpdateAccessKey,
+} from '../../src/common/operations/identities.ts';
+import { api } from './api.ts';
 import { DeclarationStatus, DeclaredLabel, DeclaredWarning } from './declaration.tsx';
 import { formatCount, formatDate } from './formats.ts';
 import { getFormList, Groups, Policies } from './policies.tsx';
@@ -32,8 +40,6 @@ const ROLES = {
   operator: 'Operator: manage the cluster',
   admin: 'Admin: full access, including user management',
 } as const;
-const USERS_PATH = '/gateway/v1/users';
-const KEYS_PATH = '/gateway/v1/keys';
 const PAGE_SIZE = 50;
 
 const NEW_USER: User = {
@@ -48,16 +54,10 @@ const NEW_USER: User = {
   managedBy: null,
 };
 
-function listUsers(cursor: string | undefined): Promise<UserListJson> {
-  const after = cursor === undefined ? '' : `&cursor=${encodeURIComponent(cursor)}`;
-  return fetchJson(`${USERS_PATH}?limit=${PAGE_SIZE}${after}`);
-}
-
 /** Requests one user's keys at a time, to stay within the gateway's limit on concurrent requests. */
 async function listKeys(users: readonly User[]): Promise<readonly Key[]> {
   const keys: Key[] = [];
-  for (const { name } of users)
-    keys.push(...(await fetchJson<KeyListJson>(`${KEYS_PATH}?user=${encodeURIComponent(name)}`)).keys);
+  for (const { name } of users) keys.push(...(await api.call(ListAccessKeys, { user: name })).keys);
   return keys;
 }
 
@@ -66,23 +66,22 @@ export function Users(): JSX.Element {
   const openLabel = isReadOnly ? 'View' : 'Edit';
   // The cursors that led to the current page.
   const [cursors, setCursors] = useState<readonly string[]>([]);
-  const users = useRequest(() => listUsers(cursors.at(-1)), [cursors]);
+  const users = useRequest(() => api.call(ListUsers, { limit: PAGE_SIZE, cursor: cursors.at(-1) }), [cursors]);
   const keys = useRequest(() => listKeys(users.value?.users ?? []), [users.value]);
   const nextCursor = users.value?.cursor ?? null;
   const [editedUser, setEditedUser] = useState<User | null>(null);
   const [createdKey, setCreatedKey] = useState<NewKey | null>(null);
   const createKey = async (user: string): Promise<void> => {
-    setCreatedKey(await sendJson<NewKey>('POST', `${USERS_PATH}/${encodeURIComponent(user)}/keys`, {}));
+    setCreatedKey(await api.call(CreateAccessKey, { targetUser: user }));
     keys.reload();
   };
   const openUser = (name: string): void => {
-    fetchJson<User>(`${USERS_PATH}/${encodeURIComponent(name)}`)
-      .then(setEditedUser)
-      .catch(showErrorToast);
+    api.call(GetUser, { targetUser: name }).then(setEditedUser).catch(showErrorToast);
   };
   const getUserKeys = (user: string): readonly Key[] => (keys.value ?? []).filter((key) => key.user === user);
   const deleteKey = (id: string): void => {
-    apiFetch(`${KEYS_PATH}/${encodeURIComponent(id)}`, { method: 'DELETE' })
+    api
+      .call(DeleteAccessKey, { targetAccessKeyId: id })
       .then(() => {
         showToast(`Access key ${id} deleted.`);
         keys.reload();
@@ -90,9 +89,7 @@ export function Users(): JSX.Element {
       .catch(showErrorToast);
   };
   const switchKey = (id: string, isDisabled: boolean): void => {
-    sendJson('PATCH', `${KEYS_PATH}/${encodeURIComponent(id)}`, { isDisabled })
-      .then(keys.reload)
-      .catch(showErrorToast);
+    api.call(UpdateAccessKey, { targetAccessKeyId: id, body: { isDisabled } }).then(keys.reload).catch(showErrorToast);
   };
   return (
     <section aria-labelledby="users">
@@ -244,7 +241,7 @@ function UserForm({
   );
   const save = async (fields: FormData): Promise<void> => {
     const name = isNew ? getFormValue(fields, 'name') : user.name;
-    await sendJson('PUT', `${USERS_PATH}/${encodeURIComponent(name)}`, {
+    const body = {
       grants: grants
         .filter(({ permissions }) => permissions.length > 0)
         .map(({ resource, permissions }) => ({ resource: toResource(resource), permissions })),
@@ -253,14 +250,15 @@ function UserForm({
       policies: getFormList(fields, 'policies'),
       groups: getFormList(fields, 'groups'),
       isDisabled: fields.has('disabled'),
-      ...(isNew ? { mode: 'create' } : { version: user.version }),
-    });
+      ...(isNew ? { mode: 'create' as const } : { version: user.version }),
+    };
+    await api.call(PutUser, { targetUser: name, body });
     onClose();
     onChange();
     if (isNew) await onCreateKey(name);
   };
   const deleteUser = async (): Promise<void> => {
-    await apiFetch(`${USERS_PATH}/${encodeURIComponent(user.name)}`, { method: 'DELETE' });
+    await api.call(DeleteUser, { targetUser: user.name });
     onClose();
     onChange();
   };

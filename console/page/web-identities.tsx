@@ -2,7 +2,8 @@
 import type { JSX } from 'preact';
 import { useContext } from 'preact/hooks';
 import type { UserJson } from '../../src/common/domain/api-types.ts';
-import { sendJson } from './api.ts';
+import { ChangeUserTrust } from '../../src/common/operations/identities.ts';
+import { api } from './api.ts';
 import { showErrorToast, showToast } from './toast.tsx';
 import { ActionForm, Field, getFormValue, IsTemporary } from './widgets.tsx';
 
@@ -11,8 +12,8 @@ interface TrustProps {
   readonly onChange: () => void;
 }
 
-function setTrust(user: UserJson, provider: string, subject: string, trusted: boolean): Promise<void> {
-  return sendJson('POST', `/gateway/v1/users/${encodeURIComponent(user.name)}/trust`, { provider, subject, trusted });
+async function setTrust(user: UserJson, provider: string, subject: string, trusted: boolean): Promise<void> {
+  await api.call(ChangeUserTrust, { targetUser: user.name, body: { provider, subject, trusted } });
 }
 
 /** Renders one list item per subject. */

@@ -1,20 +1,21 @@
 /** Webhooks page: the destinations of bucket notifications, their backlog, and test events. */
 import type { JSX } from 'preact';
 import { useContext } from 'preact/hooks';
-import type { WebhookLagJson, WebhookListJson } from '../../src/common/domain/api-types.ts';
-import { fetchJson, sendJson } from './api.ts';
+import type { WebhookLagJson } from '../../src/common/domain/api-types.ts';
+import { GetWebhookLag } from '../../src/common/operations/cluster.ts';
+import { ListWebhooks, TestWebhook } from '../../src/common/operations/configuration.ts';
+import { api } from './api.ts';
 import { formatCount, formatDuration } from './formats.ts';
-import { useAdminApi } from './metrics.tsx';
+import { usePolling } from './metrics.tsx';
 import { ActionForm, ErrorMessage, IsTemporary, useRequest } from './widgets.tsx';
 
-const WEBHOOKS_PATH = '/gateway/v1/webhooks';
 /** Events normally arrive within a second. */
 const DELAYED_SECONDS = 60;
 
 export function Webhooks(): JSX.Element {
   const isTemporary = useContext(IsTemporary);
-  const { value, error } = useRequest(() => fetchJson<WebhookListJson>(WEBHOOKS_PATH), []);
-  const lag = useAdminApi<WebhookLagJson>('activity/webhooks');
+  const { value, error } = useRequest(() => api.call(ListWebhooks), []);
+  const lag = usePolling(() => api.call(GetWebhookLag));
   const missingNodes = lag.value?.missingNodes ?? [];
   return (
     <section aria-labelledby="webhooks">
@@ -38,7 +39,7 @@ export function Webhooks(): JSX.Element {
               <code>{arn}</code> <small>{buckets.length === 0 ? 'Not in use' : `Used by ${buckets.join(', ')}`}</small>
             </p>
             <ActionForm
-              action={() => sendJson('POST', `${WEBHOOKS_PATH}/${encodeURIComponent(name)}/test`, {})}
+              action={async () => void (await api.call(TestWebhook, { webhook: name }))}
               label="Send test event"
               busyText="Sending…"
               doneText="The receiver accepted the event."

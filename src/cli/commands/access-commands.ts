@@ -1,20 +1,28 @@
 /** `dht user` and `dht key`: manage users, grants and access keys. */
 import type { Command } from 'commander';
+import { z } from 'zod';
+import type { GrantJson } from '../../common/domain/api-types.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { ListBuckets } from '../../common/operations/buckets.ts';
 import {
-  bucketListSchema,
-  keyListSchema,
-  newKeySchema,
-  userListSchema,
-  userSchema,
-  type GrantJson,
-} from '../../common/domain/api-types.ts';
+  CreateAccessKey,
+  DeleteAccessKey,
+  DeleteUser,
+  GetUser,
+  ListAccessKeys,
+  ListUsers,
+  PutUser,
+  UpdateAccessKey,
+  UpdateUser,
+} from '../../common/operations/identities.ts';
+import type { Input } from '../../common/operations/operation.ts';
 import { fetchBucketNames } from './bucket-command.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { collectValues } from './option-parsers.ts';
 import { printNotice, printResult } from './output.ts';
-import { readPolicyFile, registerSwitches, send } from './policy-commands.ts';
+import { change, readPolicyFile, registerSwitches } from './policy-commands.ts';
 import { registerTrustCommands } from './trust-commands.ts';
 
 const PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'];
@@ -29,8 +37,6 @@ interface NewKeyFlags {
   readonly name?: string;
   readonly description?: string;
 }
-
-const toUserPath = (name: string): string => `/v1/users/${encodeURIComponent(name)}`;
 
 export function registerUserCommands(program: Command, context: CommandContext): void {
   const list = (): Promise<void> => listUsers(context);
@@ -50,13 +56,14 @@ export function registerUserCommands(program: Command, context: CommandContext):
     .option('--group <name>', 'join a group; repeatable', collectValues)
     .action(async (name: string, { policy, group }: { policy?: string[]; group?: string[] }) => {
       const flags = user.opts<{ createBuckets?: boolean; key: boolean; role?: readonly string[] }>();
-      await new NodeClient(context).callGateway('PUT', toUserPath(name), {
-        mode: 'create',
+      const body = {
+        mode: 'create' as const,
         policies: policy,
         groups: group,
         mayCreateBuckets: flags.createBuckets ?? false,
         roles: flags.role ?? [],
-      });
+      };
+      await new NodeClient(context).callFor(z.unknown(), PutUser, { targetUser: name, body });
       if (flags.key) await addKey(context, name, {});
     });
   user
@@ -69,7 +76,9 @@ export function registerUserCommands(program: Command, context: CommandContext):
     .command('revoke <name> <resource>')
     .description('remove the grant on BUCKET, BUCKET/PREFIX or "*"')
     .action((name: string, target: string) => replaceGrant(new NodeClient(context), name, target, null));
-  registerSwitches(user, context, 'users', 'a user, with all of its access keys and sessions');
+  registerSwitches(user, '<name>', 'a user, with all of its access keys and sessions', (targetUser, body) =>
+    change(context, UpdateUser, { targetUser, body }),
+  );
   registerTrustCommands(user, context);
   user
     .command('remove <name>')
@@ -78,6 +87,8 @@ export function registerUserCommands(program: Command, context: CommandContext):
 }
 
 export function registerKeyCommands(program: Command, context: CommandContext): void {
+  const update = (targetAccessKeyId: string, body: Input<typeof UpdateAccessKey>['body']): Promise<void> =>
+    change(context, UpdateAccessKey, { targetAccessKeyId, body });
   const key = program
     .command('key')
     .description('manage access keys')
@@ -99,23 +110,21 @@ export function registerKeyCommands(program: Command, context: CommandContext): 
     .command('set-policy <access-key> <file>')
     .description('replace the inline policy that limits an access key')
     .action(async (accessKey: string, file: string) =>
-      send(context, 'PATCH', 'keys', accessKey, { policy: await readPolicyFile(context, file) }),
+      update(accessKey, { policy: await readPolicyFile(context, file) }),
     );
   key
     .command('remove-policy <access-key>')
     .description("remove the inline policy, which gives the key all of its user's permissions")
-    .action((accessKey: string) => send(context, 'PATCH', 'keys', accessKey, { policy: null }));
-  registerSwitches(key, context, 'keys', 'an access key and its sessions');
+    .action((accessKey: string) => update(accessKey, { policy: null }));
+  registerSwitches(key, '<access-key>', 'an access key and its sessions', update);
   key
     .command('remove <access-key>')
     .description('revoke an access key; takes effect on all nodes within seconds')
-    .action(async (accessKey: string) => {
-      await new NodeClient(context).callGateway('DELETE', `/v1/keys/${encodeURIComponent(accessKey)}`);
-    });
+    .action((targetAccessKeyId: string) => new NodeClient(context).call(DeleteAccessKey, { targetAccessKeyId }));
 }
 
 async function listUsers(context: CommandContext): Promise<void> {
-  const pages = await new NodeClient(context).getGatewayPages(userListSchema, '/v1/users');
+  const pages = await new NodeClient(context).listPages(ListUsers, MAX_LIST_PAGE_SIZE);
   const users = pages.flatMap((page) => page.users);
   const lines = users.map(
     ({ name, grants, mayCreateBuckets, roles, policies, groups, isDisabled, webIdentities = [] }) => {
@@ -136,11 +145,11 @@ async function listUsers(context: CommandContext): Promise<void> {
 
 async function removeUser(context: CommandContext, name: string): Promise<void> {
   const client = new NodeClient(context);
-  const { id } = await client.callGatewayJson(userSchema, 'GET', toUserPath(name));
-  await client.callGateway('DELETE', toUserPath(name));
+  const { id } = await client.call(GetUser, { targetUser: name });
+  await client.call(DeleteUser, { targetUser: name });
   // Listed after the deletion, so that a slow or failed listing cannot delay the revocation of access.
   try {
-    const { buckets } = await client.callGatewayJson(bucketListSchema, 'GET', '/v1/buckets');
+    const { buckets } = await client.call(ListBuckets);
     const owned = buckets.filter(({ owner }) => owner === id).map((bucket) => bucket.name);
     if (owned.length === 0) return;
     printNotice(
@@ -186,14 +195,17 @@ async function replaceGrant(
 ): Promise<void> {
   const resource = toResource(target);
   for (let attempt = 1; ; attempt++) {
-    const user = await client.callGatewayJson(userSchema, 'GET', toUserPath(userName));
+    const user = await client.call(GetUser, { targetUser: userName });
     const grants: GrantJson[] = user.grants.filter((existing) => existing.resource !== resource);
     if (permissions !== null) grants.push({ resource, permissions });
     else if (grants.length === user.grants.length && attempt === 1)
       throw new CommandFailure(EXIT.ABSENT, `user ${userName} has no grant on ${target}; see "dht user list"`);
     const { mayCreateBuckets, roles, version } = user;
     try {
-      await client.callGateway('PUT', toUserPath(userName), { grants, mayCreateBuckets, roles, version });
+      await client.callFor(z.unknown(), PutUser, {
+        targetUser: userName,
+        body: { grants, mayCreateBuckets, roles, version },
+      });
       return;
     } catch (error) {
       const isConflict = error instanceof CommandFailure && error.code === 'DHT_ERR_CONFLICT';
@@ -209,7 +221,7 @@ function toResource(target: string): string {
 }
 
 async function isVersioned(client: NodeClient, bucket: string): Promise<boolean> {
-  const { body } = await client.callGateway('GET', `/${bucket}?versioning`);
+  const { body } = await client.callS3('GET', `/${bucket}?versioning`);
   return body.includes('<Status>Enabled</Status>');
 }
 
@@ -217,8 +229,8 @@ async function listKeys(context: CommandContext, owner: string | undefined): Pro
   const client = new NodeClient(context);
   const pages =
     owner === undefined
-      ? await client.getGatewayPages(keyListSchema, '/v1/keys')
-      : [await client.callGatewayJson(keyListSchema, 'GET', `/v1/keys?user=${encodeURIComponent(owner)}`)];
+      ? await client.listPages(ListAccessKeys, MAX_LIST_PAGE_SIZE)
+      : [await client.call(ListAccessKeys, { user: owner })];
   const keys = pages.flatMap((page) => page.keys);
   const lines = keys.map(({ accessKey, user, expires, lastUsed, isDisabled, policy, name }) => {
     const usage = lastUsed === null ? 'never used' : `last used ${lastUsed}`;
@@ -232,9 +244,8 @@ async function addKey(context: CommandContext, user: string, flags: NewKeyFlags)
   const { expires, keyFile, policyFile, name, description } = flags;
   const policy = policyFile === undefined ? undefined : await readPolicyFile(context, policyFile);
   const imported = keyFile === undefined ? null : await readKeyFile(context, keyFile);
-  const path = `${toUserPath(user)}/keys`;
   const body = { ...imported, expires, policy, name, description };
-  const key = await new NodeClient(context).callGatewayJson(newKeySchema, 'POST', path, body);
+  const key = await new NodeClient(context).call(CreateAccessKey, { targetUser: user, body });
   // Do not print an imported secret: it is already in use, and this output often ends up in a deployment log.
   const secretLines = imported === null ? [`secret key  ${key.secretKey}`, 'The secret is not shown again.'] : [];
   printResult(context, key, [`access key  ${key.accessKey}`, ...secretLines]);

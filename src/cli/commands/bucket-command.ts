@@ -1,6 +1,13 @@
 /** `dht bucket`: manages buckets, their quotas and their owners. */
 import type { Command } from 'commander';
-import { bucketListSchema, quotaSchema, type QuotaJson, type UsageJson } from '../../common/domain/api-types.ts';
+import type { QuotaJson, UsageJson } from '../../common/domain/api-types.ts';
+import {
+  DeleteBucketQuota,
+  GetBucketQuota,
+  ListBuckets,
+  PutBucketOwner,
+  PutBucketQuota,
+} from '../../common/operations/buckets.ts';
 import type { CommandContext } from './command-context.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser, parseByteSize } from './option-parsers.ts';
@@ -15,7 +22,7 @@ interface QuotaFlags {
 export function registerBucketCommands(program: Command, context: CommandContext): void {
   const list = (): Promise<void> => listBuckets(context);
   const sendBucketRequest = async (method: 'PUT' | 'DELETE', name: string): Promise<void> => {
-    await new NodeClient(context).callGateway(method, `/${encodeURIComponent(name)}`);
+    await new NodeClient(context).callS3(method, `/${encodeURIComponent(name)}`);
   };
   // Options are declared on the parent command so that they are accepted before and after the subcommand.
   const bucket = program
@@ -49,12 +56,12 @@ export function registerBucketCommands(program: Command, context: CommandContext
     .command('transfer <name> <user>')
     .description('make another user the owner of a bucket (requires the admin role)')
     .action(async (name: string, user: string) => {
-      await new NodeClient(context).callGateway('PUT', `/v1/buckets/${encodeURIComponent(name)}/owner`, { user });
+      await new NodeClient(context).call(PutBucketOwner, { bucket: name, body: { user } });
     });
 }
 
 async function listBuckets(context: CommandContext): Promise<void> {
-  const { buckets } = await new NodeClient(context).callGatewayJson(bucketListSchema, 'GET', '/v1/buckets');
+  const { buckets } = await new NodeClient(context).call(ListBuckets);
   const width = buckets.reduce((max, { name }) => Math.max(max, name.length), 0);
   printResult(
     context,
@@ -68,21 +75,17 @@ function formatUsage({ bytes, objects }: UsageJson): string {
 }
 
 export async function fetchBucketNames(client: NodeClient): Promise<readonly string[]> {
-  const { body } = await client.callGateway('GET', '/');
+  const { body } = await client.callS3('GET', '/');
   // Bucket names contain no characters that XML escapes.
   return [...body.toString('utf8').matchAll(/<Name>([^<]*)<\/Name>/g)].map(([, name = '']) => name);
 }
 
 async function runQuota(context: CommandContext, bucket: string, { size, objects, clear }: QuotaFlags): Promise<void> {
   const client = new NodeClient(context);
-  const path = `/v1/buckets/${encodeURIComponent(bucket)}/quota`;
-  if (clear) {
-    await client.callGateway('DELETE', path);
-    return;
-  }
+  if (clear) return await client.call(DeleteBucketQuota, { bucket });
   const quota = await (size === undefined && objects === undefined
-    ? client.callGatewayJson(quotaSchema, 'GET', path)
-    : client.callGatewayJson(quotaSchema, 'PUT', path, { bytes: size ?? null, objects: objects ?? null }));
+    ? client.call(GetBucketQuota, { bucket })
+    : client.call(PutBucketQuota, { bucket, body: { bytes: size ?? null, objects: objects ?? null } }));
   printResult(context, quota, [formatQuota(quota)]);
 }
 

@@ -1,9 +1,19 @@
 /** `dht status`, `explain`, `join`, `leave` and `recover`, which use the admin port. */
 import { Option, type Command } from 'commander';
 import { z } from 'zod';
-import { explanationSchema, nodeSchema, previewSchema, ringSchema } from '../../common/domain/api-types.ts';
+import { nodeSchema, previewSchema, ringSchema } from '../../common/domain/api-types.ts';
 import type { ExplanationJson, PreviewJson, RingJson } from '../../common/domain/api-types.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
+import {
+  ExplainPlacement,
+  GetCluster,
+  GetNode,
+  JoinCluster,
+  LeaveCluster,
+  PreviewMembershipChange,
+  RecoverCluster,
+  RemoveMember,
+} from '../../common/operations/cluster.ts';
 import { sleep, type CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, ReportedFailure } from './exit-code.ts';
 import { runFsck } from './fsck-command.ts';
@@ -55,15 +65,14 @@ export function registerClusterCommands(program: Command, context: CommandContex
     .command('explain <key>')
     .description('show which replicas store an object and why')
     .action(async (name: string) => {
-      const path = `/v1/ring/lookup?name=${encodeURIComponent(name.toWellFormed())}`;
-      const explanation = await new NodeClient(context).getAdmin(explanationSchema, path);
+      const explanation = await new NodeClient(context).call(ExplainPlacement, { name });
       printResult(context, explanation, formatExplanation(explanation));
     });
   program
     .command('join <seeds...>')
     .description('join the node to the cluster at the given HOST:PORT addresses')
     .action(async (seeds: string[]) => {
-      const node = await new NodeClient(context).postAdmin(nodeStateSchema, '/v1/node/join', { seeds });
+      const node = await new NodeClient(context).callFor(nodeStateSchema, JoinCluster, { body: { seeds } });
       printResult(context, node, [`${formatAddress(node)} is ${node.state} in layout ${node.epoch}.`]);
     });
   program
@@ -86,7 +95,7 @@ export function registerClusterCommands(program: Command, context: CommandContex
 
 async function recover(context: CommandContext, { fsck, wait, ...accepted }: RecoverOptions): Promise<void> {
   const body = { acceptDataLoss: false, ...accepted };
-  const ring = await new NodeClient(context).postAdmin(statusSchema, '/v1/ring/recover', body);
+  const ring = await new NodeClient(context).callFor(statusSchema, RecoverCluster, { body });
   if (!fsck || !context.flags.json) printResult(context, ring, ['Recovery complete.', '', ...formatStatus(ring)]);
   printNotice(
     context.deps.terminal,
@@ -106,9 +115,9 @@ async function recover(context: CommandContext, { fsck, wait, ...accepted }: Rec
 async function showStatus(context: CommandContext, waitSeconds: number | null): Promise<void> {
   const client = new NodeClient(context);
   const ring = await (waitSeconds === null
-    ? client.getAdmin(statusSchema, '/v1/ring')
+    ? client.callFor(statusSchema, GetCluster)
     : waitUntilHealthy(context, client, waitSeconds));
-  const node = context.flags.json ? null : await client.getAdmin(neighborsSchema, '/v1/node').catch(() => null);
+  const node = context.flags.json ? null : await client.callFor(neighborsSchema, GetNode).catch(() => null);
   const lines = formatStatus(ring);
   if (node !== null) {
     const neighbors = `successor ${formatAddress(node.successor)}, predecessor ${formatAddress(node.predecessor)}`;
@@ -128,7 +137,7 @@ async function waitUntilHealthy(
   const startedAt = clock.monotonicNow();
   const isExpired = (): boolean => elapsedMs(startedAt, clock.monotonicNow()) >= seconds * 1000;
   for (let shownReason = ''; ; await sleep(clock, POLL_INTERVAL_MS)) {
-    const result = await client.getAdmin(statusSchema, '/v1/ring').catch((error: unknown) => {
+    const result = await client.callFor(statusSchema, GetCluster).catch((error: unknown) => {
       if (error instanceof CommandFailure && error.exitCode === EXIT.UNAVAILABLE && !isExpired()) return error;
       throw error;
     });
@@ -144,10 +153,10 @@ async function leave(context: CommandContext, member: string | undefined, isForc
     throw createUsageError('--force applies only to the addressed node; omit the member');
   const client = new NodeClient(context);
   if (member === undefined) {
-    const node = await client.postAdmin(nodeStateSchema, `/v1/node/leave${isForced ? '?force=true' : ''}`, {});
+    const node = await client.callFor(nodeStateSchema, LeaveCluster, { force: isForced });
     return printResult(context, node, [formatRemoval(formatAddress(node), false)]);
   }
-  const ring = await client.postAdmin(statusSchema.pick({ members: true }), '/v1/ring/remove', { member });
+  const ring = await client.callFor(statusSchema.pick({ members: true }), RemoveMember, { body: { member } });
   const isDown = ring.members.some(({ name, liveness }) => name === member && liveness === 'down');
   printResult(context, ring, [formatRemoval(member, isDown)]);
 }
@@ -160,8 +169,8 @@ function formatRemoval(name: string, isDown: boolean): string {
 
 async function previewLeave(context: CommandContext, member: string | undefined): Promise<void> {
   const client = new NodeClient(context);
-  const name = member ?? formatAddress(await client.getAdmin(nodeStateSchema, '/v1/node'));
-  const preview = await client.getAdmin(removalPreviewSchema, `/v1/ring/preview?remove=${encodeURIComponent(name)}`);
+  const name = member ?? formatAddress(await client.callFor(nodeStateSchema, GetNode));
+  const preview = await client.callFor(removalPreviewSchema, PreviewMembershipChange, { remove: name });
   if (preview.refusal !== null)
     return printResult(context, preview, [`${preview.name} cannot leave now. ${preview.refusal}`]);
   printResult(context, preview, formatMovement(`Removing ${preview.name} would`, preview));

@@ -3,11 +3,12 @@ import type { Command } from 'commander';
 import {
   CONFIG_FORMAT,
   configFileSchema,
-  configImportSchema,
   type ConfigFileJson,
   type ConfigImportJson,
 } from '../../common/domain/api-types.ts';
 import { MAX_CONFIG_FILE_BYTES } from '../../common/domain/limits.ts';
+import { ExportConfig, ImportConfig } from '../../common/operations/configuration.ts';
+import type { Input } from '../../common/operations/operation.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, EXIT, getErrorMessage, ReportedFailure } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
@@ -39,7 +40,7 @@ export function registerConfigCommands(program: Command, context: CommandContext
 
 async function exportConfig(context: CommandContext, path: string): Promise<void> {
   const { files } = context.deps;
-  const file = await new NodeClient(context).callGatewayJson(configFileSchema, 'POST', '/v1/config/export', {});
+  const file = await new NodeClient(context).call(ExportConfig);
   const text = `${JSON.stringify(file, null, 2)}\n`;
   const written = await files
     .createSecret(path, text)
@@ -78,14 +79,12 @@ async function importConfig(context: CommandContext, path: string, flags: Import
 }
 
 /** Returns the entries of all pages, except for the internal markers that were imported without a conflict. */
-async function sendPages(context: CommandContext, request: object): Promise<Entry[]> {
+async function sendPages(context: CommandContext, request: Input<typeof ImportConfig>['body']): Promise<Entry[]> {
   const client = new NodeClient(context);
   const entries: Entry[] = [];
   for (let offset: number | null = 0; offset !== null;) {
-    const body: object = { ...request, offset };
-    const page: ConfigImportJson = await readWithRetries(context.deps.clock, () =>
-      client.callGatewayJson(configImportSchema, 'POST', '/v1/config/import', body),
-    );
+    const body: typeof request = { ...request, offset };
+    const page: ConfigImportJson = await readWithRetries(context.deps.clock, () => client.call(ImportConfig, { body }));
     entries.push(...page.entries.filter(({ kind, outcome }) => kind !== 'marker' || outcome === 'conflict'));
     offset = page.offset;
     if (offset !== null) printNotice(context.deps.terminal, `processed ${offset} of ${page.total} entries`);

@@ -1,12 +1,8 @@
 /** `dht declaration`: shows the state of the declared buckets, users and policies, and previews a file. */
 import type { Command } from 'commander';
-import {
-  declarationPlanSchema,
-  declarationStatusSchema,
-  type DeclarationPlanJson,
-  type DeclarationStatusJson,
-} from '../../common/domain/api-types.ts';
+import type { DeclarationPlanJson, DeclarationStatusJson } from '../../common/domain/api-types.ts';
 import { MAX_DECLARATION_BYTES } from '../../common/domain/limits.ts';
+import { GetDeclarationStatus, ValidateDeclaration } from '../../common/operations/configuration.ts';
 import type { CommandContext } from './command-context.ts';
 import { readText } from './config-command.ts';
 import { EXIT, ReportedFailure } from './exit-code.ts';
@@ -26,7 +22,7 @@ export function registerDeclarationCommands(program: Command, context: CommandCo
 }
 
 async function showStatus(context: CommandContext): Promise<void> {
-  const status = await new NodeClient(context).callGatewayJson(declarationStatusSchema, 'GET', '/v1/declaration');
+  const status = await new NodeClient(context).call(GetDeclarationStatus);
   const { cluster, node } = status;
   const file = `${node.state}${node.revision === null ? '' : `, revision ${node.revision}`}`;
   printResult(context, status, [
@@ -50,8 +46,7 @@ function describeCluster(cluster: DeclarationStatusJson['cluster']): string[] {
 
 async function validateFile(context: CommandContext, path: string): Promise<void> {
   const text = await readText(context, path, MAX_DECLARATION_BYTES);
-  const client = new NodeClient(context);
-  const plan = await client.callGatewayJson(declarationPlanSchema, 'POST', '/v1/declaration/validate', { text });
+  const plan = await new NodeClient(context).call(ValidateDeclaration, { body: { text } });
   const conflicts = plan.entries.filter(({ action }) => action === 'conflict').length;
   printResult(context, plan, [
     ...plan.entries.map(({ action, kind, name, detail }) => `${action}  ${kind}  ${name}${formatDetail(detail)}`),

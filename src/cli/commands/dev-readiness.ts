@@ -1,5 +1,8 @@
 import { z } from 'zod';
 import { ringSchema, signInLinkSchema } from '../../common/domain/api-types.ts';
+import { CreateSignInLink, GetCluster } from '../../common/operations/cluster.ts';
+import { CheckReadiness } from '../../common/operations/process.ts';
+import type { Endpoint } from '../../common/operations/operation.ts';
 import { sleep } from './command-context.ts';
 import { getSecretPath, type DevContext, type DevNode } from './dev-plan.ts';
 
@@ -26,7 +29,7 @@ export async function waitUntilReady(
   let hasMembers = false;
   for (let waitedMs = 0; waitedMs < READY_TIMEOUT_MS && !isInterrupted(); waitedMs += POLL_INTERVAL_MS) {
     for (const node of nodes)
-      if (!readyNodes.has(node) && (await queryAdmin(context, node, z.unknown(), '/readyz')) !== null)
+      if (!readyNodes.has(node) && (await queryAdmin(context, node, z.unknown(), CheckReadiness)) !== null)
         readyNodes.add(node);
     if (!hasMembers || readyNodes.size === nodes.length) {
       const members = await fetchMemberNames(context, nodes);
@@ -43,7 +46,7 @@ export async function waitUntilReady(
 /** Returns the first non-empty member list that any node reports. */
 async function fetchMemberNames(context: DevContext, nodes: readonly DevNode[]): Promise<readonly string[]> {
   for (const node of nodes) {
-    const clusterStatus = await queryAdmin(context, node, memberListSchema, '/v1/ring');
+    const clusterStatus = await queryAdmin(context, node, memberListSchema, GetCluster);
     if (clusterStatus !== null && clusterStatus.members.length > 0)
       return clusterStatus.members.map(({ name }) => name);
   }
@@ -52,7 +55,7 @@ async function fetchMemberNames(context: DevContext, nodes: readonly DevNode[]):
 
 /** Returns a single-use sign-in link, the plain console URL if authentication is disabled, or null on failure. */
 export async function fetchSignInLink(context: DevContext, node: DevNode): Promise<string | null> {
-  const link = await queryAdmin(context, node, signInLinkSchema, '/v1/sign-in-link', 'POST');
+  const link = await queryAdmin(context, node, signInLinkSchema, CreateSignInLink);
   return link === null ? null : node.console + (link.path === '/' ? '' : link.path);
 }
 
@@ -61,8 +64,7 @@ async function queryAdmin<T>(
   context: DevContext,
   node: DevNode,
   schema: z.ZodType<T>,
-  path: string,
-  method: 'GET' | 'POST' = 'GET',
+  { method, path }: Endpoint,
 ): Promise<T | null> {
   const { files, http, adminToken } = context.deps;
   // With authentication enabled, these routes require a token.

@@ -1,8 +1,6 @@
 /** `dht fsck`, and the same report at the end of `dht recover`. */
 import type { Command } from 'commander';
 import {
-  fsckPageSchema,
-  fsckResultsSchema,
   MAX_LISTED_DAMAGE,
   ringSchema,
   type FsckFindingJson,
@@ -13,6 +11,7 @@ import {
 } from '../../common/domain/api-types.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { SkippedRange } from '../../common/domain/object-operation.ts';
+import { CheckObjects, GetCheckResults, GetCluster, RecordCheckResults } from '../../common/operations/cluster.ts';
 import { sleep, type CommandContext, type CommandDeps } from './command-context.ts';
 import { CommandFailure, EXIT, ReportedFailure } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
@@ -42,7 +41,6 @@ type Totals = Omit<FsckRunJson, 'prefix' | 'isDeep' | 'finishedAt'>;
 const HELP = 'see docs/operations/fsck.md';
 const rebalanceSchema = ringSchema.pick({ phase: true, moves: true });
 const POLL_INTERVAL_MS = 1000;
-const RESULTS_PATH = '/v1/fsck/results';
 /** Between progress lines if stderr is not a terminal. */
 const LOG_INTERVAL_MS = 10_000;
 /** A node that is down makes most versions under-replicated, which would hide the other findings in the text. */
@@ -69,12 +67,11 @@ export async function runFsck(context: CommandContext, options: FsckOptions): Pr
   const client = new NodeClient(context);
   const progress = new ProgressLine(context.deps);
   const report = new Report(context, options);
-  const query = `prefix=${encodeURIComponent(options.prefix.toWellFormed())}&deep=${options.isDeep}`;
   try {
     if (options.waitSeconds !== null) await waitForRebalance(context, progress, options.waitSeconds);
     for (let cursor: string | null = ''; cursor !== null;) {
-      const path: string = `/v1/fsck?${query}${cursor === '' ? '' : `&cursor=${encodeURIComponent(cursor)}`}`;
-      const page = await client.getAdmin(fsckPageSchema, path);
+      const input = { prefix: options.prefix, deep: options.isDeep, cursor: cursor || undefined };
+      const page: FsckPageJson = await client.call(CheckObjects, input);
       progress.clear();
       report.add(page);
       ({ cursor } = page);
@@ -92,7 +89,7 @@ export async function runFsck(context: CommandContext, options: FsckOptions): Pr
 /** A failure does not change the exit code, which reports the state of the objects. */
 async function storeResult({ deps }: CommandContext, client: NodeClient, report: FsckReportJson): Promise<void> {
   try {
-    const { damaged } = await client.callAdmin(fsckResultsSchema, RESULTS_PATH, report);
+    const { damaged } = await client.call(RecordCheckResults, { body: report });
     if (damaged > report.damaged)
       printNotice(deps.terminal, 'other runs found damage that this run did not clear; see "dht fsck --last"');
   } catch (error) {
@@ -102,7 +99,7 @@ async function storeResult({ deps }: CommandContext, client: NodeClient, report:
 }
 
 async function printStoredResults(context: CommandContext): Promise<void> {
-  const results = await new NodeClient(context).getAdmin(fsckResultsSchema, RESULTS_PATH);
+  const results = await new NodeClient(context).call(GetCheckResults);
   printResult(context, results, formatResults(results));
   if (results.damaged > 0)
     throw new ReportedFailure(EXIT.ERROR, `known damage in ${formatVersionCount(results.damaged)}; ${HELP}`);
@@ -139,7 +136,7 @@ async function waitForRebalance(context: CommandContext, progress: ProgressLine,
   const client = new NodeClient(context);
   const startedAt = clock.monotonicNow();
   for (;;) {
-    const ring = await client.getAdmin(rebalanceSchema, '/v1/ring').catch((error: unknown) => {
+    const ring = await client.callFor(rebalanceSchema, GetCluster).catch((error: unknown) => {
       // Stored access keys cannot be verified until the system records are restored.
       if (error instanceof CommandFailure && error.exitCode === EXIT.UNAVAILABLE) return null;
       throw error;

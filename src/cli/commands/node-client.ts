@@ -1,8 +1,10 @@
 import type { z } from 'zod';
-import { listPageSchema, receiptSchema, type ListPageJson } from '../../common/domain/api-types.ts';
-import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { receiptSchema, type ListPageJson } from '../../common/domain/api-types.ts';
 import { IdempotencyKeyGenerator } from '../../common/domain/operation-key.ts';
 import { hasDotSegment } from '../../common/domain/url-path.ts';
+import { ApiClient } from '../../common/operations/client.ts';
+import { GetObject, ListObjects } from '../../common/operations/objects.ts';
+import { encodeRequest, type EncodedRequest, type Operation } from '../../common/operations/operation.ts';
 import {
   NoResponseError,
   type HttpDownload,
@@ -55,13 +57,14 @@ export interface FileUpload {
 }
 
 /** Client for a node's gateway and admin APIs. All methods throw CommandFailure. */
-export class NodeClient {
+export class NodeClient extends ApiClient {
   readonly #context: CommandContext;
   readonly #idempotencyKeys: IdempotencyKeyGenerator;
   #credentials: Promise<GatewayCredentials | null> | null = null;
   #hasWarnedSlow = false;
 
   constructor(context: CommandContext) {
+    super();
     this.#context = context;
     this.#idempotencyKeys = new IdempotencyKeyGenerator(context.deps);
   }
@@ -113,42 +116,18 @@ export class NodeClient {
   }
 
   async *list(prefix: string, delimiter = ''): AsyncGenerator<ListPageJson> {
-    for (let cursor: string | undefined = ''; cursor !== undefined;) {
-      const query = Object.entries({ prefix, delimiter, cursor })
-        .filter(([, value]) => value !== '')
-        .map(([key, value]) => `${key}=${encodeURIComponent(value.toWellFormed())}`)
-        .join('&');
-      const url = `${this.#gatewayUrl}/v1/objects${query === '' ? '' : `?${query}`}`;
-      const response = await this.#read(url, await this.#getUserAuth());
-      const page: ListPageJson = parseJsonResponse(listPageSchema, response, this.#gatewayUrl);
+    let cursor: string | undefined;
+    do {
+      const input = { prefix: prefix || undefined, delimiter: delimiter || undefined, cursor };
+      const page = await readWithRetries(this.#context.deps.clock, () => this.call(ListObjects, input));
       yield page;
       cursor = page.cursor;
-    }
+    } while (cursor !== undefined);
   }
 
-  /** Sends a bucket, user or key management request with an optional JSON body. Does not retry. */
-  async callGateway(method: Method, path: string, body?: object): Promise<HttpResponse> {
-    return await this.#send(method, this.#gatewayUrl + path, await this.#getUserAuth(), body);
-  }
-
-  async callGatewayJson<T>(schema: z.ZodType<T>, method: Method, path: string, body?: object): Promise<T> {
-    return parseJsonResponse(schema, await this.callGateway(method, path, body), this.#gatewayUrl);
-  }
-
-  /** Fetches every page of a listing that takes `limit` and `cursor`. `path` must have no query. */
-  async getGatewayPages<T extends { readonly cursor: string | null }>(
-    schema: z.ZodType<T>,
-    path: string,
-  ): Promise<T[]> {
-    const pages: T[] = [];
-    let cursor: string | null = null;
-    do {
-      const query = `limit=${MAX_LIST_PAGE_SIZE}${cursor === null ? '' : `&cursor=${encodeURIComponent(cursor)}`}`;
-      const page: T = await this.callGatewayJson(schema, 'GET', `${path}?${query}`);
-      pages.push(page);
-      cursor = page.cursor;
-    } while (cursor !== null);
-    return pages;
+  /** Sends an S3 request without a body. Does not retry. */
+  async callS3(method: Method, path: string): Promise<HttpResponse> {
+    return await this.#send(method, this.#gatewayUrl + path, await this.#getUserAuth());
   }
 
   /** Sends a signed STS request, with retries, and returns its Result element. */
@@ -177,25 +156,32 @@ export class NodeClient {
     );
   }
 
-  getAdmin<T>(schema: z.ZodType<T>, path: string): Promise<T> {
-    return this.callAdmin(schema, path);
+  /** Does not retry requests to the gateway, or changes to the cluster's membership. */
+  protected async send(
+    { port, permission }: Operation,
+    { method, target, body }: EncodedRequest,
+    schema: z.ZodType | undefined,
+  ): Promise<unknown> {
+    const origin = port === 'admin' ? resolveAdminUrl(this.#context) : this.#gatewayUrl;
+    const headers: Headers = body === undefined ? {} : { 'content-type': 'application/json' };
+    const send = (auth: Headers): Promise<HttpResponse> =>
+      this.#send(method, origin + target, { ...headers, ...auth }, body);
+    let response: HttpResponse;
+    if (port !== 'admin') response = await send(await this.#getUserAuth());
+    else if (permission === 'operator' && method !== 'GET')
+      response = await send((await this.#getAdminAuth()) ?? (await this.#getUserAuth()));
+    else response = await this.#sendIdempotentToAdmin(send);
+    return schema && parseJsonResponse(schema, response, origin);
   }
 
   /**
-   * Sends a request to the admin port, with retries. The privileged admin token is sent only if the node rejects the
-   * user's token, or responds with 503, as it does if it needs a quorum to verify that token.
-   *
-   * @param body - Makes the request a POST, which must be idempotent.
+   * Retries. The privileged admin token is sent only if the node rejects the user's token, or responds with 503, as it
+   * does if it needs a quorum to verify that token.
    */
-  async callAdmin<T>(schema: z.ZodType<T>, path: string, body?: object): Promise<T> {
-    const origin = resolveAdminUrl(this.#context);
+  async #sendIdempotentToAdmin(send: (auth: Headers) => Promise<HttpResponse>): Promise<HttpResponse> {
     const userAuth = await this.#getUserAuth();
     let adminAuth: Headers | null = null;
-    const send = (auth: Headers): Promise<HttpResponse> =>
-      body === undefined
-        ? this.#send('GET', origin + path, auth)
-        : this.#send('POST', origin + path, { 'content-type': 'application/json', ...auth }, body);
-    const response = await readWithRetries(this.#context.deps.clock, () =>
+    return await readWithRetries(this.#context.deps.clock, () =>
       send(adminAuth ?? userAuth).catch(async (error: unknown) => {
         if (adminAuth !== null || !isAuthenticationFailure(error)) throw error;
         adminAuth = await this.#getAdminAuth();
@@ -203,14 +189,6 @@ export class NodeClient {
         return await send(adminAuth);
       }),
     );
-    return parseJsonResponse(schema, response, origin);
-  }
-
-  async postAdmin<T>(schema: z.ZodType<T>, path: string, body: object): Promise<T> {
-    const origin = resolveAdminUrl(this.#context);
-    const auth = (await this.#getAdminAuth()) ?? (await this.#getUserAuth());
-    const response = await this.#send('POST', origin + path, { 'content-type': 'application/json', ...auth }, body);
-    return parseJsonResponse(schema, response, origin);
   }
 
   async #getUserAuth(): Promise<Headers> {
@@ -235,7 +213,7 @@ export class NodeClient {
     // object.
     if (hasDotSegment(name))
       throw new CommandFailure(EXIT.USAGE, 'keys with a "." or ".." segment require an S3 client or the console');
-    return `${this.#gatewayUrl}/v1/objects/${encodeObjectPath(name)}`;
+    return this.#gatewayUrl + encodeRequest(GetObject, { name }).target;
   }
 
   #read(url: string, headers: Headers): Promise<HttpResponse> {
@@ -289,7 +267,7 @@ export class NodeClient {
     }
   }
 
-  #send(method: Method, url: string, headers: Headers, body?: object): Promise<HttpResponse> {
+  #send(method: Method, url: string, headers: Headers, body?: unknown): Promise<HttpResponse> {
     const request = createRequest(method, url, headers, body);
     return this.#execute(request, () => this.#context.deps.http.send(request));
   }
@@ -349,7 +327,7 @@ function isAuthenticationFailure(error: unknown): boolean {
   return error.code === 'DHT_ERR_UNAUTHORIZED' || error.response.status === 503;
 }
 
-function createRequest(method: Method, url: string, headers: Headers, json?: object): HttpRequest {
+function createRequest(method: Method, url: string, headers: Headers, json?: unknown): HttpRequest {
   const body = json === undefined ? null : Buffer.from(JSON.stringify(json));
   return { method, url, headers, body, idleTimeoutMs: IDLE_TIMEOUT_MS };
 }
@@ -366,9 +344,4 @@ async function readErrorBody(body: Buffer | HttpDownload['body']): Promise<Buffe
   }
   body.cancel();
   return Buffer.concat(chunks);
-}
-
-/** Percent-encodes an object key, except for its slashes. */
-export function encodeObjectPath(name: string): string {
-  return encodeURIComponent(name.toWellFormed()).replaceAll('%2F', '/');
 }

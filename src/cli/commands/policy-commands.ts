@@ -1,17 +1,32 @@
 /** `dht policy` and `dht group`: manage identity policies and groups. */
 import type { Command } from 'commander';
 import { z } from 'zod';
-import { groupDetailsSchema, groupListSchema, policyListSchema, policySchema } from '../../common/domain/api-types.ts';
+import { userSchema } from '../../common/domain/api-types.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import {
+  DeleteGroup,
+  DeletePolicy,
+  GetGroup,
+  GetPolicy,
+  GetUser,
+  ListGroups,
+  ListPolicies,
+  PutGroup,
+  PutPolicy,
+  UpdateGroup,
+  UpdateUser,
+} from '../../common/operations/identities.ts';
+import type { Input, Operation } from '../../common/operations/operation.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { collectValues } from './option-parsers.ts';
 import { formatTable, printResult } from './output.ts';
 
-type Collection = 'users' | 'groups' | 'policies' | 'keys';
-
 /** Above the server's limit, so that the server reports it. */
 const MAX_POLICY_FILE_BYTES = 30 * 1024;
+const policiesSchema = userSchema.pick({ policies: true });
+const groupsSchema = userSchema.pick({ groups: true });
 const DRY_RUN = ['--dry-run', 'only check that it can be deleted'] as const;
 
 export function registerPolicyCommands(program: Command, context: CommandContext): void {
@@ -27,8 +42,11 @@ export function registerPolicyCommands(program: Command, context: CommandContext
     .description('create a policy from a JSON file in IAM format')
     .option('--replace', 'replace the policy if it exists')
     .action(async (name: string, file: string, { replace }: { replace?: boolean }) => {
-      const body = { document: await readPolicyFile(context, file), ...(replace !== true && { mode: 'create' }) };
-      await send(context, 'PUT', 'policies', name, body);
+      const document = await readPolicyFile(context, file);
+      await change(context, PutPolicy, {
+        targetPolicy: name,
+        body: { document, mode: replace ? undefined : 'create' },
+      });
     });
   for (const verb of ['attach', 'detach'] as const)
     policy
@@ -43,7 +61,7 @@ export function registerPolicyCommands(program: Command, context: CommandContext
     .command('remove <name>')
     .description('delete a policy that is not attached')
     .option(...DRY_RUN)
-    .action((name: string, { dryRun }: { dryRun?: boolean }) => remove(context, 'policies', name, dryRun === true));
+    .action((name: string, { dryRun = false }: { dryRun?: boolean }) => removePolicy(context, name, dryRun));
 }
 
 export function registerGroupCommands(program: Command, context: CommandContext): void {
@@ -59,31 +77,38 @@ export function registerGroupCommands(program: Command, context: CommandContext)
     .description('create a group')
     .option('--policy <name>', 'attach a policy; repeatable', collectValues)
     .action((name: string, { policy }: { policy?: string[] }) =>
-      send(context, 'PUT', 'groups', name, { mode: 'create', policies: policy }),
+      change(context, PutGroup, { targetGroup: name, body: { mode: 'create', ...(policy && { policies: policy }) } }),
     );
   group
     .command('add-member <name> <user>')
     .description('add a user to a group')
-    .action((name: string, user: string) => send(context, 'PATCH', 'users', user, { join: [name] }));
+    .action((name: string, user: string) => change(context, UpdateUser, { targetUser: user, body: { join: [name] } }));
   group
     .command('remove-member <name> <user>')
     .description('remove a user from a group')
-    .action((name: string, user: string) => removeNames(context, ['users', user], 'groups', [name]));
-  registerSwitches(group, context, 'groups', 'a group; a disabled group allows nothing, but still denies');
+    .action((name: string, user: string) => removeMember(context, name, user));
+  registerSwitches(group, '<name>', 'a group; a disabled group allows nothing, but still denies', (targetGroup, body) =>
+    change(context, UpdateGroup, { targetGroup, body }),
+  );
   group
     .command('remove <name>')
     .description('delete a group that has no members')
     .option(...DRY_RUN)
-    .action((name: string, { dryRun }: { dryRun?: boolean }) => remove(context, 'groups', name, dryRun === true));
+    .action((name: string, { dryRun = false }: { dryRun?: boolean }) => removeGroup(context, name, dryRun));
 }
 
 /** Adds the subcommands `enable` and `disable`. */
-export function registerSwitches(parent: Command, context: CommandContext, collection: Collection, what: string): void {
+export function registerSwitches(
+  parent: Command,
+  argument: string,
+  what: string,
+  update: (name: string, body: { readonly isDisabled: boolean }) => Promise<void>,
+): void {
   for (const verb of ['enable', 'disable'])
     parent
-      .command(`${verb} <${collection === 'keys' ? 'access-key' : 'name'}>`)
+      .command(`${verb} ${argument}`)
       .description(`${verb} ${what}`)
-      .action((name: string) => send(context, 'PATCH', collection, name, { isDisabled: verb === 'disable' }));
+      .action((name: string) => update(name, { isDisabled: verb === 'disable' }));
 }
 
 export async function readPolicyFile({ deps }: CommandContext, file: string): Promise<string> {
@@ -94,23 +119,16 @@ export async function readPolicyFile({ deps }: CommandContext, file: string): Pr
 }
 
 /** Sends a change. With `--json`, prints the changed record. */
-export async function send(
+export async function change<O extends Operation>(
   context: CommandContext,
-  method: 'PUT' | 'PATCH',
-  collection: Collection,
-  name: string,
-  body: object,
+  operation: O,
+  input: Input<O>,
 ): Promise<void> {
-  const record = await new NodeClient(context).callGatewayJson(z.unknown(), method, toPath(collection, name), body);
-  printResult(context, record, []);
-}
-
-function toPath(collection: Collection, name: string): string {
-  return `/v1/${collection}/${encodeURIComponent(name)}`;
+  printResult(context, await new NodeClient(context).callFor(z.unknown(), operation, input), []);
 }
 
 async function listPolicies(context: CommandContext): Promise<void> {
-  const pages = await new NodeClient(context).getGatewayPages(policyListSchema, '/v1/policies');
+  const pages = await new NodeClient(context).listPages(ListPolicies, MAX_LIST_PAGE_SIZE);
   const policies = pages.flatMap((page) => page.policies);
   const rows = policies.map(({ name, isBuiltIn, managedBy }) => [
     name,
@@ -120,7 +138,7 @@ async function listPolicies(context: CommandContext): Promise<void> {
 }
 
 async function showPolicy(context: CommandContext, name: string): Promise<void> {
-  const policy = await new NodeClient(context).callGatewayJson(policySchema, 'GET', toPath('policies', name));
+  const policy = await new NodeClient(context).call(GetPolicy, { targetPolicy: name });
   printResult(context, policy, JSON.stringify(JSON.parse(policy.document), null, 2).split('\n'));
 }
 
@@ -133,27 +151,33 @@ async function changeHolder(
   const name = user ?? group;
   if (name === undefined || (user !== undefined && group !== undefined))
     throw createUsageError('specify either --user or --group');
-  const collection = user === undefined ? 'groups' : 'users';
-  if (verb === 'attach') await send(context, 'PATCH', collection, name, { attach: names });
-  else await removeNames(context, [collection, name], 'policies', names);
+  if (verb === 'detach') {
+    const client = new NodeClient(context);
+    const { policies } = await (user === undefined
+      ? client.callFor(policiesSchema, GetGroup, { targetGroup: name })
+      : client.callFor(policiesSchema, GetUser, { targetUser: name }));
+    requireListed(names, policies, `policies of ${name}`);
+  }
+  const body = { [verb]: names };
+  await (user === undefined
+    ? change(context, UpdateGroup, { targetGroup: name, body })
+    : change(context, UpdateUser, { targetUser: name, body }));
+}
+
+async function removeMember(context: CommandContext, group: string, targetUser: string): Promise<void> {
+  const { groups } = await new NodeClient(context).callFor(groupsSchema, GetUser, { targetUser });
+  requireListed([group], groups, `groups of ${targetUser}`);
+  await change(context, UpdateUser, { targetUser, body: { leave: [group] } });
 }
 
 /** The API ignores a name that is not listed. That would hide a typing error and leave the permissions in place. */
-async function removeNames(
-  context: CommandContext,
-  [collection, holder]: readonly [Collection, string],
-  field: 'policies' | 'groups',
-  names: readonly string[],
-): Promise<void> {
-  const schema = z.object({ [field]: z.array(z.string()) });
-  const record = await new NodeClient(context).callGatewayJson(schema, 'GET', toPath(collection, holder));
-  const missing = names.find((name) => record[field]?.includes(name) !== true);
-  if (missing !== undefined) throw new CommandFailure(EXIT.ABSENT, `${missing} is not among the ${field} of ${holder}`);
-  await send(context, 'PATCH', collection, holder, { [field === 'policies' ? 'detach' : 'leave']: names });
+function requireListed(names: readonly string[], listed: readonly string[], label: string): void {
+  const missing = names.find((name) => !listed.includes(name));
+  if (missing !== undefined) throw new CommandFailure(EXIT.ABSENT, `${missing} is not among the ${label}`);
 }
 
 async function listGroups(context: CommandContext): Promise<void> {
-  const pages = await new NodeClient(context).getGatewayPages(groupListSchema, '/v1/groups');
+  const pages = await new NodeClient(context).listPages(ListGroups, MAX_LIST_PAGE_SIZE);
   const groups = pages.flatMap((page) => page.groups);
   const rows = groups.map(({ name, policies, isDisabled }) => [
     name,
@@ -164,7 +188,7 @@ async function listGroups(context: CommandContext): Promise<void> {
 }
 
 async function showGroup(context: CommandContext, name: string): Promise<void> {
-  const group = await new NodeClient(context).callGatewayJson(groupDetailsSchema, 'GET', toPath('groups', name));
+  const group = await new NodeClient(context).call(GetGroup, { targetGroup: name });
   const rows = [
     ['status', group.isDisabled ? 'disabled' : 'enabled'],
     ['policies', group.policies.join(', ') || 'none'],
@@ -173,10 +197,22 @@ async function showGroup(context: CommandContext, name: string): Promise<void> {
   printResult(context, group, formatTable(rows));
 }
 
-async function remove(context: CommandContext, collection: Collection, name: string, dryRun: boolean): Promise<void> {
+async function removePolicy(context: CommandContext, targetPolicy: string, dryRun: boolean): Promise<void> {
   const client = new NodeClient(context);
-  // Deleting a missing record succeeds, which would hide a typing error.
-  await client.callGateway('GET', toPath(collection, name));
-  await client.callGateway('DELETE', `${toPath(collection, name)}?dryRun=${dryRun}`);
+  // Deleting a missing policy succeeds, which would hide a typing error.
+  await client.call(GetPolicy, { targetPolicy });
+  await client.call(DeletePolicy, { targetPolicy, dryRun });
+  printDeletion(context, targetPolicy, dryRun);
+}
+
+async function removeGroup(context: CommandContext, targetGroup: string, dryRun: boolean): Promise<void> {
+  const client = new NodeClient(context);
+  // Deleting a missing group succeeds, which would hide a typing error.
+  await client.call(GetGroup, { targetGroup });
+  await client.call(DeleteGroup, { targetGroup, dryRun });
+  printDeletion(context, targetGroup, dryRun);
+}
+
+function printDeletion(context: CommandContext, name: string, dryRun: boolean): void {
   printResult(context, { name, isDeleted: !dryRun }, dryRun ? [`would delete ${name}`] : []);
 }

@@ -1,20 +1,19 @@
 /** `dht target` and `dht replication`: register the destinations of bucket replication, and verify their contents. */
 import type { Command } from 'commander';
+import type { ReplicationDifferenceJson, ReplicationPageJson, TargetJson } from '../../common/domain/api-types.ts';
+import { VerifyBucketReplication } from '../../common/operations/buckets.ts';
 import {
-  replicationPageSchema,
-  targetListSchema,
-  targetSchema,
-  type ReplicationDifferenceJson,
-  type ReplicationPageJson,
-  type TargetJson,
-} from '../../common/domain/api-types.ts';
+  DeleteReplicationTarget,
+  ListReplicationTargets,
+  PutReplicationTarget,
+} from '../../common/operations/configuration.ts';
 import { readKeyFile } from './access-commands.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, EXIT } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser } from './option-parsers.ts';
 import { formatObjectCount, printNotice, printResult } from './output.ts';
-import { BucketRestore, resumeBucket, toReplicationPath, type RestoreFlags } from './replication-restore.ts';
+import { BucketRestore, resumeBucket, type RestoreFlags } from './replication-restore.ts';
 
 interface AddFlags {
   readonly keyFile: string;
@@ -22,7 +21,6 @@ interface AddFlags {
   readonly replace?: boolean;
 }
 
-const TARGETS_PATH = '/v1/targets';
 const DEFAULT_RESTORES = 8;
 /** Each takes up to 8 MiB of the node's memory. */
 const MAX_RESTORES = 32;
@@ -74,7 +72,7 @@ function registerBucketSubcommands(replication: Command, context: CommandContext
 }
 
 async function listTargets(context: CommandContext): Promise<void> {
-  const { targets } = await new NodeClient(context).callGatewayJson(targetListSchema, 'GET', TARGETS_PATH);
+  const { targets } = await new NodeClient(context).call(ListReplicationTargets);
   const lines = targets.map((target) => `${formatTarget(target)}  ${target.buckets.join(', ') || 'not in use'}`);
   printResult(context, targets, lines);
 }
@@ -82,22 +80,14 @@ async function listTargets(context: CommandContext): Promise<void> {
 async function addTarget(context: CommandContext, name: string, endpoint: string, flags: AddFlags): Promise<void> {
   const { keyFile, region, replace = false } = flags;
   const body = { endpoint, region, replace, ...(await readKeyFile(context, keyFile)) };
-  const target = await new NodeClient(context).callGatewayJson(targetSchema, 'PUT', toTargetPath(name), body);
+  const target = await new NodeClient(context).call(PutReplicationTarget, { replicationTarget: name, body });
   printResult(context, target, [formatTarget(target)]);
   if (target.endpoint.startsWith('http:'))
     printNotice(context.deps.terminal, 'this endpoint does not use TLS, so even encrypted objects travel in plaintext');
 }
 
 async function removeTarget(context: CommandContext, name: string, dryRun: boolean): Promise<void> {
-  const client = new NodeClient(context);
-  if (dryRun) {
-    const { targets } = await client.callGatewayJson(targetListSchema, 'GET', TARGETS_PATH);
-    const buckets = targets.find((target) => target.name === name)?.buckets;
-    if (buckets === undefined) throw new CommandFailure(EXIT.ABSENT, `target ${name} does not exist`);
-    if (buckets.length > 0) throw new CommandFailure(EXIT.CONFLICT, `target ${name} is used by ${buckets.join(', ')}`);
-  } else {
-    await client.callGateway('DELETE', toTargetPath(name));
-  }
+  await new NodeClient(context).call(DeleteReplicationTarget, { replicationTarget: name, dryRun });
   printResult(context, { name, dryRun }, [`${dryRun ? 'would remove' : 'removed'} target ${name}`]);
 }
 
@@ -132,20 +122,15 @@ async function* fetchComparison(
   bucket: string,
   deep: boolean,
 ): AsyncGenerator<ReplicationPageJson> {
-  const path = toReplicationPath(bucket, 'verify');
   let cursor: string | null = null;
   do {
-    const page: ReplicationPageJson = await client.callGatewayJson(replicationPageSchema, 'POST', path, {
-      cursor,
-      ...(deep && { deep }),
+    const page: ReplicationPageJson = await client.call(VerifyBucketReplication, {
+      bucket,
+      body: { cursor, ...(deep && { deep }) },
     });
     yield page;
     cursor = page.cursor;
   } while (cursor !== null);
-}
-
-function toTargetPath(name: string): string {
-  return `${TARGETS_PATH}/${encodeURIComponent(name)}`;
 }
 
 function formatTarget({ name, endpoint, region, accessKey }: TargetJson): string {

@@ -1,7 +1,11 @@
 /** `dht replication restore` and `resume`. The nodes move the data; this side only schedules the steps. */
 import pMap from 'p-map';
-import type { z } from 'zod';
-import { restorePageSchema, restoreStepSchema, type RestorePageJson } from '../../common/domain/api-types.ts';
+import type { RestorePageJson } from '../../common/domain/api-types.ts';
+import {
+  ListRestorableObjects,
+  RestoreReplicatedObject,
+  ResumeBucketReplication,
+} from '../../common/operations/buckets.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, EXIT, type ItemFailure } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
@@ -20,12 +24,8 @@ const PROGRESS_INTERVAL_MS = 5_000;
 /** More failures than this suggest an outage, and not a problem with single objects. */
 const MAX_FAILURES = 1_000;
 
-export function toReplicationPath(bucket: string, action: string): string {
-  return `/v1/buckets/${encodeURIComponent(bucket)}/replication/${action}`;
-}
-
 export async function resumeBucket(context: CommandContext, bucket: string): Promise<void> {
-  await new NodeClient(context).callGateway('POST', toReplicationPath(bucket, 'resume'), {});
+  await new NodeClient(context).call(ResumeBucketReplication, { bucket });
   printResult(context, { bucket }, [`the replication and lifecycle rules of ${bucket} are in effect`]);
 }
 
@@ -65,7 +65,8 @@ export class BucketRestore {
   async *#listMissing(): AsyncGenerator<MissingObject> {
     let cursor: string | null = null;
     do {
-      const page: RestorePageJson = await this.#call(restorePageSchema, 'missing', { cursor });
+      const input = this.#toInput({ cursor });
+      const page: RestorePageJson = await this.#retry(() => this.#client.call(ListRestorableObjects, input));
       this.#totals.kept += page.kept;
       this.#reportProgress();
       yield* page.missing;
@@ -82,7 +83,9 @@ export class BucketRestore {
   async #restore({ key }: MissingObject): Promise<void> {
     try {
       for (;;) {
-        const { outcome, bytes } = await this.#call(restoreStepSchema, 'restore', { key });
+        const { outcome, bytes } = await this.#retry(() =>
+          this.#client.call(RestoreReplicatedObject, this.#toInput({ key })),
+        );
         this.#totals.bytes += bytes;
         this.#reportProgress();
         if (outcome !== 'partial') return void this.#totals[outcome]++;
@@ -97,11 +100,12 @@ export class BucketRestore {
   }
 
   /** Every step is idempotent, so it can be retried like a read. */
-  #call<T>(schema: z.ZodType<T>, action: string, fields: object): Promise<T> {
-    const body = { ...fields, from: this.#flags.from ?? null };
-    return readWithRetries(this.#context.deps.clock, () =>
-      this.#client.callGatewayJson(schema, 'POST', toReplicationPath(this.#bucket, action), body),
-    );
+  #retry<T>(send: () => Promise<T>): Promise<T> {
+    return readWithRetries(this.#context.deps.clock, send);
+  }
+
+  #toInput<Fields>(fields: Fields): { readonly bucket: string; readonly body: Fields & { from: string | null } } {
+    return { bucket: this.#bucket, body: { ...fields, from: this.#flags.from ?? null } };
   }
 
   #reportProgress(): void {

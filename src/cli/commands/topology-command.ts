@@ -1,7 +1,7 @@
 /** `dht topology`: changes the replication factor and the weights, and follows the rebalance. */
 import type { Command } from 'commander';
 import { z } from 'zod';
-import { ringSchema, topologyChangeSchema, type TopologyChangeJson } from '../../common/domain/api-types.ts';
+import { ringSchema, type TopologyChangeJson } from '../../common/domain/api-types.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import {
   MAX_REPLICATION_FACTOR,
@@ -9,6 +9,8 @@ import {
   WEIGHT_VALUES,
   type WeightSetting,
 } from '../../common/domain/topology.ts';
+import { ChangeTopology, GetCapacity, GetCluster } from '../../common/operations/cluster.ts';
+import type { Input } from '../../common/operations/operation.ts';
 import { formatMovement, formatPercent, formatUsableCapacity, MAX_WAIT_SECONDS } from './cluster-commands.ts';
 import { sleep, type CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage, ReportedFailure } from './exit-code.ts';
@@ -73,15 +75,19 @@ async function resolveWeights(
     weights.set(name, weight);
   }
   if (auto)
-    for (const { name } of (await new NodeClient(context).getAdmin(namesSchema, '/v1/ring')).members)
+    for (const { name } of (await new NodeClient(context).callFor(namesSchema, GetCluster)).members)
       weights.set(name, weights.get(name) ?? 'auto');
   return Object.fromEntries(weights);
 }
 
-async function change(context: CommandContext, values: object, options: ChangeOptions): Promise<void> {
+async function change(
+  context: CommandContext,
+  values: Input<typeof ChangeTopology>['body'],
+  options: ChangeOptions,
+): Promise<void> {
   const { dryRun, acceptFewerReplicas, wait } = options;
   const body = { ...values, dryRun, acceptFewerReplicas };
-  const result = await new NodeClient(context).postAdmin(topologyChangeSchema, '/v1/ring/topology', body);
+  const result = await new NodeClient(context).call(ChangeTopology, { body });
   printResult(context, result, formatResult(result));
   if (result.outcome === 'previewed' || dryRun === true || wait === 0) return;
   await followRebalance(context, result.epoch, wait).catch((error: unknown) => {
@@ -99,11 +105,11 @@ async function followRebalance(context: CommandContext, epoch: number, seconds: 
   const startedAt = clock.monotonicNow();
   try {
     for (;;) {
-      const ring = await client.getAdmin(settledSchema, '/v1/ring');
+      const ring = await client.callFor(settledSchema, GetCluster);
       if (ring.epoch >= epoch && ring.isSettled) return;
       if (elapsedMs(startedAt, clock.monotonicNow()) >= seconds * 1000)
         throw new CommandFailure(EXIT.ERROR, `the rebalance is still running after ${seconds} s; see "dht status"`);
-      progress.show(formatProgress(await client.getAdmin(transfersSchema, '/v1/ring/capacity')));
+      progress.show(formatProgress(await client.callFor(transfersSchema, GetCapacity)));
       await sleep(clock, POLL_INTERVAL_MS);
     }
   } finally {

@@ -1,21 +1,21 @@
 /** `dht user trust` and `dht user untrust`: manage the web identities that may act as a user. */
 import type { Command } from 'commander';
-import { userSchema, type UserJson } from '../../common/domain/api-types.ts';
+import type { UserJson } from '../../common/domain/api-types.ts';
+import { ChangeUserTrust, GetUser } from '../../common/operations/identities.ts';
+import type { Input } from '../../common/operations/operation.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, EXIT } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { printResult } from './output.ts';
 
 export function registerTrustCommands(user: Command, context: CommandContext): void {
-  const call = (method: 'GET' | 'POST', name: string, body?: object): Promise<UserJson> => {
-    const path = `/v1/users/${encodeURIComponent(name)}${method === 'POST' ? '/trust' : ''}`;
-    return new NodeClient(context).callGatewayJson(userSchema, method, path, body);
-  };
+  const changeTrust = (targetUser: string, body: Input<typeof ChangeUserTrust>['body']): Promise<UserJson> =>
+    new NodeClient(context).call(ChangeUserTrust, { targetUser, body });
   user
     .command('trust <name> <provider> <subject>')
     .description('let the tokens of an OIDC subject act as the user, through AssumeRoleWithWebIdentity')
     .action(async (name: string, provider: string, subject: string) => {
-      const updated = await call('POST', name, { provider, subject, trusted: true });
+      const updated = await changeTrust(name, { provider, subject, trusted: true });
       const roleArn = `arn:aws:iam::000000000000:role/${name}`;
       printResult(context, { ...updated, roleArn }, [`role ARN  ${roleArn}`]);
     });
@@ -23,10 +23,10 @@ export function registerTrustCommands(user: Command, context: CommandContext): v
     .command('untrust <name> <provider> <subject>')
     .description('stop trusting an OIDC subject; its sessions end within seconds')
     .action(async (name: string, provider: string, subject: string) => {
-      const { webIdentities = [] } = await call('GET', name);
+      const { webIdentities = [] } = await new NodeClient(context).call(GetUser, { targetUser: name });
       // A typo must not look like a revocation.
       if (!webIdentities.some((trusted) => trusted.provider === provider && trusted.subject === subject))
         throw new CommandFailure(EXIT.ABSENT, `user ${name} does not trust this subject; see "dht user list"`);
-      printResult(context, await call('POST', name, { provider, subject, trusted: false }), []);
+      printResult(context, await changeTrust(name, { provider, subject, trusted: false }), []);
     });
 }

@@ -1,7 +1,7 @@
 /** `dht webhook`: manages the destinations of bucket notifications. */
 import type { Command } from 'commander';
-import { webhookListSchema, webhookSchema, webhookTestSchema } from '../../common/domain/api-types.ts';
 import { MAX_WEBHOOK_CA_BYTES } from '../../common/domain/webhook.ts';
+import { DeleteWebhook, ListWebhooks, PutWebhook, TestWebhook } from '../../common/operations/configuration.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, EXIT } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
@@ -13,8 +13,6 @@ interface AddFlags {
   readonly webhookCaFile?: string;
   readonly replace?: boolean;
 }
-
-const WEBHOOKS_PATH = '/v1/webhooks';
 
 export function registerWebhookCommand(program: Command, context: CommandContext): void {
   const list = (): Promise<void> => listWebhooks(context);
@@ -40,7 +38,7 @@ export function registerWebhookCommand(program: Command, context: CommandContext
 }
 
 async function listWebhooks(context: CommandContext): Promise<void> {
-  const { webhooks } = await new NodeClient(context).callGatewayJson(webhookListSchema, 'GET', WEBHOOKS_PATH);
+  const { webhooks } = await new NodeClient(context).call(ListWebhooks);
   const lines = webhooks.map(({ name, arn, endpoint, source, buckets }) =>
     [name, arn, endpoint, buckets.join(', ') || 'not in use', ...(source === 'api' ? [] : ['(from settings)'])].join(
       '  ',
@@ -53,35 +51,19 @@ async function addWebhook(context: CommandContext, name: string, endpoint: strin
   const authToken = await readOptionalFile(context, '--auth-token-file', flags.authTokenFile);
   const ca = await readOptionalFile(context, '--webhook-ca-file', flags.webhookCaFile);
   const body = { endpoint, authToken, ca, replace: flags.replace ?? false };
-  const webhook = await new NodeClient(context).callGatewayJson(webhookSchema, 'PUT', toPath(name), body);
+  const webhook = await new NodeClient(context).call(PutWebhook, { webhook: name, body });
   printResult(context, webhook, [`${webhook.name}  ${webhook.arn}  ${webhook.endpoint}`]);
   if (authToken !== null && endpoint.startsWith('http:'))
     printNotice(context.deps.terminal, 'this URL does not use TLS, so the token travels in plaintext');
 }
 
 async function removeWebhook(context: CommandContext, name: string, dryRun: boolean): Promise<void> {
-  const client = new NodeClient(context);
-  if (dryRun) {
-    const { webhooks } = await client.callGatewayJson(webhookListSchema, 'GET', WEBHOOKS_PATH);
-    const webhook = webhooks.find((candidate) => candidate.name === name);
-    if (webhook === undefined) throw new CommandFailure(EXIT.ABSENT, `webhook ${name} does not exist`);
-    if (webhook.buckets.length > 0)
-      throw new CommandFailure(EXIT.CONFLICT, `webhook ${name} is used by ${webhook.buckets.join(', ')}`);
-    if (webhook.source !== 'api')
-      throw new CommandFailure(EXIT.CONFLICT, `webhook ${name} is declared in the node's settings`);
-  } else {
-    await client.callGateway('DELETE', toPath(name));
-  }
+  await new NodeClient(context).call(DeleteWebhook, { webhook: name, dryRun });
   printResult(context, { name, dryRun }, [`${dryRun ? 'would remove' : 'removed'} webhook ${name}`]);
 }
 
 async function testWebhook(context: CommandContext, name: string): Promise<void> {
-  const { status } = await new NodeClient(context).callGatewayJson(
-    webhookTestSchema,
-    'POST',
-    `${toPath(name)}/test`,
-    {},
-  );
+  const { status } = await new NodeClient(context).call(TestWebhook, { webhook: name });
   printResult(context, { name, status }, [`webhook ${name} accepted the test event with status ${status}`]);
 }
 
@@ -91,8 +73,4 @@ async function readOptionalFile({ deps }: CommandContext, flag: string, file?: s
     throw new CommandFailure(EXIT.USAGE, `cannot read ${flag}: ${getErrorMessage(error)}`);
   });
   return bytes.toString('utf8').trim();
-}
-
-function toPath(name: string): string {
-  return `${WEBHOOKS_PATH}/${encodeURIComponent(name)}`;
 }

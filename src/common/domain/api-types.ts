@@ -8,7 +8,7 @@ import { MAX_OBJECT_NAME_BYTES } from './limits.ts';
 import { RING_EVENT_KINDS } from './ring-events.ts';
 import { SPACE_LEVELS } from './space-level.ts';
 
-type DeepReadonly<T> = T extends object ? { readonly [Key in keyof T]: DeepReadonly<T[Key]> } : T;
+export type DeepReadonly<T> = T extends object ? { readonly [Key in keyof T]: DeepReadonly<T[Key]> } : T;
 export type InferJson<Schema> = DeepReadonly<z.infer<Schema>>;
 
 const string = z.string();

@@ -1,6 +1,8 @@
 /** `dht import --iam`: sends MinIO's IAM export to a node, which creates the users, keys, groups and policies. */
-import { IAM_IMPORT_PATH, iamImportSchema, type IamImportJson } from '../../../common/domain/api-types.ts';
+import type { IamImportJson } from '../../../common/domain/api-types.ts';
 import { MAX_IAM_EXPORT_BYTES } from '../../../common/domain/limits.ts';
+import { ImportIam } from '../../../common/operations/identities.ts';
+import type { Input } from '../../../common/operations/operation.ts';
 import type { CommandContext } from '../command-context.ts';
 import { CommandFailure, EXIT, getErrorMessage } from '../exit-code.ts';
 import { NodeClient } from '../node-client.ts';
@@ -29,10 +31,8 @@ export async function importIam(
   report.iam = totals;
   report.position = 'the IAM export';
   for (let offset: number | null = 0; offset !== null;) {
-    const body: object = { zip: zip.toString('base64'), ...options, offset };
-    const page: IamImportJson = await readWithRetries(clock, () =>
-      client.callGatewayJson(iamImportSchema, 'POST', IAM_IMPORT_PATH, body),
-    );
+    const body: Input<typeof ImportIam>['body'] = { zip: zip.toString('base64'), ...options, offset };
+    const page: IamImportJson = await readWithRetries(clock, () => client.call(ImportIam, { body }));
     for (const { kind, name, outcome, problems } of page.entries) {
       const subject = { setting: `${kind} ${name}` };
       const isImported = outcome === 'created' || outcome === 'unchanged';

@@ -5,7 +5,6 @@ import path from 'node:path';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { createProgram, runCommandLine } from '../../../../src/cli/commands/command-line.ts';
 import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
-import { encodeObjectPath } from '../../../../src/cli/commands/node-client.ts';
 import { escapeControlCharacters, formatBytes } from '../../../../src/cli/commands/output.ts';
 import { NoResponseError, type HttpResponse } from '../../../../src/common/ports/http-client.ts';
 import { FakeAdapters, jsonResponse } from './fake-adapters.ts';
@@ -630,10 +629,6 @@ describe('dht dev', () => {
 });
 
 describe('formatting', () => {
-  test('percent-encodes keys except for slashes', () => {
-    expect(encodeObjectPath('a/b c%2F?#ä..')).toBe('a/b%20c%252F%3F%23%C3%A4..');
-  });
-
   test('formats sizes in binary units', () => {
     expect([0, 1023, 1024, 1536, 5 * 1024 ** 3].map(formatBytes)).toEqual([
       '0 B',
@@ -792,15 +787,20 @@ describe('dht replication verify', () => {
   });
 });
 
-describe('dht target remove --dry-run', () => {
+describe.each(['target', 'webhook'])('dht %s remove --dry-run', (command) => {
+  const toProblem = (status: number, code: string): HttpResponse =>
+    jsonResponse(status, { code, title: '', detail: '', retryable: false, requestId: 'r' });
+
   test.each([
-    [[], EXIT.OK],
-    [['photos'], EXIT.CONFLICT],
-  ])('only reads, for a target that is used by %j', async (buckets, exitCode) => {
-    const target = { name: 'a', endpoint: 'https://a', region: 'r', accessKey: 'k', buckets };
-    adapters.handler = () => jsonResponse(200, { targets: [target] });
-    expect(await run(['target', 'remove', 'a', '--dry-run'])).toBe(exitCode);
-    expect(adapters.requests.map(({ method }) => method)).toEqual(['GET']);
+    { node: 'accepts it', response: { ...jsonResponse(204, null), body: Buffer.alloc(0) }, exitCode: EXIT.OK },
+    { node: 'finds it in use', response: toProblem(409, 'DHT_ERR_CONFLICT'), exitCode: EXIT.CONFLICT },
+    { node: 'runs 0.3.0, which rejects it', response: toProblem(400, 'DHT_ERR_REQUEST_INVALID'), exitCode: EXIT.ERROR },
+  ])('sends only a dry run if the node $node', async ({ response, exitCode }) => {
+    adapters.handler = () => response;
+    expect(await run([command, 'remove', 'a', '--dry-run'])).toBe(exitCode);
+    expect(adapters.requests).toMatchObject([
+      { method: 'DELETE', url: expect.stringContaining(`/v1/${command}s/a?dryRun=true`) },
+    ]);
   });
 });
 
