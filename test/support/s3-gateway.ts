@@ -13,6 +13,7 @@ import { createEncryptionServices } from '../../src/model/encryption/encryption-
 import { AuthRequirement } from '../../src/model/identity/auth-requirement.ts';
 import type { Keyring } from '../../src/model/identity/keyring.ts';
 import { deriveWrappingKey } from '../../src/platform/runtime/cluster-secret.ts';
+import { openCollections } from '../../src/model/documents/collections.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
 import { createGatewayApp } from '../../src/api/gateway-app.ts';
 import { AuditLog } from '../../src/api/http/audit-log.ts';
@@ -175,7 +176,9 @@ export class S3Gateway {
     const localReplica = new MemoryReplica(registers);
     const authRequirement = new AuthRequirement({ documents, localReplica, clock, random, log, rootKey: ROOT_KEY });
     const notifications = createTestNotifications({ store, keyring, clock, getDisplayName });
+    const { policies, groups } = identities;
     const configBackup = new ConfigBackup({
+      collections: openCollections({ documents, clock, keyring }, { policies, groups }),
       scope,
       ...{ documents, keyring, identities, authRequirement, kmsKeys, clock, random, deriveWrappingKey },
       replication,

@@ -1,6 +1,7 @@
 /** Builds the gateway's object, bucket and identity services on top of the node's replicated key-value store. */
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../config/settings.ts';
+import { openCollections, type Collections } from '../../model/documents/collections.ts';
 import { Documents } from '../../model/documents/documents.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
@@ -64,6 +65,8 @@ export interface GatewayServices extends S3Service {
   readonly kmsKeys: KmsKeys;
   readonly federation: Federation;
   readonly ssoSessions: SsoSessions;
+  /** The stored records. Change webhooks and targets through their services, which check more. */
+  readonly collections: Collections;
   readonly configBackup: ConfigBackup;
   readonly declarations: Declarations;
   readonly requestHistory: RequestHistory;
@@ -172,8 +175,11 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     createHttpClient: (ca) => new NodeHttpClient({ bytesMax: 0, connect: ca === null ? {} : { ca } }),
     fetchChanges: async (feed, cursors) => (await node()?.fetchChanges(feed, cursors)) ?? new Map(),
   });
+  const { policies, groups } = identities;
+  const collections = openCollections({ documents, clock, keyring }, { policies, groups });
   const configBackup = new ConfigBackup({
     documents,
+    collections,
     keyring,
     identities,
     authRequirement,
@@ -195,6 +201,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     declarations,
     replication,
     notifications,
+    collections,
     configBackup,
     identities,
     authRequirement,

@@ -11,7 +11,7 @@ import { CONFIG_FORMAT, type ConfigFileJson, type ConfigImportJson } from '../..
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_CONFIG_FILE_BYTES, MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
-import type { Timer } from '../../common/ports/clock.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { NamedRecord } from '../documents/collection.ts';
 import type { CollectionName } from '../documents/collections.ts';
@@ -20,10 +20,11 @@ import { getUserId } from '../identity/identities.ts';
 import { deriveKey, unwrap, wrap } from '../identity/key-wrapping.ts';
 import { encodeAccess } from '../identity/user-record.ts';
 import { exportedConfigSchema, MARKER_PREFIXES, toPortableSettings, type ExportedConfig } from './exported-config.ts';
-import { openCollections, planImport, type ImportDeps } from './import-steps.ts';
+import { listCollections, planImport, type ImportDeps } from './import-steps.ts';
 
 export interface ConfigBackupDeps extends ImportDeps {
   readonly scope: TaskScope;
+  readonly clock: Clock;
   readonly random: Random;
   readonly deriveWrappingKey: (secret: Buffer) => Buffer;
 }
@@ -121,7 +122,7 @@ export class ConfigBackup {
     const allBuckets = (await pMap(await buckets.listNames(), readBucket, { concurrency: CONCURRENCY })).flat();
     const sections = new Map<CollectionName, readonly NamedRecord[]>();
     // Each collection is read after everything that can refer to it, so that no referenced record is missing.
-    for (const [section, collection] of openCollections(this.#deps).toReversed()) {
+    for (const [section, collection] of listCollections(this.#deps).toReversed()) {
       const { items } = await collection.list();
       sections.set(section, await Promise.all(items.map((record) => collection.decrypt(record))));
       for (const { name } of items) outdated.add(toRevocation(collection.kind, name));

@@ -5,8 +5,9 @@ import { ModelError } from '../../common/domain/model-error.ts';
 import type { BucketReplication } from '../bucket-replication/bucket-replication.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { toNotificationSettings } from '../buckets/bucket.ts';
-import { Collection, type CollectionDeps, type NamedRecord } from '../documents/collection.ts';
-import { COLLECTIONS, type Attachments, type CollectionName } from '../documents/collections.ts';
+import type { Collection, NamedRecord } from '../documents/collection.ts';
+import type { Attachments, CollectionName, Collections } from '../documents/collections.ts';
+import type { Documents } from '../documents/documents.ts';
 import { REVOKED_TOKEN_PREFIX, toKeyRevocation, toUserRevocation, USER_PREFIX } from '../documents/reserved-names.ts';
 import type { KmsKeys } from '../encryption/kms-keys.ts';
 import type { AuthRequirement } from '../identity/auth-requirement.ts';
@@ -16,7 +17,9 @@ import { isBuiltInPolicy } from '../identity/policies.ts';
 import { parseUserRecord } from '../identity/user-record.ts';
 import { toPortableSettings, type ExportedConfig } from './exported-config.ts';
 
-export interface ImportDeps extends CollectionDeps {
+export interface ImportDeps {
+  readonly documents: Documents;
+  readonly collections: Collections;
   readonly keyring: Keyring;
   readonly identities: Identities;
   readonly authRequirement: AuthRequirement;
@@ -43,14 +46,8 @@ interface Step {
 const UNCHANGED: Verdict = { outcome: 'unchanged', detail: null };
 const REVOKED: Verdict = { outcome: 'revoked', detail: 'it was deleted, and stays deleted' };
 
-/** Opens every collection. Policies and groups are those of `identities`, which knows the built-in policies. */
-export function openCollections(deps: ImportDeps): (readonly [CollectionName, AnyCollection])[] {
-  const { policies, groups } = deps.identities;
-  const opened: Partial<Record<CollectionName, AnyCollection>> = { policies, groups };
-  return (Object.keys(COLLECTIONS) as CollectionName[]).map((section) => [
-    section,
-    opened[section] ?? new Collection<NamedRecord>(COLLECTIONS[section], deps),
-  ]);
+export function listCollections({ collections }: ImportDeps): (readonly [CollectionName, AnyCollection])[] {
+  return Object.entries(collections) as [CollectionName, AnyCollection][];
 }
 
 /** Returns the steps in phases. A phase depends on the earlier ones, and its own steps may run concurrently. */
@@ -75,7 +72,7 @@ export function planImport(
         ? toRunner('token-revocation', marker.name.slice(REVOKED_TOKEN_PREFIX.length), planMarker(deps, marker))
         : toRunner('marker', marker.name.replaceAll('\0', ''), planMarker(deps, marker)),
     ),
-    ...openCollections(deps).map(([section, collection]) =>
+    ...listCollections(deps).map(([section, collection]) =>
       config[section].map((record) =>
         toRunner(collection.kind, record.name, planRecord(deps, collection, record, config)),
       ),

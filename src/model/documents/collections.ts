@@ -6,7 +6,13 @@ import { z } from 'zod';
 import { RECORD_NAME } from '../../common/domain/identity-names.ts';
 import { TARGET_FIELDS, TARGET_NAME } from '../../common/domain/replication-target.ts';
 import { WEBHOOK_NAME, webhookDefinitionSchema } from '../../common/domain/webhook.ts';
-import type { CollectionDefinition, NamedRecord, Referrer } from './collection.ts';
+import {
+  Collection,
+  type CollectionDefinition,
+  type CollectionDeps,
+  type NamedRecord,
+  type Referrer,
+} from './collection.ts';
 import { BUCKET_PREFIX, toCollectionPrefix, USER_PREFIX } from './reserved-names.ts';
 
 const RECORD_NAMES = { pattern: RECORD_NAME, rule: '1 to 128 characters: letters, digits and _ + = . @ : -' };
@@ -93,6 +99,14 @@ export const COLLECTIONS = {
 
 export type CollectionName = keyof typeof COLLECTIONS;
 export type RecordOf<Name extends CollectionName> = Readonly<z.infer<(typeof COLLECTIONS)[Name]['schema']>>;
+export type Collections = { readonly [Name in CollectionName]: Collection<RecordOf<Name>> };
+
+/** @param opened - Subclasses with further rules, which take the place of the plain collections. */
+export function openCollections(deps: CollectionDeps, opened: Partial<Collections>): Collections {
+  const names = Object.keys(COLLECTIONS) as CollectionName[];
+  const entries = names.map((name) => [name, opened[name] ?? new Collection<NamedRecord>(COLLECTIONS[name], deps)]);
+  return Object.fromEntries(entries) as Collections;
+}
 
 /** Not exported, so that no collection can be defined outside `COLLECTIONS` and be missing from backups. */
 function defineCollection<T extends NamedRecord>(definition: CollectionDefinition<T>): CollectionDefinition<T> {
