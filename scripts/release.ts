@@ -95,7 +95,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
     commands: [['test/e2e/chaos/main.ts', '--all']],
   },
   upgrade: {
-    description: 'upgrades clusters of three and five nodes from release 0.2; needs the full git history',
+    description: 'rolling upgrades of three and five nodes from release 0.3.0, under load; needs the full git history',
     checkPrerequisites: requireOldCommit,
     commands: [['test/e2e/upgrade/main.ts'], ['test/e2e/upgrade/main.ts', '--nodes', '5', '--skip-gc']],
   },

@@ -1,4 +1,7 @@
-/** Writes every kind of data that release 0.2 could store, and describes what clients see of it. */
+/**
+ * Writes every kind of data that release 0.3.0 could store, and describes what clients see of it. The names end in
+ * "-030". The description also covers the names without that suffix, under which release 0.2 wrote its fixture.
+ */
 import assert from 'node:assert/strict';
 import { hash, randomBytes } from 'node:crypto';
 import { S3, S3ServiceException, type CompletedPart, type CreateMultipartUploadRequest } from '@aws-sdk/client-s3';
@@ -14,18 +17,32 @@ export interface OpenUpload {
 }
 
 export const ROOT_KEY: SigningKey = { id: 'upgrade-root', secret: 'upgrade-root-secret' };
-export const USER_KEY: SigningKey = { id: 'anna-key', secret: 'anna-secret-key' };
 export const PART_BYTES = 5 * 2 ** 20;
 /** Just too large to be stored inline. */
 const LARGE_BYTES = MAX_INLINE_BODY_BYTES + 1;
-/** Enough keys that the migration can be interrupted, and that one phase has several checkpoints. */
-const BULK_KEYS = 300;
-const BUCKETS = ['plain', 'versioned', 'locked', 'annas', 'encrypted'];
-const V1_NAMES = ['loose', 'no-bucket/large', 'plain/from-v1', 'versioned/from-v1'];
+const BULK_KEYS = 100;
+const SUFFIXES = ['', '-030'];
+const BUCKETS = ['plain', 'versioned', 'locked', 'annas', 'encrypted', 'adopted'].flatMap((name) =>
+  SUFFIXES.map((suffix) => name + suffix),
+);
+const V1_NAMES_020 = ['loose', 'no-bucket/large', 'plain/from-v1', 'versioned/from-v1'];
+const V1_NAMES = ['loose-030', 'no-bucket-030/large', 'Not_A_Bucket/a', '/a', 'adopted-030/a', 'plain-030/from-v1'];
+const POLICY = JSON.stringify({
+  Version: '2012-10-17',
+  Statement: [{ Effect: 'Allow', Action: 's3:GetObject', Resource: 'arn:aws:s3:::plain-030/bulk/*' }],
+});
+/** In the field names of release 0.3.0. Each user has one access key. */
+const USERS = {
+  'anna-030': { mayCreateBuckets: true },
+  'admin-030': { roles: ['own'] },
+  'viewer-030': { roles: ['see'], grants: [{ resource: 'no-bucket-030/', rights: ['read'] }] },
+  'operator-030': { roles: ['run'], policies: ['readonly'] },
+  'member-030': { groups: ['group-030'] },
+};
 const ENCRYPTIONS = {
   none: {},
   'sse-s3': { ServerSideEncryption: 'AES256' },
-  'sse-kms': { ServerSideEncryption: 'aws:kms', SSEKMSKeyId: 'old-key' },
+  'sse-kms': { ServerSideEncryption: 'aws:kms', SSEKMSKeyId: 'key-030' },
   'sse-c': { SSECustomerAlgorithm: 'AES256', SSECustomerKey: 'k'.repeat(32) },
 } as const;
 const TAGS = { TagSet: [{ Key: 'color', Value: 'green' }] };
@@ -40,11 +57,29 @@ export function getCustomerKey(key: string): object {
   return key.includes('sse-c') ? ENCRYPTIONS['sse-c'] : {};
 }
 
+export function getUserKey(name: string): SigningKey {
+  return { id: `${name}-key`, secret: `${name}-secret-key` };
+}
+
+export function fetchV1(node: RealNode, route: string, init: RequestInit = {}, key = ROOT_KEY): Promise<Response> {
+  const headers = { authorization: `Bearer ${key.id}:${key.secret}`, ...(init.headers as object) };
+  return fetch(`${node.url}/v1/${route}`, { ...init, headers });
+}
+
 export async function requestV1(node: RealNode, route: string, init: RequestInit = {}): Promise<Response> {
-  const headers = { authorization: `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`, ...(init.headers as object) };
-  const response = await fetch(`${node.url}/v1/${route}`, { ...init, headers });
+  const response = await fetchV1(node, route, init);
   if (!response.ok) assert.fail(`${route}: ${response.status} ${await response.text()}`);
   return response;
+}
+
+export async function sendJson(node: RealNode, method: string, route: string, body: object): Promise<void> {
+  await requestV1(node, route, { method, headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) });
+}
+
+export async function createUser(node: RealNode, name: string, access: object): Promise<void> {
+  const { id: accessKey, secret: secretKey } = getUserKey(name);
+  await sendJson(node, 'PUT', `users/${name}`, access);
+  await sendJson(node, 'POST', `users/${name}/keys`, { accessKey, secretKey });
 }
 
 /**
@@ -54,7 +89,7 @@ export async function requestV1(node: RealNode, route: string, init: RequestInit
  */
 export async function writeDataset(node: RealNode, isSmall = false): Promise<readonly OpenUpload[]> {
   const s3 = connect(node);
-  await writeUser(node);
+  await writeConfiguration(node);
   await writeBuckets(s3);
   await writeVersions(s3);
   await writeLockedObjects(s3);
@@ -62,24 +97,25 @@ export async function writeDataset(node: RealNode, isSmall = false): Promise<rea
     const body = createBody(name.endsWith('large') ? LARGE_BYTES : 100);
     await requestV1(node, `objects/${name}`, { method: 'PUT', body, headers: { 'x-dht-meta-origin': 'v1' } });
   }
+  await s3.createBucket({ Bucket: 'adopted-030' });
   const uploads: OpenUpload[] = [];
   for (const [name, encryption] of Object.entries(ENCRYPTIONS)) {
-    for (const Bucket of ['plain', 'versioned'])
+    for (const Bucket of ['plain-030', 'versioned-030'])
       for (const size of isSmall && name !== 'none' ? [0, 100] : [0, 100, LARGE_BYTES])
         await s3.putObject({
           Bucket,
-          Key: `${name}/${Bucket === 'plain' ? size : 'all'}`,
+          Key: `${name}/${Bucket === 'plain-030' ? size : 'all'}`,
           Body: createBody(size),
           ...encryption,
         });
     await completeUpload(
       s3,
-      await beginUpload(s3, { Bucket: 'plain', Key: `${name}/multipart`, ...encryption }, isSmall),
+      await beginUpload(s3, { Bucket: 'plain-030', Key: `${name}/multipart`, ...encryption }, isSmall),
     );
-    uploads.push(await beginUpload(s3, { Bucket: 'versioned', Key: `${name}/open`, ...encryption }, isSmall));
+    uploads.push(await beginUpload(s3, { Bucket: 'versioned-030', Key: `${name}/open`, ...encryption }, isSmall));
   }
   const keys = Array.from({ length: isSmall ? 1 : BULK_KEYS }, (_, i) => `bulk/${i}`);
-  await pMap(keys, (Key) => s3.putObject({ Bucket: 'plain', Key, Body: Key }), { concurrency: 8 });
+  await pMap(keys, (Key) => s3.putObject({ Bucket: 'plain-030', Key, Body: Key }), { concurrency: 8 });
   return uploads;
 }
 
@@ -96,38 +132,55 @@ export async function describeDataset(node: RealNode): Promise<Map<string, unkno
   const s3 = connect(node);
   const seen = new Map<string, unknown>();
   const record: Recorder = async (name, request) => void seen.set(name, await normalize(request));
-  await record(
-    'buckets',
-    s3.listBuckets({}).then(({ Buckets }) => Buckets?.map(({ Name, CreationDate }) => [Name, CreationDate])),
-  );
-  for (const Bucket of BUCKETS) {
+  const { Buckets = [] } = await s3.listBuckets({});
+  await record('buckets', Promise.resolve(Buckets.map(({ Name, CreationDate }) => [Name, CreationDate])));
+  for (const Bucket of BUCKETS.filter((name) => Buckets.some(({ Name }) => Name === name))) {
     await describeBucket(s3, Bucket, record);
     const { Versions = [] } = await s3.listObjectVersions({ Bucket });
     await pMap(Versions, ({ Key = '', VersionId }) => describeVersion(s3, { Bucket, Key, VersionId }, record), {
       concurrency: 4,
     });
   }
-  for (const name of V1_NAMES) {
-    const response = await requestV1(node, `objects/${name}`);
+  for (const name of [...V1_NAMES_020, ...V1_NAMES]) {
+    const response = await fetchV1(node, `objects/${name}`);
     const headers = ['x-dht-version', 'x-dht-meta-origin', 'content-type'].map((header) =>
       response.headers.get(header),
     );
-    seen.set(`/v1 ${name}`, [...headers, hash('sha256', await response.bytes())]);
+    seen.set(`/v1 ${name}`, response.ok ? [...headers, hash('sha256', await response.bytes())] : response.status);
   }
-  for (const key of ['plain/public', 'plain/bulk/0', 'versioned/by-policy'])
-    seen.set(`anonymous ${key}`, (await fetch(`${node.url}/${key}`, { method: 'HEAD' })).status);
-  for (const [Bucket, Key] of [
-    ['annas', 'own'],
-    ['plain', 'bulk/0'],
-    ['plain', 'granted'],
-  ])
-    await record(
-      `anna ${Bucket}/${Key}`,
-      connect(node, USER_KEY)
-        .headObject({ Bucket, Key })
-        .then(({ ETag }) => ETag),
-    );
+  await describeAccess(node, record);
+  await describeConfiguration(node, record);
   return seen;
+}
+
+async function describeAccess(node: RealNode, record: Recorder): Promise<void> {
+  const getStatus = async (request: Promise<Response>): Promise<number> => (await request).status;
+  for (const suffix of SUFFIXES)
+    for (const name of [`plain${suffix}/public`, `plain${suffix}/bulk/0`, `versioned${suffix}/by-policy`])
+      await record(`anonymous ${name}`, getStatus(fetch(`${node.url}/${name}`, { method: 'HEAD' })));
+  const names = SUFFIXES.flatMap((suffix) =>
+    ['annas*/own', 'plain*/bulk/0', 'plain*/granted', 'no-bucket*/large', 'loose*'].map((name) =>
+      name.replace('*', suffix),
+    ),
+  );
+  for (const user of ['anna', ...Object.keys(USERS)])
+    for (const route of ['users', ...names.map((name) => `objects/${name}`)])
+      await record(`${user} ${route}`, getStatus(fetchV1(node, route, {}, getUserKey(user))));
+}
+
+async function describeConfiguration(node: RealNode, record: Recorder): Promise<void> {
+  const users = Object.keys(USERS).map((name) => `users/${name}`);
+  const routes = ['policies/policy-030', 'groups/group-030', 'webhooks', 'targets', 'kms/keys'];
+  for (const route of [...users, ...routes]) {
+    // The API has renamed these since release 0.3.0, which also changes the version token of a user.
+    const text = (await (await requestV1(node, route)).text())
+      .replace(/"version":"\w+"/, '"version":""')
+      .replaceAll('"rights"', '"permissions"')
+      .replaceAll('"see"', '"viewer"')
+      .replaceAll('"run"', '"operator"')
+      .replaceAll('"own"', '"admin"');
+    await record(route, Promise.resolve(JSON.parse(text)));
+  }
 }
 
 type Recorder = (name: string, request: Promise<unknown>) => Promise<void>;
@@ -170,8 +223,7 @@ async function describeVersion(
   const name = `${target.Bucket}/${target.Key} ${target.VersionId ?? ''}`;
   const read = async (options: object): Promise<unknown> => {
     const { Body, ...headers } = await s3.getObject({ ...target, ...getCustomerKey(target.Key), ...options });
-    // Release 0.2 also sent the expiration for requests with a version ID, unlike AWS.
-    return { ...headers, Expiration: undefined, sha256: hash('sha256', (await Body?.transformToByteArray()) ?? '') };
+    return { ...headers, sha256: hash('sha256', (await Body?.transformToByteArray()) ?? '') };
   };
   // The listings cover the bulk keys.
   if (/^bulk\/\d\d/.test(target.Key)) return;
@@ -194,18 +246,21 @@ async function normalize(request: Promise<unknown>): Promise<unknown> {
   return JSON.parse(JSON.stringify(reply ?? null, (key, value: unknown) => (key === '$metadata' ? undefined : value)));
 }
 
-async function writeUser(node: RealNode): Promise<void> {
-  const headers = { 'content-type': 'application/json' };
-  await requestV1(node, 'users/anna', { method: 'PUT', headers, body: JSON.stringify({ mayCreateBuckets: true }) });
-  const body = JSON.stringify({ accessKey: USER_KEY.id, secretKey: USER_KEY.secret });
-  await requestV1(node, 'users/anna/keys', { method: 'POST', headers, body });
-  const anna = connect(node, USER_KEY);
-  await anna.createBucket({ Bucket: 'annas' });
-  await anna.putObject({ Bucket: 'annas', Key: 'own', Body: 'own' });
+async function writeConfiguration(node: RealNode): Promise<void> {
+  await sendJson(node, 'PUT', 'kms/keys/key-030', {});
+  await sendJson(node, 'PUT', 'policies/policy-030', { document: POLICY });
+  await sendJson(node, 'PUT', 'groups/group-030', { policies: ['policy-030'] });
+  await sendJson(node, 'PUT', 'webhooks/webhook-030', { endpoint: 'http://127.0.0.1:9/', authToken: 'webhook-token' });
+  const target = { endpoint: node.url, accessKey: ROOT_KEY.id, secretKey: ROOT_KEY.secret };
+  await sendJson(node, 'PUT', 'targets/target-030', target);
+  for (const [name, access] of Object.entries(USERS)) await createUser(node, name, access);
+  const anna = connect(node, getUserKey('anna-030'));
+  await anna.createBucket({ Bucket: 'annas-030' });
+  await anna.putObject({ Bucket: 'annas-030', Key: 'own', Body: 'own' });
 }
 
 async function writeBuckets(s3: S3): Promise<void> {
-  const Bucket = 'plain';
+  const Bucket = 'plain-030';
   await s3.createBucket({ Bucket });
   await s3.putBucketTagging({ Bucket, Tagging: TAGS });
   await s3.putBucketCors({
@@ -215,7 +270,7 @@ async function writeBuckets(s3: S3): Promise<void> {
   const rule = { ID: 'tmp', Status: 'Enabled', Filter: { Prefix: 'tmp/' }, Expiration: { Days: 36_500 } } as const;
   await s3.putBucketLifecycleConfiguration({ Bucket, LifecycleConfiguration: { Rules: [rule] } });
   await s3.putObject({ Bucket, Key: 'public', Body: 'public', ACL: 'public-read' });
-  await s3.putObject({ Bucket, Key: 'granted', Body: 'granted', GrantRead: 'id="anna"' });
+  await s3.putObject({ Bucket, Key: 'granted', Body: 'granted', GrantRead: 'id="anna-030"' });
   const headers = {
     CacheControl: 'no-cache',
     ContentType: 'text/x-test',
@@ -230,16 +285,16 @@ async function writeBuckets(s3: S3): Promise<void> {
     ChecksumAlgorithm: 'SHA256',
     ...headers,
   });
-  await s3.copyObject({ Bucket, Key: 'copy', CopySource: 'plain/tmp/headers' });
-  await s3.createBucket({ Bucket: 'encrypted' });
+  await s3.copyObject({ Bucket, Key: 'copy', CopySource: 'plain-030/tmp/headers' });
+  await s3.createBucket({ Bucket: 'encrypted-030' });
   const byDefault = {
-    ApplyServerSideEncryptionByDefault: { SSEAlgorithm: 'aws:kms', KMSMasterKeyID: 'default-key' },
+    ApplyServerSideEncryptionByDefault: { SSEAlgorithm: 'aws:kms', KMSMasterKeyID: 'key-030' },
   } as const;
-  await s3.putBucketEncryption({ Bucket: 'encrypted', ServerSideEncryptionConfiguration: { Rules: [byDefault] } });
+  await s3.putBucketEncryption({ Bucket: 'encrypted-030', ServerSideEncryptionConfiguration: { Rules: [byDefault] } });
 }
 
 async function writeVersions(s3: S3): Promise<void> {
-  const Bucket = 'versioned';
+  const Bucket = 'versioned-030';
   const setVersioning = async (Status: 'Enabled' | 'Suspended'): Promise<unknown> =>
     await s3.putBucketVersioning({ Bucket, VersioningConfiguration: { Status } });
   const put = async (Key: string, size = 100): Promise<string | undefined> =>
@@ -249,7 +304,7 @@ async function writeVersions(s3: S3): Promise<void> {
     Effect: 'Allow',
     Principal: '*',
     Action: 's3:GetObject',
-    Resource: 'arn:aws:s3:::versioned/by-*',
+    Resource: 'arn:aws:s3:::versioned-030/by-*',
   };
   await s3.putBucketPolicy({ Bucket, Policy: JSON.stringify({ Version: '2012-10-17', Statement: [statement] }) });
   for (const key of ['by-policy', 'large-null', 'suspended']) await put(key, LARGE_BYTES);
@@ -269,9 +324,9 @@ async function writeVersions(s3: S3): Promise<void> {
 }
 
 async function writeLockedObjects(s3: S3): Promise<void> {
-  const target = { Bucket: 'locked', Key: 'evidence' };
+  const target = { Bucket: 'locked-030', Key: 'evidence' };
   const ObjectLockRetainUntilDate = new Date('2100-01-01');
-  await s3.createBucket({ Bucket: 'locked', ObjectLockEnabledForBucket: true });
+  await s3.createBucket({ Bucket: 'locked-030', ObjectLockEnabledForBucket: true });
   await s3.putObject({ ...target, Body: '1', ObjectLockMode: 'COMPLIANCE', ObjectLockRetainUntilDate });
   await s3.putObject({ ...target, Body: '2', ObjectLockLegalHoldStatus: 'ON' });
   await s3.putObject({ ...target, Body: '3', ObjectLockMode: 'GOVERNANCE', ObjectLockRetainUntilDate });

@@ -1,9 +1,9 @@
-import { execFileSync } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { RealCluster, waitUntil } from '../../support/real-cluster.ts';
-import { FIXTURE_FILE, startFixtureNode } from './fixture.ts';
+import { completeUpload, connect, describeDataset, getCustomerKey, sendJson } from './dataset.ts';
+import { extractFixture, FIXTURE_020, FIXTURE_030, startFixtureNode } from './fixture.ts';
 
 let cluster: RealCluster;
 
@@ -19,8 +19,23 @@ function readDataFiles(): Record<string, string> {
   return Object.fromEntries(files.map((file) => [file, readFileSync(file, 'base64')]));
 }
 
+test('what release 0.3.0 migrated or wrote reads back the same, and its open uploads complete', async () => {
+  const contents = extractFixture(cluster, FIXTURE_030);
+  const node = await startFixtureNode(cluster, null);
+  expect(Object.fromEntries(await describeDataset(node))).toEqual(Object.fromEntries(contents.responses));
+  // The export decrypts the secret of every access key, webhook and target.
+  await sendJson(node, 'POST', 'config/export', {});
+  const s3 = connect(node);
+  for (const upload of contents.uploads) {
+    const { Bucket, Key } = upload.target;
+    await completeUpload(s3, upload);
+    const { Body } = await s3.getObject({ Bucket, Key, ...getCustomerKey(Key) });
+    expect(await Body?.transformToString('base64')).toBe(upload.data);
+  }
+}, 120_000);
+
 test('a data directory of release 0.2 is refused and left unchanged', async () => {
-  execFileSync('tar', ['-xzf', FIXTURE_FILE, '--no-same-owner'], { cwd: cluster.directory });
+  extractFixture(cluster, FIXTURE_020);
   const before = readDataFiles();
   await expect(startFixtureNode(cluster, null)).rejects.toThrow('exited');
   const readLog = (): string => readFileSync(path.join(cluster.directory, 'node.log'), 'utf8');

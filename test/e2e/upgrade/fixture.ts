@@ -1,4 +1,9 @@
-/** The data directory of a single node of release 0.2, with what that release returned for it (write-fixture.ts). */
+/**
+ * Archives of the data directory of a single node. Release 0.2 wrote the first. Release 0.3.0 migrated it and wrote
+ * more, which gave the second (write-fixture.ts). Each includes what that release returned for it.
+ */
+import { execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { RealNode, reservePorts, type RealCluster } from '../../support/real-cluster.ts';
 import { ROOT_KEY, type OpenUpload } from './dataset.ts';
@@ -9,10 +14,16 @@ export interface FixtureContents {
   readonly uploads: readonly (Omit<OpenUpload, 'data'> & { readonly data: string })[];
 }
 
-export const FIXTURE_FILE = path.join(import.meta.dirname, 'release-0.2.tar.gz');
+export const FIXTURE_020 = path.join(import.meta.dirname, 'release-0.2.tar.gz');
+export const FIXTURE_030 = path.join(import.meta.dirname, 'release-0.3.0.tar.gz');
 export const CONTENTS_NAME = 'contents.json';
 /** The port is part of the node's stored name. It is below the range that other tests use. */
 const PEER_PORT = 10_200;
+
+export function extractFixture({ directory }: RealCluster, archive: string): FixtureContents {
+  execFileSync('tar', ['-xzf', archive, '--no-same-owner'], { cwd: directory });
+  return JSON.parse(readFileSync(path.join(directory, CONTENTS_NAME), 'utf8')) as FixtureContents;
+}
 
 /** @param entryPoint - Null for the current sources. */
 export async function startFixtureNode(cluster: RealCluster, entryPoint: string | null): Promise<RealNode> {

@@ -1,6 +1,6 @@
-/** `npm run test:release -- upgrade`: upgrades a cluster of real processes from the data format of release 0.2. */
+/** `npm run test:release -- upgrade`: a rolling upgrade of real processes from release 0.3.0, under load. */
 import assert from 'node:assert/strict';
-import { existsSync, globSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { globSync, statSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
@@ -8,18 +8,24 @@ import { parseToolArguments } from '../../support/tool-arguments.ts';
 import {
   completeUpload,
   connect,
+  createUser,
   describeDataset,
+  fetchV1,
   getCustomerKey,
+  getUserKey,
   PART_BYTES,
+  requestV1,
   ROOT_KEY,
   writeDataset,
   type OpenUpload,
 } from './dataset.ts';
+import { Load, LOAD_BUCKET } from './load.ts';
 import { buildOldRelease } from './old-build.ts';
 
 const USAGE = `Usage: node test/e2e/upgrade/main.ts [--nodes N] [--skip-gc]
 
-Needs "npm run build". --skip-gc omits the check that deleted parts are freed, which takes about ten minutes.`;
+Needs "npm run build". --skip-gc omits the check that deleted parts are freed, which takes about ten minutes.
+OLD_BUILD may name a built checkout of release 0.3.0.`;
 const TIMEOUT_MS = 180_000;
 const GC_TIMEOUT_MS = 15 * 60_000;
 const ROOT_ENVIRONMENT = { DHT_ROOT_ACCESS_KEY: ROOT_KEY.id, DHT_ROOT_SECRET_KEY: ROOT_KEY.secret };
@@ -32,20 +38,17 @@ const cluster = await RealCluster.create({ usesCompiledBuild: true });
 const seed = await cluster.add();
 for (let i = 1; i < Number(values.nodes); i++) await cluster.add();
 const members = [...cluster.nodes];
+const last = members.at(-1) ?? seed;
 
-function start(node: RealNode, build: 'old' | 'new', hasRootKey = true): void {
+function start(node: RealNode, build: 'old' | 'new'): void {
   const flags = node === seed ? [] : ['--join', seed.name];
   node.authorization = `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}`;
-  cluster.start(node, flags, build === 'old' ? oldProgram : null, hasRootKey ? ROOT_ENVIRONMENT : {});
+  cluster.start(node, flags, build === 'old' ? oldProgram : null, ROOT_ENVIRONMENT);
 }
 
 async function stop(nodes: readonly RealNode[], signal: NodeJS.Signals): Promise<void> {
   for (const node of nodes) node.kill(signal);
   await Promise.all(nodes.map((node) => node.exited));
-}
-
-function readLog(node: RealNode): string {
-  return readFileSync(node.logFile, 'utf8');
 }
 
 async function step<T>(description: string, run: () => Promise<T>): Promise<T> {
@@ -63,40 +66,33 @@ async function startOldCluster(): Promise<void> {
   await cluster.waitUntilStable();
 }
 
-/** No node has a root key, so only the stored requirement keeps anonymous clients out. */
-async function migrateWithCrash(): Promise<void> {
-  const newcomer = await cluster.add();
-  const nodes = [...members, newcomer];
-  const findMigrator = (): RealNode | undefined => members.find((node) => /phase\W+versions/.test(readLog(node)));
-  const state = { isDone: false, admitted: [] as string[] };
-  const probe = async (): Promise<void> => {
-    for (; !state.isDone; await sleep(50))
-      for (const node of nodes) {
-        const response = await fetch(node.objectUrl('loose'), { method: 'HEAD' }).catch(() => null);
-        if (response !== null && ![401, 403, 503].includes(response.status))
-          state.admitted.push(`${node.name}: ${response.status}`);
-      }
-  };
-  for (const node of nodes) start(node, 'new', false);
-  const probing = probe();
-  try {
-    await waitUntil(() => Promise.resolve(findMigrator() !== undefined), TIMEOUT_MS, 'the versions are migrated');
-    const migrator = findMigrator() ?? seed;
-    await stop([migrator], 'SIGKILL');
-    assert.ok(!readLog(migrator).includes('Migration complete'), 'the node was killed too late');
-    // Another node resumes, and the killed one comes back with old records.
-    for (const node of members) if (node !== migrator) await cluster.waitUntilReady(node, TIMEOUT_MS);
-    start(migrator, 'new', false);
-    for (const node of nodes) await cluster.waitUntilReady(node, TIMEOUT_MS);
-  } finally {
-    state.isDone = true;
-    await probing;
-  }
-  assert.deepEqual(state.admitted, []);
+async function restart(node: RealNode, build: 'old' | 'new', load: Load): Promise<void> {
+  await stop([node], 'SIGTERM');
+  start(node, build);
+  await cluster.waitUntilReady(node, TIMEOUT_MS);
+  await load.waitForProgress();
 }
 
-async function compareDataset(expected: ReadonlyMap<string, unknown>): Promise<void> {
-  const actual = await describeDataset(members.at(-1) ?? seed);
+/** Each release must understand what the other one writes. */
+async function checkMixedWrites(newNode: RealNode, oldNode: RealNode): Promise<void> {
+  const read = async (node: RealNode, name: string): Promise<string> =>
+    (await requestV1(node, `objects/${name}`)).text();
+  await requestV1(oldNode, 'objects/late/a', { method: 'PUT', body: 'late' });
+  assert.equal(await read(newNode, 'late/a'), 'late');
+  assert.equal((await fetchV1(newNode, 'objects/late/b', { method: 'PUT', body: 'x' })).status, 404);
+  const grants = [{ resource: `${LOAD_BUCKET}/`, permissions: ['list'] }];
+  await createUser(newNode, 'late', { mayCreateBuckets: true, grants });
+  for (const node of [newNode, oldNode]) {
+    const s3 = connect(node, getUserKey('late'));
+    await s3.listObjectsV2({ Bucket: LOAD_BUCKET });
+    await assert.rejects(s3.createBucket({ Bucket: 'late' }), { name: 'BucketAlreadyExists' });
+    assert.equal((await fetchV1(node, 'objects/late/a', {}, getUserKey('late'))).status, 403);
+    assert.equal((await fetch(node.objectUrl('loose-030'))).status, 401);
+  }
+}
+
+async function compareDataset(node: RealNode, expected: ReadonlyMap<string, unknown>): Promise<void> {
+  const actual = await describeDataset(node);
   const names = [...new Set([...expected.keys(), ...actual.keys()])];
   const changed = names.filter((name) => !isDeepStrictEqual(actual.get(name), expected.get(name)));
   for (const name of changed)
@@ -123,24 +119,24 @@ async function checkWrites(uploads: readonly OpenUpload[]): Promise<void> {
     const object = await s3.getObject({ Bucket, Key, ...getCustomerKey(Key) });
     assert.ok(upload.data.equals((await object.Body?.transformToByteArray()) ?? Buffer.alloc(0)), Key);
   }
-  const { Versions = [] } = await s3.listObjectVersions({ Bucket: 'locked' });
+  const { Versions = [] } = await s3.listObjectVersions({ Bucket: 'locked-030' });
   assert.equal(Versions.length, 3);
   for (const { Key, VersionId } of Versions)
-    await assert.rejects(s3.deleteObject({ Bucket: 'locked', Key, VersionId }), { name: 'AccessDenied' });
-  await s3.putObject({ Bucket: 'encrypted', Key: 'new', Body: 'new' });
+    await assert.rejects(s3.deleteObject({ Bucket: 'locked-030', Key, VersionId }), { name: 'AccessDenied' });
+  await s3.putObject({ Bucket: 'encrypted-030', Key: 'new', Body: 'new' });
   await s3.putObject({
-    Bucket: 'plain',
+    Bucket: 'plain-030',
     Key: 'new',
     Body: 'new',
     ServerSideEncryption: 'aws:kms',
-    SSEKMSKeyId: 'old-key',
+    SSEKMSKeyId: 'key-030',
   });
 }
 
 /** Deletes the current versions first, which promotes each older one in turn. */
 async function deleteBuckets(): Promise<void> {
   const s3 = connect(seed);
-  for (const Bucket of ['plain', 'versioned']) {
+  for (const Bucket of ['plain-030', 'versioned-030']) {
     const { Versions = [], DeleteMarkers = [] } = await s3.listObjectVersions({ Bucket });
     const Objects = [...Versions, ...DeleteMarkers].map(({ Key, VersionId }) => ({ Key, VersionId }));
     assert.equal((await s3.deleteObjects({ Bucket, Delete: { Objects } })).Errors, undefined);
@@ -167,38 +163,28 @@ function measureLargeBodies(node: RealNode): number {
     );
 }
 
-async function checkOldBuildIsRefused(): Promise<void> {
-  const oldNode = await cluster.add();
-  start(oldNode, 'old');
-  const isRefused = (): Promise<boolean> =>
-    Promise.resolve(existsSync(oldNode.logFile) && readLog(oldNode).includes('DHT_ERR_PEER_VERSION'));
-  await waitUntil(isRefused, TIMEOUT_MS, 'the old node reports the protocol mismatch');
-  assert.ok((await seed.ring()).members.every(({ name }) => name !== oldNode.name));
-  await stop(cluster.nodes, 'SIGKILL');
-  for (const node of members) {
-    rmSync(node.logFile);
-    start(node, 'old');
-    assert.notEqual(await node.exited, 0);
-    await waitUntil(
-      () => Promise.resolve(readLog(node).includes('has format version 3')),
-      5_000,
-      'the old build names the format',
-    );
-  }
-}
-
 try {
   await step('start the old cluster', startOldCluster);
   const uploads = await step('write the data', () => writeDataset(seed));
+  await connect(seed).createBucket({ Bucket: LOAD_BUCKET });
   const expected = await step('read the data', () => describeDataset(seed));
-  await stop(members, 'SIGTERM');
-  await step('migrate, with a crash and a new node, and never admit an anonymous client', migrateWithCrash);
-  await step(`compare ${expected.size} responses`, () => compareDataset(expected));
+  const load = new Load(members);
+  try {
+    await step('upgrade one node', () => restart(last, 'new', load));
+    await step(`compare ${expected.size} responses of the new node`, () => compareDataset(last, expected));
+    await step('write through both releases', () => checkMixedWrites(last, seed));
+    await step('roll that node back', () => restart(last, 'old', load));
+    await step(`compare ${expected.size} responses after the rollback`, () => compareDataset(last, expected));
+    for (const node of members.toReversed()) await step(`upgrade ${node.name}`, () => restart(node, 'new', load));
+  } finally {
+    await load.stop();
+  }
+  await step(`verify ${load.writes} writes`, () => load.verify());
+  await step(`compare ${expected.size} responses`, () => compareDataset(seed, expected));
   await step('complete the open uploads, and check the locks and KMS keys', () => checkWrites(uploads));
   assert.ok(members.some((node) => measureLargeBodies(node) > PART_BYTES));
   await step('delete the data', deleteBuckets);
   if (!values['skip-gc']) await step('free the parts', waitUntilFreed);
-  await step('refuse the old build', checkOldBuildIsRefused);
   await cluster.stop();
 } catch (error) {
   await stop(cluster.nodes, 'SIGKILL');

@@ -1,21 +1,24 @@
-/** Builds the last commit that is guaranteed to be upgradable from the data format of release 0.2. */
+/** Builds release 0.3.0, from which a rolling upgrade must work. OLD_BUILD names a built checkout to use instead. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 
-const OLD_COMMIT = '0d3cf88';
+const OLD_COMMIT = 'd810191f';
+const OLD_BUILD = process.env['OLD_BUILD'];
 const ROOT = path.resolve(import.meta.dirname, '../../..');
 const SOURCES = ['bin', 'src', 'package.json', 'tsconfig.json', 'tsconfig.build.json'];
 
 /** @throws Error if this clone lacks the commit. */
 export function requireOldCommit(): void {
+  if (OLD_BUILD !== undefined) return;
   if (spawnSync('git', ['cat-file', '-e', `${OLD_COMMIT}^{commit}`], { cwd: ROOT }).status !== 0)
     throw new Error(`Commit ${OLD_COMMIT} is missing. Run "git fetch --unshallow".`);
 }
 
 /** Returns the path of the old launcher. The build is cached, and uses the dependencies of this checkout. */
 export function buildOldRelease(): string {
+  if (OLD_BUILD !== undefined) return path.resolve(OLD_BUILD, 'bin/dht.js');
   requireOldCommit();
   const cache = process.env['XDG_CACHE_HOME'] ?? path.join(os.homedir(), '.cache');
   const directory = path.join(cache, 'dht', OLD_COMMIT);
