@@ -221,7 +221,7 @@ export class RealCluster {
           ...environment,
           UV_THREADPOOL_SIZE: '16',
           MALLOC_ARENA_MAX: '2',
-          NODE_OPTIONS: '--disable-warning=ExperimentalWarning',
+          NODE_OPTIONS: `--disable-warning=ExperimentalWarning ${environment['NODE_OPTIONS'] ?? ''}`,
         },
       },
     );
