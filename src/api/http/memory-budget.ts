@@ -191,12 +191,14 @@ export class MemoryBudget {
       .filter(({ holder, slot }) => elapsedMs(slot?.resizedAt ?? now, now) >= MIN_HOLD_MS && holder.isBlockedOnClient())
       .sort((a, b) => getClientBytes(b) - getClientBytes(a) || b.bytes - a.bytes);
     let freedBytes = 0;
+    const fits = (): boolean => this.#fits(reservation, bytes, QUEUED_SHARE_FACTOR, freedBytes);
     const victims: MemoryHolder[] = [];
     for (const candidate of candidates) {
-      if (this.#fits(reservation, bytes, QUEUED_SHARE_FACTOR, freedBytes)) break;
+      if (fits()) break;
       freedBytes += candidate.bytes;
       victims.push(candidate.holder);
     }
-    for (const victim of victims) victim.evict();
+    // If running work holds too much, evictions would not help.
+    if (fits()) for (const victim of victims) victim.evict();
   }
 }

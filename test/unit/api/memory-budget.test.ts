@@ -131,3 +131,13 @@ test.each([
   expect([count(holders.slice(0, 4), 'evicted'), count(holders.slice(4), 'evicted')]).toEqual([evicted, 0]);
   expect(count(waiter, 'running')).toBe(evicted > 0 ? 1 : 0);
 });
+
+test('a slow request is not evicted if that would not make room', async () => {
+  await send('anna', 32, 4);
+  await send('ben', 32);
+  const [upload] = (await send('dora', 1)) as [FakeRequest];
+  upload.isStalled = true;
+  const waiter = await send('carl', 64);
+  await jest.advanceTimersByTimeAsync(2 * MIN_HOLD_MS);
+  expect([upload.state, waiter[0]?.state]).toEqual(['running', 'waiting']);
+});
