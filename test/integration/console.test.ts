@@ -398,7 +398,7 @@ test('no session is required when authentication is disabled', async () => {
 });
 
 test('an externally reachable console rejects cluster operations when authentication is disabled', async () => {
-  const noAuthFixture = await HttpFixture.start({ isConsoleExposed: true });
+  const noAuthFixture = await HttpFixture.start({ isExposed: true });
   const baseUrl = `http://127.0.0.1:${noAuthFixture.consolePort}`;
   expect(await (await fetch(`${baseUrl}/session`)).json()).toEqual({
     isOpen: true,

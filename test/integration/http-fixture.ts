@@ -14,7 +14,7 @@ import { buildOpenApiDocument, type ApiPort } from '../../src/api/openapi-docume
 import { encodeRawProblem } from '../../src/api/http/problem.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';
 import { isApiPath, parseRequestTarget } from '../../src/api/http/request-target.ts';
-import { withRequestContext } from '../../src/api/http/request-context.ts';
+import { getContext, withRequestContext } from '../../src/api/http/request-context.ts';
 import { MemoryBudget } from '../../src/api/http/memory-budget.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { createLazyAdminApi } from '../../src/compat/minio/admin/lazy-admin-api.ts';
@@ -22,6 +22,7 @@ import { MinioRoutes } from '../../src/compat/minio/minio-routes.ts';
 import { PromMeter } from '../../src/platform/metrics/prom-meter.ts';
 import { BucketReplication } from '../../src/model/bucket-replication/bucket-replication.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
+import type { AuthMode } from '../../src/model/identity/auth-mode.ts';
 import { Identities, type Credential, type ResolvedAccessKey } from '../../src/model/identity/identities.ts';
 import { createTestNotifications } from '../support/test-notifications.ts';
 import { createOidcProviders } from '../../src/app/program/oidc-providers.ts';
@@ -61,7 +62,8 @@ interface HttpFixtureOptions {
   /** Replaces the fake node. */
   readonly service?: NodeService | null;
   readonly rootKey?: Credential | null;
-  readonly isConsoleExposed?: boolean;
+  /** Whether the ports count as bound to a non-loopback address. */
+  readonly isExposed?: boolean;
   readonly auditReads?: boolean;
 }
 
@@ -89,6 +91,8 @@ export class HttpFixture {
   readonly node = new FakeNode();
   readonly logLines: string[] = [];
   isStarted = true;
+  authMode: AuthMode = 'open';
+  isAwaitingCluster = false;
   maintenanceReason: string | null = null;
   readonly auditLines: string[] = [];
   /** Assigned by `start`. */
@@ -127,11 +131,12 @@ export class HttpFixture {
     clock = new NodeClock(),
     service = null,
     rootKey = null,
-    isConsoleExposed = false,
+    isExposed = adminToken !== null,
     auditReads = false,
   }: HttpFixtureOptions = {}): Promise<HttpFixture> {
     const servers: HttpServer[] = [];
     const fixture = new HttpFixture(servers);
+    if (keys.length > 0 || rootKey !== null) fixture.authMode = 'required';
     const meter = new PromMeter({ version: '0', revision: '0', nodeVersion: '0' });
     const requestIds = new RequestIds(new NodeRandom());
     const log = createLogger((line) => fixture.logLines.push(line), { level: 'debug', format: 'json', fields: {} });
@@ -188,12 +193,17 @@ export class HttpFixture {
     };
     const authenticator = new Authenticator(log, {
       hosts: { configured: ['Node-0.Peers.example.'], allowed: allowedHosts },
-      isAuthDisabled: () => keys.length === 0 && rootKey === null,
+      authMode: {
+        get mode() {
+          return fixture.authMode;
+        },
+        resolve: () => fixture.authMode,
+      },
+      isAwaitingCluster: () => fixture.isAwaitingCluster,
       findKey: async (id) => keys.find((key) => key.id === id) ?? (await identities.findKey(id)),
       sessions,
       wallNow: () => clock.wallNow(),
       operatorToken: () => adminToken,
-      isAdminExposed: adminToken !== null,
       onUser: ({ socket }, user) => {
         for (const server of servers) server.assignToUser(socket, user);
       },
@@ -205,7 +215,10 @@ export class HttpFixture {
     );
     const memoryBudget = new MemoryBudget(clock);
     const listen = async (app: RequestListener, identity: TlsIdentity | null): Promise<void> => {
-      const listener = withRequestContext({ clock, log, requestIds, audit, memoryBudget }, app);
+      const listener = withRequestContext({ clock, log, requestIds, audit, memoryBudget }, (req, res) => {
+        getContext(req).isExposed = isExposed;
+        app(req, res);
+      });
       servers.push(await HttpServer.start(listener, { ...serverOptions, tls: identity }));
     };
     const hostBucket = createHostBucketResolver('s3.test');
@@ -279,7 +292,6 @@ export class HttpFixture {
         isTls: false,
         region: 'us-east-1',
         s3Domain: null,
-        isExposed: isConsoleExposed,
       },
     );
     await listen(consoleApp, null);

@@ -151,13 +151,12 @@ export class S3Gateway {
     );
     const authenticator = new Authenticator(log, {
       hosts: { configured: [], allowed: [] },
-      isAuthDisabled: () => false,
+      authMode: { mode: 'required', resolve: () => 'required' },
       operatorToken: () => null,
       findKey: key,
       sessions,
       wallNow: () => clock.wallNow(),
       hostBucket,
-      isAdminExposed: false,
     });
     const requestIds = new RequestIds(random);
     const findUser = (name: string): ReturnType<Identities['findUser']> => identities.findUser(name);

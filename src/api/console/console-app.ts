@@ -60,8 +60,6 @@ export interface ConsoleOptions {
   readonly region: string;
   /** The domain of virtual-hosted-style requests, if any. */
   readonly s3Domain: string | null;
-  /** Whether the port is reachable from other machines. If so, operator actions always require credentials. */
-  readonly isExposed: boolean;
 }
 
 type Caller = ResolvedAccessKey | FederatedCaller;
@@ -90,6 +88,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   const plainPage = Buffer.from(page);
   const gzippedPage = gzipSync(plainPage);
 
+  app.use((_req, _res, next) => access.requireKnownMode('last-known').then(() => next()));
   app.get(['/', CALLBACK_PATH], (req, res) => {
     const acceptsGzip = /\bgzip\b/.test(String(req.headers['accept-encoding']));
     const headers = { ...pageHeaders, vary: 'accept-encoding', ...(acceptsGzip && { 'content-encoding': 'gzip' }) };
@@ -118,6 +117,8 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   ): Promise<void> => {
     attachUser(req, caller);
     // `isOpen` means that authentication is disabled.
+    // The page must load without a quorum, to show the outage.
+    getContext(req).isRecovery = true;
     const mayRun = (await access.checkRole(req, 'operator', requestId)).kind === 'allowed';
     const user = caller && {
       name: caller.user.name,
@@ -133,7 +134,6 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
       caller !== null && 'parent' in caller ? sso.authenticate(req) : sessions.recheck(req);
     if (caller !== null) getContext(req).session = { user: caller.user, reload: async () => (await reload())?.user };
     recordCallerInAudit(req, caller);
-    getContext(req).isExposed = options.isExposed;
   };
   app.get('/session', async (req, res) => sendSession(req, res, await findCaller(req), requestIds.next()));
   app.post('/session', async (req, res) => {

@@ -3,23 +3,27 @@
  * object authorization is in access/decision.ts.
  *
  * A request may present an access key (as an AWS signature or in plain form, and with a session token if it is
- * temporary) or the operator token derived from the cluster secret. A cluster
- * without any keys has authentication disabled: all requests are allowed except cross-site ones (cross-site.ts), and
- * invalid credentials are ignored. The cross-site check also applies to Basic credentials, which browsers attach
- * automatically.
+ * temporary) or the operator token derived from the cluster secret. With authentication disabled, invalid
+ * credentials are ignored, and a client without valid ones acts as the user "anonymous" unless its request is
+ * cross-site (cross-site.ts). The cross-site check also applies to Basic credentials, which browsers attach
+ * automatically. While the mode is unknown, only recovery requests are served.
  */
 import type { IncomingMessage } from 'node:http';
+import { USER_PERMISSIONS } from '../../common/domain/permissions.ts';
 import {
   ANONYMOUS,
   hasRole,
   getPrincipalName,
   createAdminUser,
   isTemporary,
+  isUnauthenticated,
+  UNAUTHENTICATED_USER,
   retainsPermissions,
   type Principal,
   type User,
 } from '../../model/access/principal.ts';
-import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import type { AuthModeTracker } from '../../model/identity/auth-mode.ts';
 import type { Freshness, ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { Sessions } from '../../model/sts/sessions.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -35,6 +39,7 @@ import {
 } from './credentials.ts';
 import { checkCrossSite, type HostNames } from './cross-site.ts';
 import { joinRepeatedHeaders } from './header-values.ts';
+import { isForwardedFromRemote } from './remote-client.ts';
 import { isApiPath, getRequestHost, parseRequestTarget } from './request-target.ts';
 import type { SignInThrottle } from './sign-in-throttle.ts';
 import { isPossiblySigned, parseSignature, type Signature } from './signature.ts';
@@ -47,14 +52,9 @@ export type RequiredRole = 'viewer' | 'operator' | 'admin' | 'none';
 
 export interface AuthenticatorOptions {
   readonly hosts: HostNames;
-  readonly isAuthDisabled: () => boolean;
-  /**
-   * Determines whether authentication is enabled. Returns null if that is already known, and otherwise a promise that
-   * resolves once it is known or rejects with a DhtError.
-   */
-  readonly resolveAuthMode?: () => Promise<void> | null;
-  /** Like `resolveAuthMode`, but reads only what this node has saved, so it needs no quorum. */
-  readonly restoreAuthMode?: () => Promise<void> | null;
+  readonly authMode: Pick<AuthModeTracker, 'mode' | 'resolve'>;
+  /** Whether the node has yet to bootstrap or join a cluster. Defaults to false. */
+  readonly isAwaitingCluster?: () => boolean;
   /** Returns the token derived from the cluster secret, or null if no secret is available. */
   readonly operatorToken: () => string | null;
   /** Resolves to null for an unknown key. Rejects with a DhtError if the lookup fails. */
@@ -64,8 +64,6 @@ export interface AuthenticatorOptions {
   readonly wallNow: () => number;
   /** Returns the bucket of a virtual-hosted-style request, or "". */
   readonly hostBucket?: (req: IncomingMessage) => string;
-  /** Whether the admin port is reachable from other machines. If so, operator routes always require credentials. */
-  readonly isAdminExposed: boolean;
   /** Limits failed sign-ins. If omitted, there is no limit. */
   readonly throttle?: SignInThrottle;
   readonly onUser?: (req: IncomingMessage, user: string) => void;
@@ -89,7 +87,19 @@ interface FoundSession {
 }
 
 const OPERATOR = createAdminUser('operator');
-const AUTH_DISABLED_USER = createAdminUser('anonymous');
+const LOCAL_CLIENT = createAdminUser(UNAUTHENTICATED_USER);
+/** Has access to all data, but cannot manage identities or nodes. */
+const REMOTE_CLIENT: User = {
+  ...LOCAL_CLIENT,
+  grants: [{ resource: '', permissions: USER_PERMISSIONS }],
+  roles: ['viewer'],
+};
+/** A local client of a node that has no cluster, and so no mode. It can view the node and make it join. */
+const JOINING_CLIENT: User = { ...LOCAL_CLIENT, mayCreateBuckets: false, roles: ['viewer', 'operator'] };
+
+const CLUSTER_SECRET_ADVICE =
+  'Status and recovery need no quorum with the cluster secret: pass --cluster-secret-file to the dht command.';
+const ROOT_KEY_ADVICE = 'This node has no cluster secret, so restart it with the root key for status and recovery.';
 
 export class Authenticator {
   readonly #log: Log;
@@ -100,8 +110,9 @@ export class Authenticator {
     this.#options = options;
   }
 
+  /** May be outdated unless the request has passed `authenticate` or `requireKnownMode`. */
   get isAuthDisabled(): boolean {
-    return this.#options.isAuthDisabled();
+    return this.#options.authMode.mode === 'open';
   }
 
   get throttle(): SignInThrottle | undefined {
@@ -113,11 +124,17 @@ export class Authenticator {
     return this.#options.findKey(id);
   }
 
+  /** @throws DhtError DHT_ERR_NOT_READY if it is unknown whether authentication is enabled. */
+  async requireKnownMode(freshness: Freshness): Promise<void> {
+    if ((await this.#options.authMode.resolve(freshness)) === 'unknown') throw this.#createUnknownModeError();
+  }
+
+  /** @throws DhtError if the mode is unknown, or if the credentials cannot be looked up. */
   authenticate(req: IncomingMessage, requestId: string): Promise<RequestIdentity | AuthRejection> {
-    const modeResolution = this.#options.resolveAuthMode?.() ?? null;
-    return modeResolution === null
-      ? this.#authenticateAndAudit(req, requestId)
-      : modeResolution.then(() => this.#authenticateAndAudit(req, requestId));
+    const attempt = getContext(req).isRecovery
+      ? this.#authenticateRecovery(req)
+      : this.requireKnownMode('current').then(() => this.#authenticate(req));
+    return this.#authenticateAndAudit(req, requestId, attempt);
   }
 
   /**
@@ -130,7 +147,7 @@ export class Authenticator {
     requestId: string,
     bodyHash: string,
   ): Promise<RequestIdentity | AuthRejection> {
-    await this.#options.resolveAuthMode?.();
+    await this.requireKnownMode('current');
     const signature = this.#parseSignature(req, bodyHash);
     if (signature === null) return createIdentity(ANONYMOUS);
     return await this.#authenticateAndAudit(req, requestId, this.#verifySignature(req, signature));
@@ -139,7 +156,7 @@ export class Authenticator {
   async #authenticateAndAudit(
     req: IncomingMessage,
     requestId: string,
-    attempt = this.#authenticate(req),
+    attempt: Promise<RequestIdentity | AuthRejection>,
   ): Promise<RequestIdentity | AuthRejection> {
     const result = await attempt.catch(rejectIfThrottled);
     if (result.kind === 'accepted') getContext(req).identity = result;
@@ -153,7 +170,7 @@ export class Authenticator {
         reason: result.detail,
         remote: getContext(req).remote.address,
       });
-    } else if (result.principal !== AUTH_DISABLED_USER && name !== null) {
+    } else if (!isUnauthenticated(result.principal) && name !== null) {
       this.#options.onUser?.(req, name);
       this.#log.debug('Request authenticated', { requestId, method: req.method, user: name });
     }
@@ -162,18 +179,17 @@ export class Authenticator {
 
   /** Authenticates the request and checks its role. Not for bucket or object routes. */
   async checkRole(req: IncomingMessage, role: RequiredRole, requestId: string): Promise<RoleDecision> {
-    const { isAuthDisabled, isAdminExposed, hosts } = this.#options;
     // A URL presigned for the key "v1/node/leave" on a virtual host would otherwise be valid on the admin port.
     if (role !== 'none' && isPossiblySigned(req) && this.#getHostBucket(req) !== '')
       return createRejection(
         'DHT_ERR_UNAUTHORIZED',
         new S3Error('AccessDenied', 'The request is signed for a bucket.'),
       );
-    await this.#options.restoreAuthMode?.();
-    // Only admin routes wait for `resolveAuthMode`: health and status must work before the cluster is readable.
-    const result = await (role === 'admin' && !this.#isOperatorToken(parsePlainCredential(req)?.secret)
-      ? this.authenticate(req, requestId)
-      : this.#authenticateAndAudit(req, requestId));
+    const result = await this.authenticate(req, requestId).catch((error: unknown) => {
+      // The metrics are most needed when nothing can be authenticated.
+      if (role === 'none' && getContext(req).isRecovery && error instanceof DhtError) return createIdentity(ANONYMOUS);
+      throw error;
+    });
     const principal = result.kind === 'accepted' ? result.principal : ANONYMOUS;
     if (result.kind === 'rejected' && (role !== 'none' || result.code === 'DHT_ERR_CROSS_SITE')) return result;
     // Users, keys, policies, targets, exports and sign-in links would outlive the session.
@@ -185,13 +201,57 @@ export class Authenticator {
           'Temporary credentials cannot make administrative changes. Use a permanent access key.',
         ),
       );
-    const isOperatorNeeded = role === 'operator' && (isAdminExposed || getContext(req).isExposed);
-    const hasRequiredRole = principal !== AUTH_DISABLED_USER && hasRole(principal, role === 'none' ? 'viewer' : role);
     const allowDecision: RoleDecision = { kind: 'allowed', user: getPrincipalName(principal) };
-    if (hasRequiredRole || (isAuthDisabled() && !isOperatorNeeded)) return allowDecision;
-    if (role !== 'none') return rejectUnauthorized(principal !== ANONYMOUS && !isAuthDisabled(), isOperatorNeeded);
-    const detail = checkCrossSite(req, hosts);
+    if (hasRole(principal, role === 'none' ? 'viewer' : role)) return allowDecision;
+    if (role !== 'none') return rejectUnauthorized(!isUnauthenticated(principal), role === 'operator');
+    const detail = checkCrossSite(req, this.#options.hosts);
     return detail === null ? allowDecision : rejectCrossSite(detail);
+  }
+
+  async #authenticateRecovery(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
+    const isOperator = this.#isOperatorToken(parsePlainCredential(req)?.secret);
+    if (!isOperator && (await this.#options.authMode.resolve('last-known')) === 'unknown') {
+      if (this.#findDefaultUser(req) === null) throw this.#createUnknownModeError();
+      return this.#acceptWithoutCredentials(req, JOINING_CLIENT);
+    }
+    return await this.#authenticate(req).catch((error: unknown) => {
+      if (!(error instanceof DhtError) || ERRORS[error.code].status < 500) throw error;
+      const detail = `Cannot verify the credentials (${error.message}). ${this.#getRecoveryAdvice()}`;
+      throw new DhtError(error.code, detail, { cause: error });
+    });
+  }
+
+  #createUnknownModeError(): DhtError {
+    const cause =
+      this.#options.isAwaitingCluster?.() === true
+        ? 'it has not joined a cluster yet'
+        : 'it has no quorum, or no older member has stored the mode yet';
+    return new DhtError(
+      'DHT_ERR_NOT_READY',
+      `This node does not know whether authentication is required, because ${cause}. ${this.#getRecoveryAdvice()} ` +
+        'If the cluster has no credentials, restarting the node with --anonymous also opens it.',
+    );
+  }
+
+  #getRecoveryAdvice(): string {
+    return this.#options.operatorToken() === null ? ROOT_KEY_ADVICE : CLUSTER_SECRET_ADVICE;
+  }
+
+  /** Returns the user as which a client without valid credentials acts, or null if credentials are required. */
+  #findDefaultUser(req: IncomingMessage): User | null {
+    const { authMode, isAwaitingCluster } = this.#options;
+    if (authMode.mode === 'required') return null;
+    const { isExposed, isRecovery } = getContext(req);
+    const isRemote = isExposed || isForwardedFromRemote(req);
+    if (authMode.mode === 'open') return isRemote ? REMOTE_CLIENT : LOCAL_CLIENT;
+    return isRecovery && !isRemote && isAwaitingCluster?.() === true ? JOINING_CLIENT : null;
+  }
+
+  #acceptWithoutCredentials(req: IncomingMessage, user: User): RequestIdentity | AuthRejection {
+    const detail = checkCrossSite(req, this.#options.hosts);
+    if (detail !== null) return rejectCrossSite(detail);
+    recheckUser(req, user, () => Promise.resolve(this.#findDefaultUser(req)));
+    return createIdentity(user);
   }
 
   async #authenticate(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
@@ -215,10 +275,9 @@ export class Authenticator {
       const detail = credential?.isBasicAuth === true ? checkCrossSite(req, this.#options.hosts) : null;
       return detail === null ? createIdentity(user) : rejectCrossSite(detail);
     }
-    if (!this.#options.isAuthDisabled())
-      return credential === null ? createIdentity(ANONYMOUS) : rejectInvalidCredential(credential);
-    const detail = checkCrossSite(req, this.#options.hosts);
-    return detail === null ? createIdentity(AUTH_DISABLED_USER) : rejectCrossSite(detail);
+    const defaultUser = this.#findDefaultUser(req);
+    if (defaultUser !== null) return this.#acceptWithoutCredentials(req, defaultUser);
+    return credential === null ? createIdentity(ANONYMOUS) : rejectInvalidCredential(credential);
   }
 
   #isOperatorToken(token: string | undefined): boolean {
@@ -267,17 +326,18 @@ export class Authenticator {
     const key = session?.key ?? (await findAndAuditKey(req, keyId, findKey));
     if (key === null) {
       // S3 clients always sign, so an unknown key is accepted when authentication is disabled.
-      if (!this.#options.isAuthDisabled())
+      const defaultUser = this.#findDefaultUser(req);
+      if (defaultUser === null)
         return createRejection(
           'DHT_ERR_UNAUTHORIZED',
           new S3Error('InvalidAccessKeyId', 'The access key ID does not exist.', {
             details: { AWSAccessKeyId: keyId },
           }),
         );
-      const detail = checkCrossSite(req, this.#options.hosts);
-      if (detail !== null) return rejectCrossSite(detail);
+      const identity = this.#acceptWithoutCredentials(req, defaultUser);
+      if (identity.kind === 'rejected') return identity;
       applySignature(req, signature);
-      return { ...createIdentity(AUTH_DISABLED_USER), payload: unverifiedPayload };
+      return { ...identity, payload: unverifiedPayload };
     }
     const payload = signature.verify(key.secret);
     // A temporary secret key cannot be guessed, and counting failures per session would evict other counters.
@@ -304,10 +364,10 @@ export class Authenticator {
 
   /** Returns null for an invalid token if authentication is disabled, because invalid credentials are then ignored. */
   async #findSession(req: IncomingMessage, id: string, token: string): Promise<FoundSession | S3Error | null> {
-    const { sessions, isAuthDisabled } = this.#options;
+    const { sessions } = this.#options;
     const freshness = this.#getFreshness(req);
     const key = await findAndAuditSession(req, sessions, { id, token }, freshness);
-    if (key instanceof S3Error) return isAuthDisabled() ? null : key;
+    if (key instanceof S3Error) return this.isAuthDisabled ? null : key;
     return { key, findKey: createSessionFinder(sessions, token, freshness) };
   }
 
@@ -329,7 +389,8 @@ export class Authenticator {
     const findKey = this.#getKeyFinder(req);
     const key = isOperator || id === '' ? null : await findAndAuditKey(req, id, findKey);
     const isValid = isOperator || (key !== null && isSameToken(secret, key.secret));
-    if (!this.#options.isAuthDisabled())
+    // On an open node a wrong credential is no failure, but a guess at a real key could yield more permissions.
+    if (!this.isAuthDisabled || key !== null)
       await this.throttle?.check(req, { mechanism: 'token', keyId: key?.id ?? '', isValid });
     if (isOperator) return OPERATOR;
     if (key === null || !isValid) return null;

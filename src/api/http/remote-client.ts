@@ -4,6 +4,7 @@
  * @see docs/operations/proxies.md
  */
 import type { IncomingMessage } from 'node:http';
+import { isLoopback } from '../../common/domain/node-address.ts';
 import { isInRange } from '../../model/access/ip-range.ts';
 
 export interface RemoteClient {
@@ -41,6 +42,13 @@ export function getForwardedClient(req: IncomingMessage, trustedProxies: readonl
   if (schemes.length > 0) scheme = schemes.every((value) => value.toLowerCase() === 'https') ? 'https' : 'http';
 
   return { address, scheme };
+}
+
+/** Whether a proxy reports a client on another machine. It need not be trusted: the claim only removes permissions. */
+export function isForwardedFromRemote({ headers }: IncomingMessage): boolean {
+  const forwarded = splitHeaderList(headers.forwarded).map((hop) => /\bfor="?([^";]*)/i.exec(hop)?.[1] ?? '');
+  const hops = [...splitHeaderList(headers['x-forwarded-for']), ...splitHeaderList(headers['x-real-ip']), ...forwarded];
+  return hops.some((hop) => !isLoopback(parseAddress(hop) ?? ''));
 }
 
 export function getDirectClient({ socket }: IncomingMessage): RemoteClient {

@@ -118,7 +118,7 @@ export class RequestContext implements EvictableRequest {
   session: { readonly user: User; readonly reload: LoadUser } | null = null;
   /** Whether the request arrived on the console's port, which forwards it in-process to the gateway or admin API. */
   isConsole = false;
-  /** Whether it was forwarded from an externally reachable port. It is treated as if the admin port were exposed. */
+  /** Whether the request arrived on a port that is not bound to loopback, so that its client may be remote. */
   isExposed = false;
   /** Whether it must work without a quorum. A root key is then valid unless known to be revoked. */
   isRecovery = false;

@@ -92,7 +92,7 @@ export const settingsSchema = z.object({
     defaultText: 'loopback if --host is loopback, otherwise all interfaces',
   }),
   adminListen: setting(HOST, null, {
-    help: 'Interface to bind for the admin port. If it is not loopback, every POST requires the admin token.',
+    help: 'Interface to bind for the admin port. If it is not loopback, every POST requires credentials.',
     defaultText: 'loopback',
   }),
   httpPort: setting(PORT, 8080, { help: 'Gateway port, which serves the S3 and /v1 object APIs.' }),
@@ -193,14 +193,16 @@ export const settingsSchema = z.object({
   rootAccessKey: setting(ACCESS_KEY, null, {
     help:
       'Root access key, which has full access and is used to create other users and keys. Setting it enables ' +
-      'authentication. Use the same value on all nodes: a new key permanently revokes the previous one.',
+      'authentication, which a non-loopback address requires. Use the same value on all nodes: a new key ' +
+      'permanently revokes the previous one.',
     isEnvironmentOnly: true,
   }),
   rootSecretKey: setting(SECRET_KEY, null, { help: 'Secret key for DHT_ROOT_ACCESS_KEY.', isEnvironmentOnly: true }),
   anonymous: setting(BOOLEAN, false, {
     help:
-      'Allow unauthenticated access through this node even if other nodes have a root key. By default, once a ' +
-      'cluster has had a root key, nodes started without credentials also require authentication.',
+      'Serve clients without credentials, even on a non-loopback address or in a cluster that requires ' +
+      'authentication. Remote clients can then access all data, but cannot manage users, keys or nodes. Ignored on a ' +
+      'node that has a root key.',
   }),
   declarationFile: setting(FILE, null, {
     help:

@@ -14,6 +14,7 @@ import { ConfigBackup } from '../../model/config-backup/config-backup.ts';
 import { Declarations } from '../../model/declaration/declarations.ts';
 import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
 import type { KmsKeys } from '../../model/encryption/kms-keys.ts';
+import { AuthModeTracker } from '../../model/identity/auth-mode.ts';
 import { AuthRequirement } from '../../model/identity/auth-requirement.ts';
 import { Identities } from '../../model/identity/identities.ts';
 import type { Keyring } from '../../model/identity/keyring.ts';
@@ -34,6 +35,7 @@ import { ObjectModel, type ObjectModelDeps } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
 import { DigestWorkerPool } from '../../platform/runtime/digest-worker-pool.ts';
 import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
+import { getNodeAccess } from './node-access.ts';
 import { createOidcProviders } from './oidc-providers.ts';
 
 export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaults'> {
@@ -47,6 +49,8 @@ export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaul
   readonly declaredWebhooks?: readonly WebhookDefinition[];
   /** Whether a single node may return to a root key that was replaced, as MinIO does. Defaults to false. */
   readonly mayReuseRootKey?: boolean;
+  /** The console's interface. Defaults to the gateway's. */
+  readonly consoleListen?: string | null | undefined;
   readonly scope: TaskScope;
   readonly clock: Clock;
   readonly random: Random;
@@ -61,6 +65,7 @@ export interface GatewayServices extends S3Service {
   readonly findAccessKey: Identities['findKey'];
   readonly sessions: Sessions;
   readonly authRequirement: AuthRequirement;
+  readonly authMode: AuthModeTracker;
   readonly keyring: Keyring;
   readonly kmsKeys: KmsKeys;
   readonly federation: Federation;
@@ -93,6 +98,12 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     log,
     rootKey,
     mayReuseRootKey: () => deps.mayReuseRootKey === true && startedNode()?.isSingleNode === true,
+  });
+  const authMode = new AuthModeTracker({
+    ...{ documents, localReplica, clock, log },
+    access: getNodeAccess(settings, deps.consoleListen),
+    requirement: authRequirement,
+    node: startedNode,
   });
   const formerKeys = (): readonly Buffer[] =>
     rootKey === null ? [] : [deriveWrappingKey(Buffer.from(rootKey.secret))];
@@ -205,6 +216,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     configBackup,
     identities,
     authRequirement,
+    authMode,
     keyring,
     kmsKeys,
     federation,

@@ -11,9 +11,11 @@ import { ALL_RULES } from '../../common/domain/rules.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
 import type { Installation } from '../../platform/kubernetes/installation.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
+import { needsClusterKey } from '../../model/identity/auth-mode.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { NodeTermination } from '../../node/lifecycle/node-options.ts';
 import { rejectChangedHostName } from '../../node/lifecycle/previous-identity.ts';
+import type { BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { checkPortIsFree } from '../../platform/runtime/bind-server.ts';
 import { deriveAdminToken, type ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
@@ -47,19 +49,13 @@ import {
 import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
+import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
 import { toNodeOptions } from './node-options.ts';
 import { watchOidcProviders } from './oidc-providers.ts';
 import { loadDeclaredWebhooks } from './declared-webhooks.ts';
 import { createGatewayServices, type GatewayServices } from './gateway-services.ts';
 import { openAudit, type Audit } from './audit.ts';
-import {
-  isAuthDisabled,
-  withPortAdvice,
-  withPortHint,
-  openServers,
-  type ServerState,
-  type Servers,
-} from './servers.ts';
+import { withPortAdvice, withPortHint, openServers, type ServerState, type Servers } from './servers.ts';
 import { GracefulShutdown } from './graceful-shutdown.ts';
 import { completeRestore } from './restore.ts';
 import { warnIfHostsUnresolved } from './unresolved-hosts.ts';
@@ -67,10 +63,6 @@ import { warnIfHostsUnresolved } from './unresolved-hosts.ts';
 const READY_POLL_MS = 50;
 /** Delay before retrying the creation of the configured buckets. */
 const RETRY_MS = 2_000;
-/** Interval between checks of whether authentication has been enabled for the cluster. */
-const AUTH_POLL_MS = 30_000;
-/** Interval between checks of whether this node's root key has been revoked. */
-const ROOT_KEY_POLL_MS = 2_000;
 /** Sampling interval for event loop delay, which the node uses to assess its own health. */
 const HEALTH_SAMPLE_MS = 200;
 
@@ -126,6 +118,7 @@ export async function serve(
     audit: audit?.log ?? null,
     declaredWebhooks: await loadDeclaredWebhooks(settings, files),
     mayReuseRootKey: minio !== null,
+    consoleListen: minio?.consoleListen,
     bucketDefaults: minio === null ? {} : MINIO_BUCKET_DEFAULTS,
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
@@ -161,10 +154,7 @@ export async function serve(
   state.waitReason = null;
   if (secret !== null) state.operatorToken = deriveAdminToken(secret);
   const bootstrapExpect = (await installation?.readBootstrapCount()) ?? settings.bootstrapExpect;
-  warnIfInsecure(settings, log, {
-    allowsAnonymous: isAuthDisabled(settings, services.authRequirement),
-    hasTls: tls !== null,
-  });
+  warnIfInsecure(settings, log, tls !== null);
 
   const network = new NodeNetwork({
     secret: settings.insecureTransport ? null : secret,
@@ -172,9 +162,11 @@ export async function serve(
     handshakesMax: connections.handshakes,
   });
   const disk = supervisor === null ? new NodeDisk() : new DriveDisk(settings.dataDir, supervisor.directoryId);
+  let refuse: (error: MissingRootKeyError) => void = () => undefined;
+  const whenRefused = new Promise<MissingRootKeyError>((resolve) => (refuse = resolve));
   const node = await startNode(
     { ...settings, bootstrapExpect },
-    { clock, random, log, meter, connections, installation, secret, services, network, disk, minio },
+    { clock, random, log, meter, connections, installation, secret, services, network, disk, minio, refuse },
     state,
   );
   node.setPorts(ports);
@@ -193,14 +185,16 @@ export async function serve(
   const dropSecondSecret = (): void => network.dropSecondSecret();
   const provisioning = { services, hasSecret: secret !== null, whenRestored, dropSecondSecret, migrateToken };
   const onProvisioned = (): void => void (state.isProvisioned = true);
-  startBackgroundWork(settings, node, { ...provisioning, onProvisioned }, { scope, log });
+  startBackgroundWork(settings, node, { ...provisioning, onProvisioned, refuse }, { scope, log });
   const shutdown = new GracefulShutdown(settings, { scope, log, node, gateway, installation });
   onSignal = (signal) => {
     state.drainReason = 'draining: the node received a stop signal';
     services.notifications.listeners.stop();
     shutdown.begin(signal);
   };
-  await exitWhenStopped(node, { supervisor, processScope, shutdown, servers, audit, log });
+  const whenStopped = exitWhenStopped(node, { supervisor, processScope, shutdown, servers, audit, log });
+  const refusal = await Promise.race([whenStopped, whenRefused]);
+  if (refusal !== undefined) throw refusal;
 }
 
 interface Provisioning {
@@ -212,13 +206,15 @@ interface Provisioning {
   readonly dropSecondSecret: () => void;
   readonly migrateToken?: InstallationRootKey['migrateToken'];
   readonly onProvisioned?: () => void;
+  /** Exits the process. */
+  readonly refuse: (error: MissingRootKeyError) => void;
 }
 
 /** Starts background work, and stores the root key and the configured buckets once the node is ready. */
 export function startBackgroundWork(
-  { buckets, declarationFile, rootAccessKey, anonymous }: NodeSettings,
+  { buckets, declarationFile }: NodeSettings,
   node: DhtNode,
-  { services, hasSecret, whenRestored, dropSecondSecret, migrateToken, onProvisioned }: Provisioning,
+  { services, hasSecret, whenRestored, dropSecondSecret, migrateToken, onProvisioned, refuse }: Provisioning,
   { scope, log }: { readonly scope: TaskScope; readonly log: Log },
 ): void {
   const { store, keyring, identities, authRequirement } = services;
@@ -248,11 +244,7 @@ export function startBackgroundWork(
       }
     }
   };
-  // Another node may enable authentication, or revoke this node's root key, by starting with a new root key.
-  if (rootAccessKey !== null || !anonymous)
-    scope.every(rootAccessKey === null ? AUTH_POLL_MS : ROOT_KEY_POLL_MS, 'auth-refresh', () =>
-      authRequirement.refresh(),
-    );
+  watchAuthMode(services.authMode, node, { scope, log }, refuse);
   scope.run('auth-restore', () => authRequirement.restore());
   store.start();
   services.replication.start();
@@ -297,16 +289,25 @@ interface StartDeps {
   readonly network: NodeNetwork;
   readonly disk: NodeDisk;
   readonly minio: ServerOptions | null;
+  readonly refuse: Provisioning['refuse'];
 }
 
 async function startNode(
   settings: NodeSettings,
-  { clock, random, log, meter, connections, installation, secret, services, network, disk, minio }: StartDeps,
+  { clock, random, log, meter, connections, installation, secret, services, network, disk, minio, refuse }: StartDeps,
   state: ServerState,
 ): Promise<DhtNode> {
   const transportSecret = settings.insecureTransport ? null : secret;
   const loopDelay = new LoopDelayMonitor(HEALTH_SAMPLE_MS);
   const { peers: acceptedConnectionsMax } = connections;
+  const error = needsClusterKey(services.authMode.access) ? new MissingRootKeyError('bootstrap a cluster') : null;
+  const refusal = error && {
+    onBootstrapAlone: () => refuse(error),
+    authorizeBootstrap: (): Promise<BootstrapAuthorization> => {
+      refuse(error);
+      return Promise.resolve({ kind: 'denied', detail: error.message });
+    },
+  };
   const deps = {
     clock,
     random,
@@ -323,6 +324,7 @@ async function startNode(
     readChanges: (feed: string, cursor: number) => services.store.changeFeed.read(feed, cursor),
     rules: ALL_RULES,
     authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),
+    ...refusal,
   };
   const transport = transportSecret === null ? 'plaintext' : 'tls-psk';
   const options = {
@@ -353,15 +355,14 @@ function monitorStartup(
   warnIfHostsUnresolved(settings, { scope, log, resolve: (host) => new NameResolver().resolve(host) });
 }
 
-function warnIfInsecure(
-  settings: NodeSettings,
-  log: Log,
-  { allowsAnonymous, hasTls }: { readonly allowsAnonymous: boolean; readonly hasTls: boolean },
-): void {
+function warnIfInsecure(settings: NodeSettings, log: Log, hasTls: boolean): void {
+  const hasRootKey = settings.rootAccessKey !== null;
+  if (settings.anonymous && hasRootKey) log.warn('Ignoring --anonymous', { reason: 'this node has a root key' });
   if (settings.insecureTransport)
     log.warn('Traffic between nodes is neither encrypted nor authenticated', { reason: '--insecure-transport' });
   if (isLoopback(getBindInterfaces(settings).httpListen)) return;
-  if (allowsAnonymous) log.warn('Gateway allows anonymous reads and writes', { reason: 'authentication is disabled' });
+  if (settings.anonymous && !hasRootKey)
+    log.warn('Gateway allows anonymous reads and writes', { reason: '--anonymous' });
   else if (!hasTls) log.warn('Gateway traffic is not encrypted', { reason: '--tls-cert-file is not set' });
 }
 

@@ -13,7 +13,6 @@ import { createGatewayApp, type RouteHandler } from '../../api/gateway-app.ts';
 import { createHostBucketResolver } from '../../api/s3/host-bucket.ts';
 import { Authenticator } from '../../api/http/authenticator.ts';
 import type { AuditLog } from '../../api/http/audit-log.ts';
-import type { AuthRequirement } from '../../model/identity/auth-requirement.ts';
 import { encodeRawProblem } from '../../api/http/problem.ts';
 import { getForwardedClient } from '../../api/http/remote-client.ts';
 import { RequestIds } from '../../api/http/request-ids.ts';
@@ -30,6 +29,7 @@ import { createLazyAdminApi } from '../../compat/minio/admin/lazy-admin-api.ts';
 import { extendExclusions } from '../../compat/minio/admin/policy-exclusions.ts';
 import { deriveArgon2Key } from '../../platform/runtime/node-argon2.ts';
 import type { PromMeter } from '../../platform/metrics/prom-meter.ts';
+import { needsClusterKey } from '../../model/identity/auth-mode.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -67,14 +67,6 @@ type Listener = Pick<HttpServerOptions, 'host' | 'port' | 'connectionsMax' | 'tl
 
 /** The console uses this port if no console port is configured and this one is free. */
 const PREFERRED_CONSOLE_PORT = 9080;
-
-/** Whether this node serves requests without credentials. */
-export function isAuthDisabled(
-  { rootAccessKey, anonymous }: NodeSettings,
-  { isRequired }: Pick<AuthRequirement, 'isRequired'>,
-): boolean {
-  return rootAccessKey === null && (anonymous || isRequired !== true);
-}
 
 /** What a node knows about the drive supervisor, which owns the configured ports. */
 export interface Supervision {
@@ -131,7 +123,10 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
   const { connections, tls, supervisor } = deps;
   const { listen, httpListen, adminListen } = getBindInterfaces(settings);
   // A supervised node listens only on ephemeral loopback ports. Authorization still follows the configured interfaces.
-  const bind = (host: string, port: number) => (supervisor === null ? { host, port } : { host: LOOPBACK, port: 0 });
+  const bind = (host: string, port: number) => ({
+    ...(supervisor === null ? { host, port } : { host: LOOPBACK, port: 0 }),
+    isExposed: !isLoopback(host),
+  });
   const toSetting = (flag: string): string => (deps.minio === null ? flag : translatePortFlags(flag));
   const context = createContext(settings, deps, state);
   const apps = createApps(context, () => supervisor?.ports.httpPort ?? gateway.port);
@@ -215,21 +210,16 @@ function createAuthenticator({
   throttle,
   servers,
 }: AppContext): Authenticator {
-  const { authRequirement } = services;
-  const allowsAnonymous = (): boolean => isAuthDisabled(settings, authRequirement);
-  const isModeUnknown = (): boolean => authRequirement.isRequired === null && !settings.anonymous && allowsAnonymous();
   return new Authenticator(log, {
     hosts: { configured: [settings.host, getAdvertisedAddress(settings).host], allowed: settings.allowedHosts },
-    isAuthDisabled: allowsAnonymous,
-    resolveAuthMode: () => (isModeUnknown() ? authRequirement.refresh() : null),
-    restoreAuthMode: () => (isModeUnknown() ? authRequirement.restore() : null),
+    authMode: services.authMode,
+    isAwaitingCluster: () => (state.node?.clusterId ?? null) === null,
     findKey: (id, freshness) => services.findAccessKey(id, freshness),
     sessions: services.sessions,
     wallNow: () => clock.wallNow(),
     hostBucket,
     throttle,
     operatorToken: () => state.operatorToken,
-    isAdminExposed: !isLoopback(getBindInterfaces(settings).adminListen),
     onUser: ({ socket }, user) => {
       for (const server of servers) server.assignToUser(socket, user);
     },
@@ -241,12 +231,16 @@ function createApps(
   httpPort: () => number,
 ): Record<'gateway' | 'admin' | 'console' | 'probes', App> {
   const { settings, state, clock, random, log, meter, requestIds, version } = context;
+  const { authMode } = context.services;
+  const mayHaveToExit = (): boolean =>
+    needsClusterKey(authMode.access) && authMode.mode === 'unknown' && state.node?.readiness().isOk === true;
   const health: HealthDeps = {
     clock,
     node: () => state.node,
     waitReason: () => state.waitReason,
     startupDelayReason: () => state.blockedReason,
-    drainReason: () => state.drainReason,
+    drainReason: () =>
+      state.drainReason ?? (mayHaveToExit() ? 'checking that the cluster requires authentication' : null),
     maintenanceReason: () => state.maintenanceReason,
   };
   const common = { node: () => state.node, clock, log, requestIds, access: createAuthenticator(context) };
@@ -291,7 +285,6 @@ function createApps(
       isTls: context.tls !== null,
       region: settings.s3Region,
       s3Domain: settings.s3Domain,
-      isExposed: !isLoopback(getConsoleInterface(context) ?? LOOPBACK),
     },
   );
   return { gateway, admin, console: consoleApp, probes: createProbesApp(createHealthChecks(health)) };
@@ -374,10 +367,11 @@ function createMinioAdminApi(context: AppContext, access: Authenticator, metrics
 async function startClientServer(
   context: AppContext,
   app: App,
-  listener: Listener,
+  { isExposed, ...listener }: Listener & { readonly isExposed: boolean },
   listTrustedProxies: (req: Parameters<App>[0]) => readonly string[] = () => context.settings.trustedProxies,
 ): Promise<HttpServer> {
   const proxiedApp: App = (req, res) => {
+    getContext(req).isExposed = isExposed;
     const client = getForwardedClient(req, listTrustedProxies(req));
     if (client !== null) {
       getContext(req).remote = client;

@@ -54,6 +54,13 @@ export function hasIdentityPolicies(principal: Principal): boolean {
   return principal.kind === 'user' && (principal.policy !== undefined || principal.sessionPolicies !== undefined);
 }
 
+/** The user as which a node with authentication disabled serves clients that have no credentials. */
+export const UNAUTHENTICATED_USER = 'anonymous';
+
+export function isUnauthenticated(principal: Principal): boolean {
+  return principal.kind === 'anonymous' || principal.name === UNAUTHENTICATED_USER;
+}
+
 export function isTemporary(principal: Principal): boolean {
   return principal.kind === 'user' && principal.expiresMs !== undefined;
 }
@@ -129,4 +136,4 @@ export function getNewBucketOwner(principal: Principal): string {
 }
 
 /** Names of built-in principals, which may own buckets and objects. */
-export const RESERVED_USER_NAMES: readonly string[] = [ROOT_USER, 'operator', 'anonymous', 'lifecycle'];
+export const RESERVED_USER_NAMES: readonly string[] = [ROOT_USER, 'operator', UNAUTHENTICATED_USER, 'lifecycle'];

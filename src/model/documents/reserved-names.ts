@@ -21,6 +21,7 @@
  *   declaration/revision   the highest revision of --declaration-file, and its conflicts
  *   fsck                   the results of `dht fsck`
  *   auth-required          present if the cluster requires authentication; lists the revoked root keys
+ *   auth-open              present if the cluster was created without credentials; auth-required overrides it
  *   keyring                the wrapped master key
  *   former-master-key/ID   the master key of an imported configuration
  */
@@ -47,6 +48,7 @@ export const REVOKED_TOKEN_PREFIX = `${SYSTEM_PREFIX}revoked-token/`;
 export const PROVISIONED_PREFIX = `${SYSTEM_PREFIX}provisioned/`;
 export const DECLARATION_PREFIX = `${SYSTEM_PREFIX}declaration/`;
 export const DECLARATION_NAME = `${DECLARATION_PREFIX}revision`;
+export const AUTH_OPEN_NAME = `${SYSTEM_PREFIX}auth-open`;
 export const KEYRING_NAME = `${SYSTEM_PREFIX}keyring`;
 export const FORMER_MASTER_KEY_PREFIX = `${SYSTEM_PREFIX}former-master-key/`;
 export const RESTORE_PREFIX = `${SYSTEM_PREFIX}restore/`;

@@ -15,6 +15,7 @@ import {
   type NamePage,
 } from '../documents/documents.ts';
 import { KEY_PREFIX, toKeyRevocation, toSecretRevocation, USER_KEY_PREFIX } from '../documents/reserved-names.ts';
+import { storeAuthRequirement } from './auth-requirement.ts';
 
 /** The optional properties of an access key. All property names are part of the stored format. */
 export interface KeyAttributes {
@@ -199,6 +200,7 @@ export class AccessKeyStore {
 
   async #write(key: StoredKey, kind: 'absent' | 'none', freesSpace: boolean): Promise<boolean> {
     const { documents } = this.#deps;
+    await storeAuthRequirement(documents);
     await documents.write(toEntryName(key), {}, { kind: 'none' }, { freesSpace });
     const isWritten = await documents.write(KEY_PREFIX + key.id, key, { kind }, { freesSpace });
     this.#cache.invalidate(KEY_PREFIX + key.id);

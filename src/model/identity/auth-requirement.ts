@@ -1,6 +1,6 @@
 /**
- * Tracks whether the cluster requires authentication, and which root keys it has revoked. A node that is configured
- * with a root key stores the requirement in the cluster, so that nodes without one also reject anonymous requests.
+ * Tracks whether the cluster requires authentication, and which root keys it has revoked. The first root key or access
+ * key stores the requirement in the cluster, so that nodes without a root key also reject anonymous requests.
  *
  * A root key that the cluster has not seen before replaces the current one, which is revoked permanently. Each node
  * saves what it has read, so that the revocations also hold after a restart without a quorum.
@@ -69,6 +69,17 @@ const SALT_BYTES = 16;
 const FINGERPRINT_BYTES = 16;
 /** How long a request that must work without a quorum waits for one. */
 export const QUORUM_WAIT_MS = 1_000;
+
+/**
+ * Permanently enables authentication. Other nodes notice within five seconds.
+ *
+ * @throws DhtError if no quorum is available.
+ */
+export async function storeAuthRequirement(documents: Documents, record: Pick<AuthRecord, 'salt'> = {}): Promise<void> {
+  // The write revokes access, so a full disk must accept it.
+  if ((await documents.read(AUTH_REQUIRED_NAME)) === null)
+    await documents.write(AUTH_REQUIRED_NAME, record, { kind: 'absent' }, { freesSpace: true });
+}
 
 export class AuthRequirement {
   readonly #deps: AuthRequirementDeps;
@@ -139,6 +150,15 @@ export class AuthRequirement {
       await documents.update(AUTH_REQUIRED_NAME, ({ value }) =>
         (value as AuthRecord).current === fingerprint ? { ...(value as AuthRecord), root: rootKey.id } : null,
       );
+  }
+
+  /**
+   * Permanently enables authentication.
+   *
+   * @throws DhtError if no quorum is available.
+   */
+  async require(): Promise<void> {
+    this.#apply(await this.#createRecord());
   }
 
   /**
@@ -234,9 +254,10 @@ export class AuthRequirement {
     const readAt = this.#deps.clock.monotonicNow();
     const document = await this.#deps.documents.read(AUTH_REQUIRED_NAME);
     await this.restore();
-    // The record is never deleted, so it can only have been lost, in a recovery from an older copy.
-    if (document === null) this.#isRequired ??= false;
-    else this.#apply(document.value as AuthRecord);
+    if (document !== null) this.#apply(document.value as AuthRecord);
+    // A root key must not be used before the record exists, and a recovery from an older copy can lose the record.
+    else if (this.#deps.rootKey !== null || this.#isRequired === true) await this.require();
+    else if (!this.#hasRestoreFailed) this.#isRequired = false;
     this.#readAt = readAt;
   }
 
@@ -246,9 +267,7 @@ export class AuthRequirement {
     await this.restore();
     // If a recovery has lost the record, the known revocations apply only with their salt.
     const salt = this.#revocations?.salt ?? random.hex(SALT_BYTES);
-    // The write revokes access, so a full disk must accept it.
-    if ((await documents.read(AUTH_REQUIRED_NAME)) === null)
-      await documents.write(AUTH_REQUIRED_NAME, { salt }, { kind: 'absent' }, { freesSpace: true });
+    await storeAuthRequirement(documents, { salt });
     return { salt, ...(await this.#update((stored) => (stored.salt === undefined ? { ...stored, salt } : null))) };
   }
 

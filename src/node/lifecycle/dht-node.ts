@@ -286,6 +286,15 @@ export class DhtNode implements NodeService {
     return this.#components.configuration.describeSecretMismatch() !== null;
   }
 
+  get nodeId(): string {
+    return this.#components.store.nodeId;
+  }
+
+  /** Null until the node has bootstrapped or joined a cluster. It is the node ID of the bootstrap node. */
+  get clusterId(): string | null {
+    return this.#components.member.driver.current()?.layout.clusterId ?? null;
+  }
+
   /** Whether this node is the only member of its cluster. */
   get isSingleNode(): boolean {
     const layout = this.#components.member.driver.current()?.layout;

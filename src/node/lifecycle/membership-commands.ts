@@ -69,8 +69,13 @@ export class MembershipCommands {
         timeoutMs: null,
       });
     } else if (layout === null && !isAutoJoinDisabled && restore === undefined) {
-      driver.dispatch({ kind: 'bootstrap' });
+      this.#bootstrapAlone();
     }
+  }
+
+  #bootstrapAlone(): void {
+    this.#node.deps.onBootstrapAlone?.();
+    this.#components.member.driver.dispatch({ kind: 'bootstrap' });
   }
 
   async join(seeds: readonly string[]): Promise<JoinOutcome> {
@@ -98,7 +103,7 @@ export class MembershipCommands {
         timer.cancel();
         resolve(this.#explainJoinTimeout(outcome, seeds));
       });
-      if (seeds.length === 0) driver.dispatch({ kind: 'bootstrap' });
+      if (seeds.length === 0) this.#bootstrapAlone();
       else
         driver.dispatch({
           kind: 'join',

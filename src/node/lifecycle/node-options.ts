@@ -30,6 +30,8 @@ export interface NodeDeps {
   readonly loopDelayMs: () => number;
   /** Must authorize this node before it bootstraps a cluster. Null if no authorization is required. */
   readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
+  /** Called before a bootstrap without seeds, which fails unless `authorizeBootstrap` is null. */
+  readonly onBootstrapAlone?: (() => void) | undefined;
   /** Reports on the layers above the node. Absent if there are none. */
   readonly getActivity?: () => NodeActivity;
   readonly readChanges?: ChangeReader;

@@ -91,7 +91,7 @@ export class ScaleCluster {
 
   /** Starts the jobs and polls that the server runs on top of each node. */
   startBackgroundWork(): void {
-    const provisioning = { hasSecret: true, whenRestored: Promise.resolve(), dropSecondSecret() {} };
+    const provisioning = { hasSecret: true, whenRestored: Promise.resolve(), dropSecondSecret() {}, refuse() {} };
     for (const { node, services } of this.nodes)
       startBackgroundWork(
         SETTINGS,

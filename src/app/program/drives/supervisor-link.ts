@@ -75,8 +75,8 @@ export class SupervisorLink implements Supervision {
     else this.#finish('failed', termination.detail);
   }
 
-  reportStartupFailure(reason: string): void {
-    this.#send({ state: 'failed', reason, isMember: false, adminPort: 0 });
+  reportStartupFailure(reason: string, isFatal: boolean): void {
+    this.#send({ state: 'failed', reason, isFatal, isMember: false, adminPort: 0 });
   }
 
   #finish(state: NodeReport['state'], reason: string): void {

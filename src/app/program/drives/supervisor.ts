@@ -55,6 +55,7 @@ export class Supervisor {
   #primary: string | null = null;
   #connectionCount = 0;
   #hasMember = false;
+  #hasFatalFailure = false;
   #isReconciling = false;
   readonly #scope: TaskScope;
 
@@ -68,7 +69,10 @@ export class Supervisor {
         new Drive(directory, {
           ...deps,
           proxyToken: this.proxyToken,
-          onReport: ({ isMember }) => void (this.#hasMember ||= isMember),
+          onReport: ({ isMember, isFatal = false }) => {
+            this.#hasMember ||= isMember;
+            this.#hasFatalFailure ||= isFatal;
+          },
           onExit: () => this.#handleExit(),
         }),
     );
@@ -217,7 +221,7 @@ export class Supervisor {
     // A restart cannot fix an invalid setting. One node alone may have rejected its own file system or secret file.
     const started = this.#drives.filter(({ isRunning, exitCode }) => isRunning || exitCode !== null);
     const isRejected = started.length > 0 && started.every(({ exitCode }) => exitCode === EXIT.USAGE);
-    if (isRejected && !this.#hasMember) this.#deps.exit(EXIT.USAGE);
+    if (this.#hasFatalFailure || (isRejected && !this.#hasMember)) this.#deps.exit(EXIT.USAGE);
     else if (this.#drives.every((drive) => !drive.isRunning && drive.state === 'left')) this.#deps.exit(EXIT.OK);
   }
 

@@ -47,11 +47,10 @@ export async function startAdminApi() {
   const temporaryKey = { ...TEMPORARY_KEY, user: restrictUser(createAdminUser('root'), { expiresMs: Infinity }) };
   const access = new Authenticator(log, {
     hosts: { configured: [], allowed: [] },
-    isAuthDisabled: () => false,
+    authMode: { mode: 'required', resolve: () => 'required' },
     operatorToken: () => null,
     findKey: async (id) => (id === TEMPORARY_KEY.id ? temporaryKey : await identities.findKey(id)),
     wallNow: () => clock.wallNow(),
-    isAdminExposed: false,
   });
   const fetchCluster = () => Promise.resolve({ clusterId: 'cluster', members: [] });
   const services = { identities, store, clock, fetchCluster, region: 'us-east-1', version: '0', uptimeSeconds: 1 };

@@ -1,0 +1,67 @@
+/** Derives from the settings who can reach a node, and keeps a reachable node from running without authentication. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { isLoopback } from '../../common/domain/node-address.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { needsClusterKey, type AuthModeTracker, type NodeAccess } from '../../model/identity/auth-mode.ts';
+import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
+import { getBindInterfaces } from '../config/parse-settings.ts';
+import type { NodeSettings } from '../config/settings.ts';
+
+/** For a node that has no peers yet. Its reads are local, and it must store the mode as soon as another node joins. */
+const FAST_POLL_MS = 100;
+/** Interval between checks of whether authentication has been enabled, or this node's root key has been revoked. */
+const POLL_MS = 2_000;
+/** A node without a root key only saves the revocations, in case it is restarted with one. */
+const IDLE_POLL_MS = 30_000;
+
+/** @param consoleListen - The console's interface, if it differs from the gateway's. */
+export function getNodeAccess(settings: NodeSettings, consoleListen: string | null = null): NodeAccess {
+  const { httpListen, adminListen } = getBindInterfaces(settings);
+  return {
+    hasRootKey: settings.rootAccessKey !== null,
+    isAnonymous: settings.anonymous,
+    isExposed: ![httpListen, adminListen, consoleListen ?? httpListen].every(isLoopback),
+  };
+}
+
+export class MissingRootKeyError extends DhtError {
+  /** @param situation - What the node was about to do, such as "bootstrap a cluster". */
+  constructor(situation: string) {
+    super(
+      'DHT_ERR_SETTING_INVALID',
+      `refusing to ${situation} without authentication on a non-loopback address. Set a root key with ` +
+        'DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY (generate the secret with: openssl rand -hex 32) or with ' +
+        '--root-key-file. To let everyone who can reach this node read and write all objects, pass --anonymous',
+    );
+  }
+}
+
+/** Keeps the mode of a started node up to date, and calls `onRefusal` if the node must not serve its cluster. */
+export function watchAuthMode(
+  authMode: AuthModeTracker,
+  node: DhtNode,
+  { scope, log }: { readonly scope: TaskScope; readonly log: Log },
+  onRefusal: (error: MissingRootKeyError) => void,
+): void {
+  const { access } = authMode;
+  // A fast join may already have set the cluster ID.
+  if (!access.hasRootKey && (node.clusterId === null || node.view().incarnation === 1))
+    scope.run('auth-mark', () => authMode.markNewNode());
+  const getInterval = (): number => {
+    if (access.hasRootKey) return POLL_MS;
+    if (authMode.clusterMode === 'required') return IDLE_POLL_MS;
+    return node.clusterId === null || node.isSingleNode ? FAST_POLL_MS : POLL_MS;
+  };
+  let wasOpen = false;
+  const poll = async (): Promise<number> => {
+    if (node.clusterId !== null) await authMode.refresh().catch(() => undefined);
+    if (authMode.clusterMode === 'open' && needsClusterKey(access))
+      onRefusal(new MissingRootKeyError('serve an open cluster'));
+    if (wasOpen && authMode.mode === 'required')
+      log.warn('Authentication is now required, because the cluster has a root key or an access key');
+    wasOpen = authMode.mode === 'open';
+    return getInterval();
+  };
+  scope.every(POLL_MS, 'auth-refresh', poll, { startsNow: true });
+}

@@ -1,0 +1,116 @@
+/** What clients without credentials may do while authentication is disabled, or while the mode is unknown. */
+import { afterEach, describe, expect, test } from '@jest/globals';
+import { DhtError } from '../../src/common/domain/error-catalog.ts';
+import { HttpFixture, readProblem } from './http-fixture.ts';
+
+const OPERATOR_TOKEN = 'operator-token';
+const AS_OPERATOR = { authorization: `Bearer ${OPERATOR_TOKEN}` };
+const MANAGEMENT = [
+  'gateway PUT /v1/users/eve',
+  'gateway GET /v1/users',
+  'gateway POST /v1/users/eve/keys',
+  'gateway POST /v1/config/import',
+  'gateway GET /minio/admin/v3/list-users',
+  'console PUT /gateway/v1/users/eve',
+  'console POST /admin/v1/ring/remove',
+  'admin POST /v1/ring/remove',
+  'admin POST /v1/ring/recover',
+  'admin POST /v1/node/join',
+  'admin POST /v1/node/leave',
+  'admin POST /v1/sign-in-link',
+];
+const DATA = ['gateway PUT /photos', 'gateway PUT /photos/a', 'gateway GET /photos/a', 'gateway GET /v1/objects'];
+const STATUS = ['admin GET /v1/node', 'admin GET /v1/ring'];
+
+let fixture: HttpFixture;
+
+afterEach(() => fixture.stop());
+
+function send(request: string, headers: Record<string, string> = {}, body?: string): Promise<Response> {
+  const [portName = '', method = '', path = ''] = request.split(' ');
+  const port = { gateway: fixture.port, admin: fixture.adminPort, console: fixture.consolePort }[portName] ?? 0;
+  return fetch(`http://127.0.0.1:${port}${path}`, {
+    method,
+    headers: { 'x-console': '1', ...headers },
+    body: body ?? null,
+  });
+}
+
+async function expectStatus(requests: readonly string[], status: RegExp, headers = {}): Promise<void> {
+  for (const request of requests)
+    expect(`${(await send(request, headers)).status} ${request}`).toMatch(new RegExp(`^${status.source} `));
+}
+
+describe('with authentication disabled', () => {
+  test.each([
+    { client: 'on a non-loopback port', isExposed: true, headers: {} },
+    { client: 'with a made-up key', isExposed: true, headers: { authorization: 'Bearer root:made-up' } },
+    { client: 'that claims to be local', isExposed: true, headers: { 'x-forwarded-for': '127.0.0.1' } },
+    { client: 'behind X-Forwarded-For', isExposed: false, headers: { 'x-forwarded-for': '127.0.0.1, 192.0.2.1' } },
+    { client: 'behind X-Real-IP', isExposed: false, headers: { 'x-real-ip': '192.0.2.1' } },
+    { client: 'behind Forwarded', isExposed: false, headers: { forwarded: 'for="[2001:db8::1]:80";proto=http' } },
+  ])('a client $client accesses data, but manages neither identities nor nodes', async ({ isExposed, headers }) => {
+    fixture = await HttpFixture.start({ isExposed });
+    await expectStatus([...DATA, ...STATUS], /200/, headers);
+    await expectStatus(MANAGEMENT, /40[13]/, headers);
+    expect([(await fixture.identities.listUsers()).items, fixture.node.removedMembers]).toEqual([[], []]);
+  });
+
+  test('a local client and the operator manage identities and nodes', async () => {
+    const requests = ['gateway PUT /v1/users/eve', 'admin POST /v1/node/leave'];
+    fixture = await HttpFixture.start();
+    await expectStatus(requests, /20\d/, { 'x-forwarded-for': '::1' });
+    await fixture.stop();
+    fixture = await HttpFixture.start({ adminToken: OPERATOR_TOKEN, isExposed: true });
+    await expectStatus(requests, /20\d/, AS_OPERATOR);
+  });
+
+  test('an event stream ends when authentication is enabled', async () => {
+    fixture = await HttpFixture.start();
+    const response = await send('admin GET /v1/events');
+    fixture.authMode = 'required';
+    await expect(response.text()).rejects.toThrow();
+  });
+});
+
+describe('while the mode is unknown', () => {
+  const OTHERS = ['gateway GET /v1/none', 'console GET /', 'console GET /session', 'admin GET /v1/activity'];
+  const start = async (isExposed: boolean, isAwaitingCluster: boolean): Promise<void> => {
+    fixture = await HttpFixture.start({ adminToken: OPERATOR_TOKEN, isExposed });
+    Object.assign(fixture, { authMode: 'unknown', isAwaitingCluster });
+  };
+
+  test('only probes, metrics and recovery with the operator token are served', async () => {
+    await start(false, false);
+    await expectStatus([...DATA, ...STATUS, ...MANAGEMENT, ...OTHERS], /503/);
+    await expectStatus([...DATA, 'gateway PUT /v1/users/eve'], /503/, AS_OPERATOR);
+    await expectStatus(['admin GET /livez', 'admin GET /readyz', 'admin GET /metrics'], /200/);
+    await expectStatus([...STATUS, 'admin POST /v1/node/leave'], /20\d/, AS_OPERATOR);
+    expect((await readProblem(await send('admin GET /v1/ring'))).detail).toContain('--cluster-secret-file');
+  });
+
+  test('a node that has not joined serves status and join to local clients', async () => {
+    await start(false, true);
+    await expectStatus(STATUS, /200/);
+    expect((await send('admin POST /v1/node/join', {}, '{"seeds":["localhost:7400"]}')).status).toBe(200);
+    await expectStatus([...DATA, ...OTHERS, 'gateway PUT /v1/users/eve', 'console GET /admin/v1/ring'], /503/);
+    await expectStatus(STATUS, /403/, { origin: 'https://site.example' });
+  });
+
+  test('a node that has not joined serves nothing to remote clients', async () => {
+    await start(true, true);
+    await expectStatus([...STATUS, 'admin POST /v1/node/join'], /503/);
+  });
+});
+
+test.each([
+  { adminToken: OPERATOR_TOKEN, advice: '--cluster-secret-file' },
+  { adminToken: null, advice: 'restart it with the root key' },
+])('without a quorum, status and recovery with an access key advise $advice', async ({ adminToken, advice }) => {
+  fixture = await HttpFixture.start({ adminToken, rootKey: { id: 'root', secret: 'root-secret' } });
+  fixture.node.registers.beforeOperation = () => Promise.reject(new DhtError('DHT_ERR_NOT_READY', 'no quorum'));
+  for (const request of [...STATUS, ...MANAGEMENT.filter((each) => /^admin POST \/v1\/(ring|node)/.test(each))]) {
+    const problem = await readProblem(await send(request, { authorization: 'Bearer anna:anna-secret' }));
+    expect([request, problem.status, problem.detail]).toEqual([request, 503, expect.stringContaining(advice)]);
+  }
+});
