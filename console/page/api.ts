@@ -15,7 +15,7 @@ export class ApiError extends Error {
 /** CSRF protection: a cross-origin page cannot set a custom header. */
 export const CSRF_HEADERS = { 'x-console': '1' };
 
-const SIGN_IN_PATHS = [ConsoleSignIn.path, ConsoleSignInByOidc.path];
+const SIGN_IN_PATHS: readonly string[] = [ConsoleSignIn.path, ConsoleSignInByOidc.path];
 /** The console port relays the requests under these prefixes to the other ports. */
 export const PORT_PREFIXES: Readonly<Record<Port, string>> = { console: '', gateway: '/gateway', admin: '/admin' };
 

@@ -1,4 +1,4 @@
-import { createMutants, type Mutant } from './mutant.ts';
+import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 const POLICY_TESTS = ['test/unit/model/access/policy.test.ts'];
 const DECISION_TESTS = ['test/unit/model/access/decision.test.ts'];
@@ -238,13 +238,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/identity/identities.ts', API_TESTS, [
     ['users: a re-created user gets the old ID', 'id: random.hex(USER_ID_BYTES)', 'id: name'],
   ]),
+  ...createPermissionMutants('cluster', [['admin: a viewer may look up objects', 'ExplainPlacement', 'viewer']]),
   ...createMutants(
-    'src/api/admin/admin-app.ts',
+    'src/api/admin/status-handlers.ts',
     ['test/integration/gateway-authentication.test.ts'],
-    [
-      ['admin: a viewer may look up objects', "lookup').all(requireRole('admin'", "lookup').all(requireRole('viewer'"],
-      ['admin: a viewer may list keys', "checkRole(req, 'admin', requestId)", "checkRole(req, 'viewer', requestId)"],
-    ],
+    [['admin: a viewer may list keys', "permission: 'admin'", "permission: 'viewer'"]],
   ),
   ...createMutants(
     'src/model/objects/authorizer.ts',

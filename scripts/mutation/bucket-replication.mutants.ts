@@ -1,5 +1,5 @@
 /** Mutants for the checks that keep bucket replication from deleting, overwriting or exposing data. */
-import { createMutants, type Mutant } from './mutant.ts';
+import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/bucket-replication.test.ts'];
 const DIRECTORY = 'src/model/bucket-replication';
@@ -44,9 +44,9 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/documents/collections.ts', TESTS, [
     ['a target in use is removed', '[replication.destination.target]', '[]'],
   ]),
-  ...createMutants('src/api/v1/replication-routes.ts', TESTS, [
-    ['any user manages targets', "requireRole('admin', deps)", "requireRole('none', deps)"],
-    ['an operator manages targets', "requireRole('admin', deps)", "requireRole('operator', deps)"],
+  ...createPermissionMutants('configuration', [
+    ['any user manages targets', 'PutReplicationTarget', 'none'],
+    ['an operator manages targets', 'PutReplicationTarget', 'operator'],
   ]),
   ...createMutants('src/model/access/decision.ts', TESTS, [
     ['a bucket owner configures replication', "'s3:PutReplicationConfiguration',", ''],

@@ -1,24 +1,14 @@
-import type { Mutant } from './mutant.ts';
+import { createPermissionMutants, type Mutant } from './mutant.ts';
 
 const tests = ['test/integration/console.test.ts'];
 const SESSIONS = { file: 'src/api/console/sessions.ts', tests };
 const APP = { file: 'src/api/console/console-app.ts', tests };
 
 export const MUTANTS: readonly Mutant[] = [
-  {
-    file: 'src/api/admin/activity-routes.ts',
-    tests: ['test/integration/gateway-authentication.test.ts'],
-    name: 'a viewer can list the replicated buckets',
-    from: "'/v1/activity/replication', 'admin'",
-    to: "'/v1/activity/replication', 'viewer'",
-  },
-  {
-    file: 'src/api/admin/activity-routes.ts',
-    tests: ['test/integration/gateway-authentication.test.ts'],
-    name: 'a viewer can list the webhooks with a backlog',
-    from: "'/v1/activity/webhooks', 'admin'",
-    to: "'/v1/activity/webhooks', 'viewer'",
-  },
+  ...createPermissionMutants('cluster', [
+    ['a viewer can list the replicated buckets', 'GetReplicationLag', 'viewer'],
+    ['a viewer can list the webhooks with a backlog', 'GetWebhookLag', 'viewer'],
+  ]),
   {
     file: 'src/model/fsck/results.ts',
     tests: ['test/unit/model/fsck/results.test.ts'],
@@ -53,7 +43,8 @@ export const MUTANTS: readonly Mutant[] = [
   { ...APP, name: 'bucket CORS rules apply to the console', from: 'delete req.headers.origin;', to: '' },
   { ...APP, name: 'object URLs reach the /v1 API', from: '!isBucketName(bucket) ||', to: '' },
   {
-    ...APP,
+    file: 'src/api/console/share-links.ts',
+    tests,
     name: 'share links keep dot segments',
     from: '${encodeKeyPath(object.key)}',
     to: "${object.key.split('/').map(encodeURIComponent).join('/')}",

@@ -1,19 +1,15 @@
 /** Mutants for the reconciliation of declarations. */
-import { createMutants, type Mutant } from './mutant.ts';
+import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 const DIRECTORY = 'src/model/declaration';
 const TESTS = ['test/unit/model/declaration/reconciler.test.ts'];
 const FILE_TESTS = ['test/unit/model/declaration/declarations.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants(
-    'src/api/v1/declaration-routes.ts',
-    ['test/integration/declarations.test.ts'],
-    [
-      ['anyone may read the status', 'adminOnly, getStatus', 'getStatus'],
-      ['anyone may validate', 'adminOnly, validate', 'validate'],
-    ],
-  ),
+  ...createPermissionMutants('configuration', [
+    ['anyone may read the status', 'GetDeclarationStatus', 'none'],
+    ['anyone may validate', 'ValidateDeclaration', 'none'],
+  ]),
   ...createMutants(`${DIRECTORY}/revision-record.ts`, TESTS, [
     ['an older revision is accepted', 'revision > record.revision', 'revision !== record.revision'],
     ['other content passes as the same revision', 'digest === record.digest', 'true'],

@@ -1,12 +1,8 @@
 /** Mutants for `dht fsck`, which must neither expose object names nor pass an incomplete check. */
-import { createMutants, type Mutant } from './mutant.ts';
+import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants(
-    'src/api/admin/admin-app.ts',
-    ['test/integration/gateway-authentication.test.ts'],
-    [['an operator runs a check', "'/v1/fsck').all(requireRole('admin'", "'/v1/fsck').all(requireRole('operator'"]],
-  ),
+  ...createPermissionMutants('cluster', [['an operator runs a check', 'CheckObjects', 'operator']]),
   ...createMutants(
     'src/kv/replication/list-run.ts',
     ['test/unit/kv/replication/listing.test.ts'],

@@ -1,5 +1,5 @@
 /** Mutants for identity policies, groups, grants and limits. */
-import { createMutants, type Mutant } from './mutant.ts';
+import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 const UNIT = ['test/unit/model/access/identity-policy.test.ts'];
 const API = ['test/integration/identity-policies.test.ts'];
@@ -87,24 +87,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['a policy makes the creator an owner', 'getNewBucketOwner(principal);', 'request.user;'],
     ['CreateBucket sets tags without permission', "authorizeSettings(request, 's3:PutBucketTagging')", ''],
   ]),
-  ...createMutants('src/api/v1/policy-routes.ts', API, [
-    ['a viewer may read policies', "requireRole('admin', deps)", "requireRole('viewer', deps)"],
-  ]),
+  ...createPermissionMutants('identities', [['a viewer may read policies', 'GetPolicy', 'viewer']]),
   ...createMutants(
     'src/model/identity/policies.ts',
     ['test/integration/v1-users.test.ts'],
     [['an outdated policy is saved', 'getPolicyVersion(existing) !== version', 'false']],
-  ),
-  ...createMutants(
-    'src/api/http/json-requests.ts',
-    ['test/integration/v1-users.test.ts'],
-    [
-      [
-        'an unsupported dry run deletes',
-        'if (problem !== null) throw invalidRequest(validNames',
-        'if (false) throw invalidRequest(validNames',
-      ],
-    ],
   ),
   ...createMutants(
     'src/api/http/condition-values.ts',

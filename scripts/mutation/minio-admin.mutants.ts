@@ -1,16 +1,14 @@
 /** Mutants for MinIO's admin API and the import of its IAM export. */
-import { createMutants, type Mutant } from './mutant.ts';
+import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/compat/minio/admin/admin-api.ts',
     ['test/unit/compat/minio/admin/admin-api.test.ts'],
     [
-      ['any user may call the admin API', '!isAdmin(user) || isTemporary(user)', 'isTemporary(user)'],
-      ['temporary credentials may call the admin API', '!isAdmin(user) || isTemporary(user)', '!isAdmin(user)'],
       ['the body need not match the signature', "hash('sha256', outcome.bytes, 'hex') !== sha256", 'false'],
-      ['an unsigned body passes authorization', "identity.isPresigned || payload?.kind !== 'hashed'", 'false'],
-      ['access is not rechecked after decryption', '!(await getContext(req).accessChecks.recheck())', 'false'],
+      ['an unsigned body passes authorization', "|| payload?.kind !== 'hashed'", ''],
+      ['access is not rechecked after decryption', '!(await context.accessChecks.recheck())', 'false'],
       ['concurrent calls are unbounded', 'this.#inFlight >= MAX_CONCURRENT_CALLS', 'false'],
     ],
   ),
@@ -41,10 +39,14 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/compat/minio/admin/iam-import-route.ts',
-    ['test/unit/compat/minio/admin/iam-import.test.ts'],
-    [['an operator may import users', "requireRole('admin', deps)", "requireRole('operator', deps)"]],
+    'src/compat/minio/admin/admin-call.ts',
+    ['test/integration/access-matrix.test.ts'],
+    [
+      ['any user may call the admin API', "permission: 'admin'", "permission: 'none'"],
+      ['temporary credentials may call the admin API', "['access-key']", "['access-key', 'temporary']"],
+    ],
   ),
+  ...createPermissionMutants('identities', [['an operator may import users', 'ImportIam', 'operator']]),
   ...createMutants(
     'src/compat/minio/admin/iam-import.ts',
     ['test/unit/compat/minio/admin/iam-import.test.ts'],

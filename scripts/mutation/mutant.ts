@@ -32,3 +32,19 @@ export function createMutants(
 ): Mutant[] {
   return edits.map(([name, from, to]) => ({ name, file, from, to, tests }));
 }
+
+/** Creates mutants that each replace the permission of one operation in `src/common/operations/MODULE.ts`. */
+export function createPermissionMutants(
+  module: string,
+  edits: readonly (readonly [name: string, operation: string, permission: string])[],
+): Mutant[] {
+  return createMutants(
+    `src/common/operations/${module}.ts`,
+    ['test/integration/access-matrix.test.ts'],
+    edits.map(([name, operation, permission]) => [
+      name,
+      `const ${operation} = defineOperation({`,
+      `const ${operation} = ((declaration) => defineOperation({ ...declaration, permission: '${permission}' }))({`,
+    ]),
+  );
+}

@@ -1,5 +1,5 @@
 /** Mutants for the checks that keep notifications from being lost, or from reaching someone who may not see them. */
-import { createMutants, type Mutant } from './mutant.ts';
+import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/notifications.test.ts'];
 const SIMULATION = ['test/simulation/must-fail/notification-rules.test.ts'];
@@ -7,9 +7,7 @@ const OUTBOX = ['test/unit/model/jobs/outbox.test.ts'];
 const DIRECTORY = 'src/model/notifications';
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/api/v1/webhook-routes.ts', TESTS, [
-    ['any user manages webhooks', "requireRole('admin'", "requireRole('none'"],
-  ]),
+  ...createPermissionMutants('configuration', [['any user manages webhooks', 'PutWebhook', 'none']]),
   ...createMutants('src/model/access/actions.ts', TESTS, [
     ['a writer sets rules', "'s3:PutBucketNotification': 'administer'", "'s3:PutBucketNotification': 'write'"],
     ['a writer listens', "'s3:ListenBucketNotification': 'list'", "'s3:ListenBucketNotification': 'write'"],

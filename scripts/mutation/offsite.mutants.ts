@@ -1,17 +1,17 @@
 /** Mutants for the import of a configuration and the restore from an off-site copy. */
-import { createMutants, type Mutant } from './mutant.ts';
+import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/offsite-restore.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/api/v1/config-routes.ts', TESTS, [
-    ['anyone may export', 'adminOnly, exportConfig', 'exportConfig'],
-    ['anyone may import', 'adminOnly, json(importOptions', 'json(importOptions'],
+  ...createPermissionMutants('configuration', [
+    ['anyone may export', 'ExportConfig', 'none'],
+    ['anyone may import', 'ImportConfig', 'none'],
   ]),
-  ...createMutants('src/api/v1/replication-routes.ts', TESTS, [
-    ['anyone may list the copy', 'adminOnly, listMissing', 'listMissing'],
-    ['anyone may restore', 'adminOnly, restoreObject', 'restoreObject'],
-    ['anyone may resume', 'adminOnly, resume', 'resume'],
+  ...createPermissionMutants('buckets', [
+    ['anyone may list the copy', 'ListRestorableObjects', 'none'],
+    ['anyone may restore', 'RestoreReplicatedObject', 'none'],
+    ['anyone may resume', 'ResumeBucketReplication', 'none'],
   ]),
   ...createMutants('src/model/config-backup/import-steps.ts', TESTS, [
     ['a dry run creates', 'dryRun || (await create())', '(await create())'],

@@ -1,4 +1,4 @@
-import { createMutants, type Mutant } from './mutant.ts';
+import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 const UNIT = ['test/unit/model/oidc/providers.test.ts'];
 const HTTP = ['test/integration/single-sign-on.test.ts'];
@@ -53,7 +53,5 @@ export const MUTANTS: readonly Mutant[] = [
     ['a presigned URL outlives the session', 'seconds > maxSeconds', 'false'],
     ['every sign-in has the same state', 'this.#deps.random.hex(SECRET_BYTES)', "'0'.repeat(64)"],
   ]),
-  ...createMutants('src/api/v1/trust-routes.ts', HTTP, [
-    ['an operator can change the trust', "('admin'", "('operator'"],
-  ]),
+  ...createPermissionMutants('identities', [['an operator can change the trust', 'ChangeUserTrust', 'operator']]),
 ];

@@ -25,7 +25,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['Policy alone does not limit a session', 'claims.policy === null &&', ''],
   ]),
   ...createMutants('src/api/http/authenticator.ts', API, [
-    ["an administrator's session creates keys", '&& isTemporary(principal) &&', '&& false &&'],
     ['a bearer session needs no secret', '!isSameToken(secret, session.key.secret)', 'false'],
     ['a bearer session is not rechecked', 'abortOnKeyRevocation(req, session.key, session.findKey);', ''],
   ]),

@@ -5,6 +5,7 @@ import { MAX_INLINE_BODY_BYTES } from '../../src/common/domain/limits.ts';
 import { CERTIFICATE_KEY, DOMAIN_CERTIFICATE } from '../support/gateway-certificate.ts';
 import { createClientKey } from './http-fixture.ts';
 import { fixture, restartFixture } from './per-test-fixture.ts';
+import { listOperations, toPath } from '../support/operations.ts';
 
 const SCRIPT = '<script>fetch("/v1/objects")</script>';
 
@@ -122,92 +123,22 @@ describe('stored XSS protection', () => {
 describe('cross-site request protection', () => {
   type Headers = Readonly<Record<string, string>>;
   const CONTENT_LENGTH_HEADER = 'Content-Length: 0\r\n';
-  /**
-   * Methods and routes that are served without a token when authentication is disabled.
-   */
+  /** Every operation except the health probes, and requests that match none. */
   const REQUESTS: readonly (readonly ['gateway' | 'admin', string, string])[] = [
-    ['gateway', 'GET', '/v1/objects/here'],
-    ['gateway', 'HEAD', '/v1/objects/here'],
-    ['gateway', 'PUT', '/v1/objects/here'],
-    ['gateway', 'DELETE', '/v1/objects/here'],
-    ['gateway', 'GET', '/v1/objects'],
-    ['gateway', 'POST', '/v1/objects'],
+    ...(['gateway', 'admin'] as const).flatMap((port) =>
+      listOperations(port)
+        .filter(({ name }) => !/^Check(?:Liveness|Readiness|Startup|ClusterHealth)$/.test(name))
+        .map((operation) => [port, operation.method, toPath(operation)] as const),
+    ),
     ['gateway', 'OPTIONS', '/v1/objects/here'],
-    ['gateway', 'GET', '/v1/openapi.json'],
-    ['gateway', 'GET', '/v1/users'],
-    ['gateway', 'PUT', '/v1/users/:name'],
-    ['gateway', 'POST', '/v1/users/:name/keys'],
-    ['gateway', 'POST', '/v1/users/:name/trust'],
-    ['gateway', 'GET', '/v1/keys'],
-    ['gateway', 'DELETE', '/v1/keys/:name'],
-    ['gateway', 'PATCH', '/v1/keys/:name'],
-    ['gateway', 'PATCH', '/v1/users/:name'],
-    ['gateway', 'GET', '/v1/policies'],
-    ['gateway', 'PUT', '/v1/policies/:name'],
-    ['gateway', 'GET', '/v1/groups'],
-    ['gateway', 'PUT', '/v1/groups/:name'],
-    ['gateway', 'GET', '/v1/kms/keys'],
-    ['gateway', 'PUT', '/v1/kms/keys/:name'],
-    ['gateway', 'POST', '/v1/kms/keys/:name/rotate'],
-    ['gateway', 'POST', '/v1/kms/keys/:name/disable'],
-    ['gateway', 'POST', '/v1/kms/keys/:name/enable'],
-    ['gateway', 'GET', '/v1/targets'],
-    ['gateway', 'PUT', '/v1/targets/:name'],
-    ['gateway', 'GET', '/v1/webhooks'],
-    ['gateway', 'PUT', '/v1/webhooks/:name'],
-    ['gateway', 'POST', '/v1/webhooks/:name/test'],
-    ['gateway', 'POST', '/v1/buckets/:name/replication/verify'],
-    ['gateway', 'POST', '/v1/buckets/:name/replication/missing'],
-    ['gateway', 'POST', '/v1/buckets/:name/replication/restore'],
-    ['gateway', 'POST', '/v1/buckets/:name/replication/resume'],
-    ['gateway', 'POST', '/v1/config/export'],
-    ['gateway', 'POST', '/v1/config/import'],
-    ['gateway', 'GET', '/v1/declaration'],
-    ['gateway', 'POST', '/v1/declaration/validate'],
-    ['gateway', 'GET', '/v1/buckets'],
-    ['gateway', 'GET', '/v1/buckets/:name/permissions'],
-    ['gateway', 'PUT', '/v1/buckets/:name/quota'],
-    ['gateway', 'PUT', '/v1/buckets/:name/owner'],
     ['gateway', 'GET', '/'],
     ['gateway', 'PUT', '/none'],
     ['gateway', 'GET', '/none/here'],
     ['admin', 'GET', '/v1/node?files=true'],
     ['admin', 'HEAD', '/v1/node'],
-    ['admin', 'GET', '/v1/ring'],
-    ['admin', 'GET', '/v1/ring/lookup?name=here'],
-    ['admin', 'GET', '/v1/fsck'],
-    ['admin', 'GET', '/v1/activity'],
-    ['admin', 'GET', '/v1/activity/replication'],
-    ['admin', 'GET', '/v1/activity/webhooks'],
-    ['admin', 'GET', '/v1/fsck/summary'],
-    ['admin', 'GET', '/v1/fsck/results'],
-    ['admin', 'POST', '/v1/fsck/results'],
-    ['admin', 'GET', '/v1/events'],
-    ['admin', 'GET', '/metrics'],
-    ['admin', 'GET', '/v1/openapi.json'],
-    ['admin', 'GET', '/v1/ring/capacity'],
-    ['admin', 'GET', '/v1/ring/preview?add='],
-    ['admin', 'POST', '/v1/ring/remove'],
-    ['admin', 'POST', '/v1/ring/topology'],
-    ['admin', 'POST', '/v1/node/leave'],
-    ['admin', 'POST', '/v1/node/join'],
-    ['admin', 'POST', '/v1/ring/recover'],
-    ['admin', 'POST', '/v1/sign-in-link'],
     ['admin', 'OPTIONS', '/v1/ring'],
     ['admin', 'GET', '/none'],
   ];
-
-  test('the test requests cover every route except the health probes', () => {
-    const targets = (port: 'gateway' | 'admin'): string[] =>
-      REQUESTS.filter(([requestPort]) => requestPort === port).map(([, , target]) => target);
-    expect(fixture.findUncoveredPaths('gateway', targets('gateway'))).toEqual([]);
-    expect(fixture.findUncoveredPaths('admin', targets('admin'))).toEqual([
-      '/livez',
-      '/readyz',
-      '/startupz',
-      '/healthz/cluster',
-    ]);
-  });
 
   const send = async (port: 'gateway' | 'admin', method: string, target: string, headers: Headers): Promise<string> => {
     const lines = Object.entries({ Connection: 'close', ...headers })

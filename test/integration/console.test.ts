@@ -353,7 +353,7 @@ describe('console port', () => {
     expect(await getStatuses({ ...CSRF_HEADER, cookie })).toEqual([200, 202]);
     expect(
       (await fetchConsole('/admin/v1/node/leave', { method: 'POST', headers: { ...CSRF_HEADER, cookie } })).status,
-    ).toBe(404);
+    ).toBe(403);
     const unprivilegedCookie = await createUserSession('bob');
     expect(await (await fetchConsole('/session', { headers: { cookie: unprivilegedCookie } })).json()).toMatchObject({
       mayRun: false,

@@ -13,6 +13,7 @@ import {
 import { waitUntil } from '../support/real-cluster.ts';
 import { DISK_FULL } from './fake-node.ts';
 import { createClientKey, HttpFixture, readProblem } from './http-fixture.ts';
+import { listOperations, toPath } from '../support/operations.ts';
 
 const ANNA_TOKEN = 'anna:anna-token-0123456789';
 const BERT_TOKEN = 'bert:bert-token-0123456789';
@@ -172,22 +173,13 @@ describe('gateway with bearer tokens', () => {
 });
 
 describe('admin port with bearer tokens', () => {
-  const READ_PATHS = [
+  const PUBLIC_PATHS = ['/livez', '/readyz', '/startupz', '/healthz/cluster', '/metrics'];
+  const PROTECTED_PATHS = [
+    ...listOperations('admin')
+      .map((operation) => toPath(operation))
+      .filter((path) => !PUBLIC_PATHS.includes(path)),
     '/',
-    '/v1/node',
     '/v1/node?files=true',
-    '/v1/ring',
-    '/v1/ring/lookup?name=secret.txt',
-    '/v1/fsck',
-    '/v1/activity',
-    '/v1/activity/replication',
-    '/v1/activity/webhooks',
-    '/v1/fsck/summary',
-    '/v1/fsck/results',
-    '/v1/ring/capacity',
-    '/v1/ring/preview?add=',
-    '/v1/events',
-    '/v1/openapi.json',
     '/none',
     '/v1/none',
     '/V1/node',
@@ -197,15 +189,6 @@ describe('admin port with bearer tokens', () => {
     '/metrics/',
     '/livez/../v1/node',
   ];
-  const OPERATOR_PATHS = [
-    '/v1/sign-in-link',
-    '/v1/ring/remove',
-    '/v1/ring/topology',
-    '/v1/node/join',
-    '/v1/node/leave',
-    '/v1/ring/recover',
-  ];
-  const PUBLIC_PATHS = ['/livez', '/readyz', '/startupz', '/healthz/cluster', '/metrics'];
   const basic = (token: string): { headers: { authorization: string } } => ({
     headers: {
       authorization: `Basic ${Buffer.from(token.includes(':') ? token : `any name:${token}`).toString('base64')}`,
@@ -225,14 +208,12 @@ describe('admin port with bearer tokens', () => {
 
   test('exposes only health checks and metrics to anonymous clients', async () => {
     await start();
-    expect(fixture.findUncoveredPaths('admin', [...READ_PATHS, ...OPERATOR_PATHS, ...PUBLIC_PATHS])).toEqual([]);
-    for (const path of READ_PATHS) {
+    for (const path of PROTECTED_PATHS) {
       for (const method of ['GET', 'HEAD', 'POST', 'PUT', 'DELETE', 'OPTIONS'])
         expect([path, method, await getStatus(path, { method })]).toEqual([path, method, 401]);
       for (const init of [bearer('guess-0123456789abcdef'), basic('guess-0123456789abcdef'), basic('')])
         expect(await getStatus(path, init)).toBe(401);
     }
-    for (const path of OPERATOR_PATHS) expect(await getStatus(path, { method: 'POST' })).toBe(401);
     for (const path of PUBLIC_PATHS) {
       const response = await fixture.fetchAdmin(path);
       expect(response.status).toBe(200);

@@ -10,7 +10,10 @@ import { USER_PERMISSIONS } from '../../src/common/domain/permissions.ts';
 import { createConsoleApp } from '../../src/api/console/console-app.ts';
 import { SignInLinks } from '../../src/api/console/sign-in-links.ts';
 import { createGatewayApp } from '../../src/api/gateway-app.ts';
-import { buildOpenApiDocument, type ApiPort } from '../../src/api/openapi-document.ts';
+import { buildOpenApiDocument } from '../../src/api/http/openapi.ts';
+import { DhtError } from '../../src/common/domain/error-catalog.ts';
+import type { Port } from '../../src/common/operations/operation.ts';
+import { findOperation } from '../support/operations.ts';
 import { encodeRawProblem } from '../../src/api/http/problem.ts';
 import { RequestIds } from '../../src/api/http/request-ids.ts';
 import { isApiPath, parseRequestTarget } from '../../src/api/http/request-target.ts';
@@ -67,11 +70,6 @@ interface HttpFixtureOptions {
   readonly auditReads?: boolean;
 }
 
-/** A layer of an Express router. */
-interface Layer {
-  readonly route?: { readonly path: string; readonly methods: Readonly<Record<string, boolean>> };
-}
-
 const PLATFORM: DeploymentPlatform = {
   describeNextNode: (host) => ({ name: `${host || 'new'}:7400`, command: `start ${host}`, isElsewhere: true }),
   describeRemoval: (member) => (member === 'pod:7400' ? { command: 'scale' } : null),
@@ -87,6 +85,17 @@ export function createClientKey(credential: string, name?: string): ResolvedAcce
   return { id, secret, user: { kind: 'user', name: name ?? id, grants, mayCreateBuckets: true, roles: ['viewer'] } };
 }
 
+const rejectAsUnavailable = (): Promise<never> =>
+  Promise.reject(new DhtError('DHT_ERR_NOT_READY', 'Not in this fixture.'));
+
+/** The statuses that the OpenAPI documents list, by operation name. */
+const DOCUMENTED_STATUSES = new Map(
+  (['gateway', 'admin'] as const)
+    .flatMap((port) => Object.values(buildOpenApiDocument(port, '0').paths))
+    .flatMap((methods) => Object.values(methods))
+    .map(({ operationId, responses }) => [operationId, Object.keys(responses).map(Number)]),
+);
+
 export class HttpFixture {
   readonly node = new FakeNode();
   readonly logLines: string[] = [];
@@ -100,7 +109,6 @@ export class HttpFixture {
   identities!: Identities;
   readonly #servers: HttpServer[];
   readonly #undocumentedResponses = new Set<string>();
-  readonly #routes = new Map<ApiPort, readonly string[]>();
 
   private constructor(servers: HttpServer[]) {
     this.#servers = servers;
@@ -208,7 +216,7 @@ export class HttpFixture {
         for (const server of servers) server.assignToUser(socket, user);
       },
     });
-    const deps = { node, clock, log, requestIds, access: authenticator };
+    const deps = { node, clock, access: authenticator };
     const audit = new AuditLog(
       { write: (line) => fixture.auditLines.push(line), wallNow: () => clock.wallNow() },
       { includesReads: auditReads },
@@ -244,12 +252,15 @@ export class HttpFixture {
             serveAdmin: createLazyAdminApi(minioAdmin, metrics),
           }),
         service: () => (fixture.isStarted ? objects : null),
-        identities: () => (fixture.isStarted ? identities : null),
-        kmsKeys: () => (fixture.isStarted ? kmsKeys : null),
+        services: {
+          ...objects,
+          identities,
+          kmsKeys,
+          federation,
+          configBackup: { export: rejectAsUnavailable, import: rejectAsUnavailable },
+          declarations: { getStatus: rejectAsUnavailable, plan: rejectAsUnavailable },
+        },
         sts: () => (fixture.isStarted ? fixture.singleSignOn : null),
-        oidcProviders: federation.providers,
-        configBackup: () => null,
-        declarations: () => null,
         getClientId: ({ socket }) => servers[0]?.getClientId(socket) ?? '',
       },
       { requestsMax, uploadsMax, objectBytesMax, version: '0' },
@@ -275,8 +286,6 @@ export class HttpFixture {
     const consoleApp = createConsoleApp(
       {
         clock,
-        log,
-        requestIds,
         access: authenticator,
         gateway,
         admin,
@@ -313,43 +322,20 @@ export class HttpFixture {
       throw new Error(`Responses missing from the OpenAPI document: ${[...this.#undocumentedResponses].join(', ')}`);
   }
 
-  /** Returns the routes of a port in the form `get /path`. */
-  routes(port: ApiPort): readonly string[] {
-    return this.#routes.get(port) ?? [];
-  }
-
-  /** Returns the route paths of a port that none of `targets` covers. */
-  findUncoveredPaths(port: ApiPort, targets: readonly string[]): readonly string[] {
-    const coveredPaths = new Set(targets.map((target) => parseRequestTarget(target).path));
-    const paths = this.routes(port).map((route) => route.replace(/^\w+ /, ''));
-    return [...new Set(paths)].filter((path) => !coveredPaths.has(path));
-  }
-
-  /** Wraps an app to record its routes and check each response status against the OpenAPI document. */
-  #withOpenApiCheck(port: ApiPort, app: RequestListener): RequestListener {
-    const { stack } = (app as unknown as { readonly router: { readonly stack: readonly Layer[] } }).router;
-    this.#routes.set(
-      port,
-      stack.flatMap(({ route }) =>
-        Object.keys(route?.methods ?? {})
-          .filter((method) => method !== '_all')
-          .map((method) => `${method} ${route?.path ?? ''}`),
-      ),
-    );
-    const { paths } = buildOpenApiDocument(port, '0');
+  /** Wraps an app to check each response status against the OpenAPI document. */
+  #withOpenApiCheck(port: Port, app: RequestListener): RequestListener {
     return (req, res) => {
       const { path } = parseRequestTarget(req.url ?? '');
-      const route = path
-        .replace(/^\/v1\/objects\/.*/s, '/v1/objects/{name}')
-        .replace(/^\/v1\/(users|groups|policies|keys|kms\/keys|buckets)\/[^/]+/, '/v1/$1/{name}');
-      const method = String(req.method).toLowerCase();
-      const operation = paths[route]?.[method] ?? (method === 'head' ? paths[route]?.['get'] : undefined);
+      const operation = findOperation(port, String(req.method), path);
       res.on('finish', () => {
         const { statusCode: status } = res;
         // Paths outside /v1 belong to the S3 API, which the document does not cover. Any route may return 500.
         if (port === 'gateway' && !isApiPath(path)) return;
-        const isDocumented = operation === undefined ? status >= 400 : status === 500 || status in operation.responses;
-        if (!isDocumented) this.#undocumentedResponses.add(`${method} ${route} ${status}`);
+        const isDocumented =
+          operation === undefined
+            ? status >= 400
+            : status === 500 || DOCUMENTED_STATUSES.get(operation.name)?.includes(status) === true;
+        if (!isDocumented) this.#undocumentedResponses.add(`${operation?.name ?? path} ${status}`);
       });
       app(req, res);
     };

@@ -1,5 +1,6 @@
 import { afterAll, expect, test } from '@jest/globals';
 import { S3Gateway } from '../support/s3-gateway.ts';
+import { listOperations, toPath } from '../support/operations.ts';
 
 const gateway = await S3Gateway.start();
 afterAll(() => gateway.stop());
@@ -10,12 +11,12 @@ test('every KMS key route requires the admin role', async () => {
     { name: 'anna', grants: [], mayCreateBuckets: true, roles: ['viewer', 'operator'] },
     'any',
   );
-  const routes = gateway.routes.filter((route) => route.includes('/v1/kms/'));
-  expect(routes.length).toBeGreaterThan(4);
-  for (const route of routes) {
-    const [method = '', path = ''] = route.split(' ');
+  const operations = listOperations('gateway').filter(({ path }) => path.includes('/v1/kms/'));
+  expect(operations.length).toBeGreaterThan(4);
+  for (const operation of operations) {
+    const { method, route } = operation;
     for (const init of [{}, { key: `${id}:${secret}` }]) {
-      const { status } = await gateway.sendWithToken(method, path.replace(':name', 'payroll'), init);
+      const { status } = await gateway.sendWithToken(method, toPath(operation, 'payroll'), init);
       expect([route, status]).toEqual([route, 401]);
     }
   }

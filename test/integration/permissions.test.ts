@@ -12,6 +12,7 @@ import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
 import { isReservedName } from '../../src/common/domain/reserved-name.ts';
 import { OPERATIONS } from '../../src/api/s3/s3-operations.ts';
 import { ROOT_KEY, S3Gateway, type BearerRequestInit } from '../support/s3-gateway.ts';
+import { listOperations, toPath } from '../support/operations.ts';
 
 const SECRET = 'secret-for-tests';
 const ROOT = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
@@ -296,11 +297,11 @@ test("/v1/buckets reports only the caller's own permissions", async () => {
 });
 
 test('the user and access key routes require the admin role', async () => {
-  const routes = gateway.routes.filter((route) => /\/v1\/(?:users|keys)/.test(route));
-  expect(routes.length).toBeGreaterThan(5);
-  for (const route of routes) {
-    const [method = '', path = ''] = route.split(' ');
-    const target = path.replace(':name', path.includes('keys/') ? 'outsider-key' : 'outsider');
+  const operations = listOperations('gateway').filter(({ path }) => /\/v1\/(?:users|keys)/.test(path));
+  expect(operations.length).toBeGreaterThan(5);
+  for (const operation of operations) {
+    const { method, path } = operation;
+    const target = toPath(operation, path.includes('keys/') ? 'outsider-key' : 'outsider');
     const body = path.endsWith('/trust') ? { provider: 'corp', subject: 'app', trusted: false } : {};
     const init = method === 'GET' || method === 'DELETE' ? {} : { body: JSON.stringify(body) };
     for (const key of [...UNAUTHORIZED_CREDENTIALS, credentialWithOnly('administer')])

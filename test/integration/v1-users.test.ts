@@ -92,10 +92,15 @@ test('DELETE rejects a dry run that it does not support, or that is misspelled',
   expect(await gateway.identities.findKey(id)).not.toBeNull();
 });
 
-test.each(['/v1/buckets/photos/quota', '/v1/targets/backup', '/v1/webhooks/audit'])(
-  'DELETE %s rejects a dry run',
-  async (path) => {
-    await gateway.send('PUT', '/photos');
-    expect(await send('DELETE', undefined, `${path}?dryRun=true`)).toBe(400);
-  },
-);
+test('DELETE /v1/buckets/photos/quota rejects a dry run', async () => {
+  await gateway.send('PUT', '/photos');
+  expect(await send('DELETE', undefined, '/v1/buckets/photos/quota?dryRun=true')).toBe(400);
+});
+
+test('a dry run of deleting a webhook checks that it exists, and keeps it', async () => {
+  expect(await send('DELETE', undefined, '/v1/webhooks/audit?dryRun=true')).toBe(404);
+  expect(await send('PUT', { endpoint: 'https://hooks.example/audit' }, '/v1/webhooks/audit')).toBe(200);
+  expect(await send('DELETE', undefined, '/v1/webhooks/audit?dryRun=true')).toBe(204);
+  expect(await send('DELETE', undefined, '/v1/webhooks/audit')).toBe(204);
+  expect(await send('DELETE', undefined, '/v1/webhooks/audit')).toBe(404);
+});

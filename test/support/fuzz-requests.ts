@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import { IAM_IMPORT_PATH } from '../../src/common/domain/api-types.ts';
 import { MAX_INLINE_BODY_BYTES, MAX_NAME_BYTES } from '../../src/common/domain/limits.ts';
 import { chance, pick, type SimRandom } from '../simulation/harness/sim-random.ts';
+import { listOperations, toPath } from './operations.ts';
 
 export type Port = 'gateway' | 'admin';
 
@@ -84,6 +85,8 @@ const PARAMETERS = [
   'prefix[]',
   '',
 ];
+const listPaths = (port: Port): string[] => [...new Set(listOperations(port).map((operation) => toPath(operation)))];
+
 /** Paths other than those of single objects. Excludes /v1/node/leave, which would stop the node. */
 export const PATHS: Readonly<Record<Port, readonly string[]>> = {
   gateway: [
@@ -91,39 +94,7 @@ export const PATHS: Readonly<Record<Port, readonly string[]>> = {
     '/v1/objects',
     '/v1/objects',
     '/v1/objects',
-    '/v1/openapi.json',
-    '/v1/users',
-    '/v1/users/:name',
-    '/v1/users/:name/keys',
-    '/v1/users/:name/trust',
-    '/v1/keys',
-    '/v1/keys/:name',
-    '/v1/policies',
-    '/v1/policies/:name',
-    '/v1/groups',
-    '/v1/groups/:name',
-    '/v1/kms/keys',
-    '/v1/kms/keys/:name',
-    '/v1/kms/keys/:name/rotate',
-    '/v1/kms/keys/:name/disable',
-    '/v1/kms/keys/:name/enable',
-    '/v1/targets',
-    '/v1/targets/:name',
-    '/v1/webhooks',
-    '/v1/webhooks/:name',
-    '/v1/webhooks/:name/test',
-    '/v1/buckets/:name/replication/verify',
-    '/v1/buckets/:name/replication/missing',
-    '/v1/buckets/:name/replication/restore',
-    '/v1/buckets/:name/replication/resume',
-    '/v1/config/export',
-    '/v1/config/import',
-    '/v1/declaration',
-    '/v1/declaration/validate',
-    '/v1/buckets',
-    '/v1/buckets/:name/permissions',
-    '/v1/buckets/:name/quota',
-    '/v1/buckets/:name/owner',
+    ...listPaths('gateway'),
     '/minio/health/live',
     '/minio/health/cluster',
     '/minio/admin/v3/info',
@@ -133,29 +104,8 @@ export const PATHS: Readonly<Record<Port, readonly string[]>> = {
   ],
   admin: [
     '/',
-    '/livez',
-    '/readyz',
-    '/startupz',
-    '/healthz/cluster',
-    '/metrics',
-    '/v1/openapi.json',
-    '/v1/ring',
-    '/v1/ring/lookup',
-    '/v1/fsck',
-    '/v1/activity',
-    '/v1/activity/replication',
-    '/v1/activity/webhooks',
-    '/v1/fsck/summary',
-    '/v1/fsck/results',
-    '/v1/ring/capacity',
-    '/v1/ring/preview',
-    '/v1/ring/remove',
-    '/v1/ring/topology',
-    '/v1/sign-in-link',
-    '/v1/events',
-    '/v1/node',
-    '/v1/node/join',
-    '/v1/ring/recover',
+    // A node that has left would fail every later request.
+    ...listPaths('admin').filter((path) => path !== '/v1/node/leave'),
     '/v1/none',
     '/%',
     '/%2e%2e/metrics',

@@ -73,10 +73,6 @@ export interface S3Response {
   readonly code: string | null;
 }
 
-interface ExpressLayer {
-  readonly route?: { readonly path: string; readonly methods: Readonly<Record<string, boolean>> };
-}
-
 export class S3Gateway {
   readonly registers: MemoryObjects;
   readonly identities: Identities;
@@ -84,15 +80,13 @@ export class S3Gateway {
   readonly kmsKeys: KmsKeys;
   readonly replication: BucketReplication;
   readonly notifications: Notifications;
-  /** The express routes, such as "GET /path". */
-  readonly routes: readonly string[];
   readonly #server: HttpServer;
   readonly store: ObjectModel;
   readonly sessions: Sessions;
   readonly memoryBudget: MemoryBudget;
 
   private constructor(
-    parts: Pick<S3Gateway, 'registers' | 'identities' | 'keyring' | 'kmsKeys' | 'replication' | 'routes'> & {
+    parts: Pick<S3Gateway, 'registers' | 'identities' | 'keyring' | 'kmsKeys' | 'replication'> & {
       readonly server: HttpServer;
       readonly notifications: Notifications;
       readonly store: ObjectModel;
@@ -106,7 +100,6 @@ export class S3Gateway {
     this.kmsKeys = parts.kmsKeys;
     this.replication = parts.replication;
     this.notifications = parts.notifications;
-    this.routes = parts.routes;
     this.#server = parts.server;
     this.store = parts.store;
     this.sessions = parts.sessions;
@@ -205,24 +198,15 @@ export class S3Gateway {
     const app = createGatewayApp(
       {
         clock,
-        log,
-        requestIds,
         access: authenticator,
         meter: new RecordingMeter(),
         hostBucket,
         service: () => service,
         sts: () => ({ sessions, federation }),
-        identities: () => identities,
-        kmsKeys: () => kmsKeys,
-        configBackup: () => configBackup,
-        declarations: () => declarations,
+        services: { ...service, identities, kmsKeys, federation, configBackup, declarations },
         getClientId: () => '',
       },
       { requestsMax: 64, uploadsMax: 16, objectBytesMax: 2 ** 30, version: '0' },
-    );
-    const { stack } = (app as unknown as { readonly router: { readonly stack: readonly ExpressLayer[] } }).router;
-    const routes = stack.flatMap(({ route }) =>
-      Object.keys(route?.methods ?? {}).map((method) => `${method.toUpperCase()} ${route?.path ?? ''}`),
     );
     const memoryBudget = new MemoryBudget(clock);
     const audit = onAudit ? new AuditLog({ write: onAudit, wallNow: () => clock.wallNow() }) : null;
@@ -236,7 +220,6 @@ export class S3Gateway {
       keyring,
       kmsKeys,
       replication,
-      routes,
       server,
       store,
       sessions,

@@ -1,16 +1,15 @@
 /**
- * GET /v1/events streams cluster events as server-sent events. A client that reconnects with Last-Event-ID receives the
+ * Streams cluster events as server-sent events. A client that reconnects with Last-Event-ID receives the
  * retained events that it missed. Periodic comments serve as heartbeats.
  *
  * A client that falls more than MAX_BUFFERED_BYTES behind is disconnected, and reconnects automatically. Source: [HTML]
  * "Server-sent events".
  */
-import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { NodeService, RingEvent } from '../../node/status/node-service.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import { BROWSER_HEADERS } from '../http/browser-headers.ts';
 import { sendProblem } from '../http/express-app.ts';
-import { getAudit } from '../http/request-context.ts';
+import type { RequestContext } from '../http/request-context.ts';
 
 const MAX_CLIENTS = 32;
 /** Send buffer limit per client, enough for a few hundred events. */
@@ -29,10 +28,11 @@ export class EventStreams {
     this.#clock = clock;
   }
 
-  serve(node: NodeService, req: IncomingMessage, res: ServerResponse, requestId: string): void {
+  serve(node: NodeService, context: RequestContext): void {
+    const { req, res, requestId } = context;
     if (this.#clientCount >= MAX_CLIENTS)
-      return sendProblem(req, res, 'DHT_ERR_OVERLOADED', `Too many event streams (limit ${MAX_CLIENTS}).`, requestId);
-    getAudit(req)?.finish({ requestId, status: 200 });
+      return sendProblem(context, 'DHT_ERR_OVERLOADED', `Too many event streams (limit ${MAX_CLIENTS}).`);
+    context.audit?.finish({ requestId, status: 200 });
     res.writeHead(200, {
       'content-type': 'text/event-stream; charset=utf-8',
       'cache-control': 'no-store',
@@ -44,6 +44,9 @@ export class EventStreams {
       res.end();
       return;
     }
+    // The client may have disconnected while it was being authenticated.
+    if (res.closed) return;
+    context.accessChecks.closeOnRevocation(() => true);
     this.#clientCount += 1;
     const write = (text: string): void => {
       res.write(text);

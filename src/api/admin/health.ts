@@ -1,11 +1,12 @@
 /**
  * The health checks. The admin port returns each result with its reason; the Kubernetes probes port omits the reason.
  */
-import type { Router } from 'express';
+import type { healthSchema } from '../../common/domain/api-types.ts';
+import type { Operation } from '../../common/operations/operation.ts';
+import * as operations from '../../common/operations/process.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { HealthView, NodeService } from '../../node/status/node-service.ts';
-import { methodNotAllowed, sendJson } from '../http/express-app.ts';
-import type { RequestIds } from '../http/request-ids.ts';
+import { implement, type Implementation } from '../http/dispatcher.ts';
 import { coalesce } from './coalesce.ts';
 
 export interface HealthDeps {
@@ -22,19 +23,17 @@ export interface HealthDeps {
   readonly maintenanceReason: () => string | null;
 }
 
-export type HealthChecks = ReadonlyMap<string, () => HealthView | Promise<HealthView>>;
+type HealthCheck = () => HealthView | Promise<HealthView>;
+export type HealthChecks = readonly (readonly [Operation & { readonly output: typeof healthSchema }, HealthCheck])[];
 
-/** Serves each check at its path, without authentication. */
-export function addHealthRoutes(router: Router, checks: HealthChecks, requestIds: RequestIds): void {
-  for (const [path, check] of checks) {
-    router
-      .route(path)
-      .get(async (_req, res) => {
-        const { isOk, reason } = await check();
-        sendJson(res, isOk ? 200 : 503, { status: isOk ? 'ok' : 'unavailable', reason }, requestIds.next());
-      })
-      .all(methodNotAllowed('GET, HEAD', requestIds));
-  }
+export function implementHealthChecks(checks: HealthChecks): Implementation[] {
+  return checks.map(([operation, check]) =>
+    implement(operation, async (_input, context) => {
+      const { isOk, reason } = await check();
+      context.res.statusCode = isOk ? 200 : 503;
+      return { status: isOk ? 'ok' : 'unavailable', reason } as const;
+    }),
+  );
 }
 
 export function createHealthChecks({
@@ -59,25 +58,25 @@ export function createHealthChecks({
     const reason = maintenanceReason();
     return reason === null ? service.clusterHealth() : { isOk: false, reason };
   }, false);
-  return new Map<string, () => HealthView | Promise<HealthView>>([
+  return [
     // Always passes: a restart would not fix any condition that could be detected here.
-    ['/livez', () => ({ isOk: true, reason: withDelayReason('the process is responsive') })],
+    [operations.CheckLiveness, () => ({ isOk: true, reason: withDelayReason('the process is responsive') })],
     [
-      '/readyz',
+      operations.CheckReadiness,
       createNodeCheck((service) => {
         const reason = drainReason() ?? maintenanceReason();
         return reason === null ? service.readiness() : { isOk: false, reason };
       }, false),
     ],
     // Passes while waiting for other nodes, because a restart would not help.
-    ['/startupz', createNodeCheck((service) => service.startup(), true)],
+    [operations.CheckStartup, createNodeCheck((service) => service.startup(), true)],
     // Concurrent requests share one result, because this check examines every token range.
     [
-      '/healthz/cluster',
+      operations.CheckClusterHealth,
       coalesce(clock, async () => {
         await node()?.refreshReports();
         return checkCluster();
       }),
     ],
-  ]);
+  ];
 }

@@ -1,10 +1,9 @@
-import type { z } from 'zod';
 import type { PreviewJson, RingJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { NodeService } from '../../node/status/node-service.ts';
-import { validateQuery, type JsonRequest } from '../http/json-requests.ts';
-import { getAudit } from '../http/request-context.ts';
-import { previewQuery, type removeMemberBody } from '../request-schemas.ts';
+import * as operations from '../../common/operations/cluster.ts';
+import type { ValidInput } from '../../common/operations/operation.ts';
+import type { JoinOutcome, LeaveOutcome, NodeService, RecoverOutcome } from '../../node/status/node-service.ts';
+import { implement, type Implementation } from '../http/dispatcher.ts';
 
 /** Describes how nodes are added and removed in the deployment environment, such as Kubernetes. */
 export interface DeploymentPlatform {
@@ -33,12 +32,48 @@ export interface NextNode {
 /** The command that removes a member, or the reason why it cannot be removed (`refusal` in the admin API). */
 export type Removal = { readonly command: string } | { readonly refusal: string };
 
-export async function previewChange(
+export function implementMembershipChanges({
+  node,
+  platform,
+}: {
+  readonly node: () => NodeService;
+  readonly platform: DeploymentPlatform;
+}): Implementation[] {
+  const fetchCluster = async (): Promise<RingJson> => {
+    await node().refreshReports();
+    return node().ring();
+  };
+  return [
+    implement(operations.PreviewMembershipChange, (input) => previewChange(platform, node(), input)),
+    implement(operations.JoinCluster, async ({ body }) => {
+      throwIfFailed(await node().join(body.seeds));
+      return node().view();
+    }),
+    implement(operations.LeaveCluster, async ({ force }) => {
+      throwIfFailed(await (force ? node().leave() : node().remove()));
+      return node().view();
+    }),
+    implement(operations.RemoveMember, async ({ body: { member } }, { audit }) => {
+      audit?.set({ member });
+      await removeMember(platform, node(), member);
+      return await fetchCluster();
+    }),
+    implement(operations.ChangeTopology, ({ body }, { audit }) => {
+      audit?.set({ change: JSON.stringify(body) });
+      return node().changeTopology(body);
+    }),
+    implement(operations.RecoverCluster, async ({ body }) => {
+      throwIfFailed(await node().recover(body.acceptDataLoss, body.acceptSystemRecordLoss));
+      return await fetchCluster();
+    }),
+  ];
+}
+
+async function previewChange(
   platform: DeploymentPlatform,
   node: NodeService,
-  { req }: JsonRequest<undefined>,
+  { add, remove = '' }: ValidInput<typeof operations.PreviewMembershipChange>,
 ): Promise<PreviewJson> {
-  const { add, remove = '' } = validateQuery(previewQuery, req);
   const members = node.ring().members.map(({ name }) => name);
   if (add !== undefined) {
     const { name, ...instructions } = platform.describeNextNode(add, members);
@@ -48,20 +83,16 @@ export async function previewChange(
   return { ...preview, command: null, ...platform.describeRemoval(remove, members) };
 }
 
-export async function removeMember(
-  platform: DeploymentPlatform,
-  node: NodeService,
-  { req, body: { member } }: JsonRequest<z.infer<typeof removeMemberBody>>,
-): Promise<RingJson> {
-  getAudit(req)?.set({ member });
+async function removeMember(platform: DeploymentPlatform, node: NodeService, member: string): Promise<void> {
   const members = node.ring().members.map(({ name }) => name);
   const removal = platform.describeRemoval(member, members);
   if (removal !== null) {
     const detail = 'refusal' in removal ? removal.refusal : `To remove this member, run: ${removal.command}`;
     throw new DhtError('DHT_ERR_CONFLICT', detail);
   }
-  const outcome = await node.remove(member);
+  throwIfFailed(await node.remove(member));
+}
+
+function throwIfFailed(outcome: JoinOutcome | LeaveOutcome | RecoverOutcome): void {
   if (outcome.kind === 'failed') throw new DhtError(outcome.code, outcome.detail);
-  await node.refreshReports();
-  return node.ring();
 }

@@ -1,30 +1,30 @@
-/** A minimal express app that serves /metrics and /livez for processes other than nodes, such as the canary. */
 import type { RequestListener } from 'node:http';
+import { CheckLiveness, GetMetrics } from '../../common/operations/process.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { Log } from '../../common/ports/log.ts';
-import type { MetricsSource } from './admin-app.ts';
+import { addOperations, implement, type Implementation } from '../http/dispatcher.ts';
+import { addFallbackHandlers, createExpressApp, sendText } from '../http/express-app.ts';
+import { createAnonymousSource } from '../http/gate.ts';
 import { coalesce } from './coalesce.ts';
-import { sendJson, sendText, addFallbackHandlers, methodNotAllowed, createExpressApp } from '../http/express-app.ts';
-import type { RequestIds } from '../http/request-ids.ts';
 
-export function createMetricsApp(deps: {
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly metrics: MetricsSource;
-  readonly requestIds: RequestIds;
-}): RequestListener {
-  const { metrics, requestIds } = deps;
-  const renderMetrics = coalesce(deps.clock, async () => Buffer.from(await metrics.text()));
-  const app = createExpressApp(requestIds);
-  const rejectUnlessGet = methodNotAllowed('GET, HEAD', requestIds);
-  app
-    .route('/livez')
-    .get((_req, res) => sendJson(res, 200, { status: 'ok', reason: 'the process is responsive' }, requestIds.next()))
-    .all(rejectUnlessGet);
-  app
-    .route('/metrics')
-    .get(async (_req, res) => sendText(res, 200, metrics.contentType, await renderMetrics(), requestIds.next()))
-    .all(rejectUnlessGet);
-  addFallbackHandlers(app, deps);
+export interface MetricsSource {
+  readonly contentType: string;
+  text(): Promise<string>;
+}
+
+export function implementMetrics(clock: Clock, metrics: MetricsSource): Implementation {
+  const render = coalesce(clock, async () => Buffer.from(await metrics.text()));
+  return implement(GetMetrics, async (_input, context) => sendText(context, 200, metrics.contentType, await render()));
+}
+
+/** Serves the metrics and the liveness probe of a process other than a node, such as the canary. */
+export function createMetricsApp(deps: { readonly clock: Clock; readonly metrics: MetricsSource }): RequestListener {
+  const app = createExpressApp();
+  const implementations = [
+    implement(CheckLiveness, () => ({ status: 'ok', reason: 'the process is responsive' }) as const),
+    implementMetrics(deps.clock, deps.metrics),
+  ];
+  const access = createAnonymousSource({ configured: [], allowed: ['*'] });
+  addOperations(app.router, implementations, { access, notReadyReason: () => null });
+  addFallbackHandlers(app);
   return app;
 }

@@ -8,7 +8,8 @@ import { parseRequestTarget } from '../http/request-target.ts';
 
 export function createProbesApp(checks: HealthChecks): RequestListener {
   return (req, res) => {
-    const check = checks.get(parseRequestTarget(req.url ?? '').path);
+    const { path } = parseRequestTarget(req.url ?? '');
+    const check = checks.find(([operation]) => operation.path === path)?.[1];
     if (check === undefined) return respond(res, 404, 'not found\n');
     Promise.resolve(check()).then(
       ({ isOk }) => (isOk ? respond(res, 200, 'ok\n') : respond(res, 503, 'unavailable\n')),

@@ -9,9 +9,10 @@
 import type { IncomingMessage } from 'node:http';
 import type { Action } from '../../model/access/actions.ts';
 import type { WallMs } from '../../common/domain/instant.ts';
+import { GetMetrics } from '../../common/operations/process.ts';
+import { splitName } from '../../model/buckets/bucket.ts';
 import type { AppliedChange } from '../../model/declaration/pass.ts';
 import type { LifecycleAction } from '../../model/jobs/lifecycle.ts';
-import { describeApiRequest } from './api-operations.ts';
 import { parseRequestTarget } from './request-target.ts';
 import type { RemoteClient } from './remote-client.ts';
 
@@ -26,7 +27,7 @@ export interface AuditLogDeps {
 /** The principal, operation and resource of an entry. Null and undefined values are omitted. */
 export type AuditFields = {
   readonly [Name in (typeof TEXT_FIELDS)[number] | 'user']?: string | null | undefined;
-} & { readonly deleteMarker?: boolean | undefined };
+} & { readonly deleteMarker?: boolean | undefined; readonly dryRun?: true };
 
 export interface AuditResult {
   readonly requestId: string;
@@ -236,7 +237,7 @@ export class RequestAudit {
     const isSuccess = status !== null && status < 400 && !this.#hasInvalidSession;
     const error = this.#isRevoked && !isSuccess ? 'AccessRevoked' : result.error;
     const isDenied = isDenial(result) || ((this.#hasFailedAuthentication || this.#isRevoked) && !isSuccess);
-    const isScrape = path === '/metrics' && fields.operation === undefined;
+    const isScrape = fields.operation === GetMetrics.name;
     if (isRead && !isDenied && (!this.#log.includesReads || isScrape)) return;
 
     const parameters = query
@@ -251,7 +252,6 @@ export class RequestAudit {
       method,
       path,
       ...(parameters.length > 0 && { parameters }),
-      ...(fields.operation === undefined && describeApiRequest(method, path)),
       ...fields,
       // An expired or malformed signature is rejected before the access key lookup, so log the claimed key ID.
       accessKeyId: fields.accessKeyId ?? (isDenied && !fields.user ? getClaimedKeyId(this.#req) : null),
@@ -296,6 +296,11 @@ function getClaimedKeyId({ headers: { authorization = '' }, url = '' }: Incoming
   const text = authorization.startsWith('AWS') ? authorization : parseRequestTarget(url).query;
   const id = SIGNATURE_KEY_ID.exec(text)?.[1];
   return id === undefined ? null : redactKeyId(id);
+}
+
+/** Splits a /v1 object name into bucket and key. A name without a valid bucket prefix yields only a key. */
+export function describeName(name: string): AuditFields {
+  return splitName(name) ?? { key: name };
 }
 
 /** The result of a request whose client disconnected before its body had arrived, or while it was queued. */

@@ -1,6 +1,6 @@
 /**
- * Authenticates requests on the gateway and admin ports, and checks roles for the admin and user APIs. Bucket and
- * object authorization is in access/decision.ts.
+ * Authenticates requests on the gateway and admin ports. What the caller may do is decided by gate.ts and
+ * access/decision.ts.
  *
  * A request may present an access key (as an AWS signature or in plain form, and with a session token if it is
  * temporary) or the operator token derived from the cluster secret. With authentication disabled, invalid
@@ -12,10 +12,8 @@ import type { IncomingMessage } from 'node:http';
 import { USER_PERMISSIONS } from '../../common/domain/permissions.ts';
 import {
   ANONYMOUS,
-  hasRole,
   getPrincipalName,
   createAdminUser,
-  isTemporary,
   isUnauthenticated,
   UNAUTHENTICATED_USER,
   retainsPermissions,
@@ -27,7 +25,7 @@ import type { AuthModeTracker } from '../../model/identity/auth-mode.ts';
 import type { Freshness, ResolvedAccessKey } from '../../model/identity/identities.ts';
 import type { Sessions } from '../../model/sts/sessions.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { S3Error, type S3Code } from './s3-error.ts';
+import { S3Error } from './s3-error.ts';
 import { redactKeyId } from './audit-log.ts';
 import {
   createSessionFinder,
@@ -44,11 +42,6 @@ import { isApiPath, getRequestHost, parseRequestTarget } from './request-target.
 import type { SignInThrottle } from './sign-in-throttle.ts';
 import { isPossiblySigned, parseSignature, type Signature } from './signature.ts';
 import { getAudit, getContext, type LoadUser, type RequestIdentity } from './request-context.ts';
-
-/**
- * The role that a route requires: viewer for status, operator for membership changes, and admin for users and keys.
- */
-export type RequiredRole = 'viewer' | 'operator' | 'admin' | 'none';
 
 export interface AuthenticatorOptions {
   readonly hosts: HostNames;
@@ -78,15 +71,13 @@ export interface AuthRejection {
   readonly s3Error: S3Error;
 }
 
-export type RoleDecision = AuthRejection | { readonly kind: 'allowed'; readonly user: string | null };
-
 interface FoundSession {
   readonly key: ResolvedAccessKey;
   /** Looks the session up again. */
   readonly findKey: AuthenticatorOptions['findKey'];
 }
 
-const OPERATOR = createAdminUser('operator');
+export const OPERATOR = createAdminUser('operator');
 const LOCAL_CLIENT = createAdminUser(UNAUTHENTICATED_USER);
 /** Has access to all data, but cannot manage identities or nodes. */
 const REMOTE_CLIENT: User = {
@@ -113,6 +104,10 @@ export class Authenticator {
   /** May be outdated unless the request has passed `authenticate` or `requireKnownMode`. */
   get isAuthDisabled(): boolean {
     return this.#options.authMode.mode === 'open';
+  }
+
+  get hosts(): HostNames {
+    return this.#options.hosts;
   }
 
   get throttle(): SignInThrottle | undefined {
@@ -177,35 +172,9 @@ export class Authenticator {
     return result;
   }
 
-  /** Authenticates the request and checks its role. Not for bucket or object routes. */
-  async checkRole(req: IncomingMessage, role: RequiredRole, requestId: string): Promise<RoleDecision> {
-    // A URL presigned for the key "v1/node/leave" on a virtual host would otherwise be valid on the admin port.
-    if (role !== 'none' && isPossiblySigned(req) && this.#getHostBucket(req) !== '')
-      return createRejection(
-        'DHT_ERR_UNAUTHORIZED',
-        new S3Error('AccessDenied', 'The request is signed for a bucket.'),
-      );
-    const result = await this.authenticate(req, requestId).catch((error: unknown) => {
-      // The metrics are most needed when nothing can be authenticated.
-      if (role === 'none' && getContext(req).isRecovery && error instanceof DhtError) return createIdentity(ANONYMOUS);
-      throw error;
-    });
-    const principal = result.kind === 'accepted' ? result.principal : ANONYMOUS;
-    if (result.kind === 'rejected' && (role !== 'none' || result.code === 'DHT_ERR_CROSS_SITE')) return result;
-    // Users, keys, policies, targets, exports and sign-in links would outlive the session.
-    if (role === 'admin' && isTemporary(principal) && req.method !== 'GET' && req.method !== 'HEAD')
-      return createRejection(
-        'DHT_ERR_FORBIDDEN',
-        new S3Error(
-          'AccessDenied',
-          'Temporary credentials cannot make administrative changes. Use a permanent access key.',
-        ),
-      );
-    const allowDecision: RoleDecision = { kind: 'allowed', user: getPrincipalName(principal) };
-    if (hasRole(principal, role === 'none' ? 'viewer' : role)) return allowDecision;
-    if (role !== 'none') return rejectUnauthorized(!isUnauthenticated(principal), role === 'operator');
-    const detail = checkCrossSite(req, this.#options.hosts);
-    return detail === null ? allowDecision : rejectCrossSite(detail);
+  /** Whether the request is signed and names a bucket in its host, so that its path is an object key. */
+  isSignedForBucket(req: IncomingMessage): boolean {
+    return isPossiblySigned(req) && this.#getHostBucket(req) !== '';
   }
 
   async #authenticateRecovery(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
@@ -337,7 +306,7 @@ export class Authenticator {
       const identity = this.#acceptWithoutCredentials(req, defaultUser);
       if (identity.kind === 'rejected') return identity;
       applySignature(req, signature);
-      return { ...identity, payload: unverifiedPayload };
+      return { ...identity, payload: unverifiedPayload, isPresigned };
     }
     const payload = signature.verify(key.secret);
     // A temporary secret key cannot be guessed, and counting failures per session would evict other counters.
@@ -442,29 +411,22 @@ function createIdentity(principal: Principal): RequestIdentity {
   return { kind: 'accepted', principal, payload: null, isPresigned: false };
 }
 
-function createRejection(code: AuthRejection['code'], s3: S3Error): AuthRejection {
+export function createRejection(code: AuthRejection['code'], s3: S3Error): AuthRejection {
   return { kind: 'rejected', code, detail: s3.message, s3Error: s3 };
 }
 
-function rejectUnauthorized(hasCredentials: boolean, needsOperator: boolean): AuthRejection {
-  const reason = hasCredentials ? 'Invalid credentials or insufficient permissions.' : 'Missing credentials.';
-  const detail = needsOperator
-    ? `${reason} Use the operator token derived from the cluster secret, or the access key of a user with the ` +
-      'operator role.'
-    : reason;
-  return createRejection('DHT_ERR_UNAUTHORIZED', new S3Error('AccessDenied' satisfies S3Code, detail));
-}
-
-function rejectInvalidCredential({ id }: PlainCredential): AuthRejection {
-  if (id !== '') return rejectUnauthorized(true, false);
-  const detail = 'Invalid credentials. Send an access key as ACCESS_KEY:SECRET_KEY.';
+function rejectUnauthorized(detail: string): AuthRejection {
   return createRejection('DHT_ERR_UNAUTHORIZED', new S3Error('AccessDenied', detail));
 }
 
-function rejectCrossSite(detail: string): AuthRejection {
+function rejectInvalidCredential({ id }: PlainCredential): AuthRejection {
+  return rejectUnauthorized(`Invalid credentials.${id === '' ? ' Send an access key as ACCESS_KEY:SECRET_KEY.' : ''}`);
+}
+
+export function rejectCrossSite(detail: string): AuthRejection {
   return createRejection('DHT_ERR_CROSS_SITE', new S3Error('AccessDenied', detail));
 }
 
 export function rejectMissingCredentials(): AuthRejection {
-  return rejectUnauthorized(false, false);
+  return rejectUnauthorized('Missing credentials.');
 }

@@ -2,26 +2,28 @@
  * Shared setup and response helpers for the Express apps. Errors are sent as RFC 9457 problem details, never as HTML.
  */
 import express from 'express';
-import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
 import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
-import type { Log } from '../../common/ports/log.ts';
-import type { Authenticator, AuthRejection, RequiredRole } from './authenticator.ts';
 import { hasRequestBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADERS } from './browser-headers.ts';
 import { shouldCloseConnection, encodeProblem, buildProblemHeaders } from './problem.ts';
-import type { RequestIds } from './request-ids.ts';
-import { getAudit, getContext } from './request-context.ts';
+import { getContext, type RequestContext } from './request-context.ts';
 
-type Middleware = (req: IncomingMessage, res: ServerResponse, next: (error?: unknown) => void) => void;
+/** The Basic challenge makes a browser prompt for credentials. */
+const CHALLENGES = ['Bearer', 'Basic realm="dht: access key and secret key", charset="UTF-8"'];
 
-export function createExpressApp(requestIds: RequestIds): express.Express {
+export function createExpressApp(): express.Express {
   const app = express();
   app.disable('x-powered-by');
   app.disable('etag');
   app.set('query parser', false);
   app.enable('case sensitive routing');
   app.enable('strict routing');
-  app.use(rejectDuplicateHost(requestIds));
+  app.use((req, res, next) => {
+    if (!hasDuplicateHost(req)) return next();
+    res.setHeader('connection', 'close');
+    sendProblem(getContext(req), 'DHT_ERR_REQUEST_INVALID', 'The request has more than one Host header.');
+  });
   return app;
 }
 
@@ -33,61 +35,16 @@ export function hasDuplicateHost({ rawHeaders }: IncomingMessage): boolean {
   return hosts > 1;
 }
 
-function rejectDuplicateHost(requestIds: RequestIds): Middleware {
-  return (req, res, next) => {
-    if (!hasDuplicateHost(req)) return next();
-    res.setHeader('connection', 'close');
-    sendProblem(req, res, 'DHT_ERR_REQUEST_INVALID', 'The request has more than one Host header.', requestIds.next());
-  };
-}
-
-export function methodNotAllowed(allow: string, requestIds: RequestIds): Middleware {
-  return (req, res) => {
-    const detail = `Method ${String(req.method)} is not allowed. Use ${allow}.`;
-    sendProblem(req, res, 'DHT_ERR_METHOD_NOT_ALLOWED', detail, requestIds.next(), { allow });
-  };
-}
-
-export function requireRole(
-  role: RequiredRole,
-  { access, requestIds }: { readonly access: Authenticator; readonly requestIds: RequestIds },
-): Middleware {
-  return (req, res, next) => {
-    const requestId = requestIds.next();
-    const audit = getContext(req).beginAudit();
-    access.checkRole(req, role, requestId).then((decision) => {
-      audit?.recordDecision(decision.kind === 'allowed');
-      if (decision.kind === 'allowed') return next();
-      sendAuthRejection(req, res, decision, requestId);
-    }, next);
-  };
-}
-
-export function sendAuthRejection(
-  req: IncomingMessage,
-  res: ServerResponse,
-  { code, detail }: AuthRejection,
-  requestId: string,
-): void {
-  // The Basic challenge makes a browser prompt for credentials.
-  const challenge =
-    code === 'DHT_ERR_UNAUTHORIZED'
-      ? { 'www-authenticate': ['Bearer', 'Basic realm="dht: access key and secret key", charset="UTF-8"'] }
-      : {};
-  sendProblem(req, res, code, detail, requestId, challenge);
-}
-
 /** Sends a complete response and finishes the audit entry. `headers` extend or override the defaults. */
 export function sendText(
-  res: ServerResponse,
+  context: RequestContext,
   status: number,
   contentType: string,
   text: string | Buffer,
-  requestId: string,
   headers: OutgoingHttpHeaders = {},
 ): void {
+  const { res, requestId } = context;
   const body = typeof text === 'string' ? Buffer.from(text) : text;
-  const context = getContext(res.req);
   // A Buffer is shared between responses, or has been charged by the caller.
   if (typeof text === 'string') context.holdResponse(status, body.length);
   context.audit?.finish({ requestId, status });
@@ -102,67 +59,59 @@ export function sendText(
   res.end(body);
 }
 
-export function sendJson(res: ServerResponse, status: number, value: unknown, requestId: string): void {
-  sendText(res, status, 'application/json', `${JSON.stringify(value, null, 2)}\n`, requestId);
+export function sendJson(context: RequestContext, status: number, value: unknown): void {
+  sendText(context, status, 'application/json', `${JSON.stringify(value, null, 2)}\n`);
+}
+
+export function sendNoContent({ res, requestId, audit }: RequestContext): void {
+  audit?.finish({ requestId, status: 204 });
+  res.writeHead(204, { 'x-request-id': requestId }).end();
 }
 
 /** Sends problem details and discards any unread request body. `headers` extend or override the defaults. */
 export function sendProblem(
-  req: IncomingMessage,
-  res: ServerResponse,
+  { req, res, requestId, audit, isConsole }: RequestContext,
   code: ErrorCode,
   detail: string,
-  requestId: string,
   headers: OutgoingHttpHeaders = {},
 ): void {
   const problem = { code, detail, requestId };
-  getAudit(req)?.finish({ requestId, status: ERRORS[code].status, error: code });
+  audit?.finish({ requestId, status: ERRORS[code].status, error: code });
   const body = encodeProblem(problem);
   getContext(req).holdResponse(ERRORS[code].status, body.length);
   if (shouldCloseConnection(req, code)) res.setHeader('connection', 'close');
-  res.writeHead(ERRORS[code].status, { ...buildProblemHeaders(problem, body.length), ...headers });
+  res.writeHead(ERRORS[code].status, {
+    ...buildProblemHeaders(problem, body.length),
+    // The console has its own sign-in form.
+    ...(code === 'DHT_ERR_UNAUTHORIZED' && !isConsole && { 'www-authenticate': CHALLENGES }),
+    ...headers,
+  });
   res.end(body);
   if (hasRequestBody(req)) discardBody(req);
 }
 
-interface ErrorDeps {
-  readonly log: Log;
-  readonly requestIds: RequestIds;
-}
-
 /** Adds the final 404 and error handlers, replacing the HTML pages of express. */
-export function addFallbackHandlers(app: express.Express, deps: ErrorDeps): void {
-  app.use((req: express.Request, res: express.Response) => {
-    sendProblem(
-      req,
-      res,
-      'DHT_ERR_ROUTE_NOT_FOUND',
-      `No ${String(req.method)} route matches this path on this port.`,
-      deps.requestIds.next(),
-    );
+export function addFallbackHandlers(app: express.Express): void {
+  app.use((req: express.Request) => {
+    sendProblem(getContext(req), 'DHT_ERR_ROUTE_NOT_FOUND', `No ${req.method} route matches this path on this port.`);
   });
   // Express recognizes an error handler by its four parameters.
-  app.use((error: unknown, req: express.Request, res: express.Response, _next: express.NextFunction) => {
-    sendError(req, res, error, deps);
+  app.use((error: unknown, req: express.Request, _res: express.Response, _next: express.NextFunction) => {
+    sendError(getContext(req), error);
   });
 }
 
 /** Sends a thrown error as problem details. Unexpected errors are logged and reported as 500. */
-export function sendError(
-  req: IncomingMessage,
-  res: ServerResponse,
-  error: unknown,
-  { log, requestIds }: ErrorDeps,
-): void {
-  const requestId = requestIds.next();
-  if (error instanceof DhtError && !res.headersSent) return sendProblem(req, res, error.code, error.message, requestId);
+export function sendError(context: RequestContext, error: unknown): void {
+  const { req, res, requestId, log } = context;
+  if (error instanceof DhtError && !res.headersSent) return sendProblem(context, error.code, error.message);
   if (error instanceof URIError || (error instanceof Error && 'status' in error && error.status === 400))
-    return sendProblem(req, res, 'DHT_ERR_REQUEST_INVALID', 'Invalid encoding in the request target.', requestId);
+    return sendProblem(context, 'DHT_ERR_REQUEST_INVALID', 'Invalid encoding in the request target.');
   log.error('Request failed', {
     requestId,
     method: req.method,
     error: error instanceof Error ? error.stack : String(error),
   });
   if (res.headersSent) res.destroy();
-  else sendProblem(req, res, 'DHT_ERR_INTERNAL', 'See the node log for details.', requestId);
+  else sendProblem(context, 'DHT_ERR_INTERNAL', 'See the node log for details.');
 }

@@ -1,10 +1,11 @@
+import { ListObjects } from '../../common/operations/objects.ts';
 import { LATENCY_BOUNDS_SECONDS } from '../../common/domain/activity.ts';
 import { declareLabels, type Counter, type Gauge, type Histogram, type Meter } from '../../common/ports/meter.ts';
 
 /** 1 KiB to 16 GiB. */
 const SIZE_BUCKETS = Array.from({ length: 13 }, (_, i) => 1024 * 4 ** i);
-export const OBJECT_ROUTE = '/v1/objects/{name}';
-export const COLLECTION_ROUTE = '/v1/objects';
+export const COLLECTION_ROUTE = ListObjects.path;
+export const OBJECT_ROUTE = `${COLLECTION_ROUTE}/{name}` as const;
 export const S3_OBJECT_ROUTE = '/{bucket}/{key}';
 export const S3_BUCKET_ROUTE = '/{bucket}';
 export type Route = typeof OBJECT_ROUTE | typeof COLLECTION_ROUTE | typeof S3_OBJECT_ROUTE | typeof S3_BUCKET_ROUTE;

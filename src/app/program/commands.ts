@@ -71,7 +71,7 @@ function createMetricsServer(clock: NodeClock, random: NodeRandom): MetricsServe
   return {
     meter,
     listen: async ({ host, port }) => {
-      const app = createMetricsApp({ clock, log, metrics: meter, requestIds });
+      const app = createMetricsApp({ clock, metrics: meter });
       const server = await HttpServer.start(
         withRequestContext({ clock, log, requestIds, memoryBudget: new MemoryBudget(clock) }, app),
         {

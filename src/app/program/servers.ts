@@ -230,7 +230,7 @@ function createApps(
   context: AppContext,
   httpPort: () => number,
 ): Record<'gateway' | 'admin' | 'console' | 'probes', App> {
-  const { settings, state, clock, random, log, meter, requestIds, version } = context;
+  const { settings, state, clock, random, meter, version } = context;
   const { authMode } = context.services;
   const mayHaveToExit = (): boolean =>
     needsClusterKey(authMode.access) && authMode.mode === 'unknown' && state.node?.readiness().isOk === true;
@@ -243,7 +243,7 @@ function createApps(
       state.drainReason ?? (mayHaveToExit() ? 'checking that the cluster requires authentication' : null),
     maintenanceReason: () => state.maintenanceReason,
   };
-  const common = { node: () => state.node, clock, log, requestIds, access: createAuthenticator(context) };
+  const common = { node: () => state.node, clock, access: createAuthenticator(context) };
   const gateway = createGateway(context, common.access);
   const signInLinks = new SignInLinks({ clock, random: random.fork('sign-in links') });
   const platform = createDeploymentPlatform(
@@ -291,7 +291,7 @@ function createApps(
 }
 
 function createGateway(context: AppContext, access: Authenticator): App {
-  const { settings, state, services, clock, log, meter, requestIds, hostBucket, throttle, servers } = context;
+  const { settings, state, services, clock, meter, hostBucket, throttle, servers } = context;
   const service = {
     ...services,
     throttle,
@@ -304,19 +304,13 @@ function createGateway(context: AppContext, access: Authenticator): App {
   return createGatewayApp(
     {
       clock,
-      log,
       meter,
-      requestIds,
       access,
       hostBucket,
+      services,
       requestHistory: services.requestHistory,
       service: () => (state.node === null ? null : service),
       sts: () => (state.node === null ? null : service),
-      oidcProviders: services.federation.providers,
-      identities: () => (state.node === null ? null : services.identities),
-      kmsKeys: () => (state.node === null ? null : services.kmsKeys),
-      configBackup: () => (state.node === null ? null : services.configBackup),
-      declarations: () => (state.node === null ? null : services.declarations),
       createCompatRoutes: (metrics) => createMinioRoutes(context, access, metrics),
       // The console forwards requests to this app, so the socket may belong to the gateway or the console server.
       getClientId: ({ socket }) => servers.reduce((client, server) => client || server.getClientId(socket), ''),
@@ -351,7 +345,7 @@ function createMinioRoutes(context: AppContext, access: Authenticator, metrics: 
 }
 
 function createMinioAdminApi(context: AppContext, access: Authenticator, metrics: OperationMetrics): App {
-  const { state, clock, random, log, requestIds, version } = context;
+  const { state, clock, random, version } = context;
   const { identities, store, region } = context.services;
   const startedAt = clock.monotonicNow();
   const services = (): AdminServices | null => {
@@ -360,7 +354,7 @@ function createMinioAdminApi(context: AppContext, access: Authenticator, metrics
     const common = { identities, store, clock, region, version, uptimeSeconds };
     return node && { ...common, fetchCluster: () => node.refreshReports().then(() => node.ring()) };
   };
-  return createLazyAdminApi({ clock, random, log, requestIds, access, deriveArgon2Key, services }, metrics);
+  return createLazyAdminApi({ clock, random, access, deriveArgon2Key, services }, metrics);
 }
 
 /** Starts a server that honors the forwarding headers of trusted proxies. */

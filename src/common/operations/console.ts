@@ -7,7 +7,7 @@ const MAX_PRESIGNED_SECONDS = 7 * 24 * 3600;
 
 const SESSION = {
   port: 'console',
-  permission: 'none',
+  permission: 'public',
   credentials: ['console', 'temporary', 'anonymous'],
   requires: 'process',
   maxBodyBytes: 16 * 1024,
@@ -66,6 +66,8 @@ export const CreateShareLink = defineOperation({
   route: 'POST /links',
   summary: 'Presign the URL of an object',
   ...SESSION,
+  requires: 'quorum',
+  permission: 'none',
   credentials: ['console', 'temporary'],
   body: z.strictObject({
     path: z.string().regex(/^\/[^?#\s]+$/, 'Expected /BUCKET/KEY, percent-encoded'),

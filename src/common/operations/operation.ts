@@ -13,10 +13,10 @@ export type Port = 'gateway' | 'admin' | 'console';
 export type Method = 'GET' | 'HEAD' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
 
 /**
- * What the caller must be allowed: a role, an S3 action on the resource that the request names, or nothing. A `probe`
- * also skips authentication and the cross-site check.
+ * What the caller must be allowed: a role, an S3 action on the resource that the request names, or nothing. A `public`
+ * operation also ignores credentials and skips the cross-site check.
  */
-export type Permission = Role | `s3:${string}` | 'none' | 'probe';
+export type Permission = Role | `s3:${string}` | 'none' | 'public';
 
 /**
  * A request can be of several kinds, such as a URL that is presigned with temporary credentials. The operation must
@@ -26,7 +26,7 @@ export type CredentialKind =
   /** No credentials, although authentication is enabled. */
   | 'anonymous'
   | 'access-key'
-  /** Issued by STS, or by single sign-on. */
+  /** An access key that STS has issued, or a console session from single sign-on. */
   | 'temporary'
   | 'presigned-url'
   | 'operator-token'
@@ -47,8 +47,6 @@ export const ADMIN_WRITE = { port: 'gateway', permission: 'admin', credentials: 
 
 /** What the gate needs to know about a route. */
 export interface AccessRule {
-  /** The `operation` field of the audit log, and the OpenAPI operation ID. */
-  readonly name: string;
   readonly port: Port;
   readonly permission: Permission;
   readonly credentials: readonly CredentialKind[];
@@ -60,6 +58,8 @@ export interface AccessRule {
 }
 
 export interface Declaration extends AccessRule {
+  /** The `operation` field of the audit log, and the OpenAPI operation ID. */
+  readonly name: string;
   /** Each `:parameter` of the path is an input, and a field of the audit log. `*parameter` may contain slashes. */
   readonly route: `${Method} /${string}`;
   readonly summary: string;
@@ -93,8 +93,12 @@ export interface Endpoint {
 
 export type Operation = Declaration & Endpoint;
 
-export function defineOperation<const D extends Declaration>(declaration: D): D & Endpoint {
-  const [method, path] = declaration.route.split(' ') as [Method, string];
+type PathOf<Route> = Route extends `${Method} ${infer Path}` ? Path : never;
+
+export function defineOperation<const D extends Declaration>(
+  declaration: D,
+): D & Endpoint & { readonly path: PathOf<D['route']> } {
+  const [method, path] = declaration.route.split(' ') as [Method, PathOf<D['route']>];
   return { ...declaration, method, path };
 }
 

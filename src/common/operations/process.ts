@@ -4,11 +4,10 @@ import { healthSchema } from '../domain/api-types.ts';
 import { ANYONE, AUTHENTICATED, defineOperation } from './operation.ts';
 
 const OPEN = { port: 'admin', credentials: ANYONE, requires: 'process' } as const;
-const PROBE = { ...OPEN, permission: 'probe', output: healthSchema } as const;
+const PROBE = { ...OPEN, permission: 'public', output: healthSchema } as const;
 const OPEN_API = {
   route: 'GET /v1/openapi.json',
   summary: 'Get the OpenAPI 3.1 document of this port',
-  requires: 'process',
   output: z.looseObject({}),
   outputType: 'application/json',
 } as const;
@@ -66,6 +65,7 @@ export const GetAdminOpenApi = defineOperation({
   name: 'GetAdminOpenApi',
   ...OPEN_API,
   port: 'admin',
+  requires: 'process',
   permission: 'viewer',
   credentials: AUTHENTICATED,
 });

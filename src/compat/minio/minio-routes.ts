@@ -9,6 +9,7 @@ import type { RouteHandler } from '../../api/gateway-app.ts';
 import { parseRequestTarget } from '../../api/http/request-target.ts';
 import { isPossiblySigned } from '../../api/http/signature.ts';
 import { getContext } from '../../api/http/request-context.ts';
+import { GetMetrics } from '../../common/operations/process.ts';
 import { HealthRoutes, type HealthRoutesDeps } from './health-routes.ts';
 
 const ADMIN_PATH = /^\/minio\/admin\/v\d+\//;
@@ -46,7 +47,7 @@ export class MinioRoutes implements RouteHandler {
     const { metricsApp } = this.#deps;
     if (metricsApp === undefined || req.method !== 'GET' || !METRICS_URL.test(req.url ?? '')) return false;
     if (isPossiblySigned(req)) return false;
-    metricsApp(Object.assign(req, { url: '/metrics' }), res);
+    metricsApp(Object.assign(req, { url: GetMetrics.path }), res);
     return true;
   }
 }

@@ -9,6 +9,7 @@ import { COMMAND_LINE_ENVIRONMENT, SETTINGS } from '../../../src/app/config/sett
 import { parseSettings } from '../../../src/app/config/parse-settings.ts';
 import { BASE_MANIFEST_PATH, ROOT, parseManifests, readText, readValues, type Manifest } from './chart-files.ts';
 import { validateManifest } from './manifest-types.ts';
+import { listOperations } from '../../support/operations.ts';
 
 interface Env {
   readonly name: string;
@@ -152,10 +153,12 @@ describe('cross-references', () => {
   });
 
   test('every probe uses an existing route on the probe port', () => {
-    const routes = readText(path.join(ROOT, 'src/api/admin/health.ts'));
+    const routes = listOperations('admin').flatMap((operation) =>
+      operation.permission === 'public' ? operation.path : [],
+    );
     for (const probe of [container.livenessProbe, container.readinessProbe, container.startupProbe]) {
       expect(probe.httpGet.port).toBe('probes');
-      expect(routes).toContain(`'${probe.httpGet.path}'`);
+      expect(routes).toContain(probe.httpGet.path);
     }
   });
 });

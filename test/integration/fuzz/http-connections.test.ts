@@ -23,7 +23,7 @@ import { SIM_METER } from '../../simulation/harness/sim-meter.ts';
 import { chance, pick, SimRandom } from '../../simulation/harness/sim-random.ts';
 import { HttpFixture } from '../http-fixture.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
-import { generateFuzzedRequest, PATHS, type Port } from '../../support/fuzz-requests.ts';
+import { generateFuzzedRequest, type Port } from '../../support/fuzz-requests.ts';
 import { waitUntil } from '../../support/real-cluster.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
@@ -218,10 +218,6 @@ test.each([
       progress: { intervalMs: 1_000, sentBytesMin: 0, stalledChecksMax: 4 },
       tls: isTls ? { cert: Buffer.from(CERTIFICATE), key: Buffer.from(CERTIFICATE_KEY) } : null,
     });
-    expect([
-      fixture.findUncoveredPaths('gateway', PATHS.gateway),
-      fixture.findUncoveredPaths('admin', PATHS.admin),
-    ]).toEqual([[], ['/v1/node/leave']]);
     await expectHealthy(0);
     const capacityBefore = [await measureCapacity('gateway'), await measureCapacity('admin')];
     const statuses = new Map<string, number>();

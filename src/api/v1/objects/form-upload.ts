@@ -12,7 +12,7 @@ import { MAX_CONTENT_TYPE_BYTES, MAX_OBJECT_NAME_BYTES } from '../../../common/d
 import type { WriteReceipt } from '../../../common/domain/object-operation.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
-import { describeName } from '../../http/api-operations.ts';
+import { describeName } from '../../http/audit-log.ts';
 import { hasRequestBody } from '../../http/body-collector.ts';
 import type { RequestContext } from '../../http/request-context.ts';
 import { toWriteProblem } from './object-problems.ts';

@@ -4,6 +4,14 @@
  */
 import type { IncomingMessage } from 'node:http';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
+import {
+  DeleteObject,
+  GetObject,
+  HeadObject,
+  ListObjects,
+  PostObject,
+  PutObject,
+} from '../../../common/operations/objects.ts';
 import { getRequiredPermission, type Action } from '../../../model/access/actions.ts';
 import type { Authorization } from '../../../model/access/decision.ts';
 import type { AccessQuery } from '../../../model/objects/authorizer.ts';
@@ -11,7 +19,7 @@ import type { ObjectModel } from '../../../model/object-model.ts';
 import { isStillAuthorized, PreconditionFailedError } from '../../../model/transaction/guards.ts';
 import { rejectMissingCredentials, type AuthRejection } from '../../http/authenticator.ts';
 import type { Admission, AdmissionHandler } from '../../http/admission.ts';
-import { describeName } from '../../http/api-operations.ts';
+import { describeName, type AuditFields } from '../../http/audit-log.ts';
 import { hasRequestBody, discardBody } from '../../http/body-collector.ts';
 import type { RequestContext } from '../../http/request-context.ts';
 import { comparesEtag } from './entity-tag.ts';
@@ -19,17 +27,20 @@ import { uploadForm } from './form-upload.ts';
 import { COLLECTION_ROUTE, OBJECT_ROUTE } from '../../http/gateway-metrics.ts';
 import { V1_OPERATION } from '../../http/operation-metrics.ts';
 import { listObjects, parseListing } from './object-listing.ts';
-import { parseObjectName } from '../../http/object-name.ts';
+import { parseObjectName, percentDecode } from '../../http/object-name.ts';
 import { toWriteProblem } from './object-problems.ts';
 import { readObject } from './object-reading.ts';
 import { deleteObject, putObject } from './object-writing.ts';
 import { parseRequestTarget } from '../../http/request-target.ts';
-import { createConditionValues } from '../../http/condition-values.ts';
+import { acceptsMethod, listMethods } from '../../http/dispatcher.ts';
+import { checkAccess, describeCaller } from '../../http/gate.ts';
 
-export const OBJECTS_PATH = '/v1/objects';
-export const OBJECTS_PREFIX = `${OBJECTS_PATH}/`;
-const OBJECT_METHODS = 'GET, HEAD, PUT, DELETE';
-const COLLECTION_METHODS = 'GET, HEAD, POST';
+const OBJECTS_PREFIX = `${ListObjects.path}/`;
+/** A HEAD request selects the first operation that accepts it. */
+const OBJECT_OPERATIONS = [HeadObject, GetObject, PutObject, DeleteObject];
+const COLLECTION_OPERATIONS = [ListObjects, PostObject];
+
+type ObjectOperation = (typeof OBJECT_OPERATIONS | typeof COLLECTION_OPERATIONS)[number];
 
 export interface ObjectRoutesDeps {
   readonly admission: Admission;
@@ -53,24 +64,35 @@ export class ObjectRoutes {
   /** Handles the request and returns true if its target is under /v1/objects. */
   tryHandle(req: IncomingMessage): boolean {
     const { path, query } = parseRequestTarget(req.url ?? '');
-    const isCollection = path === OBJECTS_PATH;
+    const isCollection = path === ListObjects.path;
     if (!isCollection && !path.startsWith(OBJECTS_PREFIX)) return false;
+    const encodedName = isCollection ? null : path.slice(OBJECTS_PREFIX.length);
+    const candidates: readonly ObjectOperation[] = isCollection ? COLLECTION_OPERATIONS : OBJECT_OPERATIONS;
+    const operation = candidates.find((candidate) => acceptsMethod(candidate, req.method));
     const handler: AdmissionHandler = {
       route: isCollection ? COLLECTION_ROUTE : OBJECT_ROUTE,
       operation: V1_OPERATION,
+      describe: () => describeRequest(operation, encodedName),
       reject: sendRejection,
       onError: handleError,
-      serve: (context) => {
-        const encodedName = isCollection ? null : path.slice(OBJECTS_PREFIX.length);
-        return this.#serve(context, encodedName, query);
-      },
+      serve: async (context) =>
+        operation === undefined
+          ? rejectMethod(context, candidates)
+          : await this.#serve(context, operation, encodedName, query),
     };
     this.#deps.admission.begin(req, handler);
     return true;
   }
 
-  /** `encodedName` is null for requests to /v1/objects itself. */
-  async #serve(context: RequestContext, encodedName: string | null, query: string): Promise<void> {
+  /** `encodedName` is null for requests to the collection. */
+  async #serve(
+    context: RequestContext,
+    operation: ObjectOperation,
+    encodedName: string | null,
+    query: string,
+  ): Promise<void> {
+    const rejection = checkAccess(operation, context);
+    if (rejection !== null) return rejectCredentials(context, rejection);
     const encoding = context.req.headers['transfer-encoding'];
     if (encoding !== undefined && encoding.toLowerCase() !== 'chunked')
       return context.reject(
@@ -80,15 +102,13 @@ export class ObjectRoutes {
     if (context.identity.payload?.kind === 'chunked')
       return context.reject('DHT_ERR_REQUEST_INVALID', 'Only the S3 API supports aws-chunked bodies.');
     if (encodedName === null) await this.#serveCollection(context, query);
-    else await this.#serveObject(context, encodedName, query);
+    else await this.#serveObject(context, operation.permission, encodedName, query);
   }
 
-  async #serveObject(context: RequestContext, encodedName: string, query: string): Promise<void> {
+  async #serveObject(context: RequestContext, action: Action, encodedName: string, query: string): Promise<void> {
     const { method } = context.req;
     // Anonymous clients get 401 instead of validation errors.
     const isAnonymous = context.identity.principal.kind === 'anonymous';
-    const action = ACTIONS[method ?? ''];
-    if (action === undefined) return isAnonymous ? rejectAnonymous(context) : rejectMethod(context, OBJECT_METHODS);
     const name = parseObjectName(encodedName);
     if (name.kind === 'rejected')
       return isAnonymous ? rejectAnonymous(context) : context.reject(name.code, name.detail);
@@ -134,14 +154,9 @@ export class ObjectRoutes {
 
   async #serveCollection(context: RequestContext, query: string): Promise<void> {
     const { method } = context.req;
-    if (method !== 'GET' && method !== 'HEAD' && method !== 'POST') {
-      const isAnonymous = context.identity.principal.kind === 'anonymous';
-      return isAnonymous ? rejectAnonymous(context) : rejectMethod(context, COLLECTION_METHODS);
-    }
     const store = this.#requireStore(context);
     if (store === null) return;
     if (method === 'POST') {
-      if (context.identity.principal.kind === 'anonymous') return rejectAnonymous(context);
       // Each file is stored as it arrives, before a hash of the whole body could be verified.
       if (context.identity.payload?.kind === 'hashed')
         return context.reject(
@@ -178,20 +193,10 @@ export class ObjectRoutes {
   }
 }
 
-const ACTIONS: Readonly<Record<string, Action | undefined>> = {
-  GET: 's3:GetObject',
-  HEAD: 's3:GetObject',
-  PUT: 's3:PutObject',
-  DELETE: 's3:DeleteObject',
-};
-
-/** Builds the principal and policy condition values. `extraValues` are condition keys specific to the operation. */
-function describeCaller(
-  context: RequestContext,
-  extraValues: Readonly<Record<string, string | undefined>> = {},
-): Omit<AccessQuery, 'action'> {
-  const getExtraValues = (key: string): readonly string[] => (extraValues[key] === undefined ? [] : [extraValues[key]]);
-  return { principal: context.identity.principal, conditionValues: createConditionValues(context, getExtraValues) };
+function describeRequest(operation: ObjectOperation | undefined, encodedName: string | null): AuditFields {
+  if (encodedName === null) return { operation: operation?.name };
+  const bytes = percentDecode(encodedName);
+  return { operation: operation?.name, ...describeName(typeof bytes === 'string' ? encodedName : bytes.toString()) };
 }
 
 function authorize(
@@ -217,9 +222,13 @@ function sendRejection(context: RequestContext, rejection: AuthRejection | 'over
   context.reject('DHT_ERR_OVERLOADED', 'Too many concurrent requests from this client.');
 }
 
-function rejectAnonymous(context: RequestContext): void {
+function rejectCredentials(context: RequestContext, rejection: AuthRejection): void {
   context.metrics?.recordRejection('unauthorized');
-  sendRejection(context, rejectMissingCredentials());
+  sendRejection(context, rejection);
+}
+
+function rejectAnonymous(context: RequestContext): void {
+  rejectCredentials(context, rejectMissingCredentials());
 }
 
 function handleError(context: RequestContext, error: unknown): void {
@@ -244,7 +253,9 @@ function resemblesObjectName(query: string): boolean {
   return query !== '' && query.split('&').some((part) => !part.includes('=') && /\/|\.[a-z]/i.test(part));
 }
 
-function rejectMethod(context: RequestContext, allowed: string): void {
+function rejectMethod(context: RequestContext, operations: readonly ObjectOperation[]): void {
+  if (context.identity.principal.kind === 'anonymous') return rejectAnonymous(context);
+  const allowed = listMethods(operations);
   context.reject('DHT_ERR_METHOD_NOT_ALLOWED', `${String(context.req.method)} is not one of ${allowed}.`, [
     ['allow', allowed],
   ]);

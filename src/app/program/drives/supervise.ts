@@ -1,6 +1,7 @@
 /** Runs the drive supervisor from startup to exit, and opens the ports that its nodes share. */
-import type { MetricsSource } from '../../../api/admin/admin-app.ts';
+import type { MetricsSource } from '../../../api/admin/metrics-app.ts';
 import type { HealthChecks } from '../../../api/admin/health.ts';
+import { CheckLiveness, CheckReadiness, CheckStartup } from '../../../common/operations/process.ts';
 import { createProbesApp } from '../../../api/admin/probes-app.ts';
 import { createSupervisorApp } from '../../../api/admin/supervisor-app.ts';
 import { encodeRawProblem } from '../../../api/http/problem.ts';
@@ -134,11 +135,11 @@ async function openAdminPorts(settings: NodeSettings, deps: AdminDeps): Promise<
 function createHostChecks(supervisor: Supervisor): HealthChecks {
   const assess = (): ReturnType<typeof assessHost> => assessHost(supervisor.listStatuses());
   const draining = { isOk: false, reason: 'draining: the supervisor received a stop signal' };
-  return new Map([
-    ['/livez', () => ({ isOk: true, reason: 'the process is responsive' })],
-    ['/readyz', () => (supervisor.isStopping ? draining : assess())],
-    ['/startupz', () => ({ ...assess(), isOk: supervisor.getPrimary() !== undefined })],
-  ]);
+  return [
+    [CheckLiveness, () => ({ isOk: true, reason: 'the process is responsive' })],
+    [CheckReadiness, () => (supervisor.isStopping ? draining : assess())],
+    [CheckStartup, () => ({ ...assess(), isOk: supervisor.getPrimary() !== undefined })],
+  ];
 }
 
 function forwardToPrimary(settings: NodeSettings, supervisor: Supervisor, ...[req, res]: Parameters<App>): void {

@@ -8,20 +8,22 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import { createDisconnectResult } from '../../../api/http/audit-log.ts';
 import type { Authenticator } from '../../../api/http/authenticator.ts';
 import { discardBody, hasRequestBody } from '../../../api/http/body-collector.ts';
+import { addOperations } from '../../../api/http/dispatcher.ts';
+import { authorize } from '../../../api/http/gate.ts';
 import { addFallbackHandlers, createExpressApp, sendText } from '../../../api/http/express-app.ts';
-import { requireStarted, validate } from '../../../api/http/json-requests.ts';
-import type { RequestIds } from '../../../api/http/request-ids.ts';
+import { validate } from '../../../api/http/json-requests.ts';
 import { parseRequestTarget } from '../../../api/http/request-target.ts';
 import { S3Error } from '../../../api/http/s3-error.ts';
-import { getAudit, getContext } from '../../../api/http/request-context.ts';
+import { getContext, type RequestContext } from '../../../api/http/request-context.ts';
 import { collectDocument } from '../../../api/http/signed-body.ts';
-import type { Log } from '../../../common/ports/log.ts';
-import { isAdmin, isTemporary, type User } from '../../../model/access/principal.ts';
-import type { AdminCall, AdminServices } from './admin-call.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import type { AccessRule } from '../../../common/operations/operation.ts';
+import type { User } from '../../../model/access/principal.ts';
+import { ADMIN_KEY, type AdminCall, type AdminServices } from './admin-call.ts';
 import { AdminError, toErrorResponse } from './admin-error.ts';
 import { BodyCipher, type BodyCipherDeps } from './body-cipher.ts';
 import { GROUP_CALLS } from './group-calls.ts';
-import { addIamImportRoute } from './iam-import-route.ts';
+import { implementIamImport } from './iam-import-route.ts';
 import { POLICY_CALLS } from './policy-calls.ts';
 import { QUOTA_CALLS } from './quota-calls.ts';
 import { INFO_CALLS } from './server-info.ts';
@@ -29,9 +31,7 @@ import { SERVICE_ACCOUNT_CALLS } from './service-account-calls.ts';
 import { USER_CALLS } from './user-calls.ts';
 
 export interface AdminApiDeps extends BodyCipherDeps {
-  readonly log: Log;
   readonly access: Authenticator;
-  readonly requestIds: RequestIds;
   /** Returns null while the node is starting. */
   readonly services: () => AdminServices | null;
 }
@@ -63,11 +63,20 @@ interface Caller {
 
 export function createAdminApi(deps: AdminApiDeps): RequestListener {
   const dispatcher = new CallDispatcher(deps);
-  const app = createExpressApp(deps.requestIds);
-  addIamImportRoute(app.router, deps);
-  app.use((req, res) => dispatcher.serve(req, res));
-  addFallbackHandlers(app, deps);
+  const app = createExpressApp();
+  addOperations(app.router, [implementIamImport(() => requireServices(deps))], {
+    access: deps.access,
+    notReadyReason: () => null,
+  });
+  app.use((req) => getContext(req).runHandler(() => dispatcher.serve(getContext(req))));
+  addFallbackHandlers(app);
   return app;
+}
+
+function requireServices(deps: AdminApiDeps): AdminServices {
+  const services = deps.services();
+  if (services === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node is starting.');
+  return services;
 }
 
 class CallDispatcher {
@@ -80,76 +89,74 @@ class CallDispatcher {
     this.#cipher = new BodyCipher(deps);
   }
 
-  async serve(req: IncomingMessage, res: ServerResponse): Promise<void> {
-    const requestId = this.#deps.requestIds.next();
+  async serve(context: RequestContext): Promise<void> {
+    const { req } = context;
     const [, version, name = ''] = CALL_PATH.exec(parseRequestTarget(req.url ?? '').path) ?? [];
     const call = CALLS.get(`${String(req.method)} ${name}`);
-    getContext(req).beginAudit()?.set({ operation: call?.operation });
+    context.beginAudit()?.set({ operation: call?.operation });
     try {
-      const caller = await this.#authorize(req, requestId);
+      const caller = await this.#authorize(context, call?.access ?? ADMIN_KEY);
       if (call === undefined) throw notImplementedError(name);
       // Newer clients try version 4 first, and repeat the call with version 3 on this error.
       if (version !== API_VERSION) throw new AdminError('XMinioAdminVersionMismatch', 'Use admin API version 3.');
       if (this.#inFlight >= MAX_CONCURRENT_CALLS)
         throw new AdminError('SlowDown', `Too many concurrent admin calls (limit ${MAX_CONCURRENT_CALLS}).`);
       this.#inFlight++;
-      await this.#run(call, caller, res, requestId).finally(() => this.#inFlight--);
+      await this.#run(call, caller, context).finally(() => this.#inFlight--);
     } catch (error) {
-      this.#sendError(res, error, requestId);
+      sendCallError(context, error);
     }
   }
 
-  async #authorize(req: IncomingMessage, requestId: string): Promise<Caller> {
-    const identity = await this.#deps.access.authenticate(req, requestId);
-    if (identity.kind === 'rejected') throw identity.s3Error;
-    const { key, payload } = identity;
-    if (key === undefined)
-      throw new AdminError('AccessDenied', "The admin API requires a request signed with an administrator's key.");
-    const { user, secret } = key;
-    if (!isAdmin(user) || isTemporary(user))
-      throw new AdminError('AccessDenied', 'The admin API requires an administrator with an unrestricted access key.');
-    if (identity.isPresigned || payload?.kind !== 'hashed')
-      throw new AdminError('AccessDenied', 'The admin API requires a Signature Version 4 header that covers the body.');
-    getAudit(req)?.recordDecision(true);
-    return { user, secret, sha256: payload.sha256 };
+  async #authorize(context: RequestContext, rule: AccessRule): Promise<Caller> {
+    const rejection = await authorize(this.#deps.access, context, rule);
+    if (rejection !== null) throw rejection.s3Error;
+    // The protocol encrypts bodies with the secret key, so it needs a signature even if authentication is disabled.
+    const { key, payload } = context.identity;
+    if (key === undefined || payload?.kind !== 'hashed')
+      throw new AdminError(
+        'AccessDenied',
+        "The admin API requires an administrator's Signature Version 4 header that covers the body.",
+      );
+    context.audit?.recordDecision(true);
+    return { user: key.user, secret: key.secret, sha256: payload.sha256 };
   }
 
-  async #run(call: AdminCall, caller: Caller, res: ServerResponse, requestId: string): Promise<void> {
-    const { req } = res;
-    const services = requireStarted(this.#deps.services());
+  async #run(call: AdminCall, caller: Caller, context: RequestContext): Promise<void> {
+    const { req, res, requestId, audit } = context;
+    const services = requireServices(this.#deps);
     const query = validate(call.query, parseQuery(req));
     const bytes = await readBody(res, caller.sha256);
-    if (bytes === null) return getAudit(req)?.finish(createDisconnectResult(requestId));
+    if (bytes === null) return audit?.finish(createDisconnectResult(requestId));
     const body = call.isRequestEncrypted === true ? await this.#cipher.decrypt(caller.secret, bytes) : bytes;
     // Decryption may have been queued for seconds.
-    if (!(await getContext(req).accessChecks.recheck())) throw new AdminError('AccessDenied', 'Access was revoked.');
+    if (!(await context.accessChecks.recheck())) throw new AdminError('AccessDenied', 'Access was revoked.');
     const result = await call.run({
       services,
       caller: caller.user,
       query,
       body,
-      audit: (fields) => getAudit(req)?.set(fields),
+      audit: (fields) => audit?.set(fields),
     });
     const json = Buffer.from(result === undefined ? '' : JSON.stringify(result));
-    if (call.isResponseEncrypted !== true)
-      return sendText(res, call.status ?? 200, 'application/json', json, requestId);
-    sendText(res, 200, 'application/octet-stream', await this.#cipher.encrypt(caller.secret, json), requestId);
+    if (call.isResponseEncrypted !== true) return sendText(context, call.status ?? 200, 'application/json', json);
+    sendText(context, 200, 'application/octet-stream', await this.#cipher.encrypt(caller.secret, json));
   }
+}
 
-  #sendError(res: ServerResponse, error: unknown, requestId: string): void {
-    const { req } = res;
-    const known = toErrorResponse(error, req.method !== 'GET');
-    if (known === null)
-      this.#deps.log.error('Request failed', {
-        requestId,
-        error: error instanceof Error ? error.stack : String(error),
-      });
-    const { status, code, message } = known ?? new S3Error('InternalError', 'See the node log for details.');
-    getAudit(req)?.finish({ requestId, status, error: code });
-    const text = JSON.stringify({ Code: code, Message: message, RequestId: requestId });
-    sendText(res, status, 'application/json', text, requestId);
-    if (hasRequestBody(req)) discardBody(req);
-  }
+function sendCallError(context: RequestContext, error: unknown): void {
+  const { req, requestId, audit, log } = context;
+  const known = toErrorResponse(error, req.method !== 'GET');
+  if (known === null)
+    log.error('Request failed', {
+      requestId,
+      error: error instanceof Error ? error.stack : String(error),
+    });
+  const { status, code, message } = known ?? new S3Error('InternalError', 'See the node log for details.');
+  audit?.finish({ requestId, status, error: code });
+  const text = JSON.stringify({ Code: code, Message: message, RequestId: requestId });
+  sendText(context, status, 'application/json', text);
+  if (hasRequestBody(req)) discardBody(req);
 }
 
 /** Returns null if the client has disconnected. */

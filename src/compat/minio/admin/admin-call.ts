@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import type { AuditFields } from '../../../api/http/audit-log.ts';
 import { parseJsonBody, validate } from '../../../api/http/json-requests.ts';
+import type { AccessRule } from '../../../common/operations/operation.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { User } from '../../../model/access/principal.ts';
 import type { Identities } from '../../../model/identity/identities.ts';
@@ -31,6 +32,7 @@ export interface CallRequest<Query = unknown> {
 export interface AdminCall<Query = unknown> {
   /** The name in the audit log. */
   readonly operation: string;
+  readonly access: AccessRule;
   readonly query: z.ZodType<Query>;
   readonly isRequestEncrypted?: boolean;
   readonly isResponseEncrypted?: boolean;
@@ -43,6 +45,8 @@ export interface AdminCall<Query = unknown> {
 export function defineCall<Query>(call: AdminCall<Query>): AdminCall {
   return call;
 }
+
+export const ADMIN_KEY: AccessRule = { port: 'gateway', permission: 'admin', credentials: ['access-key'] };
 
 export const noQuery = z.strictObject({});
 export const accessKeyQuery = z.strictObject({ accessKey: z.string() });

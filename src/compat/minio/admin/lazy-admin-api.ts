@@ -1,6 +1,7 @@
 import type { RequestListener } from 'node:http';
 import { sendError } from '../../../api/http/express-app.ts';
 import { MINIO_ADMIN_OPERATION, type OperationMetrics } from '../../../api/http/operation-metrics.ts';
+import { getContext } from '../../../api/http/request-context.ts';
 import { elapsedMs } from '../../../common/domain/instant.ts';
 import type { AdminApiDeps } from './admin-api.ts';
 
@@ -18,7 +19,7 @@ export function createLazyAdminApi(deps: AdminApiDeps, metrics: Pick<OperationMe
       .then((serve) => serve(req, res))
       .catch((error: unknown) => {
         api = undefined;
-        sendError(req, res, error, deps);
+        sendError(getContext(req), error);
       });
   };
 }

@@ -6,7 +6,7 @@ import type { GroupChange } from '../../../model/identity/groups.ts';
 import type { Identities } from '../../../model/identity/identities.ts';
 import { BUILT_IN_POLICIES, type PolicyRecord } from '../../../model/identity/policies.ts';
 import { requireGroup, requireUser } from './accounts.ts';
-import { defineCall, noQuery, parseBody, type AdminCall, type CallRequest } from './admin-call.ts';
+import { ADMIN_KEY, defineCall, noQuery, parseBody, type AdminCall, type CallRequest } from './admin-call.ts';
 import { AdminError } from './admin-error.ts';
 import { extendExclusions } from './policy-exclusions.ts';
 
@@ -23,6 +23,7 @@ const setPolicyQuery = z.strictObject({
 export const POLICY_CALLS = {
   'PUT add-canned-policy': defineCall({
     operation: 'PutPolicy',
+    access: ADMIN_KEY,
     query: nameQuery,
     run: async ({ services, query: { name }, body, audit }) => {
       audit({ targetPolicy: name });
@@ -34,6 +35,7 @@ export const POLICY_CALLS = {
   }),
   'GET info-canned-policy': defineCall({
     operation: 'GetPolicy',
+    access: ADMIN_KEY,
     query: nameQuery.extend({ v: z.literal('2').optional() }),
     run: async ({ services, query: { name, v } }) => {
       const Policy = parseDocument(await requirePolicy(services.identities, name));
@@ -42,6 +44,7 @@ export const POLICY_CALLS = {
   }),
   'GET list-canned-policies': defineCall({
     operation: 'ListPolicies',
+    access: ADMIN_KEY,
     query: noQuery,
     run: async ({ services }) => {
       const policies = [...BUILT_IN_POLICIES, ...(await services.identities.policies.list()).items];
@@ -50,6 +53,7 @@ export const POLICY_CALLS = {
   }),
   'DELETE remove-canned-policy': defineCall({
     operation: 'DeletePolicy',
+    access: ADMIN_KEY,
     query: nameQuery,
     run: async ({ services, query: { name }, audit }) => {
       audit({ targetPolicy: name });
@@ -61,12 +65,18 @@ export const POLICY_CALLS = {
   }),
   'POST idp/builtin/policy/attach': defineAssociation('attach'),
   'POST idp/builtin/policy/detach': defineAssociation('detach'),
-  'PUT set-user-or-group-policy': defineCall({ operation: 'SetPolicies', query: setPolicyQuery, run: setPolicies }),
+  'PUT set-user-or-group-policy': defineCall({
+    operation: 'SetPolicies',
+    access: ADMIN_KEY,
+    query: setPolicyQuery,
+    run: setPolicies,
+  }),
 };
 
 function defineAssociation(kind: 'attach' | 'detach'): AdminCall {
   return defineCall({
     operation: kind === 'attach' ? 'AttachPolicies' : 'DetachPolicies',
+    access: ADMIN_KEY,
     query: noQuery,
     isRequestEncrypted: true,
     isResponseEncrypted: true,

@@ -1,6 +1,6 @@
 /** `mc quota`. MinIO limits only bytes, so a limit on objects is kept. */
 import { z } from 'zod';
-import { defineCall, parseBody } from './admin-call.ts';
+import { ADMIN_KEY, defineCall, parseBody } from './admin-call.ts';
 
 const bucketQuery = z.strictObject({ bucket: z.string() });
 /** 0 means no limit. */
@@ -18,6 +18,7 @@ const quotaBody = z.strictObject({
 export const QUOTA_CALLS = {
   'GET get-bucket-quota': defineCall({
     operation: 'GetBucketQuota',
+    access: ADMIN_KEY,
     query: bucketQuery,
     run: async ({ services: { store }, query }) => {
       const size = (await store.buckets.get(query.bucket)).quota?.bytes ?? null;
@@ -26,6 +27,7 @@ export const QUOTA_CALLS = {
   }),
   'PUT set-bucket-quota': defineCall({
     operation: 'PutBucketQuota',
+    access: ADMIN_KEY,
     query: bucketQuery,
     run: async ({ services: { store }, query: { bucket }, body, audit }) => {
       audit({ bucket });

@@ -2,14 +2,19 @@
 import { z } from 'zod';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { RingView } from '../../../node/status/node-service.ts';
-import { defineCall, type CallRequest } from './admin-call.ts';
+import { ADMIN_KEY, defineCall, type CallRequest } from './admin-call.ts';
 
 /** The parameters only select optional sections, which dht never returns. */
 const anyQuery = z.object({});
 
 export const INFO_CALLS = {
-  'GET info': defineCall({ operation: 'GetServerInfo', query: anyQuery, run: describeServer }),
-  'GET datausageinfo': defineCall({ operation: 'GetDataUsage', query: anyQuery, run: describeUsage }),
+  'GET info': defineCall({ operation: 'GetServerInfo', access: ADMIN_KEY, query: anyQuery, run: describeServer }),
+  'GET datausageinfo': defineCall({
+    operation: 'GetDataUsage',
+    access: ADMIN_KEY,
+    query: anyQuery,
+    run: describeUsage,
+  }),
 };
 
 /** `mc stat` prints this for a bucket. dht does not count objects and versions separately. */

@@ -4,6 +4,7 @@ import { getUserId, validateCredential } from '../../../model/identity/identitie
 import type { UserRecord } from '../../../model/identity/user-record.ts';
 import { NO_PERMISSIONS, requireUser, ROOT_STAND_IN } from './accounts.ts';
 import {
+  ADMIN_KEY,
   accessKeyQuery,
   defineCall,
   noQuery,
@@ -17,14 +18,22 @@ import { AdminError } from './admin-error.ts';
 const addUserBody = z.strictObject({ secretKey: z.string(), status: statusSchema });
 
 export const USER_CALLS = {
-  'PUT add-user': defineCall({ operation: 'PutUser', query: accessKeyQuery, isRequestEncrypted: true, run: addUser }),
+  'PUT add-user': defineCall({
+    operation: 'PutUser',
+    access: ADMIN_KEY,
+    query: accessKeyQuery,
+    isRequestEncrypted: true,
+    run: addUser,
+  }),
   'GET user-info': defineCall({
     operation: 'GetUser',
+    access: ADMIN_KEY,
     query: accessKeyQuery,
     run: async ({ services, query }) => toUserInfo(await requireUser(services.identities, query.accessKey)),
   }),
   'GET list-users': defineCall({
     operation: 'ListUsers',
+    access: ADMIN_KEY,
     query: noQuery,
     isResponseEncrypted: true,
     run: async ({ services }) => {
@@ -34,11 +43,13 @@ export const USER_CALLS = {
   }),
   'DELETE remove-user': defineCall({
     operation: 'DeleteUser',
+    access: ADMIN_KEY,
     query: accessKeyQuery,
     run: async (request) => await request.services.identities.deleteUser(await requireOtherUser(request)),
   }),
   'PUT set-user-status': defineCall({
     operation: 'UpdateUser',
+    access: ADMIN_KEY,
     query: accessKeyQuery.extend({ status: statusSchema }),
     run: async (request) => {
       const { services, query, audit } = request;

@@ -1,0 +1,34 @@
+/** Mutants for the gate and the dispatcher of the JSON operations. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const TESTS = ['test/integration/access-matrix.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/api/http/gate.ts', TESTS, [
+    ['roles are not checked', 'hasRole(context.identity.principal, permission)', 'true'],
+    ['a presigned URL is accepted', "if (isPresigned) kinds.push('presigned-url');", ''],
+    ['a public operation accepts a presigned URL', 'looksPresigned(req) ?', 'false ?'],
+    ['anonymous clients may use the bucket routes', "kinds.push('anonymous');", ';'],
+    ["an administrator's session creates keys", 'if (isTemporary(principal))', 'if (false)'],
+    ['the console relays every operation', "if (isConsole) kinds.push('console');", ''],
+    ['the console relays the metrics to any user', 'context.isConsole ? toRelayedRule', 'false ? toRelayedRule'],
+    ['an S3 action needs no permission', 'if (authz === null) {', 'if (false) {'],
+  ]),
+  ...createMutants('src/api/http/dispatcher.ts', TESTS, [
+    ['operations bypass the gate', 'await requireAccess(deps.access, context, operation);', ''],
+    ['an unsupported dry run deletes', 'if (problem !== null)', 'if (false)'],
+    ['a dry run in the body is ignored', 'z.strictObject({}).optional()', 'z.looseObject({}).optional()'],
+    ['a repeated parameter is ignored', 'new Set(names).size === names.length', 'true'],
+  ]),
+  ...createMutants('src/api/console/console-app.ts', TESTS, [
+    ['a relay needs no session', 'await requireAccess(access, context, RELAY);', ''],
+  ]),
+  ...createMutants('src/api/v1/objects/object-routes.ts', TESTS, [
+    ['object operations bypass the gate', 'checkAccess(operation, context)', 'null'],
+  ]),
+  ...createMutants(
+    'src/api/v1/configuration-handlers.ts',
+    ['test/integration/v1-users.test.ts'],
+    [['a dry run deletes the webhook', 'webhooks.delete(webhook, { dryRun })', 'webhooks.delete(webhook)']],
+  ),
+];

@@ -1,0 +1,129 @@
+/** The status of the node and the cluster, the results of `dht fsck`, and cluster-wide figures for the console. */
+import type {
+  FsckResultsJson,
+  FsckSummaryJson,
+  NodeJson,
+  ReplicationLagJson,
+  WebhookLagJson,
+} from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import * as operations from '../../common/operations/cluster.ts';
+import type { ValidInput } from '../../common/operations/operation.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { createAdminUser, ROOT_USER } from '../../model/access/principal.ts';
+import { checkPage } from '../../model/fsck/fsck.ts';
+import type { ObjectModel } from '../../model/object-model.ts';
+import { addBacklogs, buildActivityView, type ClusterActivity } from '../../node/status/activity.ts';
+import type { NodeService } from '../../node/status/node-service.ts';
+import { implement, type Implementation } from '../http/dispatcher.ts';
+import { checkAccess } from '../http/gate.ts';
+import { parseObjectName } from '../http/object-name.ts';
+import type { RequestContext } from '../http/request-context.ts';
+import { coalesce } from './coalesce.ts';
+import { EventStreams } from './event-stream.ts';
+import { createHoldCheck } from './held-replication.ts';
+
+export interface StatusServices {
+  readonly node: () => NodeService;
+  readonly store: ObjectModel;
+  readonly clock: Clock;
+  readonly maintenanceReason: () => string | null;
+  readonly listDriveWarnings?: () => readonly string[];
+}
+
+export function implementStatus({ node, store, clock, listDriveWarnings }: StatusServices): Implementation[] {
+  const streams = new EventStreams(clock);
+  const checkHolds = createHoldCheck(store, clock);
+  return [
+    implement(operations.GetNode, (input, context) => (input.files ? listKeys(node(), input, context) : node().view())),
+    implement(operations.GetCluster, async () => {
+      const holds = await checkHolds();
+      await node().refreshReports();
+      const ring = node().ring();
+      return { ...ring, warnings: [...(listDriveWarnings?.() ?? []), ...holds, ...ring.warnings] };
+    }),
+    implement(operations.GetCapacity, () => node().capacity()),
+    implement(operations.StreamEvents, (_input, context) => streams.serve(node(), context)),
+    implement(operations.ExplainPlacement, ({ name }) => {
+      const parsed = parseObjectName(encodeURIComponent(name));
+      if (parsed.kind === 'rejected') throw new DhtError(parsed.code, parsed.detail);
+      return node().explainPlacement(parsed.name);
+    }),
+  ];
+}
+
+export function implementChecks({ node, store, clock, maintenanceReason }: StatusServices): Implementation[] {
+  const { buckets, ciphers, uploadData, fsckResults } = store;
+  return [
+    implement(operations.CheckObjects, async ({ prefix, deep, cursor = null }) => {
+      // Records that await reconciliation after a restore would be reported as damaged.
+      const reason = maintenanceReason();
+      if (reason !== null) throw new DhtError('DHT_ERR_NOT_READY', reason);
+      const services = { registers: node().objects, replicas: node(), buckets, ciphers, uploadData, clock };
+      const page = await checkPage(services, { prefix, isDeep: deep, cursor });
+      const recoveries = cursor === null ? node().ring().recoveries : [];
+      const losses = recoveries.flatMap(({ atMs, lostShare: share }) => (share === undefined ? [] : [{ atMs, share }]));
+      return losses.length === 0 ? page : { ...page, losses };
+    }),
+    implement(operations.GetCheckResults, () => fsckResults.read()),
+    implement(operations.RecordCheckResults, ({ body }) => fsckResults.record(body)),
+    implement(
+      operations.GetCheckSummary,
+      coalesce(clock, async () => redactResults(await fsckResults.read())),
+    ),
+  ];
+}
+
+export function implementActivity({ node, store, clock }: StatusServices): Implementation[] {
+  const summarize = <T>(view: (activity: ClusterActivity) => T | Promise<T>): (() => Promise<T>) =>
+    coalesce(clock, async () => await view(await node().fetchActivity()));
+  const getActivity = summarize((activity) => buildActivityView(activity, clock.wallNow()));
+  const getReplicationLag = summarize((activity) => listReplicationLag(store, activity));
+  return [
+    implement(operations.GetActivity, getActivity),
+    implement(operations.GetReplicationLag, getReplicationLag),
+    implement(operations.GetWebhookLag, summarize(listWebhookLag)),
+  ];
+}
+
+/** `files` and `backUpFiles` are Chord's names for the node's primary and non-primary replicas. */
+async function listKeys(
+  node: NodeService,
+  { limit, cursor }: ValidInput<typeof operations.GetNode>,
+  context: RequestContext,
+): Promise<NodeJson> {
+  // Fetch a single entry first, so that an unauthorized caller cannot make the node build a full page.
+  let page = await node.files(cursor ?? null, 1);
+  // An empty node exposes no keys, and may have no cluster in which the caller could be an administrator.
+  if (page.files.length + page.backUpFiles.length > 0 || page.cursor !== null) {
+    const rejection = checkAccess({ ...operations.GetNode, permission: 'admin' }, context);
+    if (rejection !== null) throw new DhtError(rejection.code, rejection.detail);
+    page = await node.files(cursor ?? null, limit);
+  }
+  return { ...node.view(), ...page };
+}
+
+async function listReplicationLag(store: ObjectModel, activity: ClusterActivity): Promise<ReplicationLagJson> {
+  const backlogs = Map.groupBy(activity.backlogs, ({ bucket }) => bucket);
+  const all = await store.buckets.listFor(
+    createAdminUser(ROOT_USER),
+    ({ name, replication }) => ({ name, target: replication?.destination.target }),
+    () => true,
+  );
+  const buckets = all.flatMap(({ name, target }) =>
+    target === undefined ? [] : [{ name, target, ...addBacklogs(backlogs.get(name) ?? []) }],
+  );
+  return { buckets: buckets.sort((a, b) => b.lagSeconds - a.lagSeconds), missingNodes: activity.missingNodes };
+}
+
+function listWebhookLag({ webhookBacklogs, missingNodes }: ClusterActivity): WebhookLagJson {
+  const byWebhook = Map.groupBy(webhookBacklogs, ({ webhook }) => webhook);
+  return { webhooks: Array.from(byWebhook, ([name, backlogs]) => ({ name, ...addBacklogs(backlogs) })), missingNodes };
+}
+
+function redactResults({ lastRun, lastFullRun, damaged }: FsckResultsJson): FsckSummaryJson {
+  const summary = { damaged, lastFullRunAt: lastFullRun?.finishedAt ?? null };
+  if (lastRun === null) return { ...summary, lastRun };
+  const { prefix, bytes: _, ...counts } = lastRun;
+  return { ...summary, lastRun: { ...counts, isFull: prefix === '' } };
+}

@@ -1,0 +1,164 @@
+/** Signs users of the console in and out, with an access key, a sign-in link or single sign-on. */
+import type { IncomingMessage } from 'node:http';
+import type { SessionJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { RemoveMember } from '../../common/operations/cluster.ts';
+import * as operations from '../../common/operations/console.ts';
+import type { ValidInput } from '../../common/operations/operation.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { isTemporary, listRoles } from '../../model/access/principal.ts';
+import { mayCreateSomeBucket } from '../../model/access/visibility.ts';
+import type { Documents } from '../../model/documents/documents.ts';
+import type { Credential, ResolvedAccessKey } from '../../model/identity/identities.ts';
+import type { Authenticator } from '../http/authenticator.ts';
+import { implement, type Implementation } from '../http/dispatcher.ts';
+import { authorize } from '../http/gate.ts';
+import type { RequestContext } from '../http/request-context.ts';
+import { ConsoleSessions } from './sessions.ts';
+import type { SignInLinks } from './sign-in-links.ts';
+import { hasSsoCookie, SingleSignOn, type FederatedCaller, type SingleSignOnServices } from './single-sign-on.ts';
+
+export interface SessionHandlersDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly documents: Documents;
+  readonly access: Authenticator;
+  readonly signInLinks: SignInLinks;
+  readonly singleSignOn: SingleSignOnServices;
+}
+
+type Caller = ResolvedAccessKey | FederatedCaller;
+
+const SESSION_CLEANUP_INTERVAL_MS = 3600_000;
+
+export class SessionHandlers {
+  readonly #deps: SessionHandlersDeps;
+  readonly #sessions: ConsoleSessions;
+  readonly #sso: SingleSignOn;
+  #lastCleanupMs = -Infinity;
+
+  constructor(deps: SessionHandlersDeps) {
+    const { access, clock, random, documents } = deps;
+    this.#deps = deps;
+    this.#sessions = new ConsoleSessions({
+      clock,
+      random,
+      documents,
+      findKey: (id) => access.findKey(id),
+      isAuthDisabled: () => access.isAuthDisabled,
+      throttle: access.throttle,
+    });
+    this.#sso = new SingleSignOn({ ...deps.singleSignOn, clock, random });
+  }
+
+  implement(): Implementation[] {
+    return [
+      implement(operations.GetConsoleSession, async (_input, context) =>
+        this.#describe(context, await this.attachCaller(context)),
+      ),
+      implement(operations.ConsoleSignIn, (input, context) => this.#signIn(input, context)),
+      implement(operations.ConsoleSignOut, (_input, context) => this.#signOut(context)),
+      implement(operations.StartOidcSignIn, async ({ body: { provider, origin } }, { req, res }) => {
+        const { url, cookie } = await this.#sso.start(req, provider, origin);
+        res.setHeader('set-cookie', cookie);
+        return { url };
+      }),
+      implement(operations.ConsoleSignInByOidc, async ({ body }, context) => {
+        const { caller, cookies } = await this.#sso.finish(context.req, body.query);
+        this.#deleteExpired(context);
+        return await this.#start(context, caller, cookies);
+      }),
+    ];
+  }
+
+  /** Makes the request's session, if it has a valid one, the credential that the gate will see. */
+  async attachCaller(context: RequestContext): Promise<Caller | null> {
+    const { req, audit } = context;
+    const caller = await (hasSsoCookie(req) ? this.#sso : this.#sessions).authenticate(req);
+    if (caller === null && hasSsoCookie(req) && !this.#deps.access.isAuthDisabled) audit?.recordInvalidSession();
+    this.#attach(context, caller);
+    return caller;
+  }
+
+  /** Returns the credentials with which the request's session signs a URL that is valid for `seconds`. */
+  async findSigningKey({ req }: RequestContext, seconds: number): Promise<Credential> {
+    const caller = await this.#reload(req);
+    if (caller === null) throw new DhtError('DHT_ERR_UNAUTHORIZED', 'No valid session. Sign in again.');
+    return 'parent' in caller ? await this.#sso.issueLinkCredentials(caller, seconds) : caller;
+  }
+
+  #reload(req: IncomingMessage): Promise<Caller | null> {
+    return hasSsoCookie(req) ? this.#sso.authenticate(req) : this.#sessions.recheck(req);
+  }
+
+  #attach(context: RequestContext, caller: Caller | null): void {
+    if (caller === null) return;
+    context.session = { user: caller.user, reload: async () => (await this.#reload(context.req))?.user };
+    recordCallerInAudit(context, caller);
+  }
+
+  async #signIn({ body }: ValidInput<typeof operations.ConsoleSignIn>, context: RequestContext): Promise<SessionJson> {
+    const { req, audit } = context;
+    let key: ResolvedAccessKey | null;
+    if ('link' in body) {
+      audit?.set({ operation: 'ConsoleSignInByLink' });
+      const keyId = this.#deps.signInLinks.redeem(body.link);
+      key = keyId === null ? null : await this.#deps.access.findKey(keyId);
+    } else key = await this.#sessions.verifyCredentials(req, body.accessKey, body.secretKey);
+    if (key === null) {
+      const detail =
+        'link' in body ? 'The sign-in link has expired or was already used.' : 'Invalid access key or secret key.';
+      throw new DhtError('DHT_ERR_UNAUTHORIZED', detail);
+    }
+    return await this.#start(context, key, this.#sessions.createCookie(key, req));
+  }
+
+  async #start(context: RequestContext, caller: Caller | null, cookies: string | string[]): Promise<SessionJson> {
+    this.#attach(context, caller);
+    const session = await this.#describe(context, caller);
+    context.res.setHeader('set-cookie', cookies);
+    return session;
+  }
+
+  async #signOut(context: RequestContext): Promise<SessionJson> {
+    const { req, res, requestId } = context;
+    // The browser drops the cookie even if the revocation fails.
+    res.setHeader('set-cookie', this.#sessions.createCookie(null, req));
+    recordCallerInAudit(context, await (hasSsoCookie(req) ? this.#sso : this.#sessions).revoke(req));
+    // Describing the ended session would replace the user in the audit entry.
+    context.audit?.finish({ requestId, status: 200 });
+    this.#deleteExpired(context);
+    return await this.#describe(context, null);
+  }
+
+  async #describe(context: RequestContext, caller: Caller | null): Promise<SessionJson> {
+    const { access } = this.#deps;
+    const mayRun = (await authorize(access, context, RemoveMember)) === null;
+    const user = caller && {
+      name: caller.user.name,
+      roles: listRoles(caller.user),
+      mayCreateBuckets: mayCreateSomeBucket(caller.user),
+      isTemporary: isTemporary(caller.user),
+    };
+    return { isOpen: access.isAuthDisabled, user, mayRun, providers: this.#sso.listProviders() };
+  }
+
+  /** Only sign-outs and single sign-ons create records, so they also delete the expired ones. */
+  #deleteExpired({ clock, log }: RequestContext): void {
+    if (clock.wallNow() - this.#lastCleanupMs < SESSION_CLEANUP_INTERVAL_MS) return;
+    this.#lastCleanupMs = clock.wallNow();
+    Promise.all([this.#sessions.deleteExpired(), this.#sso.deleteExpired()]).catch((error: unknown) => {
+      log.warn('Failed to delete expired console sessions', { detail: String(error) });
+    });
+  }
+}
+
+function recordCallerInAudit({ audit }: RequestContext, caller: Caller | null): void {
+  if (caller === null) return;
+  const credential =
+    'parent' in caller
+      ? { provider: caller.parent.provider, subject: caller.parent.subject }
+      : { accessKeyId: caller.id };
+  audit?.set({ user: caller.user.name, ...credential });
+}

@@ -1,0 +1,161 @@
+/**
+ * The one gate of the JSON operations, MinIO's admin calls and the console's relays. The authenticator determines who
+ * the caller is, and the gate checks that against the route's `AccessRule`. S3 actions are then decided per resource by
+ * model/access/decision.ts.
+ */
+import type { IncomingMessage } from 'node:http';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ROLES, type Role } from '../../common/domain/permissions.ts';
+import type { AccessRule, CredentialKind } from '../../common/operations/operation.ts';
+import { getRequiredPermission, type Action } from '../../model/access/actions.ts';
+import { ADMIN_ACTIONS } from '../../model/access/decision.ts';
+import { hasRole, isTemporary, isUnauthenticated } from '../../model/access/principal.ts';
+import type { Bucket } from '../../model/buckets/bucket.ts';
+import type { ObjectModel } from '../../model/object-model.ts';
+import type { AccessQuery } from '../../model/objects/authorizer.ts';
+import { createRejection, OPERATOR, rejectCrossSite, type Authenticator, type AuthRejection } from './authenticator.ts';
+import { createConditionValues } from './condition-values.ts';
+import { checkCrossSite, type HostNames } from './cross-site.ts';
+import { getContext, type RequestContext } from './request-context.ts';
+import { S3Error } from './s3-error.ts';
+
+export type CallerSource = Pick<Authenticator, 'authenticate' | 'hosts' | 'isSignedForBucket'>;
+
+const UNACCEPTED_CREDENTIALS: Readonly<Record<CredentialKind, readonly [AuthRejection['code'], string]>> = {
+  anonymous: ['DHT_ERR_UNAUTHORIZED', 'Missing credentials.'],
+  'access-key': ['DHT_ERR_UNAUTHORIZED', 'This route does not accept an access key.'],
+  'operator-token': ['DHT_ERR_UNAUTHORIZED', 'This route does not accept the operator token.'],
+  'presigned-url': ['DHT_ERR_UNAUTHORIZED', 'Only the S3 API accepts presigned URLs.'],
+  temporary: [
+    'DHT_ERR_FORBIDDEN',
+    'Temporary credentials cannot make administrative changes. Use a permanent access key.',
+  ],
+  console: ['DHT_ERR_FORBIDDEN', 'The console does not relay this operation.'],
+};
+
+/** For a process that has no node, and therefore knows no credentials. */
+export function createAnonymousSource(hosts: HostNames): CallerSource {
+  return { hosts, authenticate: (req) => Promise.resolve(getContext(req).identity), isSignedForBucket: () => false };
+}
+
+/**
+ * Authenticates the request and checks it against the rule.
+ *
+ * @returns Null if the request may proceed.
+ * @throws DhtError if the credentials cannot be verified at the moment.
+ */
+export async function authorize(
+  callers: CallerSource,
+  context: RequestContext,
+  declaredRule: AccessRule,
+): Promise<AuthRejection | null> {
+  const { req, requestId } = context;
+  const rule = context.isConsole ? toRelayedRule(declaredRule) : declaredRule;
+  if (rule.permission === 'public')
+    return looksPresigned(req) ? deny(...UNACCEPTED_CREDENTIALS['presigned-url']) : null;
+  context.beginAudit();
+  context.isRecovery = (rule.requires ?? 'quorum') !== 'quorum';
+  // A request signed for the key "v1/node/leave" on a virtual host would otherwise be valid on the admin port.
+  if (callers.isSignedForBucket(req)) return deny('DHT_ERR_UNAUTHORIZED', 'The request is signed for a bucket.');
+  const needsCredentials = !rule.credentials.includes('anonymous');
+  const result = await callers.authenticate(req, requestId).catch((error: unknown) => {
+    // The metrics are most needed when nothing can be authenticated.
+    if (needsCredentials || !context.isRecovery || !(error instanceof DhtError)) throw error;
+    return null;
+  });
+  // If none are needed, invalid credentials count as missing.
+  if (result?.kind === 'rejected' && (needsCredentials || result.code === 'DHT_ERR_CROSS_SITE')) return result;
+  const rejection = checkAccess(rule, context);
+  if (rejection !== null || !needsCrossSiteCheck(rule, context)) return rejection;
+  const detail = checkCrossSite(req, callers.hosts);
+  return detail === null ? null : rejectCrossSite(detail);
+}
+
+/** Checks the credential kinds and the role of an authenticated request. Returns null if it may proceed. */
+export function checkAccess({ permission, credentials }: AccessRule, context: RequestContext): AuthRejection | null {
+  const unaccepted = listCredentialKinds(context).find((kind) => !credentials.includes(kind));
+  if (unaccepted !== undefined) return deny(...UNACCEPTED_CREDENTIALS[unaccepted]);
+  if (!isRole(permission) || hasRole(context.identity.principal, permission)) return null;
+  return deny(
+    'DHT_ERR_UNAUTHORIZED',
+    `Insufficient permissions. Use the access key of a user with the ${permission} role, or the operator token ` +
+      'derived from the cluster secret.',
+  );
+}
+
+/**
+ * Authorizes an S3 action on a bucket, or on the service if `bucketName` is undefined.
+ *
+ * @returns The bucket to which the decision applies, or null for the service.
+ * @throws DhtError DHT_ERR_FORBIDDEN, or DHT_ERR_NOT_FOUND if the action is allowed but the bucket does not exist.
+ */
+export async function authorizeAction(
+  { authorizer, buckets }: ObjectModel,
+  context: RequestContext,
+  action: Action,
+  bucketName: string | undefined,
+): Promise<Bucket | null> {
+  const query = { ...describeCaller(context), action };
+  const bucket = bucketName === undefined ? null : await buckets.findUncached(bucketName);
+  const authz =
+    bucket === null ? authorizer.authorizeService(query, null) : await authorizer.authorize(query, bucket, null);
+  context.audit?.recordDecision(authz !== null, action);
+  if (authz === null) {
+    if (bucketName === undefined) throw new DhtError('DHT_ERR_FORBIDDEN', `Access denied: a policy denies ${action}.`);
+    const required = ADMIN_ACTIONS.includes(action)
+      ? 'the admin role'
+      : `${getRequiredPermission(action)} permission on the bucket`;
+    throw new DhtError('DHT_ERR_FORBIDDEN', `Access denied: requires ${required}.`);
+  }
+  if (bucketName !== undefined && bucket === null)
+    throw new DhtError('DHT_ERR_NOT_FOUND', 'The bucket does not exist.');
+  return bucket;
+}
+
+/** Returns the principal and its policy condition values. `extraValues` are condition keys of the operation. */
+export function describeCaller(
+  context: RequestContext,
+  extraValues: Readonly<Record<string, string | undefined>> = {},
+): Omit<AccessQuery, 'action'> {
+  const { principal } = context.identity;
+  const getExtraValues = (key: string): readonly string[] => (extraValues[key] === undefined ? [] : [extraValues[key]]);
+  return { principal, conditionValues: createConditionValues(context, getExtraValues) };
+}
+
+/** A route that is open only because the admin port is private needs the viewer role when the console relays it. */
+function toRelayedRule(rule: AccessRule): AccessRule {
+  if (rule.port !== 'admin' || isRole(rule.permission)) return rule;
+  return { ...rule, permission: 'viewer', credentials: rule.credentials.filter((kind) => kind !== 'anonymous') };
+}
+
+/** Anything that a route reveals without credentials, it also reveals to any page that the user's browser opens. */
+function needsCrossSiteCheck({ credentials }: AccessRule, { identity: { principal } }: RequestContext): boolean {
+  return credentials.includes('anonymous') && !hasRole(principal, 'viewer');
+}
+
+function listCredentialKinds({
+  identity: { principal, isPresigned },
+  isConsole,
+  session,
+}: RequestContext): CredentialKind[] {
+  const kinds: CredentialKind[] = [];
+  if (isPresigned) kinds.push('presigned-url');
+  if (principal.kind === 'anonymous') kinds.push('anonymous');
+  else if (principal === OPERATOR) kinds.push('operator-token');
+  else if (session === null && !isUnauthenticated(principal)) kinds.push('access-key');
+  if (isTemporary(principal)) kinds.push('temporary');
+  if (isConsole) kinds.push('console');
+  return kinds;
+}
+
+function looksPresigned({ url = '' }: IncomingMessage): boolean {
+  return /[?&](?:X-Amz-)?Signature=/.test(url);
+}
+
+function isRole(permission: string): permission is Role {
+  return ROLES.some((role) => role === permission);
+}
+
+function deny(code: AuthRejection['code'], detail: string): AuthRejection {
+  return createRejection(code, new S3Error('AccessDenied', detail));
+}

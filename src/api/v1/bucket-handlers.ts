@@ -1,0 +1,166 @@
+/** Bucket operations that have no S3 equivalent: permissions, usage, quotas, ownership and off-site copies. */
+import type { BucketListJson, BucketSummaryJson, QuotaJson, UsageJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import * as operations from '../../common/operations/buckets.ts';
+import type { Action } from '../../model/access/actions.ts';
+import type { ConditionValues } from '../../model/access/condition-keys.ts';
+import { createAdminUser, hasIdentityPolicies, isAdmin, ROOT_USER } from '../../model/access/principal.ts';
+import { listNamedFolders } from '../../model/access/visibility.ts';
+import type { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
+import { isBucketName, type Bucket, type Usage } from '../../model/buckets/bucket.ts';
+import type { ReplicationConfig } from '../../model/buckets/replication-rules.ts';
+import type { UsageLookup } from '../../model/buckets/usage.ts';
+import type { Identities } from '../../model/identity/identities.ts';
+import type { AccessQuery } from '../../model/objects/authorizer.ts';
+import type { ObjectModel } from '../../model/object-model.ts';
+import { implement, type Implementation } from '../http/dispatcher.ts';
+import { describeCaller } from '../http/gate.ts';
+import { invalidRequest } from '../http/json-requests.ts';
+import type { RequestContext } from '../http/request-context.ts';
+import { BUCKET_LISTING_BYTES, estimateDocumentBytes } from '../http/request-memory.ts';
+
+export interface BucketServices {
+  readonly store: ObjectModel;
+  readonly identities: Identities;
+  readonly replication: BucketReplication;
+}
+
+type Caller = Omit<AccessQuery, 'action'>;
+
+/** Per bucket. Each costs a policy evaluation. */
+const MAX_CHECKED_FOLDERS = 50;
+/** The actions for which the console has controls. */
+const OBJECT_ACTIONS: readonly Action[] = ['s3:PutObject', 's3:PutObjectTagging', 's3:DeleteObject'];
+const BUCKET_ACTIONS: readonly Action[] = [
+  's3:PutBucketVersioning',
+  's3:PutBucketPolicy',
+  's3:PutLifecycleConfiguration',
+  's3:PutBucketCORS',
+  's3:PutBucketNotification',
+  's3:PutBucketQuota',
+  's3:DeleteBucket',
+];
+/** Either action already reveals the size of the whole bucket. */
+const USAGE_ACTIONS: readonly Action[] = ['s3:GetBucketQuota', 's3:ListBucketVersions'];
+
+export function implementBucketOperations({ store, identities, replication }: BucketServices): Implementation[] {
+  return [
+    implement(operations.ListBuckets, (_input, context) => listBuckets(store, context)),
+    implement(operations.GetBucketPermissions, async ({ bucket: name, prefix }, context) => {
+      const bucket = await store.buckets.find(name);
+      // A missing bucket yields an empty list, because a 404 would reveal which buckets exist.
+      if (bucket === null) return { may: [] };
+      return { may: store.authorizer.filterAllowed(describeCaller(context), bucket, prefix, OBJECT_ACTIONS) };
+    }),
+    implement(operations.PutBucketOwner, async ({ bucket: name, body }, { audit }) => {
+      const user = body.user === ROOT_USER ? createAdminUser(ROOT_USER) : await identities.readUser(body.user);
+      if (user === null) throw new DhtError('DHT_ERR_NOT_FOUND', 'The user does not exist.');
+      audit?.set({ targetUser: user.name });
+      const bucket = await store.buckets.findUncached(name);
+      if (bucket === null) throw new DhtError('DHT_ERR_NOT_FOUND', 'The bucket does not exist.');
+      await store.buckets.transferOwnership(bucket, user.id ?? user.name);
+    }),
+    ...implementQuotas(store),
+    ...implementReplication(replication),
+  ];
+}
+
+function implementQuotas({ buckets, jobs }: ObjectModel): Implementation[] {
+  const describeQuota = async (bucket: Bucket): Promise<QuotaJson> => {
+    const { bytes, objects } = bucket.quota ?? { bytes: null, objects: null };
+    return { bytes, objects, used: toUsageJson(await jobs.getUsage(bucket)) };
+  };
+  return [
+    implement(operations.GetBucketQuota, (_input, _context, bucket) => describeQuota(bucket)),
+    implement(operations.PutBucketQuota, async ({ body: { bytes, objects } }, _context, bucket) => {
+      await buckets.update(bucket, () => ({ quota: { bytes, objects } }));
+      // Not awaited, because computing the usage of a large bucket takes minutes.
+      void jobs.recountUsage(bucket.name);
+      return await describeQuota(await buckets.get(bucket.name));
+    }),
+    implement(operations.DeleteBucketQuota, async (_input, _context, bucket) => {
+      await buckets.update(bucket, () => ({ quota: null }));
+    }),
+  ];
+}
+
+function implementReplication(replication: BucketReplication): Implementation[] {
+  return [
+    implement(operations.VerifyBucketReplication, ({ bucket, body }) =>
+      replication.verify(bucket, body.cursor, body.deep),
+    ),
+    implement(operations.ListRestorableObjects, ({ bucket, body }) =>
+      replication.restore(bucket, parseSource(body.from), (restore) => restore.listMissing(body.cursor)),
+    ),
+    implement(operations.RestoreReplicatedObject, ({ bucket, body }, { audit }) => {
+      audit?.set({ key: body.key });
+      return replication.restore(bucket, parseSource(body.from), (restore) => restore.step(body.key));
+    }),
+    implement(operations.ResumeBucketReplication, ({ bucket }) => replication.resume(bucket)),
+  ];
+}
+
+function parseSource(from: string | null): ReplicationConfig['destination'] | null {
+  if (from === null) return null;
+  const [target = '', bucket = ''] = from.split('/');
+  if (!isBucketName(bucket)) throw invalidRequest('from: Expected TARGET/BUCKET.');
+  return { target, bucket };
+}
+
+async function listBuckets(store: ObjectModel, context: RequestContext): Promise<BucketListJson> {
+  const { res, memory } = context;
+  const caller = describeCaller(context);
+  await memory.reserve(BUCKET_LISTING_BYTES);
+  let allUsage: Promise<UsageLookup> | undefined;
+  const findUsage = async (bucket: Bucket): Promise<Usage | null> =>
+    mayReadUsage(store, caller, bucket) ? (await (allUsage ??= store.jobs.getAllUsage()))(bucket) : null;
+  const summarize = async (bucket: Bucket): Promise<BucketSummaryJson> => ({
+    name: bucket.name,
+    created: new Date(bucket.createdMs).toISOString(),
+    owner: isAdmin(caller.principal) ? bucket.owner : null,
+    // `may` (the allowed actions) and `folders` (the listable prefixes) are public field names.
+    may: store.authorizer.filterAllowed(caller, bucket, null, BUCKET_ACTIONS),
+    folders: findListablePrefixes(store, caller, bucket),
+    used: toUsageJson(await findUsage(bucket)),
+  });
+  // Nothing limits the number of buckets, so the reservation grows with the result.
+  let resultLength = 0;
+  const collect = async (bucket: Bucket): Promise<BucketSummaryJson> => {
+    const summary = await summarize(bucket);
+    resultLength += JSON.stringify(summary).length;
+    await memory.reserve(estimateDocumentBytes(resultLength));
+    return summary;
+  };
+  const { principal, conditionValues } = caller;
+  const buckets = await store.buckets.listFor(principal, collect, () => !res.closed, { conditionValues });
+  // Recheck access, because the listing may have taken minutes.
+  if (!(await context.accessChecks.recheck()))
+    throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
+  return { buckets };
+}
+
+/** `filterAllowed` would also accept an action that a policy allows only under a condition, such as a key prefix. */
+function mayReadUsage({ authorizer }: ObjectModel, caller: Caller, bucket: Bucket): boolean {
+  const isGranted = (action: Action): boolean =>
+    authorizer.authorizeVersion({ ...caller, action }, bucket, null, null) !== null;
+  return USAGE_ACTIONS.some(isGranted);
+}
+
+/** Returns `['']` if the caller is not restricted to particular prefixes. */
+function findListablePrefixes(store: ObjectModel, caller: Caller, bucket: Bucket): readonly string[] {
+  const { principal } = caller;
+  const mayList = (prefix: string): boolean => {
+    const values: Readonly<Record<string, string[]>> = { 's3:prefix': [prefix], 's3:delimiter': ['/'] };
+    const conditionValues: ConditionValues = (key) => values[key] ?? caller.conditionValues(key);
+    return store.authorizer.filterAllowed({ principal, conditionValues }, bucket, null, ['s3:ListBucket']).length > 0;
+  };
+  if (principal.kind !== 'user' || mayList('')) return [''];
+  const folders = listNamedFolders(principal, bucket.name, caller.conditionValues);
+  // A folder from a grant needs no check unless a policy can deny it.
+  const prefixes = hasIdentityPolicies(principal) ? folders.slice(0, MAX_CHECKED_FOLDERS).filter(mayList) : folders;
+  return prefixes.length === 0 ? [''] : prefixes;
+}
+
+function toUsageJson(usage: Usage | null): UsageJson | null {
+  return usage && { bytes: usage.bytes, objects: usage.objects, counted: new Date(usage.countedMs).toISOString() };
+}

@@ -1,0 +1,90 @@
+/** Webhooks, replication targets, KMS keys, declarations, and the export and import of the configuration. */
+import type { KmsKeyJson, WebhookJson } from '../../common/domain/api-types.ts';
+import { formatWebhookArn, webhookDefinitionSchema } from '../../common/domain/webhook.ts';
+import * as operations from '../../common/operations/configuration.ts';
+import type { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
+import type { ConfigBackup } from '../../model/config-backup/config-backup.ts';
+import type { Declarations } from '../../model/declaration/declarations.ts';
+import type { KmsKeys, KmsKeyView } from '../../model/encryption/kms-keys.ts';
+import type { Notifications } from '../../model/notifications/notifications.ts';
+import type { WebhookSummary } from '../../model/notifications/webhooks.ts';
+import { implement, type Implementation } from '../http/dispatcher.ts';
+import { validate } from '../http/json-requests.ts';
+
+export interface ConfigurationServices {
+  readonly notifications: Notifications;
+  readonly replication: BucketReplication;
+  readonly kmsKeys: KmsKeys;
+  readonly declarations: Pick<Declarations, 'getStatus' | 'plan'>;
+  readonly configBackup: Pick<ConfigBackup, 'export' | 'import'>;
+}
+
+export function implementConfigurationOperations(services: ConfigurationServices): Implementation[] {
+  const { declarations, configBackup } = services;
+  return [
+    ...implementWebhooks(services.notifications),
+    ...implementTargets(services.replication),
+    ...implementKmsKeys(services.kmsKeys),
+    implement(operations.GetDeclarationStatus, () => declarations.getStatus()),
+    implement(operations.ValidateDeclaration, ({ body }) => declarations.plan(body.text)),
+    implement(operations.ExportConfig, () => configBackup.export()),
+    implement(operations.ImportConfig, ({ body }) => configBackup.import(body)),
+  ];
+}
+
+function implementWebhooks(notifications: Notifications): Implementation[] {
+  const { webhooks } = notifications;
+  return [
+    implement(operations.ListWebhooks, async () => {
+      const buckets = await webhooks.listBuckets();
+      const all = (await webhooks.list()).map(toWebhookJson);
+      return { webhooks: all.map((webhook) => ({ ...webhook, buckets: buckets.get(webhook.name) ?? [] })) };
+    }),
+    implement(operations.PutWebhook, async ({ webhook: name, body: { replace, ...fields } }) =>
+      toWebhookJson(await webhooks.add(validate(webhookDefinitionSchema, { name, ...fields }), replace)),
+    ),
+    implement(operations.DeleteWebhook, ({ webhook, dryRun }) => webhooks.delete(webhook, { dryRun })),
+    implement(operations.TestWebhook, async ({ webhook }) => ({ status: await notifications.testWebhook(webhook) })),
+  ];
+}
+
+function implementTargets(replication: BucketReplication): Implementation[] {
+  const { targets } = replication;
+  return [
+    implement(operations.ListReplicationTargets, async () => {
+      const buckets = await targets.listBuckets();
+      const all = await targets.list();
+      return { targets: all.map((target) => ({ ...target, buckets: buckets.get(target.name) ?? [] })) };
+    }),
+    implement(operations.PutReplicationTarget, ({ replicationTarget, body }) => {
+      const key = { id: body.accessKey, secret: body.secretKey };
+      const connection = { endpoint: new URL(body.endpoint).origin, region: body.region, key };
+      return replication.addTarget(replicationTarget, connection, body.replace);
+    }),
+    implement(operations.DeleteReplicationTarget, ({ replicationTarget, dryRun }) =>
+      targets.delete(replicationTarget, { dryRun }),
+    ),
+  ];
+}
+
+function implementKmsKeys(keys: KmsKeys): Implementation[] {
+  return [
+    implement(operations.ListKmsKeys, async ({ cursor, limit }) => {
+      const { items, next } = await keys.list({ after: cursor, limit });
+      return { keys: items.map(toKmsKeyJson), cursor: next };
+    }),
+    implement(operations.CreateKmsKey, ({ targetKmsKey }) => keys.create(targetKmsKey).then(toKmsKeyJson)),
+    implement(operations.RotateKmsKey, ({ targetKmsKey }) => keys.rotate(targetKmsKey).then(toKmsKeyJson)),
+    implement(operations.DisableKmsKey, ({ targetKmsKey }) => keys.setEnabled(targetKmsKey, false).then(toKmsKeyJson)),
+    implement(operations.EnableKmsKey, ({ targetKmsKey }) => keys.setEnabled(targetKmsKey, true).then(toKmsKeyJson)),
+  ];
+}
+
+function toWebhookJson(webhook: WebhookSummary): WebhookJson {
+  return { ...webhook, arn: formatWebhookArn(webhook.name) };
+}
+
+function toKmsKeyJson({ name, isEnabled, version, createdMs, rotatedMs }: KmsKeyView): KmsKeyJson {
+  const rotated = rotatedMs === null ? null : new Date(rotatedMs).toISOString();
+  return { name, enabled: isEnabled, version, created: new Date(createdMs).toISOString(), rotated };
+}

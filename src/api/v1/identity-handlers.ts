@@ -1,0 +1,192 @@
+/** Users, access keys, identity policies and groups. */
+import { isDeepStrictEqual } from 'node:util';
+import type { GroupJson, KeyJson, PolicyJson, UserJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import * as operations from '../../common/operations/identities.ts';
+import type { GroupRecord } from '../../model/identity/groups.ts';
+import type { Identities, KeyView } from '../../model/identity/identities.ts';
+import {
+  BUILT_IN_POLICIES,
+  getPolicyVersion,
+  isBuiltInPolicy,
+  type PolicyRecord,
+} from '../../model/identity/policies.ts';
+import { getUserVersion, type UserRecord } from '../../model/identity/user-record.ts';
+import type { Providers } from '../../model/oidc/providers.ts';
+import { implement, type Implementation } from '../http/dispatcher.ts';
+import { invalidRequest } from '../http/json-requests.ts';
+import type { RequestContext } from '../http/request-context.ts';
+
+export interface IdentityServices {
+  readonly identities: Identities;
+  readonly federation: { readonly providers: Providers };
+}
+
+export function implementIdentityOperations({ identities, federation }: IdentityServices): Implementation[] {
+  return [
+    ...implementUsers(identities, federation.providers),
+    ...implementKeys(identities),
+    ...implementPolicies(identities),
+    ...implementGroups(identities),
+  ];
+}
+
+function implementUsers(identities: Identities, providers: Providers): Implementation[] {
+  return [
+    implement(operations.ListUsers, async ({ cursor, limit }) => {
+      const { items, next } = await identities.listUsers({ after: cursor, limit });
+      return { users: items.map(toUserJson), cursor: next };
+    }),
+    implement(operations.GetUser, async ({ targetUser: name }) => {
+      const user = await identities.readUser(name);
+      if (user === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${name} does not exist.`);
+      return { ...toUserJson(user), version: getUserVersion(user) };
+    }),
+    implement(operations.PutUser, async ({ targetUser: name, body }, context) => {
+      const { mode, version, webIdentities, grants, mayCreateBuckets, roles, policies, groups, isDisabled } = body;
+      auditChange(context, { policies, groups, isDisabled });
+      if (webIdentities && !isDeepStrictEqual(webIdentities, (await identities.readUser(name))?.webIdentities ?? []))
+        throw invalidRequest('webIdentities differs from the stored list. Change it with "dht user trust".');
+      const user = { name, grants, mayCreateBuckets, roles, policies, groups, isDisabled };
+      return toUserJson(
+        await (version === undefined
+          ? identities.saveUser(user, mode ?? 'any')
+          : identities.saveUserIfUnchanged(user, version)),
+      );
+    }),
+    implement(operations.UpdateUser, async ({ targetUser, body }, context) => {
+      auditChange(context, body);
+      return toUserJson(await identities.updateUser(targetUser, body));
+    }),
+    implement(operations.DeleteUser, ({ targetUser }) => identities.deleteUser(targetUser)),
+    implement(operations.ChangeUserTrust, async ({ targetUser, body: { trusted, ...identity } }, { audit }) => {
+      const { provider, subject } = identity;
+      audit?.set({ change: `${trusted ? 'trust' : 'untrust'} ${provider} ${subject}` });
+      if (trusted && providers.find(provider) === undefined)
+        throw new DhtError('DHT_ERR_NOT_FOUND', `Provider ${provider} is not in this node's --oidc-providers-file.`);
+      return toUserJson(await identities.updateUser(targetUser, trusted ? { trust: identity } : { untrust: identity }));
+    }),
+  ];
+}
+
+function implementKeys(identities: Identities): Implementation[] {
+  return [
+    implement(operations.ListAccessKeys, async ({ user, cursor, limit }) => {
+      if (user !== undefined) return { keys: (await identities.listUserKeys(user)).map(toKeyJson), cursor: null };
+      const { items, next } = await identities.listKeys({ after: cursor, limit });
+      return { keys: items.map(toKeyJson), cursor: next };
+    }),
+    implement(operations.CreateAccessKey, async ({ targetUser: user, body }, context) => {
+      const { accessKey, secretKey = '', expires, ...attributes } = body;
+      const credential = accessKey === undefined ? null : { id: accessKey, secret: secretKey };
+      const { id, secret } = await identities.createKey(user, {
+        ...attributes,
+        credential,
+        expiresMs: expires ?? null,
+      });
+      auditChange(context, { policy: attributes.policy && 'inline' });
+      context.audit?.set({ targetAccessKeyId: id });
+      return { user, accessKey: id, secretKey: secret };
+    }),
+    implement(operations.UpdateAccessKey, async ({ targetAccessKeyId, body: { expires, ...attributes } }, context) => {
+      const { policy, isDisabled } = attributes;
+      auditChange(context, { policy: policy && 'inline', isDisabled, expires });
+      return toKeyJson(await identities.updateKey(targetAccessKeyId, { ...attributes, expiresMs: expires }));
+    }),
+    implement(operations.DeleteAccessKey, ({ targetAccessKeyId }) => identities.deleteKey(targetAccessKeyId)),
+  ];
+}
+
+function implementPolicies({ policies }: Identities): Implementation[] {
+  return [
+    implement(operations.ListPolicies, async ({ cursor = '', limit }) => {
+      const { items, next } = await policies.list({ after: cursor || null, limit });
+      const builtIn = BUILT_IN_POLICIES.filter(({ name }) => name > cursor && (next === null || name < next));
+      const all = [...items, ...builtIn].sort((a, b) => (a.name < b.name ? -1 : 1));
+      const page = all.slice(0, limit);
+      const summaries = page.map(toPolicyJson).map(({ document: _document, ...summary }) => summary);
+      return { policies: summaries, cursor: page.length < all.length ? (page.at(-1)?.name ?? null) : next };
+    }),
+    implement(operations.GetPolicy, async ({ targetPolicy: name }) => {
+      const policy = await policies.read(name);
+      if (policy === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Policy ${name} does not exist.`);
+      return { ...toPolicyJson(policy), version: getPolicyVersion(policy) };
+    }),
+    implement(operations.PutPolicy, async ({ targetPolicy: name, body: { document, mode, version } }) => {
+      const policy = { name, document };
+      return toPolicyJson(
+        await (version === undefined ? policies.save(policy, mode) : policies.saveIfUnchanged(policy, version)),
+      );
+    }),
+    implement(operations.DeletePolicy, async ({ targetPolicy, dryRun }) => {
+      await policies.delete(targetPolicy, { dryRun });
+    }),
+  ];
+}
+
+function implementGroups({ groups }: Identities): Implementation[] {
+  return [
+    implement(operations.ListGroups, async ({ cursor, limit }) => {
+      const { items, next } = await groups.list({ after: cursor, limit });
+      return { groups: items.map(toGroupJson), cursor: next };
+    }),
+    implement(operations.GetGroup, async ({ targetGroup: name }) => {
+      const group = await groups.read(name);
+      if (group === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Group ${name} does not exist.`);
+      return { ...toGroupJson(group), members: await groups.listMembers(name) };
+    }),
+    implement(operations.PutGroup, async ({ targetGroup: name, body: { mode, ...fields } }, context) => {
+      auditChange(context, fields);
+      return toGroupJson(await groups.save({ name, ...fields }, mode));
+    }),
+    implement(operations.UpdateGroup, async ({ targetGroup, body }, context) => {
+      auditChange(context, body);
+      return toGroupJson(await groups.update(targetGroup, body));
+    }),
+    implement(operations.DeleteGroup, async ({ targetGroup, dryRun }) => {
+      await groups.delete(targetGroup, { dryRun });
+    }),
+  ];
+}
+
+/** Records the fields that a request sets, such as "attach=a,b isDisabled=true". */
+function auditChange(
+  { audit }: RequestContext,
+  fields: Readonly<Record<string, readonly string[] | string | number | boolean | null | undefined>>,
+): void {
+  const parts = Object.entries(fields).flatMap(([name, value]) =>
+    value === undefined ? [] : `${name}=${String(value)}`,
+  );
+  if (parts.length > 0) audit?.set({ change: parts.join(' ') });
+}
+
+function toUserJson(user: UserRecord): UserJson {
+  const { name, id = name, grants, mayCreateBuckets, roles, policies, groups, isDisabled, managedBy = null } = user;
+  const trust = user.webIdentities && { webIdentities: user.webIdentities };
+  return { name, id, grants, mayCreateBuckets, roles, policies, groups, isDisabled, managedBy, ...trust };
+}
+
+function toKeyJson({ id, user, createdMs, expiresMs, lastUsedMs, ...attributes }: KeyView): KeyJson {
+  const { isDisabled = false, name = null, description = null, policy = null } = attributes;
+  const format = (ms: number | null): string | null => (ms === null ? null : new Date(ms).toISOString());
+  const created = new Date(createdMs).toISOString();
+  return {
+    accessKey: id,
+    user,
+    created,
+    expires: format(expiresMs),
+    lastUsed: format(lastUsedMs),
+    isDisabled,
+    name,
+    description,
+    policy,
+  };
+}
+
+function toPolicyJson({ name, document, managedBy }: PolicyRecord): PolicyJson {
+  return { name, isBuiltIn: isBuiltInPolicy(name), managedBy: managedBy ?? null, document };
+}
+
+function toGroupJson({ name, policies, isDisabled, managedBy }: GroupRecord): GroupJson {
+  return { name, policies, isDisabled, managedBy: managedBy ?? null };
+}
