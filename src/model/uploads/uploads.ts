@@ -275,13 +275,12 @@ export class Uploads {
    */
   async abort(upload: Upload, guard?: () => Plan<void>): Promise<void> {
     const { buckets, transactions, quotas } = this.#deps;
-    // The head belongs to whichever bucket has the name now.
+    // The head belongs to whichever bucket has the name now, or else to the built-in one.
     const cached = await buckets.find(upload.bucket);
     const bucket = cached?.id === upload.bucketId ? cached : await buckets.findUncached(upload.bucket);
     const stored = await this.#measureForQuota(upload, bucket);
     await transactions.run({
       name: upload.name,
-      // If no bucket has the name, the built-in one does.
       bucket: bucket ?? BUILT_IN_BUCKET,
       *plan() {
         if (guard) yield* guard();

@@ -174,7 +174,7 @@ async function describeConfiguration(node: RealNode, record: Recorder): Promise<
   for (const route of [...users, ...routes]) {
     // The API has renamed these since release 0.3.0, which also changes the version token of a user.
     const text = (await (await requestV1(node, route)).text())
-      .replace(/"version":"\w+"/, '"version":""')
+      .replace(/"version":\s*"\w+"/, '"version":""')
       .replaceAll('"rights"', '"permissions"')
       .replaceAll('"see"', '"viewer"')
       .replaceAll('"run"', '"operator"')
