@@ -20,6 +20,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['a dry run in the body is ignored', 'z.strictObject({}).optional()', 'z.looseObject({}).optional()'],
     ['a repeated parameter is ignored', 'new Set(names).size === names.length', 'true'],
   ]),
+  ...createMutants(
+    'src/api/http/request-context.ts',
+    ['test/integration/readiness-gate.test.ts'],
+    [['anyone learns what a starting node waits for', "hasRole(this.identity.principal, 'viewer')", 'true']],
+  ),
   ...createMutants('src/api/console/console-app.ts', TESTS, [
     ['a relay needs no session', 'await requireAccess(access, context, RELAY);', ''],
   ]),

@@ -28,11 +28,7 @@ export interface RouteHandler {
 }
 
 export interface GatewayDeps extends AdmissionDeps, OperationMetricsDeps {
-  readonly services: BucketServices & ConfigurationServices & IdentityServices;
-  /** Returns null while the node is starting. */
-  readonly service: () => S3Service | null;
-  /** Returns null while the node is starting. */
-  readonly sts?: () => StsService | null;
+  readonly services: S3Service & StsService & BucketServices & ConfigurationServices & IdentityServices;
   /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
   readonly hostBucket: (req: IncomingMessage) => string;
   /** Creates the routes that imitate another server (src/compat). They take precedence over S3. */
@@ -44,10 +40,10 @@ export type GatewayOptions = AdmissionOptions & ObjectRoutesOptions & { readonly
 export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): RequestListener {
   const metrics = new OperationMetrics(deps, [...OPERATION_NAMES, ...STS_ACTIONS.keys()]);
   const admission = new Admission(deps, metrics, options);
-  const objects = new ObjectRoutes({ admission, store: () => deps.service()?.store ?? null }, options);
-  const s3 = new S3Routes({ ...deps, admission });
+  const objects = new ObjectRoutes({ admission, store: deps.services.store }, options);
+  const s3 = new S3Routes({ ...deps, admission, service: deps.services });
   const compat = deps.createCompatRoutes?.(metrics);
-  const sts = new StsRoutes({ ...deps, admission, sts: () => deps.sts?.() ?? null });
+  const sts = new StsRoutes({ ...deps, admission, service: deps.services });
   const app = createJsonApp(deps, options.version);
   return (req, res) => {
     try {
@@ -63,7 +59,7 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
   };
 }
 
-function createJsonApp({ access, services, service }: GatewayDeps, version: string): RequestListener {
+function createJsonApp({ access, services }: GatewayDeps, version: string): RequestListener {
   const app = createExpressApp();
   const implementations = [
     ...implementBucketOperations(services),
@@ -71,8 +67,7 @@ function createJsonApp({ access, services, service }: GatewayDeps, version: stri
     ...implementConfigurationOperations(services),
     implementOpenApi(GetGatewayOpenApi, version),
   ];
-  const notReadyReason = (): string | null => (service() === null ? 'The node is starting.' : null);
-  addOperations(app.router, implementations, { access, store: services.store, notReadyReason });
+  addOperations(app.router, implementations, { access, store: services.store });
   // Only a caller who may list the routes learns that one does not exist.
   app.use((req, _res, next) => requireAccess(access, getContext(req), GetGatewayOpenApi).then(() => next()));
   addFallbackHandlers(app);

@@ -222,8 +222,9 @@ export class HttpFixture {
       { includesReads: auditReads },
     );
     const memoryBudget = new MemoryBudget(clock);
+    const startup = { isStarted: () => fixture.isStarted, waitReason: () => 'waiting for node-2' };
     const listen = async (app: RequestListener, identity: TlsIdentity | null): Promise<void> => {
-      const listener = withRequestContext({ clock, log, requestIds, audit, memoryBudget }, (req, res) => {
+      const listener = withRequestContext({ clock, log, requestIds, audit, memoryBudget, startup }, (req, res) => {
         getContext(req).isExposed = isExposed;
         app(req, res);
       });
@@ -234,7 +235,15 @@ export class HttpFixture {
     const minioAdmin = {
       ...deps,
       random: new NodeRandom(),
-      services: () => ({ identities, store, clock, fetchCluster, region: 'us-east-1', version: '0', uptimeSeconds: 1 }),
+      services: {
+        identities,
+        store,
+        clock,
+        fetchCluster,
+        region: 'us-east-1',
+        version: '0',
+        getUptimeSeconds: () => 1,
+      },
       // The fuzzer has no credentials, and fails on the resulting status 500.
       deriveArgon2Key: () => Promise.reject(new Error('Unexpected key derivation')),
     };
@@ -251,8 +260,8 @@ export class HttpFixture {
             fetchClusterHealth: fetchCluster,
             serveAdmin: createLazyAdminApi(minioAdmin, metrics),
           }),
-        service: () => (fixture.isStarted ? objects : null),
         services: {
+          ...fixture.singleSignOn,
           ...objects,
           identities,
           kmsKeys,
@@ -260,7 +269,6 @@ export class HttpFixture {
           configBackup: { export: rejectAsUnavailable, import: rejectAsUnavailable },
           declarations: { getStatus: rejectAsUnavailable, plan: rejectAsUnavailable },
         },
-        sts: () => (fixture.isStarted ? fixture.singleSignOn : null),
         getClientId: ({ socket }) => servers[0]?.getClientId(socket) ?? '',
       },
       { requestsMax, uploadsMax, objectBytesMax, version: '0' },

@@ -201,8 +201,6 @@ export class S3Gateway {
         access: authenticator,
         meter: new RecordingMeter(),
         hostBucket,
-        service: () => service,
-        sts: () => ({ sessions, federation }),
         services: { ...service, identities, kmsKeys, federation, configBackup, declarations },
         getClientId: () => '',
       },

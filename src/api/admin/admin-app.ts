@@ -55,18 +55,11 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
     if (hasRequestBody(req)) getContext(req).accessChecks.closeOnRevocation();
     next();
   });
-  addOperations(app.router, implementations, { access, notReadyReason: () => describeStartup(deps) });
+  addOperations(app.router, implementations, { access });
   // Only a caller who may list the routes learns that one does not exist.
   app.use((req, _res, next) => requireAccess(access, getContext(req), GetAdminOpenApi).then(() => next()));
   addFallbackHandlers(app);
   return app;
-}
-
-/** Lets `dht status` show what a node that has not started is waiting for, such as the members of a restore. */
-function describeStartup({ node, waitReason }: AdminDeps): string | null {
-  if (node() !== null) return null;
-  const reason = waitReason();
-  return reason === null ? 'The node is starting.' : `The node is starting: ${reason}.`;
 }
 
 function createSignInLink(deps: AdminDeps, { audit }: RequestContext): SignInLinkJson {

@@ -5,8 +5,8 @@
  * A client that falls more than MAX_BUFFERED_BYTES behind is disconnected, and reconnects automatically. Source: [HTML]
  * "Server-sent events".
  */
+import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeService, RingEvent } from '../../node/status/node-service.ts';
-import type { Clock, Timer } from '../../common/ports/clock.ts';
 import { BROWSER_HEADERS } from '../http/browser-headers.ts';
 import { sendProblem } from '../http/express-app.ts';
 import type { RequestContext } from '../http/request-context.ts';
@@ -21,12 +21,7 @@ const RETRY_MS = 2_000;
 const EVENT_ID_PATTERN = /^[0-9-]{1,40}$/;
 
 export class EventStreams {
-  readonly #clock: Clock;
   #clientCount = 0;
-
-  constructor(clock: Clock) {
-    this.#clock = clock;
-  }
 
   serve(node: NodeService, context: RequestContext): void {
     const { req, res, requestId } = context;
@@ -61,18 +56,14 @@ export class EventStreams {
     const unsubscribe = node.events.subscribe((event) => {
       write(formatEvent(event));
     });
-    let timer: Timer | null = null;
-    const sendHeartbeat = (): void => {
-      timer = this.#clock.after(HEARTBEAT_MS, sendHeartbeat);
-      write(': heartbeat\n\n');
-    };
-    timer = this.#clock.after(HEARTBEAT_MS, sendHeartbeat);
+    const scope = new TaskScope(context.clock, context.log);
+    scope.every(HEARTBEAT_MS, 'event-stream-heartbeat', () => write(': heartbeat\n\n'));
     // Closing a browser tab only half-closes the connection. Destroy it so that it stops counting toward MAX_CLIENTS.
     if (req.socket.readableEnded) res.destroy();
     else req.socket.once('end', () => res.destroy());
     res.on('close', () => {
       unsubscribe();
-      timer?.cancel();
+      scope.stop();
       this.#clientCount -= 1;
     });
   }

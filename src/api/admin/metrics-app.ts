@@ -24,7 +24,7 @@ export function createMetricsApp(deps: { readonly clock: Clock; readonly metrics
     implementMetrics(deps.clock, deps.metrics),
   ];
   const access = createAnonymousSource({ configured: [], allowed: ['*'] });
-  addOperations(app.router, implementations, { access, notReadyReason: () => null });
+  addOperations(app.router, implementations, { access });
   addFallbackHandlers(app);
   return app;
 }

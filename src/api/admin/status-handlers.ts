@@ -32,7 +32,7 @@ export interface StatusServices {
 }
 
 export function implementStatus({ node, store, clock, listDriveWarnings }: StatusServices): Implementation[] {
-  const streams = new EventStreams(clock);
+  const streams = new EventStreams();
   const checkHolds = createHoldCheck(store, clock);
   return [
     implement(operations.GetNode, (input, context) => (input.files ? listKeys(node(), input, context) : node().view())),

@@ -32,7 +32,7 @@ const SINGLE_NODE_OPERATIONS = [
 export function createSupervisorApp(deps: SupervisorAppDeps): RequestListener {
   const app = createExpressApp();
   const implementations = [...implementHealthChecks(deps.checks), implementMetrics(deps.clock, deps.metrics)];
-  addOperations(app.router, implementations, { access: createAnonymousSource(deps.hosts), notReadyReason: () => null });
+  addOperations(app.router, implementations, { access: createAnonymousSource(deps.hosts) });
   for (const [{ path }, advice] of deps.driveCount > 1 ? SINGLE_NODE_OPERATIONS : [])
     app.post(path, () => {
       throw new DhtError('DHT_ERR_CONFLICT', `This host runs one node per drive. ${advice}`);

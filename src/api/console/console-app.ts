@@ -74,10 +74,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     sendProblem(context, 'DHT_ERR_CROSS_SITE', detail);
   });
   app.post(CreateShareLink.path, (req, _res, next) => sessions.attachCaller(getContext(req)).then(() => next()));
-  addOperations(app.router, [...sessions.implement(), implementShareLinks(sessions, options)], {
-    access,
-    notReadyReason: () => null,
-  });
+  addOperations(app.router, [...sessions.implement(), implementShareLinks(sessions, options)], { access });
   app.use('/gateway', (req, res) => relay(req, res, deps.gateway));
   app.use('/object', (req, res) => {
     req.url = toS3Target(req.url);

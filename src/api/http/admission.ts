@@ -88,6 +88,7 @@ export class Admission {
       context.metrics?.recordRejection(identity.code === 'DHT_ERR_CROSS_SITE' ? 'cross_site' : 'unauthorized');
       return handler.reject(context, identity);
     }
+    context.requireStarted();
     const client = getClientId(req);
     const releaseSlots = this.#acquireSlots(context, client);
     if (releaseSlots === null) {

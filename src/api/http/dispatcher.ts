@@ -52,8 +52,6 @@ export function implement<O extends Operation>(operation: O, handle: Handler<O>)
 
 export interface DispatcherDeps {
   readonly access: CallerSource;
-  /** Returns why the node cannot serve requests yet, or null once it has started. */
-  readonly notReadyReason: () => string | null;
   /** Needed if the permission of an operation is an S3 action. */
   readonly store?: ObjectModel;
 }
@@ -104,8 +102,7 @@ async function serve({ operation, handle }: Implementation, req: Request, deps: 
   await requireAccess(deps.access, context, operation);
   const action = permission.startsWith('s3:') ? (permission as Action) : null;
   if (action === null && permission !== 'public') audit?.recordDecision(true);
-  const notReadyReason = requires === 'process' ? null : deps.notReadyReason();
-  if (notReadyReason !== null) throw new DhtError('DHT_ERR_NOT_READY', notReadyReason);
+  if (requires !== 'process') context.requireStarted();
   try {
     const bucket =
       action && (await authorizeAction(assertDefined(deps.store, 'store'), context, action, parameters['bucket']));

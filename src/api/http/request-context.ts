@@ -3,7 +3,7 @@
  * and records it exactly once in the metrics and the audit log.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
-import { ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../common/domain/instant.ts';
 import { assert } from '../../common/domain/assert.ts';
 import { getClientKey } from '../../common/pacing/fair-shares.ts';
@@ -27,6 +27,7 @@ import type { MemoryBudget } from './memory-budget.ts';
 import {
   ANONYMOUS,
   getPrincipalName,
+  hasRole,
   getCanonicalId,
   type Principal,
   type User,
@@ -40,6 +41,12 @@ export interface RequestContextDeps {
   readonly memoryBudget: MemoryBudget;
   /** Null or omitted if auditing is off. */
   readonly audit?: AuditLog | null;
+  /** Omitted in a process that has no node. */
+  readonly startup?: {
+    readonly isStarted: () => boolean;
+    /** Returns what the node is waiting for, such as the members of a restore. */
+    readonly waitReason: () => string | null;
+  };
 }
 
 export interface RequestIdentity {
@@ -158,6 +165,20 @@ export class RequestContext implements EvictableRequest {
   get queueKey(): string {
     const user = getCanonicalId(this.identity.principal);
     return user === null ? `client ${getClientKey(this.remote.address ?? undefined)}` : `user ${user}`;
+  }
+
+  /**
+   * The readiness gate. Every dispatcher calls it after authentication, so no handler runs before the node has started,
+   * except those of operations that require only the process.
+   *
+   * @throws DhtError DHT_ERR_NOT_READY
+   */
+  requireStarted(): void {
+    const { startup } = this.#deps;
+    if (startup === undefined || startup.isStarted()) return;
+    this.metrics?.recordRejection('not_ready');
+    const reason = hasRole(this.identity.principal, 'viewer') ? startup.waitReason() : null;
+    throw new DhtError('DHT_ERR_NOT_READY', `The node is starting${reason === null ? '' : `: ${reason}`}.`);
   }
 
   /** Starts the audit entry, unless one exists. Returns undefined if auditing is off. */

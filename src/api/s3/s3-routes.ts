@@ -27,8 +27,7 @@ const WRITE_METHODS: readonly string[] = ['PUT', 'POST', 'DELETE'];
 
 export interface S3RoutesDeps {
   readonly admission: Admission;
-  /** Null while the node is starting. */
-  readonly service: () => S3Service | null;
+  readonly service: S3Service;
   /** Returns the bucket of a virtual-hosted-style request, or "" for path style. */
   readonly hostBucket: (req: IncomingMessage) => string;
 }
@@ -73,8 +72,7 @@ export class S3Routes {
   }
 
   async #serve(context: RequestContext, path: string, encodedQuery: string, hostBucket: string): Promise<void> {
-    const service = this.#deps.service();
-    if (service === null) throw new S3Error('ServiceUnavailable', 'The node is starting.');
+    const { service } = this.#deps;
     const address = parseAddress(path, hostBucket);
     const rawRequest = new S3Request(context, address, parseQuery(encodedQuery), service);
     // A presigned URL can carry headers in its query, so the audit fields are recomputed.

@@ -22,8 +22,7 @@ import { validationError, type Caller, type StsAction, type StsService } from '.
 export interface StsRoutesDeps {
   readonly admission: Admission;
   readonly access: Authenticator;
-  /** Returns null while the node is starting. */
-  readonly sts: () => StsService | null;
+  readonly service: StsService;
   readonly hostBucket: (req: IncomingMessage) => string;
 }
 
@@ -69,8 +68,7 @@ export class StsRoutes {
     context.operation = name;
     context.audit?.set({ operation: name });
     checkParameters(name, action, parameters);
-    const service = this.#deps.sts();
-    if (service === null) throw new StsError('ServiceUnavailable', 'The node is starting.');
+    const { service } = this.#deps;
     const authenticate = (): Promise<Caller> => this.#authenticate(context, body.bytes);
     const result = await action.handle({ context, service, parameters, authenticate });
     respond(context, 200, `${name}Response`, [

@@ -1,4 +1,5 @@
 /** Starts the HTTP servers before the node itself, so that clients and probes get a "not ready" response. */
+import { assertDefined } from '../../common/domain/assert.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { getAdvertisedAddress, getBindInterfaces, LOOPBACK } from '../config/parse-settings.ts';
 import { isLoopback } from '../../common/domain/node-address.ts';
@@ -21,7 +22,7 @@ import { MinioRoutes, reserveMinioHost } from '../../compat/minio/minio-routes.t
 import { translatePortFlags } from '../../compat/minio/server/server-arguments.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
 import type { OperationMetrics } from '../../api/http/operation-metrics.ts';
-import { withRequestContext, getContext } from '../../api/http/request-context.ts';
+import { withRequestContext, getContext, type RequestContextDeps } from '../../api/http/request-context.ts';
 import { MemoryBudget } from '../../api/http/memory-budget.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { AdminServices } from '../../compat/minio/admin/admin-call.ts';
@@ -112,6 +113,7 @@ interface AppContext extends ServersDeps {
   readonly settings: NodeSettings;
   readonly state: ServerState;
   readonly requestIds: RequestIds;
+  readonly startup: NonNullable<RequestContextDeps['startup']>;
   readonly memoryBudget: MemoryBudget;
   readonly throttle: SignInThrottle;
   readonly hostBucket: ReturnType<typeof createHostBucketResolver>;
@@ -192,6 +194,7 @@ function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerS
     settings,
     state,
     requestIds: new RequestIds(deps.random),
+    startup: { isStarted: () => state.node !== null, waitReason: () => state.waitReason },
     memoryBudget: new MemoryBudget(deps.clock),
     throttle: new SignInThrottle(deps.clock, deps.meter),
     // The console sends path-style requests, even if its own host name is under the S3 domain.
@@ -292,7 +295,7 @@ function createApps(
 
 function createGateway(context: AppContext, access: Authenticator): App {
   const { settings, state, services, clock, meter, hostBucket, throttle, servers } = context;
-  const service = {
+  const gatewayServices = {
     ...services,
     throttle,
     ...(context.minio && {
@@ -307,10 +310,8 @@ function createGateway(context: AppContext, access: Authenticator): App {
       meter,
       access,
       hostBucket,
-      services,
+      services: gatewayServices,
       requestHistory: services.requestHistory,
-      service: () => (state.node === null ? null : service),
-      sts: () => (state.node === null ? null : service),
       createCompatRoutes: (metrics) => createMinioRoutes(context, access, metrics),
       // The console forwards requests to this app, so the socket may belong to the gateway or the console server.
       getClientId: ({ socket }) => servers.reduce((client, server) => client || server.getClientId(socket), ''),
@@ -348,11 +349,14 @@ function createMinioAdminApi(context: AppContext, access: Authenticator, metrics
   const { state, clock, random, version } = context;
   const { identities, store, region } = context.services;
   const startedAt = clock.monotonicNow();
-  const services = (): AdminServices | null => {
-    const { node } = state;
-    const uptimeSeconds = Math.floor(elapsedMs(startedAt, clock.monotonicNow()) / 1000);
-    const common = { identities, store, clock, region, version, uptimeSeconds };
-    return node && { ...common, fetchCluster: () => node.refreshReports().then(() => node.ring()) };
+  const services: AdminServices = {
+    ...{ identities, store, clock, region, version },
+    getUptimeSeconds: () => Math.floor(elapsedMs(startedAt, clock.monotonicNow()) / 1000),
+    fetchCluster: async () => {
+      const node = assertDefined(state.node, 'a started node');
+      await node.refreshReports();
+      return node.ring();
+    },
   };
   return createLazyAdminApi({ clock, random, access, deriveArgon2Key, services }, metrics);
 }

@@ -44,8 +44,7 @@ type ObjectOperation = (typeof OBJECT_OPERATIONS | typeof COLLECTION_OPERATIONS)
 
 export interface ObjectRoutesDeps {
   readonly admission: Admission;
-  /** Returns null while the node is starting. */
-  readonly store: () => ObjectModel | null;
+  readonly store: ObjectModel;
 }
 
 export interface ObjectRoutesOptions {
@@ -122,8 +121,7 @@ export class ObjectRoutes {
         'DHT_ERR_REQUEST_INVALID',
         'The query string appears to be part of the object name. Encode "?" as %3F.',
       );
-    const store = this.#requireStore(context);
-    if (store === null) return;
+    const { store } = this.#deps;
     const authz = await authorize(context, store, { ...describeCaller(context), action }, name.name);
     context.audit?.recordDecision(authz !== null, action);
     if (authz === null) return denyAccess(context, action);
@@ -154,8 +152,7 @@ export class ObjectRoutes {
 
   async #serveCollection(context: RequestContext, query: string): Promise<void> {
     const { method } = context.req;
-    const store = this.#requireStore(context);
-    if (store === null) return;
+    const { store } = this.#deps;
     if (method === 'POST') {
       // Each file is stored as it arrives, before a hash of the whole body could be verified.
       if (context.identity.payload?.kind === 'hashed')
@@ -182,14 +179,6 @@ export class ObjectRoutes {
       (await store.authorizer.authorizeListing(caller, request.prefix)) !== null;
     context.accessChecks.register('s3:ListBucket', isAllowed);
     await listObjects(context, store, caller, authz, request);
-  }
-
-  #requireStore(context: RequestContext): ObjectModel | null {
-    const store = this.#deps.store();
-    if (store !== null) return store;
-    context.metrics?.recordRejection('not_ready');
-    context.reject('DHT_ERR_NOT_READY', 'The node is starting.');
-    return null;
   }
 }
 

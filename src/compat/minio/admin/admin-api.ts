@@ -16,7 +16,6 @@ import { parseRequestTarget } from '../../../api/http/request-target.ts';
 import { S3Error } from '../../../api/http/s3-error.ts';
 import { getContext, type RequestContext } from '../../../api/http/request-context.ts';
 import { collectDocument } from '../../../api/http/signed-body.ts';
-import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { AccessRule } from '../../../common/operations/operation.ts';
 import type { User } from '../../../model/access/principal.ts';
 import { ADMIN_KEY, type AdminCall, type AdminServices } from './admin-call.ts';
@@ -32,8 +31,7 @@ import { USER_CALLS } from './user-calls.ts';
 
 export interface AdminApiDeps extends BodyCipherDeps {
   readonly access: Authenticator;
-  /** Returns null while the node is starting. */
-  readonly services: () => AdminServices | null;
+  readonly services: AdminServices;
 }
 
 /** Keyed by method and the path that follows the API version. */
@@ -64,19 +62,10 @@ interface Caller {
 export function createAdminApi(deps: AdminApiDeps): RequestListener {
   const dispatcher = new CallDispatcher(deps);
   const app = createExpressApp();
-  addOperations(app.router, [implementIamImport(() => requireServices(deps))], {
-    access: deps.access,
-    notReadyReason: () => null,
-  });
+  addOperations(app.router, [implementIamImport(deps.services)], { access: deps.access });
   app.use((req) => getContext(req).runHandler(() => dispatcher.serve(getContext(req))));
   addFallbackHandlers(app);
   return app;
-}
-
-function requireServices(deps: AdminApiDeps): AdminServices {
-  const services = deps.services();
-  if (services === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node is starting.');
-  return services;
 }
 
 class CallDispatcher {
@@ -124,7 +113,8 @@ class CallDispatcher {
 
   async #run(call: AdminCall, caller: Caller, context: RequestContext): Promise<void> {
     const { req, res, requestId, audit } = context;
-    const services = requireServices(this.#deps);
+    context.requireStarted();
+    const { services } = this.#deps;
     const query = validate(call.query, parseQuery(req));
     const bytes = await readBody(res, caller.sha256);
     if (bytes === null) return audit?.finish(createDisconnectResult(requestId));

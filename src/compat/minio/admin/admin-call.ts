@@ -15,7 +15,7 @@ export interface AdminServices {
   readonly region: string;
   readonly version: string;
   /** Of this node. */
-  readonly uptimeSeconds: number;
+  readonly getUptimeSeconds: () => number;
   readonly fetchCluster: () => Promise<Pick<RingView, 'clusterId' | 'members'>>;
 }
 

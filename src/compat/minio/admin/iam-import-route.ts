@@ -12,9 +12,9 @@ const AUDIT_FIELDS = {
   'service-account': 'targetAccessKeyId',
 } as const;
 
-export function implementIamImport(services: () => AdminServices): Implementation {
+export function implementIamImport(services: AdminServices): Implementation {
   return implement(ImportIam, async ({ body: { zip, offset, ...options } }, { audit, requestId }) => {
-    const iamImport = new IamImport(services(), await readIamExport(Buffer.from(zip, 'base64')), options);
+    const iamImport = new IamImport(services, await readIamExport(Buffer.from(zip, 'base64')), options);
     return await iamImport.runPage(offset, ({ kind, name }) => {
       if (kind !== 'mapping' && kind !== 'file')
         audit?.finishItem({ [AUDIT_FIELDS[kind]]: name }, true, { requestId, status: 200 });

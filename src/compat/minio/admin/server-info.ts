@@ -34,7 +34,7 @@ async function describeUsage({ services: { store }, caller }: CallRequest) {
 }
 
 async function describeServer(request: CallRequest): Promise<object> {
-  const { fetchCluster, region, version, uptimeSeconds } = request.services;
+  const { fetchCluster, region, version, getUptimeSeconds } = request.services;
   const [{ clusterId, members }, usage] = await Promise.all([fetchCluster(), describeUsage(request).catch(() => null)]);
   const network = Object.fromEntries(members.map((member) => [member.advertise, toState(member)]));
   const onlineDisks = members.filter((member) => toState(member) === 'online').length;
@@ -52,7 +52,7 @@ async function describeServer(request: CallRequest): Promise<object> {
       state: toState(member),
       endpoint: member.advertise,
       version: `dht ${version}`,
-      uptime: uptimeSeconds,
+      uptime: getUptimeSeconds(),
       network,
       drives: describeDrives(member),
     })),

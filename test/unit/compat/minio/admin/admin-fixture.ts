@@ -53,7 +53,15 @@ export async function startAdminApi() {
     wallNow: () => clock.wallNow(),
   });
   const fetchCluster = () => Promise.resolve({ clusterId: 'cluster', members: [] });
-  const services = { identities, store, clock, fetchCluster, region: 'us-east-1', version: '0', uptimeSeconds: 1 };
+  const services = {
+    identities,
+    store,
+    clock,
+    fetchCluster,
+    region: 'us-east-1',
+    version: '0',
+    getUptimeSeconds: () => 1,
+  };
   /** `onDerive` runs before each key derivation of the server. */
   const hooks = { onDerive: (): unknown => undefined };
   const deriveArgon2Key: DeriveArgon2Key = async (parameters) => {
@@ -61,7 +69,7 @@ export async function startAdminApi() {
     return await deriveQuickly(parameters);
   };
   const requestIds = new RequestIds(random);
-  const deps = { clock, random, log, access, requestIds, deriveArgon2Key, services: () => services };
+  const deps = { clock, random, log, access, requestIds, deriveArgon2Key, services };
   const audit = new AuditLog({ write, wallNow: () => clock.wallNow() });
   const app = createLazyAdminApi(deps, { record: () => undefined });
   const server = await HttpServer.start(
