@@ -59,6 +59,7 @@ CMD ["minio"]
 FROM runtime
 RUN mkdir -p /var/lib/dht && chown 10001:0 /var/lib/dht && chmod 0770 /var/lib/dht
 # DHT_HTTP_LISTEN: listen on all interfaces so that published ports work even if the node's host is localhost.
+# A node therefore needs DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY, unless it joins a cluster that has a root key.
 ENV DHT_DATA_DIR=/var/lib/dht \
     DHT_HTTP_LISTEN=::
 USER 10001:0

@@ -3,6 +3,34 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
+    'src/model/identity/auth-mode.ts',
+    ['test/unit/model/identity/auth-mode.test.ts'],
+    [
+      ['mode: an exposed node serves an open cluster', "clusterMode === 'open' && needsClusterKey(node)", 'false'],
+      ['mode: a node stays open without a quorum', ' && ageMs < SETTINGS_CACHE.maxAgeMs', ''],
+      ['mode: a cluster that had credentials is opened', '(await this.#hasHadCredentials())', 'false'],
+      ['mode: saved gateway tokens are ignored', 'if (await this.#hasLoadedTokens()) return true;', ''],
+      ['mode: a joined node opens its cluster', '!(await this.#mayChooseOpen(clusterId))', 'false'],
+      ['mode: a restart lets a joined node open its cluster', 'await this.#save(NEW_NODE);', ''],
+      ['mode: a node stays open in another cluster', ' && this.#open.clusterId === this.#deps.node()?.clusterId', ''],
+    ],
+  ),
+  ...createMutants(
+    'src/model/identity/access-key-store.ts',
+    ['test/unit/model/identity/auth-mode.test.ts'],
+    [['mode: an access key leaves the cluster open', 'await storeAuthRequirement(documents);', '']],
+  ),
+  ...createMutants(
+    'src/api/http/authenticator.ts',
+    ['test/integration/auth-mode.test.ts'],
+    [
+      ['mode: a remote anonymous client is an administrator', 'isRemote ? REMOTE_CLIENT', 'false ? REMOTE_CLIENT'],
+      ['mode: a proxied client counts as local', ' || isForwardedFromRemote(req)', ''],
+      ['mode: a remote client makes a node join', 'isRecovery && !isRemote', 'isRecovery'],
+      ['mode: a member without a quorum is open for recovery', ' && isAwaitingCluster?.() === true', ''],
+    ],
+  ),
+  ...createMutants(
     'src/model/identity/legacy-token.ts',
     ['test/unit/model/identity/auth-requirement.test.ts'],
     [

@@ -5,13 +5,14 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { createSocket } from 'node:dgram';
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { createWriteStream, existsSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FilesPage, NodeView, RingView, ExplainView } from '../../src/node/status/node-service.ts';
+import { deriveAdminToken, parseClusterSecret } from '../../src/platform/runtime/cluster-secret.ts';
 
 const ROOT = path.resolve(import.meta.dirname, '../..');
 const MIN_PORT = 10_240;
@@ -41,6 +42,7 @@ export class RealNode {
   scheme: 'http' | 'https' = 'http';
   /** The Authorization header for admin requests, if authentication is enabled. */
   authorization: string | null = null;
+  operatorToken: string | null = null;
   process: ChildProcess | null = null;
   /** Resolves to the exit code of the latest process, or null if a signal killed it. */
   exited: Promise<number | null> = Promise.resolve(null);
@@ -69,11 +71,18 @@ export class RealNode {
   }
 
   async requestAdmin<T>(route: string, init?: RequestInit): Promise<T> {
-    const response = await fetch(`${this.adminUrl}${route}`, {
-      signal: AbortSignal.timeout(60_000),
-      ...(this.authorization !== null && { headers: { authorization: this.authorization } }),
-      ...init,
-    });
+    const send = (authorization: string | null): Promise<Response> =>
+      fetch(`${this.adminUrl}${route}`, {
+        signal: AbortSignal.timeout(60_000),
+        ...(authorization !== null && { headers: { authorization } }),
+        ...init,
+      });
+    let response = await send(this.authorization);
+    // Like the CLI, because a node that has restarted without a quorum does not know that its cluster is open.
+    if (response.status === 503 && this.operatorToken !== null) {
+      await response.body?.cancel();
+      response = await send(`Bearer ${this.operatorToken}`);
+    }
     const text = await response.text();
     if (!response.ok) throw new Error(`${init?.method ?? 'GET'} ${route} at ${this.name}: ${response.status} ${text}`);
     return (text === '' ? null : JSON.parse(text)) as T;
@@ -172,6 +181,9 @@ export class RealCluster {
       path.join(this.directory, `node-${index}.log`),
       host,
     );
+    const secret = await readFile(path.join(this.directory, 'cluster-secret'), 'utf8');
+    if (this.#secretFlags.includes('--cluster-secret-file'))
+      node.operatorToken = deriveAdminToken(parseClusterSecret(secret));
     this.nodes.push(node);
     return node;
   }

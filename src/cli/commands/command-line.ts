@@ -83,7 +83,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
     .option('--json', 'print results and errors as JSON')
     .option('--url <url>', 'gateway URL (env: DHT_URL, default: http://localhost:8080)', collectValues)
     .option('--admin-url <url>', 'admin URL (env: DHT_ADMIN_URL, default: http://localhost:9464)')
-    .option('--token-file <file>', 'file with a token or ACCESS_KEY:SECRET_KEY (env: DHT_TOKEN_FILE)')
+    .option('--token-file <file>', 'file with ACCESS_KEY:SECRET_KEY (env: DHT_TOKEN_FILE)')
     .option('--token <token>', 'the token itself; visible to other local users, so prefer DHT_TOKEN')
     .option('--cluster-secret-file <file>', 'used to derive the admin token (env: DHT_CLUSTER_SECRET_FILE)')
     .addHelpText('after', EXIT_CODE_HELP)

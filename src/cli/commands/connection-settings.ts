@@ -8,16 +8,14 @@ import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-
 
 const DEFAULT_GATEWAY_URL = 'http://localhost:8080';
 const DEFAULT_ADMIN_URL = 'http://localhost:9464';
-/** Large enough for the gateway's token file, which lists all users. */
 const MAX_FILE_BYTES = 1024 * 1024;
-/** Matches TOKEN, ACCESS_KEY:SECRET_KEY, or the first NAME:TOKEN line of a token file. A secret may contain ":". */
-const TOKEN_PATTERN =
-  /^(?:([\x21-\x39\x3b-\x7e]+):[ \t]*)?((?<=[: \t])[\x21-\x7e]+|[\x21-\x39\x3b-\x7e]+)[ \t\r]*(\n|$)/;
+/** Matches ACCESS_KEY:SECRET_KEY, whose secret may contain ":", or the admin token. */
+const TOKEN_PATTERN = /^[\x21-\x39\x3b-\x7e]+(?::[\x21-\x7e]+)?$/;
 /** Matches ACCESS_KEY:SECRET_KEY:SESSION_TOKEN. */
 const SESSION_PATTERN = /^(ASIA\w{16}:[\w-]+):([\w-]+)$/;
 
 export interface GatewayCredentials {
-  /** TOKEN, NAME:TOKEN or ACCESS_KEY:SECRET_KEY. */
+  /** ACCESS_KEY:SECRET_KEY, or the admin token. */
   readonly token: string;
   readonly sessionToken?: string;
 }
@@ -64,13 +62,10 @@ export async function resolveGatewayCredentials(context: CommandContext): Promis
   if (token === null || text === '') return null;
   const [, temporaryKey, sessionToken] = SESSION_PATTERN.exec(text) ?? [];
   if (temporaryKey !== undefined && sessionToken !== undefined) return { token: temporaryKey, sessionToken };
-  const [, name, value, terminator] = TOKEN_PATTERN.exec(text) ?? [];
   // Never print the value: even a malformed token may contain a secret.
-  if (value === undefined || (name === undefined && terminator !== ''))
-    throw createUsageError(
-      `invalid token in ${token.source}; expected TOKEN, ACCESS_KEY:SECRET_KEY or NAME:TOKEN lines`,
-    );
-  return { token: name === undefined ? value : `${name}:${value}` };
+  if (!TOKEN_PATTERN.test(text))
+    throw createUsageError(`invalid token in ${token.source}; expected ACCESS_KEY:SECRET_KEY`);
+  return { token: text };
 }
 
 export async function resolveClusterSecret(context: CommandContext): Promise<string | null> {

@@ -4,6 +4,10 @@ import { parseProblem, type ProblemDocument } from '../../common/domain/problem-
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { CommandFailure, EXIT, type ExitCode } from './exit-code.ts';
 
+const CREDENTIALS_HINT =
+  'Check DHT_TOKEN; a replaced root key stays revoked. Cluster commands such as status and recover also accept the ' +
+  "node's cluster secret (--cluster-secret-file), even without a quorum.";
+
 export class HttpStatusError extends CommandFailure {
   /** The parsed application/problem+json body, or null if the body has another format. */
   readonly problem: ProblemDocument | null;
@@ -28,7 +32,7 @@ export function toStatusError(response: HttpResponse, origin: string, mayHaveApp
   if (problem === null) return parseS3Error(response) ?? toProxyError(response, origin, mayHaveApplied);
   const { code, title, detail, requestId, retryable } = problem;
   const summary = [title, detail].filter((part) => part !== '').join(': ') || `HTTP status ${response.status}`;
-  const hint = code === 'DHT_ERR_UNAUTHORIZED' ? ' Check DHT_TOKEN.' : '';
+  const hint = code === 'DHT_ERR_UNAUTHORIZED' ? ` ${CREDENTIALS_HINT}` : '';
   const message = `${summary}${hint} (${code}, request ${requestId || '?'})`;
   return new HttpStatusError(toExitCode(response.status, problem), message, retryable, problem, response);
 }

@@ -78,11 +78,11 @@ export function planImport(
       ),
     ),
     config.users.map((user) => toRunner('user', user.name, planUser(deps, user, config))),
-    config.accessKeys.map((key) => toRunner('access-key', key.id, planAccessKey(deps, key, dryRun))),
     config.kmsKeys.map((key) => toRunner('kms-key', key.name, planKmsKey(deps, key))),
     config.buckets.map((bucket) => toRunner('bucket', bucket.name, planBucket(deps, bucket))),
-    // This comes last, because it can lock out a caller who has needed no credentials so far.
+    // These come last, because they can lock out a caller who has needed no credentials so far.
     revokedRootKeys === null ? [] : [toRunner('authentication', 'required', planAuth(deps, revokedRootKeys))],
+    config.accessKeys.map((key) => toRunner('access-key', key.id, planAccessKey(deps, key, dryRun))),
   ];
 }
 

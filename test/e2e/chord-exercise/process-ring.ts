@@ -22,7 +22,8 @@ export class ProcessRing implements ExerciseRing {
     const cluster = await RealCluster.create({
       flags: ['--key-bits', `${KEY_BITS}`, '--tokens', '1', '--candidates', '1'],
     });
-    for (let i = 0; i < NODE_COUNT; i++) await cluster.add();
+    // The exercise must work without any credentials.
+    for (let i = 0; i < NODE_COUNT; i++) (await cluster.add()).operatorToken = null;
     return new ProcessRing(cluster);
   }
 

@@ -46,6 +46,7 @@ export function createS3Client(
 /**
  * Prepares the cluster at `url`. For S3 this creates a user, an access key and a versioned bucket. The key must exist
  * in the cluster, because with authentication disabled the gateway does not verify the signatures of unknown keys.
+ * Creating it enables authentication on every node that does not have --anonymous.
  *
  * @param token - An admin token, or null if authentication is disabled. A NAME:SECRET token is used as the signing key.
  */

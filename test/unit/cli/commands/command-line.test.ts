@@ -365,7 +365,7 @@ describe('cluster commands', () => {
     adapters.requests.length = 0;
     expect(await run(['status'])).toBe(EXIT.ERROR);
     expect(adapters.requests.map(({ headers }) => headers)).toEqual([{}]);
-    expect(adapters.stderr).toContain('Unknown token. Check DHT_TOKEN.');
+    expect(adapters.stderr).toMatch(/Unknown token\. Check DHT_TOKEN.*--cluster-secret-file/);
     // A missing secret file must not matter when the request needs no admin token.
     adapters.responses = [jsonResponse(200, { members: [], ranges: {} })];
     await run(['status'], { DHT_CLUSTER_SECRET_FILE: 'none' });

@@ -37,18 +37,6 @@ describe('token handling', () => {
     },
   );
 
-  test.each([`ci:${TOKEN}\n`, `ci: ${TOKEN}\r\nweb:another-token-of-a-file`])(
-    'uses the first entry of a large token file that starts with %j',
-    async (first) => {
-      const text = `${first}\n`.padEnd(60_000, 'web:one-of-many-tokens-of-a-file\n');
-      adapters.inputFiles.set('t', Buffer.from(text));
-      for (const environment of [{ DHT_TOKEN: text }, { DHT_TOKEN_FILE: 't' }]) {
-        expect(await run(args, environment)).toBe(EXIT.OK);
-        expect(getLastAuthorization()).toBe(`Bearer ci:${TOKEN}`);
-      }
-    },
-  );
-
   test.each(['ann@example.org:secret-key', 'ann+root:secret-key', 'ann:a:secret:key'])(
     'accepts the access key %j, as the server does',
     async (key) => {
@@ -57,7 +45,7 @@ describe('token handling', () => {
     },
   );
 
-  test.each([`${TOKEN}\n${TOKEN}`, 'no-secret:', ':no-id', `ci:${TOKEN}ä`, 'two words', 'naïve', 'a\0b'])(
+  test.each([`ci:${TOKEN}\nweb:${TOKEN}`, 'no-secret:', ':no-id', `ci:${TOKEN}ä`, 'two words', 'naïve', 'a\0b'])(
     'rejects the invalid token %j without sending or printing it',
     async (text) => {
       adapters.inputFiles.set('t', Buffer.from(text));
