@@ -253,6 +253,7 @@ const SIMULATOR_EXCEPTIONS = [
   /\/main\.ts node:fs$/,
   /\/s3\/history\.ts node:async_hooks$/,
   /\/support\/(?:tool-arguments|memory-objects|memory-replica|register-replica|test-encryption)\.ts$/,
+  /\/support\/(?:conditional-writes|test-scope)\.ts$/,
 ];
 
 interface Import {
