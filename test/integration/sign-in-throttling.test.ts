@@ -2,7 +2,7 @@
 import { expect, test } from '@jest/globals';
 import { encodeForm, FORM_TYPE, sendRaw, type RawRequest, type RawResponse } from '../support/raw-request.ts';
 import { NODE_KEY, signRequest, startSecuredNode } from '../support/secured-node.ts';
-import { buildPresignedQuery } from '../support/sign-request.ts';
+import { buildSignedHeaders } from '../support/sign-request.ts';
 
 const withForwardedFor = (address: string, request: RawRequest): RawRequest => ({
   ...request,
@@ -74,7 +74,8 @@ test('policies and the Location header honor X-Forwarded-*; the admin port rejec
     ['localhost', 200],
     ['files.s3.test', 401],
   ] as const) {
-    const target = `/v1/node?${buildPresignedQuery(NODE_KEY, { method: 'GET', host, path: '/v1/node' })}`;
-    expect((await sendRaw(ports.admin, { method: 'GET', target, headers: { host } })).status).toBe(status);
+    const target = '/v1/node';
+    const headers = { ...buildSignedHeaders(NODE_KEY, { method: 'GET', host, path: target }), host };
+    expect((await sendRaw(ports.admin, { method: 'GET', target, headers })).status).toBe(status);
   }
 }, 60_000);

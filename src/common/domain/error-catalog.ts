@@ -98,7 +98,7 @@ export const ERRORS = {
     status: 409,
     retryable: false,
     title: 'The request conflicts with the current state',
-    remedy: 'See the error detail. GET /v1/node returns the node state.',
+    remedy: 'See the error detail. "dht status" shows the node state.',
   },
   DHT_ERR_LENGTH_REQUIRED: {
     status: 411,
@@ -152,7 +152,7 @@ export const ERRORS = {
     status: 503,
     retryable: true,
     title: 'Too few replicas responded to reach a quorum',
-    remedy: 'Retry. If the error persists, check GET /v1/ring for down nodes.',
+    remedy: 'Retry. If the error persists, check "dht status" for down nodes.',
   },
   DHT_ERR_DATA_LOST: {
     status: 503,
