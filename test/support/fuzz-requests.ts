@@ -1,6 +1,6 @@
 /** Seeded generator of fuzzed HTTP requests. Most are nearly valid, so that they get past the parser. */
 import { createHash } from 'node:crypto';
-import { IAM_IMPORT_PATH } from '../../src/common/domain/api-types.ts';
+import { ImportIam } from '../../src/common/operations/identities.ts';
 import { MAX_INLINE_BODY_BYTES, MAX_NAME_BYTES } from '../../src/common/domain/limits.ts';
 import { chance, pick, type SimRandom } from '../simulation/harness/sim-random.ts';
 import { listOperations, toPath } from './operations.ts';
@@ -240,7 +240,7 @@ const STS_PARAMETERS: Readonly<Record<string, readonly string[]>> = {
 const MINIO_CALLS = [
   ...['GET health/live', 'HEAD health/ready', 'GET health/cluster?maintenance=true', 'GET health/cluster/read'],
   ...['PUT admin/v3/add-user?accessKey=a', 'PUT admin/v3/add-service-account', 'GET admin/v3/list-users'],
-  ...['POST admin/v4/idp/builtin/policy/attach', 'GET admin/v3/%', `POST ${IAM_IMPORT_PATH.replace('/minio/', '')}`],
+  ...['POST admin/v4/idp/builtin/policy/attach', 'GET admin/v3/%', `POST ${ImportIam.path.replace('/minio/', '')}`],
 ];
 const FORGED_SIGNATURE = [
   'Authorization: AWS4-HMAC-SHA256 Credential=root/20231114/us-east-1/s3/aws4_request, ' +

@@ -232,9 +232,6 @@ export const declarationPlanSchema = z.object({
 });
 export type DeclarationPlanJson = InferJson<typeof declarationPlanSchema>;
 
-/** Imports the file of `mc admin cluster iam export`, one page of entries per request. */
-export const IAM_IMPORT_PATH = '/minio/admin/v3/dht/import-iam';
-
 export const iamImportSchema = z.object({
   entries: z.array(
     z.object({

@@ -1,7 +1,7 @@
 /** Runs the drive supervisor from startup to exit, and opens the ports that its nodes share. */
 import type { MetricsSource } from '../../../api/admin/metrics-app.ts';
 import type { HealthChecks } from '../../../api/admin/health.ts';
-import { CheckLiveness, CheckReadiness, CheckStartup } from '../../../common/operations/process.ts';
+import { CheckLiveness, CheckReadiness, CheckStartup, GetMetrics } from '../../../common/operations/process.ts';
 import { createProbesApp } from '../../../api/admin/probes-app.ts';
 import { createSupervisorApp } from '../../../api/admin/supervisor-app.ts';
 import { encodeRawProblem } from '../../../api/http/problem.ts';
@@ -159,7 +159,7 @@ function createHostMetrics(supervisor: Supervisor): MetricsSource {
   registerDriveMetrics(meter, () => supervisor.listStatuses());
   const http = new NodeHttpClient({ bytesMax: MAX_SCRAPE_BYTES });
   const scrape = async (port: number): Promise<string> => {
-    const url = `http://${LOOPBACK}:${port}/metrics`;
+    const url = `http://${LOOPBACK}:${port}${GetMetrics.path}`;
     const request = { method: 'GET', url, headers: {}, body: null, idleTimeoutMs: SCRAPE_TIMEOUT_MS } as const;
     const response = await http.send(request).catch(() => null);
     return response?.status === 200 ? response.body.toString('utf8') : '';

@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import { IAM_IMPORT_PATH, iamImportSchema, type IamImportJson } from '../../../../../src/common/domain/api-types.ts';
+import { iamImportSchema, type IamImportJson } from '../../../../../src/common/domain/api-types.ts';
+import { ImportIam } from '../../../../../src/common/operations/identities.ts';
 import { MAX_UNZIPPED_BYTES, readIamExport } from '../../../../../src/compat/minio/admin/iam-export.ts';
 import { PAGE_SIZE } from '../../../../../src/compat/minio/admin/iam-import.ts';
 import { fc } from '../../../../support/property-testing.ts';
@@ -33,7 +34,7 @@ function toFiles(source: Export): [string, string][] {
 
 function post(body: object, { id, secret } = ROOT_KEY): Promise<Response> {
   const init = { method: 'POST', headers: { authorization: `Bearer ${id}:${secret}` } };
-  return fetch(`http://${api.host}${IAM_IMPORT_PATH}`, { ...init, body: JSON.stringify({ dryRun: false, ...body }) });
+  return fetch(`http://${api.host}${ImportIam.path}`, { ...init, body: JSON.stringify({ dryRun: false, ...body }) });
 }
 
 /** Returns "OUTCOME" or "OUTCOME with problems" by "KIND NAME". */
