@@ -15,7 +15,7 @@ import {
   type NamePage,
 } from '../documents/documents.ts';
 import { KEY_PREFIX, toKeyRevocation, toSecretRevocation, USER_KEY_PREFIX } from '../documents/reserved-names.ts';
-import { storeAuthRequirement } from './auth-requirement.ts';
+import { storeAuthRequirement } from './auth-record.ts';
 
 /** The optional properties of an access key. All property names are part of the stored format. */
 export interface KeyAttributes {

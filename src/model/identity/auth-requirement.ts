@@ -18,6 +18,7 @@ import type { Random } from '../../common/ports/random.ts';
 import { SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Documents } from '../documents/documents.ts';
 import { AUTH_REQUIRED_NAME } from '../documents/reserved-names.ts';
+import { storeAuthRequirement, type AuthRecord, type RevocationList } from './auth-record.ts';
 import type { Credential, Freshness } from './identities.ts';
 import { LEGACY_TOKEN_NAME, LegacyToken } from './legacy-token.ts';
 
@@ -43,43 +44,12 @@ export interface RootKeySharing {
   shareRootKey(previousId: string | null): Promise<void>;
 }
 
-/** All property names are part of the stored format. A record of release 0.2 has only `root`. */
-interface AuthRecord {
-  /** The ID of the root key that was last shared. */
-  readonly root?: string;
-  /** Of all fingerprints. */
-  readonly salt?: string;
-  /** The fingerprint of the current root key. */
-  readonly current?: string;
-  /** The fingerprints of all earlier root keys. */
-  readonly revoked?: readonly string[];
-  /** The revocations of the clusters whose configuration was imported. They never apply to the current key. */
-  readonly imported?: readonly RevocationList[];
-}
-
-/** The fingerprints of revoked root keys under one salt. */
-export interface RevocationList {
-  readonly salt: string;
-  readonly revoked: readonly string[];
-}
-
 type Revocations = Pick<AuthRecord, 'salt' | 'revoked'>;
 
 const SALT_BYTES = 16;
 const FINGERPRINT_BYTES = 16;
 /** How long a request that must work without a quorum waits for one. */
 export const QUORUM_WAIT_MS = 1_000;
-
-/**
- * Permanently enables authentication. Other nodes notice within five seconds.
- *
- * @throws DhtError if no quorum is available.
- */
-export async function storeAuthRequirement(documents: Documents, record: Pick<AuthRecord, 'salt'> = {}): Promise<void> {
-  // The write revokes access, so a full disk must accept it.
-  if ((await documents.read(AUTH_REQUIRED_NAME)) === null)
-    await documents.write(AUTH_REQUIRED_NAME, record, { kind: 'absent' }, { freesSpace: true });
-}
 
 export class AuthRequirement {
   readonly #deps: AuthRequirementDeps;
