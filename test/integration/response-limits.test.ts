@@ -6,6 +6,7 @@ import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import { estimateListingBytes } from '../../src/api/http/request-memory.ts';
 import { authorizeOwner } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
+import type { BucketListJson } from '../../src/common/domain/api-types.ts';
 
 const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
 let gateway: S3Gateway;
@@ -234,4 +235,22 @@ test.each([
   const rule = `<CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod>${headers}</CORSRule>`;
   const body = `<CORSConfiguration>${rule.repeat(count)}</CORSConfiguration>`;
   expect((await gateway.send('PUT', '/files?cors', { body })).status).toBe(status);
+});
+
+test('GET /v1/buckets omits folders once a bucket has used up its budget for policy evaluation', async () => {
+  const { id, secret } = await gateway.addUser('anna');
+  const prefixes = Array.from({ length: 50 }, (_, i) => `${i}/*`);
+  const Condition = { StringLike: { 's3:prefix': prefixes }, StringNotLike: { 'aws:Referer': '*aab*' } };
+  const policy = { Statement: { Effect: 'Allow', Action: 's3:ListBucket', Resource: '*', Condition } };
+  await gateway.send('PUT', '/v1/policies/slow', { body: JSON.stringify({ document: JSON.stringify(policy) }) });
+  await gateway.send('PUT', '/v1/users/anna', { body: JSON.stringify({ policies: ['slow'] }) });
+  const countFolders = async (referer: string): Promise<number | undefined> => {
+    const response = await gateway.sendWithToken('GET', '/v1/buckets', {
+      key: `${id}:${secret}`,
+      headers: { referer },
+    });
+    return ((await response.json()) as BucketListJson).buckets[0]?.folders.length;
+  };
+  expect(await countFolders('a')).toBe(50);
+  expect(await countFolders('a'.repeat(10_000))).toBeLessThan(15);
 });

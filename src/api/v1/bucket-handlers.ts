@@ -29,6 +29,8 @@ type Caller = Omit<AccessQuery, 'action'>;
 
 /** Per bucket. Each costs a policy evaluation. */
 const MAX_CHECKED_FOLDERS = 50;
+/** Limits policy evaluation to about 5 ms per bucket. Beyond that, actions and folders are omitted. */
+const MAX_POLICY_STEPS_PER_BUCKET = 2_000_000;
 /** The actions for which the console has controls. */
 const OBJECT_ACTIONS: readonly Action[] = ['s3:PutObject', 's3:PutObjectTagging', 's3:DeleteObject'];
 const BUCKET_ACTIONS: readonly Action[] = [
@@ -109,30 +111,28 @@ function parseSource(from: string | null): ReplicationConfig['destination'] | nu
 
 async function listBuckets(store: ObjectModel, context: RequestContext): Promise<BucketListJson> {
   const { res, memory } = context;
-  const caller = describeCaller(context);
+  const { principal, conditionValues } = describeCaller(context);
   await memory.reserve(BUCKET_LISTING_BYTES);
   let allUsage: Promise<UsageLookup> | undefined;
-  const findUsage = async (bucket: Bucket): Promise<Usage | null> =>
-    mayReadUsage(store, caller, bucket) ? (await (allUsage ??= store.jobs.getAllUsage()))(bucket) : null;
-  const summarize = async (bucket: Bucket): Promise<BucketSummaryJson> => ({
-    name: bucket.name,
-    created: new Date(bucket.createdMs).toISOString(),
-    owner: isAdmin(caller.principal) ? bucket.owner : null,
-    // `may` (the allowed actions) and `folders` (the listable prefixes) are public field names.
-    may: store.authorizer.filterAllowed(caller, bucket, null, BUCKET_ACTIONS),
-    folders: findListablePrefixes(store, caller, bucket),
-    used: toUsageJson(await findUsage(bucket)),
-  });
-  // Nothing limits the number of buckets, so the reservation grows with the result.
   let resultLength = 0;
-  const collect = async (bucket: Bucket): Promise<BucketSummaryJson> => {
-    const summary = await summarize(bucket);
+  const summarize = async (bucket: Bucket): Promise<BucketSummaryJson> => {
+    const caller = { principal, conditionValues, sharedBudget: { steps: MAX_POLICY_STEPS_PER_BUCKET } };
+    const findUsage = mayReadUsage(store, caller, bucket) ? await (allUsage ??= store.jobs.getAllUsage()) : null;
+    const summary = {
+      name: bucket.name,
+      created: new Date(bucket.createdMs).toISOString(),
+      owner: isAdmin(principal) ? bucket.owner : null,
+      // `may` (the allowed actions) and `folders` (the listable prefixes) are public field names.
+      may: store.authorizer.filterAllowed(caller, bucket, null, BUCKET_ACTIONS),
+      folders: findListablePrefixes(store, caller, bucket),
+      used: toUsageJson(findUsage?.(bucket) ?? null),
+    };
+    // Nothing limits the number of buckets, so the reservation grows with the result.
     resultLength += JSON.stringify(summary).length;
     await memory.reserve(estimateDocumentBytes(resultLength));
     return summary;
   };
-  const { principal, conditionValues } = caller;
-  const buckets = await store.buckets.listFor(principal, collect, () => !res.closed, { conditionValues });
+  const buckets = await store.buckets.listFor(principal, summarize, () => !res.closed, { conditionValues });
   // Recheck access, because the listing may have taken minutes.
   if (!(await context.accessChecks.recheck()))
     throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
@@ -152,7 +152,7 @@ function findListablePrefixes(store: ObjectModel, caller: Caller, bucket: Bucket
   const mayList = (prefix: string): boolean => {
     const values: Readonly<Record<string, string[]>> = { 's3:prefix': [prefix], 's3:delimiter': ['/'] };
     const conditionValues: ConditionValues = (key) => values[key] ?? caller.conditionValues(key);
-    return store.authorizer.filterAllowed({ principal, conditionValues }, bucket, null, ['s3:ListBucket']).length > 0;
+    return store.authorizer.filterAllowed({ ...caller, conditionValues }, bucket, null, ['s3:ListBucket']).length > 0;
   };
   if (principal.kind !== 'user' || mayList('')) return [''];
   const folders = listNamedFolders(principal, bucket.name, caller.conditionValues);

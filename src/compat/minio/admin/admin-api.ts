@@ -116,6 +116,7 @@ class CallDispatcher {
     context.requireStarted();
     const { services } = this.#deps;
     const query = validate(call.query, parseQuery(req));
+    await context.memory.reserve(call.memoryBytes ?? 0);
     const bytes = await readBody(res, caller.sha256);
     if (bytes === null) return audit?.finish(createDisconnectResult(requestId));
     const body = call.isRequestEncrypted === true ? await this.#cipher.decrypt(caller.secret, bytes) : bytes;
@@ -129,6 +130,7 @@ class CallDispatcher {
       audit: (fields) => audit?.set(fields),
     });
     const json = Buffer.from(result === undefined ? '' : JSON.stringify(result));
+    context.holdResponse(200, json.length);
     if (call.isResponseEncrypted !== true) return sendText(context, call.status ?? 200, 'application/json', json);
     sendText(context, 200, 'application/octet-stream', await this.#cipher.encrypt(caller.secret, json));
   }

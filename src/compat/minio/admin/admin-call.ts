@@ -36,6 +36,8 @@ export interface AdminCall<Query = unknown> {
   readonly query: z.ZodType<Query>;
   readonly isRequestEncrypted?: boolean;
   readonly isResponseEncrypted?: boolean;
+  /** The memory to reserve for the call, if it needs more than its body does. */
+  readonly memoryBytes?: number;
   /** Of a successful response. Defaults to 200. */
   readonly status?: number;
   /** Returns the response body, which is sent as JSON, or undefined for none. */

@@ -2,7 +2,7 @@
 import { implement, type Implementation } from '../../../api/http/dispatcher.ts';
 import { ImportIam } from '../../../common/operations/identities.ts';
 import type { AdminServices } from './admin-call.ts';
-import { readIamExport } from './iam-export.ts';
+import { readIamExport, MAX_UNZIPPED_BYTES } from './iam-export.ts';
 import { IamImport } from './iam-import.ts';
 
 const AUDIT_FIELDS = {
@@ -13,7 +13,9 @@ const AUDIT_FIELDS = {
 } as const;
 
 export function implementIamImport(services: AdminServices): Implementation {
-  return implement(ImportIam, async ({ body: { zip, offset, ...options } }, { audit, requestId }) => {
+  return implement(ImportIam, async ({ body: { zip, offset, ...options } }, { audit, requestId, memory }) => {
+    // However small the archive is, it can expand to this size, which is then parsed.
+    await memory.reserve(2 * MAX_UNZIPPED_BYTES);
     const iamImport = new IamImport(services, await readIamExport(Buffer.from(zip, 'base64')), options);
     return await iamImport.runPage(offset, ({ kind, name }) => {
       if (kind !== 'mapping' && kind !== 'file')

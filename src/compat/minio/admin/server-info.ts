@@ -3,16 +3,24 @@ import { z } from 'zod';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { RingView } from '../../../node/status/node-service.ts';
 import { ADMIN_KEY, defineCall, type CallRequest } from './admin-call.ts';
+import { BUCKET_LISTING_BYTES } from '../../../api/http/request-memory.ts';
 
 /** The parameters only select optional sections, which dht never returns. */
 const anyQuery = z.object({});
 
 export const INFO_CALLS = {
-  'GET info': defineCall({ operation: 'GetServerInfo', access: ADMIN_KEY, query: anyQuery, run: describeServer }),
+  'GET info': defineCall({
+    operation: 'GetServerInfo',
+    access: ADMIN_KEY,
+    query: anyQuery,
+    memoryBytes: BUCKET_LISTING_BYTES,
+    run: describeServer,
+  }),
   'GET datausageinfo': defineCall({
     operation: 'GetDataUsage',
     access: ADMIN_KEY,
     query: anyQuery,
+    memoryBytes: BUCKET_LISTING_BYTES,
     run: describeUsage,
   }),
 };
