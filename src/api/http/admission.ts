@@ -81,9 +81,8 @@ export class Admission {
 
   async #admit(context: RequestContext, handler: AdmissionHandler): Promise<void> {
     const { access, getClientId } = this.#deps;
-    const { req, requestId } = context;
-    const identity =
-      handler.defersAuthentication === true ? context.identity : await access.authenticate(req, requestId);
+    const { req } = context;
+    const identity = handler.defersAuthentication === true ? context.identity : await access.authenticate(req);
     if (identity.kind !== 'accepted') {
       context.metrics?.recordRejection(identity.code === 'DHT_ERR_CROSS_SITE' ? 'cross_site' : 'unauthorized');
       return handler.reject(context, identity);

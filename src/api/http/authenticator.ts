@@ -125,11 +125,11 @@ export class Authenticator {
   }
 
   /** @throws DhtError if the mode is unknown, or if the credentials cannot be looked up. */
-  authenticate(req: IncomingMessage, requestId: string): Promise<RequestIdentity | AuthRejection> {
+  authenticate(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
     const attempt = getContext(req).isRecovery
       ? this.#authenticateRecovery(req)
       : this.requireKnownMode('current').then(() => this.#authenticate(req));
-    return this.#authenticateAndAudit(req, requestId, attempt);
+    return this.#authenticateAndAudit(req, attempt);
   }
 
   /**
@@ -137,24 +137,20 @@ export class Authenticator {
    *
    * @param bodyHash - The hex SHA-256 of the body.
    */
-  async authenticateSts(
-    req: IncomingMessage,
-    requestId: string,
-    bodyHash: string,
-  ): Promise<RequestIdentity | AuthRejection> {
+  async authenticateSts(req: IncomingMessage, bodyHash: string): Promise<RequestIdentity | AuthRejection> {
     await this.requireKnownMode('current');
     const signature = this.#parseSignature(req, bodyHash);
     if (signature === null) return createIdentity(ANONYMOUS);
-    return await this.#authenticateAndAudit(req, requestId, this.#verifySignature(req, signature));
+    return await this.#authenticateAndAudit(req, this.#verifySignature(req, signature));
   }
 
   async #authenticateAndAudit(
     req: IncomingMessage,
-    requestId: string,
     attempt: Promise<RequestIdentity | AuthRejection>,
   ): Promise<RequestIdentity | AuthRejection> {
     const result = await attempt.catch(rejectIfThrottled);
     if (result.kind === 'accepted') getContext(req).identity = result;
+    const { requestId } = getContext(req);
     const name = result.kind === 'accepted' ? getPrincipalName(result.principal) : null;
     getAudit(req)?.set({ user: name });
     if (result.kind === 'rejected') {

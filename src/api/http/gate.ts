@@ -49,7 +49,7 @@ export async function authorize(
   context: RequestContext,
   declaredRule: AccessRule,
 ): Promise<AuthRejection | null> {
-  const { req, requestId } = context;
+  const { req } = context;
   const rule = context.isConsole ? toRelayedRule(declaredRule) : declaredRule;
   if (rule.permission === 'public')
     return looksPresigned(req) ? deny(...UNACCEPTED_CREDENTIALS['presigned-url']) : null;
@@ -58,7 +58,7 @@ export async function authorize(
   // A request signed for the key "v1/node/leave" on a virtual host would otherwise be valid on the admin port.
   if (callers.isSignedForBucket(req)) return deny('DHT_ERR_UNAUTHORIZED', 'The request is signed for a bucket.');
   const needsCredentials = !rule.credentials.includes('anonymous');
-  const result = await callers.authenticate(req, requestId).catch((error: unknown) => {
+  const result = await callers.authenticate(req).catch((error: unknown) => {
     // The metrics are most needed when nothing can be authenticated.
     if (needsCredentials || !context.isRecovery || !(error instanceof DhtError)) throw error;
     return null;

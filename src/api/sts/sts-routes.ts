@@ -77,8 +77,8 @@ export class StsRoutes {
     ]);
   }
 
-  async #authenticate({ req, requestId, metrics }: RequestContext, body: Buffer): Promise<Caller> {
-    const identity = await this.#deps.access.authenticateSts(req, requestId, hash('sha256', body, 'hex'));
+  async #authenticate({ req, metrics }: RequestContext, body: Buffer): Promise<Caller> {
+    const identity = await this.#deps.access.authenticateSts(req, hash('sha256', body, 'hex'));
     if (identity.kind === 'accepted' && identity.principal.kind === 'user')
       return { user: identity.principal, key: identity.key ?? null };
     metrics?.recordRejection('unauthorized');
