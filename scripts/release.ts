@@ -47,7 +47,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   fuzz: {
     description: 'the fuzzers with more inputs and random seeds',
-    commands: [[...JEST, 'test/integration/fuzz', 'test/integration/import.test']],
+    commands: [[...JEST, 'test/integration/fuzz', 'test/integration/import.slow']],
     environment: { FUZZ_RUNS: '3000', FUZZ_SEED: 'random', PROPERTY_SEED: 'random', HTTP_FUZZ_CLIENTS: '20000' },
   },
   differential: {
@@ -84,7 +84,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   topology: {
     description: 'changes of the replication factor and the weights under faults, and the balance of weighted clusters',
-    commands: [[...JEST, 'cluster/topology.test', 'token-balancing.test']],
+    commands: [[...JEST, 'cluster/topology.slow', 'token-balancing.slow']],
     environment: { TOPOLOGY_SEEDS: '200', WEIGHT_SEEDS: '100' },
   },
   chaos: {
@@ -135,10 +135,10 @@ const SUITES: Readonly<Record<string, Suite>> = {
     },
     commands: [
       [...JEST, '--selectProjects', 'kube'],
-      [...JEST, 'snapshot-restore.kube'],
-      [...JEST, 'web-identity.kube'],
-      [...JEST, 'declaration.kube'],
-      [...JEST, 'upgrade.kube'],
+      [...JEST, 'snapshot-restore.release'],
+      [...JEST, 'web-identity.release'],
+      [...JEST, 'declaration.release'],
+      [...JEST, 'upgrade.release'],
     ],
     environment: { KUBE_LONG_RUN: '1' },
   },
@@ -150,7 +150,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       if ((process.env['DHT_TEST_COMPAT_IMAGE'] ?? '') === '')
         throw new Error('Set DHT_TEST_COMPAT_IMAGE to an image built with --target minio-compat.');
     },
-    commands: [[...JEST, 'minio-compat.kube']],
+    commands: [[...JEST, 'minio-compat.release']],
   },
   demo: {
     description: 'multi-gigabyte objects on real processes, with bounded memory',

@@ -5,7 +5,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const UNIT_TESTS = ['test/unit/rpc/peer/address-book.test.ts'];
-const SIMULATIONS = ['test/simulation/cluster/address-changes.test.ts'];
+const SIMULATIONS = ['test/simulation/cluster/address-changes.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/rpc/peer/address-book.ts', UNIT_TESTS, [

@@ -1,7 +1,7 @@
 /** Mutants for `dht export`: what it may read, trust and write. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/integration/offline-export.test.ts'];
+const TESTS = ['test/integration/offline-export.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(

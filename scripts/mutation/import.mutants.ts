@@ -1,7 +1,7 @@
 /** Mutants for `dht import` and its operations. Each entry is [injected bug, original code, replacement]. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/integration/import.test.ts'];
+const TESTS = ['test/integration/import.slow.test.ts'];
 const SIMULATION = ['test/simulation/cluster/import.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [

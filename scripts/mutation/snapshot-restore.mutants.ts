@@ -2,7 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const MODEL_TESTS = ['test/unit/model/restore/reconciliation.test.ts'];
-const CLUSTER_TESTS = ['test/simulation/cluster/snapshot-restore.test.ts'];
+const CLUSTER_TESTS = ['test/simulation/cluster/snapshot-restore.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/restore/version-plan.ts', MODEL_TESTS, [
@@ -22,7 +22,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/model/restore/reconciliation.ts',
-    ['test/simulation/swarm/restore.test.ts'],
+    ['test/simulation/swarm/restore.slow.test.ts'],
     [['objects are not reconciled', 'keys: await reconcileKeys(deps)', 'keys: 0']],
   ),
   ...createMutants('src/kv/repair/snapshot-merge.ts', CLUSTER_TESTS, [

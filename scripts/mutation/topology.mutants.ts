@@ -1,7 +1,7 @@
 /** Mutants of the checks that guard changes to the replication factor and the weights. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const TESTS = ['test/simulation/cluster/topology.test.ts'];
+const TESTS = ['test/simulation/cluster/topology.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/node/lifecycle/topology-change.ts', TESTS, [

@@ -1,6 +1,6 @@
 /**
  * Runs every known memory attack at once against a real node with the Helm chart's heap limit, and checks that its peak
- * resident set stays inside the chart's memory limit. fuzz/request-budget.test.ts checks single requests.
+ * resident set stays inside the chart's memory limit. fuzz/request-budget.slow.test.ts checks single requests.
  *
  * Stalled transfers start first and stay open. Started together with the other attacks, they would use less memory,
  * because the node queues new requests while its CPU is saturated.

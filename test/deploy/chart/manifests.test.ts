@@ -224,7 +224,7 @@ test('the Role grants exactly the API calls that the node makes', () => {
   const apiCalls = [...source.matchAll(/#call\('(\w+)', '(\w+)'/g)].map(
     ([, resource, verb]) => `${resource ?? ''} ${verb ?? ''}`,
   );
-  // `kubernetes.zoneFromNode` enables this call and adds a ClusterRole for it (render.test.ts).
+  // `kubernetes.zoneFromNode` enables this call and adds a ClusterRole for it (render.slow.test.ts).
   expect([...new Set(apiCalls)].filter((call) => call !== 'nodes get').sort()).toEqual(allowedCalls);
   expect(rules.filter(({ resourceNames }) => resourceNames?.length !== 1)).toMatchObject([
     { resources: ['persistentvolumeclaims'], verbs: ['list'] },

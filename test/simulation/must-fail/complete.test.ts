@@ -35,7 +35,7 @@ const TEST_SOURCES = new Map(
     readdirSync(path.join(ROOT, directory))
       .filter((name) => name.endsWith('.test.ts'))
       .map((name): [string, string] => [
-        name.replace('.test.ts', ''),
+        name.replace(/(?:\.slow)?\.test\.ts$/, ''),
         readFileSync(path.join(ROOT, directory, name), 'utf8'),
       ]),
   ),

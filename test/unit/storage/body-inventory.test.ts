@@ -1,4 +1,4 @@
-/** The startup inventory of body files. Recovery from its findings is covered in body-crash.test.ts. */
+/** The startup inventory of body files. Recovery from its findings is covered in body-crash.slow.test.ts. */
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { describe, expect, test } from '@jest/globals';

@@ -2,8 +2,8 @@
  * The randomized full-node simulation must find a violation when a tombstone GC or node identity rule is disabled. The
  * R numbers cite docs/internals/protocol.md.
  *
- * `purgeRaisesWatermark` is tested in explorer-rules.test.ts instead, because only one seed in several hundred detects
- * that it is disabled.
+ * `purgeRaisesWatermark` is tested in explorer-rules.slow.test.ts instead, because only one seed in several hundred
+ * detects that it is disabled.
  */
 import { describe, test } from '@jest/globals';
 import type { Rules } from '../../../src/common/domain/rules.ts';
