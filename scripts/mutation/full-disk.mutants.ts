@@ -70,7 +70,7 @@ export const MUTANTS: readonly Mutant[] = [
     [['replacing the root key is rejected', "'none', true)", "'none', false)"]],
   ),
   ...createMutants(
-    'src/model/identity/auth-requirement.ts',
+    'src/model/identity/auth-record.ts',
     ['test/unit/model/identity/auth-requirement.test.ts'],
     [['enabling authentication is rejected', 'freesSpace: true', 'freesSpace: false']],
   ),

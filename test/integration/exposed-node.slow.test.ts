@@ -39,10 +39,10 @@ test.each([
 test(
   'the drive supervisor exits instead of restarting such a node',
   async () => {
-    const drives = ['a', 'b'].map((name) => path.join(cluster.directory, name));
-    for (const drive of drives) mkdirSync(drive);
+    // The first drive is the data directory that RealCluster always passes.
+    for (const name of ['data', 'second']) mkdirSync(path.join(cluster.directory, name));
     const node = await cluster.add('localhost', await reservePortRange(2));
-    cluster.start(node, [...EXPOSED, ...drives.flatMap((drive) => ['--data-dir', drive])]);
+    cluster.start(node, [...EXPOSED, '--data-dir', path.join(cluster.directory, 'second')]);
     await expectRefusal(node, 'bootstrap a cluster');
   },
   TIMEOUT_MS,

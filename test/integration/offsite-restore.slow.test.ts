@@ -240,7 +240,7 @@ describe('configuration export and import', () => {
     await Promise.all([old.kmsKeys.create('vault'), fresh.kmsKeys.create('vault'), put(fresh, '/data')]);
     const material = await fresh.kmsKeys.getMaterial('vault', null);
     expect((await importFile(await exportFile())).filter((line) => line.startsWith('conflict'))).toEqual(
-      ['user anna', 'access-key anna-key', 'kms-key vault', 'bucket data'].map((entry) => `conflict ${entry}`),
+      ['user anna', 'kms-key vault', 'bucket data', 'access-key anna-key'].map((entry) => `conflict ${entry}`),
     );
     expect(await fresh.identities.readKey('anna-key')).toBeNull();
     expect(await fresh.kmsKeys.getMaterial('vault', null)).toEqual(material);
