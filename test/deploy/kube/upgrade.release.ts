@@ -39,7 +39,17 @@ let url = '';
 
 const helm = (...args: readonly string[]): Promise<string> => runHelm(...args, '--namespace', namespace);
 const kubectl = (...args: readonly string[]): Promise<string> => runCommand('kubectl', ['-n', namespace, ...args]);
-const upgrade = (): Promise<string> => helm('upgrade', RELEASE, CHART, '--reuse-values', ...buildImageArguments());
+/** Resets the image first, because --reuse-values would keep the old one if DHT_TEST_IMAGE is not set. */
+const upgrade = (): Promise<string> =>
+  helm(
+    'upgrade',
+    RELEASE,
+    CHART,
+    '--reuse-values',
+    '--set',
+    'image.repository=dht,image.tag=',
+    ...buildImageArguments(),
+  );
 const listPodIds = async (): Promise<string[]> => (await client.listPods(RELEASE)).map(({ uid }) => uid);
 
 function connect(key: string): s3.S3Client {
@@ -127,7 +137,7 @@ test('another token stops the upgrade before anything changes', async () => {
   expect(await helm('history', RELEASE, '--output', 'json')).not.toContain('"revision":2');
   expect([await listPodIds(), await listStatuses(other)]).toEqual([before, [200]]);
 
-  expect(await kubectl('exec', 'dht-0', '--', 'dht', 'user', 'add', 'web-app')).toContain('web-app');
+  expect(await kubectl('exec', 'dht-0', '--', 'dht', 'user', 'add', 'web-app')).toContain('access key');
   await writeTokens(first);
   await waitForStatus(other, 401);
 });
