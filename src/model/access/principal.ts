@@ -127,6 +127,9 @@ export function getCanonicalId(principal: Principal): string | null {
 
 export const ROOT_USER = 'root';
 
+/** The access key ID and the canonical user ID of the gateway token that release 0.3.0 generated on Kubernetes. */
+export const LEGACY_TOKEN_NAME = 'first';
+
 /**
  * Returns the canonical ID that owns the buckets which the principal creates. As with an AWS account, that is root for
  * most users: ownership would exceed the policy that allowed the creation, and outlast it.

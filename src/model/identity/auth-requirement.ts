@@ -15,12 +15,13 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
+import { LEGACY_TOKEN_NAME } from '../access/principal.ts';
 import { SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Documents } from '../documents/documents.ts';
 import { AUTH_REQUIRED_NAME } from '../documents/reserved-names.ts';
 import { storeAuthRequirement, type AuthRecord, type RevocationList } from './auth-record.ts';
 import type { Credential, Freshness } from './identities.ts';
-import { LEGACY_TOKEN_NAME, LegacyToken } from './legacy-token.ts';
+import { LegacyToken } from './legacy-token.ts';
 
 export interface AuthRequirementDeps {
   readonly documents: Documents;

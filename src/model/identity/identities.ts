@@ -11,6 +11,7 @@ import { parseStoredIdentityPolicy } from '../access/identity-policy.ts';
 import type { Policy } from '../access/policy-parser.ts';
 import {
   createAdminUser,
+  LEGACY_TOKEN_NAME,
   RESERVED_USER_NAMES,
   restrictUser,
   ROOT_USER as ROOT,
@@ -35,7 +36,6 @@ import { AccessKeyStore, type KeyAttributes, type KeyDeletionReason, type Stored
 import { changePolicies, Groups } from './groups.ts';
 import { pickAttributes, validateAttributes, type KeyAttributeChange } from './key-attributes.ts';
 import type { Keyring, StoredSecret } from './keyring.ts';
-import { LEGACY_TOKEN_NAME } from './legacy-token.ts';
 import { mergePermissions, Policies, type Permissions } from './policies.ts';
 import {
   changeGroups,

@@ -8,13 +8,11 @@ import { hash } from 'node:crypto';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
+import { LEGACY_TOKEN_NAME } from '../access/principal.ts';
 import { DocumentCache, SETTINGS_CACHE } from '../documents/document-cache.ts';
 import type { Documents } from '../documents/documents.ts';
 import { REVOKED_TOKEN_PREFIX } from '../documents/reserved-names.ts';
 import type { Credential, Freshness } from './identities.ts';
-
-/** The token's name, which was both its access key ID and its canonical user ID. */
-export const LEGACY_TOKEN_NAME = 'first';
 
 export interface LegacyTokenDeps {
   readonly documents: Documents;
