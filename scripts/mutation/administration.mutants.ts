@@ -31,12 +31,6 @@ export const MUTANTS: readonly Mutant[] = [
         'update(bucket, () => ({ quota: null }))',
         'update(bucket.name, () => ({ quota: null }))',
       ],
-      ['usage needs no permission', 'USAGE_ACTIONS.some(isGranted)', 'true'],
-      [
-        'a permission for a prefix reveals usage',
-        'authorizer.authorizeVersion({ ...caller, action }, bucket, null, null) !== null',
-        'authorizer.filterAllowed(caller, bucket, null, [action]).length > 0',
-      ],
       ['a bucket listing ignores a revocation', '!(await context.accessChecks.recheck())', 'false'],
     ],
   ),

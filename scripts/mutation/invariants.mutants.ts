@@ -1,10 +1,42 @@
-/** Mutants for the other routes to a denied effect, and for what listings reveal. */
+/** Mutants for the other routes to a denied effect, for what listings and counts reveal, and for sign-in links. */
 import { createMutants, type Mutant } from './mutant.ts';
 
 const EFFECTS = ['test/integration/deny-effects.test.ts'];
 const CURSORS = ['test/integration/listing-cursor.test.ts'];
+const ADMIN = ['test/integration/admin-effects.test.ts'];
+const USAGE = ['test/integration/v1-buckets.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/api/http/gate.ts', ADMIN, [
+    ['the admin role overrides a Deny', 'if (!denied) return;', 'return;'],
+  ]),
+  ...createMutants('src/api/admin/status-handlers.ts', ADMIN, [
+    ["a viewer searches a node's keys", 'node.files(null, 1)', 'node.files(cursor ?? null, 1)'],
+    ["a node's keys ignore a Deny", "{ effects: ['s3:ListBucket'] }", '{}'],
+  ]),
+  ...createMutants(
+    'src/compat/minio/admin/admin-api.ts',
+    ['test/unit/compat/minio/admin/admin-api.test.ts'],
+    [['mc admin ignores a Deny', 'checkEffects(call.access,', 'checkEffects({},']],
+  ),
+  ...createMutants('src/model/objects/authorizer.ts', USAGE, [
+    ['usage ignores a Deny of listing', "['s3:ListBucket', 's3:ListBucketVersions'], scope", '[], scope'],
+    ['usage needs no permission', "return isGranted('s3:ListBucketVersions') ||", 'return true ||'],
+    [
+      'a permission for a prefix reveals usage',
+      'this.authorizeVersion({ ...query, action }, bucket, null, null) !== null',
+      'this.filterAllowed({ ...query, conditionValues: () => undefined }, bucket, null, [action]).length > 0',
+    ],
+    ['reading the quota reveals the usage', "isGranted('s3:ListBucket') &&", ''],
+  ]),
+  ...createMutants(
+    'src/api/console/sign-in-links.ts',
+    ['test/unit/api/sign-in-links.test.ts'],
+    [
+      ['a link outlives its secret key', 'toKeyParent(key).fingerprint === link.creator.fingerprint', 'true'],
+      ['a link outlives the admin role', '&& isAdmin(key.user)', ''],
+    ],
+  ),
   ...createMutants('src/model/access/decision.ts', EFFECTS, [
     ['the effects of an operation are not authorized', 'request.effects === undefined', 'true'],
     [
@@ -19,6 +51,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['one excluded key excludes a prefix', 'pattern.at(-1)?.length === 0 &&', ''],
   ]),
   ...createMutants('src/api/s3/operations/import.ts', EFFECTS, [
+    ["completing an import ignores the upload's lock", 'await authorizeCompletion(request, bucket, upload);', ''],
     ['an import replaces a protected null version', 'versionId === NULL_VERSION_ID &&', 'false &&'],
   ]),
   ...createMutants('src/api/s3/operations/bucket-lifecycle.ts', EFFECTS, [

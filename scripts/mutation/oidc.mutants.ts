@@ -16,6 +16,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/oidc/provider.ts', UNIT, [
     ['signatures are not verified', 'await this.#verifySignature(token, header);', ''],
     ['an unverified email address is a subject', "rejectUnverified(claims, 'sub', [subject]);", ''],
+    ['the ID token overrides a mark in UserInfo', '[claims, { ...tokenClaims, ...userInfo }]', '[claims]'],
     ['rotated keys are not fetched', 'await this.#keys.refresh()', 'cachedKeys'],
     ['the discovery document may name another issuer', "metadata['issuer'] !== issuer", 'false'],
   ]),

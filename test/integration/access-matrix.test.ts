@@ -97,7 +97,9 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
       (path) => `GET /v1/${path}`,
     ),
   },
-  { port: 'admin', allowed: DIRECT_ADMINS, routes: ['POST /v1/fsck/results', 'POST /v1/sign-in-link'] },
+  { port: 'admin', allowed: DIRECT_ADMINS, routes: ['POST /v1/fsck/results'] },
+  // The operator token has no user to whom the session could belong.
+  { port: 'admin', allowed: ['admin'], routes: ['POST /v1/sign-in-link'] },
   {
     port: 'console',
     allowed: CALLERS.filter((caller) => caller !== 'presigned'),

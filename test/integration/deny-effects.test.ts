@@ -71,6 +71,26 @@ test.each([
   expect(await sendIfDenied('other')).not.toBe('AccessDenied');
 });
 
+test("completing an import upload obeys a Deny of the upload's legal hold", async () => {
+  const headers = { 'x-amz-object-lock-legal-hold': 'ON' };
+  const { text } = await gateway.send('POST', '/vault/large?dht-import-uploads', { headers });
+  const id = /<UploadId>(.*?)</.exec(text)?.[1] ?? '';
+  const part = await gateway.send('PUT', `/vault/large?uploadId=${id}&partNumber=1`, { body: 'x' });
+  const body =
+    `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>${String(part.headers.etag)}</ETag></Part>` +
+    '</CompleteMultipartUpload>';
+  const complete = async (init: object): Promise<string | null> =>
+    (
+      await gateway.send('POST', `/vault/large?dht-import-upload=${id}&versionId=v`, {
+        ...init,
+        headers: IDENTITY,
+        body,
+      })
+    ).code;
+  const credential = await addAdmin({ Action: 's3:PutObjectLegalHold', Resource: '*' });
+  expect([await complete({ credential }), await complete({})]).toEqual(['AccessDenied', null]);
+});
+
 test.each([
   { denial: { Resource: 'arn:aws:s3:::vault/logs/keep' }, code: 'AccessDenied' },
   { denial: { Resource: 'arn:aws:s3:::*.pdf' }, code: 'AccessDenied' },

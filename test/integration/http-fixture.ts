@@ -282,7 +282,6 @@ export class HttpFixture {
         store,
         platform: PLATFORM,
         signInLinks,
-        adminKeyId: () => rootKey?.id ?? null,
         waitReason: () => null,
         startupDelayReason: () => null,
         drainReason: () => null,

@@ -486,7 +486,7 @@ test('a recovery or snapshot restore holds replication, reports the hold, and lo
   for (const key of ['deleted', 'overwritten']) await put(old, `/data/${key}`, 'backup');
   await replicate(old);
   recover(2);
-  expect(await createHoldCheck(old.store, new NodeClock())()).toHaveLength(1);
+  expect(await createHoldCheck(old.store, new NodeClock())({ showsNames: true })).toHaveLength(1);
   const recordProblem = jest.spyOn(ReplicationMetrics.prototype, 'recordProblem');
   await old.replication.resync.runIfDue('data');
   expect(recordProblem).toHaveBeenCalledWith('failed', 'data', expect.stringContaining('is held'));
@@ -527,7 +527,9 @@ test('replication that is first configured after a recovery is not held', async 
 
 test('the status warns about a hold until the resume, also without a quorum or a configuration', async () => {
   await replicateAndImport();
-  const checkHolds = createHoldCheck(fresh.store, new NodeClock());
+  const check = createHoldCheck(fresh.store, new NodeClock());
+  const checkHolds = (): Promise<readonly string[]> => check({ showsNames: true });
+  expect(await check({ showsNames: false })).toEqual([expect.stringContaining('1 bucket is held: ')]);
   const warning = [expect.stringMatching(/1 bucket is held \(data\).*--dry-run.*dht replication resume/)];
   expect(await checkHolds()).toEqual(warning);
   jest.spyOn(fresh.store.documents, 'listNames').mockRejectedValueOnce(new Error('no quorum'));

@@ -67,6 +67,19 @@ test('the bucket list hides usage from a user whom a policy allows to list only 
   expect(await listUsage(anna)).toEqual({ photos: [5, 1] });
 });
 
+test.each([
+  { permissions: ['administer'], denied: 's3:DeleteBucket' },
+  { permissions: ['administer', 'list'], denied: 's3:ListBucket' },
+] as const)('usage is hidden from a user with $permissions and a Deny of $denied', async ({ permissions, denied }) => {
+  const credential = await gateway.addUser('limited', [{ resource: 'photos/', permissions }]);
+  const Statement = [{ Effect: 'Deny', Principal: '*', Action: denied, Resource: 'arn:aws:s3:::photos' }];
+  await gateway.send('PUT', '/photos?policy', { body: JSON.stringify({ Statement }) });
+  await gateway.store.jobs.runScan();
+  expect(await listUsage(credential)).toEqual({ photos: null });
+  const { text } = await gateway.send('GET', '/v1/buckets/photos/quota', { credential });
+  expect(JSON.parse(text)).toMatchObject({ used: null });
+});
+
 test('a transfer moves access from the previous owner to the new one', async () => {
   const bert = await gateway.addUser('bert');
   expect([await getReadStatus(anna), await getReadStatus(bert)]).toEqual([200, 403]);

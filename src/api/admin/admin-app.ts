@@ -2,7 +2,6 @@
 import type { RequestListener } from 'node:http';
 import { assertDefined } from '../../common/domain/assert.ts';
 import type { SignInLinkJson } from '../../common/domain/api-types.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
 import { CreateSignInLink } from '../../common/operations/cluster.ts';
 import { GetAdminOpenApi } from '../../common/operations/process.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
@@ -24,8 +23,6 @@ export interface AdminDeps extends HealthDeps {
   readonly access: Authenticator;
   readonly platform: DeploymentPlatform;
   readonly signInLinks: SignInLinks;
-  /** Returns the administrator's access key ID, or null if none is configured on this node. */
-  readonly adminKeyId: () => string | null;
   /** Names the drives of this host that do not serve. Absent without a drive supervisor. */
   readonly listDriveWarnings?: () => readonly string[];
 }
@@ -62,10 +59,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
   return app;
 }
 
-function createSignInLink(deps: AdminDeps, { audit }: RequestContext): SignInLinkJson {
-  if (deps.access.isAuthDisabled) return { path: '/' };
-  const keyId = deps.adminKeyId();
-  if (keyId === null) throw new DhtError('DHT_ERR_CONFLICT', 'No administrator access key is configured on this node.');
-  audit?.set({ targetAccessKeyId: keyId });
-  return { path: deps.signInLinks.create(keyId) };
+/** The gate admits a caller without an access key only if authentication is disabled, where no sign-in is needed. */
+function createSignInLink({ signInLinks }: AdminDeps, { identity: { key } }: RequestContext): SignInLinkJson {
+  return { path: key === undefined ? '/' : signInLinks.create(key) };
 }

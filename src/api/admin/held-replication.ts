@@ -9,17 +9,20 @@ const MAX_WAIT_MS = 1_000;
 const MAX_LISTED_NAMES = 10;
 
 /** Returns a function that lists the warnings. It returns the previous ones if the buckets cannot be read in time. */
-export function createHoldCheck(store: ObjectModel, clock: Clock): () => Promise<readonly string[]> {
+export function createHoldCheck(
+  store: ObjectModel,
+  clock: Clock,
+): (options: { showsNames: boolean }) => Promise<readonly string[]> {
   const sleeper = new Sleeper(clock);
-  let warnings: readonly string[] = [];
+  let names: readonly string[] = [];
   let pending: Promise<unknown> | null = null;
   const refresh = async (): Promise<void> => {
-    warnings = await listHeldBuckets(store).then(formatWarnings, () => warnings);
+    names = await listHeldBuckets(store).catch(() => names);
     pending = null;
   };
-  return async () => {
+  return async ({ showsNames }) => {
     await (pending ??= sleeper.withTimeout(refresh(), MAX_WAIT_MS));
-    return warnings;
+    return formatWarnings(names, showsNames);
   };
 }
 
@@ -32,11 +35,12 @@ async function listHeldBuckets({ documents, buckets }: ObjectModel): Promise<str
   return names;
 }
 
-function formatWarnings(names: readonly string[]): string[] {
+function formatWarnings(names: readonly string[], showsNames: boolean): string[] {
   if (names.length === 0) return [];
   const listed = names.slice(0, MAX_LISTED_NAMES).join(', ') + (names.length > MAX_LISTED_NAMES ? ', ...' : '');
   return [
-    `Replication of ${names.length} ${names.length === 1 ? 'bucket' : 'buckets'} is held (${listed}): changes are ` +
+    `Replication of ${names.length} ${names.length === 1 ? 'bucket' : 'buckets'} is held` +
+      `${showsNames ? ` (${listed})` : ''}: changes are ` +
       'not backed up, and lifecycle rules do not apply. Unless this is a rehearsal, copy back what was lost. ' +
       'Check "dht replication restore BUCKET" with --dry-run first, because it can bring back deleted objects. ' +
       'Then run "dht replication verify BUCKET" and "dht replication resume BUCKET". ' +

@@ -10,13 +10,14 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import * as operations from '../../common/operations/cluster.ts';
 import type { ValidInput } from '../../common/operations/operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { createAdminUser, ROOT_USER } from '../../model/access/principal.ts';
+import { findDeniedEffect } from '../../model/access/decision.ts';
+import { createAdminUser, isAdmin, ROOT_USER } from '../../model/access/principal.ts';
 import { checkPage } from '../../model/fsck/fsck.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { addBacklogs, buildActivityView, type ClusterActivity } from '../../node/status/activity.ts';
 import type { NodeService } from '../../node/status/node-service.ts';
 import { implement, type Implementation } from '../http/dispatcher.ts';
-import { checkAccess } from '../http/gate.ts';
+import { checkAccess, checkEffects, describeCaller } from '../http/gate.ts';
 import { parseObjectName } from '../http/object-name.ts';
 import type { RequestContext } from '../http/request-context.ts';
 import { coalesce } from './coalesce.ts';
@@ -36,8 +37,8 @@ export function implementStatus({ node, store, clock, listDriveWarnings }: Statu
   const checkHolds = createHoldCheck(store, clock);
   return [
     implement(operations.GetNode, (input, context) => (input.files ? listKeys(node(), input, context) : node().view())),
-    implement(operations.GetCluster, async () => {
-      const holds = await checkHolds();
+    implement(operations.GetCluster, async (_input, context) => {
+      const holds = await checkHolds({ showsNames: maySeeBucketNames(context) });
       await node().refreshReports();
       const ring = node().ring();
       return { ...ring, warnings: [...(listDriveWarnings?.() ?? []), ...holds, ...ring.warnings] };
@@ -86,18 +87,28 @@ export function implementActivity({ node, store, clock }: StatusServices): Imple
   ];
 }
 
+function maySeeBucketNames(context: RequestContext): boolean {
+  const caller = describeCaller(context);
+  return (
+    isAdmin(caller.principal) &&
+    findDeniedEffect(caller, ['s3:ListAllMyBuckets'], { bucket: null, prefix: '' }) === null
+  );
+}
+
 /** `files` and `backUpFiles` are Chord's names for the node's primary and non-primary replicas. */
 async function listKeys(
   node: NodeService,
   { limit, cursor }: ValidInput<typeof operations.GetNode>,
   context: RequestContext,
 ): Promise<NodeJson> {
-  // Fetch a single entry first, so that an unauthorized caller cannot make the node build a full page.
-  let page = await node.files(cursor ?? null, 1);
+  // Fetch a single entry first, so that an unauthorized caller cannot make the node build a full page. With the
+  // caller's cursor, the status code would reveal whether a key follows it.
+  let page = await node.files(null, 1);
   // An empty node exposes no keys, and may have no cluster in which the caller could be an administrator.
   if (page.files.length + page.backUpFiles.length > 0 || page.cursor !== null) {
     const rejection = checkAccess({ ...operations.GetNode, permission: 'admin' }, context);
     if (rejection !== null) throw new DhtError(rejection.code, rejection.detail);
+    checkEffects({ effects: ['s3:ListBucket'] }, context, {});
     page = await node.files(cursor ?? null, limit);
   }
   return { ...node.view(), ...page };

@@ -103,8 +103,7 @@ export class SessionHandlers {
     let key: ResolvedAccessKey | null;
     if ('link' in body) {
       audit?.set({ operation: 'ConsoleSignInByLink' });
-      const keyId = this.#deps.signInLinks.redeem(body.link);
-      key = keyId === null ? null : await this.#deps.access.findKey(keyId);
+      key = await this.#deps.signInLinks.redeem(body.link, (id) => this.#deps.access.findKey(id));
     } else key = await this.#sessions.verifyCredentials(req, body.accessKey, body.secretKey);
     if (key === null) {
       const detail =

@@ -234,11 +234,11 @@ export class Authenticator {
     const signature = this.#parseSignature(req);
     if (signature !== null) return await this.#verifySignature(req, signature);
     const credential = parsePlainCredential(req);
-    const user = credential === null ? null : await this.#authenticatePlain(req, credential);
-    if (user instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', user);
-    if (user !== null) {
+    const identity = credential === null ? null : await this.#authenticatePlain(req, credential);
+    if (identity instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', identity);
+    if (identity !== null) {
       const detail = credential?.isBasicAuth === true ? checkCrossSite(req, this.#options.hosts) : null;
-      return detail === null ? createIdentity(user) : rejectCrossSite(detail);
+      return detail === null ? identity : rejectCrossSite(detail);
     }
     const defaultUser = this.#findDefaultUser(req);
     if (defaultUser !== null) return this.#acceptWithoutCredentials(req, defaultUser);
@@ -336,8 +336,11 @@ export class Authenticator {
     return { key, findKey: createSessionFinder(sessions, token, freshness) };
   }
 
-  /** Returns the user of bearer or Basic credentials, which may be temporary, or null if the secret is wrong. */
-  async #authenticatePlain(req: IncomingMessage, credential: PlainCredential): Promise<User | S3Error | null> {
+  /** Returns the identity of bearer or Basic credentials, which may be temporary, or null if the secret is wrong. */
+  async #authenticatePlain(
+    req: IncomingMessage,
+    credential: PlainCredential,
+  ): Promise<RequestIdentity | S3Error | null> {
     const token = getSessionToken(req.headers);
     const { id, secret } = credential;
     const session = token === '' ? null : await this.#findSession(req, id, token);
@@ -345,11 +348,11 @@ export class Authenticator {
     if (session instanceof S3Error) return session;
     if (!isSameToken(secret, session.key.secret)) return null;
     abortOnKeyRevocation(req, session.key, session.findKey);
-    return session.key.user;
+    return { ...createIdentity(session.key.user), key: session.key };
   }
 
-  /** Returns the user of an access key or of the operator token, or null if the secret is wrong. */
-  async #authenticateKey(req: IncomingMessage, { id, secret }: PlainCredential): Promise<User | null> {
+  /** Returns the identity of an access key or of the operator token, or null if the secret is wrong. */
+  async #authenticateKey(req: IncomingMessage, { id, secret }: PlainCredential): Promise<RequestIdentity | null> {
     const isOperator = this.#isOperatorToken(secret);
     const findKey = this.#getKeyFinder(req);
     const key = isOperator || id === '' ? null : await findAndAuditKey(req, id, findKey);
@@ -357,10 +360,10 @@ export class Authenticator {
     // On an open node a wrong credential is no failure, but a guess at a real key could yield more permissions.
     if (!this.isAuthDisabled || key !== null)
       await this.throttle?.check(req, { mechanism: 'token', keyId: key?.id ?? '', isValid });
-    if (isOperator) return OPERATOR;
+    if (isOperator) return createIdentity(OPERATOR);
     if (key === null || !isValid) return null;
     abortOnKeyRevocation(req, key, findKey);
-    return key.user;
+    return { ...createIdentity(key.user), key };
   }
 }
 

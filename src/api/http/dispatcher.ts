@@ -10,7 +10,7 @@ import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { createDisconnectResult } from './audit-log.ts';
 import { sendJson, sendNoContent, sendProblem } from './express-app.ts';
-import { authorize, authorizeAction, type CallerSource } from './gate.ts';
+import { authorize, authorizeAction, checkEffects, type CallerSource } from './gate.ts';
 import { invalidRequest, parseJsonBody, validate } from './json-requests.ts';
 import { parseQueryText } from './object-name.ts';
 import { toDhtError } from './problem.ts';
@@ -109,6 +109,7 @@ async function serve({ operation, handle }: Implementation, req: Request, deps: 
     const input = await readInput(operation, context);
     if (input === null) return audit?.finish(createDisconnectResult(context.requestId));
     if (isDryRun(input) || isDryRun(input.body)) audit?.set({ dryRun: true });
+    checkEffects(operation, context, { ...input, ...parameters });
     context.res.statusCode = status;
     const result = await handle({ ...input, ...parameters }, context, bucket);
     if (outputType !== undefined) return;

@@ -8,7 +8,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ROLES, type Role } from '../../common/domain/permissions.ts';
 import type { AccessRule, CredentialKind } from '../../common/operations/operation.ts';
 import { getRequiredPermission, type Action } from '../../model/access/actions.ts';
-import { ADMIN_ACTIONS } from '../../model/access/decision.ts';
+import { ADMIN_ACTIONS, findDeniedEffect, type Scope } from '../../model/access/decision.ts';
 import { hasRole, isTemporary, isUnauthenticated } from '../../model/access/principal.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
@@ -110,6 +110,28 @@ export async function authorizeAction(
   if (bucketName !== undefined && bucket === null)
     throw new DhtError('DHT_ERR_NOT_FOUND', 'The bucket does not exist.');
   return bucket;
+}
+
+/**
+ * Applies the caller's Deny statements, which override the admin role, to the effects of an operation.
+ *
+ * @param input - The operation's valid input.
+ * @throws DhtError DHT_ERR_FORBIDDEN
+ */
+export function checkEffects({ effects }: Pick<AccessRule, 'effects'>, context: RequestContext, input: object): void {
+  const denied = effects && findDeniedEffect(describeCaller(context), effects as readonly Action[], toScope(input));
+  if (!denied) return;
+  context.audit?.recordDecision(false, denied);
+  throw new DhtError(
+    'DHT_ERR_FORBIDDEN',
+    `Access denied: the request has the effect of ${denied}, which a policy denies.`,
+  );
+}
+
+function toScope(input: { bucket?: string; prefix?: string; name?: string; body?: { key?: string } }): Scope {
+  if (input.bucket !== undefined) return { bucket: input.bucket, prefix: input.body?.key ?? '' };
+  const [, bucket = null, prefix = ''] = /^([^/]+)\/(.*)$/s.exec(input.prefix ?? input.name ?? '') ?? [];
+  return { bucket, prefix };
 }
 
 /** Returns the principal and its policy condition values. `extraValues` are condition keys of the operation. */

@@ -55,7 +55,7 @@ export interface RequestIdentity {
   /** How the signature covers the body, or null if the request is unsigned. */
   readonly payload: Payload | null;
   readonly isPresigned: boolean;
-  /** The credentials that signed the request, if any. */
+  /** The access key or temporary credentials that the request presented or was signed with, if any. */
   readonly key?: ResolvedAccessKey;
 }
 

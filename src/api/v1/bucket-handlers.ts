@@ -42,8 +42,6 @@ const BUCKET_ACTIONS: readonly Action[] = [
   's3:PutBucketQuota',
   's3:DeleteBucket',
 ];
-/** Either action already reveals the size of the whole bucket. */
-const USAGE_ACTIONS: readonly Action[] = ['s3:GetBucketQuota', 's3:ListBucketVersions'];
 
 export function implementBucketOperations({ store, identities, replication }: BucketServices): Implementation[] {
   return [
@@ -67,18 +65,19 @@ export function implementBucketOperations({ store, identities, replication }: Bu
   ];
 }
 
-function implementQuotas({ buckets, jobs }: ObjectModel): Implementation[] {
-  const describeQuota = async (bucket: Bucket): Promise<QuotaJson> => {
+function implementQuotas({ authorizer, buckets, jobs }: ObjectModel): Implementation[] {
+  const describeQuota = async (bucket: Bucket, context: RequestContext): Promise<QuotaJson> => {
     const { bytes, objects } = bucket.quota ?? { bytes: null, objects: null };
-    return { bytes, objects, used: toUsageJson(await jobs.getUsage(bucket)) };
+    const usage = authorizer.mayReadUsage(describeCaller(context), bucket) ? await jobs.getUsage(bucket) : null;
+    return { bytes, objects, used: toUsageJson(usage) };
   };
   return [
-    implement(operations.GetBucketQuota, (_input, _context, bucket) => describeQuota(bucket)),
-    implement(operations.PutBucketQuota, async ({ body: { bytes, objects } }, _context, bucket) => {
+    implement(operations.GetBucketQuota, (_input, context, bucket) => describeQuota(bucket, context)),
+    implement(operations.PutBucketQuota, async ({ body: { bytes, objects } }, context, bucket) => {
       await buckets.update(bucket, () => ({ quota: { bytes, objects } }));
       // Not awaited, because computing the usage of a large bucket takes minutes.
       void jobs.recountUsage(bucket.name);
-      return await describeQuota(await buckets.get(bucket.name));
+      return await describeQuota(await buckets.get(bucket.name), context);
     }),
     implement(operations.DeleteBucketQuota, async (_input, _context, bucket) => {
       await buckets.update(bucket, () => ({ quota: null }));
@@ -117,7 +116,9 @@ async function listBuckets(store: ObjectModel, context: RequestContext): Promise
   let resultLength = 0;
   const summarize = async (bucket: Bucket): Promise<BucketSummaryJson> => {
     const caller = { principal, conditionValues, sharedBudget: { steps: MAX_POLICY_STEPS_PER_BUCKET } };
-    const findUsage = mayReadUsage(store, caller, bucket) ? await (allUsage ??= store.jobs.getAllUsage()) : null;
+    const findUsage = store.authorizer.mayReadUsage(caller, bucket)
+      ? await (allUsage ??= store.jobs.getAllUsage())
+      : null;
     const summary = {
       name: bucket.name,
       created: new Date(bucket.createdMs).toISOString(),
@@ -137,13 +138,6 @@ async function listBuckets(store: ObjectModel, context: RequestContext): Promise
   if (!(await context.accessChecks.recheck()))
     throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
   return { buckets };
-}
-
-/** `filterAllowed` would also accept an action that a policy allows only under a condition, such as a key prefix. */
-function mayReadUsage({ authorizer }: ObjectModel, caller: Caller, bucket: Bucket): boolean {
-  const isGranted = (action: Action): boolean =>
-    authorizer.authorizeVersion({ ...caller, action }, bucket, null, null) !== null;
-  return USAGE_ACTIONS.some(isGranted);
 }
 
 /** Returns `['']` if the caller is not restricted to particular prefixes. */

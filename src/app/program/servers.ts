@@ -265,7 +265,6 @@ function createApps(
       store,
       platform,
       signInLinks,
-      adminKeyId: () => settings.rootAccessKey,
       listDriveWarnings,
     },
     { version },

@@ -79,6 +79,7 @@ export const PutBucketOwner = defineOperation({
   route: 'PUT /v1/buckets/:bucket/owner',
   summary: 'Transfer a bucket to another user. Returns once all nodes enforce the new ownership',
   ...ADMIN_WRITE,
+  effects: ['s3:PutBucketAcl', 's3:PutBucketPolicy', 's3:PutBucketOwnershipControls'],
   body: z.strictObject({ user: z.string().describe('The name of the new owner.') }),
   errors: { DHT_ERR_NOT_FOUND: 'The bucket or the user does not exist.' },
 });
@@ -88,6 +89,7 @@ export const VerifyBucketReplication = defineOperation({
   route: 'POST /v1/buckets/:bucket/replication/verify',
   summary: 'Compare one page of a bucket with its replication destination',
   ...ADMIN_WRITE,
+  effects: ['s3:ListBucket', 's3:GetObject'],
   body: z
     .strictObject({ cursor: replicationCursor, deep: z.boolean().default(false).describe('Also compare every byte.') })
     .prefault({}),
@@ -100,6 +102,7 @@ export const ListRestorableObjects = defineOperation({
   route: 'POST /v1/buckets/:bucket/replication/missing',
   summary: 'List one page of the off-site copies whose keys a bucket lacks',
   ...ADMIN_WRITE,
+  effects: ['s3:ListBucket'],
   body: z.strictObject({ from: restoreSource, cursor: replicationCursor }).prefault({}),
   output: api.restorePageSchema,
   errors: TARGET_ERRORS,
@@ -110,6 +113,7 @@ export const RestoreReplicatedObject = defineOperation({
   route: 'POST /v1/buckets/:bucket/replication/restore',
   summary: 'Restore an object, or its next part, from the off-site copy',
   ...ADMIN_WRITE,
+  effects: ['s3:PutObject', 's3:PutObjectTagging'],
   body: z.strictObject({ from: restoreSource, key: z.string().min(1).max(4096) }),
   output: api.restoreStepSchema,
   errors: TARGET_ERRORS,
@@ -120,5 +124,6 @@ export const ResumeBucketReplication = defineOperation({
   route: 'POST /v1/buckets/:bucket/replication/resume',
   summary: 'Put the rules that an import or a snapshot restore has held into effect',
   ...ADMIN_WRITE,
+  effects: ['s3:PutReplicationConfiguration', 's3:ListBucket', 's3:GetObject'],
   errors: NOT_REPLICATED,
 });

@@ -16,6 +16,7 @@ const STATUS = { port: 'admin', permission: 'viewer', credentials: AUTHENTICATED
 const MANAGEMENT = { port: 'admin', permission: 'operator', credentials: DIRECT, requires: 'node' } as const;
 /** For responses that name buckets or objects. */
 const ADMIN_STATUS = { port: 'admin', permission: 'admin', credentials: AUTHENTICATED } as const;
+const LIST_VERSIONS = ['s3:ListBucket', 's3:ListBucketVersions'] as const;
 
 export const GetNode = defineOperation({
   name: 'GetNode',
@@ -69,6 +70,7 @@ export const ExplainPlacement = defineOperation({
   route: 'GET /v1/ring/lookup',
   summary: 'Get the hash, token range, preference list and replica states of an object',
   ...ADMIN_STATUS,
+  effects: ['s3:ListBucket', 's3:GetObject'],
   requires: 'node',
   query: z.object({ name: z.string().describe('The object key.') }),
   output: api.explanationSchema,
@@ -190,6 +192,7 @@ export const CheckObjects = defineOperation({
   route: 'GET /v1/fsck',
   summary: 'Check one page of object versions for damage',
   ...ADMIN_STATUS,
+  effects: LIST_VERSIONS,
   query: z.object({
     prefix: text(MAX_OBJECT_NAME_BYTES).default('').describe('BUCKET/, BUCKET/PREFIX, or "" for all objects.'),
     deep: flag.describe('Also read every byte of every replica.'),
@@ -207,6 +210,7 @@ export const GetCheckResults = defineOperation({
   route: 'GET /v1/fsck/results',
   summary: 'Get the last runs of dht fsck and the known damage',
   ...ADMIN_STATUS,
+  effects: LIST_VERSIONS,
   output: api.fsckResultsSchema,
 });
 
@@ -217,6 +221,7 @@ export const RecordCheckResults = defineOperation({
   port: 'admin',
   permission: 'admin',
   credentials: PERMANENT_DIRECT,
+  effects: LIST_VERSIONS,
   body: api.fsckReportSchema,
   maxBodyBytes: MAX_FSCK_REPORT_BYTES,
   output: api.fsckResultsSchema,
@@ -245,6 +250,7 @@ export const GetReplicationLag = defineOperation({
   route: 'GET /v1/activity/replication',
   summary: 'Get the lag of each replicated bucket',
   ...ADMIN_STATUS,
+  effects: ['s3:ListAllMyBuckets', 's3:GetReplicationConfiguration'],
   output: api.replicationLagSchema,
 });
 
@@ -259,10 +265,9 @@ export const GetWebhookLag = defineOperation({
 export const CreateSignInLink = defineOperation({
   name: 'CreateSignInLink',
   route: 'POST /v1/sign-in-link',
-  summary: 'Create a single-use console sign-in link, valid for 10 minutes',
+  summary: "Create a single-use link that signs in to the console with the caller's access key, valid for 10 minutes",
   port: 'admin',
   permission: 'admin',
-  credentials: PERMANENT_DIRECT,
+  credentials: ['access-key'],
   output: api.signInLinkSchema,
-  errors: { DHT_ERR_CONFLICT: 'No administrator access key is configured on this node.' },
 });

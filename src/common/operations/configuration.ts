@@ -9,12 +9,30 @@ import { ADMIN_READ, ADMIN_WRITE, defineOperation } from './operation.ts';
 
 const NO_SECRET = { DHT_ERR_SECRET_NEEDED: 'No secret is configured for encrypting keys.' };
 const KMS_KEY_ERRORS = { DHT_ERR_NOT_FOUND: 'The KMS key does not exist.', ...NO_SECRET };
+const BUCKET_SETTINGS = [
+  'BucketAcl',
+  'BucketCORS',
+  'BucketNotification',
+  'BucketObjectLockConfiguration',
+  'BucketOwnershipControls',
+  'BucketPolicy',
+  'BucketPublicAccessBlock',
+  'BucketQuota',
+  'BucketTagging',
+  'BucketVersioning',
+  'EncryptionConfiguration',
+  'LifecycleConfiguration',
+  'ReplicationConfiguration',
+] as const;
+const READ_BUCKETS = ['s3:ListAllMyBuckets', ...BUCKET_SETTINGS.map((name) => `s3:Get${name}` as const)] as const;
+const CREATE_BUCKETS = ['s3:CreateBucket', ...BUCKET_SETTINGS.map((name) => `s3:Put${name}` as const)] as const;
 
 export const ListWebhooks = defineOperation({
   name: 'ListWebhooks',
   route: 'GET /v1/webhooks',
   summary: 'List the webhooks of bucket notifications, without their tokens',
   ...ADMIN_READ,
+  effects: ['s3:ListAllMyBuckets'],
   output: api.webhookListSchema,
 });
 
@@ -60,6 +78,7 @@ export const ListReplicationTargets = defineOperation({
   route: 'GET /v1/targets',
   summary: 'List replication targets, without their secret keys',
   ...ADMIN_READ,
+  effects: ['s3:ListAllMyBuckets'],
   output: api.targetListSchema,
 });
 
@@ -141,6 +160,7 @@ export const GetDeclarationStatus = defineOperation({
   route: 'GET /v1/declaration',
   summary: 'Get the applied revision of the declaration, and its conflicts',
   ...ADMIN_READ,
+  effects: ['s3:ListAllMyBuckets'],
   output: api.declarationStatusSchema,
 });
 
@@ -149,6 +169,7 @@ export const ValidateDeclaration = defineOperation({
   route: 'POST /v1/declaration/validate',
   summary: 'Check a declaration and list what it would change',
   ...ADMIN_WRITE,
+  effects: READ_BUCKETS,
   body: z.strictObject({ text: z.string().describe('The file, in YAML or JSON.') }),
   // Escaping quotes and line breaks can double the size of the file.
   maxBodyBytes: 2 * MAX_DECLARATION_BYTES,
@@ -161,6 +182,7 @@ export const ExportConfig = defineOperation({
   route: 'POST /v1/config/export',
   summary: 'Export bucket settings, users, keys and replication targets, encrypted',
   ...ADMIN_WRITE,
+  effects: READ_BUCKETS,
   output: api.configFileSchema,
   errors: NO_SECRET,
 });
@@ -170,6 +192,7 @@ export const ImportConfig = defineOperation({
   route: 'POST /v1/config/import',
   summary: 'Import one page of an exported configuration',
   ...ADMIN_WRITE,
+  effects: [...READ_BUCKETS, ...CREATE_BUCKETS],
   body: z.strictObject({
     file: api.configFileSchema,
     secrets: z

@@ -51,6 +51,11 @@ export interface AccessRule {
   readonly permission: Permission;
   readonly credentials: readonly CredentialKind[];
   /**
+   * The S3 actions whose effect the operation has. It fails if a policy of the caller denies one of them within the
+   * input `bucket`, within the input `prefix` or `name`, or else in any bucket.
+   */
+  readonly effects?: readonly `s3:${string}`[];
+  /**
    * What must be running. Operations that diagnose or recover a cluster need only the `node` or the `process`. They
    * accept the root key unless this node knows that it is revoked. Defaults to `quorum`.
    */

@@ -182,24 +182,29 @@ export interface Scope {
  * many objects at once or later, such as a lifecycle rule, and so cannot be authorized object by object.
  */
 export function findDeniedEffect(
-  { principal, conditionValues: requestValues }: Pick<AccessRequest, 'principal' | 'conditionValues'>,
+  caller: Pick<AccessRequest, 'principal' | 'conditionValues' | 'sharedBudget'>,
   effects: readonly Action[],
-  { bucket, prefix, settings }: Scope,
+  scope: Scope,
 ): Action | null {
+  const { principal, conditionValues: requestValues, sharedBudget } = caller;
   const user = principal.kind === 'user' ? principal : null;
-  const bucketPolicy = user !== null && hasAdminParent(user) ? null : settings?.policy;
+  const bucketPolicy = user !== null && hasAdminParent(user) ? null : scope.settings?.policy;
   const policies = [user?.policy ?? [], ...(user?.sessionPolicies ?? []), bucketPolicy ?? []];
   const denials = policies.map((policy) => policy.filter(({ isDeny }) => isDeny));
   // The keys of the S3 service describe an object or a listing, and could have any value.
   const conditionValues: ConditionValues = (key) =>
     key.startsWith('aws:') || key === 's3:x-amz-content-sha256' ? requestValues(key) : undefined;
   const isDenied = (action: Action): boolean => {
-    const key = bucket !== null && getResourceType(action) === 'object' ? prefix : null;
-    const isPrefix = bucket === null || key !== null;
-    const request = { principal, action, bucket: bucket ?? '', key, isPrefix, conditionValues };
+    const request = { principal, action, conditionValues, sharedBudget, ...toResource(action, scope) };
     return denials.some((policy) => evaluatePolicy(policy, request) !== 'none');
   };
   return effects.find(isDenied) ?? null;
+}
+
+function toResource(action: Action, { bucket, prefix }: Scope): Pick<PolicyRequest, 'bucket' | 'key' | 'isPrefix'> {
+  if (action === 's3:ListAllMyBuckets') return { bucket: '*', key: null };
+  if (bucket === null) return { bucket: '', key: null, isPrefix: true };
+  return getResourceType(action) === 'object' ? { bucket, key: prefix, isPrefix: true } : { bucket, key: null };
 }
 
 function decideAction(request: AccessRequest): Decision {

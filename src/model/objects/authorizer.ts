@@ -1,5 +1,12 @@
 /** Loads the bucket and object state that access/decision.ts needs, and returns its authorization. */
-import { decide, formatName, type AccessRequest, type ObjectAccess, type Authorization } from '../access/decision.ts';
+import {
+  decide,
+  findDeniedEffect,
+  formatName,
+  type AccessRequest,
+  type ObjectAccess,
+  type Authorization,
+} from '../access/decision.ts';
 import { OBJECT_PERMISSIONS } from '../access/acl.ts';
 import type { Action } from '../access/actions.ts';
 import { EXISTING_TAG, type ConditionValues } from '../access/condition-keys.ts';
@@ -80,6 +87,16 @@ export class Authorizer {
   ): Authorization | null {
     const decision = decide(toAccessRequest(query, bucket, key, version));
     return decision.kind === 'granted' ? decision.authorization : null;
+  }
+
+  /** Whether the principal may learn the bucket's size and object count, which cover all keys and versions. */
+  mayReadUsage(query: Omit<AccessQuery, 'action'>, bucket: Bucket): boolean {
+    // `filterAllowed` would also accept an action that a policy allows only under a condition, such as a key prefix.
+    const isGranted = (action: Action): boolean =>
+      this.authorizeVersion({ ...query, action }, bucket, null, null) !== null;
+    const scope = { bucket: bucket.name, prefix: '', settings: bucket.access };
+    if (findDeniedEffect(query, ['s3:ListBucket', 's3:ListBucketVersions'], scope) !== null) return false;
+    return isGranted('s3:ListBucketVersions') || (isGranted('s3:ListBucket') && isGranted('s3:GetBucketQuota'));
   }
 
   /**

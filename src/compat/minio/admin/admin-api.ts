@@ -9,7 +9,7 @@ import { createDisconnectResult } from '../../../api/http/audit-log.ts';
 import type { Authenticator } from '../../../api/http/authenticator.ts';
 import { discardBody, hasRequestBody } from '../../../api/http/body-collector.ts';
 import { addOperations } from '../../../api/http/dispatcher.ts';
-import { authorize } from '../../../api/http/gate.ts';
+import { authorize, checkEffects, describeCaller } from '../../../api/http/gate.ts';
 import { addFallbackHandlers, createExpressApp, sendText } from '../../../api/http/express-app.ts';
 import { validate } from '../../../api/http/json-requests.ts';
 import { parseRequestTarget } from '../../../api/http/request-target.ts';
@@ -122,9 +122,11 @@ class CallDispatcher {
     const body = call.isRequestEncrypted === true ? await this.#cipher.decrypt(caller.secret, bytes) : bytes;
     // Decryption may have been queued for seconds.
     if (!(await context.accessChecks.recheck())) throw new AdminError('AccessDenied', 'Access was revoked.');
+    checkEffects(call.access, context, query as object);
     const result = await call.run({
       services,
       caller: caller.user,
+      conditionValues: describeCaller(context).conditionValues,
       query,
       body,
       audit: (fields) => audit?.set(fields),

@@ -3,6 +3,7 @@ import type { AuditFields } from '../../../api/http/audit-log.ts';
 import { parseJsonBody, validate } from '../../../api/http/json-requests.ts';
 import type { AccessRule } from '../../../common/operations/operation.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
+import type { ConditionValues } from '../../../model/access/condition-keys.ts';
 import type { User } from '../../../model/access/principal.ts';
 import type { Identities } from '../../../model/identity/identities.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
@@ -23,6 +24,7 @@ export interface CallRequest<Query = unknown> {
   readonly services: AdminServices;
   /** An administrator. */
   readonly caller: User;
+  readonly conditionValues: ConditionValues;
   readonly query: Query;
   /** Verified against the signature, and decrypted. */
   readonly body: Buffer;

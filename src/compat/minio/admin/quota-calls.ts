@@ -18,7 +18,7 @@ const quotaBody = z.strictObject({
 export const QUOTA_CALLS = {
   'GET get-bucket-quota': defineCall({
     operation: 'GetBucketQuota',
-    access: ADMIN_KEY,
+    access: { ...ADMIN_KEY, effects: ['s3:GetBucketQuota'] },
     query: bucketQuery,
     run: async ({ services: { store }, query }) => {
       const size = (await store.buckets.get(query.bucket)).quota?.bytes ?? null;
@@ -27,7 +27,7 @@ export const QUOTA_CALLS = {
   }),
   'PUT set-bucket-quota': defineCall({
     operation: 'PutBucketQuota',
-    access: ADMIN_KEY,
+    access: { ...ADMIN_KEY, effects: ['s3:PutBucketQuota'] },
     query: bucketQuery,
     run: async ({ services: { store }, query: { bucket }, body, audit }) => {
       audit({ bucket });

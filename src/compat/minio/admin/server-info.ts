@@ -18,7 +18,7 @@ export const INFO_CALLS = {
   }),
   'GET datausageinfo': defineCall({
     operation: 'GetDataUsage',
-    access: ADMIN_KEY,
+    access: { ...ADMIN_KEY, effects: ['s3:ListAllMyBuckets'] },
     query: anyQuery,
     memoryBytes: BUCKET_LISTING_BYTES,
     run: describeUsage,
@@ -26,10 +26,11 @@ export const INFO_CALLS = {
 };
 
 /** `mc stat` prints this for a bucket. dht does not count objects and versions separately. */
-async function describeUsage({ services: { store }, caller }: CallRequest) {
+async function describeUsage({ services: { store }, caller, conditionValues }: CallRequest) {
   const findUsage = await store.jobs.getAllUsage();
   const summarize = (bucket: Bucket) => {
-    const { bytes = 0, objects = 0 } = findUsage(bucket) ?? {};
+    const isVisible = store.authorizer.mayReadUsage({ principal: caller, conditionValues }, bucket);
+    const { bytes = 0, objects = 0 } = (isVisible ? findUsage(bucket) : null) ?? {};
     return [bucket.name, { size: bytes, objectsCount: objects, versionsCount: objects }] as const;
   };
   const buckets = await store.buckets.listFor(caller, summarize, () => true);

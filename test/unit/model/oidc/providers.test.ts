@@ -1,5 +1,5 @@
 import { createHmac, generateKeyPairSync } from 'node:crypto';
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import type { MonotonicMs, WallMs } from '../../../../src/common/domain/instant.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
 import type { HttpDownload, HttpRequest } from '../../../../src/common/ports/http-client.ts';
@@ -297,6 +297,24 @@ describe('console sign-in', () => {
     fixture.respond = () => null;
     for (let i = 0; i < MAX_CONCURRENT_SIGN_INS; i++) void provider.finishSignIn(client, 'secret', '');
     await expect(provider.finishSignIn(client, 'secret', '')).rejects.toThrow('Too many concurrent sign-ins');
+  });
+
+  test.each([
+    { claims: { email: 'a@b' }, userInfo: { email_verified: true }, isValid: true },
+    { claims: { email: 'a@b' }, userInfo: { email_verified: false }, isValid: false },
+    { claims: { email_verified: true }, userInfo: { email: 'a@b', email_verified: false }, isValid: false },
+    { claims: { email_verified: false }, userInfo: { email: 'a@b', email_verified: true }, isValid: false },
+  ])('case %#: fails if the ID token or UserInfo marks the email address as unverified', async (row) => {
+    const fixture = new Fixture({ nameClaim: 'email', groupsClaim: 'groups', console: CONSOLE });
+    fixture.respond = (url) => ({ ...fixture.issuer.getDocument(url), userinfo_endpoint: `${CONFIG.issuer}/me` });
+    const idToken = fixture.issuer.sign({ aud: CONSOLE.clientId, groups: [], ...row.claims });
+    const fetchUserInfo = () => Promise.resolve(row.userInfo);
+    jest.spyOn(OPENID_PROTOCOL, 'redeemCode').mockResolvedValueOnce({ idToken, fetchUserInfo });
+    const provider = fixture.providers.find('corp');
+    const client = provider?.config.console;
+    if (provider === undefined || client === undefined) throw new Error('The provider has no console.');
+    const profile = provider.finishSignIn(client, 'secret', '').then(({ readProfile }) => readProfile().name);
+    expect(await profile.catch(describeRefusal)).toMatch(row.isValid ? /^a@b$/ : /^claims: .*not verified/);
   });
 });
 

@@ -297,6 +297,26 @@ test('a quota sets and clears the limit on bytes, and keeps the limit on objects
   expect((await buckets.get('photos')).quota).toEqual({ bytes: null, objects: 5 });
 });
 
+test("quotas and usage obey a Deny in the administrator's policy", async () => {
+  const Statement = [{ Effect: 'Deny', Action: 's3:*', Resource: 'arn:aws:s3:::photos' }];
+  await api.identities.policies.save({ name: 'no-photos', document: JSON.stringify({ Statement }) }, 'create');
+  const boss = {
+    name: 'boss',
+    grants: [],
+    mayCreateBuckets: false,
+    roles: ['admin'],
+    policies: ['no-photos'],
+  } as const;
+  await api.identities.saveUser(boss, 'create');
+  const credential = await api.identities.createKey('boss', { credential: null, expiresMs: null });
+  await api.gateway.send('PUT', '/photos/b', { body: 'b' });
+  await api.gateway.store.jobs.runScan();
+  expect((await api.call('PUT set-bucket-quota?bucket=photos', { credential, body: { size: 1 } })).status).toBe(403);
+  expect((await api.call('GET get-bucket-quota?bucket=photos', { credential })).status).toBe(403);
+  expect((await api.call('GET datausageinfo')).result).not.toMatchObject({ objectsCount: 0 });
+  expect((await api.call('GET datausageinfo', { credential })).result).toMatchObject({ objectsCount: 0 });
+});
+
 test('fuzzed calls never cause an internal error', async () => {
   await addUser(ANNA);
   await addAccount();
