@@ -1,7 +1,7 @@
 /** Replays the chosen heads of one key against the reference model, and checks I26 to I29 (test/README.md). */
 import type { BucketRecord } from '../../../../src/model/buckets/bucket.ts';
 import type { LifecycleRule } from '../../../../src/model/buckets/lifecycle-rules.ts';
-import type { Head } from '../../../../src/model/records/records.ts';
+import { isBuiltIn, type Head } from '../../../../src/model/records/records.ts';
 import { toVersionRow } from '../../../../src/model/records/row-names.ts';
 import { DAY_MS, summarize, type History, type Operation, type Write } from './history.ts';
 import { EMPTY_KEY, execute, formatVersion, isError, isLocked } from './reference.ts';
@@ -65,7 +65,7 @@ export class KeyChecker {
     // Settings that are older than those of the last commit could destroy what it wrote.
     const floor = this.#state.versions.length === 0 ? '' : (this.#commits.at(-1)?.settings.seq ?? '');
     const allowed = this.#listSettings(operation?.settingsTick ?? 0, write.proposedTick).filter(
-      ({ seq }) => seq >= floor && seq === (head.bucket?.generation ?? seq),
+      ({ seq }) => seq >= floor && (isBuiltIn(head.bucket) || seq === head.bucket.generation),
     );
     const context = { nowMs: write.proposedMs, seq: write.seq, modifiedMs: write.ballotMs };
     const outcomes = allowed.map((settings) => ({
