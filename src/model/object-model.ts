@@ -9,7 +9,6 @@ import { Buckets, type BucketsDeps } from './buckets/buckets.ts';
 import { Quotas } from './buckets/quotas.ts';
 import { Documents } from './documents/documents.ts';
 import type { Ciphers } from './encryption/object-cipher.ts';
-import { FsckResultStore } from './fsck/result-store.ts';
 import { Jobs, type JobsEnvironment, type JobsOptions } from './jobs/jobs.ts';
 import { Authorizer } from './objects/authorizer.ts';
 import { Listings } from './objects/listings.ts';
@@ -49,7 +48,6 @@ export class ObjectModel {
   readonly authorizer: Authorizer;
   readonly jobs: Jobs;
   readonly changeFeed: ChangeFeed;
-  readonly fsckResults: FsckResultStore;
 
   constructor(deps: ObjectModelDeps, options: JobsOptions) {
     const { isSingleNode = () => true, getRecoveryEpoch = () => 0 } = deps;
@@ -83,7 +81,6 @@ export class ObjectModel {
     this.uploads = new Uploads(services);
     this.authorizer = new Authorizer({ buckets, reader: this.reader });
     this.jobs = new Jobs({ ...services, uploads: this.uploads }, options);
-    this.fsckResults = new FsckResultStore(deps);
   }
 
   /** Starts the background jobs: crash recovery, garbage collection, the outbox, lifecycle rules and usage scans. */

@@ -22,6 +22,7 @@ import { MemoryBudget } from '../../src/api/http/memory-budget.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { createLazyAdminApi } from '../../src/compat/minio/admin/lazy-admin-api.ts';
 import { MinioRoutes } from '../../src/compat/minio/minio-routes.ts';
+import { FsckResultStore } from '../../src/model/fsck/result-store.ts';
 import { PromMeter } from '../../src/platform/metrics/prom-meter.ts';
 import { BucketReplication } from '../../src/model/bucket-replication/bucket-replication.ts';
 import { Documents } from '../../src/model/documents/documents.ts';
@@ -280,6 +281,7 @@ export class HttpFixture {
         ...deps,
         metrics: meter,
         store,
+        fsckResults: new FsckResultStore({ registers, clock, meter }),
         platform: PLATFORM,
         signInLinks,
         waitReason: () => null,

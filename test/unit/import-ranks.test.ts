@@ -139,7 +139,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   export: [...MODEL_WRITES, 'objects'],
   bucketReplication: [...MODEL_WRITES, 's3Client', 'identity', 'objects', 'jobs'],
   notifications: [...MODEL_WRITES, 's3Client', 'identity', 'jobs'],
-  model: [...MODEL_WRITES, 'objects', 'jobs', 'fsck'],
+  model: [...MODEL_WRITES, 'objects', 'jobs'],
   configBackup: [...MODEL_BASE, 'identity', 'buckets', 'bucketReplication'],
   declaration: [...MODEL_BASE, 'identity', 'buckets'],
   lifecycle: upToRank(7),

@@ -13,6 +13,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import { findDeniedEffect } from '../../model/access/decision.ts';
 import { createAdminUser, isAdmin, ROOT_USER } from '../../model/access/principal.ts';
 import { checkPage } from '../../model/fsck/fsck.ts';
+import type { FsckResultStore } from '../../model/fsck/result-store.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { addBacklogs, buildActivityView, type ClusterActivity } from '../../node/status/activity.ts';
 import type { NodeService } from '../../node/status/node-service.ts';
@@ -27,6 +28,7 @@ import { createHoldCheck } from './held-replication.ts';
 export interface StatusServices {
   readonly node: () => NodeService;
   readonly store: ObjectModel;
+  readonly fsckResults: FsckResultStore;
   readonly clock: Clock;
   readonly maintenanceReason: () => string | null;
   readonly listDriveWarnings?: () => readonly string[];
@@ -53,15 +55,16 @@ export function implementStatus({ node, store, clock, listDriveWarnings }: Statu
   ];
 }
 
-export function implementChecks({ node, store, clock, maintenanceReason }: StatusServices): Implementation[] {
-  const { buckets, ciphers, uploadData, fsckResults } = store;
+export function implementChecks(services: StatusServices): Implementation[] {
+  const { node, store, fsckResults, clock, maintenanceReason } = services;
+  const { buckets, ciphers, uploadData } = store;
   return [
     implement(operations.CheckObjects, async ({ prefix, deep, cursor = null }) => {
       // Records that await reconciliation after a restore would be reported as damaged.
       const reason = maintenanceReason();
       if (reason !== null) throw new DhtError('DHT_ERR_NOT_READY', reason);
-      const services = { registers: node().objects, replicas: node(), buckets, ciphers, uploadData, clock };
-      const page = await checkPage(services, { prefix, isDeep: deep, cursor });
+      const deps = { registers: node().objects, replicas: node(), buckets, ciphers, uploadData, clock };
+      const page = await checkPage(deps, { prefix, isDeep: deep, cursor });
       const recoveries = cursor === null ? node().ring().recoveries : [];
       const losses = recoveries.flatMap(({ atMs, lostShare: share }) => (share === undefined ? [] : [{ atMs, share }]));
       return losses.length === 0 ? page : { ...page, losses };

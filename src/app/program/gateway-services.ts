@@ -14,6 +14,7 @@ import { ConfigBackup } from '../../model/config-backup/config-backup.ts';
 import { Declarations } from '../../model/declaration/declarations.ts';
 import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
 import type { KmsKeys } from '../../model/encryption/kms-keys.ts';
+import { FsckResultStore } from '../../model/fsck/result-store.ts';
 import { AuthModeTracker } from '../../model/identity/auth-mode.ts';
 import { AuthRequirement } from '../../model/identity/auth-requirement.ts';
 import { Identities } from '../../model/identity/identities.ts';
@@ -74,6 +75,7 @@ export interface GatewayServices extends S3Service {
   readonly collections: Collections;
   readonly configBackup: ConfigBackup;
   readonly declarations: Declarations;
+  readonly fsckResults: FsckResultStore;
   readonly requestHistory: RequestHistory;
   /** Returns the keys that wrap the keyring, the active one first. */
   readonly wrappingKeys: () => readonly Buffer[];
@@ -223,6 +225,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     ssoSessions: new SsoSessions({ documents, keyring, clock, random: random.fork('single sign-on') }),
     wrappingKeys,
     formerKeys,
+    fsckResults: new FsckResultStore({ registers, clock, meter }),
     requestHistory: new RequestHistory(clock),
     region: settings.s3Region,
     findUser: async (name) => {

@@ -170,7 +170,7 @@ export async function serve(
     state,
   );
   node.setPorts(ports);
-  node.setFsckSource(() => services.store.fsckResults.getCached());
+  node.setFsckSource(() => services.fsckResults.getCached());
   state.node = node;
   const onMaintenance = (reason: string | null): void => {
     state.maintenanceReason = reason;

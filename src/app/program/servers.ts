@@ -263,6 +263,7 @@ function createApps(
       ...common,
       metrics: meter,
       store,
+      fsckResults: context.services.fsckResults,
       platform,
       signInLinks,
       listDriveWarnings,
