@@ -331,7 +331,7 @@ export default defineConfig(
 
   // BlockList and the address validators do no I/O.
   {
-    files: ['src/model/access/ip-range.ts'],
+    files: ['src/iam/access/ip-range.ts'],
     rules: {
       '@typescript-eslint/no-restricted-imports': [
         'error',

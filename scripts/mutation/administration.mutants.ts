@@ -3,7 +3,7 @@ import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
-    'src/model/access/decision.ts',
+    'src/iam/access/decision.ts',
     ['test/integration/v1-buckets.test.ts'],
     [['a bucket owner changes the quota', "'s3:PutBucketQuota',", '']],
   ),

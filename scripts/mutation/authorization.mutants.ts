@@ -1,7 +1,7 @@
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
-const POLICY_TESTS = ['test/unit/model/access/policy.test.ts'];
-const DECISION_TESTS = ['test/unit/model/access/decision.test.ts'];
+const POLICY_TESTS = ['test/unit/iam/access/policy.test.ts'];
+const DECISION_TESTS = ['test/unit/iam/access/decision.test.ts'];
 const AUTHORIZER_TESTS = ['test/unit/model/objects/authorizer.test.ts'];
 const API_TESTS = ['test/integration/authorization.test.ts'];
 const ROUTE_TESTS = ['test/integration/permissions.test.ts'];
@@ -22,7 +22,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/integration/revocation.test.ts'],
     [['a request that waited for memory ignores a revocation', 'await request.accessChecks.recheckIfDue();', '']],
   ),
-  ...createMutants('src/model/access/policy.ts', POLICY_TESTS, [
+  ...createMutants('src/iam/access/policy.ts', POLICY_TESTS, [
     ['policy: Deny is ignored', "else if (applies && statement.isDeny) return 'deny';", ''],
     ['policy: an Allow overrides an unresolved Deny', "applies && result === 'none'", 'applies'],
     ['policy: evaluation continues past the step limit', "if (evaluation.budget.steps < 0) return 'deny';", ''],
@@ -48,7 +48,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['public access: only one IP range must be narrow', 'ranges.every(isNarrow)', 'ranges.some(isNarrow)'],
     ['public access: the total size of IP ranges is unlimited', 'ipv4Addresses > MAX_IPV4_ADDRESSES', 'false'],
   ]),
-  ...createMutants('src/model/access/policy-condition.ts', POLICY_TESTS, [
+  ...createMutants('src/iam/access/policy-condition.ts', POLICY_TESTS, [
     ['condition: a missing key always matches', 'actual.length === 0 && isIfExists', 'actual.length === 0'],
     ['condition: Null is inverted', 'String(actual.length === 0)', 'String(actual.length > 0)'],
     ['condition: negation is dropped', 'actual.some(isMatch) !== isNegated', 'actual.some(isMatch)'],
@@ -59,7 +59,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     ['condition: StringEquals expands wildcards', "!operator.startsWith('StringEquals')", 'true'],
   ]),
-  ...createMutants('src/model/access/policy-parser.ts', POLICY_TESTS, [
+  ...createMutants('src/iam/access/policy-parser.ts', POLICY_TESTS, [
     ['parser: duplicate keys are accepted', 'rejectDuplicateKeys(text);', ''],
     ['parser: policy variables are not expanded', "document['Version'] === '2012-10-17'", 'false'],
     ['parser: CanonicalUser is dropped', '[aws, canonical]', '[aws]'],
@@ -75,18 +75,18 @@ export const MUTANTS: readonly Mutant[] = [
     ['parser: a Deny without a resource is accepted', '!actions.some(hasResource)', 'false'],
     ['parser: an inapplicable condition key is accepted', 'inapplicable !== undefined', 'false'],
   ]),
-  ...createMutants('src/model/access/wildcard.ts', POLICY_TESTS, [
+  ...createMutants('src/iam/access/wildcard.ts', POLICY_TESTS, [
     ['wildcard: a missing variable is empty', 'if (value === null) return false;', 'if (value === null) continue;'],
     ['wildcard: a prefix matches', 'return offset === text.length;', 'return true;'],
   ]),
-  ...createMutants('src/model/access/acl.ts', DECISION_TESTS, [
+  ...createMutants('src/iam/access/acl.ts', DECISION_TESTS, [
     ['acl: any permission suffices', "permission !== required && permission !== 'FULL_CONTROL'", 'false'],
     ['acl: any grantee matches', 'return grantee.user === id;', 'return true;'],
     ['acl: public grants are never ignored', '!isPublicIgnored &&', ''],
     ['acl: anonymous clients count as authenticated', 'id !== null', 'true'],
   ]),
   ...createMutants(
-    'src/model/access/decision.ts',
+    'src/iam/access/decision.ts',
     [...DECISION_TESTS, ...API_TESTS],
     [
       ['decision: anonymous clients may list buckets', 'id === null ? DENIED', 'false ? DENIED'],
@@ -235,7 +235,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/s3/s3-request.ts', API_TESTS, [
     ['s3: the copy source is not normalized', 'splitCopySource(value).path', 'value'],
   ]),
-  ...createMutants('src/model/identity/identities.ts', API_TESTS, [
+  ...createMutants('src/iam/identity/identities.ts', API_TESTS, [
     ['users: a re-created user gets the old ID', 'id: random.hex(USER_ID_BYTES)', 'id: name'],
   ]),
   ...createPermissionMutants('cluster', [['admin: a viewer may look up objects', 'ExplainPlacement', 'viewer']]),

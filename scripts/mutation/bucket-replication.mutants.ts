@@ -2,7 +2,7 @@
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/bucket-replication.test.ts'];
-const DIRECTORY = 'src/model/bucket-replication';
+const DIRECTORY = 'src/services/bucket-replication';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${DIRECTORY}/replicator.ts`, TESTS, [
@@ -28,7 +28,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     `${DIRECTORY}/lease.ts`,
-    ['test/unit/model/bucket-replication/lease.test.ts'],
+    ['test/unit/services/bucket-replication/lease.test.ts'],
     [
       ["another node's lease is released", 'held?.renewedMs === this.#renewedMs', 'held !== null'],
       ['a held lease is taken', '!isFree ||', ''],
@@ -41,14 +41,14 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${DIRECTORY}/targets.ts`, TESTS, [
     ['a target is replaced without a request', "mayReplace ? 'any' : 'create'", "'any'"],
   ]),
-  ...createMutants('src/model/documents/collections.ts', TESTS, [
+  ...createMutants('src/documents/collections.ts', TESTS, [
     ['a target in use is removed', '[replication.destination.target]', '[]'],
   ]),
   ...createPermissionMutants('configuration', [
     ['any user manages targets', 'PutReplicationTarget', 'none'],
     ['an operator manages targets', 'PutReplicationTarget', 'operator'],
   ]),
-  ...createMutants('src/model/access/decision.ts', TESTS, [
+  ...createMutants('src/iam/access/decision.ts', TESTS, [
     ['a bucket owner configures replication', "'s3:PutReplicationConfiguration',", ''],
   ]),
 ];

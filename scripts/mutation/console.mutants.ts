@@ -10,8 +10,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['a viewer can list the webhooks with a backlog', 'GetWebhookLag', 'viewer'],
   ]),
   {
-    file: 'src/model/fsck/results.ts',
-    tests: ['test/unit/model/fsck/results.test.ts'],
+    file: 'src/maintenance/fsck/results.ts',
+    tests: ['test/unit/maintenance/fsck/results.test.ts'],
     name: 'a shallow check clears the damage that a deep check found',
     from: '(isDeep || !damage.isDeep) &&',
     to: '',

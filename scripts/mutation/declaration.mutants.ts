@@ -1,9 +1,9 @@
 /** Mutants for the reconciliation of declarations. */
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
-const DIRECTORY = 'src/model/declaration';
-const TESTS = ['test/unit/model/declaration/reconciler.test.ts'];
-const FILE_TESTS = ['test/unit/model/declaration/declarations.test.ts'];
+const DIRECTORY = 'src/services/declaration';
+const TESTS = ['test/unit/services/declaration/reconciler.test.ts'];
+const FILE_TESTS = ['test/unit/services/declaration/declarations.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createPermissionMutants('configuration', [
@@ -40,10 +40,10 @@ export const MUTANTS: readonly Mutant[] = [
     ['a revoked secret returns', '() => true)).length > 0', '() => true)).length > 9'],
     ['an invalid secret is stored', 'validateSecret(secret);', ''],
   ]),
-  ...createMutants('src/model/identity/identities.ts', TESTS, [
+  ...createMutants('src/iam/identity/identities.ts', TESTS, [
     ['a user deletion is unconditional', 'ifUnchanged(document))', "{ kind: 'none' })"],
   ]),
-  ...createMutants('src/model/identity/access-key-store.ts', TESTS, [
+  ...createMutants('src/iam/identity/access-key-store.ts', TESTS, [
     ['a key deletion is unconditional', 'key, ifUnchanged(document)', "key, { kind: 'none' }"],
     ['the deletion of an orphan hits its successor', '|| parseKey(document).userId !== userId', ''],
   ]),

@@ -2,7 +2,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const CHUNK_TESTS = ['test/unit/model/encryption/chunked-gcm.test.ts'];
 const CIPHER_TESTS = ['test/unit/model/encryption/ciphers.test.ts', 'test/unit/model/encryption/stored-format.test.ts'];
-const KEYRING_TESTS = ['test/unit/model/identity/keyring.test.ts'];
+const KEYRING_TESTS = ['test/unit/iam/identity/keyring.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/encryption/chunked-gcm.ts', CHUNK_TESTS, [
@@ -20,7 +20,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a disabled key is usable', 'key?.isEnabled === false', 'false'],
     ['rotation drops old versions', '[...key.versions, material]', '[material]'],
   ]),
-  ...createMutants('src/model/identity/keyring.ts', KEYRING_TESTS, [
+  ...createMutants('src/iam/identity/keyring.ts', KEYRING_TESTS, [
     ['decryption creates a keyring', "use === 'encrypt'", 'true'],
     ['a lost keyring is replaced', 'of [KEY_PREFIX, KMS_KEY_PREFIX]', 'of []'],
   ]),
@@ -37,8 +37,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/model/identity/keyring.ts',
-    ['test/unit/model/identity/keyring.test.ts'],
+    'src/iam/identity/keyring.ts',
+    ['test/unit/iam/identity/keyring.test.ts'],
     [['a concurrent creation replaces the master key', "keyring, { kind: 'absent' }", "keyring, { kind: 'none' }"]],
   ),
 ];

@@ -56,8 +56,8 @@ export const MUTANTS: readonly Mutant[] = [
     [['crash recovery is rejected', 'registers, name, true)', 'registers, name)']],
   ),
   ...createMutants(
-    'src/model/documents/documents.ts',
-    ['test/unit/model/identity/identities.test.ts'],
+    'src/documents/documents.ts',
+    ['test/unit/iam/identity/identities.test.ts'],
     [
       ['an update of settings is rejected', "freesSpace = condition.kind === 'version'", 'freesSpace = false'],
       ['a new document is accepted', "freesSpace = condition.kind === 'version'", 'freesSpace = true'],
@@ -65,18 +65,18 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/model/identity/access-key-store.ts',
-    ['test/unit/model/identity/identities.test.ts'],
+    'src/iam/identity/access-key-store.ts',
+    ['test/unit/iam/identity/identities.test.ts'],
     [['replacing the root key is rejected', "'none', true)", "'none', false)"]],
   ),
   ...createMutants(
-    'src/model/identity/auth-record.ts',
-    ['test/unit/model/identity/auth-requirement.test.ts'],
+    'src/iam/identity/auth-record.ts',
+    ['test/unit/iam/identity/auth-requirement.test.ts'],
     [['enabling authentication is rejected', 'freesSpace: true', 'freesSpace: false']],
   ),
   ...createMutants(
-    'src/model/identity/keyring.ts',
-    ['test/unit/model/encryption/ciphers.test.ts', 'test/unit/model/identity/keyring.test.ts'],
+    'src/iam/identity/keyring.ts',
+    ['test/unit/model/encryption/ciphers.test.ts', 'test/unit/iam/identity/keyring.test.ts'],
     [['creating the keyring for a revocation is rejected', 'freesSpace: true', 'freesSpace: false']],
   ),
   ...createMutants(

@@ -1,19 +1,19 @@
 /** Mutants for identity policies, groups, grants and limits. */
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
-const UNIT = ['test/unit/model/access/identity-policy.test.ts'];
+const UNIT = ['test/unit/iam/access/identity-policy.test.ts'];
 const API = ['test/integration/identity-policies.test.ts'];
-const GRANTS = [...UNIT, 'test/unit/model/access/decision.test.ts'];
+const GRANTS = [...UNIT, 'test/unit/iam/access/decision.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/model/access/decision.ts', UNIT, [
+  ...createMutants('src/iam/access/decision.ts', UNIT, [
     ['a Deny is ignored', "if (result === 'deny') return DENIED;", ''],
     ['conditions on object tags are skipped', "if (result === 'unknown') return NEEDS_OBJECT;", ''],
     ['a Deny in a limit is ignored', "limits.includes('deny') ||", ''],
     ['a limit need not allow', "needsAllow && limits.includes('none')", 'false'],
     ['a limit ignores object tags', "&& limits.includes('unknown')", '&& false'],
   ]),
-  ...createMutants('src/model/access/grants.ts', GRANTS, [
+  ...createMutants('src/iam/access/grants.ts', GRANTS, [
     ['a grant covers every key', '${bucket}/${prefix}`', '${bucket}/`'],
     ['a grant covers every action', 'wanted.some((name) => permissions.includes(name))', 'true'],
     ['a prefix grant covers bucket settings', "return prefix === '' ?", 'return true ?'],
@@ -23,14 +23,14 @@ export const MUTANTS: readonly Mutant[] = [
     ['a backup user may change tags', "['s3:PutObjectTagging'], IS_UPLOAD_OPTION", "['s3:PutObjectTagging']"],
     ['a backup user may delete versions', "...listActions('read')", "...listActions('read'), ...listActions('delete')"],
   ]),
-  ...createMutants('src/model/access/principal.ts', UNIT, [
+  ...createMutants('src/iam/access/principal.ts', UNIT, [
     ['a limited principal keeps its roles', '(principal.sessionPolicies?.length ?? 0) > 0', 'false'],
     ['denying an admin action keeps the roles', "deniesService(policy, 'admin') ||", ''],
     ['a new limit spares requests in flight', '.every(isNoStricter)', '.every(() => true)'],
     ['a new Deny spares requests in flight', '!hasStatements(previousPolicy, currentPolicy, true)', 'false'],
     ['a removed Allow spares requests in flight', 'hasStatements(currentPolicy, previousPolicy, false) &&', ''],
   ]),
-  ...createMutants('src/model/access/visibility.ts', UNIT, [
+  ...createMutants('src/iam/access/visibility.ts', UNIT, [
     ['every user sees every bucket', 'owner === id || isShown(name)', 'true'],
     ['a limit hides no bucket', '&& limits.every((isAllowed) => isAllowed(name))', ''],
     [
@@ -39,27 +39,27 @@ export const MUTANTS: readonly Mutant[] = [
       'canExtend(pattern, ARN_PREFIX + name)',
     ],
   ]),
-  ...createMutants('src/model/access/identity-policy.ts', API, [
+  ...createMutants('src/iam/access/identity-policy.ts', API, [
     ['an unreadable policy is skipped', '? DENY_EVERYTHING : policy', '? [] : policy'],
   ]),
-  ...createMutants('src/model/identity/policies.ts', API, [
+  ...createMutants('src/iam/identity/policies.ts', API, [
     ['a missing policy is skipped', '?? NO_ACCESS', '?? { policy: [], roles: [] }'],
   ]),
-  ...createMutants('src/model/documents/collections.ts', API, [
+  ...createMutants('src/documents/collections.ts', API, [
     ['an attached policy can be deleted', '(user as Attachments).policies', '[]'],
     ['a group with members can be deleted', '(user as Attachments).groups', '[]'],
   ]),
-  ...createMutants('src/model/identity/groups.ts', API, [
+  ...createMutants('src/iam/identity/groups.ts', API, [
     ['a missing group is skipped', "ifMissing === 'deny' &&", 'false &&'],
     ['a disabled group allows', 'disabled.policy.filter(({ isDeny }) => isDeny)', 'disabled.policy'],
     ['a disabled group denies nothing', 'disabled.policy.filter(({ isDeny }) => isDeny)', '[]'],
   ]),
   ...createMutants(
-    'src/model/identity/identities.ts',
+    'src/iam/identity/identities.ts',
     ['test/integration/v1-users.test.ts'],
     [['an outdated user is saved', 'getUserVersion(parseUserRecord(document)) !== version', 'false']],
   ),
-  ...createMutants('src/model/identity/identities.ts', API, [
+  ...createMutants('src/iam/identity/identities.ts', API, [
     ['a disabled key is valid', 'key.isDisabled === true ||', ''],
     ["a disabled user's key is valid", 'record.isDisabled || getUserId', 'getUserId'],
     ['an inline policy is ignored', 'key.policy === undefined ? owner', 'true ? owner'],
@@ -68,7 +68,7 @@ export const MUTANTS: readonly Mutant[] = [
     ["an administrator's listing ignores a Deny", '&& !hasIdentityPolicies(query.principal)', ''],
     ['a listing ignores a Deny outside buckets', '? unseen : []', '? [] : []'],
   ]),
-  ...createMutants('src/model/config-backup/import-steps.ts', API, [
+  ...createMutants('src/maintenance/config-backup/import-steps.ts', API, [
     ['an import attaches a namesake', 'await checkReferences(identities, config, user)', 'null'],
     ['an import revives a group', 'await collection.isRevoked(record.name)', 'false'],
   ]),
@@ -76,8 +76,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['conditions ignore the headers of a multipart upload', '|| hasIdentityPolicies(request.principal)', ''],
   ]),
   ...createMutants(
-    'src/model/sts/sessions.ts',
-    ['test/unit/model/sts/sessions.test.ts'],
+    'src/iam/sts/sessions.ts',
+    ['test/unit/iam/sts/sessions.test.ts'],
     [['a Deny on STS is ignored', "deniesService(policies, 'sts')", 'false']],
   ),
   ...createMutants('src/model/objects/authorizer.ts', API, [
@@ -89,7 +89,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createPermissionMutants('identities', [['a viewer may read policies', 'GetPolicy', 'viewer']]),
   ...createMutants(
-    'src/model/identity/policies.ts',
+    'src/iam/identity/policies.ts',
     ['test/integration/v1-users.test.ts'],
     [['an outdated policy is saved', 'getPolicyVersion(existing) !== version', 'false']],
   ),

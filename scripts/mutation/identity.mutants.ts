@@ -3,8 +3,8 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
-    'src/model/identity/auth-mode.ts',
-    ['test/unit/model/identity/auth-mode.test.ts'],
+    'src/iam/identity/auth-mode.ts',
+    ['test/unit/iam/identity/auth-mode.test.ts'],
     [
       ['mode: an exposed node serves an open cluster', "clusterMode === 'open' && needsClusterKey(node)", 'false'],
       ['mode: a node stays open without a quorum', ' && ageMs < SETTINGS_CACHE.maxAgeMs', ''],
@@ -16,8 +16,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/model/identity/access-key-store.ts',
-    ['test/unit/model/identity/auth-mode.test.ts'],
+    'src/iam/identity/access-key-store.ts',
+    ['test/unit/iam/identity/auth-mode.test.ts'],
     [['mode: an access key leaves the cluster open', 'await storeAuthRequirement(documents);', '']],
   ),
   ...createMutants(
@@ -31,8 +31,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/model/identity/legacy-token.ts',
-    ['test/unit/model/identity/auth-requirement.test.ts'],
+    'src/iam/identity/legacy-token.ts',
+    ['test/unit/iam/identity/auth-requirement.test.ts'],
     [
       ['upgrade: a token that the cluster revoked is valid', 'if (isStored === true) return true;', ''],
       ['upgrade: a token that the node revoked is valid', '?.includes(fingerprint) ?? true', ' === null'],
@@ -45,8 +45,8 @@ export const MUTANTS: readonly Mutant[] = [
     [['upgrade: a removed root key returns as the token', 'record.tokensMigrated === null', 'true']],
   ),
   ...createMutants(
-    'src/model/identity/keyring.ts',
-    ['test/unit/model/identity/keyring.test.ts'],
+    'src/iam/identity/keyring.ts',
+    ['test/unit/iam/identity/keyring.test.ts'],
     [
       ['rotation: a revoked cluster secret returns', '!isRevoked(stored, key)', 'true'],
       ['rotation: a revoked first secret rewraps the keyring', 'isActiveKeyRevoked(stored, configured)', 'false'],
@@ -58,8 +58,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/model/identity/auth-requirement.ts',
-    ['test/unit/model/identity/auth-requirement.test.ts'],
+    'src/iam/identity/auth-requirement.ts',
+    ['test/unit/iam/identity/auth-requirement.test.ts'],
     [
       ['rotation: a revoked root key becomes current', '|| revoked.includes(fingerprint)', ''],
       ['rotation: a restart forgets the revoked root keys', 'this.#save(JSON.stringify(this.#revocations));', ''],
@@ -74,8 +74,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/model/identity/identities.ts',
-    ['test/unit/model/identity/identities.test.ts'],
+    'src/iam/identity/identities.ts',
+    ['test/unit/iam/identity/identities.test.ts'],
     [
       ['an expired key is valid', 'key.expiresMs <= now', 'false'],
       ['a new user inherits the keys of a deleted one', '|| getUserId(record) !== (key.userId ?? key.user)', ''],
@@ -90,8 +90,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/model/identity/access-key-store.ts',
-    ['test/unit/model/identity/identities.test.ts'],
+    'src/iam/identity/access-key-store.ts',
+    ['test/unit/iam/identity/identities.test.ts'],
     [
       ['a concurrent creation replaces a key', "this.#write(key, 'absent', false)", "this.#write(key, 'none', false)"],
       ['deleting a user deletes the keys of a new one', '(key.userId ?? key.user) !== currentId', 'true'],
@@ -101,8 +101,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/model/access/principal.ts',
-    ['test/unit/model/access/principal.test.ts'],
+    'src/iam/access/principal.ts',
+    ['test/unit/iam/access/principal.test.ts'],
     [
       [
         'revocation: a re-created user counts as the same',
@@ -116,23 +116,23 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(
-    'src/model/documents/document-cache.ts',
+    'src/documents/document-cache.ts',
     ['test/unit/model/buckets/bucket-settings-propagation.test.ts'],
     [['cached settings never expire', 'ageMs >= this.#options.maxAgeMs', 'false']],
   ),
   ...createMutants(
-    'src/model/documents/document-cache.ts',
-    ['test/unit/model/identity/identities.test.ts'],
+    'src/documents/document-cache.ts',
+    ['test/unit/iam/identity/identities.test.ts'],
     [['a read from before a change is cached', 'if (this.#pendingReads.get(name)?.result !== read) return value;', '']],
   ),
   ...createMutants(
-    'src/model/documents/document-cache.ts',
-    ['test/unit/model/documents/document-cache.test.ts'],
+    'src/documents/document-cache.ts',
+    ['test/unit/documents/document-cache.test.ts'],
     [['callers share a read of any age', '&& elapsedMs(pending.readAt, readAt) < this.#options.maxAgeMs', '']],
   ),
   ...createMutants(
-    'src/model/documents/documents.ts',
-    ['test/unit/model/documents/documents.test.ts'],
+    'src/documents/documents.ts',
+    ['test/unit/documents/documents.test.ts'],
     [
       ['a conditional delete is unconditional', 'isMet && state.record', 'state.record'],
       [

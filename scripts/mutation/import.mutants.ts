@@ -5,7 +5,7 @@ const TESTS = ['test/integration/import.slow.test.ts'];
 const SIMULATION = ['test/simulation/cluster/import.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/model/access/decision.ts', TESTS, [
+  ...createMutants('src/iam/access/decision.ts', TESTS, [
     ['a user may import', "'s3:ImportObject',", ''],
     [
       "an administrator's limited key may import",

@@ -37,7 +37,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['a link outlives the admin role', '&& isAdmin(key.user)', ''],
     ],
   ),
-  ...createMutants('src/model/access/decision.ts', EFFECTS, [
+  ...createMutants('src/iam/access/decision.ts', EFFECTS, [
     ['the effects of an operation are not authorized', 'request.effects === undefined', 'true'],
     [
       'a conditional Deny does not stop an effect',
@@ -46,7 +46,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     ['the bucket policy does not stop an effect', ', bucketPolicy ?? []]', ']'],
   ]),
-  ...createMutants('src/model/access/policy.ts', EFFECTS, [
+  ...createMutants('src/iam/access/policy.ts', EFFECTS, [
     ['a Deny below a prefix does not stop an effect', 'this.#request.isPrefix !== true', 'true'],
     ['one excluded key excludes a prefix', 'pattern.at(-1)?.length === 0 &&', ''],
   ]),

@@ -4,11 +4,11 @@ import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts
 const TESTS = ['test/integration/notifications.test.ts'];
 const SIMULATION = ['test/simulation/must-fail/notification-rules.test.ts'];
 const OUTBOX = ['test/unit/model/jobs/outbox.test.ts'];
-const DIRECTORY = 'src/model/notifications';
+const DIRECTORY = 'src/services/notifications';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createPermissionMutants('configuration', [['any user manages webhooks', 'PutWebhook', 'none']]),
-  ...createMutants('src/model/access/actions.ts', TESTS, [
+  ...createMutants('src/iam/access/actions.ts', TESTS, [
     ['a writer sets rules', "'s3:PutBucketNotification': 'administer'", "'s3:PutBucketNotification': 'write'"],
     ['a writer listens', "'s3:ListenBucketNotification': 'list'", "'s3:ListenBucketNotification': 'write'"],
   ]),
@@ -45,12 +45,12 @@ export const MUTANTS: readonly Mutant[] = [
     ['a missing webhook loses events', "throw new WebhookError('the webhook is not registered')", 'return'],
     ['a failed batch starts over', 'if (accepted.size > 0)', 'if (false)'],
   ]),
-  ...createMutants('src/model/documents/collections.ts', TESTS, [
+  ...createMutants('src/documents/collections.ts', TESTS, [
     ['a webhook in use is removed', 'notifications?.map(({ webhook }) => webhook)', '[]'],
   ]),
   ...createMutants(
-    'src/model/documents/collection.ts',
-    ['test/unit/model/documents/collection.test.ts'],
+    'src/documents/collection.ts',
+    ['test/unit/documents/collection.test.ts'],
     [['a dry run deletes a record', 'dryRun || !this.#isName(name)', '!this.#isName(name)']],
   ),
   ...createMutants(`${DIRECTORY}/notifications.ts`, SIMULATION, [

@@ -13,14 +13,14 @@ export const MUTANTS: readonly Mutant[] = [
     ['anyone may restore', 'RestoreReplicatedObject', 'none'],
     ['anyone may resume', 'ResumeBucketReplication', 'none'],
   ]),
-  ...createMutants('src/model/config-backup/import-steps.ts', TESTS, [
+  ...createMutants('src/maintenance/config-backup/import-steps.ts', TESTS, [
     ['a dry run creates', 'dryRun || (await create())', '(await create())'],
     ['a deleted key returns', '[toKeyRevocation(key.id), toUserRevocation(userId)]', '[toUserRevocation(userId)]'],
     ['a deleted user returns', '(await documents.read(toUserRevocation(user.id ?? user.name))) !== null', 'false'],
     ['a namesake gets the keys', 'getUserId(owner) === userId', 'true'],
     ['rules are not held', 'config === null', 'true'],
   ]),
-  ...createMutants('src/model/bucket-replication/bucket-replication.ts', TESTS, [
+  ...createMutants('src/services/bucket-replication/bucket-replication.ts', TESTS, [
     ['an imported bucket is not held', "      replicationHold: 'held',\n", ''],
     ['a new configuration ends the hold', '...hold, ', ''],
     ['a resume skips the destination check', 'await this.#checkConfig(bucket, bucket.replication);', ';'],
@@ -28,18 +28,18 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/buckets/bucket.ts', TESTS, [
     ['a recovery sets no hold', '(bucket.recoveryEpoch ?? 0) !== recoveryEpoch', 'false'],
   ]),
-  ...createMutants('src/model/identity/keyring.ts', TESTS, [
+  ...createMutants('src/iam/identity/keyring.ts', TESTS, [
     ['any master key replaces a lost one', 'fits && this.isConfigured', 'true'],
   ]),
-  ...createMutants('src/model/identity/auth-requirement.ts', TESTS, [
+  ...createMutants('src/iam/identity/auth-requirement.ts', TESTS, [
     ['an imported revocation is ignored', '!this.isConfiguredKeyListed(imported)', 'true'],
     ['an import revokes the current root key', 'fingerprint === current ? record :', ''],
   ]),
-  ...createMutants('src/model/bucket-replication/restore.ts', TESTS, [
+  ...createMutants('src/services/bucket-replication/restore.ts', TESTS, [
     ['a restore overwrites a concurrent write', '(version) => version === null', '() => true'],
     ['a restore mixes the parts of two copies', 'earlier?.etag === etag', 'earlier !== null'],
   ]),
-  ...createMutants('src/model/bucket-replication/comparison.ts', TESTS, [
+  ...createMutants('src/services/bucket-replication/comparison.ts', TESTS, [
     ['a deep verification ignores the bytes', '!ours.equals(theirs)', 'false'],
   ]),
 ];

@@ -1,10 +1,10 @@
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
-const UNIT = ['test/unit/model/oidc/providers.test.ts'];
+const UNIT = ['test/unit/iam/oidc/providers.test.ts'];
 const HTTP = ['test/integration/single-sign-on.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/model/oidc/jwt.ts', UNIT, [
+  ...createMutants('src/iam/oidc/jwt.ts', UNIT, [
     ['any algorithm is accepted', "algorithm === header['alg']", 'true'],
     ['an unverified email address is accepted', 'mark !== undefined &&', 'false &&'],
     ['an unverified email address is accepted in another claim', 'value.toLowerCase() === email', 'false'],
@@ -12,38 +12,38 @@ export const MUTANTS: readonly Mutant[] = [
     ['expired tokens are accepted', 'exp * 1000 + CLOCK_TOLERANCE_MS <= nowMs', 'false'],
     ['tokens are accepted early', 'nbf * 1000 - CLOCK_TOLERANCE_MS > nowMs', 'false'],
   ]),
-  ...createMutants('src/model/oidc/providers.ts', UNIT, [['any issuer is accepted', '&& issuer.value === iss', '']]),
-  ...createMutants('src/model/oidc/provider.ts', UNIT, [
+  ...createMutants('src/iam/oidc/providers.ts', UNIT, [['any issuer is accepted', '&& issuer.value === iss', '']]),
+  ...createMutants('src/iam/oidc/provider.ts', UNIT, [
     ['signatures are not verified', 'await this.#verifySignature(token, header);', ''],
     ['an unverified email address is a subject', "rejectUnverified(claims, 'sub', [subject]);", ''],
     ['the ID token overrides a mark in UserInfo', '[claims, { ...tokenClaims, ...userInfo }]', '[claims]'],
     ['rotated keys are not fetched', 'await this.#keys.refresh()', 'cachedKeys'],
     ['the discovery document may name another issuer', "metadata['issuer'] !== issuer", 'false'],
   ]),
-  ...createMutants('src/model/oidc/remote-document.ts', UNIT, [
+  ...createMutants('src/iam/oidc/remote-document.ts', UNIT, [
     ['withdrawn keys stay valid', '< FRESH_MS', '< MAX_STALE_MS'],
     ['withdrawn keys are used without an outage', '!(error instanceof OutageError)', 'false'],
     ['keys outlast any outage', '< MAX_STALE_MS', '< Infinity'],
     ['every bad token causes a fetch', '< COOLDOWN_MS', '< 0'],
     ['any number of requests waits for a provider', '> MAX_WAITERS', '> Infinity'],
   ]),
-  ...createMutants('src/model/oidc/provider-client.ts', UNIT, [
+  ...createMutants('src/iam/oidc/provider-client.ts', UNIT, [
     ['keys are fetched over plain HTTP', '!isAllowedUrl(url, this.#config)', 'false'],
   ]),
-  ...createMutants('src/model/access/web-identity.ts', HTTP, [
+  ...createMutants('src/iam/access/web-identity.ts', HTTP, [
     ['trust ignores the provider', 'a.provider === b.provider &&', ''],
     ['trust ignores the subject', '&& a.subject === b.subject', ''],
   ]),
-  ...createMutants('src/model/oidc/federation.ts', HTTP, [
+  ...createMutants('src/iam/oidc/federation.ts', HTTP, [
     ['sessions outlive their provider', 'provider !== undefined &&', 'provider === undefined ||'],
     ['sessions outlive the groupsClaim', 'provider.config.groupsClaim !== undefined', 'true'],
     ['a subject without a group signs in', 'if (groups.length === 0)', 'if (false)'],
     ['a subject with only disabled groups signs in', '!(await this.#identities.groups.hasEnabled(groups))', 'false'],
   ]),
-  ...createMutants('src/model/sts/sessions.ts', HTTP, [
+  ...createMutants('src/iam/sts/sessions.ts', HTTP, [
     ['sessions outlive their last group', 'await identities.groups.hasEnabled(parent.groups)', 'true'],
   ]),
-  ...createMutants('src/model/oidc/sso-sessions.ts', HTTP, [
+  ...createMutants('src/iam/oidc/sso-sessions.ts', HTTP, [
     ['console sessions never expire', 'expiresMs > nowMs', 'true'],
     ['signing out does not revoke', 'id !== target.id', 'true'],
     ['cookie signatures are ignored', 'return isValid ?', 'return true ?'],

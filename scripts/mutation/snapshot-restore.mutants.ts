@@ -1,17 +1,17 @@
 /** Mutants for the restore from snapshots. Each entry is [the injected bug, the original code, its replacement]. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const MODEL_TESTS = ['test/unit/model/restore/reconciliation.test.ts'];
+const MODEL_TESTS = ['test/unit/maintenance/restore/reconciliation.test.ts'];
 const CLUSTER_TESTS = ['test/simulation/cluster/snapshot-restore.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/model/restore/version-plan.ts', MODEL_TESTS, [
+  ...createMutants('src/maintenance/restore/version-plan.ts', MODEL_TESTS, [
     ['salvaged heads are not archived', '[...rows, ...salvaged]', '[...rows]'],
     ['a stale head resurrects a version', '!stored.has(version) && !newer.isRecent', 'false'],
     ['destroyed versions stay', 'newer.prev === null || version.seq > newer.prev', 'version.seq >= newer.seq'],
     ['a replaced value is not restored', '? [replaced, ...kept]', '? kept'],
   ]),
-  ...createMutants('src/model/restore/key-reconciler.ts', MODEL_TESTS, [
+  ...createMutants('src/maintenance/restore/key-reconciler.ts', MODEL_TESTS, [
     ['old damage is deleted', " || (!isRecent && origin !== 'salvage')", ''],
     ['a corrupt row holds no reference', "if (table === 'version') this.#unknownReferences++;", ''],
     ['a corrupt head prevents the recount', 'await this.#retainUploads(salvage);', ';'],
@@ -21,7 +21,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a paused run deletes new rows', 'if (!(await this.#key.isHeadUnchanged(snapshot)))', 'if (false)'],
   ]),
   ...createMutants(
-    'src/model/restore/reconciliation.ts',
+    'src/maintenance/restore/reconciliation.ts',
     ['test/simulation/swarm/restore.slow.test.ts'],
     [['objects are not reconciled', 'keys: await reconcileKeys(deps)', 'keys: 0']],
   ),

@@ -1,10 +1,10 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
-const UNIT = ['test/unit/model/sts/sessions.test.ts'];
+const UNIT = ['test/unit/iam/sts/sessions.test.ts'];
 const API = ['test/integration/sts.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/model/sts/sessions.ts', UNIT, [
+  ...createMutants('src/iam/sts/sessions.ts', UNIT, [
     ['a session never expires', 'claims.expiresMs <= this.#deps.clock.wallNow()', 'false'],
     ['the duration is unbounded', '&& seconds <= max', ''],
     ['a session outlasts its parent key', 'resolved.expiresMs ?? Infinity', 'Infinity'],
@@ -20,7 +20,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a cached token is valid with any key ID', 'isWellFormed(id, token) ?', 'true ?'],
     ['a session without a policy is not temporary', 'return restrictUser(user, { expiresMs });', 'return user;'],
   ]),
-  ...createMutants('src/model/sts/sessions.ts', API, [
+  ...createMutants('src/iam/sts/sessions.ts', API, [
     ['PolicyArns alone do not limit a session', '&& policyNames.length === 0', ''],
     ['Policy alone does not limit a session', 'claims.policy === null &&', ''],
   ]),

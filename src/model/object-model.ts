@@ -7,7 +7,7 @@ import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
 import { Buckets, type BucketsDeps } from './buckets/buckets.ts';
 import { Quotas } from './buckets/quotas.ts';
-import { Documents } from './documents/documents.ts';
+import { Documents } from '../documents/documents.ts';
 import type { Ciphers } from './encryption/object-cipher.ts';
 import { Jobs, type JobsEnvironment, type JobsOptions } from './jobs/jobs.ts';
 import { Authorizer } from './objects/authorizer.ts';

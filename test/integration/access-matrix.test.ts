@@ -8,7 +8,7 @@ import { assertDefined } from '../../src/common/domain/assert.ts';
 import type { Port } from '../../src/common/operations/operation.ts';
 import { OPERATIONS } from '../../src/common/operations/table.ts';
 import { CALLS } from '../../src/compat/minio/admin/admin-api.ts';
-import { toKeyParent } from '../../src/model/sts/sessions.ts';
+import { toKeyParent } from '../../src/iam/sts/sessions.ts';
 import { findOperation, listOperations, toPath } from '../support/operations.ts';
 import { buildPresignedQuery, buildSignedHeaders, type SigningKey } from '../support/sign-request.ts';
 import { HttpFixture } from './http-fixture.ts';

@@ -1,7 +1,7 @@
 /** What the admin role and the viewer role reach through the JSON operations, given a Deny or no permission to list. */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { OPERATIONS } from '../../src/common/operations/table.ts';
-import { KNOWN_ACTIONS } from '../../src/model/access/actions.ts';
+import { KNOWN_ACTIONS } from '../../src/iam/access/actions.ts';
 import { FakeNode } from './fake-node.ts';
 import { HttpFixture } from './http-fixture.ts';
 

@@ -1,7 +1,7 @@
 /** Authorization through the S3 API: ownership, ACLs, policy conditions, Block Public Access and backup clients. */
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import type { UserPermission } from '../../src/common/domain/permissions.ts';
-import { BUCKET_PREFIX } from '../../src/model/documents/reserved-names.ts';
+import { BUCKET_PREFIX } from '../../src/documents/reserved-names.ts';
 import type { ObjectModel } from '../../src/model/object-model.ts';
 import type { ObjectProtection } from '../../src/model/records/object-version.ts';
 import { authorizeOwner, createTestObjectStore } from '../support/object-model-factory.ts';

@@ -5,7 +5,7 @@ import type { ReplicationPageJson } from '../../src/common/domain/api-types.ts';
 import { NoResponseError, type HttpRequest, type HttpResponse } from '../../src/common/ports/http-client.ts';
 import { REPLICATION_SUBSCRIPTION } from '../../src/model/buckets/replication-rules.ts';
 import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
-import { RESYNC_PREFIX, toCollectionPrefix } from '../../src/model/documents/reserved-names.ts';
+import { RESYNC_PREFIX, toCollectionPrefix } from '../../src/documents/reserved-names.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { createTestObjectStore } from '../support/object-model-factory.ts';
 import { putWithoutBucket } from '../support/object-model-factory.ts';

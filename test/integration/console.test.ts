@@ -7,8 +7,8 @@
 import { createHash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import type { WallMs } from '../../src/common/domain/instant.ts';
-import { Documents } from '../../src/model/documents/documents.ts';
-import { REVOKED_SESSIONS_PREFIX } from '../../src/model/documents/reserved-names.ts';
+import { Documents } from '../../src/documents/documents.ts';
+import { REVOKED_SESSIONS_PREFIX } from '../../src/documents/reserved-names.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { MemoryObjects } from '../support/memory-objects.ts';
 import { HttpFixture } from './http-fixture.ts';

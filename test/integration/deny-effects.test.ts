@@ -1,6 +1,6 @@
 /** A Deny of an action binds every other operation that has the same effect, even for an administrator. */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import type { Credential } from '../../src/model/identity/identities.ts';
+import type { Credential } from '../../src/iam/identity/identities.ts';
 import { S3Gateway } from '../support/s3-gateway.ts';
 
 let gateway: S3Gateway;

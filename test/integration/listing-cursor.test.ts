@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { encodeCursor, parseCursor } from '../../src/common/domain/list-cursor.ts';
-import type { Credential } from '../../src/model/identity/identities.ts';
+import type { Credential } from '../../src/iam/identity/identities.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 
 let gateway: S3Gateway;

@@ -14,7 +14,7 @@ import type { Layout, LayoutRange } from '../../src/common/domain/layout.ts';
 import { isSystemName } from '../../src/common/domain/partition.ts';
 import type { Position } from '../../src/common/domain/ring-position.ts';
 import { getSlice } from '../../src/common/encoding/system-record-encoding.ts';
-import { Documents } from '../../src/model/documents/documents.ts';
+import { Documents } from '../../src/documents/documents.ts';
 import { createEncryptionServices } from '../../src/model/encryption/encryption-services.ts';
 import type { EncryptionRequest } from '../../src/model/encryption/object-cipher.ts';
 import { parseRowName } from '../../src/model/records/row-names.ts';

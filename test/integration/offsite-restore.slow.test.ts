@@ -11,15 +11,15 @@ import type {
   RestoreStepJson,
 } from '../../src/common/domain/api-types.ts';
 import type { HttpRequest, HttpResponse } from '../../src/common/ports/http-client.ts';
-import { ReplicationMetrics } from '../../src/model/bucket-replication/replication-metrics.ts';
-import { MAX_RANGE_BYTES } from '../../src/model/bucket-replication/target-client.ts';
-import { exportedConfigSchema, type PortableSettings } from '../../src/model/config-backup/exported-config.ts';
-import { Documents } from '../../src/model/documents/documents.ts';
-import { KEYRING_NAME, RESYNC_PREFIX, REVOKED_TOKEN_PREFIX } from '../../src/model/documents/reserved-names.ts';
-import { AuthRequirement } from '../../src/model/identity/auth-requirement.ts';
-import type { Credential } from '../../src/model/identity/identities.ts';
-import { deriveKey, wrap } from '../../src/model/identity/key-wrapping.ts';
-import { Keyring } from '../../src/model/identity/keyring.ts';
+import { ReplicationMetrics } from '../../src/services/bucket-replication/replication-metrics.ts';
+import { MAX_RANGE_BYTES } from '../../src/services/bucket-replication/target-client.ts';
+import { exportedConfigSchema, type PortableSettings } from '../../src/maintenance/config-backup/exported-config.ts';
+import { Documents } from '../../src/documents/documents.ts';
+import { KEYRING_NAME, RESYNC_PREFIX, REVOKED_TOKEN_PREFIX } from '../../src/documents/reserved-names.ts';
+import { AuthRequirement } from '../../src/iam/identity/auth-requirement.ts';
+import type { Credential } from '../../src/iam/identity/identities.ts';
+import { deriveKey, wrap } from '../../src/iam/identity/key-wrapping.ts';
+import { Keyring } from '../../src/iam/identity/keyring.ts';
 import { deriveWrappingKey } from '../../src/platform/runtime/cluster-secret.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';

@@ -4,10 +4,10 @@
  */
 import { hash } from 'node:crypto';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
-import { getRequiredPermission } from '../../src/model/access/actions.ts';
+import { getRequiredPermission } from '../../src/iam/access/actions.ts';
 import { USER_PERMISSIONS, type UserPermission } from '../../src/common/domain/permissions.ts';
-import type { Grant, User } from '../../src/model/access/principal.ts';
-import { KEY_PREFIX } from '../../src/model/documents/reserved-names.ts';
+import type { Grant, User } from '../../src/iam/access/principal.ts';
+import { KEY_PREFIX } from '../../src/documents/reserved-names.ts';
 import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
 import { isReservedName } from '../../src/common/domain/reserved-name.ts';
 import { OPERATIONS } from '../../src/api/s3/s3-operations.ts';

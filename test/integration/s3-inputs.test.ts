@@ -1,7 +1,7 @@
 /** Tests that a header or parameter that affects an S3 request is honored or rejected, never silently ignored. */
 import { hash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { KEY_PREFIX } from '../../src/model/documents/reserved-names.ts';
+import { KEY_PREFIX } from '../../src/documents/reserved-names.ts';
 import { putWithoutBucket } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 

@@ -1,8 +1,8 @@
 /** Object Lock and other protections through the S3 API. Source: S3 User Guide, "Locking objects with Object Lock". */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { createHash } from 'node:crypto';
-import { BUCKET_PREFIX } from '../../src/model/documents/reserved-names.ts';
-import type { Credential } from '../../src/model/identity/identities.ts';
+import { BUCKET_PREFIX } from '../../src/documents/reserved-names.ts';
+import type { Credential } from '../../src/iam/identity/identities.ts';
 import type { ObjectProtection } from '../../src/model/records/object-version.ts';
 import { DAY_MS } from '../../src/model/buckets/lifecycle-rules.ts';
 import { authorizeOwner, createTestObjectStore } from '../support/object-model-factory.ts';

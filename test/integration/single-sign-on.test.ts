@@ -2,11 +2,11 @@
 import * as s3 from '@aws-sdk/client-s3';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import type { MonotonicMs, WallMs } from '../../src/common/domain/instant.ts';
-import { Documents } from '../../src/model/documents/documents.ts';
-import { SSO_SESSIONS_PREFIX } from '../../src/model/documents/reserved-names.ts';
-import { MAX_MAPPED_GROUPS } from '../../src/model/oidc/federation.ts';
-import { parseProviders } from '../../src/model/oidc/provider-config.ts';
-import { MAX_SESSIONS_PER_SUBJECT } from '../../src/model/oidc/sso-sessions.ts';
+import { Documents } from '../../src/documents/documents.ts';
+import { SSO_SESSIONS_PREFIX } from '../../src/documents/reserved-names.ts';
+import { MAX_MAPPED_GROUPS } from '../../src/iam/oidc/federation.ts';
+import { parseProviders } from '../../src/iam/oidc/provider-config.ts';
+import { MAX_SESSIONS_PER_SUBJECT } from '../../src/iam/oidc/sso-sessions.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { MemoryObjects } from '../support/memory-objects.ts';
 import { TokenIssuer } from '../support/token-issuer.ts';

@@ -8,7 +8,7 @@ import { afterAll, afterEach, beforeAll, expect, jest, test } from '@jest/global
 import aws4 from 'aws4';
 import { runCommandLine } from '../../src/cli/commands/command-line.ts';
 import type { WallMs } from '../../src/common/domain/instant.ts';
-import type { Credential } from '../../src/model/identity/identities.ts';
+import type { Credential } from '../../src/iam/identity/identities.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { SimRandom } from '../simulation/harness/sim-random.ts';

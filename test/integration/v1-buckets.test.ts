@@ -1,7 +1,7 @@
 /** Bucket usage and ownership transfer through /v1. */
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import type { BucketListJson, UserJson } from '../../src/common/domain/api-types.ts';
-import type { Credential } from '../../src/model/identity/identities.ts';
+import type { Credential } from '../../src/iam/identity/identities.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 
 let gateway: S3Gateway;

@@ -3,11 +3,11 @@ import type { Registers } from '../../src/common/domain/register-update.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
 import type { Random } from '../../src/common/ports/random.ts';
 import { Buckets } from '../../src/model/buckets/buckets.ts';
-import { parseDeclaration } from '../../src/model/declaration/declaration-format.ts';
-import type { AppliedChange } from '../../src/model/declaration/pass.ts';
-import { Reconciler, type NodeStatus, type ReconcilerDeps } from '../../src/model/declaration/reconciler.ts';
-import { Documents } from '../../src/model/documents/documents.ts';
-import { Identities } from '../../src/model/identity/identities.ts';
+import { parseDeclaration } from '../../src/services/declaration/declaration-format.ts';
+import type { AppliedChange } from '../../src/services/declaration/pass.ts';
+import { Reconciler, type NodeStatus, type ReconcilerDeps } from '../../src/services/declaration/reconciler.ts';
+import { Documents } from '../../src/documents/documents.ts';
+import { Identities } from '../../src/iam/identity/identities.ts';
 import { silentLog } from './silent-log.ts';
 import { createTestEncryption } from './test-encryption.ts';
 

@@ -1,8 +1,8 @@
 /**
  * Builds the production object layer on an in-memory key-value store, for tests that control the order of operations.
  */
-import { decide, type Authorization } from '../../src/model/access/decision.ts';
-import { createAdminUser } from '../../src/model/access/principal.ts';
+import { decide, type Authorization } from '../../src/iam/access/decision.ts';
+import { createAdminUser } from '../../src/iam/access/principal.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
 import { ObjectModel, type ObjectModelDeps } from '../../src/model/object-model.ts';
 import { createJobsOptions, type JobsOptions } from '../../src/model/jobs/jobs.ts';

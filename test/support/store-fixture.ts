@@ -2,8 +2,8 @@
  * Two nodes that share an in-memory key-value store (`registers`) and a virtual clock, for tests that control the order
  * of operations.
  */
-import type { Authorization } from '../../src/model/access/decision.ts';
-import { createAdminUser } from '../../src/model/access/principal.ts';
+import type { Authorization } from '../../src/iam/access/decision.ts';
+import { createAdminUser } from '../../src/iam/access/principal.ts';
 import { assertDefined } from '../../src/common/domain/assert.ts';
 import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
 import type { BucketSettings } from '../../src/model/buckets/bucket.ts';

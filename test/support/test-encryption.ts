@@ -1,6 +1,6 @@
 import type { Clock } from '../../src/common/ports/clock.ts';
 import type { Random } from '../../src/common/ports/random.ts';
-import { Documents, type DocumentRegisters } from '../../src/model/documents/documents.ts';
+import { Documents, type DocumentRegisters } from '../../src/documents/documents.ts';
 import { createEncryptionServices, type EncryptionServices } from '../../src/model/encryption/encryption-services.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../src/platform/runtime/node-random.ts';

@@ -1,4 +1,4 @@
-import { Notifications, type NotificationsDeps } from '../../src/model/notifications/notifications.ts';
+import { Notifications, type NotificationsDeps } from '../../src/services/notifications/notifications.ts';
 import type { ObjectModel } from '../../src/model/object-model.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { RecordingMeter } from './recording-meter.ts';

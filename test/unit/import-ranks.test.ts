@@ -35,25 +35,25 @@ const MODULES = {
   offline: 'src/kv/offline',
   status: 'src/node/status',
   lifecycle: 'src/node/lifecycle',
-  access: 'src/model/access',
-  documents: 'src/model/documents',
-  identity: 'src/model/identity',
+  access: 'src/iam/access',
+  documents: 'src/documents',
+  identity: 'src/iam/identity',
   encryption: 'src/model/encryption',
-  oidc: 'src/model/oidc',
-  sts: 'src/model/sts',
+  oidc: 'src/iam/oidc',
+  sts: 'src/iam/sts',
   records: 'src/model/records',
   buckets: 'src/model/buckets',
   transaction: 'src/model/transaction',
   uploads: 'src/model/uploads',
   objects: 'src/model/objects',
   jobs: 'src/model/jobs',
-  fsck: 'src/model/fsck',
-  restore: 'src/model/restore',
-  export: 'src/model/export',
-  bucketReplication: 'src/model/bucket-replication',
-  notifications: 'src/model/notifications',
-  configBackup: 'src/model/config-backup',
-  declaration: 'src/model/declaration',
+  fsck: 'src/maintenance/fsck',
+  restore: 'src/maintenance/restore',
+  export: 'src/maintenance/export',
+  bucketReplication: 'src/services/bucket-replication',
+  notifications: 'src/services/notifications',
+  configBackup: 'src/maintenance/config-backup',
+  declaration: 'src/services/declaration',
   model: 'src/model/object-model.ts',
   api: 'src/api',
   minio: 'src/compat/minio',
@@ -281,7 +281,7 @@ function checkImport({ file, specifier }: Import): string | null {
     return `${file}: ${from} may import ${MAY_IMPORT[from].join(', ') || 'nothing'}, not ${specifier}`;
   }
   // eslint.config.js limits this import to BlockList and the address validators, which do no I/O.
-  if (file === 'src/model/access/ip-range.ts' && specifier === 'node:net') return null;
+  if (file === 'src/iam/access/ip-range.ts' && specifier === 'node:net') return null;
   if (isBuiltin(specifier)) {
     const isAllowed =
       from === 'runtime' ||

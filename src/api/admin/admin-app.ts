@@ -4,7 +4,7 @@ import { assertDefined } from '../../common/domain/assert.ts';
 import type { SignInLinkJson } from '../../common/domain/api-types.ts';
 import { CreateSignInLink } from '../../common/operations/cluster.ts';
 import { GetAdminOpenApi } from '../../common/operations/process.ts';
-import type { FsckResultStore } from '../../model/fsck/result-store.ts';
+import type { FsckResultStore } from '../../maintenance/fsck/result-store.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import type { SignInLinks } from '../console/sign-in-links.ts';
 import type { Authenticator } from '../http/authenticator.ts';

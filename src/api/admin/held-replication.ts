@@ -1,7 +1,7 @@
 /** The status warning about buckets whose replication is held, and which therefore have no current off-site copy. */
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { RESYNC_PREFIX } from '../../model/documents/reserved-names.ts';
+import { RESYNC_PREFIX } from '../../documents/reserved-names.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 
 /** The status must also be available without a quorum. */

@@ -13,7 +13,7 @@ import { encodeKeyPath } from '../../common/domain/url-path.ts';
 import { CreateShareLink } from '../../common/operations/console.ts';
 import type { AccessRule } from '../../common/operations/operation.ts';
 import { isBucketName } from '../../model/buckets/bucket.ts';
-import { CALLBACK_PATH } from '../../model/oidc/provider.ts';
+import { CALLBACK_PATH } from '../../iam/oidc/provider.ts';
 import { addOperations, requireAccess } from '../http/dispatcher.ts';
 import { sendProblem, sendText, addFallbackHandlers, createExpressApp } from '../http/express-app.ts';
 import { invalidRequest } from '../http/json-requests.ts';

@@ -7,9 +7,9 @@
  */
 import { createHmac } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
-import type { Documents } from '../../model/documents/documents.ts';
-import { REVOKED_SESSIONS_PREFIX } from '../../model/documents/reserved-names.ts';
-import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
+import type { Documents } from '../../documents/documents.ts';
+import { REVOKED_SESSIONS_PREFIX } from '../../documents/reserved-names.ts';
+import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { findAndAuditKey } from '../http/authenticator.ts';

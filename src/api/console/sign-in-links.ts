@@ -6,10 +6,10 @@ import { hash } from 'node:crypto';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { isAdmin } from '../../model/access/principal.ts';
-import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
-import type { KeyParent } from '../../model/sts/session-token.ts';
-import { toKeyParent } from '../../model/sts/sessions.ts';
+import { isAdmin } from '../../iam/access/principal.ts';
+import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
+import type { KeyParent } from '../../iam/sts/session-token.ts';
+import { toKeyParent } from '../../iam/sts/sessions.ts';
 
 const LINK_TTL_MS = 10 * 60_000;
 /** Limits unused links. The oldest is evicted first. */

@@ -7,11 +7,11 @@
  * @see docs/operations/audit-log.md
  */
 import type { IncomingMessage } from 'node:http';
-import type { Action } from '../../model/access/actions.ts';
+import type { Action } from '../../iam/access/actions.ts';
 import type { WallMs } from '../../common/domain/instant.ts';
 import { GetMetrics } from '../../common/operations/process.ts';
 import { splitName } from '../../model/buckets/bucket.ts';
-import type { AppliedChange } from '../../model/declaration/pass.ts';
+import type { AppliedChange } from '../../services/declaration/pass.ts';
 import type { LifecycleAction } from '../../model/jobs/lifecycle.ts';
 import { parseRequestTarget } from './request-target.ts';
 import type { RemoteClient } from './remote-client.ts';

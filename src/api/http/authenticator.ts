@@ -19,11 +19,11 @@ import {
   retainsPermissions,
   type Principal,
   type User,
-} from '../../model/access/principal.ts';
+} from '../../iam/access/principal.ts';
 import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
-import type { AuthModeTracker } from '../../model/identity/auth-mode.ts';
-import type { Freshness, ResolvedAccessKey } from '../../model/identity/identities.ts';
-import type { Sessions } from '../../model/sts/sessions.ts';
+import type { AuthModeTracker } from '../../iam/identity/auth-mode.ts';
+import type { Freshness, ResolvedAccessKey } from '../../iam/identity/identities.ts';
+import type { Sessions } from '../../iam/sts/sessions.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { S3Error } from './s3-error.ts';
 import { redactKeyId } from './audit-log.ts';

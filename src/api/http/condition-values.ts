@@ -1,5 +1,5 @@
 /** Condition key values for bucket policy evaluation. Source: [IAM] "AWS global condition context keys". */
-import type { ConditionValues } from '../../model/access/policy.ts';
+import type { ConditionValues } from '../../iam/access/policy.ts';
 import { hasRequestBody } from './body-collector.ts';
 import type { RequestContext } from './request-context.ts';
 import { UNSIGNED } from './signature.ts';

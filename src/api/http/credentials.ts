@@ -1,9 +1,9 @@
 /** Looks up the credentials that a request presents: an access key, or temporary credentials with a session token. */
 import { hash, timingSafeEqual } from 'node:crypto';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
-import type { Credential, Freshness, ResolvedAccessKey } from '../../model/identity/identities.ts';
-import type { SessionClaims } from '../../model/sts/session-token.ts';
-import type { ResolvedSession, SessionRejection, Sessions } from '../../model/sts/sessions.ts';
+import type { Credential, Freshness, ResolvedAccessKey } from '../../iam/identity/identities.ts';
+import type { SessionClaims } from '../../iam/sts/session-token.ts';
+import type { ResolvedSession, SessionRejection, Sessions } from '../../iam/sts/sessions.ts';
 import { redactKeyId, type AuditFields } from './audit-log.ts';
 import { S3Error, type S3Code } from './s3-error.ts';
 import { getAudit } from './request-context.ts';

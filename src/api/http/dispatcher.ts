@@ -5,7 +5,7 @@ import { assertDefined } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { AccessRule, Operation, Output, ValidInput } from '../../common/operations/operation.ts';
-import type { Action } from '../../model/access/actions.ts';
+import type { Action } from '../../iam/access/actions.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { createDisconnectResult } from './audit-log.ts';

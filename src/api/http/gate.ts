@@ -1,15 +1,15 @@
 /**
  * The one gate of the JSON operations, MinIO's admin calls and the console's relays. The authenticator determines who
  * the caller is, and the gate checks that against the route's `AccessRule`. S3 actions are then decided per resource by
- * model/access/decision.ts.
+ * iam/access/decision.ts.
  */
 import type { IncomingMessage } from 'node:http';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ROLES, type Role } from '../../common/domain/permissions.ts';
 import type { AccessRule, CredentialKind } from '../../common/operations/operation.ts';
-import { getRequiredPermission, type Action } from '../../model/access/actions.ts';
-import { ADMIN_ACTIONS, findDeniedEffect, type Scope } from '../../model/access/decision.ts';
-import { hasRole, isTemporary, isUnauthenticated } from '../../model/access/principal.ts';
+import { getRequiredPermission, type Action } from '../../iam/access/actions.ts';
+import { ADMIN_ACTIONS, findDeniedEffect, type Scope } from '../../iam/access/decision.ts';
+import { hasRole, isTemporary, isUnauthenticated } from '../../iam/access/principal.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';

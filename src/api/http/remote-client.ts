@@ -5,7 +5,7 @@
  */
 import type { IncomingMessage } from 'node:http';
 import { isLoopback } from '../../common/domain/node-address.ts';
-import { isInRange } from '../../model/access/ip-range.ts';
+import { isInRange } from '../../iam/access/ip-range.ts';
 
 export interface RemoteClient {
   /** IPv4 or IPv6, without a port. Null if the socket has closed or a proxy reported an invalid address. */

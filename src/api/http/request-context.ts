@@ -31,8 +31,8 @@ import {
   getCanonicalId,
   type Principal,
   type User,
-} from '../../model/access/principal.ts';
-import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
+} from '../../iam/access/principal.ts';
+import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
 
 export interface RequestContextDeps {
   readonly clock: Clock;

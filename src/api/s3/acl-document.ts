@@ -12,7 +12,7 @@ import {
   type AclGrant,
   type Grantee,
   type Permission,
-} from '../../model/access/acl.ts';
+} from '../../iam/access/acl.ts';
 import type { Bucket, ObjectOwnership } from '../../model/buckets/bucket.ts';
 import { S3Error } from '../http/s3-error.ts';
 import { findUser, loadDisplayNames, type DisplayNames } from './user-lookup.ts';

@@ -2,11 +2,11 @@
  * Maps S3 operations to their IAM actions and condition key values. access/decision.ts evaluates each action.
  * Source: [S3] "Required permissions for Amazon S3 API operations".
  */
-import { isPrivateAcl, type Acl } from '../../model/access/acl.ts';
-import { toVersionedAction, type Action } from '../../model/access/actions.ts';
-import type { ConditionValues } from '../../model/access/condition-keys.ts';
-import type { Authorization } from '../../model/access/decision.ts';
-import { hasIdentityPolicies } from '../../model/access/principal.ts';
+import { isPrivateAcl, type Acl } from '../../iam/access/acl.ts';
+import { toVersionedAction, type Action } from '../../iam/access/actions.ts';
+import type { ConditionValues } from '../../iam/access/condition-keys.ts';
+import type { Authorization } from '../../iam/access/decision.ts';
+import { hasIdentityPolicies } from '../../iam/access/principal.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import type { ObjectProtection, ObjectVersion, Tags } from '../../model/records/object-version.ts';

@@ -1,8 +1,8 @@
 /** Converts request headers to stored object metadata, and stored metadata to response headers. */
 import { MAX_META_BYTES, MAX_META_ENTRIES } from '../../common/domain/limits.ts';
 import type { Meta } from '../../common/domain/object-operation.ts';
-import type { Action } from '../../model/access/actions.ts';
-import type { Authorization } from '../../model/access/decision.ts';
+import type { Action } from '../../iam/access/actions.ts';
+import type { Authorization } from '../../iam/access/decision.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { findExpiration, findUploadAbort, type LifecycleUpload } from '../../model/buckets/lifecycle-rules.ts';
 import type {

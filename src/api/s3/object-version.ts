@@ -1,4 +1,4 @@
-import type { Authorization } from '../../model/access/decision.ts';
+import type { Authorization } from '../../iam/access/decision.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { FoundObject } from '../../model/objects/object-reader.ts';
 import type { ProtectionUpdate } from '../../model/objects/objects.ts';

@@ -3,7 +3,7 @@
  * honors. operation-inputs.ts decides what happens to all other inputs, and xml-schemas.ts declares the request bodies.
  * Source: [S3] "Actions".
  */
-import type { Action } from '../../model/access/actions.ts';
+import type { Action } from '../../iam/access/actions.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { S3Error } from '../http/s3-error.ts';
 import type { RequiredActions } from './authorization.ts';

@@ -1,15 +1,15 @@
 /** The parsed S3 request that handlers receive, with helpers to authorize it, read its body and respond. */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
-import type { Action } from '../../model/access/actions.ts';
-import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../model/access/condition-keys.ts';
-import { findDeniedEffect, type Authorization } from '../../model/access/decision.ts';
-import type { ConditionValues } from '../../model/access/policy.ts';
-import { getCanonicalId, type Principal, type User } from '../../model/access/principal.ts';
-import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
-import type { Sessions } from '../../model/sts/sessions.ts';
-import type { Notifications } from '../../model/notifications/notifications.ts';
-import type { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
+import type { Action } from '../../iam/access/actions.ts';
+import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../iam/access/condition-keys.ts';
+import { findDeniedEffect, type Authorization } from '../../iam/access/decision.ts';
+import type { ConditionValues } from '../../iam/access/policy.ts';
+import { getCanonicalId, type Principal, type User } from '../../iam/access/principal.ts';
+import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
+import type { Sessions } from '../../iam/sts/sessions.ts';
+import type { Notifications } from '../../services/notifications/notifications.ts';
+import type { BucketReplication } from '../../services/bucket-replication/bucket-replication.ts';
 import type { Bucket, CorsRule } from '../../model/buckets/bucket.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';

@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage } from 'node:http';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
-import type { Action } from '../../model/access/actions.ts';
+import type { Action } from '../../iam/access/actions.ts';
 import { S3Error } from '../http/s3-error.ts';
 import type { AuthRejection } from '../http/authenticator.ts';
 import type { Admission } from '../http/admission.ts';

@@ -1,7 +1,7 @@
 /** Resolves ACL grantees and policy principals. Unknown names are rejected, because a future user could claim them. */
 import pMap from 'p-map';
-import type { Policy, PrincipalIds } from '../../model/access/policy.ts';
-import { isAdmin, createAdminUser, ROOT_USER, type User } from '../../model/access/principal.ts';
+import type { Policy, PrincipalIds } from '../../iam/access/policy.ts';
+import { isAdmin, createAdminUser, ROOT_USER, type User } from '../../iam/access/principal.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { S3Error } from '../http/s3-error.ts';
 import type { S3Request } from './s3-request.ts';

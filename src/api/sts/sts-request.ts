@@ -1,9 +1,9 @@
 /** The parsed STS request that actions receive, and the parameters and result elements that they share. */
-import type { User } from '../../model/access/principal.ts';
-import type { ResolvedAccessKey } from '../../model/identity/identities.ts';
-import type { Federation } from '../../model/oidc/federation.ts';
-import type { ResolvedSession, SessionRequest, Sessions } from '../../model/sts/sessions.ts';
-import type { SessionParent } from '../../model/sts/session-token.ts';
+import type { User } from '../../iam/access/principal.ts';
+import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
+import type { Federation } from '../../iam/oidc/federation.ts';
+import type { ResolvedSession, SessionRequest, Sessions } from '../../iam/sts/sessions.ts';
+import type { SessionParent } from '../../iam/sts/session-token.ts';
 import { describeSession } from '../http/credentials.ts';
 import type { RequestContext } from '../http/request-context.ts';
 import type { XmlNode } from '../s3/xml.ts';

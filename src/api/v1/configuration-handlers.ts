@@ -2,12 +2,12 @@
 import type { KmsKeyJson, WebhookJson } from '../../common/domain/api-types.ts';
 import { formatWebhookArn, webhookDefinitionSchema } from '../../common/domain/webhook.ts';
 import * as operations from '../../common/operations/configuration.ts';
-import type { BucketReplication } from '../../model/bucket-replication/bucket-replication.ts';
-import type { ConfigBackup } from '../../model/config-backup/config-backup.ts';
-import type { Declarations } from '../../model/declaration/declarations.ts';
+import type { BucketReplication } from '../../services/bucket-replication/bucket-replication.ts';
+import type { ConfigBackup } from '../../maintenance/config-backup/config-backup.ts';
+import type { Declarations } from '../../services/declaration/declarations.ts';
 import type { KmsKeys, KmsKeyView } from '../../model/encryption/kms-keys.ts';
-import type { Notifications } from '../../model/notifications/notifications.ts';
-import type { WebhookSummary } from '../../model/notifications/webhooks.ts';
+import type { Notifications } from '../../services/notifications/notifications.ts';
+import type { WebhookSummary } from '../../services/notifications/webhooks.ts';
 import { implement, type Implementation } from '../http/dispatcher.ts';
 import { validate } from '../http/json-requests.ts';
 

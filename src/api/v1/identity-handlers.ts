@@ -3,16 +3,16 @@ import { isDeepStrictEqual } from 'node:util';
 import type { GroupJson, KeyJson, PolicyJson, UserJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import * as operations from '../../common/operations/identities.ts';
-import type { GroupRecord } from '../../model/identity/groups.ts';
-import type { Identities, KeyView } from '../../model/identity/identities.ts';
+import type { GroupRecord } from '../../iam/identity/groups.ts';
+import type { Identities, KeyView } from '../../iam/identity/identities.ts';
 import {
   BUILT_IN_POLICIES,
   getPolicyVersion,
   isBuiltInPolicy,
   type PolicyRecord,
-} from '../../model/identity/policies.ts';
-import { getUserVersion, type UserRecord } from '../../model/identity/user-record.ts';
-import type { Providers } from '../../model/oidc/providers.ts';
+} from '../../iam/identity/policies.ts';
+import { getUserVersion, type UserRecord } from '../../iam/identity/user-record.ts';
+import type { Providers } from '../../iam/oidc/providers.ts';
 import { implement, type Implementation } from '../http/dispatcher.ts';
 import { invalidRequest } from '../http/json-requests.ts';
 import type { RequestContext } from '../http/request-context.ts';

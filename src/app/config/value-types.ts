@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { MIN_CLUSTER_SECRET_BYTES } from '../../common/domain/limits.ts';
 import { formatAddress, isSameAddress, parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
 import { parseWeight, WEIGHT_VALUES, type WeightSetting } from '../../common/domain/topology.ts';
-import { isInRange } from '../../model/access/ip-range.ts';
+import { isInRange } from '../../iam/access/ip-range.ts';
 import { isHost } from './host-name.ts';
 
 export interface ValueType<T> {

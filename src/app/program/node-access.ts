@@ -3,7 +3,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isLoopback } from '../../common/domain/node-address.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { needsClusterKey, type AuthModeTracker, type NodeAccess } from '../../model/identity/auth-mode.ts';
+import { needsClusterKey, type AuthModeTracker, type NodeAccess } from '../../iam/identity/auth-mode.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { getBindInterfaces } from '../config/parse-settings.ts';
 import type { NodeSettings } from '../config/settings.ts';

@@ -7,10 +7,10 @@ import type { OfflineCluster, OfflineClusterOptions, OfflineExport } from '../..
 import type { Random } from '../../common/ports/random.ts';
 import { createOfflineRegisters } from '../../kv/offline/offline-registers.ts';
 import { StoppedNodes } from '../../kv/offline/stopped-nodes.ts';
-import { Documents } from '../../model/documents/documents.ts';
+import { Documents } from '../../documents/documents.ts';
 import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
-import { ObjectExport } from '../../model/export/object-export.ts';
-import type { Keyring } from '../../model/identity/keyring.ts';
+import { ObjectExport } from '../../maintenance/export/object-export.ts';
+import type { Keyring } from '../../iam/identity/keyring.ts';
 import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import { checkExportDirectory, NodeExportDirectory } from '../../platform/runtime/export-directory.ts';
 import { isDirectoryLocked, NodeDisk } from '../../platform/runtime/node-disk.ts';

@@ -1,7 +1,7 @@
 /** Connects the OpenID Connect providers to the network and to --oidc-providers-file. */
 import type { NodeSettings } from '../config/settings.ts';
-import { parseProviders } from '../../model/oidc/provider-config.ts';
-import { Providers, type ProvidersDeps } from '../../model/oidc/providers.ts';
+import { parseProviders } from '../../iam/oidc/provider-config.ts';
+import { Providers, type ProvidersDeps } from '../../iam/oidc/providers.ts';
 import { type FileReloaderDeps, watchFiles } from '../../platform/runtime/file-reloader.ts';
 import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
 import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';

@@ -1,8 +1,8 @@
-/** Holds back clients and background work until a restore from snapshots is complete (src/model/restore). */
+/** Holds back clients and background work until a restore from snapshots is complete (src/maintenance/restore). */
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { reconcileSnapshots } from '../../model/restore/reconciliation.ts';
+import { reconcileSnapshots } from '../../maintenance/restore/reconciliation.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 
 export interface RestoreDeps {

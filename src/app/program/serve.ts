@@ -11,7 +11,7 @@ import { ALL_RULES } from '../../common/domain/rules.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
 import type { Installation } from '../../platform/kubernetes/installation.ts';
 import { PromMeter } from '../../platform/metrics/prom-meter.ts';
-import { needsClusterKey } from '../../model/identity/auth-mode.ts';
+import { needsClusterKey } from '../../iam/identity/auth-mode.ts';
 import { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { NodeTermination } from '../../node/lifecycle/node-options.ts';
 import { rejectChangedHostName } from '../../node/lifecycle/previous-identity.ts';

@@ -30,7 +30,7 @@ import { createLazyAdminApi } from '../../compat/minio/admin/lazy-admin-api.ts';
 import { extendExclusions } from '../../compat/minio/admin/policy-exclusions.ts';
 import { deriveArgon2Key } from '../../platform/runtime/node-argon2.ts';
 import type { PromMeter } from '../../platform/metrics/prom-meter.ts';
-import { needsClusterKey } from '../../model/identity/auth-mode.ts';
+import { needsClusterKey } from '../../iam/identity/auth-mode.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import type { Clock } from '../../common/ports/clock.ts';

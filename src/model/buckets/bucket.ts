@@ -1,9 +1,9 @@
 /** Bucket settings. Their property names are part of the stored format. */
 import { LRUCache } from 'lru-cache';
-import type { Acl } from '../access/acl.ts';
-import type { BucketAccess, PublicAccessBlock } from '../access/decision.ts';
-import { BUILT_IN_BUCKET_NAME } from '../access/grants.ts';
-import { parseStoredPolicy, type Policy, type PrincipalIds } from '../access/policy.ts';
+import type { Acl } from '../../iam/access/acl.ts';
+import type { BucketAccess, PublicAccessBlock } from '../../iam/access/decision.ts';
+import { BUILT_IN_BUCKET_NAME } from '../../iam/access/grants.ts';
+import { parseStoredPolicy, type Policy, type PrincipalIds } from '../../iam/access/policy.ts';
 import type { ManagedKey } from '../encryption/object-cipher.ts';
 import type { RetentionMode, Tags } from '../records/object-version.ts';
 import type { Seq } from '../records/seq.ts';

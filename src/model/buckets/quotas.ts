@@ -8,7 +8,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { SETTINGS_CACHE } from '../documents/document-cache.ts';
+import { SETTINGS_CACHE } from '../../documents/document-cache.ts';
 import type { Bucket, QuotaLimits, StorageAmount } from './bucket.ts';
 import { addAmounts, NO_STORAGE, readUsage } from './usage.ts';
 

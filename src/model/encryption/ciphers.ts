@@ -12,8 +12,8 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { deriveKey, unwrap, wrap } from '../identity/key-wrapping.ts';
-import type { Keyring, KeyUse } from '../identity/keyring.ts';
+import { deriveKey, unwrap, wrap } from '../../iam/identity/key-wrapping.ts';
+import type { Keyring, KeyUse } from '../../iam/identity/keyring.ts';
 import { decryptBytes, decryptRange, encryptBytes, encryptSource } from './chunked-gcm.ts';
 import type { KmsKeys } from './kms-keys.ts';
 import {

@@ -1,6 +1,6 @@
 /** Assembles the keyring and the services that depend on it. */
 import type { Clock } from '../../common/ports/clock.ts';
-import { Keyring, type KeyringDeps } from '../identity/keyring.ts';
+import { Keyring, type KeyringDeps } from '../../iam/identity/keyring.ts';
 import { KeyringCiphers } from './ciphers.ts';
 import { KmsKeys } from './kms-keys.ts';
 import type { Ciphers } from './object-cipher.ts';

@@ -7,10 +7,10 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
-import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../documents/document-cache.ts';
-import type { Document, DocumentPage, Documents, NamePage } from '../documents/documents.ts';
-import { KMS_KEY_PREFIX } from '../documents/reserved-names.ts';
-import type { Keyring } from '../identity/keyring.ts';
+import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../../documents/document-cache.ts';
+import type { Document, DocumentPage, Documents, NamePage } from '../../documents/documents.ts';
+import { KMS_KEY_PREFIX } from '../../documents/reserved-names.ts';
+import type { Keyring } from '../../iam/identity/keyring.ts';
 import { KEY_BYTES } from './object-cipher.ts';
 
 /** The key for requests that name none. It is created on first use. */

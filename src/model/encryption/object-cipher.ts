@@ -1,6 +1,6 @@
 /** The interface of server-side encryption. Source: [S3] "Protecting data with server-side encryption". */
 import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
-import type { KeyUse } from '../identity/keyring.ts';
+import type { KeyUse } from '../../iam/identity/keyring.ts';
 
 /** The length of data keys and of SSE-C keys. */
 export const KEY_BYTES = 32;

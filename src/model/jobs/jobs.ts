@@ -20,7 +20,7 @@ import type { Quotas } from '../buckets/quotas.ts';
 import { REPLICATION_SUBSCRIPTION } from '../buckets/replication-rules.ts';
 import { readAllUsage, readUsage, type UsageLookup } from '../buckets/usage.ts';
 import { getWebhookName } from '../buckets/notification-rules.ts';
-import type { Documents } from '../documents/documents.ts';
+import type { Documents } from '../../documents/documents.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import { UploadCollector } from '../uploads/upload-collector.ts';
 import type { UploadData } from '../uploads/upload-data.ts';

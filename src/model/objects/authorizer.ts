@@ -6,11 +6,11 @@ import {
   type AccessRequest,
   type ObjectAccess,
   type Authorization,
-} from '../access/decision.ts';
-import { OBJECT_PERMISSIONS } from '../access/acl.ts';
-import type { Action } from '../access/actions.ts';
-import { EXISTING_TAG, type ConditionValues } from '../access/condition-keys.ts';
-import { getNewBucketOwner, hasIdentityPolicies, isAdmin, type Principal } from '../access/principal.ts';
+} from '../../iam/access/decision.ts';
+import { OBJECT_PERMISSIONS } from '../../iam/access/acl.ts';
+import type { Action } from '../../iam/access/actions.ts';
+import { EXISTING_TAG, type ConditionValues } from '../../iam/access/condition-keys.ts';
+import { getNewBucketOwner, hasIdentityPolicies, isAdmin, type Principal } from '../../iam/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';

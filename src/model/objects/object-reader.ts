@@ -2,7 +2,7 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyReader, ByteRange, GetRequest } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
-import type { Authorization } from '../access/decision.ts';
+import type { Authorization } from '../../iam/access/decision.ts';
 import { splitName } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { isProtectedEtag, type Ciphers, type CustomerKey, type ObjectCipher } from '../encryption/object-cipher.ts';

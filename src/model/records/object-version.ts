@@ -1,6 +1,6 @@
 /** The typed object version that every API reads and writes. All property names are part of the stored format. */
 import type { Meta } from '../../common/domain/object-operation.ts';
-import type { Acl } from '../access/acl.ts';
+import type { Acl } from '../../iam/access/acl.ts';
 import type { Encryption } from '../encryption/object-cipher.ts';
 import type { Checksum } from './checksums.ts';
 import type { Seq } from './seq.ts';

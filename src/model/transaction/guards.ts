@@ -1,7 +1,7 @@
 /** The checks that a transaction repeats on the version that it is about to change: access and preconditions. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { createNoSuchBucketError, ModelError } from '../../common/domain/model-error.ts';
-import type { Authorization } from '../access/decision.ts';
+import type { Authorization } from '../../iam/access/decision.ts';
 import { BUILT_IN_BUCKET, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { snapshotAccess, type Version } from '../records/object-version.ts';

@@ -7,7 +7,8 @@
  *                                 for the salvage rows
  * ```
  * Until then, the node has its own peer server, which serves only the status and the stored records. It does not vote,
- * repair or collect garbage. The object model finishes the restore (model/restore). Source: protocol#snapshot-restore.
+ * repair or collect garbage. The object model finishes the restore (maintenance/restore).
+ * Source: protocol#snapshot-restore.
  */
 import { hasNodeMoved } from '../../common/domain/address-change.ts';
 import { assertDefined } from '../../common/domain/assert.ts';

@@ -7,8 +7,8 @@
  *   log/000001.seg   log segments (see log-format.ts)
  *   log/*.ckpt       checkpoints (see checkpoint-format.ts)
  *   system-copy      non-voting copy of the system records (see system-copy-file.ts)
- *   auth-state       revoked root keys (see model/identity/auth-requirement.ts)
- *   auth-mode        the cluster that the node has seen to be open (see model/identity/auth-mode.ts)
+ *   auth-state       revoked root keys (see iam/identity/auth-requirement.ts)
+ *   auth-mode        the cluster that the node has seen to be open (see iam/identity/auth-mode.ts)
  *   token-state      the gateway tokens of release 0.3.0; read, but no longer written
  *   lock             held while a process uses the directory
  *

@@ -14,8 +14,8 @@ import {
   type Manifest,
 } from './chart-files.ts';
 import { validateManifest } from './manifest-types.ts';
-import { parseDeclaration } from '../../../src/model/declaration/declaration-format.ts';
-import { parseProviders } from '../../../src/model/oidc/provider-config.ts';
+import { parseDeclaration } from '../../../src/services/declaration/declaration-format.ts';
+import { parseProviders } from '../../../src/iam/oidc/provider-config.ts';
 import { RENDER_TARGETS } from '../../../scripts/generate/k8s-base.ts';
 
 const describeIfHelm = HELM === null ? describe.skip : describe;

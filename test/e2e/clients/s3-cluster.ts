@@ -3,7 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
-import type { Credential } from '../../../src/model/identity/identities.ts';
+import type { Credential } from '../../../src/iam/identity/identities.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { RealCluster, type RealNode } from '../../support/real-cluster.ts';
 import { run } from './installed.ts';

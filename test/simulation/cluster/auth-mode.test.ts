@@ -5,8 +5,8 @@ import { createGatewayServices, type GatewayServices } from '../../../src/app/pr
 import { watchAuthMode } from '../../../src/app/program/node-access.ts';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { TaskScope } from '../../../src/common/pacing/task-scope.ts';
-import { SETTINGS_CACHE } from '../../../src/model/documents/document-cache.ts';
-import type { AuthModeTracker } from '../../../src/model/identity/auth-mode.ts';
+import { SETTINGS_CACHE } from '../../../src/documents/document-cache.ts';
+import type { AuthModeTracker } from '../../../src/iam/identity/auth-mode.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { parseClusterSecret } from '../../../src/platform/runtime/cluster-secret.ts';
 import { SimLog } from '../harness/sim-log.ts';

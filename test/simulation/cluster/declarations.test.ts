@@ -5,7 +5,7 @@
  */
 import { expect, test } from '@jest/globals';
 import { DhtError } from '../../../src/common/domain/error-catalog.ts';
-import { readRevision } from '../../../src/model/declaration/revision-record.ts';
+import { readRevision } from '../../../src/services/declaration/revision-record.ts';
 import { allow, DeclarationNode, declareUser, type Files } from '../../support/declaration-node.ts';
 import { ProcessClock } from '../harness/process-clock.ts';
 import { ProcessGate } from '../harness/process-gate.ts';

@@ -2,8 +2,8 @@
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
-import { Documents } from '../../../src/model/documents/documents.ts';
-import { BUCKET_PREFIX } from '../../../src/model/documents/reserved-names.ts';
+import { Documents } from '../../../src/documents/documents.ts';
+import { BUCKET_PREFIX } from '../../../src/documents/reserved-names.ts';
 import { Scenario } from '../../support/scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { runOnNodes } from './run-scenario.ts';

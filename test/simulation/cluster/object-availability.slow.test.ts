@@ -1,9 +1,9 @@
 /** With two of six nodes down, a request needs only the quorum of its own key. */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { createAdminUser } from '../../../src/model/access/principal.ts';
+import { createAdminUser } from '../../../src/iam/access/principal.ts';
 import { DEFAULT_KMS_KEY_ID } from '../../../src/model/encryption/kms-keys.ts';
-import { Identities } from '../../../src/model/identity/identities.ts';
+import { Identities } from '../../../src/iam/identity/identities.ts';
 import { createJobsOptions } from '../../../src/model/jobs/jobs.ts';
 import { ObjectModel } from '../../../src/model/object-model.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';

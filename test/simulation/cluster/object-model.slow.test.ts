@@ -3,7 +3,7 @@ import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { DhtError } from '../../../src/common/domain/error-catalog.ts';
 import type { ObjectModel } from '../../../src/model/object-model.ts';
-import { Identities } from '../../../src/model/identity/identities.ts';
+import { Identities } from '../../../src/iam/identity/identities.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
 import { MemoryObjects } from '../../support/memory-objects.ts';
 import { authorizeOwner, createTestObjectStore } from '../../support/object-model-factory.ts';

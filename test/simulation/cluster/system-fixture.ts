@@ -3,7 +3,7 @@ import { expect } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { GetOutcome } from '../../../src/common/domain/object-operation.ts';
 import { SYSTEM_PREFIX } from '../../../src/common/domain/partition.ts';
-import { Documents } from '../../../src/model/documents/documents.ts';
+import { Documents } from '../../../src/documents/documents.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { SYSTEM_COPY_NAME } from '../../../src/storage/system-copy-file.ts';
 import type { Scenario } from '../../support/scenario.ts';

@@ -1,6 +1,6 @@
 /** Measures the peer traffic of S3 requests by calling the object model as the S3 API does. */
-import { decide, type Authorization } from '../../../src/model/access/decision.ts';
-import { createAdminUser } from '../../../src/model/access/principal.ts';
+import { decide, type Authorization } from '../../../src/iam/access/decision.ts';
+import { createAdminUser } from '../../../src/iam/access/principal.ts';
 import type { ObjectModel } from '../../../src/model/object-model.ts';
 import { NO_ATTRIBUTES } from '../harness/s3/reference.ts';
 import { readBody, toNewObject } from '../harness/s3/s3-client.ts';

@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from '@jest/globals';
 import { SignInLinks } from '../../../src/api/console/sign-in-links.ts';
-import { createAdminUser } from '../../../src/model/access/principal.ts';
-import type { ResolvedAccessKey } from '../../../src/model/identity/identities.ts';
+import { createAdminUser } from '../../../src/iam/access/principal.ts';
+import type { ResolvedAccessKey } from '../../../src/iam/identity/identities.ts';
 import { SimRandom } from '../../simulation/harness/sim-random.ts';
 import { ManualClock } from '../../support/replica-cluster.ts';
 

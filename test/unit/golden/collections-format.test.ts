@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import type { ConfigImportJson } from '../../../src/common/domain/api-types.ts';
 import { SYSTEM_PREFIX } from '../../../src/common/domain/partition.ts';
-import { Documents } from '../../../src/model/documents/documents.ts';
+import { Documents } from '../../../src/documents/documents.ts';
 import { NodeRandom } from '../../../src/platform/runtime/node-random.ts';
 import { ROOT_KEY, S3Gateway } from '../../support/s3-gateway.ts';
 

@@ -1,11 +1,11 @@
 /** Many records of one kind make work queue, never fail. */
 import pMap from 'p-map';
 import { expect, test } from '@jest/globals';
-import { createAdminUser } from '../../../src/model/access/principal.ts';
+import { createAdminUser } from '../../../src/iam/access/principal.ts';
 import { newBucket } from '../../../src/model/buckets/bucket.ts';
-import { Documents } from '../../../src/model/documents/documents.ts';
-import { BUCKET_PREFIX, KEY_PREFIX, USER_PREFIX } from '../../../src/model/documents/reserved-names.ts';
-import { Identities } from '../../../src/model/identity/identities.ts';
+import { Documents } from '../../../src/documents/documents.ts';
+import { BUCKET_PREFIX, KEY_PREFIX, USER_PREFIX } from '../../../src/documents/reserved-names.ts';
+import { Identities } from '../../../src/iam/identity/identities.ts';
 import { DEFAULT_HTTP_CONNECTIONS } from '../../../src/app/config/settings.ts';
 import { NodeClock } from '../../../src/platform/runtime/node-clock.ts';
 import { NodeRandom } from '../../../src/platform/runtime/node-random.ts';

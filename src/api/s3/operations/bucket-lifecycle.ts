@@ -6,7 +6,7 @@
  * syntax that the filter used. Source: [S3] "Lifecycle configuration elements".
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { Action } from '../../../model/access/actions.ts';
+import type { Action } from '../../../iam/access/actions.ts';
 import { DAY_MS, type LifecycleRule } from '../../../model/buckets/lifecycle-rules.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { createDeleteHandler, readConfiguration, createSizeLimitedChange } from '../bucket-configuration.ts';

@@ -1,5 +1,5 @@
-import { isPublicAcl } from '../../../model/access/acl.ts';
-import { isPublicPolicy, parsePolicy } from '../../../model/access/policy.ts';
+import { isPublicAcl } from '../../../iam/access/acl.ts';
+import { isPublicPolicy, parsePolicy } from '../../../iam/access/policy.ts';
 import type { Bucket, BucketSettings } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { createDeleteHandler, createGetHandler } from '../bucket-configuration.ts';

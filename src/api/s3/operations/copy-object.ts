@@ -1,5 +1,5 @@
 import { ModelError } from '../../../common/domain/model-error.ts';
-import type { Authorization } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { ObjectMetadata, Tags } from '../../../model/records/object-version.ts';
 import { S3Error } from '../../http/s3-error.ts';

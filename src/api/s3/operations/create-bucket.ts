@@ -1,7 +1,7 @@
 import { ModelError } from '../../../common/domain/model-error.ts';
-import { isPrivateAcl } from '../../../model/access/acl.ts';
-import type { Action } from '../../../model/access/actions.ts';
-import { getNewBucketOwner, isAdmin } from '../../../model/access/principal.ts';
+import { isPrivateAcl } from '../../../iam/access/acl.ts';
+import type { Action } from '../../../iam/access/actions.ts';
+import { getNewBucketOwner, isAdmin } from '../../../iam/access/principal.ts';
 import { OBJECT_OWNERSHIPS } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { checkOwnership, hasAclHeaders, parseAclHeaders } from '../acl-document.ts';

@@ -1,4 +1,4 @@
-import type { Authorization } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { NULL_VERSION_ID } from '../../../model/records/seq.ts';
 import { PreconditionFailedError, type Precondition } from '../../../model/transaction/guards.ts';

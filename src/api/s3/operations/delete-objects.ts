@@ -2,8 +2,8 @@
 import pMap from 'p-map';
 import { MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
 import { compareNames } from '../../../common/domain/name-order.ts';
-import { hasIdentityPolicies } from '../../../model/access/principal.ts';
-import type { Budget } from '../../../model/access/wildcard.ts';
+import { hasIdentityPolicies } from '../../../iam/access/principal.ts';
+import type { Budget } from '../../../iam/access/wildcard.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { BULK_WRITE_BYTES } from '../../http/request-memory.ts';

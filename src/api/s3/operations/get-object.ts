@@ -1,6 +1,6 @@
 import { ModelError } from '../../../common/domain/model-error.ts';
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
-import type { Authorization } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { FoundObject } from '../../../model/objects/object-reader.ts';
 import type { Checksum } from '../../../model/records/checksums.ts';

@@ -5,7 +5,7 @@
  */
 import type { ImportStateJson, StoredVersionJson } from '../../../common/domain/import-state.ts';
 import { ModelError } from '../../../common/domain/model-error.ts';
-import type { Authorization } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { getImportOrigin, type Version } from '../../../model/records/object-version.ts';
 import { NULL_VERSION_ID } from '../../../model/records/seq.ts';

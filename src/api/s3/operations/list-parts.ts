@@ -1,5 +1,5 @@
 import { MAX_LIST_PAGE_SIZE } from '../../../common/domain/limits.ts';
-import type { Authorization } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { buildOwnerNode } from '../acl-document.ts';
 import { formatIsoDate } from '../dates.ts';

@@ -1,4 +1,4 @@
-import type { Authorization } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { formatIsoDate } from '../dates.ts';

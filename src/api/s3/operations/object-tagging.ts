@@ -1,4 +1,4 @@
-import type { Authorization } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { buildVersionHeader } from '../object-headers.ts';
 import { findVersion, parseVersionId, readSubresource, reauthorize, updateProtection } from '../object-version.ts';

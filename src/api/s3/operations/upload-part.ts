@@ -1,4 +1,4 @@
-import type { Authorization } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../iam/access/decision.ts';
 import { MAX_PART_BYTES } from '../../../model/uploads/uploads.ts';
 import { buildChecksumHeaders, parseExpectedChecksum } from '../checksum-headers.ts';
 import { buildEncryptionHeaders, parseCustomerKey } from '../encryption-headers.ts';

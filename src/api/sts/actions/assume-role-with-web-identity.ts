@@ -4,7 +4,7 @@
  *
  * @see STS API Reference, AssumeRoleWithWebIdentity; docs/guides/single-sign-on.md
  */
-import { OidcError, type OidcFailure } from '../../../model/oidc/oidc-error.ts';
+import { OidcError, type OidcFailure } from '../../../iam/oidc/oidc-error.ts';
 import type { XmlNode } from '../../s3/xml.ts';
 import { StsError, type StsCode } from '../sts-error.ts';
 import {

@@ -4,7 +4,7 @@
  *
  * @see STS API Reference, AssumeRole
  */
-import { toKeyParent } from '../../../model/sts/sessions.ts';
+import { toKeyParent } from '../../../iam/sts/sessions.ts';
 import { StsError } from '../sts-error.ts';
 import { issueSession, parseSessionOptions, SESSION_PARAMETERS, type StsAction } from '../sts-request.ts';
 

@@ -10,7 +10,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { DhtError, ERRORS } from '../../../common/domain/error-catalog.ts';
 import { MAX_CONTENT_TYPE_BYTES, MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
 import type { WriteReceipt } from '../../../common/domain/object-operation.ts';
-import type { Authorization } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../iam/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import { describeName } from '../../http/audit-log.ts';
 import { hasRequestBody } from '../../http/body-collector.ts';

@@ -1,6 +1,6 @@
 /** GET /v1/objects returns one page of a cluster-wide object listing as JSON. */
 import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../../../common/domain/limits.ts';
-import type { Authorization } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../iam/access/decision.ts';
 import type { NamesRequest } from '../../../model/objects/listings.ts';
 import type { AccessQuery } from '../../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';

@@ -7,7 +7,7 @@
  */
 import { assertNever } from '../../../common/domain/assert.ts';
 import type { ByteRange } from '../../../common/domain/object-operation.ts';
-import type { Authorization } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../iam/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import type { FoundObject } from '../../../model/objects/object-reader.ts';
 import { streamObject } from '../../http/stream-object.ts';

@@ -12,8 +12,8 @@ import {
   PostObject,
   PutObject,
 } from '../../../common/operations/objects.ts';
-import { getRequiredPermission, type Action } from '../../../model/access/actions.ts';
-import type { Authorization } from '../../../model/access/decision.ts';
+import { getRequiredPermission, type Action } from '../../../iam/access/actions.ts';
+import type { Authorization } from '../../../iam/access/decision.ts';
 import type { AccessQuery } from '../../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import { isStillAuthorized, PreconditionFailedError } from '../../../model/transaction/guards.ts';

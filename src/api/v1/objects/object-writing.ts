@@ -6,7 +6,7 @@
  * mismatch, never becomes visible. Every failed write reports whether it may have been applied.
  */
 import { MAX_INLINE_BODY_BYTES } from '../../../common/domain/limits.ts';
-import type { Authorization } from '../../../model/access/decision.ts';
+import type { Authorization } from '../../../iam/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import type { WriteResult } from '../../../model/objects/objects.ts';
 import { NO_PROTECTION } from '../../../model/records/object-version.ts';

@@ -9,7 +9,7 @@ import {
   parseXml,
   type XmlElement,
 } from '../../../common/s3-client/xml-response.ts';
-import { addImpliedActions } from '../../../model/access/implied-actions.ts';
+import { addImpliedActions } from '../../../iam/access/implied-actions.ts';
 import type { Endpoint } from './endpoint.ts';
 import { attempt, ensureKmsKey, ImportError, retry, type ImportRun } from './run.ts';
 import type { SourceBucket } from './source-object.ts';

@@ -2,11 +2,11 @@
  * Maps MinIO's accounts to dht's. A MinIO user is a user with an access key whose ID is the user's name. Every other
  * key of a user is a service account.
  */
-import { ROOT_USER } from '../../../model/access/principal.ts';
-import type { GroupRecord } from '../../../model/identity/groups.ts';
-import type { Identities, KeyView } from '../../../model/identity/identities.ts';
-import { ignoreConflict } from '../../../model/documents/collection.ts';
-import type { UserRecord } from '../../../model/identity/user-record.ts';
+import { ROOT_USER } from '../../../iam/access/principal.ts';
+import type { GroupRecord } from '../../../iam/identity/groups.ts';
+import type { Identities, KeyView } from '../../../iam/identity/identities.ts';
+import { ignoreConflict } from '../../../documents/collection.ts';
+import type { UserRecord } from '../../../iam/identity/user-record.ts';
 import { AdminError } from './admin-error.ts';
 
 /** Owns the service accounts of MinIO's root user, because dht's root user has exactly one key. */

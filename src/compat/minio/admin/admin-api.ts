@@ -17,7 +17,7 @@ import { S3Error } from '../../../api/http/s3-error.ts';
 import { getContext, type RequestContext } from '../../../api/http/request-context.ts';
 import { collectDocument } from '../../../api/http/signed-body.ts';
 import type { AccessRule } from '../../../common/operations/operation.ts';
-import type { User } from '../../../model/access/principal.ts';
+import type { User } from '../../../iam/access/principal.ts';
 import { ADMIN_KEY, type AdminCall, type AdminServices } from './admin-call.ts';
 import { AdminError, toErrorResponse } from './admin-error.ts';
 import { BodyCipher, type BodyCipherDeps } from './body-cipher.ts';

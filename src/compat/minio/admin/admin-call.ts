@@ -3,9 +3,9 @@ import type { AuditFields } from '../../../api/http/audit-log.ts';
 import { parseJsonBody, validate } from '../../../api/http/json-requests.ts';
 import type { AccessRule } from '../../../common/operations/operation.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
-import type { ConditionValues } from '../../../model/access/condition-keys.ts';
-import type { User } from '../../../model/access/principal.ts';
-import type { Identities } from '../../../model/identity/identities.ts';
+import type { ConditionValues } from '../../../iam/access/condition-keys.ts';
+import type { User } from '../../../iam/access/principal.ts';
+import type { Identities } from '../../../iam/identity/identities.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import type { RingView } from '../../../node/status/node-service.ts';
 

@@ -2,10 +2,10 @@
  * In an identity policy, MinIO matches the resources of a bucket-level action against "BUCKET/", so that "BUCKET/*"
  * also covers the bucket. dht follows AWS, where it does not. MinIO's bucket policies follow AWS too.
  */
-import { getResourceType, KNOWN_ACTIONS } from '../../../model/access/actions.ts';
-import { parseIdentityPolicy } from '../../../model/access/identity-policy.ts';
-import { createActionMatcher } from '../../../model/access/implied-actions.ts';
-import { ARN_PREFIX, parseStatements, type JsonObject } from '../../../model/access/policy-parser.ts';
+import { getResourceType, KNOWN_ACTIONS } from '../../../iam/access/actions.ts';
+import { parseIdentityPolicy } from '../../../iam/access/identity-policy.ts';
+import { createActionMatcher } from '../../../iam/access/implied-actions.ts';
+import { ARN_PREFIX, parseStatements, type JsonObject } from '../../../iam/access/policy-parser.ts';
 
 const BUCKET_ACTIONS = KNOWN_ACTIONS.filter((action) => getResourceType(action) !== 'object');
 /** Captures the part before the character that matches the slash. */

@@ -1,6 +1,6 @@
 /** `mc admin group`. */
 import { z } from 'zod';
-import { changeGroups } from '../../../model/identity/user-record.ts';
+import { changeGroups } from '../../../iam/identity/user-record.ts';
 import { requireGroup, requireUser } from './accounts.ts';
 import { ADMIN_KEY, defineCall, noQuery, parseBody, statusSchema, toStatus, type CallRequest } from './admin-call.ts';
 import { AdminError } from './admin-error.ts';

@@ -8,17 +8,12 @@ import { isDeepStrictEqual } from 'node:util';
 import type { IamImportJson } from '../../../common/domain/api-types.ts';
 import { canonicalizePolicy } from '../../../common/domain/canonical-policy.ts';
 import { DhtError, type ErrorCode } from '../../../common/domain/error-catalog.ts';
-import { changePolicies } from '../../../model/identity/groups.ts';
-import { USER_NAME, validateCredential, type Credential } from '../../../model/identity/identities.ts';
-import { pickAttributes, validateAttributes } from '../../../model/identity/key-attributes.ts';
+import { changePolicies } from '../../../iam/identity/groups.ts';
+import { USER_NAME, validateCredential, type Credential } from '../../../iam/identity/identities.ts';
+import { pickAttributes, validateAttributes } from '../../../iam/identity/key-attributes.ts';
 import { RECORD_NAME } from '../../../common/domain/identity-names.ts';
-import { BUILT_IN_POLICIES } from '../../../model/identity/policies.ts';
-import {
-  changeGroups,
-  encodeAccess,
-  parseUserRecord,
-  type UserDefinition,
-} from '../../../model/identity/user-record.ts';
+import { BUILT_IN_POLICIES } from '../../../iam/identity/policies.ts';
+import { changeGroups, encodeAccess, parseUserRecord, type UserDefinition } from '../../../iam/identity/user-record.ts';
 import { createRootStandIn, isEmptyPolicy, NO_PERMISSIONS, parseExpiration, ROOT_STAND_IN } from './accounts.ts';
 import type { AdminServices } from './admin-call.ts';
 import type { ExportedServiceAccount, IamExport } from './iam-export.ts';

@@ -1,10 +1,10 @@
 /** `mc admin policy`. */
 import { z } from 'zod';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { parseIdentityPolicy } from '../../../model/access/identity-policy.ts';
-import type { GroupChange } from '../../../model/identity/groups.ts';
-import type { Identities } from '../../../model/identity/identities.ts';
-import { BUILT_IN_POLICIES, type PolicyRecord } from '../../../model/identity/policies.ts';
+import { parseIdentityPolicy } from '../../../iam/access/identity-policy.ts';
+import type { GroupChange } from '../../../iam/identity/groups.ts';
+import type { Identities } from '../../../iam/identity/identities.ts';
+import { BUILT_IN_POLICIES, type PolicyRecord } from '../../../iam/identity/policies.ts';
 import { requireGroup, requireUser } from './accounts.ts';
 import { ADMIN_KEY, defineCall, noQuery, parseBody, type AdminCall, type CallRequest } from './admin-call.ts';
 import { AdminError } from './admin-error.ts';

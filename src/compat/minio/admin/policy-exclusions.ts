@@ -3,9 +3,9 @@
  * expands variables in a policy of any version, and uses the user's name as aws:userid. dht follows AWS, so the same
  * Deny would cover less.
  */
-import { parseIdentityPolicy } from '../../../model/access/identity-policy.ts';
-import { addImpliedActions, createActionMatcher } from '../../../model/access/implied-actions.ts';
-import type { JsonObject } from '../../../model/access/policy-parser.ts';
+import { parseIdentityPolicy } from '../../../iam/access/identity-policy.ts';
+import { addImpliedActions, createActionMatcher } from '../../../iam/access/implied-actions.ts';
+import type { JsonObject } from '../../../iam/access/policy-parser.ts';
 import { addBucketResources } from './bucket-resources.ts';
 
 /** The condition key or the policy variable, in compact JSON. */

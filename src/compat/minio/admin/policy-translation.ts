@@ -3,7 +3,7 @@
  * statements are dropped, and a policy with an unsupported Deny has no result.
  */
 import { z } from 'zod';
-import { parseIdentityPolicy } from '../../../model/access/identity-policy.ts';
+import { parseIdentityPolicy } from '../../../iam/access/identity-policy.ts';
 import { extendExclusions } from './policy-exclusions.ts';
 
 export interface TranslatedPolicy {

@@ -1,8 +1,8 @@
 /** `mc admin user svcacct` and `mc admin accesskey`. */
 import { z } from 'zod';
-import { ROOT_USER } from '../../../model/access/principal.ts';
-import { validateCredential, type KeyChange, type KeyView } from '../../../model/identity/identities.ts';
-import { validateAttributes } from '../../../model/identity/key-attributes.ts';
+import { ROOT_USER } from '../../../iam/access/principal.ts';
+import { validateCredential, type KeyChange, type KeyView } from '../../../iam/identity/identities.ts';
+import { validateAttributes } from '../../../iam/identity/key-attributes.ts';
 import {
   createRootStandIn,
   isEmptyPolicy,

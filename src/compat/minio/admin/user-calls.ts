@@ -1,7 +1,7 @@
 /** `mc admin user`. */
 import { z } from 'zod';
-import { getUserId, validateCredential } from '../../../model/identity/identities.ts';
-import type { UserRecord } from '../../../model/identity/user-record.ts';
+import { getUserId, validateCredential } from '../../../iam/identity/identities.ts';
+import type { UserRecord } from '../../../iam/identity/user-record.ts';
 import { NO_PERMISSIONS, requireUser, ROOT_STAND_IN } from './accounts.ts';
 import {
   ADMIN_KEY,

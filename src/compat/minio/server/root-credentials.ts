@@ -1,6 +1,6 @@
 /** Reads the root key from MinIO's variables. There is no default. */
 import { posix } from 'node:path';
-import type { Credential } from '../../../model/identity/identities.ts';
+import type { Credential } from '../../../iam/identity/identities.ts';
 import type { ServerEnvironment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
 import { readText, type ServerFiles } from './server-files.ts';

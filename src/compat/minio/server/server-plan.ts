@@ -1,7 +1,7 @@
 /** Translates the command line and variables of `minio server` into the settings of one node. Writes nothing. */
 import { posix } from 'node:path';
 import type { CorsRule } from '../../../model/buckets/bucket.ts';
-import type { Credential } from '../../../model/identity/identities.ts';
+import type { Credential } from '../../../iam/identity/identities.ts';
 import { readRootKey } from './root-credentials.ts';
 import { parseListenAddress, selectDirectory, type ListenAddress, type ServerArguments } from './server-arguments.ts';
 import { ServerEnvironment, type Environment } from './server-environment.ts';

@@ -2,8 +2,8 @@
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { ROW_PREFIX } from '../../../../src/common/domain/partition.ts';
 import type { Registers } from '../../../../src/common/domain/register-update.ts';
-import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
-import { SETTINGS_CACHE } from '../../../../src/model/documents/document-cache.ts';
+import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
+import { SETTINGS_CACHE } from '../../../../src/documents/document-cache.ts';
 import type { Version } from '../../../../src/model/records/object-version.ts';
 import { decodeHead, decodeVersionRow } from '../../../../src/model/records/record-codec.ts';
 import { parseRowName } from '../../../../src/model/records/row-names.ts';

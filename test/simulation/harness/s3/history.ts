@@ -10,7 +10,7 @@ import type { Registers, StagedBody, UpdateRequest } from '../../../../src/commo
 import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
 import type { BucketRecord } from '../../../../src/model/buckets/bucket.ts';
-import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
+import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import type { Version } from '../../../../src/model/records/object-version.ts';
 import { decodeHead } from '../../../../src/model/records/record-codec.ts';
 import { EMPTY_HEAD, type Head, type OutboxEvent } from '../../../../src/model/records/records.ts';

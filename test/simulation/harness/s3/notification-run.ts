@@ -5,11 +5,11 @@
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { Registers } from '../../../../src/common/domain/register-update.ts';
 import { NoResponseError, type HttpClient } from '../../../../src/common/ports/http-client.ts';
-import { decide, type Authorization } from '../../../../src/model/access/decision.ts';
-import { createAdminUser } from '../../../../src/model/access/principal.ts';
+import { decide, type Authorization } from '../../../../src/iam/access/decision.ts';
+import { createAdminUser } from '../../../../src/iam/access/principal.ts';
 import type { NotificationRule } from '../../../../src/model/buckets/notification-rules.ts';
 import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';
-import { Notifications } from '../../../../src/model/notifications/notifications.ts';
+import { Notifications } from '../../../../src/services/notifications/notifications.ts';
 import { ObjectModel } from '../../../../src/model/object-model.ts';
 import type { OutboxEvent } from '../../../../src/model/records/records.ts';
 import { MemoryReplica } from '../../../support/memory-replica.ts';

@@ -3,8 +3,8 @@
  * requests is known without a history checker.
  */
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
-import { decide, type Authorization } from '../../../../src/model/access/decision.ts';
-import { createAdminUser } from '../../../../src/model/access/principal.ts';
+import { decide, type Authorization } from '../../../../src/iam/access/decision.ts';
+import { createAdminUser } from '../../../../src/iam/access/principal.ts';
 import type { ObjectModel } from '../../../../src/model/object-model.ts';
 import { NO_PROTECTION } from '../../../../src/model/records/object-version.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';

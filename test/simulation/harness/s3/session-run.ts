@@ -7,12 +7,12 @@
  */
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
-import { decide } from '../../../../src/model/access/decision.ts';
-import type { User } from '../../../../src/model/access/principal.ts';
-import { Documents } from '../../../../src/model/documents/documents.ts';
+import { decide } from '../../../../src/iam/access/decision.ts';
+import type { User } from '../../../../src/iam/access/principal.ts';
+import { Documents } from '../../../../src/documents/documents.ts';
 import { createEncryptionServices } from '../../../../src/model/encryption/encryption-services.ts';
-import { Identities, type ResolvedAccessKey } from '../../../../src/model/identity/identities.ts';
-import { MIN_DURATION_SECONDS, SessionError, Sessions, toKeyParent } from '../../../../src/model/sts/sessions.ts';
+import { Identities, type ResolvedAccessKey } from '../../../../src/iam/identity/identities.ts';
+import { MIN_DURATION_SECONDS, SessionError, Sessions, toKeyParent } from '../../../../src/iam/sts/sessions.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import type { SeedReport } from '../memory/register-run.ts';
 import { ProcessClock } from '../process-clock.ts';

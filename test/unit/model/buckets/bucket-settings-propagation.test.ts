@@ -1,7 +1,7 @@
 /** Changes to bucket settings through one node, as observed by another node that has them cached. */
 import { describe, expect, test } from '@jest/globals';
-import type { Action } from '../../../../src/model/access/actions.ts';
-import type { Principal } from '../../../../src/model/access/principal.ts';
+import type { Action } from '../../../../src/iam/access/actions.ts';
+import type { Principal } from '../../../../src/iam/access/principal.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildPut, buildStreamedPut, StoreFixture } from '../../../support/store-fixture.ts';
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import { SETTINGS_CACHE } from '../../../../src/model/documents/document-cache.ts';
-import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
+import { SETTINGS_CACHE } from '../../../../src/documents/document-cache.ts';
+import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { getTablePrefix } from '../../../../src/model/records/row-names.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildPut, buildStreamedPut, LEGAL_HOLD, StoreFixture } from '../../../support/store-fixture.ts';

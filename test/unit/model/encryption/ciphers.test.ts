@@ -1,9 +1,9 @@
 import { hash, randomBytes } from 'node:crypto';
 import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
-import { SETTINGS_CACHE } from '../../../../src/model/documents/document-cache.ts';
-import { Documents } from '../../../../src/model/documents/documents.ts';
-import { KMS_KEY_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
+import { SETTINGS_CACHE } from '../../../../src/documents/document-cache.ts';
+import { Documents } from '../../../../src/documents/documents.ts';
+import { KMS_KEY_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import {
   createEncryptionServices,
   type EncryptionServices,

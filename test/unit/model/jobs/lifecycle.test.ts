@@ -1,5 +1,5 @@
 import { describe, expect, jest, test } from '@jest/globals';
-import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
+import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import type { ObjectProtection, RetentionMode } from '../../../../src/model/records/object-version.ts';
 import type { BucketSettings } from '../../../../src/model/buckets/bucket.ts';
 import { DAY_MS, type LifecycleRule } from '../../../../src/model/buckets/lifecycle-rules.ts';

@@ -1,12 +1,12 @@
 import { describe, expect, test } from '@jest/globals';
-import { expandAcl, type CannedAcl } from '../../../../src/model/access/acl.ts';
+import { expandAcl, type CannedAcl } from '../../../../src/iam/access/acl.ts';
 import {
   toNotificationSettings,
   type BucketSettings,
   type Subscription,
 } from '../../../../src/model/buckets/bucket.ts';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
-import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
+import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import type { Delivery } from '../../../../src/model/jobs/outbox.ts';
 import type { ObjectProtection } from '../../../../src/model/records/object-version.ts';
 import type { EventType } from '../../../../src/model/records/records.ts';

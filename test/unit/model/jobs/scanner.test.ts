@@ -1,11 +1,11 @@
 /** The scan of a node's own ranges: usage, the orphan check and the durable cursor. */
 import { describe, expect, jest, test } from '@jest/globals';
 import type { Span } from '../../../../src/common/ports/local-replica.ts';
-import type { Authorization } from '../../../../src/model/access/decision.ts';
-import { createAdminUser } from '../../../../src/model/access/principal.ts';
+import type { Authorization } from '../../../../src/iam/access/decision.ts';
+import { createAdminUser } from '../../../../src/iam/access/principal.ts';
 import type { Usage } from '../../../../src/model/buckets/bucket.ts';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
-import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
+import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { RING_SIZE } from '../../../support/memory-replica.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildLifecycleRule, buildPut, StoreFixture } from '../../../support/store-fixture.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import type { Action } from '../../../../src/model/access/actions.ts';
-import { ANONYMOUS, type Principal } from '../../../../src/model/access/principal.ts';
+import type { Action } from '../../../../src/iam/access/actions.ts';
+import { ANONYMOUS, type Principal } from '../../../../src/iam/access/principal.ts';
 import type { BucketSettings } from '../../../../src/model/buckets/bucket.ts';
 import { BUCKET, StoreFixture } from '../../../support/store-fixture.ts';
 

@@ -1,6 +1,6 @@
 /** A head of release 0.2 has no value. One can surface in a migrated cluster (protocol#data-of-release-02). */
 import { expect, test } from '@jest/globals';
-import { Documents } from '../../../../src/model/documents/documents.ts';
+import { Documents } from '../../../../src/documents/documents.ts';
 import { BUCKET, StoreFixture } from '../../../support/store-fixture.ts';
 
 test.each(['off', 'enabled'] as const)(

@@ -3,7 +3,7 @@ import { expect, test } from '@jest/globals';
 import { assert } from '../../../../src/common/domain/assert.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import { ModelError } from '../../../../src/common/domain/model-error.ts';
-import { createAdminUser, type User } from '../../../../src/model/access/principal.ts';
+import { createAdminUser, type User } from '../../../../src/iam/access/principal.ts';
 import { formatVersionId } from '../../../../src/model/records/seq.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildPut, LEGAL_HOLD, PLAIN_OBJECT, StoreFixture } from '../../../support/store-fixture.ts';

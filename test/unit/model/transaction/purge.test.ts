@@ -1,7 +1,7 @@
 /** The purge of versions that a write left behind when it lost a race with DeleteBucket. It ignores Object Lock. */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
-import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
+import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { Transactions } from '../../../../src/model/transaction/transaction.ts';
 import { BUCKET, LEGAL_HOLD, StoreFixture } from '../../../support/store-fixture.ts';
 

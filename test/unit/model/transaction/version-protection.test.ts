@@ -1,8 +1,8 @@
 /** Requests in flight, and nodes with cached bucket settings, must not destroy a version that is now protected. */
 import { describe, expect, test } from '@jest/globals';
 import { ModelError } from '../../../../src/common/domain/model-error.ts';
-import { SETTINGS_CACHE } from '../../../../src/model/documents/document-cache.ts';
-import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
+import { SETTINGS_CACHE } from '../../../../src/documents/document-cache.ts';
+import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import type { Objects } from '../../../../src/model/objects/objects.ts';
 import { parseRowName } from '../../../../src/model/records/row-names.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
-import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
+import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { encodeRow } from '../../../../src/model/records/record-codec.ts';
 import { getTablePrefix } from '../../../../src/model/records/row-names.ts';
 import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/upload-collector.ts';

@@ -2,7 +2,7 @@ import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import { findPartitionKey } from '../../../../src/common/domain/partition.ts';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
-import { BUCKET_PREFIX } from '../../../../src/model/documents/reserved-names.ts';
+import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { combineEtags } from '../../../../src/model/records/checksums.ts';
 import { getTablePrefix } from '../../../../src/model/records/row-names.ts';
 import type { UploadQuery } from '../../../../src/model/uploads/upload-listing.ts';

@@ -1,0 +1,76 @@
+/**
+ * Names of the system records. They share one partition, which has up to five replicas. All of these names are stored.
+ *
+ *   bucket/NAME            bucket settings; the record of a deleted bucket stays
+ *   usage/...              measured usage and outbox backlogs (USAGE_PREFIX in partition.ts)
+ *   user/NAME              user permissions
+ *   user-id/ID             the name of the user with this canonical ID; it stays after the user is deleted
+ *   KIND/NAME              a record of a collection (collections.ts): policy, group, target or webhook
+ *   key/ID                 access key
+ *   user-key/NAME/ID/TIME  index of the access keys by user; TIME is the key's creation time
+ *   kms-key/HASH           KMS key, by the SHA-256 of its name
+ *   resync/BUCKET          progress of the comparison of a replicated bucket with its destination
+ *   replication-lease/...  held during a comparison or a large transfer
+ *   restore/HASH           progress of the restore of a large object from its off-site copy
+ *   revoked/...            deleted users, groups and access keys, which an import must not bring back
+ *   revoked-sessions/ID    signed-out console sessions of an access key
+ *   sso-sessions/HASH      the groups and console sessions of an OIDC subject
+ *   revoked-token/HASH     a gateway token that release 0.3.0 revoked; it cannot become the root key
+ *   snapshots/EPOCH        present once the restore from snapshots that created this epoch is complete
+ *   provisioned/...        unused; written by release 0.3.0 and kept for rollbacks
+ *   declaration/revision   the highest revision of --declaration-file, and its conflicts
+ *   fsck                   the results of `dht fsck`
+ *   auth-required          present if the cluster requires authentication; lists the revoked root keys
+ *   auth-open              present if the cluster was created without credentials; auth-required overrides it
+ *   keyring                the wrapped master key
+ *   former-master-key/ID   the master key of an imported configuration
+ */
+import { SYSTEM_PREFIX } from '../common/domain/partition.ts';
+
+export { AUTH_REQUIRED_NAME } from '../common/domain/partition.ts';
+
+/** The lower bound for listing client objects, which skips all reserved names. */
+export const FIRST_CLIENT_NAME = { name: '\x01', isInclusive: true } as const;
+
+export const BUCKET_PREFIX = `${SYSTEM_PREFIX}bucket/`;
+export const USER_PREFIX = `${SYSTEM_PREFIX}user/`;
+export const USER_ID_PREFIX = `${SYSTEM_PREFIX}user-id/`;
+export const KEY_PREFIX = `${SYSTEM_PREFIX}key/`;
+export const USER_KEY_PREFIX = `${SYSTEM_PREFIX}user-key/`;
+export const KMS_KEY_PREFIX = `${SYSTEM_PREFIX}kms-key/`;
+export const FSCK_RESULTS_NAME = `${SYSTEM_PREFIX}fsck`;
+export const RESYNC_PREFIX = `${SYSTEM_PREFIX}resync/`;
+export const REPLICATION_LEASE_PREFIX = `${SYSTEM_PREFIX}replication-lease/`;
+export const SNAPSHOT_RESTORE_PREFIX = `${SYSTEM_PREFIX}snapshots/`;
+export const REVOKED_SESSIONS_PREFIX = `${SYSTEM_PREFIX}revoked-sessions/`;
+export const SSO_SESSIONS_PREFIX = `${SYSTEM_PREFIX}sso-sessions/`;
+export const REVOKED_TOKEN_PREFIX = `${SYSTEM_PREFIX}revoked-token/`;
+export const PROVISIONED_PREFIX = `${SYSTEM_PREFIX}provisioned/`;
+export const DECLARATION_PREFIX = `${SYSTEM_PREFIX}declaration/`;
+export const DECLARATION_NAME = `${DECLARATION_PREFIX}revision`;
+export const AUTH_OPEN_NAME = `${SYSTEM_PREFIX}auth-open`;
+export const KEYRING_NAME = `${SYSTEM_PREFIX}keyring`;
+export const FORMER_MASTER_KEY_PREFIX = `${SYSTEM_PREFIX}former-master-key/`;
+export const RESTORE_PREFIX = `${SYSTEM_PREFIX}restore/`;
+export const REVOKED_PREFIX = `${SYSTEM_PREFIX}revoked/`;
+
+export function toCollectionPrefix(kind: string): string {
+  return `${SYSTEM_PREFIX}${kind}/`;
+}
+
+export function toRevocation(kind: string, id: string): string {
+  return `${REVOKED_PREFIX}${kind}/${id}`;
+}
+
+export function toKeyRevocation(accessKeyId: string): string {
+  return toRevocation('key', accessKeyId);
+}
+
+/** @param secretMac - See `StoredKey.declared`. */
+export function toSecretRevocation(secretMac: string): string {
+  return toRevocation('secret', secretMac);
+}
+
+export function toUserRevocation(canonicalId: string): string {
+  return toRevocation('user', canonicalId);
+}

@@ -1,0 +1,236 @@
+/**
+ * Stores access keys by ID, with an index by user. An index entry is written before its key and deleted after it, so
+ * every key is indexed. A crash can leave an entry without a key, which readers skip.
+ */
+import pMap from 'p-map';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../../documents/document-cache.ts';
+import {
+  ifUnchanged,
+  type Document,
+  type DocumentCondition,
+  type DocumentPage,
+  type Documents,
+  type NamePage,
+} from '../../documents/documents.ts';
+import { KEY_PREFIX, toKeyRevocation, toSecretRevocation, USER_KEY_PREFIX } from '../../documents/reserved-names.ts';
+import { storeAuthRequirement } from './auth-record.ts';
+
+/** The optional properties of an access key. All property names are part of the stored format. */
+export interface KeyAttributes {
+  /** An identity policy as JSON text. The key may do only what both this policy and its user's permissions allow. */
+  readonly policy?: string;
+  readonly isDisabled?: boolean;
+  readonly name?: string;
+  readonly description?: string;
+}
+
+/** All property names are part of the stored format. Times are Unix milliseconds. */
+export interface StoredKey extends KeyAttributes {
+  readonly id: string;
+  readonly user: string;
+  /** The user's canonical ID. If absent, it equals the name. */
+  readonly userId?: string;
+  /** Encrypted by the keyring. */
+  readonly secret: string;
+  readonly createdMs: number;
+  readonly expiresMs: number | null;
+  readonly lastUsedMs: number | null;
+  /** Present if a declaration created the key. */
+  readonly declared?: {
+    /** The revision that was last applied to the key. */
+    readonly revision: number;
+    /** Identifies the declared secret without revealing it. */
+    readonly secretMac: string;
+  };
+}
+
+export interface AccessKeyStoreDeps {
+  readonly documents: Documents;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+/** A key whose user was deleted is `orphaned`. One that has left the declaration is `undeclared`, and may return. */
+export type KeyDeletionReason = 'orphaned' | 'undeclared';
+
+/** The `declared.revision` of a key that has been created, but is still expired. */
+export const INERT_REVISION = 0;
+
+/** Minimum interval between updates of a key's last-used time. */
+const LAST_USED_INTERVAL_MS = 3600_000;
+const DELETE_CONCURRENCY = 8;
+
+/** Every method throws DhtError if no quorum is available. */
+export class AccessKeyStore {
+  readonly #deps: AccessKeyStoreDeps;
+  readonly #cache: DocumentCache<StoredKey>;
+  /** The last-used times that have yet to be written, by key ID. It has at most one entry per existing key. */
+  readonly #unrecordedUses = new Map<string, number>();
+
+  constructor(deps: AccessKeyStoreDeps) {
+    this.#deps = deps;
+    this.#cache = new DocumentCache(deps.documents, deps.clock, parseKey, THROTTLED_SETTINGS_CACHE);
+  }
+
+  getCached(id: string): StoredKey | Promise<StoredKey | null> {
+    return this.#cache.get(KEY_PREFIX + id);
+  }
+
+  async read(id: string): Promise<StoredKey | null> {
+    const document = await this.#deps.documents.read(KEY_PREFIX + id);
+    return document === null ? null : parseKey(document);
+  }
+
+  list(page: NamePage): Promise<DocumentPage<StoredKey>> {
+    return this.#deps.documents.readPage(KEY_PREFIX, page, parseKey);
+  }
+
+  /** Lists the keys of the user with this name, and any that remain from a deleted user of that name. */
+  async listByUser(user: string): Promise<readonly StoredKey[]> {
+    return await this.#readIndexed(user, await this.#listEntries(user));
+  }
+
+  /** Reads no keys unless the user is at the limit. */
+  async isAtLimit(user: string, limit: number): Promise<boolean> {
+    const entries = await this.#listEntries(user);
+    return entries.length >= limit && (await this.#readIndexed(user, entries)).length >= limit;
+  }
+
+  /** Returns false if a key with this ID exists. */
+  async insert(key: StoredKey): Promise<boolean> {
+    return (await this.read(key.id)) === null && (await this.#write(key, 'absent', false));
+  }
+
+  /** Creates or replaces a key as a step of revoking its predecessor, which a full disk must accept. */
+  async replace(key: StoredKey): Promise<void> {
+    await this.#write(key, 'none', true);
+  }
+
+  /** Does nothing if the key has been deleted or given another secret since it was read. */
+  async replaceSecret({ id, secret: previousSecret }: StoredKey, secret: string): Promise<void> {
+    await this.#deps.documents.update(KEY_PREFIX + id, (document) => {
+      const key = parseKey(document);
+      return key.secret === previousSecret ? { ...key, secret } : null;
+    });
+    this.#cache.invalidate(KEY_PREFIX + id);
+  }
+
+  /** Returns null if the key does not exist. `change` may be called several times. */
+  async update(id: string, change: (key: StoredKey) => StoredKey): Promise<StoredKey | null> {
+    try {
+      const apply = (document: Document): StoredKey => change(parseKey(document));
+      return (await this.#deps.documents.update(KEY_PREFIX + id, apply)) as StoredKey | null;
+    } finally {
+      this.#cache.invalidate(KEY_PREFIX + id);
+    }
+  }
+
+  async delete(id: string): Promise<void> {
+    const key = await this.read(id);
+    if (key === null) this.#cache.invalidate(KEY_PREFIX + id);
+    else await this.#delete(key, { kind: 'none' }, true);
+  }
+
+  /** Returns false if the key has changed since it was read. */
+  deleteIfUnchanged(document: Document, reason: KeyDeletionReason): Promise<boolean> {
+    const key = parseKey(document);
+    // A stale node can leave an inert key behind, whose secret no administrator has revoked.
+    return this.#delete(key, ifUnchanged(document), reason === 'orphaned' && key.declared?.revision !== INERT_REVISION);
+  }
+
+  /** Deletes the keys of a deleted user. Spares those of a new user who has taken the name since. */
+  async deleteByUser(user: string, findCurrentUserId: () => Promise<string | null>): Promise<void> {
+    const entries = await this.#listEntries(user);
+    const keys = await this.#readIndexed(user, entries);
+    // Read the user after the keys, because the owner of a key is created before it.
+    const currentId = await findCurrentUserId();
+    const orphans = keys.filter((key) => (key.userId ?? key.user) !== currentId);
+    await pMap(orphans, (key) => this.#deleteOrphan(key), { concurrency: DELETE_CONCURRENCY });
+    // An entry without a key may belong to a key that the new user is creating.
+    if (currentId !== null) return;
+    const indexed = new Set(keys.map(toEntryName));
+    for (const entry of entries.map((suffix) => toIndexPrefix(user) + suffix))
+      if (!indexed.has(entry)) await this.#deps.documents.remove(entry, { kind: 'none' });
+  }
+
+  /** Updates the key's last-used time in the background, one key at a time. */
+  recordUse({ id, lastUsedMs }: StoredKey, nowMs: number): void {
+    if (!isUseDue(lastUsedMs, nowMs) || this.#unrecordedUses.has(id)) return;
+    this.#unrecordedUses.set(id, nowMs);
+    if (this.#unrecordedUses.size === 1) void this.#writeUses();
+  }
+
+  /** A new user may have created a key with the same ID since the orphan was read. */
+  async #deleteOrphan({ id, userId }: StoredKey): Promise<void> {
+    for (;;) {
+      const document = await this.#deps.documents.read(KEY_PREFIX + id);
+      if (document === null || parseKey(document).userId !== userId) return;
+      if (await this.deleteIfUnchanged(document, 'orphaned')) return;
+    }
+  }
+
+  /** @param revokesSecret - Keeps the next revision of the declaration from bringing the key back. */
+  async #delete(key: StoredKey, condition: DocumentCondition, revokesSecret: boolean): Promise<boolean> {
+    const { documents } = this.#deps;
+    if (revokesSecret && key.declared !== undefined)
+      await documents.write(toSecretRevocation(key.declared.secretMac), {}, { kind: 'absent' }, { freesSpace: true });
+    await documents.write(toKeyRevocation(key.id), {}, { kind: 'absent' }, { freesSpace: true });
+    const isDeleted = await documents.remove(KEY_PREFIX + key.id, condition);
+    this.#cache.invalidate(KEY_PREFIX + key.id);
+    if (isDeleted) await documents.remove(toEntryName(key), { kind: 'none' });
+    return isDeleted;
+  }
+
+  async #writeUses(): Promise<void> {
+    // The iterator also visits the entries that are added during the loop.
+    for (const [id, usedMs] of this.#unrecordedUses) {
+      const change = (document: Document): StoredKey | null => {
+        const key = parseKey(document);
+        return isUseDue(key.lastUsedMs, usedMs) ? { ...key, lastUsedMs: usedMs } : null;
+      };
+      await this.#deps.documents.update(KEY_PREFIX + id, change).catch((error: unknown) => {
+        this.#deps.log.debug('Failed to record access key use', { detail: String(error) });
+      });
+      this.#cache.invalidate(KEY_PREFIX + id);
+      this.#unrecordedUses.delete(id);
+    }
+  }
+
+  async #write(key: StoredKey, kind: 'absent' | 'none', freesSpace: boolean): Promise<boolean> {
+    const { documents } = this.#deps;
+    await storeAuthRequirement(documents);
+    await documents.write(toEntryName(key), {}, { kind: 'none' }, { freesSpace });
+    const isWritten = await documents.write(KEY_PREFIX + key.id, key, { kind }, { freesSpace });
+    this.#cache.invalidate(KEY_PREFIX + key.id);
+    return isWritten;
+  }
+
+  /** Returns "ID/TIME" for each entry. */
+  #listEntries(user: string): Promise<readonly string[]> {
+    return this.#deps.documents.listNames(toIndexPrefix(user));
+  }
+
+  async #readIndexed(user: string, entries: readonly string[]): Promise<readonly StoredKey[]> {
+    const names = new Set(entries.map((entry) => KEY_PREFIX + entry.slice(0, entry.indexOf('/'))));
+    return (await this.#deps.documents.readAll([...names], parseKey)).filter((key) => key.user === user);
+  }
+}
+
+function toIndexPrefix(user: string): string {
+  return `${USER_KEY_PREFIX}${user}/`;
+}
+
+/** Includes the creation time, so that deleting a key cannot remove the entry of a new key with the same ID. */
+export function toEntryName({ user, id, createdMs }: StoredKey): string {
+  return `${toIndexPrefix(user)}${id}/${createdMs}`;
+}
+
+function isUseDue(lastUsedMs: number | null, nowMs: number): boolean {
+  return nowMs - (lastUsedMs ?? 0) >= LAST_USED_INTERVAL_MS;
+}
+
+function parseKey({ value }: Document): StoredKey {
+  return value as StoredKey;
+}

@@ -1,0 +1,110 @@
+/** Groups, which attach policies to many users at once. Membership is stored with each user. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { Collection, type CollectionDeps, type NamedRecord, type SaveMode } from '../../documents/collection.ts';
+import { COLLECTIONS, type RecordOf } from '../../documents/collections.ts';
+import { MAX_ATTACHED_POLICIES, mergePermissions, NO_ACCESS, type Permissions, type Policies } from './policies.ts';
+
+export type GroupRecord = RecordOf<'groups'>;
+
+export interface GroupChange {
+  readonly attach?: readonly string[] | undefined;
+  readonly detach?: readonly string[] | undefined;
+  /** Detaches every policy that is not in `attach`. */
+  readonly detachOthers?: true;
+  readonly isDisabled?: boolean | undefined;
+}
+
+/** A change takes effect on every node within five seconds. */
+export class Groups extends Collection<GroupRecord> {
+  readonly #policies: Policies;
+
+  constructor(deps: CollectionDeps, policies: Policies) {
+    super(COLLECTIONS.groups, deps);
+    this.#policies = policies;
+  }
+
+  /** Returns the names of the stored users in the group. Reads every user. */
+  listMembers(name: string): Promise<readonly string[]> {
+    return this.findReferences(name);
+  }
+
+  /**
+   * Creates a group, or replaces the given fields unless `mode` is "create".
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_FOUND for a missing policy, or DHT_ERR_CONFLICT if the name
+   *   is taken, or if `managedBy` is given and the existing group does not have it.
+   */
+  async save(definition: NamedRecord & Partial<GroupRecord>, mode: SaveMode = 'any'): Promise<GroupRecord> {
+    const { name, isDisabled, managedBy } = definition;
+    const policies = definition.policies && changePolicies(definition.policies, {});
+    await this.#policies.requireAll(policies ?? []);
+    const fields = {
+      name,
+      ...(policies && { policies }),
+      ...(isDisabled !== undefined && { isDisabled }),
+      ...(managedBy && { managedBy }),
+    };
+    return await this.put(fields, mode, { policies: [], isDisabled: false });
+  }
+
+  /**
+   * Applies the change atomically.
+   *
+   * @throws DhtError DHT_ERR_NOT_FOUND for a missing group or policy, DHT_ERR_REQUEST_INVALID for too many policies.
+   */
+  async update(name: string, change: GroupChange): Promise<GroupRecord> {
+    await this.#policies.requireAll(changePolicies([], change));
+    return await this.modify(name, (group) => ({
+      ...group,
+      policies: changePolicies(group.policies, change),
+      isDisabled: change.isDisabled ?? group.isDisabled,
+    }));
+  }
+
+  /** Merges the permissions of groups. */
+  async resolve(names: readonly string[], ifMissing: 'deny' | 'skip'): Promise<Permissions> {
+    const found = await this.#findAll(names);
+    const groups = found.filter((group) => group !== null);
+    if (ifMissing === 'deny' && groups.length < found.length) return NO_ACCESS;
+    const resolve = (isDisabled: boolean): Promise<Permissions> =>
+      this.#policies.resolve(groups.flatMap((group) => (group.isDisabled === isDisabled ? group.policies : [])));
+    const [enabled, disabled] = await Promise.all([resolve(false), resolve(true)]);
+    return mergePermissions([enabled, { policy: disabled.policy.filter(({ isDeny }) => isDeny), roles: [] }]);
+  }
+
+  /** Whether at least one of the groups exists and is enabled. */
+  async hasEnabled(names: readonly string[]): Promise<boolean> {
+    return (await this.#findAll(names)).some((group) => group !== null && !group.isDisabled);
+  }
+
+  #findAll(names: readonly string[]): Promise<readonly (GroupRecord | null)[]> {
+    return Promise.all([...new Set(names)].map((name) => this.getCached(name)));
+  }
+}
+
+export function changePolicies(names: readonly string[], change: GroupChange): readonly string[] {
+  const { attach = [], detach = [], detachOthers } = change;
+  return changeNames(
+    detachOthers ? [] : names,
+    { add: attach, remove: detach },
+    'attached policies',
+    MAX_ATTACHED_POLICIES,
+  );
+}
+
+/**
+ * Returns the sorted names after the change.
+ *
+ * @param label - In the plural.
+ * @throws DhtError DHT_ERR_REQUEST_INVALID if there would be more than `limit`.
+ */
+export function changeNames(
+  names: readonly string[],
+  { add = [], remove = [] }: { readonly add?: readonly string[]; readonly remove?: readonly string[] },
+  label: string,
+  limit: number,
+): readonly string[] {
+  const changed = [...new Set([...names, ...add])].filter((name) => !remove.includes(name)).sort();
+  if (changed.length > limit) throw new DhtError('DHT_ERR_REQUEST_INVALID', `Too many ${label} (limit ${limit}).`);
+  return changed;
+}

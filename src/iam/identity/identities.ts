@@ -1,0 +1,592 @@
+/**
+ * Users and their access keys, stored in the cluster. S3 clients sign requests with a key's secret, and /v1 clients
+ * present it directly. A key has the permissions of its user, limited by its inline policy if it has one.
+ *
+ * Owners, ACLs and policies refer to a user by canonical ID, which is random and never reused. A user created by
+ * release 0.2 keeps the ID that it had: its name, followed by "~N" if it was the Nth user of that name.
+ *
+ * The root key comes from the node's configuration, so it cannot be deleted, only replaced (auth-requirement.ts).
+ */
+import { parseStoredIdentityPolicy } from '../access/identity-policy.ts';
+import type { Policy } from '../access/policy-parser.ts';
+import {
+  createAdminUser,
+  LEGACY_TOKEN_NAME,
+  RESERVED_USER_NAMES,
+  restrictUser,
+  ROOT_USER as ROOT,
+  type User,
+} from '../access/principal.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { mergeRecord, type NamedRecord, type SaveMode } from '../../documents/collection.ts';
+import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../../documents/document-cache.ts';
+import {
+  ifUnchanged,
+  type Document,
+  type DocumentCondition,
+  type DocumentPage,
+  type Documents,
+  type NamePage,
+} from '../../documents/documents.ts';
+import { toKeyRevocation, toUserRevocation, USER_ID_PREFIX, USER_PREFIX } from '../../documents/reserved-names.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { AccessKeyStore, type KeyAttributes, type KeyDeletionReason, type StoredKey } from './access-key-store.ts';
+import { changePolicies, Groups } from './groups.ts';
+import { pickAttributes, validateAttributes, type KeyAttributeChange } from './key-attributes.ts';
+import type { Keyring, StoredSecret } from './keyring.ts';
+import { mergePermissions, Policies, type Permissions } from './policies.ts';
+import {
+  changeGroups,
+  changeTrust,
+  getUserVersion,
+  parseUserRecord,
+  toStoredFields,
+  type StoredUser,
+  type UserChange,
+  type UserDefinition,
+  type UserRecord,
+} from './user-record.ts';
+
+export interface Credential {
+  readonly id: string;
+  readonly secret: string;
+}
+
+/**
+ * How recent the revocation status of a root key must be. "current" is at most five seconds old and needs a quorum.
+ * "last-known" falls back to what this node read last, and is only for diagnosing and recovering the cluster.
+ */
+export type Freshness = 'current' | 'last-known';
+
+export interface ResolvedAccessKey extends Credential {
+  readonly user: User;
+  /** Distinguishes a key from a deleted one with the same ID. Absent for the root key. */
+  readonly createdMs?: number;
+  /** Unix milliseconds. Absent if the key does not expire. */
+  readonly expiresMs?: number;
+}
+
+/** An access key as listed, without its secret. */
+export interface KeyView extends KeyAttributes {
+  readonly id: string;
+  readonly user: string;
+  readonly createdMs: number;
+  /** Null if the key does not expire. */
+  readonly expiresMs: number | null;
+  /** Null if no use has been recorded. May lag by up to an hour. */
+  readonly lastUsedMs: number | null;
+}
+
+/** An access key with its secret in plaintext. */
+export type PortableKey = Omit<StoredKey, 'lastUsedMs'>;
+
+export interface NewKey extends KeyAttributeChange {
+  /** Null to generate a random credential. */
+  readonly credential: Credential | null;
+  readonly expiresMs: number | null;
+}
+
+export interface KeyChange extends KeyAttributeChange {
+  /** Null for no expiry. */
+  readonly expiresMs?: number | null | undefined;
+}
+
+export interface IdentitiesDeps {
+  readonly documents: Documents;
+  readonly keyring: Keyring;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  readonly rootKey: () => Credential | null;
+  readonly isRootKeyRevoked?: (key: Credential, freshness: Freshness) => Promise<boolean>;
+}
+
+export const USER_NAME = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,62}$/;
+/** Excludes "/", which separates the fields of a SigV4 credential scope. */
+export const KEY_ID = /^[A-Za-z0-9_.@-]{3,128}$/;
+const MIN_SECRET_LENGTH = 8;
+const MAX_SECRET_LENGTH = 128;
+const MAX_KEYS_PER_USER = 100;
+const USER_ID_BYTES = 32;
+/** Longer than any user name. */
+const RANDOM_USER_ID = /^[\da-f]{64}$/;
+/** The name of an ID never changes, so entries do not expire. */
+const USER_NAME_CACHE = { ...THROTTLED_SETTINGS_CACHE, freshMs: Infinity, maxAgeMs: Infinity };
+
+const ROOT_RECORD = parseUserRecord({ value: toStoredFields(createAdminUser(ROOT)) });
+
+/** Every method throws DhtError if no quorum is available. */
+export class Identities {
+  readonly policies: Policies;
+  readonly groups: Groups;
+  readonly #deps: IdentitiesDeps;
+  readonly #users: DocumentCache<UserRecord>;
+  readonly #userNames: DocumentCache<string>;
+  readonly #keys: AccessKeyStore;
+  readonly #decryptedSecrets = new WeakMap<StoredKey, string>();
+  readonly #inlinePolicies = new WeakMap<StoredKey, Policy>();
+
+  constructor(deps: IdentitiesDeps) {
+    this.#deps = deps;
+    const { documents, clock } = deps;
+    this.#users = new DocumentCache(documents, clock, parseUserRecord, THROTTLED_SETTINGS_CACHE);
+    this.#userNames = new DocumentCache(documents, clock, parseUserName, USER_NAME_CACHE);
+    this.#keys = new AccessKeyStore(deps);
+    this.policies = new Policies(deps);
+    this.groups = new Groups(deps, this.policies);
+  }
+
+  /** Returns null if the key is missing, expired, disabled or a revoked root key, or if its user is disabled. */
+  async findKey(id: string, freshness: Freshness = 'current'): Promise<ResolvedAccessKey | null> {
+    const root = this.#deps.rootKey();
+    if (root !== null && root.id === id && (await this.#deps.isRootKeyRevoked?.(root, freshness)) !== true)
+      return { ...root, user: createRootUser(id) };
+    if (!KEY_ID.test(id)) return null;
+    const key = await this.#keys.getCached(id);
+    const now = this.#deps.clock.wallNow();
+    if (key === null || key.isDisabled === true || (key.expiresMs !== null && key.expiresMs <= now)) return null;
+    const record = key.user === ROOT ? ROOT_RECORD : await this.#users.get(USER_PREFIX + key.user);
+    // A key can outlive its user if deleting the user failed midway. A new user of that name must not inherit the key.
+    if (record === null || record.isDisabled || getUserId(record) !== (key.userId ?? key.user)) return null;
+    const owner = key.user === ROOT ? createRootUser(id) : await this.resolveUser(record);
+    const user = key.policy === undefined ? owner : restrictUser(owner, { policy: this.#parseInlinePolicy(key) });
+    const secret = await this.#decryptSecret(key);
+    // A revoked root key is still stored if its rotation was interrupted.
+    if (key.user === ROOT && (await this.#deps.isRootKeyRevoked?.({ id, secret }, freshness)) === true) return null;
+    this.#keys.recordUse(key, now);
+    // Omit `createdMs` for the root key, so that the result matches that of nodes with a configured root key.
+    const resolved = { id, secret, user, ...(key.user !== ROOT && { createdMs: key.createdMs }) };
+    return key.expiresMs === null ? resolved : { ...resolved, expiresMs: key.expiresMs };
+  }
+
+  /** Lists users in name order. */
+  listUsers(page: NamePage = {}): Promise<DocumentPage<UserRecord>> {
+    return this.#deps.documents.readPage(USER_PREFIX, page, parseUserRecord);
+  }
+
+  /** Returns the user's permissions as of at most five seconds ago, or null if the user is missing or disabled. */
+  async findUser(name: string): Promise<User | null> {
+    const record = await this.findUserRecord(name);
+    return record === null || record.isDisabled ? null : await this.resolveUser(record);
+  }
+
+  /** Returns the stored user as of at most five seconds ago. */
+  async findUserRecord(name: string): Promise<UserRecord | null> {
+    return USER_NAME.test(name) ? await this.#users.get(USER_PREFIX + name) : null;
+  }
+
+  /** Like `findUserRecord`, but bypasses the cache. */
+  async readUser(name: string): Promise<UserRecord | null> {
+    const document = USER_NAME.test(name) ? await this.#deps.documents.read(USER_PREFIX + name) : null;
+    return document === null ? null : parseUserRecord(document);
+  }
+
+  /** Returns the permissions that the user has when enabled. A missing policy or group denies everything. */
+  async resolveUser(record: UserRecord): Promise<User> {
+    return hasPolicies(record) ? await this.#resolvePolicies(record) : toPlainUser(record);
+  }
+
+  /** Returns the merged permissions of a federated user's groups. Skips the names that no group has. */
+  resolveGroups(names: readonly string[]): Promise<Permissions> {
+    return this.groups.resolve(names, 'skip');
+  }
+
+  async #resolvePolicies(record: UserRecord): Promise<User> {
+    const parts = await Promise.all([
+      this.policies.resolve(record.policies),
+      this.groups.resolve(record.groups, 'deny'),
+    ]);
+    return { ...toPlainUser(record), ...mergePermissions([{ policy: [], roles: record.roles }, ...parts]) };
+  }
+
+  /** Returns the name of the user with this canonical ID, even a deleted one. Returns an unknown ID unchanged. */
+  async getDisplayName(id: string): Promise<string> {
+    if (!RANDOM_USER_ID.test(id)) return id.replace(/~\d+$/, '');
+    return (await this.#userNames.get(USER_ID_PREFIX + id)) ?? id;
+  }
+
+  /**
+   * Creates a user, or replaces an existing user's permissions unless `mode` is "create".
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID for an invalid or reserved name. DHT_ERR_NOT_FOUND for a missing policy or
+   *   group. DHT_ERR_CONFLICT if the name is taken, or if `managedBy` is given and the existing user does not have it.
+   */
+  async saveUser(definition: UserDefinition, mode: SaveMode): Promise<UserRecord> {
+    const { name } = definition;
+    if (!USER_NAME.test(name))
+      throw invalidRequestError('A user name must have 1 to 63 characters: letters, digits and . _ @ -.');
+    const fields = toStoredFields(definition);
+    await this.policies.requireAll(fields.policies ?? []);
+    await this.groups.requireAll(fields.groups ?? []);
+    const update = (): Promise<unknown> =>
+      this.#deps.documents.update(USER_PREFIX + name, ({ value }) => mergeRecord('user', value as StoredUser, fields));
+    try {
+      // The second update applies if another request has just created the user, whose ID must not be replaced.
+      const value =
+        mode === 'create'
+          ? await this.#insertUser(fields)
+          : ((await update()) ?? (await this.#insertUser(fields)) ?? (await update()));
+      if (value === null) throw new DhtError('DHT_ERR_CONFLICT', `User ${name} already exists.`);
+      return parseUserRecord({ value });
+    } finally {
+      this.#users.invalidate(USER_PREFIX + name);
+    }
+  }
+
+  /**
+   * Replaces the permissions of an existing user, so that a read-modify-write cannot undo a concurrent revocation.
+   *
+   * @param version - From `getUserVersion`.
+   * @throws DhtError DHT_ERR_CONFLICT if the user has another version, DHT_ERR_NOT_FOUND for a missing user, policy or
+   *   group.
+   */
+  async saveUserIfUnchanged(definition: UserDefinition, version: string): Promise<UserRecord> {
+    const { name } = definition;
+    const fields = toStoredFields(definition);
+    await this.policies.requireAll(fields.policies ?? []);
+    await this.groups.requireAll(fields.groups ?? []);
+    return await this.#updateRecord(name, (document) => {
+      if (getUserVersion(parseUserRecord(document)) !== version)
+        throw new DhtError('DHT_ERR_CONFLICT', `User ${name} has changed since it was loaded. Reload it and retry.`);
+      return mergeRecord('user', document.value as StoredUser, fields);
+    });
+  }
+
+  /**
+   * Applies the change atomically. It takes effect on every node within five seconds.
+   *
+   * @throws DhtError DHT_ERR_NOT_FOUND for a missing user, policy or group, DHT_ERR_REQUEST_INVALID for too many.
+   */
+  async updateUser(name: string, change: UserChange): Promise<UserRecord> {
+    await this.policies.requireAll(changePolicies([], change));
+    await this.groups.requireAll(changeGroups([], change));
+    return await this.#updateRecord(name, (document) => {
+      const record = parseUserRecord(document);
+      const { policies, groups, isDisabled } = record;
+      return {
+        ...(document.value as object),
+        policies: changePolicies(policies, change),
+        groups: changeGroups(groups, change),
+        webIdentities: changeTrust(record, change),
+        isDisabled: change.isDisabled ?? isDisabled,
+      };
+    });
+  }
+
+  async #updateRecord(name: string, apply: (document: Document) => object): Promise<UserRecord> {
+    try {
+      const value = USER_NAME.test(name) ? await this.#deps.documents.update(USER_PREFIX + name, apply) : null;
+      if (value === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${name} does not exist.`);
+      return parseUserRecord({ value });
+    } finally {
+      this.#users.invalidate(USER_PREFIX + name);
+    }
+  }
+
+  /** Whether a built-in principal has this name. */
+  isReservedName(name: string): boolean {
+    return RESERVED_USER_NAMES.includes(name);
+  }
+
+  /** Returns the stored record, or null if the name is taken. */
+  async #insertUser(fields: NamedRecord): Promise<unknown> {
+    const { documents, random } = this.#deps;
+    const { name } = fields;
+    if (this.isReservedName(name)) throw invalidRequestError(`The name "${name}" belongs to a built-in principal.`);
+    if ((await this.readUser(name)) !== null) return null;
+    const user = { ...fields, id: random.hex(USER_ID_BYTES) };
+    // Write the name first, so that every ID in use has one.
+    await documents.write(USER_ID_PREFIX + user.id, { name }, { kind: 'none' });
+    return (await documents.write(USER_PREFIX + name, user, { kind: 'absent' })) ? user : null;
+  }
+
+  /**
+   * Deletes a user and their keys. Their buckets and objects remain, and a new user of that name does not own them. A
+   * retry finishes an interrupted deletion.
+   */
+  async deleteUser(name: string): Promise<void> {
+    if (!USER_NAME.test(name)) return;
+    if (name === ROOT) throw rootKeyDeletionError();
+    await this.#deleteUser(name, await this.readUser(name), { kind: 'none' });
+  }
+
+  /** Like `deleteUser`, but returns false if the user has changed since it was read. */
+  deleteUserIfUnchanged(document: Document): Promise<boolean> {
+    const user = parseUserRecord(document);
+    return this.#deleteUser(user.name, user, ifUnchanged(document));
+  }
+
+  async #deleteUser(name: string, deleted: UserRecord | null, condition: DocumentCondition): Promise<boolean> {
+    const { documents } = this.#deps;
+    if (deleted !== null)
+      await documents.write(toUserRevocation(getUserId(deleted)), {}, { kind: 'absent' }, { freesSpace: true });
+    // Delete the user before the keys, because that invalidates all of the user's keys at once.
+    if (!(await documents.remove(USER_PREFIX + name, condition))) return false;
+    this.#users.invalidate(USER_PREFIX + name);
+    await this.#keys.deleteByUser(name, async () => {
+      const user = await this.readUser(name);
+      return user && getUserId(user);
+    });
+    return true;
+  }
+
+  /** Lists the keys of all users in ID order. */
+  async listKeys(page: NamePage = {}): Promise<DocumentPage<KeyView>> {
+    const { items, next } = await this.#keys.list(page);
+    return { items: items.map(toKeyView), next };
+  }
+
+  async listUserKeys(user: string): Promise<readonly KeyView[]> {
+    return USER_NAME.test(user) ? (await this.#keys.listByUser(user)).map(toKeyView) : [];
+  }
+
+  /**
+   * Creates an access key. This is the only management call that returns the secret.
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_FOUND or DHT_ERR_CONFLICT.
+   */
+  async createKey(user: string, { credential, expiresMs, ...attributes }: NewKey): Promise<Credential> {
+    const { id, secret } = credential ?? this.#generateCredential();
+    validateCredential({ id, secret });
+    validateAttributes(attributes);
+    // The cache could still contain a deleted user of the same name.
+    const owner = await this.readUser(user);
+    this.#users.invalidate(USER_PREFIX + user);
+    if (owner === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${user} does not exist.`);
+    if (await this.#keys.isAtLimit(user, MAX_KEYS_PER_USER))
+      throw new DhtError('DHT_ERR_CONFLICT', `Too many access keys for this user (limit ${MAX_KEYS_PER_USER}).`);
+    const key = { ...(await this.#encryptKey(owner, { id, secret }, expiresMs)), ...pickAttributes({}, attributes) };
+    if (id === this.#deps.rootKey()?.id || !(await this.#keys.insert(key)))
+      throw new DhtError('DHT_ERR_CONFLICT', `Access key ${id} already exists.`);
+    return { id, secret };
+  }
+
+  /** Returns a stored key without its secret, even if it has expired or is disabled. Bypasses the cache. */
+  async describeKey(id: string): Promise<KeyView | null> {
+    const key = KEY_ID.test(id) ? await this.#keys.read(id) : null;
+    return key && toKeyView(key);
+  }
+
+  /**
+   * Applies the change atomically. It takes effect on every node within five seconds.
+   *
+   * @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_REQUEST_INVALID for an invalid value or the root key.
+   */
+  async updateKey(id: string, change: KeyChange): Promise<KeyView> {
+    validateAttributes(change);
+    const apply = (key: StoredKey): StoredKey => {
+      if (key.user === ROOT) throw invalidRequestError('The root key cannot be changed.');
+      const { policy: _policy, isDisabled: _isDisabled, name: _name, description: _description, ...rest } = key;
+      const { expiresMs = key.expiresMs } = change;
+      return { ...rest, expiresMs, ...pickAttributes(key, change) };
+    };
+    const updated = KEY_ID.test(id) ? await this.#keys.update(id, apply) : null;
+    if (updated === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Access key ${id} does not exist.`);
+    return toKeyView(updated);
+  }
+
+  /** Returns a stored key and the name of its user, even if the key has expired. Bypasses the cache. */
+  async readKey(id: string): Promise<(Credential & { readonly user: string }) | null> {
+    const key = KEY_ID.test(id) ? await this.#keys.read(id) : null;
+    return key && { id, secret: await this.#decryptSecret(key), user: key.user };
+  }
+
+  /**
+   * Replaces the secret of a key, unless it has been deleted or no longer has the previous secret.
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID, or DHT_ERR_CONFLICT for a declared key.
+   */
+  async replaceSecret({ id, secret: previousSecret }: Credential, secret: string): Promise<void> {
+    validateSecret(secret);
+    const key = secret === previousSecret ? null : await this.#keys.read(id);
+    // The next revision would bring back the previous secret, which may have leaked.
+    if (key?.declared !== undefined)
+      throw new DhtError('DHT_ERR_CONFLICT', `Access key ${id} is declared. Change its secretKeyFile instead.`);
+    if (key !== null && (await this.#decryptSecret(key)) === previousSecret)
+      await this.#keys.replaceSecret(key, await this.#deps.keyring.encrypt(secret, toSecretContext(id)));
+  }
+
+  async isRootKeyId(id: string): Promise<boolean> {
+    return this.#deps.rootKey()?.id === id || (await this.describeKey(id))?.user === ROOT;
+  }
+
+  /** Whether a key with this ID has ever been deleted. */
+  async isKeyRevoked(id: string): Promise<boolean> {
+    return (await this.#deps.documents.read(toKeyRevocation(id))) !== null;
+  }
+
+  async readSharedRootKey(id: string): Promise<Credential | null> {
+    const key = await this.readKey(id);
+    return key?.user === ROOT ? key : null;
+  }
+
+  /**
+   * Stores this node's root key in the cluster, for nodes that are started without one.
+   *
+   * @param previousId - The ID of the previous root key, which is revoked.
+   */
+  async shareRootKey(previousId: string | null): Promise<void> {
+    const root = this.#deps.rootKey();
+    if (root === null) return;
+    const existing = await this.#keys.read(root.id);
+    const isStored =
+      existing !== null && (existing.user !== ROOT || (await this.#decryptSecret(existing)) === root.secret);
+    if (!isStored) await this.#keys.replace(await this.#encryptKey(createAdminUser(ROOT), root, null));
+    if (previousId === null || previousId === root.id) return;
+    if ((await this.#keys.read(previousId))?.user === ROOT) await this.#keys.delete(previousId);
+  }
+
+  /**
+   * Revokes an access key and its console sessions. Takes effect on every node within five seconds.
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID for the root key, which the nodes' configuration would keep valid.
+   */
+  async deleteKey(id: string): Promise<void> {
+    if (!KEY_ID.test(id)) return;
+    const key = await this.#keys.read(id);
+    const isRoot = key === null ? id === this.#deps.rootKey()?.id : key.user === ROOT;
+    if (isRoot && (await this.findKey(id)) !== null) throw rootKeyDeletionError();
+    await this.#keys.delete(id);
+  }
+
+  /** Returns false if the key has changed since it was read. */
+  deleteKeyIfUnchanged(document: Document, reason: KeyDeletionReason): Promise<boolean> {
+    return this.#keys.deleteIfUnchanged(document, reason);
+  }
+
+  async exportKeys(): Promise<PortableKey[]> {
+    return await Promise.all((await this.#keys.list({})).items.map((key) => this.#toPortableKey(key)));
+  }
+
+  /** Bypasses the cache. */
+  async exportKey(id: string): Promise<PortableKey | null> {
+    const key = await this.#keys.read(id);
+    return key && (await this.#toPortableKey(key));
+  }
+
+  /** Returns false if a key with this ID exists. The caller must have checked that it is not revoked. */
+  async importKey(key: PortableKey): Promise<boolean> {
+    const secret = await this.#deps.keyring.encrypt(key.secret, toSecretContext(key.id));
+    return await this.#keys.insert({ ...key, secret, lastUsedMs: null });
+  }
+
+  /** Returns any encrypted secret key, against which a master key can be tested, or null if there is none. */
+  async sampleSecret(): Promise<StoredSecret | null> {
+    const [key] = (await this.#keys.list({ limit: 1 })).items;
+    return key === undefined ? null : { ciphertext: key.secret, context: toSecretContext(key.id) };
+  }
+
+  async #toPortableKey(key: StoredKey): Promise<PortableKey> {
+    const { id, user, userId, createdMs, expiresMs, declared } = key;
+    const secret = await this.#decryptSecret(key);
+    return {
+      id,
+      user,
+      ...(userId !== undefined && { userId }),
+      secret,
+      createdMs,
+      expiresMs,
+      ...pickAttributes(key),
+      ...(declared && { declared }),
+    };
+  }
+
+  async #encryptKey(
+    owner: Pick<User, 'name' | 'id'>,
+    { id, secret }: Credential,
+    expiresMs: number | null,
+  ): Promise<StoredKey> {
+    const { keyring, clock } = this.#deps;
+    return {
+      id,
+      user: owner.name,
+      ...(owner.id !== undefined && { userId: owner.id }),
+      secret: await keyring.encrypt(secret, toSecretContext(id)),
+      createdMs: clock.wallNow(),
+      expiresMs,
+      lastUsedMs: null,
+    };
+  }
+
+  #generateCredential(): Credential {
+    const { random } = this.#deps;
+    return {
+      id: `DHT${random.hex(9).toUpperCase().slice(0, 17)}`,
+      secret: Buffer.from(random.hex(30), 'hex').toString('base64url'),
+    };
+  }
+
+  #parseInlinePolicy(key: StoredKey): Policy {
+    const policy = this.#inlinePolicies.get(key) ?? parseStoredIdentityPolicy(key.policy);
+    this.#inlinePolicies.set(key, policy);
+    return policy;
+  }
+
+  /** Decrypts the secret once per cached key record. */
+  async #decryptSecret(key: StoredKey): Promise<string> {
+    let secret = this.#decryptedSecrets.get(key);
+    if (secret === undefined) {
+      secret = await this.#deps.keyring.decrypt(key.secret, toSecretContext(key.id));
+      this.#decryptedSecrets.set(key, secret);
+    }
+    return secret;
+  }
+}
+
+/** The associated data of an encrypted secret. Stored keys depend on it. */
+export function toSecretContext(id: string): string {
+  return `\0key/${id}`;
+}
+
+function toKeyView(key: StoredKey): KeyView {
+  const { id, user, createdMs, expiresMs, lastUsedMs } = key;
+  return { id, user, createdMs, expiresMs, lastUsedMs, ...pickAttributes(key) };
+}
+
+/** @throws DhtError DHT_ERR_REQUEST_INVALID */
+export function validateCredential({ id, secret }: Credential): void {
+  if (!KEY_ID.test(id))
+    throw invalidRequestError('An access key ID must have 3 to 128 characters: letters, digits and _ . @ -.');
+  validateSecret(secret);
+}
+
+/** @throws DhtError DHT_ERR_REQUEST_INVALID */
+export function validateSecret(secret: string): void {
+  if (secret.length < MIN_SECRET_LENGTH || secret.length > MAX_SECRET_LENGTH || /[^\x21-\x7e]/.test(secret))
+    throw invalidRequestError(
+      `A secret key must have ${MIN_SECRET_LENGTH} to ${MAX_SECRET_LENGTH} printable ASCII characters.`,
+    );
+}
+
+/** A root key that was the token "first" keeps that token's canonical ID, and with it its buckets and sessions. */
+function createRootUser(keyId: string): User {
+  return { ...createAdminUser(ROOT), ...(keyId === LEGACY_TOKEN_NAME && { id: LEGACY_TOKEN_NAME }) };
+}
+
+function rootKeyDeletionError(): DhtError {
+  return invalidRequestError('The root key cannot be deleted. To revoke it, restart a node with a new root key.');
+}
+
+function invalidRequestError(detail: string): DhtError {
+  return new DhtError('DHT_ERR_REQUEST_INVALID', detail);
+}
+
+export function getUserId({ id, name }: Pick<User, 'id' | 'name'>): string {
+  return id ?? name;
+}
+
+function hasPolicies({ policies, groups }: UserRecord): boolean {
+  return policies.length > 0 || groups.length > 0;
+}
+
+function toPlainUser({ name, id, grants, mayCreateBuckets, roles }: UserRecord): User {
+  return id === undefined
+    ? { kind: 'user', name, grants, mayCreateBuckets, roles }
+    : { kind: 'user', name, id, grants, mayCreateBuckets, roles };
+}
+
+function parseUserName({ value }: Document): string {
+  return (value as { readonly name: string }).name;
+}

@@ -1,0 +1,82 @@
+/**
+ * The gateway token "first" of release 0.3.0, which a Kubernetes upgrade turns into the root key. That release revoked
+ * tokens with records of its own, so a revocation must be carried over in both directions: on upgrade and on rollback.
+ *
+ * @see docs/operations/kubernetes.md#upgrading-from-030
+ */
+import { hash } from 'node:crypto';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { LocalReplica } from '../../common/ports/local-replica.ts';
+import { LEGACY_TOKEN_NAME } from '../access/principal.ts';
+import { DocumentCache, SETTINGS_CACHE } from '../../documents/document-cache.ts';
+import type { Documents } from '../../documents/documents.ts';
+import { REVOKED_TOKEN_PREFIX } from '../../documents/reserved-names.ts';
+import type { Credential, Freshness } from './identities.ts';
+
+export interface LegacyTokenDeps {
+  readonly documents: Documents;
+  readonly localReplica: Pick<LocalReplica, 'readState'>;
+  readonly clock: Clock;
+}
+
+const FINGERPRINT_DIGITS = 32;
+
+export class LegacyToken {
+  readonly #deps: LegacyTokenDeps;
+  readonly #quorumWaitMs: number;
+  readonly #records: DocumentCache<boolean>;
+  /** The fingerprints that release 0.3.0 saved on this node, possibly without having stored them in the cluster. */
+  #saved: readonly string[] | null = null;
+
+  /** @param quorumWaitMs - How long a "last-known" check waits for the cluster. */
+  constructor(deps: LegacyTokenDeps, quorumWaitMs: number) {
+    this.#deps = deps;
+    this.#quorumWaitMs = quorumWaitMs;
+    this.#records = new DocumentCache(deps.documents, deps.clock, () => true, {
+      ...SETTINGS_CACHE,
+      absentValue: false,
+    });
+  }
+
+  /**
+   * Whether the key is the token, and release 0.3.0 has revoked it. If the saved revocations are unreadable, it counts
+   * as revoked unless the cluster can be read.
+   *
+   * @throws DhtError if `freshness` is "current" and no quorum is available.
+   */
+  async isRevoked(key: Credential, freshness: Freshness): Promise<boolean> {
+    if (key.id !== LEGACY_TOKEN_NAME) return false;
+    const fingerprint = computeFingerprint(key);
+    const read = Promise.resolve(this.#records.get(REVOKED_TOKEN_PREFIX + fingerprint));
+    const isStored = await (freshness === 'current'
+      ? read
+      : new Sleeper(this.#deps.clock).withTimeout(read, this.#quorumWaitMs).catch(() => null));
+    if (isStored === true) return true;
+    const saved = this.#saved ?? (await this.#readSaved().catch(() => null));
+    // Before the node has started, its state files look absent. A successful read of the cluster rules that out.
+    if (isStored === false) this.#saved = saved ?? [];
+    return (saved ?? this.#saved)?.includes(fingerprint) ?? true;
+  }
+
+  /**
+   * Makes release 0.3.0 reject the token after a rollback.
+   *
+   * @throws DhtError
+   */
+  async revoke(key: Credential): Promise<void> {
+    const name = REVOKED_TOKEN_PREFIX + computeFingerprint(key);
+    // The write revokes access, so a full disk must accept it.
+    await this.#deps.documents.write(name, {}, { kind: 'absent' }, { freesSpace: true });
+  }
+
+  async #readSaved(): Promise<readonly string[]> {
+    const text = await this.#deps.localReplica.readState('token-state');
+    return text === null ? [] : (JSON.parse(text) as { readonly revoked: readonly string[] }).revoked;
+  }
+}
+
+/** Part of the stored format of release 0.3.0. */
+function computeFingerprint({ id, secret }: Credential): string {
+  return hash('sha256', `${id}:${hash('sha256', secret, 'hex')}`, 'hex').slice(0, FINGERPRINT_DIGITS);
+}

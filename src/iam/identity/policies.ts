@@ -1,0 +1,133 @@
+/** Named identity policies, which are attached to users and groups. */
+import { hash } from 'node:crypto';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { DENY_EVERYTHING, parseIdentityPolicy, parseStoredIdentityPolicy } from '../access/identity-policy.ts';
+import type { Policy } from '../access/policy-parser.ts';
+import type { Role } from '../../common/domain/permissions.ts';
+import { Collection, type CollectionDeps, type DeleteOptions, type SaveMode } from '../../documents/collection.ts';
+import { COLLECTIONS, type RecordOf } from '../../documents/collections.ts';
+
+export type PolicyRecord = RecordOf<'policies'>;
+
+/** What policies or groups confer. */
+export interface Permissions {
+  readonly policy: Policy;
+  readonly roles: readonly Role[];
+}
+
+/** Per user and per group. */
+export const MAX_ATTACHED_POLICIES = 20;
+
+export const NO_ACCESS: Permissions = { policy: DENY_EVERYTHING, roles: [] };
+
+/** They have the names and the S3 permissions of MinIO's. */
+const BUILT_INS = new Map([
+  defineBuiltIn('consoleAdmin', ['admin:*', 'kms:*', 's3:*'], ['admin']),
+  defineBuiltIn('diagnostics', ['admin:Prometheus', 'admin:ServerInfo'], ['viewer']),
+  defineBuiltIn('readonly', ['s3:GetBucketLocation', 's3:GetObject', 's3:GetObjectVersion'], []),
+  defineBuiltIn('readwrite', ['s3:*'], []),
+  defineBuiltIn('writeonly', ['s3:PutObject'], []),
+]);
+
+export const BUILT_IN_POLICIES: readonly PolicyRecord[] = [...BUILT_INS.values()].map(({ record }) => record);
+
+export function isBuiltInPolicy(name: string): boolean {
+  return BUILT_INS.has(name);
+}
+
+export function getPolicyVersion({ document }: PolicyRecord): string {
+  return hash('sha256', document);
+}
+
+/** A change takes effect on every node within five seconds. Listings omit `BUILT_IN_POLICIES`. */
+export class Policies extends Collection<PolicyRecord> {
+  readonly #permissions = new WeakMap<PolicyRecord, Permissions>();
+
+  constructor(deps: CollectionDeps) {
+    super(COLLECTIONS.policies, deps);
+  }
+
+  /** Returns a stored or built-in policy. */
+  override async read(name: string): Promise<PolicyRecord | null> {
+    return BUILT_INS.get(name)?.record ?? (await super.read(name));
+  }
+
+  /**
+   * Creates a policy, or replaces its document unless `mode` is "create".
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID for an invalid name or document. DHT_ERR_CONFLICT if the name is taken, or
+   *   if `managedBy` is given and the existing policy does not have it.
+   */
+  async save({ name, document, managedBy }: PolicyRecord, mode: SaveMode = 'any'): Promise<PolicyRecord> {
+    rejectBuiltIn(name);
+    requireValidPolicy(document);
+    return await this.put({ document, name, ...(managedBy && { managedBy }) }, mode);
+  }
+
+  /**
+   * Replaces the document of an existing policy, so that a read-modify-write cannot undo a concurrent change.
+   *
+   * @param version - From `getPolicyVersion`.
+   * @throws DhtError DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if the policy has another version.
+   */
+  async saveIfUnchanged({ name, document }: PolicyRecord, version: string): Promise<PolicyRecord> {
+    rejectBuiltIn(name);
+    requireValidPolicy(document);
+    const replace = (existing: PolicyRecord): PolicyRecord => {
+      if (getPolicyVersion(existing) !== version)
+        throw new DhtError('DHT_ERR_CONFLICT', `Policy ${name} has changed since it was loaded. Reload it and retry.`);
+      return { ...existing, document };
+    };
+    return await this.modify(name, replace);
+  }
+
+  /** @throws DhtError DHT_ERR_REQUEST_INVALID for a built-in policy, DHT_ERR_CONFLICT for an attached one. */
+  override async delete(name: string, options?: DeleteOptions): Promise<boolean> {
+    rejectBuiltIn(name);
+    return await super.delete(name, options);
+  }
+
+  /** Merges policies. One that is missing, because it was deleted while being attached, denies everything. */
+  async resolve(names: Iterable<string>): Promise<Permissions> {
+    const find = async (name: string): Promise<Permissions> =>
+      BUILT_INS.get(name) ?? (await this.#findPermissions(name)) ?? NO_ACCESS;
+    return mergePermissions(await Promise.all([...new Set(names)].map(find)));
+  }
+
+  /** Parses the document once per cached record. */
+  async #findPermissions(name: string): Promise<Permissions | null> {
+    const record = await this.getCached(name);
+    if (record === null) return null;
+    const parsed = this.#permissions.get(record) ?? { policy: parseStoredIdentityPolicy(record.document), roles: [] };
+    this.#permissions.set(record, parsed);
+    return parsed;
+  }
+}
+
+export function mergePermissions(parts: readonly Permissions[]): Permissions {
+  return {
+    policy: [...new Set(parts.map(({ policy }) => policy))].flat(),
+    roles: [...new Set(parts.flatMap(({ roles }) => roles))],
+  };
+}
+
+/** @throws DhtError DHT_ERR_REQUEST_INVALID */
+export function requireValidPolicy(document: string): void {
+  const policy = parseIdentityPolicy(document);
+  if (typeof policy === 'string') throw new DhtError('DHT_ERR_REQUEST_INVALID', `Invalid policy: ${policy}`);
+}
+
+function rejectBuiltIn(name: string): void {
+  if (isBuiltInPolicy(name))
+    throw new DhtError('DHT_ERR_REQUEST_INVALID', `The built-in policy ${name} cannot be changed or deleted.`);
+}
+
+function defineBuiltIn(
+  name: string,
+  actions: readonly string[],
+  roles: readonly Role[],
+): [string, Permissions & { readonly record: PolicyRecord }] {
+  const statement = { Effect: 'Allow', Action: actions, Resource: ['arn:aws:s3:::*'] };
+  const document = JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
+  return [name, { record: { name, document }, policy: parseStoredIdentityPolicy(document), roles }];
+}

@@ -1,0 +1,170 @@
+/**
+ * Enumerates and opens every object through reads alone. Unlike a listing, it continues after a damaged key, and it
+ * includes the objects of a bucket whose record is lost.
+ */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import type { BodyReader, ListRequest } from '../../common/domain/object-operation.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { ExportEntry, ExportSource } from '../../common/ports/offline-export.ts';
+import { decide, type Authorization } from '../../iam/access/decision.ts';
+import { createAdminUser, ROOT_USER } from '../../iam/access/principal.ts';
+import { splitName } from '../../model/buckets/bucket.ts';
+import { Buckets } from '../../model/buckets/buckets.ts';
+import { Documents } from '../../documents/documents.ts';
+import { FIRST_CLIENT_NAME } from '../../documents/reserved-names.ts';
+import type { Ciphers } from '../../model/encryption/object-cipher.ts';
+import { VersionRowScanner } from '../../model/objects/noncurrent-versions.ts';
+import { ObjectReader } from '../../model/objects/object-reader.ts';
+import type { ObjectVersion, Version } from '../../model/records/object-version.ts';
+import { createLegacyRecordError } from '../../model/records/record-codec.ts';
+import type { Head } from '../../model/records/records.ts';
+import { readPage } from '../../model/records/scan.ts';
+import { KeyRegisters } from '../../model/transaction/key-registers.ts';
+import { UploadData } from '../../model/uploads/upload-data.ts';
+
+export interface ObjectExportDeps {
+  readonly registers: Registers;
+  readonly ciphers: Ciphers;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+/** Rows are read one at a time, so that a corrupt row does not hide the newer ones. */
+const ROW_SCAN = { below: null, getLimit: () => 1, readAhead: null };
+
+export class ObjectExport implements ExportSource {
+  readonly #registers: Registers;
+  readonly #buckets: Buckets;
+  readonly #reader: ObjectReader;
+  /** Keys are scanned in name order, so consecutive ones mostly share their bucket. */
+  #lastBucket = { name: '', id: '', isDeleted: false };
+
+  constructor(deps: ObjectExportDeps) {
+    const documents = new Documents(deps.registers);
+    this.#registers = deps.registers;
+    this.#buckets = new Buckets({
+      ...deps,
+      documents,
+      isSingleNode: () => true,
+      getRecoveryEpoch: () => 0,
+      flushOutbox: () => Promise.resolve(),
+    });
+    this.#reader = new ObjectReader({ ...deps, buckets: this.#buckets, uploadData: new UploadData(deps) });
+  }
+
+  async *scan(prefix: string, includesVersions: boolean): AsyncGenerator<ExportEntry, void> {
+    for await (const name of this.#scanNames({ prefix, limit: MAX_LIST_PAGE_SIZE, includesHidden: includesVersions }))
+      yield* this.#scanKey(name, includesVersions);
+  }
+
+  async hasObjects(prefix: string): Promise<boolean> {
+    return (await this.#scanNames({ prefix, limit: 1 }).next()).done !== true;
+  }
+
+  async *#scanNames(request: Pick<ListRequest, 'prefix' | 'limit' | 'includesHidden'>): AsyncGenerator<string, void> {
+    let cursor: string | null = null;
+    do {
+      const page = await readPage(this.#registers, { ...request, delimiter: null, cursor, from: FIRST_CLIENT_NAME });
+      for (const { name } of page.objects) yield name;
+      cursor = page.cursor;
+    } while (cursor !== null);
+  }
+
+  async *#scanKey(name: string, includesVersions: boolean): AsyncGenerator<ExportEntry, void> {
+    let context = '';
+    try {
+      const { head, found } = await new KeyRegisters(this.#registers, name).readHead();
+      if (found !== null && found.record.value === undefined) throw createLegacyRecordError();
+      if (head.current === null || (await this.#isBucketDeleted(name, head))) return;
+      yield this.#toEntry(name, head, head.current);
+      if (!includesVersions) return;
+      context = 'cannot list all noncurrent versions: ';
+      for await (const version of new VersionRowScanner(this.#registers).scan(name, head, ROW_SCAN))
+        yield this.#toEntry(name, head, version);
+    } catch (error) {
+      yield { kind: 'unreadable', name, reason: context + toReadError(error).message };
+    }
+  }
+
+  /** Omitting a key needs positive evidence, so an unknown or unreadable bucket counts as live. */
+  async #isBucketDeleted(keyName: string, { bucket }: Head): Promise<boolean> {
+    const { id } = bucket;
+    const name = splitName(keyName)?.bucket ?? '';
+    if (name === this.#lastBucket.name && id === this.#lastBucket.id) return this.#lastBucket.isDeleted;
+    const isDeleted = (await this.#buckets.getIdState(name, id).catch(() => 'unknown')) === 'deleted';
+    this.#lastBucket = { name, id, isDeleted };
+    return isDeleted;
+  }
+
+  #toEntry(name: string, head: Head, version: Version): ExportEntry {
+    const identity = {
+      name,
+      versionId: version.id,
+      isLatest: version === head.current,
+      modifiedMs: version.modifiedMs,
+    };
+    if (version.kind !== 'object') return { kind: 'delete-marker', ...identity };
+    const { content, metadata } = version;
+    return {
+      kind: 'object',
+      ...identity,
+      size: content.size,
+      contentType: metadata.contentType,
+      metadata: metadata.user,
+      open: () => createCheckedReader(() => this.#open(authorizeRead(name, head), version), content.size),
+    };
+  }
+
+  async #open(authz: Authorization, { id, content }: ObjectVersion): Promise<BodyReader> {
+    if (content.encryption?.kind === 'sse-c') throw new Error('it is encrypted with a customer-provided key (SSE-C)');
+    const options = { consistency: 'linearizable', wantBody: false, versionId: id, customerKey: null } as const;
+    const found = await this.#reader.get(authz, options);
+    if (found.kind === 'absent') throw new Error('the version is missing');
+    return found.open({ offset: 0, length: content.size });
+  }
+}
+
+/** Access to the data directories implies full access. The head supplies the bucket ID, whose record may be lost. */
+function authorizeRead(name: string, { bucket }: Head): Authorization {
+  const access = { owner: ROOT_USER, acl: [], policy: null, publicAccessBlock: null, hasAcls: false };
+  const decision = decide({
+    principal: createAdminUser(ROOT_USER),
+    action: 's3:GetObject',
+    bucket: null,
+    key: name,
+    settings: bucket && { ...access, id: bucket.id, isVersioned: false },
+    conditionValues: () => [],
+  });
+  if (decision.kind !== 'granted') throw new Error('an administrator was denied access');
+  return decision.authorization;
+}
+
+/** Opens the reader on first use, checks the total size, and maps every failure to a DhtError. */
+function createCheckedReader(open: () => Promise<BodyReader>, size: number): BodyReader {
+  let reader: BodyReader | undefined;
+  let byteCount = 0;
+  const next = async (): Promise<Buffer | null> => {
+    const chunk = await (reader ??= await open()).next();
+    byteCount += chunk?.length ?? 0;
+    if (chunk === null && byteCount !== size) throw new Error(`it has ${byteCount} bytes instead of ${size}`);
+    return chunk;
+  };
+  return {
+    next: () => next().catch((error: unknown) => Promise.reject(toReadError(error))),
+    free: (chunk) => reader?.free?.(chunk),
+    cancel: () => reader?.cancel(),
+  };
+}
+
+/** Replaces the messages that presume a running cluster. */
+function toReadError(error: unknown): DhtError {
+  if (!(error instanceof DhtError))
+    return new DhtError('DHT_ERR_DATA_DAMAGED', error instanceof Error ? error.message : String(error));
+  if (error.code === 'DHT_ERR_NOT_FOUND') return new DhtError(error.code, 'a part or its manifest is missing');
+  if (error.code === 'DHT_ERR_SECRET_NEEDED')
+    return new DhtError(error.code, 'it is encrypted; pass --cluster-secret-file');
+  return error;
+}

@@ -1,0 +1,211 @@
+/**
+ * Checks every object version under a prefix, one page per request, and writes nothing. The cursor holds all state, so
+ * any node can serve the next page. Source: docs/operations/fsck.md.
+ */
+import pMap from 'p-map';
+import type { FsckFindingJson, FsckPageJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
+import { parseCursor } from '../../common/domain/list-cursor.ts';
+import type { ListedObject } from '../../common/domain/object-operation.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { splitName } from '../../model/buckets/bucket.ts';
+import type { Buckets } from '../../model/buckets/buckets.ts';
+import { FIRST_CLIENT_NAME } from '../../documents/reserved-names.ts';
+import { VersionRowScanner } from '../../model/objects/noncurrent-versions.ts';
+import type { Version } from '../../model/records/object-version.ts';
+import { createLegacyRecordError, decodeHead } from '../../model/records/record-codec.ts';
+import type { Head } from '../../model/records/records.ts';
+import { readPage } from '../../model/records/scan.ts';
+import { KeyRegisters } from '../../model/transaction/key-registers.ts';
+import { encodePosition, parsePosition, toPositionAfterKey, type Position } from './cursor.ts';
+import { getStatus, pickWorse, toProblem, type Problem } from './problems.ts';
+import { locateVersion, VersionChecker, type Check, type VersionCheckerDeps } from './version-checker.ts';
+
+export interface FsckDeps extends VersionCheckerDeps {
+  readonly buckets: Pick<Buckets, 'findUncached' | 'getIdState'>;
+}
+
+export interface FsckRequest {
+  /** A prefix of the full names, "bucket/key". */
+  readonly prefix: string;
+  readonly isDeep: boolean;
+  readonly cursor: string | null;
+}
+
+/** A page ends at the first limit that it reaches. */
+export interface FsckLimits {
+  readonly keys: number;
+  readonly steps: number;
+  /** No step starts after this long. */
+  readonly durationMs: number;
+  readonly windowBytes: number;
+}
+
+export const FSCK_LIMITS: FsckLimits = { keys: 500, steps: 5000, durationMs: 2000, windowBytes: 16 * 2 ** 20 };
+
+interface Step extends Check {
+  /** Where to resume after this step. The version ends here if `checksDone` is null. */
+  readonly position: Position;
+  /** Null if the key's versions cannot be read. */
+  readonly versionId: string | null;
+}
+
+type Result = Step & { readonly problem: Problem | null };
+
+const CONCURRENCY = 16;
+const DEEP_CONCURRENCY = 4;
+const VERSION_PAGE_SIZE = 100;
+const UNKNOWN_BUCKET: Problem = { cause: 'bucket-unknown', detail: 'The cluster has no record of its bucket.' };
+
+/**
+ * Returns at most one finding per version, in the page in which its check ends.
+ *
+ * @throws DhtError DHT_ERR_NO_QUORUM if the keys cannot be listed, other than in the ranges that the page skips;
+ *   DHT_ERR_NOT_FOUND if the prefix matches neither a bucket nor an object; DHT_ERR_REQUEST_INVALID for a bad cursor.
+ */
+export function checkPage(deps: FsckDeps, request: FsckRequest, limits = FSCK_LIMITS): Promise<FsckPageJson> {
+  return new PageChecker(deps, request, limits).run();
+}
+
+class PageChecker {
+  readonly #deps: FsckDeps;
+  readonly #request: FsckRequest;
+  readonly #limits: FsckLimits;
+  readonly #start: Position | null;
+  readonly #bucketStates = new Map<string, ReturnType<Buckets['getIdState']>>();
+  #isTruncated = false;
+
+  constructor(deps: FsckDeps, request: FsckRequest, limits: FsckLimits) {
+    this.#deps = deps;
+    this.#request = request;
+    this.#limits = limits;
+    this.#start = request.cursor === null ? null : parsePosition(request.cursor);
+  }
+
+  async run(): Promise<FsckPageJson> {
+    const { prefix, isDeep } = this.#request;
+    const start = this.#start;
+    const from = start === null ? FIRST_CLIENT_NAME : { name: start.name, isInclusive: start.seq !== null };
+    const listing = { prefix, from, delimiter: null, cursor: null, limit: this.#limits.keys, includesHidden: true };
+    const tolerance = { skipsUnavailable: true, includesCorrupt: true };
+    const page = await readPage(this.#deps.registers, { ...listing, ...tolerance, records: 'all' });
+    const { objects, cursor, skippedRanges } = page;
+    if (start === null && objects.length === 0 && cursor === null && skippedRanges === undefined)
+      await this.#requireBucket();
+    const runStep = async (step: Step): Promise<Result> => ({ ...step, problem: await step.run() });
+    const concurrency = isDeep ? DEEP_CONCURRENCY : CONCURRENCY;
+    const results = await pMap(this.#listSteps(objects), runStep, { concurrency });
+    const { position, ...totals } = summarize(start, results);
+    const lastListed = cursor === null ? null : parseCursor(cursor);
+    const next = this.#isTruncated ? position : lastListed && toPositionAfterKey(lastListed.text);
+    return {
+      ...totals,
+      ...(skippedRanges && { skippedRanges }),
+      lastKey: next?.name ?? null,
+      cursor: next && encodePosition(next),
+    };
+  }
+
+  /** A mistyped name must not pass as healthy. */
+  async #requireBucket(): Promise<void> {
+    const { prefix } = this.#request;
+    if (prefix !== '' && (await this.#deps.buckets.findUncached(prefix.split('/', 1)[0] ?? '')) === null)
+      throw new DhtError('DHT_ERR_NOT_FOUND', `No bucket or object matches "${prefix}".`);
+  }
+
+  async *#listSteps(heads: readonly ListedObject[]): AsyncGenerator<Step> {
+    const { clock } = this.#deps;
+    const startedAt = clock.monotonicNow();
+    let count = 0;
+    for (const { name, record } of heads) {
+      for await (const step of this.#listKeySteps(name, record)) {
+        yield step;
+        // A repeated step makes no progress.
+        if (step.isRepeated === true) continue;
+        const isOverdue = elapsedMs(startedAt, clock.monotonicNow()) >= this.#limits.durationMs;
+        this.#isTruncated = ++count >= this.#limits.steps || isOverdue;
+        if (this.#isTruncated) return;
+      }
+    }
+  }
+
+  async *#listKeySteps(name: string, record: LiveRecord | undefined): AsyncGenerator<Step> {
+    const key = new KeyRegisters(this.#deps.registers, name);
+    const start = this.#start?.name === name ? this.#start : null;
+    try {
+      if (record === undefined)
+        throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The record is corrupt on most of its replicas.');
+      if (record.value === undefined) throw createLegacyRecordError();
+      const head = decodeHead(record);
+      const bucketState = await this.#getBucketState(name, head);
+      // The keys of a deleted bucket are garbage.
+      if (bucketState === 'deleted') return;
+      const problem = bucketState === 'unknown' ? UNKNOWN_BUCKET : null;
+      for await (const version of this.#listVersions(key, head, start))
+        yield* this.#listVersionSteps(key, version, version.seq === start?.seq ? (start.checksDone ?? 0) : 0, problem);
+    } catch (error) {
+      yield createLastStep(toPositionAfterKey(name), null, toProblem(error));
+    }
+  }
+
+  #getBucketState(name: string, { bucket, current }: Head): ReturnType<Buckets['getIdState']> {
+    if (current === null) return Promise.resolve('live');
+    const bucketName = splitName(name)?.bucket ?? '';
+    const cacheKey = `${bucketName}/${bucket.id}`;
+    const state = this.#bucketStates.get(cacheKey) ?? this.#deps.buckets.getIdState(bucketName, bucket.id);
+    this.#bucketStates.set(cacheKey, state);
+    return state;
+  }
+
+  /** Yields the versions that remain after `start`, newest first. */
+  async *#listVersions(key: KeyRegisters, head: Head, start: Position | null): AsyncGenerator<Version> {
+    const below = start?.seq ?? null;
+    const unfinished = below === null || start?.checksDone === null ? null : await locateVersion(key, below);
+    if (unfinished !== null) yield unfinished.version;
+    if (head.current !== null && (below === null || head.current.seq < below)) yield head.current;
+    const options = { below, getLimit: () => VERSION_PAGE_SIZE, readAhead: null };
+    yield* new VersionRowScanner(this.#deps.registers).scan(key.name, head, options);
+  }
+
+  async *#listVersionSteps(
+    key: KeyRegisters,
+    version: Version,
+    skipCount: number,
+    problem: Problem | null,
+  ): AsyncGenerator<Step> {
+    const options = { isDeep: this.#request.isDeep, windowBytes: this.#limits.windowBytes };
+    const position = { ...toPositionAfterKey(key.name), seq: version.seq };
+    let checksDone = 0;
+    for await (const check of new VersionChecker(this.#deps, options, key, version).listChecks())
+      if (++checksDone > skipCount || check.isRepeated === true)
+        yield { ...check, versionId: version.id, position: { ...position, checksDone } };
+    yield createLastStep(position, version.id, problem);
+  }
+}
+
+function createLastStep(position: Position, versionId: string | null, problem: Problem | null): Step {
+  return { position, versionId, bytes: 0, run: () => Promise.resolve(problem) };
+}
+
+/** Merges the results of each version into one finding. That of an unfinished version goes into the position. */
+function summarize(
+  start: Position | null,
+  results: readonly Result[],
+): Pick<FsckPageJson, 'versions' | 'bytes' | 'findings'> & { readonly position: Position | null } {
+  const findings: FsckFindingJson[] = [];
+  let [versions, bytes, position] = [0, 0, start];
+  for (const result of results) {
+    const { name, seq, checksDone } = result.position;
+    const isContinued = position?.name === name && (seq === null || position.seq === seq);
+    const problem = pickWorse(isContinued ? (position?.problem ?? null) : null, result.problem);
+    bytes += result.bytes;
+    position = { ...result.position, problem: checksDone === null ? null : problem };
+    if (checksDone !== null) continue;
+    versions++;
+    const location = splitName(name) ?? { bucket: null, key: name };
+    if (problem !== null)
+      findings.push({ ...location, versionId: result.versionId, status: getStatus(problem), ...problem });
+  }
+  return { versions, bytes, findings, position };
+}

@@ -1,0 +1,371 @@
+/**
+ * Makes the head, version rows and uploads of one key agree after a merge of snapshots.
+ *
+ * Everything is read first, and every write is conditional on what was read, so a run that was paused until clients
+ * are served again changes nothing of theirs. The salvage rows are deleted last, so an interrupted run can be repeated.
+ * Corrupt registers are skipped one by one, because the references must be recounted regardless.
+ * Source: protocol#snapshot-restore.
+ */
+import { equalBallots, formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { RecoveryRecord } from '../../common/domain/layout.ts';
+import {
+  KEEP,
+  type RegisterChange,
+  type Registers,
+  type RegisterState,
+  type StagedBody,
+} from '../../common/domain/register-update.ts';
+import { mayFollowFirstSnapshot } from '../../common/domain/restore.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Version } from '../../model/records/object-version.ts';
+import { decodeHead, decodeRow, decodeVersionRow, encodeHead, encodeRow } from '../../model/records/record-codec.ts';
+import { encodeUploadRow, encodeVersionRow } from '../../model/records/record-codec.ts';
+import type { Head } from '../../model/records/records.ts';
+import { formatRowName, toAliasRow, toVersionRow, type Table } from '../../model/records/row-names.ts';
+import { scanIncludingCorrupt, type NamedRecord } from '../../model/records/scan.ts';
+import { NULL_VERSION_ID, parseSeq, toSeq } from '../../model/records/seq.ts';
+import { getLiveRecord, hasImportedId, hasOwnBody, KeyRegisters } from '../../model/transaction/key-registers.ts';
+import type { HeadSnapshot } from '../../model/transaction/key-registers.ts';
+import type { MultipartData, UploadData } from '../../model/uploads/upload-data.ts';
+import {
+  encodeUploadEntry,
+  findRowUpload,
+  formatPartName,
+  formatUploadName,
+} from '../../model/uploads/upload-records.ts';
+import { isSpreadPart, type StoredUpload } from '../../model/uploads/upload-records.ts';
+import { UploadRegisters } from '../../model/uploads/upload-registers.ts';
+import { selectVersions, type VersionFacts } from './version-plan.ts';
+
+export interface KeyReconcilerDeps {
+  readonly registers: Registers;
+  readonly uploadData: Pick<UploadData, 'readManifest'>;
+  readonly restore: Pick<RecoveryRecord, 'atMs'>;
+  readonly log: Log;
+}
+
+/** A version, and the register that holds it. It omits the metadata, because a key can have very many versions. */
+interface FoundVersion extends VersionFacts, Pick<Version, 'modifiedMs'> {
+  readonly origin: 'head' | 'row' | 'salvage';
+  readonly name: string;
+  readonly recordVersion: Ballot;
+  readonly upload: MultipartData | null;
+}
+
+const DELETE: RegisterChange = { kind: 'delete' };
+
+export class KeyReconciler {
+  readonly #deps: KeyReconcilerDeps;
+  readonly #key: KeyRegisters;
+  /** An upper bound on the versions that corruption hides from the recount. Each may use any upload of the key. */
+  #unknownReferences = 0;
+  #hasCorruption = false;
+
+  /** @param name - The key's full name, "bucket/key". */
+  constructor(deps: KeyReconcilerDeps, name: string) {
+    this.#deps = deps;
+    this.#key = new KeyRegisters(deps.registers, name, true);
+  }
+
+  /** @throws DhtError if a register is unavailable or has changed. The caller should retry. */
+  async run(): Promise<void> {
+    const salvage = await Array.fromAsync(this.#scan('salvage'));
+    try {
+      const snapshot = await this.#key.readHead();
+      // A leftover of release 0.2 has no value (decodeHead).
+      if (snapshot.found === null || snapshot.found.record.value !== undefined)
+        await this.#reconcile(snapshot, salvage);
+    } catch (error) {
+      this.#skipCorruption(error);
+      await this.#retainUploads(salvage);
+    }
+    // A salvage row may be the only readable copy of a version.
+    if (this.#unknownReferences === 0)
+      for (const { name, record } of salvage) await this.#replace(name, record.version, DELETE);
+    if (this.#hasCorruption)
+      this.#deps.log.error('Skipped corrupt data of a key; run dht fsck', { key: this.#key.name });
+  }
+
+  /** Without the head, any version may still exist. */
+  async #retainUploads(salvage: readonly NamedRecord[]): Promise<void> {
+    this.#unknownReferences++;
+    const versions = [...(await this.#readRows()), ...(await this.#describeSalvage(salvage))];
+    await this.#recountAll(await Array.fromAsync(this.#scan('upload')), versions);
+  }
+
+  async #reconcile(snapshot: HeadSnapshot, salvage: readonly NamedRecord[]): Promise<void> {
+    const { head, found } = snapshot;
+    await this.#applyPending(snapshot, salvage);
+    const rows = await this.#readRows();
+    const current = found && head.current && (await this.#describe('head', this.#key.name, found.record, head.current));
+    const salvaged = await this.#describeSalvage(salvage);
+    const uploads = await Array.fromAsync(this.#scan('upload'));
+    if (!(await this.#key.isHeadUnchanged(snapshot))) throw new DhtError('DHT_ERR_CONFLICT', 'a key has changed');
+
+    const kept = await this.#archive(selectVersions({ current, nullSeq: head.nullSeq, rows, salvaged }), salvaged);
+    await this.#rewriteHead(snapshot, kept[0] ?? null);
+    const keptSeqs = new Set(kept.map(({ seq }) => seq));
+    for (const { seq, name, recordVersion } of rows)
+      if (!keptSeqs.has(seq) && !(await this.#replace(name, recordVersion, DELETE))) this.#unknownReferences++;
+    await this.#recountAll(uploads, kept);
+    if (this.#unknownReferences === 0) await this.#recheckUploadRows();
+    for (const { id, isComplete } of current === null ? rows : [current, ...rows])
+      if (!isComplete)
+        this.#deps.log.warn('Dropped a multipart object that was completed after the first snapshot', {
+          key: this.#key.name,
+          versionId: id,
+        });
+  }
+
+  /** The operation history proves which of the salvaged heads were chosen. */
+  async #applyPending(snapshot: HeadSnapshot, salvage: readonly NamedRecord[]): Promise<void> {
+    if (snapshot.found === null) return;
+    const merged = snapshot.found.record;
+    const chosen = salvage.filter(({ record }) =>
+      merged.ops.some(({ version }) => equalBallots(version, record.version)),
+    );
+    for (const head of [merged, ...chosen.map(({ record }) => record)])
+      for (const change of decodeHead(head).pending)
+        await this.#tryWrite([formatRowName(this.#key.name, change.row)], () =>
+          this.#key.applyChanges([change], head.version),
+        );
+  }
+
+  async #readRows(): Promise<FoundVersion[]> {
+    const rows: FoundVersion[] = [];
+    for await (const { name, record } of this.#scan('version'))
+      rows.push(await this.#describe('row', name, record, decodeVersionRow(record).version));
+    return rows;
+  }
+
+  async #describeSalvage(salvage: readonly NamedRecord[]): Promise<FoundVersion[]> {
+    const salvaged: FoundVersion[] = [];
+    for (const { name, record } of salvage) {
+      const version = decodeHead(record).current;
+      if (version !== null) salvaged.push(await this.#describe('salvage', name, record, version));
+    }
+    return salvaged;
+  }
+
+  async #describe(
+    origin: FoundVersion['origin'],
+    name: string,
+    record: LiveRecord,
+    version: Version,
+  ): Promise<FoundVersion> {
+    const { seq, prev, id, modifiedMs } = version;
+    const upload = version.kind === 'object' && version.content.data.kind === 'upload' ? version.content.data : null;
+    const isRecent = mayFollowFirstSnapshot(
+      getBallotWallMs({ ...record.version, ...parseSeq(seq) }),
+      this.#deps.restore,
+    );
+    // An older version that lacks data was damaged before the snapshots, and is left to `dht fsck`.
+    const isTrusted = upload === null || (!isRecent && origin !== 'salvage');
+    // The version that would replace the head may be in a corrupt row.
+    const isComplete =
+      isTrusted ||
+      (origin === 'head' && this.#unknownReferences > 0) ||
+      (await this.#hasAllParts(upload).catch((error: unknown) => this.#skipCorruption(error))) !== false;
+    return { seq, prev, id, modifiedMs, isRecent, isComplete, origin, name, recordVersion: record.version, upload };
+  }
+
+  async #hasAllParts({ uploadId, manifestId }: MultipartData): Promise<boolean> {
+    const rows = new UploadRegisters(this.#deps.registers, { name: this.#key.name, id: uploadId });
+    if ((await rows.readRow()) === null) return false;
+    const manifest = await this.#deps.uploadData.readManifest(rows.upload, manifestId);
+    if (manifest === null) return false;
+    const parts = manifest.parts.filter(({ register }) => register === undefined);
+    const missing = new Set(parts.map((part) => formatPartName(rows.upload, part)));
+    for await (const { name } of rows.scanParts(parts.some(({ number }) => isSpreadPart(number)))) missing.delete(name);
+    return missing.size === 0;
+  }
+
+  /** Gives the salvaged noncurrent versions their rows. Returns the versions without those that were deleted. */
+  async #archive(versions: readonly FoundVersion[], salvaged: readonly FoundVersion[]): Promise<FoundVersion[]> {
+    const kept: FoundVersion[] = [];
+    for (const [i, found] of versions.entries()) {
+      const isCurrent = found.origin === 'head' || (found === versions[0] && found.id === NULL_VERSION_ID);
+      let exists = true;
+      // Even an existing row can be outdated, because a promoted version keeps its row while its protection changes.
+      for (const copy of salvaged)
+        if (!isCurrent && copy.seq === found.seq) exists = await this.#tryWriteRow(copy, versions[i - 1]);
+      if (exists) kept.push(found);
+    }
+    return kept;
+  }
+
+  /** Returns false only if the row is known to have been deleted. */
+  async #tryWriteRow(found: FoundVersion, newer: FoundVersion | undefined): Promise<boolean> {
+    const names = [toVersionRow(found.seq), toAliasRow(found.id)].map((row) => formatRowName(this.#key.name, row));
+    let exists = true;
+    const write = async (): Promise<boolean> => (exists = await this.#writeRow(found, newer));
+    if (!(await this.#tryWrite(names, write))) this.#unknownReferences++;
+    return exists;
+  }
+
+  /** Returns false if the row has a tombstone, or if the version was replaced so long ago that one was purged. */
+  async #writeRow(found: FoundVersion, newer: FoundVersion | undefined): Promise<boolean> {
+    const row = toVersionRow(found.seq);
+    const stamp = toSeq(found.recordVersion);
+    const { version, body } = await this.#copy(found, formatRowName(this.#key.name, row));
+    const write = encodeVersionRow({ stamp, version }, body === null ? 'none' : 'staged');
+    const replacedBy = newer?.prev === found.seq ? newer.seq : (newer?.prev ?? null);
+    const change = ({ record, watermark }: RegisterState): RegisterChange => {
+      if (record === null) return replacedBy !== null && toSeq(watermark) > replacedBy ? KEEP : write;
+      return record.kind === 'object' && decodeVersionRow(record).stamp < stamp ? write : KEEP;
+    };
+    await this.#key.updateRow(row, change, { body });
+    if ((await this.#key.readRow(row)) === null) return false;
+    const alias = encodeRow({ stamp, seq: version.seq });
+    if (hasImportedId(version))
+      await this.#key.updateRow(toAliasRow(version.id), ({ record }) => (record ? KEEP : alias));
+    return true;
+  }
+
+  /** Also clears the pending changes, which would otherwise overwrite the recounted references. */
+  async #rewriteHead(snapshot: HeadSnapshot, next: FoundVersion | null): Promise<void> {
+    const { found } = snapshot;
+    const head = { ...snapshot.head, pending: [] };
+    if (found === null) return;
+    const isKept = head.current === null || next?.origin === 'head';
+    const copy =
+      isKept || next === null
+        ? undefined
+        : await this.#copy(next, this.#key.name).catch((error: unknown) => this.#skipCorruption(error));
+    // If the previous version is corrupt, the incomplete one stays current.
+    if (copy === null) this.#unknownReferences++;
+    if (isKept || copy === null) {
+      if (snapshot.head.pending.length > 0) await this.#key.replaceHead(snapshot, head);
+      return;
+    }
+    const { version: current = null, body = null } = copy ?? {};
+    const rolledBack: Head = {
+      ...head,
+      current,
+      // A newer revision would let bucket replication overwrite its copy of the dropped version.
+      revision: current === null ? '' : formatBallot({ ...found.record.version, ...parseSeq(current.seq) }),
+      nullSeq: current?.id === NULL_VERSION_ID ? current.seq : head.nullSeq,
+      isArchivable: true,
+    };
+    await this.#replace(this.#key.name, found.record.version, encodeHead(rolledBack, body ? 'staged' : 'none'), body);
+    if (await this.#key.isHeadUnchanged(snapshot)) throw new DhtError('DHT_ERR_CONFLICT', 'a head was not rewritten');
+  }
+
+  /** Reads a version again, and stages its body for another register. */
+  async #copy(source: FoundVersion, name: string): Promise<{ version: Version; body: StagedBody | null }> {
+    const found = await this.#deps.registers.get({ name: source.name, consistency: 'linearizable', wantBody: true });
+    if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
+    const decode = (record: LiveRecord): Version | null =>
+      source.origin === 'row' ? decodeVersionRow(record).version : decodeHead(record).current;
+    const version = found.kind === 'found' ? decode(found.record) : null;
+    if (found.kind !== 'found' || version === null) throw new DhtError('DHT_ERR_CONFLICT', 'a version has changed');
+    return { version, body: hasOwnBody(version) ? await this.#key.copyBody(source.name, found, name) : null };
+  }
+
+  async #recountAll(uploads: readonly NamedRecord[], versions: readonly FoundVersion[]): Promise<void> {
+    const users = Map.groupBy(versions, ({ upload }) => upload?.uploadId);
+    for (const upload of uploads) await this.#recount(upload, users.get(findRowUpload(upload.name)?.id) ?? []);
+  }
+
+  /** The stamp stays, because every later commit has a higher epoch. */
+  async #recount({ name, record }: NamedRecord, users: readonly FoundVersion[]): Promise<void> {
+    const row = decodeRow<StoredUpload>(record);
+    const oldest = users.at(-1);
+    const entryName = formatUploadName({ name: this.#key.name, id: findRowUpload(name)?.id ?? '' }, 'upload-entry');
+    const refs = users.length + this.#unknownReferences;
+    if (oldest?.upload) {
+      const { seq, id, prev, modifiedMs, upload } = oldest;
+      const completion = row.completion ?? { seq, id, prev, modifiedMs };
+      const next = {
+        ...row,
+        state: 'attached',
+        refs,
+        manifestId: upload.manifestId,
+        completion,
+      } as const;
+      if (row.state !== 'attached' || row.refs !== next.refs)
+        await this.#replace(name, record.version, encodeUploadRow(next));
+    } else if (refs > 0 && row.manifestId !== null)
+      await this.#replace(name, record.version, encodeUploadRow({ ...row, state: 'attached', refs }));
+    else if (row.state === 'attached')
+      await this.#replace(name, record.version, encodeUploadRow({ ...row, state: 'garbage', refs: 0 }));
+    else if (row.state === 'open' && row.parameters !== null)
+      // The entry's deletion can outlive the commit that closed the upload.
+      await this.#replace(entryName, null, encodeUploadEntry(row.parameters));
+  }
+
+  /** Has the collector decide again on recent rows, whose upload row may be in another state or lost. */
+  async #recheckUploadRows(): Promise<void> {
+    for (const table of ['upload-entry', 'manifest', 'part'] as const) {
+      for await (const { name, record } of this.#scan(table)) {
+        const { value = '', contentType, meta, version, hasWork = false } = record;
+        const isRecent = mayFollowFirstSnapshot(getBallotWallMs(version), this.#deps.restore);
+        if (hasWork || !(isRecent || table === 'upload-entry')) continue;
+        const write = { value, contentType, meta, body: 'current', hasWork: true, isHidden: false } as const;
+        await this.#replace(name, version, { kind: 'write', ...write });
+      }
+    }
+  }
+
+  /**
+   * @param expected - The version that the register must have, or null if it must have no live record.
+   * @returns False if the register is corrupt.
+   */
+  #replace(name: string, expected: Ballot | null, next: RegisterChange, body?: StagedBody | null): Promise<boolean> {
+    const change = (state: RegisterState): RegisterChange => {
+      const version = getLiveRecord(state)?.version ?? null;
+      return (version && expected ? equalBallots(version, expected) : version === expected) ? next : KEEP;
+    };
+    return this.#tryWrite([name], async () => {
+      const request = { name, change, opId: null, isIdempotent: true, freesSpace: true, body: body ?? null };
+      const outcome = await this.#deps.registers.update(request);
+      if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
+    });
+  }
+
+  /** Returns false if corruption prevents the write. Only a read tells that from an outage, so it reads `names`. */
+  async #tryWrite(names: readonly string[], write: () => Promise<unknown>): Promise<boolean> {
+    try {
+      await write();
+      return true;
+    } catch (error) {
+      const reads = names.map((name) =>
+        this.#deps.registers.get({ name, consistency: 'linearizable', wantBody: false }),
+      );
+      const isLost = (await Promise.all(reads)).some((read) => 'code' in read && read.code === 'DHT_ERR_DATA_LOST');
+      if (!isLost && !isCorruption(error)) throw error;
+      this.#hasCorruption = true;
+      return false;
+    }
+  }
+
+  /** Rethrows any other error. */
+  #skipCorruption(error: unknown): null {
+    if (!isCorruption(error)) throw error;
+    this.#hasCorruption = true;
+    return null;
+  }
+
+  /** Yields the readable rows. */
+  async *#scan(table: Table): AsyncGenerator<NamedRecord, void> {
+    const prefix = formatRowName(this.#key.name, { table, id: '' });
+    for await (const { name, record } of scanIncludingCorrupt(this.#deps.registers, prefix)) {
+      if (record !== null) yield { name, record };
+      else {
+        this.#hasCorruption = true;
+        if (table === 'version') this.#unknownReferences++;
+      }
+    }
+  }
+}
+
+/**
+ * Whether data is corrupt on so many replicas that a retry cannot succeed. No client writes during a restore, so a
+ * body that disappears during a read is corrupt too.
+ */
+export function isCorruption(error: unknown): error is DhtError {
+  if (!(error instanceof DhtError)) return false;
+  return ['DHT_ERR_DATA_DAMAGED', 'DHT_ERR_DATA_LOST', 'DHT_ERR_BODY_GONE'].includes(error.code);
+}

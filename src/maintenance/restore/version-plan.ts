@@ -1,0 +1,56 @@
+/**
+ * Decides which versions a key has after its registers were merged from snapshots of different times. Pure.
+ * Source: protocol#snapshot-restore.
+ */
+import { NULL_VERSION_ID, type Seq } from '../../model/records/seq.ts';
+
+export interface VersionFacts {
+  readonly seq: Seq;
+  readonly prev: Seq | null;
+  readonly id: string;
+  /** It may have been committed after the first snapshot. */
+  readonly isRecent: boolean;
+  /** False only for a recent multipart object of which no snapshot has the upload, the manifest or some part. */
+  readonly isComplete: boolean;
+}
+
+export interface MergedKey<V extends VersionFacts> {
+  readonly current: V | null;
+  readonly nullSeq: Seq | null;
+  readonly rows: readonly V[];
+  /** The current versions of the heads that lost the merge. Some were never chosen, or were deleted later. */
+  readonly salvaged: readonly V[];
+}
+
+/** Returns the versions to keep, newest first. The first one is current. */
+export function selectVersions<V extends VersionFacts>({ current, nullSeq, rows, salvaged }: MergedKey<V>): V[] {
+  if (current === null) return [];
+  const stored = new Set(rows);
+  const isReplacedNull = ({ id, seq }: V): boolean => id === NULL_VERSION_ID && seq !== nullSeq;
+  const skipsRow = ({ seq, prev }: V): boolean =>
+    rows.some((row) => row.seq < seq && row.seq > (prev ?? '') && !isReplacedNull(row));
+  const chain = [current];
+  let newer = current;
+  for (const version of [...rows, ...salvaged].sort(compareNewestFirst)) {
+    // `prev` skips the versions that were destroyed or never chosen.
+    if (newer.prev === null || version.seq > newer.prev) continue;
+    if (isReplacedNull(version)) continue;
+    // If it became noncurrent before the first snapshot, it had a row. Without one, it was deleted.
+    if (!stored.has(version) && !newer.isRecent) continue;
+    // A proposal that was never chosen can skip a version that was. Only a successor's `prev` proves otherwise.
+    if (!stored.has(version) && version.seq !== newer.prev && skipsRow(version)) continue;
+    chain.push(version);
+    newer = version;
+  }
+  const kept = chain.filter(({ isComplete }) => isComplete);
+  if (current.isComplete || current.id !== NULL_VERSION_ID) return kept;
+  // The write that replaced the null version is lost, so the key gets its previous value back.
+  const [replaced] = salvaged
+    .filter(({ id, seq, isComplete }) => id === NULL_VERSION_ID && isComplete && seq < current.seq)
+    .sort(compareNewestFirst);
+  return replaced !== undefined && replaced.seq > (kept[0]?.seq ?? '') ? [replaced, ...kept] : kept;
+}
+
+function compareNewestFirst(a: VersionFacts, b: VersionFacts): number {
+  return a.seq === b.seq ? 0 : a.seq < b.seq ? 1 : -1;
+}

@@ -1,0 +1,273 @@
+/** One-way replication of buckets to other S3 services. Source: protocol#outbox. */
+import type { ReplicationPageJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { Meter } from '../../common/ports/meter.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { S3Error } from '../../common/s3-client/s3-error.ts';
+import type { Bucket, BucketSettings } from '../../model/buckets/bucket.ts';
+import type { Buckets } from '../../model/buckets/buckets.ts';
+import { REPLICATION_SUBSCRIPTION, type ReplicationConfig } from '../../model/buckets/replication-rules.ts';
+import { SETTINGS_CACHE } from '../../documents/document-cache.ts';
+import type { Documents } from '../../documents/documents.ts';
+import type { Jobs } from '../../model/jobs/jobs.ts';
+import type { Listings } from '../../model/objects/listings.ts';
+import type { ObjectReader } from '../../model/objects/object-reader.ts';
+import type { Objects } from '../../model/objects/objects.ts';
+import { getTablePrefix } from '../../model/records/row-names.ts';
+import { scanRecords } from '../../model/records/scan.ts';
+import type { Uploads } from '../../model/uploads/uploads.ts';
+import { comparePage, type ComparisonDeps } from './comparison.ts';
+import { isAmbiguousKey } from './object-copy.ts';
+import { ReplicationMetrics } from './replication-metrics.ts';
+import { isReplicated, Replicator, type ReplicatedBucket } from './replicator.ts';
+import { Restore } from './restore.ts';
+import { Resync } from './resync.ts';
+import { TargetClient, type TargetConnection } from './target-client.ts';
+import { Targets, type Target, type TargetsDeps } from './targets.ts';
+import { Transfers } from './transfer.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
+
+export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
+  readonly store: {
+    readonly scope: TaskScope;
+    readonly documents: Documents;
+    readonly buckets: Buckets;
+    readonly reader: ObjectReader;
+    readonly listings: Listings;
+    readonly objects: Objects;
+    readonly uploads: Uploads;
+    readonly jobs: Jobs;
+  };
+  readonly registers: Pick<Registers, 'list'>;
+  readonly random: Random;
+  readonly log: Log;
+  readonly meter: Meter;
+  /** Whether this is the only node in the cluster. */
+  readonly isSingleNode: () => boolean;
+}
+
+type Destination = ReplicationConfig['destination'];
+
+/** Every method throws DhtError if the system records have no quorum. */
+export class BucketReplication {
+  readonly targets: Targets;
+  readonly resync: Resync;
+  readonly #deps: BucketReplicationDeps;
+  readonly #comparison: ComparisonDeps;
+
+  constructor(deps: BucketReplicationDeps) {
+    const { documents, buckets, reader, listings, jobs, scope } = deps.store;
+    const base = {
+      ...deps,
+      documents,
+      buckets,
+      reader,
+      listings,
+      jobs,
+      scope,
+      metrics: new ReplicationMetrics(deps),
+    };
+    const targets = new Targets(base);
+    const replicator = new Replicator({ ...base, targets, transfers: new Transfers(base) });
+    const getSettleMs = (): number => (deps.isSingleNode() ? 0 : SETTINGS_CACHE.maxAgeMs);
+    this.targets = targets;
+    this.resync = new Resync({ ...base, targets, replicator, getSettleMs });
+    this.#deps = deps;
+    this.#comparison = { listings, targets, replicator };
+    jobs.registerConsumer(REPLICATION_SUBSCRIPTION, async ({ bucket, key }) => {
+      if (isReplicated(bucket)) await replicator.replicate(bucket, key);
+    });
+  }
+
+  /** Starts the periodic comparison. Changes are delivered by the outbox. */
+  start(): void {
+    this.resync.start();
+  }
+
+  /**
+   * Stores a configuration and starts its backfill. The caller must have checked that the principal may do so.
+   *
+   * @throws ModelError InvalidRequest if the destination is unknown or unusable, or NoSuchBucket.
+   */
+  async configure(bucket: Bucket, config: ReplicationConfig): Promise<void> {
+    await this.#checkConfig(bucket, config);
+    await this.resync.register(bucket.name);
+    await this.#deps.store.buckets.update(bucket, (current) => this.#reconfigure(current, config));
+    void this.resync.runIfDue(bucket.name);
+  }
+
+  /**
+   * Creates a bucket whose replication is held, without contacting the target.
+   *
+   * @throws ModelError as `Buckets.create` does.
+   */
+  async createHeldBucket(
+    name: string,
+    settings: Partial<BucketSettings> & Pick<ReplicatedBucket, 'owner' | 'replication'>,
+  ): Promise<void> {
+    await this.resync.register(name);
+    const held = {
+      ...settings,
+      ...toSettings({ subscriptions: settings.subscriptions ?? [] }, settings.replication),
+      replicationHold: 'held',
+    } as const;
+    await this.#deps.store.buckets.create(name, held, false);
+  }
+
+  /** Removes the configuration and discards undelivered changes. The target keeps what it has, and a hold stays. */
+  unconfigure(bucket: Bucket): Promise<void> {
+    return this.#deps.store.buckets.update(bucket, (current) => this.#reconfigure(current, null));
+  }
+
+  /**
+   * Like `Targets.add`, but a new endpoint must also pass the destination check of every bucket that uses the target.
+   *
+   * @throws DhtError DHT_ERR_REQUEST_INVALID or DHT_ERR_CONFLICT.
+   */
+  async addTarget(name: string, connection: TargetConnection, mayReplace: boolean): Promise<Target> {
+    if (mayReplace && (await this.targets.find(name))?.endpoint !== connection.endpoint)
+      for (const bucketName of (await this.targets.listBuckets()).get(name) ?? [])
+        await this.#checkNewEndpoint(bucketName, connection);
+    return await this.targets.add(name, connection, mayReplace);
+  }
+
+  /**
+   * Compares one page of a bucket with its destination, and changes neither. It works during a hold, so that newer
+   * copies can be saved before anything can replace them.
+   *
+   * @throws DhtError DHT_ERR_NOT_FOUND if no rule is enabled, or DHT_ERR_CONFLICT if the target fails.
+   */
+  async verify(name: string, cursor: string | null, isDeep = false): Promise<ReplicationPageJson> {
+    const bucket = await this.#getBucket(name);
+    if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication))
+      throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no enabled replication rule.`);
+    const page = await comparePage(this.#comparison, bucket, cursor, isDeep ? 'bytes' : 'listing').catch(
+      rethrowReadError,
+    );
+    return { ...page, isHeld: this.#deps.store.buckets.isReplicationHeld(bucket) };
+  }
+
+  /**
+   * Runs one step of a restore.
+   *
+   * @param from - Where the copy is. Null for the bucket's destination, even if its rules are held or disabled.
+   * @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if the target fails; ModelError if an object is rejected.
+   */
+  async restore<T>(name: string, from: Destination | null, step: (restore: Restore) => Promise<T>): Promise<T> {
+    const bucket = await this.#getBucket(name);
+    const destination = from ?? bucket.replication?.destination;
+    if (destination === undefined)
+      throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} is not replicated. Name the copy with --from.`);
+    return await this.targets
+      .connect(destination)
+      .then((client) => step(new Restore(this.#deps.store, bucket, client)))
+      .catch(rethrowReadError);
+  }
+
+  /**
+   * Ends the hold that follows an import, a recovery or a snapshot restore. Idempotent.
+   *
+   * @throws DhtError DHT_ERR_NOT_FOUND, or ModelError as `configure` does.
+   */
+  async resume(name: string): Promise<void> {
+    const { buckets } = this.#deps.store;
+    // Read first, so that a recovery during this call holds the bucket again.
+    const recoveryEpoch = buckets.getRecoveryEpoch();
+    const bucket = await this.#getBucket(name);
+    if (!buckets.isReplicationHeld(bucket)) {
+      if (isReplicated(bucket)) return;
+      throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no replication rules.`);
+    }
+    // The rules were checked by another cluster, and the target has changed since their last comparison.
+    if (isReplicated(bucket)) await this.#checkConfig(bucket, bucket.replication);
+    await this.resync.register(name);
+    await buckets.update(bucket, () => ({ replicationHold: 'resumed', recoveryEpoch }));
+    void this.resync.runIfDue(name);
+  }
+
+  /** Stores a derived hold, which the new settings would otherwise end. */
+  #reconfigure(bucket: Bucket, config: ReplicationConfig | null): Partial<BucketSettings> {
+    const { buckets } = this.#deps.store;
+    const hold = buckets.isReplicationHeld(bucket) && ({ replicationHold: 'held' } as const);
+    return { ...toSettings(bucket, config), ...hold, recoveryEpoch: buckets.getRecoveryEpoch() };
+  }
+
+  async #checkConfig(bucket: Bucket, config: ReplicationConfig): Promise<void> {
+    const { target } = config.destination;
+    if (!(await this.targets.exists(target)))
+      throw new ModelError('InvalidRequest', `Target ${target} is not registered. See "dht target add".`);
+    // Disabling all rules must work while the target is down.
+    if (!hasEnabledRule(config)) return;
+    await this.targets
+      .connect(config.destination)
+      .then((client) => this.#checkDestination(client, bucket, config))
+      .catch((error: unknown) => {
+        if (!(error instanceof S3Error)) throw error;
+        throw new ModelError('InvalidRequest', `The destination bucket cannot be used: ${error.message}`);
+      });
+  }
+
+  async #getBucket(name: string): Promise<Bucket> {
+    const bucket = await this.#deps.store.buckets.findUncached(name);
+    if (bucket === null) throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} does not exist.`);
+    return bucket;
+  }
+
+  async #checkNewEndpoint(name: string, connection: TargetConnection): Promise<void> {
+    const bucket = await this.#deps.store.buckets.findUncached(name);
+    if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication)) return;
+    const client = new TargetClient(this.#deps, connection, bucket.replication.destination.bucket);
+    await this.#checkDestination(client, bucket, bucket.replication).catch((error: unknown) => {
+      if (!(error instanceof S3Error)) throw error;
+      throw new DhtError('DHT_ERR_REQUEST_INVALID', `The destination of ${name} cannot be used: ${error.message}`);
+    });
+  }
+
+  /** A cycle would copy each object forever, and could overwrite new data with old. */
+  async #checkDestination(
+    client: TargetClient,
+    { name }: Bucket,
+    { destination, rules }: ReplicationConfig,
+  ): Promise<void> {
+    // Without the permission to list, AWS returns 403 to HeadObject for a missing key.
+    await client.listObjects(null, 1);
+    // The bucket name follows a slash in this store's ARNs, and a colon in those of AWS and MinIO.
+    if ((await client.listReplicationDestinations()).some((arn) => arn.split(/[:/]/).at(-1) === name))
+      throw new S3Error(`it is replicated to a bucket named ${name}, and replication must be one-way`);
+    // An aborted upload tests the permission to write, and leaves nothing behind even under Object Lock.
+    const suffix = `dht-replication-check-${this.#deps.random.hex(8)}`;
+    const prefix = rules.find((rule) => rule.isEnabled && !isAmbiguousKey(rule.prefix + suffix))?.prefix ?? '';
+    const key = prefix + suffix;
+    const uploadId = await client.createUpload(key, {});
+    try {
+      const uploads = scanRecords(this.#deps.registers, {
+        prefix: `${getTablePrefix('upload')}${name}/${key}`,
+        limit: 1,
+        includesHidden: true,
+      });
+      if (destination.bucket === name && (await uploads.next()).done !== true)
+        throw new S3Error('it is the source bucket itself');
+    } finally {
+      await client.abortUpload(key, uploadId);
+    }
+  }
+}
+
+function rethrowReadError(error: unknown): never {
+  if (!(error instanceof S3Error)) throw error;
+  throw new DhtError('DHT_ERR_CONFLICT', `The target cannot be read: ${error.message}`);
+}
+
+function hasEnabledRule({ rules }: ReplicationConfig): boolean {
+  return rules.some(({ isEnabled }) => isEnabled);
+}
+
+function toSettings(bucket: Pick<Bucket, 'subscriptions'>, config: ReplicationConfig | null): Partial<BucketSettings> {
+  const others = bucket.subscriptions.filter(({ id }) => id !== REPLICATION_SUBSCRIPTION);
+  const own = { id: REPLICATION_SUBSCRIPTION, kind: 'latest-state' } as const;
+  const isActive = config !== null && hasEnabledRule(config);
+  return { replication: config, subscriptions: isActive ? [...others, own] : others };
+}

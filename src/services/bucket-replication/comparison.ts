@@ -1,0 +1,192 @@
+/** Compares a bucket with its destination, one page at a time: first the source's keys, then the target's. */
+import pMap from 'p-map';
+import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import type { ByteRange } from '../../common/domain/object-operation.ts';
+import { S3Error } from '../../common/s3-client/s3-error.ts';
+import { findReplicationRule } from '../../model/buckets/replication-rules.ts';
+import type { ListedKey, Listings } from '../../model/objects/listings.ts';
+import { findObstacle, isAmbiguousKey, isCurrentCopy, isOwnCopy } from './object-copy.ts';
+import { authorizeRead, type ReplicatedBucket, type Replicator } from './replicator.ts';
+import { MAX_RANGE_BYTES, type TargetClient } from './target-client.ts';
+import type { Targets } from './targets.ts';
+import { readRange } from './transfer.ts';
+
+export interface ComparisonDeps {
+  readonly listings: Pick<Listings, 'listKeys'>;
+  readonly targets: Targets;
+  readonly replicator: Replicator;
+}
+
+export interface ComparisonPage {
+  /** The number of source objects that were compared. */
+  readonly objects: number;
+  readonly differences: readonly ReplicationDifferenceJson[];
+  /** Null on the last page. */
+  readonly cursor: string | null;
+}
+
+interface Comparison extends ComparisonDeps {
+  readonly client: TargetClient;
+  readonly bucket: ReplicatedBucket;
+  readonly isListed: ((key: string) => Promise<boolean>) | null;
+}
+
+type Finding = ReplicationDifferenceJson | null;
+
+const PAGE_SIZE = 200;
+const CONCURRENCY = 16;
+/** Bounds the duration and the memory of a page that compares bytes. */
+const DEEP_PAGE_BYTES = 32 * 2 ** 20;
+/** `source@SEQ+OFFSET:KEY` continues within the object that follows KEY, if it still has that sequence number. */
+const CURSOR = /^(source|target)(?:@([\da-f]+)\+(\d{1,15}))?:(.*)$/s;
+
+/**
+ * @param cursor - Null for the first page.
+ * @param depth - "listing" also checks that a restore would find each copy, and "bytes" compares its bytes too.
+ * @throws S3Error, or DhtError if the cursor is invalid or the source cannot be read.
+ */
+export async function comparePage(
+  deps: ComparisonDeps,
+  bucket: ReplicatedBucket,
+  cursor: string | null,
+  depth: 'metadata' | 'listing' | 'bytes' = 'metadata',
+): Promise<ComparisonPage> {
+  const [, side, seq = '', offset = '0', position = ''] = CURSOR.exec(cursor ?? 'source:') ?? [];
+  if (side === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', 'Expected the cursor of a previous page.');
+  const client = await deps.targets.connect(bucket.replication.destination);
+  if (side === 'target') return await compareTargetPage(deps, client, bucket, position || null);
+  const { objects, next } = await listSourcePage(deps, bucket, position);
+  const isListed = depth === 'metadata' ? null : createListingCheck(client, position);
+  const comparison = { ...deps, client, bucket, isListed };
+  if (depth !== 'bytes') {
+    const differences = await collect(objects, (object) => compareObject(comparison, object, null));
+    return { objects: objects.length, differences, cursor: next };
+  }
+  const start = objects[0]?.version.seq === seq ? Number(offset) : 0;
+  return await compareDeepPage(comparison, objects, { position, start, next });
+}
+
+/** Returns the replicated objects in the page that follows `afterKey`, and the cursor of the next page. */
+async function listSourcePage(
+  { listings }: ComparisonDeps,
+  bucket: ReplicatedBucket,
+  afterKey: string,
+): Promise<{ readonly objects: readonly ListedKey[]; readonly next: string | null }> {
+  const after = afterKey === '' ? null : ({ kind: 'name', text: afterKey } as const);
+  const request = { prefix: '', delimiter: null, limit: PAGE_SIZE, after };
+  const page = await listings.listKeys(authorizeRead(bucket, null), request);
+  const objects = page.objects.filter(({ key, version }) => {
+    const rule = findReplicationRule(bucket.replication, key);
+    return rule !== null && version.modifiedMs >= (rule.sinceMs ?? -Infinity);
+  });
+  const hasDeletes = bucket.replication.rules.some((rule) => rule.isEnabled && rule.replicatesDeletes);
+  return { objects, next: page.next !== null ? `source:${page.next.text}` : hasDeletes ? 'target:' : null };
+}
+
+/** Compares as many of the objects as fit the byte budget, or a part of the first one, from byte `start`. */
+async function compareDeepPage(
+  comparison: Comparison,
+  objects: readonly ListedKey[],
+  { position, start, next }: { readonly position: string; readonly start: number; readonly next: string | null },
+): Promise<ComparisonPage> {
+  const [first] = objects;
+  if (first !== undefined && first.version.content.size - start > DEEP_PAGE_BYTES) {
+    const finding = await compareObject(comparison, first, { offset: start, length: DEEP_PAGE_BYTES });
+    if (finding !== null) return { objects: 1, differences: [finding], cursor: `source:${first.key}` };
+    return {
+      objects: 0,
+      differences: [],
+      cursor: `source@${first.version.seq}+${start + DEEP_PAGE_BYTES}:${position}`,
+    };
+  }
+  let bytes = -start;
+  const fitting = objects.filter(({ version }) => (bytes += version.content.size) <= DEEP_PAGE_BYTES);
+  const differences = await collect(fitting, (object) => {
+    const offset = object === first ? start : 0;
+    return compareObject(comparison, object, { offset, length: object.version.content.size - offset });
+  });
+  const cursor = fitting.length === objects.length ? next : `source:${fitting.at(-1)?.key ?? position}`;
+  return { objects: fitting.length, differences, cursor };
+}
+
+/** @param range - The bytes to compare, or null for none. */
+async function compareObject(comparison: Comparison, object: ListedKey, range: ByteRange | null): Promise<Finding> {
+  const { key, version } = object;
+  if (findObstacle(key, version) !== null) return { key, kind: 'not-replicable' };
+  const copy = await comparison.client.headObject(key);
+  if (copy === null) return { key, kind: 'missing' };
+  if (!isCurrentCopy(copy, comparison.bucket, version)) return { key, kind: 'outdated' };
+  if ((await comparison.isListed?.(key)) === false) return { key, kind: 'unlisted' };
+  if (range === null) return null;
+  return await compareBytes(comparison, object, copy.get('etag') ?? '', range).catch((error: unknown): Finding => {
+    if (error instanceof ModelError && error.code === 'KmsKeyDisabled') return { key, kind: 'not-replicable' };
+    if (error instanceof S3Error && (error.status === 404 || error.status === 412)) return { key, kind: 'outdated' };
+    throw error;
+  });
+}
+
+/**
+ * MinIO serves the key "a/b", but omits it from listings if there is also an object "a". A restore would miss it.
+ *
+ * @param afterKey - Precedes the keys to check. One listing from there usually covers them all.
+ */
+function createListingCheck(client: TargetClient, afterKey: string): (key: string) => Promise<boolean> {
+  let page: ReturnType<TargetClient['listObjects']> | undefined;
+  const byPrefix = new Map<string, ReturnType<TargetClient['listObjects']>>();
+  return async (key) => {
+    if (!key.includes('/')) return true;
+    page ??= client.listObjects(null, 2 * PAGE_SIZE, afterKey === '' ? {} : { 'start-after': afterKey });
+    if ((await page).objects.some((object) => object.key === key)) return true;
+    for (const { index } of key.matchAll(/\//g)) {
+      const prefix = key.slice(0, index + 1);
+      const listing = byPrefix.get(prefix) ?? client.listObjects(null, 1, { prefix });
+      byPrefix.set(prefix, listing);
+      const { objects, next } = await listing;
+      if (objects.length === 0 && next === null) return false;
+    }
+    return true;
+  };
+}
+
+async function compareBytes(
+  { replicator, client, bucket }: Comparison,
+  { key, version }: ListedKey,
+  etag: string,
+  { offset: start, length }: ByteRange,
+): Promise<Finding> {
+  const source = await replicator.open(bucket, key, version);
+  if (source === null) return { key, kind: 'outdated' };
+  for (let offset = start; offset < start + length; offset += MAX_RANGE_BYTES) {
+    const range = { offset, length: Math.min(MAX_RANGE_BYTES, start + length - offset) };
+    const [ours, theirs] = await Promise.all([readRange(source, range), client.getRange(key, etag, range)]);
+    if (!ours.equals(theirs)) return { key, kind: 'corrupt' };
+  }
+  return null;
+}
+
+async function compareTargetPage(
+  { replicator }: ComparisonDeps,
+  client: TargetClient,
+  bucket: ReplicatedBucket,
+  token: string | null,
+): Promise<ComparisonPage> {
+  const { objects, next } = await client.listObjects(token, PAGE_SIZE);
+  const keys = objects.map(({ key }) => key);
+  const compare = async (key: string): Promise<Finding> => {
+    if (findReplicationRule(bucket.replication, key)?.replicatesDeletes !== true) return null;
+    if ((await replicator.findCurrent(bucket, key)) !== null) return null;
+    if (isAmbiguousKey(key)) return { key, kind: 'foreign' };
+    const copy = await client.headObject(key);
+    return copy && { key, kind: isOwnCopy(copy, bucket) ? 'not-deleted' : 'foreign' };
+  };
+  return { objects: 0, differences: await collect(keys, compare), cursor: next === null ? null : `target:${next}` };
+}
+
+async function collect<T>(
+  items: readonly T[],
+  compare: (item: T) => Promise<Finding>,
+): Promise<ReplicationDifferenceJson[]> {
+  return (await pMap(items, compare, { concurrency: CONCURRENCY })).filter((finding) => finding !== null);
+}

@@ -1,0 +1,228 @@
+/** Brings one key at the target to its current state. Source: protocol#outbox. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import { S3Error } from '../../common/s3-client/s3-error.ts';
+import type { Action } from '../../iam/access/actions.ts';
+import { decide, type Authorization } from '../../iam/access/decision.ts';
+import { createAdminUser, ROOT_USER } from '../../iam/access/principal.ts';
+import type { Bucket } from '../../model/buckets/bucket.ts';
+import type { Buckets } from '../../model/buckets/buckets.ts';
+import {
+  findReplicationRule,
+  REPLICATION_SUBSCRIPTION,
+  type ReplicationConfig,
+} from '../../model/buckets/replication-rules.ts';
+import type { Jobs } from '../../model/jobs/jobs.ts';
+import type { FoundMetadata, FoundObject, ObjectReader } from '../../model/objects/object-reader.ts';
+import type { ObjectVersion } from '../../model/records/object-version.ts';
+import { BusyError } from './lease.ts';
+import {
+  buildCopyHeaders,
+  findObstacle,
+  formatSourceId,
+  isAmbiguousKey,
+  isAheadOfSource,
+  isCurrentCopy,
+  isOwnCopy,
+} from './object-copy.ts';
+import type { ReplicationMetrics } from './replication-metrics.ts';
+import type { TargetClient } from './target-client.ts';
+import type { Targets } from './targets.ts';
+import type { Transfers } from './transfer.ts';
+
+export type ReplicatedBucket = Bucket & { readonly replication: ReplicationConfig };
+
+export interface ReplicatorDeps {
+  readonly buckets: Pick<Buckets, 'isReplicationHeld'>;
+  readonly reader: Pick<ObjectReader, 'find' | 'findDeleteRevision' | 'get'>;
+  readonly jobs: Pick<Jobs, 'markChanged'>;
+  readonly targets: Targets;
+  readonly transfers: Transfers;
+  readonly metrics: ReplicationMetrics;
+  readonly scope: TaskScope;
+}
+
+/** The outbox stops waiting for a delivery after 30 seconds, so its own limits do not cover long transfers. */
+const MAX_RUNNING_PER_BUCKET = 16;
+const MAX_RUNNING = 128;
+const BUSY_WAIT_MS = 5_000;
+const MAX_ROUNDS = 4;
+/** Errors that concern one object and would recur. Retrying them would slow down the rest of the bucket. */
+const OBJECT_REJECTIONS = new Set([
+  ...['EntityTooLarge', 'InvalidArgument', 'InvalidTag', 'InvalidURI', 'KeyTooLongError', 'MetadataTooLarge'],
+  ...['NotImplemented', 'XMinioInvalidObjectName', 'XMinioInvalidResourceName'],
+]);
+const READ_CURRENT = { versionId: null, customerKey: null, consistency: 'linearizable', wantBody: true } as const;
+
+export class Replicator {
+  readonly #deps: ReplicatorDeps;
+  /** By "bucket/key". The promises never reject. */
+  readonly #running = new Map<string, Promise<unknown>>();
+
+  constructor(deps: ReplicatorDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Resolves once the target has a state that the key had after this call, or the object was reported as not
+   * replicable. A transfer goes on if the caller stops waiting, and a later call finds its result.
+   *
+   * @throws S3Error, BusyError or DhtError. The caller should retry.
+   */
+  async replicate(bucket: ReplicatedBucket, key: string): Promise<void> {
+    const rule = findReplicationRule(bucket.replication, key);
+    if (rule === null) return;
+    this.#checkNotHeld(bucket);
+    const name = `${bucket.name}/${key}`;
+    const previous = this.#running.get(name);
+    if (previous !== undefined) await this.#deps.scope.withTimeout(previous, BUSY_WAIT_MS);
+    if (this.#running.has(name) || !this.#hasRoom(bucket)) throw new BusyError('Earlier transfers are still running.');
+    const work = this.#converge(bucket, key, rule.replicatesDeletes).finally(() => this.#running.delete(name));
+    const recordFailure = (error: unknown): void => {
+      if (!(error instanceof BusyError)) this.#deps.metrics.recordProblem('failed', bucket.name, String(error));
+    };
+    this.#running.set(name, work.catch(recordFailure));
+    await work;
+  }
+
+  /** Has the outbox replicate the key. Returns false if the key has no head that could carry the flag. */
+  enqueue(bucket: Bucket, key: string): Promise<boolean> {
+    return this.#deps.jobs.markChanged(bucket, key, REPLICATION_SUBSCRIPTION);
+  }
+
+  /** Returns the key's current object, or null. */
+  async findCurrent(bucket: Bucket, key: string): Promise<ObjectVersion | null> {
+    return (await this.#find(bucket, key))?.version ?? null;
+  }
+
+  /** Returns null if the version is no longer current. @throws ModelError KmsKeyDisabled */
+  async open(bucket: Bucket, key: string, { seq }: ObjectVersion): Promise<FoundObject | null> {
+    const source = await this.#deps.reader.get(authorizeRead(bucket, key), READ_CURRENT);
+    return source.kind === 'found' && source.version.seq === seq ? source : null;
+  }
+
+  async #find(bucket: Bucket, key: string): Promise<FoundMetadata | null> {
+    const found = await this.#deps.reader.find(authorizeRead(bucket, key), null);
+    return found.kind === 'found' ? found : null;
+  }
+
+  #checkNotHeld(bucket: Bucket): void {
+    if (this.#deps.buckets.isReplicationHeld(bucket)) throw createHeldError(bucket);
+  }
+
+  #hasRoom({ name }: Bucket): boolean {
+    const inBucket = [...this.#running.keys()].filter((running) => running.startsWith(`${name}/`));
+    return this.#running.size < MAX_RUNNING && inBucket.length < MAX_RUNNING_PER_BUCKET;
+  }
+
+  /**
+   * Another node may deliver a newer state and clear the key's flag while this write is in flight. So any writer
+   * to the target reads the source again afterward. If it fails to, the periodic comparison finds the old copy.
+   */
+  async #converge(bucket: ReplicatedBucket, key: string, replicatesDeletes: boolean): Promise<void> {
+    const client = await this.#deps.targets.connect(bucket.replication.destination);
+    for (let round = 0; round < MAX_ROUNDS; round++) {
+      const found = await this.#find(bucket, key);
+      // The read may have waited for a recovery.
+      this.#checkNotHeld(bucket);
+      const version = found?.version ?? null;
+      const isChanged =
+        found === null
+          ? replicatesDeletes && (await this.#delete(client, bucket, key))
+          : await this.#copy(client, bucket, key, found);
+      if (!isChanged || (await this.#isCurrent(bucket, key, version)) || (await this.enqueue(bucket, key))) return;
+    }
+    throw new BusyError('The key keeps changing.');
+  }
+
+  async #isCurrent(bucket: Bucket, key: string, version: ObjectVersion | null): Promise<boolean> {
+    const current = await this.findCurrent(bucket, key);
+    return (current && formatSourceId(bucket, current)) === (version && formatSourceId(bucket, version));
+  }
+
+  /** Returns whether the key must be read again. Deletes only if the key's head records a delete. */
+  async #delete(client: TargetClient, bucket: Bucket, key: string): Promise<boolean> {
+    const copy = isAmbiguousKey(key) ? null : await client.headObject(key);
+    if (copy === null || !isOwnCopy(copy, bucket)) return false;
+    const revision = await this.#deps.reader.findDeleteRevision(authorizeRead(bucket, key));
+    if (this.#isAhead(copy, bucket, revision)) return await this.#keepCopy(bucket, key, null);
+    await client.deleteObject(key);
+    this.#deps.metrics.recordSuccess('deleted');
+    return true;
+  }
+
+  /** Returns false if the target needed no change or cannot take the object. */
+  async #copy(client: TargetClient, bucket: ReplicatedBucket, key: string, found: FoundMetadata): Promise<boolean> {
+    const { version, revision } = found;
+    const { transfers, metrics } = this.#deps;
+    const obstacle = findObstacle(key, version);
+    if (obstacle !== null) return this.#skip(bucket, obstacle);
+    const copy = await client.headObject(key);
+    if (copy !== null && isCurrentCopy(copy, bucket, version)) return false;
+    if (copy !== null && this.#isAhead(copy, bucket, revision)) return await this.#keepCopy(bucket, key, version);
+    try {
+      const source = await this.open(bucket, key, version);
+      if (source === null) return true;
+      const headers = buildCopyHeaders(bucket, version);
+      const isWanted = (): Promise<boolean> => this.#isCurrent(bucket, key, version);
+      await transfers.run({
+        client,
+        targetName: bucket.replication.destination.target,
+        key,
+        source,
+        headers,
+        isWanted,
+      });
+    } catch (error) {
+      if (!isObjectRejection(error)) throw error;
+      return this.#skip(bucket, error.message);
+    }
+    metrics.recordSuccess('copied');
+    return true;
+  }
+
+  #isAhead(copy: ReadonlyMap<string, string>, bucket: Bucket, revision: string): boolean {
+    return isAheadOfSource(copy, bucket, revision, this.#deps.scope.clock.wallNow());
+  }
+
+  /** Returns true if the key has changed since `version` was read, which explains a newer copy without any loss. */
+  async #keepCopy(bucket: Bucket, key: string, version: ObjectVersion | null): Promise<boolean> {
+    if (!(await this.#isCurrent(bucket, key, version))) return true;
+    return this.#skip(bucket, 'the target has a copy that the source may have lost');
+  }
+
+  #skip(bucket: Bucket, reason: string): false {
+    this.#deps.metrics.recordProblem('skipped', bucket.name, reason);
+    return false;
+  }
+}
+
+export function isReplicated(bucket: Bucket | null): bucket is ReplicatedBucket {
+  return (bucket?.replication ?? null) !== null;
+}
+
+export function createHeldError({ name }: Bucket): DhtError {
+  return new DhtError(
+    'DHT_ERR_NOT_FOUND',
+    `The replication of ${name} is held. Unless this is a rehearsal, copy back what was lost, ` +
+      `and then run "dht replication resume ${name}".`,
+  );
+}
+
+export function authorizeRead(bucket: Bucket, key: string | null): Authorization {
+  return authorizeAsAdmin(bucket, key === null ? 's3:ListBucket' : 's3:GetObject', key);
+}
+
+/** Only an administrator can configure replication or start a restore, so both have an administrator's permissions. */
+export function authorizeAsAdmin({ name, access }: Bucket, action: Action, key: string | null): Authorization {
+  const principal = createAdminUser(ROOT_USER);
+  const decision = decide({ principal, action, bucket: name, key, settings: access, conditionValues: () => [] });
+  if (decision.kind !== 'granted') throw new Error('An administrator may access every bucket.');
+  return decision.authorization;
+}
+
+function isObjectRejection(error: unknown): error is Error {
+  if (error instanceof ModelError) return error.code === 'KmsKeyDisabled';
+  return error instanceof S3Error && OBJECT_REJECTIONS.has(error.code);
+}

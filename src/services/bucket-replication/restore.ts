@@ -1,0 +1,186 @@
+/**
+ * Copies objects back from a target. The caller drives it in short steps, so that no request outlives its timeout, and
+ * any node can take any step. Source: docs/operations/offsite-restore.md.
+ */
+import { hash } from 'node:crypto';
+import pMap from 'p-map';
+import type { RestorePageJson, RestoreStepJson } from '../../common/domain/api-types.ts';
+import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
+import { ModelError } from '../../common/domain/model-error.ts';
+import type { ByteRange } from '../../common/domain/object-operation.ts';
+import { S3Error } from '../../common/s3-client/s3-error.ts';
+import type { Authorization } from '../../iam/access/decision.ts';
+import type { Bucket } from '../../model/buckets/bucket.ts';
+import type { Documents } from '../../documents/documents.ts';
+import { RESTORE_PREFIX } from '../../documents/reserved-names.ts';
+import type { ObjectReader } from '../../model/objects/object-reader.ts';
+import type { NewObject, Objects } from '../../model/objects/objects.ts';
+import { NO_PROTECTION } from '../../model/records/object-version.ts';
+import type { BodyInput } from '../../model/transaction/body-pipeline.ts';
+import type { Precondition } from '../../model/transaction/guards.ts';
+import type { Upload } from '../../model/uploads/upload-records.ts';
+import type { Uploads } from '../../model/uploads/uploads.ts';
+import { isAmbiguousKey, mayHaveTags, parseCopyHeaders } from './object-copy.ts';
+import { authorizeAsAdmin, authorizeRead } from './replicator.ts';
+import { MAX_RANGE_BYTES, type TargetClient } from './target-client.ts';
+import { getPartBytes, PART_BYTES } from './transfer.ts';
+
+export interface RestoreDeps {
+  readonly documents: Documents;
+  readonly reader: Pick<ObjectReader, 'find' | 'findDeleteRevision'>;
+  readonly objects: Pick<Objects, 'put'>;
+  readonly uploads: Uploads;
+}
+
+/** How far a multipart restore has come. The property names are part of the stored format. */
+interface Progress {
+  readonly uploadId: string;
+  /** Of the copy whose parts the upload holds. */
+  readonly etag: string;
+  readonly partCount: number;
+}
+
+interface Copy {
+  readonly key: string;
+  readonly size: number;
+  readonly etag: string;
+  readonly headers: ReadonlyMap<string, string>;
+}
+
+const PAGE_SIZE = 200;
+const CONCURRENCY = 16;
+/** Checked at the commit, so that a client's concurrent write always wins. */
+const NO_VERSION: Precondition = { id: 'restore', holds: (version) => version === null };
+const KEPT: RestoreStepJson = { outcome: 'kept', bytes: 0 };
+
+/** Every method throws S3Error, ModelError if the bucket rejects an object, or DhtError. */
+export class Restore {
+  readonly #deps: RestoreDeps;
+  readonly #bucket: Bucket;
+  readonly #client: TargetClient;
+
+  constructor(deps: RestoreDeps, bucket: Bucket, client: TargetClient) {
+    this.#deps = deps;
+    this.#bucket = bucket;
+    this.#client = client;
+  }
+
+  /** Returns the copies in one page of the target's listing whose keys the bucket lacks. Changes nothing. */
+  async listMissing(cursor: string | null): Promise<RestorePageJson> {
+    const { objects, next } = await this.#client.listObjects(cursor, PAGE_SIZE);
+    const isMissing = async ({ key }: { key: string }): Promise<boolean> =>
+      !isRestorable(key) || !(await this.#isTaken(key));
+    const flags = await pMap(objects, isMissing, { concurrency: CONCURRENCY });
+    const missing = objects.filter((_, index) => flags[index]);
+    return { missing, kept: objects.length - missing.length, cursor: next };
+  }
+
+  /** Restores a small object, or the next part of a large one. Safe to repeat. */
+  async step(key: string): Promise<RestoreStepJson> {
+    if (!isRestorable(key)) throw new S3Error('the key is too long, or the target could take it for another key');
+    if (await this.#isTaken(key)) return await this.#giveUp(key);
+    const headers = await this.#client.headObject(key);
+    if (headers === null) throw new S3Error('the copy no longer exists');
+    const copy = { key, headers, size: Number(headers.get('content-length')), etag: headers.get('etag') ?? '' };
+    if (!Number.isSafeInteger(copy.size) || copy.etag === '') throw new S3Error('the copy has no size or ETag');
+    try {
+      return await (copy.size > PART_BYTES ? this.#restorePart(copy) : this.#restoreWhole(copy));
+    } catch (error) {
+      if (!(error instanceof ModelError) || error.code !== 'PreconditionFailed') throw error;
+      return await this.#giveUp(key);
+    }
+  }
+
+  /** Whether the key has an object, a delete marker, or a delete that replication has yet to deliver. */
+  async #isTaken(key: string): Promise<boolean> {
+    const { reader } = this.#deps;
+    const authz = authorizeRead(this.#bucket, key);
+    return (await reader.find(authz, null)).kind === 'found' || (await reader.findDeleteRevision(authz)) !== '';
+  }
+
+  async #restoreWhole(copy: Copy): Promise<RestoreStepJson> {
+    const body = this.#openRange(copy, { offset: 0, length: copy.size });
+    const request = { ...(await this.#describe(copy)), body, precondition: NO_VERSION };
+    await this.#deps.objects.put(this.#authorizeWrite(copy.key), request);
+    return { outcome: 'restored', bytes: copy.size };
+  }
+
+  async #restorePart(copy: Copy): Promise<RestoreStepJson> {
+    const { uploads, documents } = this.#deps;
+    const { key, size, etag } = copy;
+    const { upload, partCount } = await this.#openUpload(copy);
+    const partBytes = getPartBytes(size);
+    const offset = partCount * partBytes;
+    const length = Math.min(partBytes, size - offset);
+    const body = this.#openRange(copy, { offset, length });
+    await uploads.putPart(upload, partCount + 1, { body, customerKey: null });
+    if (offset + length < size) {
+      await this.#saveProgress(key, { uploadId: upload.id, etag, partCount: partCount + 1 });
+      return { outcome: 'partial', bytes: length };
+    }
+    const parts = Array.from({ length: partCount + 1 }, (_, i) => ({ number: i + 1, etag: null, checksum: null }));
+    await uploads.complete(this.#authorizeWrite(key), upload.id, { parts, size, precondition: NO_VERSION });
+    await documents.remove(this.#toProgressName(key), { kind: 'none' });
+    return { outcome: 'restored', bytes: length };
+  }
+
+  /** Resumes the upload of an earlier step, unless the copy has changed since. */
+  async #openUpload(copy: Copy): Promise<{ readonly upload: Upload; readonly partCount: number }> {
+    const { uploads } = this.#deps;
+    const { key, etag } = copy;
+    const earlier = await this.#findUpload(key);
+    if (earlier?.etag === etag) return earlier;
+    if (earlier !== null) await uploads.abort(earlier.upload);
+    const parameters = { ...(await this.#describe(copy)), owner: this.#bucket.owner, checksum: null };
+    const upload = await uploads.create(this.#authorizeWrite(key), parameters);
+    await this.#saveProgress(key, { uploadId: upload.id, etag, partCount: 0 });
+    return { upload, partCount: 0 };
+  }
+
+  async #findUpload(key: string): Promise<(Progress & { readonly upload: Upload }) | null> {
+    const { documents, uploads } = this.#deps;
+    const progress = (await documents.read(this.#toProgressName(key)))?.value as Progress | undefined;
+    if (progress === undefined) return null;
+    const upload = await uploads.find(this.#authorizeWrite(key), progress.uploadId);
+    return upload && { ...progress, upload };
+  }
+
+  async #giveUp(key: string): Promise<RestoreStepJson> {
+    const earlier = await this.#findUpload(key);
+    if (earlier !== null) await this.#deps.uploads.abort(earlier.upload);
+    await this.#deps.documents.remove(this.#toProgressName(key), { kind: 'none' });
+    return KEPT;
+  }
+
+  async #saveProgress(key: string, progress: Progress): Promise<void> {
+    await this.#deps.documents.write(this.#toProgressName(key), progress, { kind: 'none' });
+  }
+
+  async #describe({ key, headers }: Copy): Promise<Pick<NewObject, 'metadata' | 'protection' | 'encryption'>> {
+    const tags = mayHaveTags(headers) ? await this.#client.getTags(key) : [];
+    return { ...parseCopyHeaders(headers), protection: { ...NO_PROTECTION, tags } };
+  }
+
+  #openRange({ key, etag }: Copy, { offset, length }: ByteRange): BodyInput {
+    let done = 0;
+    const next = async (): Promise<Buffer | null> => {
+      if (done === length) return null;
+      const range = { offset: offset + done, length: Math.min(MAX_RANGE_BYTES, length - done) };
+      done += range.length;
+      return await this.#client.getRange(key, etag, range);
+    };
+    return { data: { next, size: length }, checksumAlgorithm: null };
+  }
+
+  #authorizeWrite(key: string): Authorization {
+    return authorizeAsAdmin(this.#bucket, 's3:PutObject', key);
+  }
+
+  #toProgressName(key: string): string {
+    return RESTORE_PREFIX + hash('sha256', `${this.#bucket.name}/${key}`, 'hex');
+  }
+}
+
+function isRestorable(key: string): boolean {
+  return key !== '' && !key.includes('\0') && Buffer.byteLength(key) <= MAX_OBJECT_KEY_BYTES && !isAmbiguousKey(key);
+}

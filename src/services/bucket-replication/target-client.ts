@@ -1,0 +1,131 @@
+/** The S3 client for one bucket of a replication target, with the reads that only replication needs. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { compareNames } from '../../common/domain/name-order.ts';
+import type { ByteRange } from '../../common/domain/object-operation.ts';
+import type { HttpResponse } from '../../common/ports/http-client.ts';
+import { MAX_EMPTY_PAGES } from '../../common/s3-client/listing.ts';
+import { S3Client, type S3ClientDeps } from '../../common/s3-client/s3-client.ts';
+import { ignoreCode, ignoreStatus, S3Error } from '../../common/s3-client/s3-error.ts';
+import type { AccessKey } from '../../common/s3-client/signing.ts';
+import { getChildText } from '../../common/s3-client/xml-response.ts';
+import type { Tags } from '../../model/records/object-version.ts';
+
+export interface TargetConnection {
+  /** An origin, such as `https://s3.example.com`. */
+  readonly endpoint: string;
+  readonly region: string;
+  readonly key: AccessKey;
+}
+
+/** A listing's position. It travels in the cursor, because each page may be requested through another node. */
+interface ListingPosition {
+  /** Consecutive truncated pages without objects. */
+  readonly emptyPages: number;
+  readonly lastKey: string;
+  readonly token: string;
+}
+
+/** The longest range that `getRange` can read. The HTTP client must buffer responses of this size. */
+export const MAX_RANGE_BYTES = 4 * 2 ** 20;
+const IDLE_TIMEOUT_MS = 20_000;
+/** A target may assemble a large object before it responds. */
+const WRITE_IDLE_TIMEOUT_MS = 90_000;
+
+/** Every method throws S3Error. */
+export class TargetClient extends S3Client {
+  readonly bucketUrl: string;
+
+  /** @param bucket - Empty for `checkAccessKey`. */
+  constructor(deps: S3ClientDeps, { endpoint, region, key }: TargetConnection, bucket: string) {
+    super(deps, {
+      pickEndpoint: () => endpoint,
+      credential: { key, region },
+      bucket,
+      idleTimeoutMs: IDLE_TIMEOUT_MS,
+      writeIdleTimeoutMs: WRITE_IDLE_TIMEOUT_MS,
+    });
+    this.bucketUrl = `${endpoint}/${bucket}`;
+  }
+
+  /** A key that is limited to one bucket may not list buckets, but AccessDenied shows that its signature is valid. */
+  async checkAccessKey(): Promise<void> {
+    await this.sendForXml('ListAllMyBucketsResult', 'GET', { path: '' }).catch(ignoreCode('AccessDenied'));
+  }
+
+  /** Returns the destination ARNs of the bucket's own replication rules, or none if the target discloses none. */
+  async listReplicationDestinations(): Promise<string[]> {
+    // The setting may be absent, unsupported or forbidden. Any other error says nothing about it.
+    const root = await this.sendForXml('ReplicationConfiguration', 'GET', { path: '', query: { replication: '' } })
+      .catch(ignoreStatus(404))
+      .catch(ignoreCode('NotImplemented'))
+      .catch(ignoreCode('AccessDenied'));
+    return (root?.children ?? []).flatMap(({ children }) => children.map((child) => getChildText(child, 'Bucket')));
+  }
+
+  /** Returns the object's headers, or null if it does not exist or if the target rejects its key as invalid. */
+  async headObject(key: string): Promise<HttpResponse['headers'] | null> {
+    return (await this.send('HEAD', { path: key }).catch(ignoreStatus(404, 400)))?.headers ?? null;
+  }
+
+  /** Reads a nonempty range. Fails with status 412 if the object no longer has this ETag. */
+  async getRange(key: string, etag: string, { offset, length }: ByteRange): Promise<Buffer> {
+    const headers = { range: `bytes=${offset}-${offset + length - 1}`, 'if-match': etag };
+    const response = await this.getObject({ path: key, headers });
+    // Some targets ignore If-Match.
+    if (response.headers.get('etag') !== etag) throw new S3Error('the copy changed while it was read', { status: 412 });
+    const start = /^bytes (\d+)-/.exec(response.headers.get('content-range') ?? '')?.[1] ?? '0';
+    if (Number(start) !== offset || response.body.length !== length)
+      throw new S3Error('the response does not contain the requested range');
+    return response.body;
+  }
+
+  async getTags(key: string): Promise<Tags> {
+    const root = await this.sendForXml('Tagging', 'GET', { path: key, query: { tagging: '' } });
+    const tags = root.children.flatMap(({ children }) => children);
+    return tags.map((tag) => [getChildText(tag, 'Key'), getChildText(tag, 'Value')]);
+  }
+
+  /** Returns one page of objects. `cursor` is null for the first page, and `next` is null on the last. */
+  async listObjects(
+    cursor: string | null,
+    limit: number,
+    filter: { readonly prefix?: string; readonly 'start-after'?: string } = {},
+  ): Promise<{ objects: { key: string; size: number }[]; next: string | null }> {
+    const position = cursor === null ? null : parseCursor(cursor);
+    const query = {
+      'list-type': '2',
+      'encoding-type': 'url',
+      'max-keys': String(limit),
+      ...filter,
+      ...(position !== null && { 'continuation-token': position.token }),
+    };
+    const root = await this.sendForXml('ListBucketResult', 'GET', { path: '', query });
+    // Unlike in an import, a malformed entry must not fail the listing, or it would block the restore of all others.
+    const isEncoded = getChildText(root, 'EncodingType') === 'url';
+    const decode = (key: string): string => (isEncoded ? (new URLSearchParams(`key=${key}`).get('key') ?? '') : key);
+    const objects = root.children
+      .filter(({ name }) => name === 'Contents')
+      .map((entry) => ({ key: decode(getChildText(entry, 'Key')), size: Number(getChildText(entry, 'Size')) || 0 }));
+    if (getChildText(root, 'IsTruncated') !== 'true') return { objects, next: null };
+    const token = getChildText(root, 'NextContinuationToken');
+    return { objects, next: advanceCursor(position, objects.at(-1)?.key, token) };
+  }
+}
+
+/** Returns `EMPTY_PAGES:KEY_LENGTH:KEYTOKEN`. @throws S3Error if the listing could go on forever. */
+function advanceCursor(previous: ListingPosition | null, lastKey: string | undefined, token: string): string {
+  if (token === '' || token === previous?.token) throw new S3Error('the listing has no usable continuation token');
+  const previousKey = previous?.lastKey ?? '';
+  const emptyPages = lastKey === undefined ? (previous?.emptyPages ?? 0) + 1 : 0;
+  if (lastKey === undefined ? emptyPages > MAX_EMPTY_PAGES : compareNames(lastKey, previousKey) <= 0)
+    throw new S3Error('the listing does not advance');
+  const key = lastKey ?? previousKey;
+  return `${emptyPages}:${key.length}:${key}${token}`;
+}
+
+function parseCursor(cursor: string): ListingPosition {
+  const [, emptyPages, keyLength, rest] = /^(\d+):(\d+):(.+)$/s.exec(cursor) ?? [];
+  if (rest === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', 'Expected the cursor of a previous page.');
+  const length = Number(keyLength);
+  return { emptyPages: Number(emptyPages), lastKey: rest.slice(0, length), token: rest.slice(length) };
+}

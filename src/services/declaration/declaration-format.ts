@@ -1,0 +1,313 @@
+/** The format of a declaration file. All property names are public. Source: docs/guides/declarations.md. */
+import { createHash } from 'node:crypto';
+import { LineCounter, parseDocument } from 'yaml';
+import { z } from 'zod';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Action } from '../../iam/access/actions.ts';
+import { USER_PERMISSIONS, ROLES } from '../../common/domain/permissions.ts';
+import { parseIdentityPolicy } from '../../iam/access/identity-policy.ts';
+import { parsePolicy } from '../../iam/access/policy.ts';
+import { RESERVED_USER_NAMES } from '../../iam/access/principal.ts';
+import { MAX_WEB_IDENTITIES } from '../../iam/access/web-identity.ts';
+import { PROVIDER_NAME, SUBJECT, RECORD_NAME } from '../../common/domain/identity-names.ts';
+import { isBucketName, type BucketSettings, type ObjectLock } from '../../model/buckets/bucket.ts';
+import type { LifecycleRule } from '../../model/buckets/lifecycle-rules.ts';
+import { KEY_ID, USER_NAME } from '../../iam/identity/identities.ts';
+import { isBuiltInPolicy, MAX_ATTACHED_POLICIES } from '../../iam/identity/policies.ts';
+import { MAX_GROUPS_PER_USER } from '../../iam/identity/user-record.ts';
+
+/** Bounds the work of one revision, and the list of entries to retry, which must fit into one record. */
+const MAX_ENTRIES = 2_000;
+const MAX_POLICY_BYTES = 20 * 1024;
+const MAX_RETENTION_DAYS = 36_500;
+const MAX_REPORTED_ISSUES = 5;
+const SIZE = /^(\d{1,15}) ?(?:([KMGTP])(i?)B?)?$/;
+
+const ANONYMOUS_ACTIONS = {
+  list: ['s3:ListBucket', 's3:GetBucketLocation'],
+  read: ['s3:GetObject'],
+  write: ['s3:PutObject', 's3:AbortMultipartUpload', 's3:ListMultipartUploadParts'],
+  delete: ['s3:DeleteObject'],
+} as const satisfies Record<string, readonly Action[]>;
+
+const object = z.strictObject;
+const days = z.int().min(1).max(MAX_RETENTION_DAYS);
+/** S3 returns these in XML, which cannot represent most control characters. */
+const text = (min: number, max: number) =>
+  z
+    .string()
+    .min(min)
+    .max(max)
+    .regex(/^[^\p{Cc}\p{Cs}\ufffe\uffff]*$/u, 'Expected no control characters');
+const identityName = z.string().regex(USER_NAME, 'Expected 1 to 63 letters, digits and . _ @ -');
+const recordName = z.string().regex(RECORD_NAME, 'Expected 1 to 128 letters, digits and _ + = . @ : -');
+const names = (max: number) =>
+  z
+    .array(recordName)
+    .max(max)
+    .transform((list) => [...new Set(list)].sort())
+    .default([]);
+const subsetOf = <T extends string>(values: readonly T[]) =>
+  z.array(z.enum(values)).transform((selected) => values.filter((value) => selected.includes(value)));
+
+const listOf = <T>(item: z.ZodType<T>, getName: (item: T) => string, max = MAX_ENTRIES) =>
+  z
+    .array(item)
+    .max(max)
+    .superRefine((items, context) => {
+      const duplicate = findDuplicate(items.map(getName));
+      if (duplicate !== undefined) context.addIssue(`"${duplicate}" is listed twice`);
+    });
+const byName = ({ name }: { readonly name: string }): string => name;
+
+const tags = (max: number) =>
+  z
+    .record(text(1, 128), text(0, 256))
+    .transform((record) => Object.entries(record).toSorted(([a], [b]) => (a < b ? -1 : 1)))
+    .refine((pairs) => pairs.length <= max, `Expected at most ${max} tags`);
+
+const size = z
+  .union([z.int(), z.string().regex(SIZE).transform(parseSize)], 'Expected bytes, or a size such as 10Gi')
+  .pipe(z.int().min(0));
+
+/** A policy is written in place, or as a string of JSON. */
+const policyText = z
+  .union([z.string(), z.record(z.string(), z.unknown()).transform((value) => JSON.stringify(sortKeys(value)))])
+  .refine((json) => Buffer.byteLength(json) <= MAX_POLICY_BYTES, `Expected at most ${MAX_POLICY_BYTES} bytes`);
+
+const lifecycleRule = object({
+  id: text(1, 255),
+  prefix: text(0, 1024).default(''),
+  tags: tags(10).default([]),
+  expireDays: days.optional(),
+  expireDeleteMarkers: z.boolean().default(false),
+  noncurrentDays: days.optional(),
+  keepNoncurrent: z.int().min(1).max(100).optional(),
+  abortUploadsDays: days.optional(),
+  expireExistingObjects: z.boolean().default(false),
+})
+  .refine(
+    (rule) => rule.expireDeleteMarkers || (rule.expireDays ?? rule.noncurrentDays ?? rule.abortUploadsDays ?? 0) > 0,
+    'Specify expireDays, expireDeleteMarkers, noncurrentDays or abortUploadsDays',
+  )
+  .refine(
+    (rule) => rule.expireDays === undefined || !rule.expireDeleteMarkers,
+    'Specify expireDays or expireDeleteMarkers, not both',
+  )
+  .refine(
+    (rule) => rule.keepNoncurrent === undefined || rule.noncurrentDays !== undefined,
+    'keepNoncurrent requires noncurrentDays',
+  )
+  .refine(
+    (rule) => rule.tags.length === 0 || (rule.abortUploadsDays === undefined && !rule.expireDeleteMarkers),
+    'Uploads and delete markers have no tags to match',
+  );
+
+const retentionMode = z.enum(['GOVERNANCE', 'COMPLIANCE']);
+const objectLock = z.union(
+  [z.literal(true), object({ mode: retentionMode, days }), object({ mode: retentionMode, years: days.max(100) })],
+  'Expected true, or a mode (GOVERNANCE or COMPLIANCE) with either days or years',
+);
+
+const bucketFields = object({
+  name: z.string().refine(isBucketName, 'Expected 3 to 63 lowercase letters, digits, dots and hyphens'),
+  versioning: z.boolean().optional(),
+  objectLock: objectLock.optional(),
+  encryption: z
+    .union([z.literal('sse-s3'), object({ kmsKey: z.string().regex(/^[!-~]{1,256}$/) })], 'Expected sse-s3 or kmsKey')
+    .optional(),
+  quota: object({ bytes: size.optional(), objects: z.int().min(0).optional() })
+    .refine(({ bytes, objects }) => (bytes ?? objects) !== undefined, 'Specify bytes, objects, or both')
+    .optional(),
+  anonymous: subsetOf(['list', 'read', 'write', 'delete']).optional(),
+  policy: policyText.optional(),
+  lifecycle: listOf(lifecycleRule, ({ id }) => id, 100).optional(),
+  tags: tags(50).optional(),
+});
+
+const bucket = bucketFields
+  .superRefine(({ name, versioning, objectLock: lock, anonymous, policy }, context) => {
+    if (lock !== undefined && versioning === false) context.addIssue('objectLock requires versioning');
+    if (anonymous !== undefined && policy !== undefined) context.addIssue('Specify anonymous or policy, not both');
+    const parsed = policy === undefined ? null : parsePolicy(policy, name);
+    if (typeof parsed === 'string') context.addIssue({ code: 'custom', path: ['policy'], message: parsed });
+  })
+  .transform(toDeclaredBucket);
+
+const policy = object({
+  name: recordName.refine((name) => !isBuiltInPolicy(name), 'A built-in policy has this name'),
+  document: policyText.superRefine((json, context) => {
+    const parsed = parseIdentityPolicy(json);
+    if (typeof parsed === 'string') context.addIssue(parsed);
+  }),
+});
+
+const key = object({
+  accessKey: z.string().regex(KEY_ID, 'Expected 3 to 128 letters, digits and _ . @ -'),
+  secretKeyFile: z.string('Expected the path of a file; a declaration contains no secrets').min(1).max(4096),
+});
+
+const grant = object({
+  resource: z.string().regex(/^$|\//, 'Expected BUCKET/, BUCKET/PREFIX, or "" for all buckets'),
+  permissions: subsetOf(USER_PERMISSIONS).refine(
+    (permissions) => permissions.length > 0,
+    'Expected at least one permission',
+  ),
+});
+
+const webIdentity = object({
+  provider: z.string().regex(PROVIDER_NAME, 'Expected the name of an OIDC provider'),
+  subject: z.string().regex(SUBJECT, 'Expected 1 to 255 printable characters'),
+});
+
+const user = object({
+  name: identityName.refine((name) => !RESERVED_USER_NAMES.includes(name), 'The name is reserved'),
+  policies: names(MAX_ATTACHED_POLICIES),
+  groups: names(MAX_GROUPS_PER_USER),
+  grants: z.array(grant).max(1000).default([]),
+  roles: subsetOf(ROLES).default([]),
+  mayCreateBuckets: z.boolean().default(false),
+  disabled: z.boolean().optional(),
+  keys: z.array(key).max(100).default([]),
+  webIdentities: listOf(webIdentity, (it) => `${it.provider} ${it.subject}`, MAX_WEB_IDENTITIES).default([]),
+});
+
+const group = object({ name: recordName, policies: names(MAX_ATTACHED_POLICIES) });
+
+const declarationSchema = object({
+  revision: z.int('Expected a positive integer that grows with every change').min(1),
+  policies: listOf(policy, byName).default([]),
+  groups: listOf(group, byName).default([]),
+  users: listOf(user, byName).default([]),
+  buckets: listOf(bucket, byName).default([]),
+}).superRefine(({ policies, groups, users, buckets }, context) => {
+  const keyIds = users.flatMap(({ keys }) => keys.map(({ accessKey }) => accessKey));
+  const duplicate = findDuplicate(keyIds);
+  if (duplicate !== undefined) context.addIssue(`Access key "${duplicate}" is listed twice`);
+  const count = [policies, groups, users, buckets, keyIds].flat().length;
+  // A template that failed to render must not delete every user.
+  if (count === 0) context.addIssue('It declares nothing');
+  if (count > MAX_ENTRIES) context.addIssue(`It has more than ${MAX_ENTRIES} entries`);
+});
+
+export type DeclaredUser = z.infer<typeof user>;
+
+export interface DeclaredBucket {
+  readonly name: string;
+  /** Only the settings that the file specifies. */
+  readonly settings: Partial<
+    Pick<BucketSettings, 'versioning' | 'objectLock' | 'encryption' | 'quota' | 'policy' | 'lifecycle' | 'tags'>
+  >;
+  /** The IDs of the lifecycle rules that may expire objects which were stored before the rule. */
+  readonly confirmedRules: readonly string[];
+}
+
+export type Declaration = Readonly<z.infer<typeof declarationSchema>> & {
+  /** SHA-256 of the content as written, ignoring comments, formatting and the order of properties. */
+  readonly digest: string;
+};
+
+/**
+ * Parses YAML or JSON.
+ *
+ * @throws DhtError DHT_ERR_REQUEST_INVALID. The message quotes no values, in case the file holds a secret by mistake.
+ */
+export function parseDeclaration(source: string): Declaration {
+  const json = toCanonicalJson(source);
+  if (json === 'null') throw invalidDeclaration('It is empty');
+  const { success, data, error } = declarationSchema.safeParse(JSON.parse(json));
+  // The digest is not taken of `data`, which changes when a release adds a default.
+  if (success) return { ...data, digest: createHash('sha256').update(json).digest('hex') };
+  const describe = ({ path, message }: z.core.$ZodIssue): string =>
+    path.length === 0 ? message : `${z.core.toDotPath(path)}: ${message}`;
+  throw invalidDeclaration(error.issues.slice(0, MAX_REPORTED_ISSUES).map(describe).join('; '));
+}
+
+function toCanonicalJson(source: string): string {
+  const lineCounter = new LineCounter();
+  try {
+    const document = parseDocument(source, { lineCounter, prettyErrors: false, merge: true, stringKeys: true });
+    const [problem] = [...document.errors, ...document.warnings];
+    if (problem === undefined) return JSON.stringify(sortKeys(document.toJS()));
+    throw invalidDeclaration(`Invalid YAML in line ${lineCounter.linePos(problem.pos[0]).line} (${problem.code})`);
+  } catch (error) {
+    if (error instanceof DhtError) throw error;
+    throw invalidDeclaration('It is nested too deeply, or has unresolved or excessive aliases');
+  }
+}
+
+function sortKeys(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(sortKeys);
+  if (typeof value !== 'object' || value === null) return value;
+  const entries = Object.entries(value).toSorted(([a], [b]) => (a < b ? -1 : 1));
+  // zod would drop this property, and a lifecycle rule without its tag filter expires more.
+  if (Object.hasOwn(value, '__proto__')) throw invalidDeclaration('The name __proto__ is not allowed');
+  return Object.fromEntries(entries.map(([name, child]) => [name, sortKeys(child)]));
+}
+
+function toDeclaredBucket(fields: z.infer<typeof bucketFields>): DeclaredBucket {
+  const { name, versioning, objectLock: lock, encryption, quota, anonymous, lifecycle } = fields;
+  const settings: DeclaredBucket['settings'] = {
+    ...(versioning !== undefined && { versioning: versioning ? 'enabled' : 'off' }),
+    ...(lock !== undefined && { versioning: 'enabled', objectLock: toObjectLock(lock) }),
+    ...(encryption !== undefined && {
+      encryption: encryption === 'sse-s3' ? { kind: 'sse-s3' } : { kind: 'sse-kms', keyId: encryption.kmsKey },
+    }),
+    ...(quota !== undefined && { quota: { bytes: quota.bytes ?? null, objects: quota.objects ?? null } }),
+    ...(anonymous !== undefined && { policy: toAnonymousPolicy(name, anonymous) }),
+    ...(fields.policy !== undefined && { policy: fields.policy }),
+    ...(lifecycle !== undefined && { lifecycle: lifecycle.map(toLifecycleRule) }),
+    ...(fields.tags !== undefined && { tags: fields.tags }),
+  };
+  const confirmedRules = (lifecycle ?? []).filter((rule) => rule.expireExistingObjects).map(({ id }) => id);
+  return { name, settings, confirmedRules };
+}
+
+function toObjectLock(lock: z.infer<typeof objectLock>): ObjectLock {
+  if (lock === true) return { default: null };
+  const period =
+    'days' in lock ? ({ unit: 'Days', count: lock.days } as const) : ({ unit: 'Years', count: lock.years } as const);
+  return { default: { mode: lock.mode, ...period } };
+}
+
+function toAnonymousPolicy(name: string, permissions: readonly (keyof typeof ANONYMOUS_ACTIONS)[]): string | null {
+  const statements = permissions.map((permission) => ({
+    Effect: 'Allow',
+    Principal: '*',
+    Action: ANONYMOUS_ACTIONS[permission],
+    Resource: `arn:aws:s3:::${name}${permission === 'list' ? '' : '/*'}`,
+  }));
+  return statements.length === 0 ? null : JSON.stringify({ Version: '2012-10-17', Statement: statements });
+}
+
+function toLifecycleRule(rule: z.infer<typeof lifecycleRule>): LifecycleRule {
+  const { id, prefix, expireDays, noncurrentDays } = rule;
+  const markers = rule.expireDeleteMarkers ? ({ markers: true } as const) : null;
+  return {
+    id,
+    isEnabled: true,
+    prefix,
+    tags: rule.tags,
+    sizeAbove: null,
+    sizeBelow: null,
+    form: rule.tags.length + (prefix === '' ? 0 : 1) > 1 ? 'and' : 'filter',
+    expiration: expireDays === undefined ? markers : { days: expireDays },
+    noncurrent: noncurrentDays === undefined ? null : { days: noncurrentDays, kept: rule.keepNoncurrent ?? 0 },
+    abortUploadsDays: rule.abortUploadsDays ?? null,
+  };
+}
+
+/** As in Kubernetes, 1K is 1,000 bytes and 1Ki is 1,024. */
+function parseSize(quantity: string): number {
+  const [, count, prefix = ' ', binary] = SIZE.exec(quantity) ?? [];
+  return Number(count) * (binary === 'i' ? 1024 : 1000) ** ' KMGTP'.indexOf(prefix);
+}
+
+function findDuplicate(values: readonly string[]): string | undefined {
+  const seen = new Set<string>();
+  return values.find((value) => seen.size === seen.add(value).size);
+}
+
+function invalidDeclaration(detail: string): DhtError {
+  return new DhtError('DHT_ERR_REQUEST_INVALID', `Invalid declaration: ${detail.replace(/\.$/, '')}.`);
+}

@@ -1,0 +1,87 @@
+/** The webhooks that administrators have registered through the API or declared in this node's settings. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { WebhookDefinition } from '../../common/domain/webhook.ts';
+import { Collection, type CollectionDeps, type DeleteOptions } from '../../documents/collection.ts';
+import { COLLECTIONS } from '../../documents/collections.ts';
+
+export interface WebhooksDeps extends CollectionDeps {
+  /** From the node's settings. They are not stored, and take precedence over stored webhooks. */
+  readonly declaredWebhooks: readonly WebhookDefinition[];
+}
+
+export interface WebhookSummary {
+  readonly name: string;
+  readonly endpoint: string;
+  readonly hasAuthToken: boolean;
+  readonly hasCa: boolean;
+  readonly source: 'api' | 'settings';
+}
+
+/** Changes take effect on every node within five seconds. Every method throws DhtError without a quorum. */
+export class Webhooks {
+  readonly #stored: Collection<WebhookDefinition>;
+  readonly #declared: ReadonlyMap<string, WebhookDefinition>;
+
+  constructor(deps: WebhooksDeps) {
+    this.#stored = new Collection(COLLECTIONS.webhooks, deps);
+    this.#declared = new Map(deps.declaredWebhooks.map((webhook) => [webhook.name, webhook]));
+  }
+
+  async list(): Promise<WebhookSummary[]> {
+    const stored = (await this.#stored.list()).items.filter(({ name }) => !this.#declared.has(name));
+    return [
+      ...this.#declared.values().map((webhook) => summarize(webhook, 'settings')),
+      ...stored.map((webhook) => summarize(webhook, 'api')),
+    ].sort((a, b) => (a.name < b.name ? -1 : 1));
+  }
+
+  /** Returns the names of the buckets whose rules refer to each webhook. */
+  listBuckets(): Promise<ReadonlyMap<string, readonly string[]>> {
+    return this.#stored.listReferences();
+  }
+
+  /** Bypasses the cache. */
+  async exists(name: string): Promise<boolean> {
+    return this.#declared.has(name) || (await this.#stored.reload(name)) !== null;
+  }
+
+  /** Returns the webhook with its token in plaintext, or null. */
+  async find(name: string): Promise<WebhookDefinition | null> {
+    const stored = this.#declared.has(name) ? null : await this.#stored.getCached(name);
+    return stored === null ? (this.#declared.get(name) ?? null) : await this.#stored.decrypt(stored);
+  }
+
+  /** Like `find`, but bypasses the cache. @throws DhtError DHT_ERR_NOT_FOUND */
+  async require(name: string): Promise<WebhookDefinition> {
+    return this.#declared.get(name) ?? (await this.#stored.decrypt(await this.#stored.require(name)));
+  }
+
+  /**
+   * Stores a webhook without contacting it, because receivers often start after the store.
+   *
+   * @throws DhtError DHT_ERR_CONFLICT if it is declared, or if it exists and `mayReplace` is false.
+   */
+  async add(webhook: WebhookDefinition, mayReplace: boolean): Promise<WebhookSummary> {
+    this.#rejectIfDeclared(webhook.name);
+    return summarize(await this.#stored.put(webhook, mayReplace ? 'any' : 'create'), 'api');
+  }
+
+  /** @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if the webhook is declared or a bucket uses it. */
+  async delete(name: string, options?: DeleteOptions): Promise<void> {
+    this.#rejectIfDeclared(name);
+    await this.#stored.require(name);
+    await this.#stored.delete(name, options);
+  }
+
+  #rejectIfDeclared(name: string): void {
+    if (this.#declared.has(name))
+      throw new DhtError('DHT_ERR_CONFLICT', `Webhook ${name} is declared in the node's settings. Change it there.`);
+  }
+}
+
+function summarize(
+  { name, endpoint, authToken, ca }: WebhookDefinition,
+  source: WebhookSummary['source'],
+): WebhookSummary {
+  return { name, endpoint, hasAuthToken: authToken !== null, hasCa: ca !== null, source };
+}

@@ -1,0 +1,335 @@
+import { createHmac, generateKeyPairSync } from 'node:crypto';
+import { describe, expect, jest, test } from '@jest/globals';
+import type { MonotonicMs, WallMs } from '../../../../src/common/domain/instant.ts';
+import type { Clock } from '../../../../src/common/ports/clock.ts';
+import type { HttpDownload, HttpRequest } from '../../../../src/common/ports/http-client.ts';
+import { OidcError } from '../../../../src/iam/oidc/oidc-error.ts';
+import { parseProviders } from '../../../../src/iam/oidc/provider-config.ts';
+import { MAX_CONCURRENT_SIGN_INS } from '../../../../src/iam/oidc/provider.ts';
+import { Providers } from '../../../../src/iam/oidc/providers.ts';
+import { COOLDOWN_MS, FRESH_MS, MAX_STALE_MS, MAX_WAITERS } from '../../../../src/iam/oidc/remote-document.ts';
+import { OPENID_PROTOCOL } from '../../../../src/platform/runtime/openid-protocol.ts';
+import { fc } from '../../../support/property-testing.ts';
+import { RecordingMeter } from '../../../support/recording-meter.ts';
+import { silentLog } from '../../../support/silent-log.ts';
+import { TokenIssuer } from '../../../support/token-issuer.ts';
+
+const NOW = 1_700_000_000;
+const CONFIG = { name: 'corp', issuer: 'https://issuer.example', audiences: ['dht'] };
+const CONSOLE = { url: 'https://console.example', clientId: 'console' };
+
+class Fixture {
+  readonly issuer = new TokenIssuer();
+  readonly meter = new RecordingMeter();
+  readonly requests: HttpRequest[] = [];
+  readonly files = new Map<string, string>();
+  readonly timers: (() => void)[] = [];
+  readonly providers: Providers;
+  elapsedMs = 0;
+  status = 200;
+  /** Returns the body of a response, or null for one that never ends. */
+  respond = (url: string): unknown => this.issuer.getDocument(url);
+
+  constructor(config: object = {}) {
+    const clock: Clock = {
+      monotonicNow: () => this.elapsedMs as MonotonicMs,
+      wallNow: () => (NOW * 1000 + this.elapsedMs) as WallMs,
+      after: (_delayMs, fn) => (this.timers.push(fn), { cancel: () => undefined }),
+    };
+    this.providers = new Providers({
+      clock,
+      log: silentLog,
+      meter: this.meter,
+      protocol: OPENID_PROTOCOL,
+      files: { read: (path) => Promise.resolve(Buffer.from(this.files.get(path) ?? '')) },
+      createHttpClient: () => ({ download: async (request) => this.#download(request) }),
+    });
+    this.configure(config);
+  }
+
+  configure(config: object = {}): void {
+    this.providers.configure(parseProviders(JSON.stringify([{ ...CONFIG, ...config }])));
+  }
+
+  /** Returns "valid", or the reason and message of the refusal. */
+  verify(token = this.issuer.sign()): Promise<string> {
+    const profile = this.providers.verifyToken(token).then(({ readProfile }) => readProfile());
+    return this.providers.count(profile).then(() => 'valid', describeRefusal);
+  }
+
+  goDown(): void {
+    this.respond = () => {
+      throw new Error('connection refused');
+    };
+  }
+
+  #download(request: HttpRequest): HttpDownload {
+    this.requests.push(request);
+    const json = this.respond(request.url);
+    const chunks = [Buffer.from(JSON.stringify(json))];
+    const next = (): Promise<Buffer | null> =>
+      json === null ? new Promise(() => undefined) : Promise.resolve(chunks.pop() ?? null);
+    return { status: this.status, headers: new Map(), body: { next, cancel: () => undefined } };
+  }
+}
+
+function describeRefusal(error: unknown): string {
+  if (error instanceof OidcError) return `${error.reason}: ${error.message}`;
+  throw error;
+}
+
+describe('token verification', () => {
+  test('returns the identity, with groups only if the provider may assert them', async () => {
+    const fixture = new Fixture();
+    const token = fixture.issuer.sign({ aud: ['x', 'dht'], email: 'a@b', groups: ['g'], realm: { roles: ['r'] } });
+    const identity = { provider: 'corp', issuer: CONFIG.issuer, subject: 'app', audience: 'dht' };
+    const { readProfile, ...verified } = await fixture.providers.verifyToken(token);
+    expect([verified, readProfile()]).toEqual([identity, { name: 'app', groups: [] }]);
+    fixture.configure({ nameClaim: 'email', groupsClaim: 'realm.roles' });
+    expect((await fixture.providers.verifyToken(token)).readProfile()).toEqual({ name: 'a@b', groups: ['r'] });
+  });
+
+  test.each<[Record<string, unknown>, Record<string, unknown>, RegExp]>([
+    [{ iss: 'https://issuer.example/' }, {}, /^issuer: .*"https:\/\/issuer.example\/"/],
+    [{ iss: undefined }, {}, /^issuer: /],
+    [{ aud: 'dht2' }, {}, /^audience: .*"dht2".*Expected \["dht"\]/],
+    [{ aud: undefined }, {}, /^audience: /],
+    [{ exp: NOW - 60 }, {}, /^expired: The token expired at 2023-11-14T22:12:20/],
+    [{ exp: NOW - 59, nbf: NOW + 60 }, {}, /^valid$/],
+    [{ exp: undefined }, {}, /^claims: .*"exp"/],
+    [{ exp: -1e300 }, {}, /^claims: .*"exp"/],
+    [{ nbf: NOW + 61 }, {}, /^claims: The token is not valid before/],
+    [{ sub: '' }, {}, /^claims: .*"sub"/],
+    [{ sub: 'a\nb' }, {}, /^claims: .*"sub"/],
+    [{ groups: [1] }, {}, /^claims: .*"groups"/],
+    [{ padding: 'x'.repeat(70_000) }, {}, /^malformed: .*exceeds/],
+    [{}, { alg: 'none' }, /^algorithm: .*"none"/],
+    [{}, { alg: 'RS256' }, /^signature: .*no "RS256" signing key/],
+    [{}, { kid: 'other' }, /^signature: .*ID "other"/],
+    [{}, { kid: undefined }, /^valid$/],
+    [{}, { crit: ['b64'], b64: false }, /^malformed: /],
+  ])('case %#: a token with a wrong claim or header gets a precise error', async (claims, header, expected) => {
+    const fixture = new Fixture({ groupsClaim: 'groups' });
+    expect(await fixture.verify(fixture.issuer.sign(claims, header))).toMatch(expected);
+  });
+
+  test.each([
+    { config: { nameClaim: 'email' }, claims: { email_verified: false }, isValid: false },
+    { config: { nameClaim: 'email' }, claims: { email_verified: 'false' }, isValid: false },
+    { config: { nameClaim: 'email' }, claims: { email_verified: 'true' }, isValid: true },
+    { config: { nameClaim: 'email' }, claims: { email_verified: true }, isValid: true },
+    { config: { nameClaim: 'login' }, claims: { login: 'Ann@corp', email_verified: false }, isValid: false },
+    { config: { nameClaim: 'a.mail' }, claims: { a: { mail: 'b@corp', mail_verified: false } }, isValid: false },
+    { config: { groupsClaim: 'email' }, claims: { email_verified: false }, isValid: false },
+    { config: { nameClaim: 'login' }, claims: { login: 'x', sub: 'ann@corp', email_verified: false }, isValid: false },
+    { config: {}, claims: { email_verified: false }, isValid: true },
+  ])('case %#: an unverified email address is no subject, name or group', async ({ config, claims, isValid }) => {
+    const fixture = new Fixture(config);
+    const result = await fixture.verify(fixture.issuer.sign({ email: 'ann@corp', ...claims }));
+    expect(result).toMatch(isValid ? /^valid$/ : /^claims: .*not verified/);
+  });
+
+  test('rejects a token that is signed with another key, even if it embeds that key', async () => {
+    const fixture = new Fixture();
+    const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+    const token = fixture.issuer.sign({}, { jwk: publicKey.export({ format: 'jwk' }) }, privateKey);
+    expect(await fixture.verify(token)).toMatch(/^signature: .*does not match/);
+    expect(fixture.meter.value('dht_oidc_verifications_total', { result: 'signature' })).toBe(1);
+  });
+
+  test('rejects HMAC, even if the provider publishes the key', async () => {
+    const fixture = new Fixture({ jwksUrl: 'https://issuer.example/keys' });
+    fixture.respond = () => ({ keys: [{ kty: 'oct', kid: 'key-0', k: Buffer.from('secret').toString('base64url') }] });
+    const text = fixture.issuer.sign({}, { alg: 'HS256' }).replace(/\.[^.]*$/, '');
+    const token = `${text}.${createHmac('sha256', 'secret').update(text).digest('base64url')}`;
+    expect(await fixture.verify(token)).toMatch(/^algorithm: .*"HS256"/);
+  });
+
+  test("does not accept the console's client ID as an audience", async () => {
+    const fixture = new Fixture({ groupsClaim: 'groups', console: CONSOLE });
+    expect(await fixture.verify(fixture.issuer.sign({ aud: 'console' }))).toMatch(/^audience: /);
+  });
+
+  test('fails only with an OidcError, whatever the token contains', async () => {
+    const fixture = new Fixture({ groupsClaim: 'groups' });
+    const fields = (...names: string[]) => fc.dictionary(fc.constantFrom(...names), fc.jsonValue(), { maxKeys: 2 });
+    const signed = fc
+      .tuple(fields('iss', 'sub', 'aud', 'exp', 'nbf', 'groups'), fields('alg', 'kid', 'typ', 'jku'))
+      .map(([claims, header]) => fixture.issuer.sign(claims, header));
+    await fc.assert(
+      fc.asyncProperty(fc.oneof(fc.string(), signed), async (token) => {
+        expect(await fixture.verify(token)).toMatch(/^[ -~]+$/);
+      }),
+    );
+  });
+});
+
+describe('signing keys', () => {
+  test('are fetched on first use, once, and survive a reload of the same configuration', async () => {
+    const fixture = new Fixture();
+    expect(fixture.requests).toEqual([]);
+    await Promise.all([fixture.verify(), fixture.verify()]);
+    fixture.configure();
+    expect([await fixture.verify(), fixture.requests.length]).toEqual(['valid', 2]);
+  });
+
+  test('are fetched again for an unknown key, but once per cooldown', async () => {
+    const fixture = new Fixture();
+    await fixture.verify();
+    fixture.issuer.rotateKey();
+    fixture.elapsedMs += COOLDOWN_MS;
+    expect(await fixture.verify()).toBe('valid');
+    for (const kid of 'abc') await fixture.verify(fixture.issuer.sign({}, { kid }));
+    expect(fixture.requests).toHaveLength(3);
+  });
+
+  test('stop being accepted after the provider withdraws them', async () => {
+    const fixture = new Fixture();
+    const token = fixture.issuer.sign();
+    await fixture.verify(token);
+    fixture.issuer.rotateKey();
+    fixture.elapsedMs += FRESH_MS;
+    expect(await fixture.verify(token)).toMatch(/^signature: /);
+  });
+
+  test('outlast an outage for a limited time, and are fetched again when it ends', async () => {
+    const fixture = new Fixture();
+    const { respond } = fixture;
+    await fixture.verify();
+    fixture.goDown();
+    fixture.elapsedMs = MAX_STALE_MS - 1;
+    expect(await fixture.verify()).toBe('valid');
+    fixture.elapsedMs++;
+    expect(await fixture.verify()).toBe('unavailable: Provider "corp" is unavailable: connection refused');
+    expect(fixture.meter.value('dht_oidc_provider_requests_total', { result: 'error' })).toBe(2);
+    fixture.respond = respond;
+    fixture.elapsedMs += COOLDOWN_MS;
+    expect(await fixture.verify()).toBe('valid');
+  });
+
+  test.each<[object, string]>([
+    [{ issuer: 'https://other.example' }, 'names the issuer "https://other.example"'],
+    [{ jwks_uri: 'http://issuer.example/keys' }, 'is not an https URL'],
+    [{ jwks_uri: undefined }, 'has no jwks_uri'],
+    [{ keys: {} }, 'did not return a JWK Set'],
+    [{ padding: 'x'.repeat(300_000) }, 'returned more than'],
+  ])('case %#: are not taken from a bad document', async (fields, message) => {
+    const fixture = new Fixture();
+    fixture.respond = (url) => ({ ...fixture.issuer.getDocument(url), ...fields });
+    expect(await fixture.verify()).toContain(message);
+  });
+
+  test.each([
+    { status: 503, fields: {}, expected: /^valid$/ },
+    { status: 429, fields: {}, expected: /^valid$/ },
+    { status: 404, fields: {}, expected: /^unavailable: / },
+    { status: 200, fields: { keys: null }, expected: /^unavailable: / },
+    { status: 200, fields: { padding: 'x'.repeat(300_000) }, expected: /^unavailable: / },
+    { status: 200, fields: { keys: [] }, expected: /^signature: / },
+  ])('case %#: are used when outdated only during an outage', async ({ status, fields, expected }) => {
+    const fixture = new Fixture();
+    await fixture.verify();
+    fixture.respond = (url) => ({ ...fixture.issuer.getDocument(url), ...fields });
+    fixture.status = status;
+    fixture.elapsedMs += FRESH_MS;
+    expect(await fixture.verify()).toMatch(expected);
+  });
+
+  test('are not awaited past the deadline', async () => {
+    const fixture = new Fixture();
+    fixture.respond = () => null;
+    const result = fixture.verify();
+    await new Promise(setImmediate);
+    for (const fire of fixture.timers) fire();
+    expect(await result).toMatch(/^unavailable: .*timed out/);
+  });
+
+  test('are awaited by a limited number of requests, and the others do not use withdrawn keys', async () => {
+    const fixture = new Fixture();
+    const token = fixture.issuer.sign();
+    const verifyBehindOthers = async (): Promise<string> => {
+      const { respond } = fixture;
+      fixture.respond = () => null;
+      const others = Array.from({ length: MAX_WAITERS }, () => fixture.verify(token));
+      const result = await fixture.verify(token);
+      fixture.respond = respond;
+      await new Promise(setImmediate);
+      for (const fire of fixture.timers) fire();
+      await Promise.all(others);
+      return result;
+    };
+    expect(await verifyBehindOthers()).toMatch(/^unavailable: Too many requests are waiting/);
+    fixture.elapsedMs += COOLDOWN_MS;
+    expect(await fixture.verify()).toBe('valid');
+    fixture.elapsedMs += FRESH_MS;
+    expect(await verifyBehindOthers()).toMatch(/^unavailable: Too many requests are waiting/);
+  });
+
+  test("of Kubernetes are fetched with the pod's current token, which also names the issuer", async () => {
+    const fixture = new Fixture({ issuer: undefined, jwksUrl: 'https://kubernetes/keys', tokenFile: 'token' });
+    for (const sub of ['first', 'rotated']) {
+      const token = fixture.issuer.sign({ sub });
+      fixture.files.set('token', `${token}\n`);
+      fixture.elapsedMs += FRESH_MS;
+      expect(await fixture.verify()).toBe('valid');
+      expect(fixture.requests.splice(0)).toMatchObject([{ headers: { authorization: `Bearer ${token}` } }]);
+    }
+    expect(await fixture.verify(fixture.issuer.sign({ iss: 'other' }))).toMatch(/^issuer: /);
+  });
+});
+
+describe('console sign-in', () => {
+  function createClient() {
+    const fixture = new Fixture({ groupsClaim: 'groups', console: CONSOLE });
+    const [provider] = fixture.providers.list();
+    if (provider?.config.console === undefined) throw new Error('no console client');
+    return { fixture, provider, client: provider.config.console };
+  }
+
+  test('does not send the browser to a script URL', async () => {
+    const { fixture, provider, client } = createClient();
+    fixture.respond = (url) => ({ ...fixture.issuer.getDocument(url), authorization_endpoint: 'javascript:alert(1)' });
+    await expect(provider.startSignIn(client, 'secret')).rejects.toThrow('is not an https URL');
+  });
+
+  test('limits concurrent requests to the provider', async () => {
+    const { fixture, provider, client } = createClient();
+    fixture.respond = () => null;
+    for (let i = 0; i < MAX_CONCURRENT_SIGN_INS; i++) void provider.finishSignIn(client, 'secret', '');
+    await expect(provider.finishSignIn(client, 'secret', '')).rejects.toThrow('Too many concurrent sign-ins');
+  });
+
+  test.each([
+    { claims: { email: 'a@b' }, userInfo: { email_verified: true }, isValid: true },
+    { claims: { email: 'a@b' }, userInfo: { email_verified: false }, isValid: false },
+    { claims: { email_verified: true }, userInfo: { email: 'a@b', email_verified: false }, isValid: false },
+    { claims: { email_verified: false }, userInfo: { email: 'a@b', email_verified: true }, isValid: false },
+  ])('case %#: fails if the ID token or UserInfo marks the email address as unverified', async (row) => {
+    const fixture = new Fixture({ nameClaim: 'email', groupsClaim: 'groups', console: CONSOLE });
+    fixture.respond = (url) => ({ ...fixture.issuer.getDocument(url), userinfo_endpoint: `${CONFIG.issuer}/me` });
+    const idToken = fixture.issuer.sign({ aud: CONSOLE.clientId, groups: [], ...row.claims });
+    const fetchUserInfo = () => Promise.resolve(row.userInfo);
+    jest.spyOn(OPENID_PROTOCOL, 'redeemCode').mockResolvedValueOnce({ idToken, fetchUserInfo });
+    const provider = fixture.providers.find('corp');
+    const client = provider?.config.console;
+    if (provider === undefined || client === undefined) throw new Error('The provider has no console.');
+    const profile = provider.finishSignIn(client, 'secret', '').then(({ readProfile }) => readProfile().name);
+    expect(await profile.catch(describeRefusal)).toMatch(row.isValid ? /^a@b$/ : /^claims: .*not verified/);
+  });
+});
+
+test.each<[unknown, string]>([
+  [[{ ...CONFIG, audience: 'dht' }], 'Unrecognized key'],
+  [[{ ...CONFIG, issuer: 'http://issuer.example' }], 'must be https'],
+  [[{ ...CONFIG, issuer: 'http://127.0.0.1.example' }], 'must be https'],
+  [[{ ...CONFIG, jwksUrl: 'https://user:password@issuer.example' }], 'without credentials'],
+  [[{ ...CONFIG, issuer: undefined }], 'Specify issuer'],
+  [[{ ...CONFIG, audiences: [] }], 'Specify audiences'],
+  [[{ ...CONFIG, console: CONSOLE }], 'requires groupsClaim'],
+  [[{ ...CONFIG, groupsClaim: 'g', console: { ...CONSOLE, url: 'https://a/b' } }], 'Expected an origin'],
+  [[CONFIG, { ...CONFIG, name: 'other' }], 'one issuer'],
+  [[CONFIG, { ...CONFIG, issuer: 'https://other.example' }], 'same name'],
+  [undefined, 'not valid JSON'],
+])('case %#: an invalid providers file is rejected', (value, message) => {
+  expect(() => parseProviders(JSON.stringify(value) ?? '')).toThrow(message);
+});

@@ -1,0 +1,32 @@
+import { expect, test } from '@jest/globals';
+import { NULL_VERSION_ID, type Seq } from '../../../../src/model/records/seq.ts';
+import { selectVersions, type VersionFacts } from '../../../../src/maintenance/restore/version-plan.ts';
+
+function createVersion(seq: string, prev: string | null, id = seq): VersionFacts {
+  return { seq: seq as Seq, prev: prev as Seq | null, id, isRecent: true, isComplete: true };
+}
+
+function selectIds(current: VersionFacts, rows: VersionFacts[], salvaged: VersionFacts[]): string[] {
+  return selectVersions({ current, nullSeq: null, rows, salvaged }).map(({ id }) => id);
+}
+
+// Proposal 3 lost a race with version 2. Version 4 has been deleted, so only the order links version 5 to version 2.
+test.each([null, '1'])('a salvaged head that was never chosen does not displace a row (prev: %s)', (prev) => {
+  const rows = [createVersion('2', prev), ...(prev === null ? [] : [createVersion('1', null)])];
+  expect(selectIds(createVersion('5', '4'), rows, [createVersion('3', prev)])).toEqual([
+    '5',
+    ...rows.map(({ id }) => id),
+  ]);
+});
+
+test('a salvaged version that its successor names still rules out a destroyed row', () => {
+  expect(selectIds(createVersion('4', '3'), [createVersion('2', null)], [createVersion('3', null)])).toEqual([
+    '4',
+    '3',
+  ]);
+});
+
+test('the row of a replaced null version does not rule out a salvaged version', () => {
+  const rows = [createVersion('2', null, NULL_VERSION_ID)];
+  expect(selectIds(createVersion('5', '4'), rows, [createVersion('3', null)])).toEqual(['5', '3']);
+});

@@ -1,0 +1,96 @@
+import { readFileSync } from 'node:fs';
+import { describe, expect, test } from '@jest/globals';
+import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
+import type { Clock } from '../../../../src/common/ports/clock.ts';
+import { parseDeclaration } from '../../../../src/services/declaration/declaration-format.ts';
+import { Declarations } from '../../../../src/services/declaration/declarations.ts';
+import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
+import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
+import { DeclarationNode } from '../../../support/declaration-node.ts';
+import { MemoryObjects } from '../../../support/memory-objects.ts';
+import { RecordingMeter } from '../../../support/recording-meter.ts';
+import { silentLog } from '../../../support/silent-log.ts';
+import { createTestScope } from '../../../support/test-scope.ts';
+
+const ANNA = '- { name: anna, policies: [readonly], keys: [{ accessKey: anna, secretKeyFile: keys/anna }] }\n';
+const withBucket = (fields: string): string => `{ revision: 1, buckets: [{ name: photos, ${fields} }] }`;
+
+describe('the format', () => {
+  test('accepts the example of the guide', () => {
+    const guide = readFileSync(new URL('../../../../docs/guides/declarations.md', import.meta.url), 'utf8');
+    expect(parseDeclaration(/```yaml\n([^`]+)/.exec(guide)?.[1] ?? '').buckets).toHaveLength(2);
+  });
+
+  test('gives YAML and JSON with the same content the same digest', () => {
+    const { digest } = parseDeclaration('# Comment\nbuckets:\n  - name: photos\nrevision: 1\n');
+    expect(parseDeclaration('{"revision":1,"buckets":[{"name":"photos"}]}').digest).toBe(digest);
+  });
+
+  test.each([
+    ['', 'It is empty'],
+    ['revision: 1', 'declares nothing'],
+    [`users:\n${ANNA}`, 'revision: Expected a positive integer'],
+    ['revision: 1\nusers: [ "hunter2', 'Invalid YAML in line 2'],
+    ['revision: 1\nrevision: 2', 'DUPLICATE_KEY'],
+    ['revision: 1\n---\nrevision: 2', 'MULTIPLE_DOCS'],
+    ['&a [*a]', 'aliases'],
+    ['['.repeat(5_000), 'Invalid declaration'],
+    [`revision: 1\nusers:\n${ANNA}${ANNA}`, '"anna" is listed twice'],
+    [`revision: 1\nusers:\n${ANNA}${ANNA.replace('anna', 'bert')}`, 'Access key "anna" is listed twice'],
+    [`revision: 1\nusers:\n${ANNA.replace('secretKeyFile: keys/anna', 'secretKey: hunter2')}`, 'contains no secrets'],
+    ['{ revision: 1, users: [{ name: root }] }', 'reserved'],
+    ['{ revision: 1, policies: [{ name: own, document: {} }] }', 'policies[0].document'],
+    [withBucket('versionning: true'), 'Unrecognized key'],
+    [withBucket('objectLock: true, versioning: false'), 'requires versioning'],
+    [withBucket('anonymous: [read], policy: {}'), 'not both'],
+    [withBucket('quota: { bytes: 10 gigs }'), 'buckets[0].quota.bytes'],
+    [withBucket('lifecycle: [{ id: a }]'), 'Specify expireDays'],
+    [withBucket('lifecycle: [{ id: a, expireDays: 0 }]'), 'expireDays'],
+    [withBucket('lifecycle: [{ id: a, expireDays: 1, tags: { __proto__: b } }]'), '__proto__'],
+  ])('rejects case %#', (text, detail) => {
+    expect(() => parseDeclaration(text)).toThrow(detail);
+    expect(() => parseDeclaration(text)).not.toThrow('hunter2');
+  });
+});
+
+test('a node applies only a file that is complete, valid and unchanged for two polls', async () => {
+  const files = new Map([['/etc/keys/anna', 'first-secret\n']]);
+  let [nowMs, scheduled] = [0, Promise.withResolvers<() => void>()];
+  const clock: Clock = {
+    wallNow: () => new NodeClock().wallNow(),
+    monotonicNow: () => nowMs as MonotonicMs,
+    after: (delayMs, run) => {
+      nowMs += delayMs;
+      scheduled.resolve(run);
+      return { cancel: () => undefined };
+    },
+  };
+  const node = new DeclarationNode(new MemoryObjects().connect(), new NodeClock(), new NodeRandom());
+  const meter = new RecordingMeter();
+  const declarations = new Declarations({ ...node.deps, scope: createTestScope(clock), clock, meter, log: silentLog });
+  const poll = async (text: string | null, count: number): Promise<string> => {
+    if (text === null) files.delete('/etc/d.yaml');
+    else files.set('/etc/d.yaml', text);
+    for (let i = 0; i < count; i++) {
+      const run = await scheduled.promise;
+      scheduled = Promise.withResolvers();
+      run();
+      await scheduled.promise;
+    }
+    const { state } = (await declarations.getStatus()).node;
+    expect(meter.value('dht_declaration_state', { state })).toBe(1);
+    return [state, ...(await node.listEffects())].join();
+  };
+  declarations.watch('/etc/d.yaml', {
+    read: (file) =>
+      files.has(file) ? Promise.resolve(Buffer.from(files.get(file) ?? '')) : Promise.reject(new Error()),
+  });
+  const effects = 'user anna readonly,key anna anna first-secret';
+  expect(await poll(`revision: 1\nusers:\n${ANNA}`, 2)).toBe(`applied,${effects}`);
+  for (const text of [null, '', 'revision: 2', '{']) expect(await poll(text, 3)).toBe(`invalid,${effects}`);
+  const fragment = 'revision: 2\nusers:\n- { name: bert }\n';
+  expect(await poll(fragment, 1)).toBe(`pending,${effects}`);
+  expect(await poll(fragment + ANNA, 2)).toBe(`applied,${effects}`);
+  files.set('/etc/keys/anna', 'second-secret');
+  expect(await poll(fragment + ANNA, 2)).toContain('second-secret');
+});
