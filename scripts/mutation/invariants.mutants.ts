@@ -9,6 +9,10 @@ const USAGE = ['test/integration/v1-buckets.test.ts'];
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/http/gate.ts', ADMIN, [
     ['the admin role overrides a Deny', 'if (!denied) return;', 'return;'],
+    ['an operation that spans buckets names them', "[...effects, 's3:ListAllMyBuckets']", 'effects'],
+  ]),
+  ...createMutants('src/model/objects/authorizer.ts', CURSORS, [
+    ['a listing that spans buckets names them', 'hidesBuckets ||', ''],
   ]),
   ...createMutants('src/api/admin/status-handlers.ts', ADMIN, [
     ["a viewer searches a node's keys", 'node.files(null, 1)', 'node.files(cursor ?? null, 1)'],

@@ -56,6 +56,17 @@ test('a listing that spans buckets does not depend on the keys of a denied bucke
   expect(await listAll()).toEqual(before);
 });
 
+test('a listing that spans buckets names none to a user who is denied s3:ListAllMyBuckets', async () => {
+  for (const path of ['/files', '/files/a']) await gateway.send('PUT', path);
+  const anna = await addUserWithPolicy(
+    { Effect: 'Allow', Action: 's3:*', Resource: '*' },
+    { Effect: 'Deny', Action: 's3:ListAllMyBuckets', Resource: '*' },
+  );
+  for (const query of ['', 'delimiter=/', 'delimiter=l', 'prefix=f'])
+    expect(await list(anna, query)).toEqual({ objects: [], commonPrefixes: [] });
+  expect(await list(anna, 'prefix=files/')).toMatchObject({ objects: [{ name: 'files/a' }] });
+});
+
 test('forged cursors cannot search behind a common prefix if a policy requires the delimiter', async () => {
   for (const path of ['/home', '/home/bert/m']) await gateway.send('PUT', path);
   const Condition = { StringEquals: { 's3:prefix': '', 's3:delimiter': '/' } };

@@ -10,7 +10,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import * as operations from '../../common/operations/cluster.ts';
 import type { ValidInput } from '../../common/operations/operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { findDeniedEffect } from '../../iam/access/decision.ts';
+import { ALL_BUCKETS, findDeniedEffect } from '../../iam/access/decision.ts';
 import { createAdminUser, isAdmin, ROOT_USER } from '../../iam/access/principal.ts';
 import { checkPage } from '../../maintenance/fsck/fsck.ts';
 import type { FsckResultStore } from '../../maintenance/fsck/result-store.ts';
@@ -94,7 +94,7 @@ function maySeeBucketNames(context: RequestContext): boolean {
   const caller = describeCaller(context);
   return (
     isAdmin(caller.principal) &&
-    findDeniedEffect(caller, ['s3:ListAllMyBuckets'], { bucket: null, prefix: '' }) === null
+    findDeniedEffect(caller, ['s3:ListAllMyBuckets'], ALL_BUCKETS) === null
   );
 }
 

@@ -119,7 +119,11 @@ export async function authorizeAction(
  * @throws DhtError DHT_ERR_FORBIDDEN
  */
 export function checkEffects({ effects }: Pick<AccessRule, 'effects'>, context: RequestContext, input: object): void {
-  const denied = effects && findDeniedEffect(describeCaller(context), effects as readonly Action[], toScope(input));
+  if (effects === undefined) return;
+  const scope = toScope(input);
+  // An operation that spans buckets also reveals their names.
+  const actions = scope.bucket === null ? [...effects, 's3:ListAllMyBuckets'] : effects;
+  const denied = findDeniedEffect(describeCaller(context), actions as readonly Action[], scope);
   if (!denied) return;
   context.audit?.recordDecision(false, denied);
   throw new DhtError(

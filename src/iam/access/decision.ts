@@ -177,6 +177,8 @@ export interface Scope {
   readonly settings?: Pick<BucketAccess, 'policy'>;
 }
 
+export const ALL_BUCKETS: Scope = { bucket: null, prefix: '' };
+
 /**
  * Returns the first action that a Deny could forbid anywhere in the scope, or null. It is for operations that act on
  * many objects at once or later, such as a lifecycle rule, and so cannot be authorized object by object.

@@ -1,5 +1,6 @@
 /** Loads the bucket and object state that access/decision.ts needs, and returns its authorization. */
 import {
+  ALL_BUCKETS,
   decide,
   findDeniedEffect,
   formatName,
@@ -160,9 +161,12 @@ export class Authorizer {
     if (isAdmin(query.principal) && !hasIdentityPolicies(query.principal)) return new Set();
     const hidden = new Set<string>();
     const unseen = new Set(names.map(getBucketPrefix).map((location) => location.slice(0, -1)));
+    // Every entry reveals the name of its bucket.
+    const hidesBuckets = findDeniedEffect(query, ['s3:ListAllMyBuckets'], ALL_BUCKETS) !== null;
     await this.#deps.buckets.scan([...unseen], async (bucket) => {
       unseen.delete(bucket.name);
-      if ((await this.authorize(toListingQuery(query, ''), bucket, null)) === null) hidden.add(`${bucket.name}/`);
+      if (hidesBuckets || (await this.authorize(toListingQuery(query, ''), bucket, null)) === null)
+        hidden.add(`${bucket.name}/`);
     });
     // Identity policies also govern the names that have a first segment but are not in a bucket.
     const listing = { ...query, action: 's3:ListBucket' } as const;

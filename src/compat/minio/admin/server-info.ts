@@ -1,5 +1,6 @@
 /** `mc admin info`. Each node is a server with one drive, and has the version and uptime of the responding node. */
 import { z } from 'zod';
+import { ALL_BUCKETS, findDeniedEffect } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { RingView } from '../../../node/status/node-service.ts';
 import { ADMIN_KEY, defineCall, type CallRequest } from './admin-call.ts';
@@ -44,7 +45,12 @@ async function describeUsage({ services: { store }, caller, conditionValues }: C
 
 async function describeServer(request: CallRequest): Promise<object> {
   const { fetchCluster, region, version, getUptimeSeconds } = request.services;
-  const [{ clusterId, members }, usage] = await Promise.all([fetchCluster(), describeUsage(request).catch(() => null)]);
+  const caller = { principal: request.caller, conditionValues: request.conditionValues };
+  const mayCountBuckets = findDeniedEffect(caller, ['s3:ListAllMyBuckets'], ALL_BUCKETS) === null;
+  const [{ clusterId, members }, usage] = await Promise.all([
+    fetchCluster(),
+    mayCountBuckets ? describeUsage(request).catch(() => null) : null,
+  ]);
   const network = Object.fromEntries(members.map((member) => [member.advertise, toState(member)]));
   const onlineDisks = members.filter((member) => toState(member) === 'online').length;
   const error = usage === null ? 'Usage is unavailable.' : undefined;

@@ -315,6 +315,11 @@ test("quotas and usage obey a Deny in the administrator's policy", async () => {
   expect((await api.call('GET get-bucket-quota?bucket=photos', { credential })).status).toBe(403);
   expect((await api.call('GET datausageinfo')).result).not.toMatchObject({ objectsCount: 0 });
   expect((await api.call('GET datausageinfo', { credential })).result).toMatchObject({ objectsCount: 0 });
+  const policy = { Statement: [{ Effect: 'Deny', Action: 's3:ListAllMyBuckets', Resource: '*' }] };
+  await api.identities.policies.save({ name: 'no-photos', document: JSON.stringify(policy) }, 'any');
+  expect((await api.call('GET info', { credential })).result).toHaveProperty('buckets', {
+    error: 'Usage is unavailable.',
+  });
 });
 
 test('fuzzed calls never cause an internal error', async () => {
