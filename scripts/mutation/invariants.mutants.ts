@@ -14,6 +14,9 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/objects/authorizer.ts', CURSORS, [
     ['a listing that spans buckets names them', 'hidesBuckets ||', ''],
   ]),
+  ...createMutants('src/api/v1/bucket-handlers.ts', ADMIN, [
+    ["a restore reads a denied bucket's copy", "{ effects: ['s3:ListBucket', 's3:GetObject'] }", '{}'],
+  ]),
   ...createMutants('src/api/admin/status-handlers.ts', ADMIN, [
     ["a viewer searches a node's keys", 'node.files(null, 1)', 'node.files(cursor ?? null, 1)'],
     ["a node's keys ignore a Deny", "{ effects: ['s3:ListBucket'] }", '{}'],

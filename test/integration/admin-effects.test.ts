@@ -69,6 +69,24 @@ test.each([
   );
 });
 
+test('an operation that spans buckets obeys a Deny of s3:ListAllMyBuckets', async () => {
+  const { token } = await addUser({ roles: ['admin'] }, { Action: 's3:ListAllMyBuckets', Resource: '*' });
+  for (const target of ['fsck', 'fsck/results', 'node?files=true'])
+    expect((await call(`GET admin/v1/${target}`, token)).status).toBe(403);
+  expect((await call('GET admin/v1/fsck?prefix=vault/', token)).status).not.toBe(403);
+});
+
+test.each([
+  { step: 'missing', action: 'ListBucket', body: {} },
+  { step: 'restore', action: 'GetObject', body: { key: 'a' } },
+])("replication/$step from another bucket's copy obeys its Deny of s3:$action", async ({ step, action, body }) => {
+  const Resource = ['arn:aws:s3:::vault', 'arn:aws:s3:::vault/*'];
+  const { token } = await addUser({ roles: ['admin'] }, { Action: `s3:${action}`, Resource });
+  const line = `POST gateway/v1/buckets/other/replication/${step}`;
+  expect((await call(line, token, { ...body, from: 'far/vault' })).status).toBe(403);
+  expect((await call(line, token, body)).status).toBe(404);
+});
+
 test('every administrative operation on a bucket declares its effects, and every effect is an action', () => {
   const onBuckets = OPERATIONS.filter(({ permission, path }) => permission === 'admin' && path.includes(':bucket'));
   expect(onBuckets.filter(({ effects }) => effects === undefined)).toEqual([]);

@@ -14,7 +14,7 @@ import type { Identities } from '../../iam/identity/identities.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { implement, type Implementation } from '../http/dispatcher.ts';
-import { describeCaller } from '../http/gate.ts';
+import { checkEffects, describeCaller } from '../http/gate.ts';
 import { invalidRequest } from '../http/json-requests.ts';
 import type { RequestContext } from '../http/request-context.ts';
 import { BUCKET_LISTING_BYTES, estimateDocumentBytes } from '../http/request-memory.ts';
@@ -90,19 +90,21 @@ function implementReplication(replication: BucketReplication): Implementation[] 
     implement(operations.VerifyBucketReplication, ({ bucket, body }) =>
       replication.verify(bucket, body.cursor, body.deep),
     ),
-    implement(operations.ListRestorableObjects, ({ bucket, body }) =>
-      replication.restore(bucket, parseSource(body.from), (restore) => restore.listMissing(body.cursor)),
+    implement(operations.ListRestorableObjects, ({ bucket, body }, context) =>
+      replication.restore(bucket, authorizeSource(context, body.from), (restore) => restore.listMissing(body.cursor)),
     ),
-    implement(operations.RestoreReplicatedObject, ({ bucket, body }, { audit }) => {
-      audit?.set({ key: body.key });
-      return replication.restore(bucket, parseSource(body.from), (restore) => restore.step(body.key));
+    implement(operations.RestoreReplicatedObject, ({ bucket, body }, context) => {
+      context.audit?.set({ key: body.key });
+      return replication.restore(bucket, authorizeSource(context, body.from), (restore) => restore.step(body.key));
     }),
     implement(operations.ResumeBucketReplication, ({ bucket }) => replication.resume(bucket)),
   ];
 }
 
-function parseSource(from: string | null): ReplicationConfig['destination'] | null {
+/** Parses TARGET/BUCKET. It can be the copy of any bucket, so a Deny of reading any bucket applies. */
+function authorizeSource(context: RequestContext, from: string | null): ReplicationConfig['destination'] | null {
   if (from === null) return null;
+  checkEffects({ effects: ['s3:ListBucket', 's3:GetObject'] }, context, {});
   const [target = '', bucket = ''] = from.split('/');
   if (!isBucketName(bucket)) throw invalidRequest('from: Expected TARGET/BUCKET.');
   return { target, bucket };
