@@ -20,6 +20,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['a cached token is valid with any key ID', 'isWellFormed(id, token) ?', 'true ?'],
     ['a session without a policy is not temporary', 'return restrictUser(user, { expiresMs });', 'return user;'],
   ]),
+  ...createMutants('src/api/sts/sts-routes.ts', API, [
+    ['a presigned URL yields credentials', 'action.acceptsPresignedUrl !== true', 'false'],
+  ]),
   ...createMutants('src/iam/sts/sessions.ts', API, [
     ['PolicyArns alone do not limit a session', '&& policyNames.length === 0', ''],
     ['Policy alone does not limit a session', 'claims.policy === null &&', ''],

@@ -252,6 +252,11 @@ test('GetCallerIdentity names the user or the session, also in a presigned URL',
   expect(getElement((await send(path)).text, 'Arn')).toBe('arn:aws:sts::000000000000:assumed-role/root/job');
 });
 
+test('a presigned URL cannot be exchanged for credentials', async () => {
+  const { path } = sign(ROOT_KEY, { path: `/?${ASSUME_ROLE}&X-Amz-Expires=60`, signQuery: true });
+  expect((await send(path)).outcome).toBe('AccessDenied');
+});
+
 test('the signature must be for STS and must cover the body', async () => {
   const post = async (options: aws4.Request): Promise<string> => {
     const { headers } = sign(ROOT_KEY, { method: 'POST', body: ASSUME_ROLE, headers: FORM, ...options });

@@ -34,6 +34,8 @@ export interface StsRequest {
 export interface StsAction {
   /** Any other parameter is rejected. */
   readonly parameters: readonly string[];
+  /** Defaults to false, because a URL that yields credentials gives all of them to anyone who sees it. */
+  readonly acceptsPresignedUrl?: boolean;
   /** Returns the children of the action's Result element. */
   handle(request: StsRequest): Promise<readonly XmlNode[]>;
 }

@@ -69,7 +69,7 @@ export class StsRoutes {
     context.audit?.set({ operation: name });
     checkParameters(name, action, parameters);
     const { service } = this.#deps;
-    const authenticate = (): Promise<Caller> => this.#authenticate(context, body.bytes);
+    const authenticate = (): Promise<Caller> => this.#authenticate(context, action, body.bytes);
     const result = await action.handle({ context, service, parameters, authenticate });
     respond(context, 200, `${name}Response`, [
       [`${name}Result`, result],
@@ -77,12 +77,14 @@ export class StsRoutes {
     ]);
   }
 
-  async #authenticate({ req, metrics }: RequestContext, body: Buffer): Promise<Caller> {
+  async #authenticate({ req, metrics }: RequestContext, action: StsAction, body: Buffer): Promise<Caller> {
     const identity = await this.#deps.access.authenticateSts(req, hash('sha256', body, 'hex'));
-    if (identity.kind === 'accepted' && identity.principal.kind === 'user')
+    const isUnacceptedUrl = identity.kind === 'accepted' && identity.isPresigned && action.acceptsPresignedUrl !== true;
+    if (identity.kind === 'accepted' && identity.principal.kind === 'user' && !isUnacceptedUrl)
       return { user: identity.principal, key: identity.key ?? null };
     metrics?.recordRejection('unauthorized');
     if (identity.kind === 'rejected') throw identity.s3Error;
+    if (isUnacceptedUrl) throw new StsError('AccessDenied', 'This action does not accept a presigned URL.');
     throw new StsError('MissingAuthenticationToken', 'The request must be signed with Signature Version 4.');
   }
 }

@@ -7,6 +7,7 @@ import { ACCOUNT_ID, describeCaller, type StsAction } from '../sts-request.ts';
 
 export const getCallerIdentity: StsAction = {
   parameters: [],
+  acceptsPresignedUrl: true,
   async handle(request) {
     const { arn, userId } = describeCaller(await request.authenticate());
     return [
