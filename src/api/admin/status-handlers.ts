@@ -92,10 +92,7 @@ export function implementActivity({ node, store, clock }: StatusServices): Imple
 
 function maySeeBucketNames(context: RequestContext): boolean {
   const caller = describeCaller(context);
-  return (
-    isAdmin(caller.principal) &&
-    findDeniedEffect(caller, ['s3:ListAllMyBuckets'], ALL_BUCKETS) === null
-  );
+  return isAdmin(caller.principal) && findDeniedEffect(caller, ['s3:ListAllMyBuckets'], ALL_BUCKETS) === null;
 }
 
 /** `files` and `backUpFiles` are Chord's names for the node's primary and non-primary replicas. */

@@ -25,7 +25,7 @@ export class OidcError extends Error {
   }
 }
 
-/** The provider did not respond, or reported a temporary failure. Only then may its last signing keys be used. */
+/** The provider did not respond, or returned a server error. Only then may its last signing keys be used. */
 export class OutageError extends OidcError {
   constructor(message: string) {
     super('unavailable', message);

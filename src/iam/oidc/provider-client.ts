@@ -41,7 +41,8 @@ export class ProviderClient {
       ...(token !== null && { authorization: `Bearer ${token}` }),
     };
     const { status, body } = await this.send({ method: 'GET', url, headers, body: null });
-    if (status >= 500 || status === 429) throw new OutageError(`${url} returned status ${status}`);
+    // 429 is no outage: anyone can exhaust a provider's rate limit for this node, by redeeming made-up codes.
+    if (status >= 500) throw new OutageError(`${url} returned status ${status}`);
     if (status !== 200) throw new Error(`${url} returned status ${status}`);
     const json = parseJsonObject(body);
     if (json === null) throw new Error(`${url} did not return a JSON object`);

@@ -126,7 +126,8 @@ export class Provider {
     const { claims, ...identity } = await this.#verify(redeemed.idToken, [client.clientId]);
     // Many providers leave profile claims out of the ID token.
     const { nameClaim, groupsClaim = nameClaim } = this.config;
-    const needed = [nameClaim, groupsClaim, ...(nameClaim === 'email' ? ['email_verified'] : [])];
+    const needed = [nameClaim, groupsClaim];
+    if (needed.includes('email')) needed.push('email_verified');
     const isComplete = needed.every((name) => findClaim(claims, name) !== undefined);
     const hasUserInfo = 'userinfo_endpoint' in flow.metadata;
     const userInfo = isComplete || !hasUserInfo ? {} : await redeemed.fetchUserInfo(identity.subject);

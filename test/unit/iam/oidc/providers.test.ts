@@ -221,7 +221,7 @@ describe('signing keys', () => {
 
   test.each([
     { status: 503, fields: {}, expected: /^valid$/ },
-    { status: 429, fields: {}, expected: /^valid$/ },
+    { status: 429, fields: {}, expected: /^unavailable: / },
     { status: 404, fields: {}, expected: /^unavailable: / },
     { status: 200, fields: { keys: null }, expected: /^unavailable: / },
     { status: 200, fields: { padding: 'x'.repeat(300_000) }, expected: /^unavailable: / },
@@ -304,8 +304,14 @@ describe('console sign-in', () => {
     { claims: { email: 'a@b' }, userInfo: { email_verified: false }, isValid: false },
     { claims: { email_verified: true }, userInfo: { email: 'a@b', email_verified: false }, isValid: false },
     { claims: { email_verified: false }, userInfo: { email: 'a@b', email_verified: true }, isValid: false },
+    {
+      config: { nameClaim: 'sub', groupsClaim: 'email' },
+      claims: { email: 'a@b' },
+      userInfo: { email_verified: false },
+      isValid: false,
+    },
   ])('case %#: fails if the ID token or UserInfo marks the email address as unverified', async (row) => {
-    const fixture = new Fixture({ nameClaim: 'email', groupsClaim: 'groups', console: CONSOLE });
+    const fixture = new Fixture({ nameClaim: 'email', groupsClaim: 'groups', console: CONSOLE, ...row.config });
     fixture.respond = (url) => ({ ...fixture.issuer.getDocument(url), userinfo_endpoint: `${CONFIG.issuer}/me` });
     const idToken = fixture.issuer.sign({ aud: CONSOLE.clientId, groups: [], ...row.claims });
     const fetchUserInfo = () => Promise.resolve(row.userInfo);
