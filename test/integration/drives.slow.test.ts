@@ -170,6 +170,12 @@ test("a node's admin port takes the client address only from the supervisor", as
   const readAudit = (): string => fs.readFileSync(path.join(directory, 'audit'), 'utf8');
   await waitUntil(() => ['127.0.0.5', '127.0.0.6'].every((address) => readAudit().includes(address)), readAudit);
   expect(readAudit()).not.toContain('203.0.113.9');
+
+  // The cluster is open. The claim of an untrusted proxy must still keep its client from managing nodes.
+  const url = `http://127.0.0.1:${String(adminPort)}/v1/ring/remove`;
+  const remove = async (client: string): Promise<number> =>
+    (await fetch(url, { method: 'POST', headers: { 'x-forwarded-for': client } })).status;
+  expect([await remove('203.0.113.9'), await remove('127.0.0.1')]).toEqual([401, 400]);
 });
 
 function listEphemeralPorts(pid: number, peerPort: number): readonly number[] {

@@ -5,7 +5,7 @@ import { CheckLiveness, CheckReadiness, CheckStartup, GetMetrics } from '../../.
 import { createProbesApp } from '../../../api/admin/probes-app.ts';
 import { createSupervisorApp } from '../../../api/admin/supervisor-app.ts';
 import { encodeRawProblem } from '../../../api/http/problem.ts';
-import { getForwardedClient } from '../../../api/http/remote-client.ts';
+import { getForwardedClient, isForwardedFromRemote } from '../../../api/http/remote-client.ts';
 import { RequestIds } from '../../../api/http/request-ids.ts';
 import { withRequestContext, getContext } from '../../../api/http/request-context.ts';
 import { MemoryBudget } from '../../../api/http/memory-budget.ts';
@@ -149,6 +149,8 @@ function forwardToPrimary(settings: NodeSettings, supervisor: Supervisor, ...[re
   proxyToLoopback(req, res, port, {
     'x-forwarded-for': address ?? 'unknown',
     'x-forwarded-proto': scheme,
+    // The node must not take the client of an untrusted local proxy for a local one.
+    ...(isForwardedFromRemote(req) && { forwarded: 'for=unknown' }),
     [PROXY_TOKEN_HEADER]: supervisor.proxyToken,
   });
 }
