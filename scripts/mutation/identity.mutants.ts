@@ -26,6 +26,7 @@ export const MUTANTS: readonly Mutant[] = [
     [
       ['mode: a remote anonymous client is an administrator', 'isRemote ? REMOTE_CLIENT', 'false ? REMOTE_CLIENT'],
       ['mode: a proxied client counts as local', ' || isForwardedFromRemote(req)', ''],
+      ['mode: a slow read lets a remote client manage a node', '(req, user);', '(req, JOINING_CLIENT);'],
       ['mode: a remote client makes a node join', 'isRecovery && !isRemote', 'isRecovery'],
       ['mode: a member without a quorum is open for recovery', ' && isAwaitingCluster?.() === true', ''],
     ],

@@ -101,6 +101,12 @@ describe('while the mode is unknown', () => {
     await start(true, true);
     await expectStatus([...STATUS, 'admin POST /v1/node/join'], /503/);
   });
+
+  test('a remote client cannot manage a node whose last read of the mode was slow', async () => {
+    fixture = await HttpFixture.start({ isExposed: true });
+    fixture.isAuthModeOutdated = true;
+    await expectStatus(['admin POST /v1/node/leave'], /401/);
+  });
 });
 
 test.each([

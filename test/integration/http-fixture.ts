@@ -102,6 +102,7 @@ export class HttpFixture {
   readonly logLines: string[] = [];
   isStarted = true;
   authMode: AuthMode = 'open';
+  isAuthModeOutdated = false;
   isAwaitingCluster = false;
   maintenanceReason: string | null = null;
   readonly auditLines: string[] = [];
@@ -206,7 +207,7 @@ export class HttpFixture {
         get mode() {
           return fixture.authMode;
         },
-        resolve: () => fixture.authMode,
+        resolve: () => (fixture.isAuthModeOutdated ? 'unknown' : fixture.authMode),
       },
       isAwaitingCluster: () => fixture.isAwaitingCluster,
       findKey: async (id) => keys.find((key) => key.id === id) ?? (await identities.findKey(id)),

@@ -176,8 +176,9 @@ export class Authenticator {
   async #authenticateRecovery(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {
     const isOperator = this.#isOperatorToken(parsePlainCredential(req)?.secret);
     if (!isOperator && (await this.#options.authMode.resolve('last-known')) === 'unknown') {
-      if (this.#findDefaultUser(req) === null) throw this.#createUnknownModeError();
-      return this.#acceptWithoutCredentials(req, JOINING_CLIENT);
+      const user = this.#findDefaultUser(req);
+      if (user === null) throw this.#createUnknownModeError();
+      return this.#acceptWithoutCredentials(req, user);
     }
     return await this.#authenticate(req).catch((error: unknown) => {
       if (!(error instanceof DhtError) || ERRORS[error.code].status < 500) throw error;
