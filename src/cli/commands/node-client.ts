@@ -175,11 +175,17 @@ export class NodeClient extends ApiClient {
   }
 
   /**
-   * Retries. The privileged admin token is sent only if the node rejects the user's token, or responds with 503, as it
-   * does if it needs a quorum to verify that token.
+   * Retries. The privileged admin token is sent only if the environment's token is unusable, or if the node rejects
+   * the user's token or responds with 503, as it does if it needs a quorum to verify that token.
    */
   async #sendIdempotentToAdmin(send: (auth: Headers) => Promise<HttpResponse>): Promise<HttpResponse> {
-    const userAuth = await this.#getUserAuth();
+    const userAuth = await this.#getUserAuth().catch(async (error: unknown) => {
+      // A pod's DHT_TOKEN_FILE is missing until the root key is in the Secret, which may take a recovery.
+      const { token, tokenFile } = this.#context.flags;
+      const fallback = (token ?? tokenFile) === undefined ? await this.#getAdminAuth() : null;
+      if (fallback === null) throw error;
+      return fallback;
+    });
     let adminAuth: Headers | null = null;
     return await readWithRetries(this.#context.deps.clock, () =>
       send(adminAuth ?? userAuth).catch(async (error: unknown) => {

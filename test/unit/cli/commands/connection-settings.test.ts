@@ -64,6 +64,13 @@ describe('token handling', () => {
   );
 });
 
+test('status uses the cluster secret if DHT_TOKEN_FILE is missing, as in a pod without a root key', async () => {
+  await run(['status'], { DHT_TOKEN_FILE: 'none', DHT_CLUSTER_SECRET: 'secret' });
+  expect(getLastAuthorization()).toBe('Bearer token-of-secret');
+  expect(await run(['status'], { DHT_TOKEN_FILE: 'none' })).toBe(EXIT.USAGE);
+  expect(await run(['status', '--token-file', 'none'], { DHT_CLUSTER_SECRET: 'secret' })).toBe(EXIT.USAGE);
+});
+
 test('treats an empty variable as unset', async () => {
   expect(await run(['ls'], { DHT_TOKEN: '\n', DHT_URL: ' ', DHT_TOKEN_FILE: '' })).toBe(EXIT.OK);
   expect([getLastAuthorization(), adapters.requests[0]?.url]).toEqual([undefined, 'http://localhost:8080/v1/objects']);
