@@ -103,6 +103,20 @@ test(
   4 * READY_TIMEOUT_MS,
 );
 
+test(
+  'a token that a root key of the operator has replaced does not return when that key is rotated',
+  async () => {
+    api.updateSecret({ tokens: TOKEN, rootKey: 'root:a-key-of-the-operator' });
+    await restart();
+    expect(await listStatuses(TOKEN)).toEqual([401]);
+
+    api.updateSecret({ rootKey: '' });
+    await restart();
+    expect(await listStatuses(TOKEN, readSecretEntry('rootKey'))).toEqual([401, 200]);
+  },
+  2 * READY_TIMEOUT_MS,
+);
+
 test.each(['', 'root:a-key-of-the-operator'])(
   'another token keeps the pod from starting (rootKey "%s")',
   async (rootKey) => {

@@ -75,12 +75,14 @@ export async function loadInstallationRootKey(
     return bytes?.toString('utf8').trim() || null;
   };
   const mounted = await readMounted('rootKey');
+  const tokens = await readMounted('tokens');
   // Otherwise `proposeRootKey` checks the tokens, and sees the operator's fix sooner than the mounted copy does.
-  if (rootAccessKey !== null || mounted !== null) parseLegacyTokens(await readMounted('tokens'), true);
+  if (rootAccessKey !== null || mounted !== null) parseLegacyTokens(tokens, true);
   if (rootAccessKey !== null) return { settings };
 
   const { rootKey, isToken } =
     mounted === null ? await installation.proposeRootKey() : { rootKey: mounted, isToken: false };
+  if (!isToken && tokens !== null) installation.retireToken();
   const migrateToken = async (isRevoked: boolean): Promise<void> => {
     if ((await installation.migrateToken(isRevoked ? null : rootKey)) === rootKey) return;
     log.error('The token "first" cannot be the root key; restarting with the "rootKey" entry of the Secret');

@@ -139,6 +139,13 @@ export class ClusterAgreement {
     return record.rootKey ?? '';
   }
 
+  /** Keeps a token that the `rootKey` entry has superseded from becoming the root key when that entry is removed. */
+  async retireToken(): Promise<void> {
+    await this.#update('tokensMigrated', ({ tokensMigrated }) =>
+      tokensMigrated === null ? { tokensMigrated: 'true' } : null,
+    );
+  }
+
   #generateRootKey(): string {
     return `root:${this.#deps.random.hex(SECRET_KEY_BYTES)}`;
   }

@@ -65,6 +65,11 @@ export class Installation {
     return this.#agreement.migrateToken(token);
   }
 
+  /** See `ClusterAgreement.retireToken`. Runs in the background, because a restart must not need the API. */
+  retireToken(): void {
+    this.#deps.scope.run('token-retirement', () => this.#agreement.retireToken());
+  }
+
   /** Returns the initial cluster size (the desired replica count, at most three), or null if it cannot be read. */
   async readBootstrapCount(): Promise<number | null> {
     const desiredNodes = await this.#readDesiredWithRetry(MAX_STARTUP_READ_ATTEMPTS);
