@@ -50,6 +50,13 @@ export async function resolveGatewayToken(context: CommandContext): Promise<stri
   return credentials?.token ?? null;
 }
 
+/** Returns the root key that the nodes of `dht dev` inherit, or else the client's own key, if any. */
+export async function resolveDevKey(context: CommandContext): Promise<string | null> {
+  const rootKey =
+    findRootKey(context) ?? (await readSettingFile(context, fromEnvironment(context, 'DHT_ROOT_KEY_FILE')));
+  return rootKey?.value.trim() ?? (await resolveGatewayToken(context));
+}
+
 /** Returns null for anonymous requests. */
 export async function resolveGatewayCredentials(context: CommandContext): Promise<GatewayCredentials | null> {
   const token =

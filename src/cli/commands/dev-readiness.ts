@@ -4,7 +4,7 @@ import { CreateSignInLink, GetCluster } from '../../common/operations/cluster.ts
 import { CheckReadiness } from '../../common/operations/process.ts';
 import type { Endpoint } from '../../common/operations/operation.ts';
 import { sleep } from './command-context.ts';
-import { resolveGatewayToken } from './connection-settings.ts';
+import { resolveDevKey } from './connection-settings.ts';
 import { getSecretPath, type DevContext, type DevNode } from './dev-plan.ts';
 
 export const READY_TIMEOUT_MS = 60_000;
@@ -56,8 +56,8 @@ async function fetchMemberNames(context: DevContext, nodes: readonly DevNode[]):
 
 /** Returns a single-use sign-in link, the plain console URL if authentication is disabled, or null on failure. */
 export async function fetchSignInLink(context: DevContext, node: DevNode): Promise<string | null> {
-  // The link signs in with the key that creates it.
-  const key = await resolveGatewayToken(context).catch(() => null);
+  // The link signs in with the key that creates it. The operator token is rejected, even by an open cluster.
+  const key = await resolveDevKey(context).catch(() => null);
   const link = await queryAdmin(context, node, signInLinkSchema, CreateSignInLink, key);
   return link === null ? null : node.console + (link.path === '/' ? '' : link.path);
 }
@@ -65,19 +65,19 @@ export async function fetchSignInLink(context: DevContext, node: DevNode): Promi
 /**
  * Returns null if the node is not listening yet or does not return a valid 200 response.
  *
- * @param key - ACCESS_KEY:SECRET_KEY, or null to send the operator token.
+ * @param key - ACCESS_KEY:SECRET_KEY, or null for no credentials. Defaults to the operator token.
  */
 async function queryAdmin<T>(
   context: DevContext,
   node: DevNode,
   schema: z.ZodType<T>,
   { method, path }: Endpoint,
-  key: string | null = null,
+  key?: string | null,
 ): Promise<T | null> {
   const { files, http, adminToken } = context.deps;
   // With authentication enabled, these routes require a token.
   const secret = await files.read(getSecretPath(context), MAX_SECRET_FILE_BYTES).then(String, () => null);
-  const token = key ?? (secret === null ? null : adminToken(secret));
+  const token = key === undefined && secret !== null ? adminToken(secret) : (key ?? null);
   try {
     const { status, body } = await http.send({
       method,

@@ -520,6 +520,22 @@ describe('dht dev', () => {
     expect(await exitCode).toBe(EXIT.OK);
   });
 
+  test.each([
+    { environment: {}, authorization: undefined },
+    { environment: { DHT_ROOT_KEY_FILE: 'root.key' }, authorization: 'Bearer root:root-secret' },
+  ])('requests the sign-in link with the root key or none, not with the operator token: $environment', async (row) => {
+    adapters.inputFiles.set('root.key', Buffer.from('root:root-secret\n'));
+    adapters.inputFiles.set('./data/cluster-secret', Buffer.from('s'.repeat(64)));
+    adapters.handler = createClusterHandler(7400);
+    const exitCode = run(['dev', '--nodes', '1'], row.environment);
+    await waitUntil(() => adapters.stdout !== '');
+    adapters.stop();
+    for (const child of adapters.children) child.exit('exit code 0');
+    expect(await exitCode).toBe(EXIT.OK);
+    const requests = adapters.requests.filter(({ url }) => url.endsWith('/v1/sign-in-link'));
+    expect(requests.map(({ headers }) => headers['authorization'])).toEqual([row.authorization]);
+  });
+
   test('stops the other nodes and reports the cause when a node fails to start', async () => {
     adapters.responses = [jsonResponse(503, {})];
     const exitCode = run(['dev', '--nodes', '2']);
