@@ -227,7 +227,9 @@ export class RegisterClient implements WorkloadClient {
         if (response.status === 200 || response.status === 201 || response.status === 204) return response;
         // This attempt had no effect, and the server cannot determine the outcome of the earlier ones.
         if (response.status === 409 && getProblemField(response, 'code') === 'DHT_ERR_EARLIER_TRY_UNKNOWN') break;
-        if (response.status < 500 && response.status !== 412) throw new Error(`${method} of "${key}": ${reason}`);
+        // A node whose clock is behind rejects the idempotency key, and another node may accept it.
+        const isExpected = response.status === 412 || getProblemField(response, 'code') === 'DHT_ERR_KEY_TIME_AHEAD';
+        if (response.status < 500 && !isExpected) throw new Error(`${method} of "${key}": ${reason}`);
         if (response.status === 412 && !isUnknown) {
           history.ok(op, { kind: 'precondition-failed' });
           onOutcome('ok', key);
