@@ -2,6 +2,7 @@ import * as net from 'node:net';
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { DhtError } from '../../src/common/domain/error-catalog.ts';
 import { CHUNK_BYTES, MAX_OBJECT_NAME_BYTES } from '../../src/common/domain/limits.ts';
+import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
 import { readProblem } from './http-fixture.ts';
 import { fixture } from './per-test-fixture.ts';
 
@@ -275,16 +276,18 @@ describe('listing', () => {
     const page = (await (await list('?limit=1')).json()) as { readonly cursor: string };
     expect(page).toMatchObject({ objects: [{ name: 'large' }] });
     expect(await (await list(`?limit=1&cursor=${page.cursor}`)).json()).toMatchObject({ objects: [{ name: 'small' }] });
-    expect(fixture.node.lists[0]).toMatchObject({ prefix: '', delimiter: null, limit: 1000, cursor: null });
+    // The extra entry shows whether the page is truncated.
+    expect(fixture.node.lists[0]).toMatchObject({ prefix: '', delimiter: null, limit: 1001, cursor: null });
   });
 
   test('decodes its parameters exactly once and passes them to the node', async () => {
     fixture.node.nextList = { kind: 'page', objects: [], commonPrefixes: ['ä b/'], cursor: null };
-    expect(await (await list('?prefix=%C3%A4+b%2F&delimiter=%2F&limit=7&cursor=%2541&_=17')).json()).toEqual({
+    const cursor = encodeCursor({ kind: 'name', text: 'ä b/%41' });
+    expect(await (await list(`?prefix=%C3%A4+b%2F%2541&delimiter=%2F&limit=7&cursor=${cursor}&_=17`)).json()).toEqual({
       objects: [],
       commonPrefixes: ['ä b/'],
     });
-    expect(fixture.node.lists).toMatchObject([{ prefix: 'ä b/', delimiter: '/', limit: 7, cursor: '%41' }]);
+    expect(fixture.node.lists).toMatchObject([{ prefix: 'ä b/%41', delimiter: '/', limit: 8, cursor }]);
   });
 
   test.each([

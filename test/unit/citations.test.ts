@@ -180,7 +180,8 @@ describe('the rules in docs/internals/protocol.md', () => {
       const flagRows = rows.filter((cells) => names.some((name) => cells[3] === `\`${name}\``));
       expect(new Set(flagRows.map((cells) => cells[3])).size).toBe(names.length);
       expect(names).not.toEqual([]);
-      const isTest = (name: string): boolean => FILES.some((file) => file.endsWith(`/${name}.test.ts`));
+      const isTest = (name: string): boolean =>
+        FILES.some((file) => file.replace('.slow.', '.').endsWith(`/${name}.test.ts`));
       const listedTests = flagRows.flatMap((cells) => findMatches(cells[5] ?? '', /`([\w-]+)`/g));
       expect(new Set(findMatches(tests, /`([\w-]+)`/g).filter(isTest))).toEqual(new Set(listedTests));
     },

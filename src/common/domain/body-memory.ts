@@ -9,7 +9,7 @@
  * - Upload, coordinator: bodies/upload-fan-out.ts frees a chunk once all replicas have written it, and a socket buffer
  *   once it is split into chunks.
  * - Upload, replica: protocol/frame.ts allocates the chunk; peer/server-connection.ts frees it after the reply.
- * - Download: v1/objects/response-body.ts frees a chunk after the socket write, bodies/download.ts after the disk
+ * - Download: api/http/response-body.ts frees a chunk after the socket write, bodies/download.ts after the disk
  *   write.
  * - Aborted download: response-body.ts frees the chunk being sent, and bodies/body-reader.ts the undelivered ones.
  * - Other failures: a chunk returns to the pool when its Buffer is garbage collected. Code that holds a slice must
