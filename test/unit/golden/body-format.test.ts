@@ -42,7 +42,7 @@ async function writeBodyFile(store: LocalStore, byteCount: number): Promise<void
 describe('body file format version 1', () => {
   test('reads the golden files', async () => {
     const disk = createTestDisk('golden').boot();
-    for (const [name, hex] of Object.entries(loadGolden())) {
+    for (const [name, hex] of Object.entries(convertToCurrentVersion(loadGolden()))) {
       const file = `${DIRECTORY}/${name}`;
       await disk.makeDirectory(file.slice(0, file.lastIndexOf('/')));
       await (
