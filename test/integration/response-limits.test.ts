@@ -4,6 +4,7 @@ import { request, ServerResponse, type ClientRequest } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import { estimateListingBytes } from '../../src/api/http/request-memory.ts';
+import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
 import { authorizeOwner } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
 import type { BucketListJson } from '../../src/common/domain/api-types.ts';
@@ -159,6 +160,19 @@ test.each(['/files', '/files?versions', '/v1/objects?prefix=files/'])(
     const responses = await Promise.all(Array.from({ length: 24 }, () => gateway.sendWithToken('GET', url, { key })));
     expect(responses.filter(({ status }) => status !== 200)).toEqual([]);
     expect(peak).toBeLessThanOrEqual(8);
+  },
+);
+
+test.each(['/files?max-keys=1', '/files?versions&max-keys=1', '/v1/objects?prefix=files/&limit=1'])(
+  '%s reads no more entries at once than it has reserved memory for, even after a short page',
+  async (url) => {
+    const cursor = encodeCursor({ kind: 'name', text: 'files/a' });
+    const list = jest.spyOn(gateway.registers, 'list');
+    list.mockResolvedValueOnce({ kind: 'page', objects: [], commonPrefixes: [], cursor });
+    const acquire = jest.spyOn(gateway.memoryBudget, 'acquire');
+    expect((await gateway.sendWithToken('GET', url, { key })).status).toBe(200);
+    const [, second] = list.mock.calls.map(([{ limit }]) => estimateListingBytes(limit));
+    expect(second).toBeLessThanOrEqual(acquire.mock.calls[0]?.[1] ?? 0);
   },
 );
 

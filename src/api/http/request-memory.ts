@@ -1,5 +1,6 @@
 /** One request's share of the memory budget, and upper bounds on the memory that each kind of work needs. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { SKIP_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { Reservation, type MemoryBudget, type MemoryHolder } from './memory-budget.ts';
 
 /** Smaller amounts are not counted. The connection limit bounds their sum. */
@@ -8,8 +9,6 @@ export const UNCOUNTED_BYTES = 16 * 1024;
 export const BULK_WRITE_BYTES = 4 * 2 ** 20;
 /** A listing entry typically takes 2 KiB. This is the size of one with the longest key and the most metadata. */
 const LISTING_ENTRY_BYTES = 25 * 1024;
-/** Skipping delete markers can read a page of this size, however few entries were requested. */
-const MIN_LISTING_ENTRIES = 100;
 /** A listing of buckets reads 32 at a time, and the settings of each can take hundreds of KiB. */
 export const BUCKET_LISTING_BYTES = 24 * 2 ** 20;
 /** Covers the bytes, their text and the parsed tree, or a response that escapes each byte with up to six. */
@@ -17,7 +16,7 @@ const BYTES_PER_DOCUMENT_BYTE = 8;
 
 /** @param entryCount - The most entries that the listing keeps in memory. */
 export function estimateListingBytes(entryCount: number): number {
-  return Math.max(entryCount, MIN_LISTING_ENTRIES) * LISTING_ENTRY_BYTES;
+  return Math.max(entryCount, SKIP_PAGE_SIZE) * LISTING_ENTRY_BYTES;
 }
 
 /** @param length - The size of an XML, JSON or form document, in bytes. */

@@ -31,6 +31,8 @@ export const BODY_LINGER_MS = 60_000;
 export const BODY_STALL_TIMEOUT_MS = 30_000;
 /** Maximum entries per listing page. */
 export const MAX_LIST_PAGE_SIZE = 1000;
+/** To skip invisible keys, a listing may read this many entries at a time, however few were requested. */
+export const SKIP_PAGE_SIZE = 100;
 /** Maximum size of a frame header (protocol#frames). */
 export const MAX_FRAME_METADATA_BYTES = 128 * 1024;
 /** Maximum size of a frame body (protocol#frames). */

@@ -4,7 +4,7 @@
  */
 import pMap from 'p-map';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { MAX_LIST_PAGE_SIZE, MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
+import { MAX_OBJECT_KEY_BYTES, SKIP_PAGE_SIZE } from '../../common/domain/limits.ts';
 import {
   encodeCursor,
   findCommonPrefix,
@@ -217,7 +217,7 @@ export class Listings {
       found.push(...(await this.#filterNames(authz, request, listable)));
       const lastBucket = getBucketPrefix(parseCursor(page.cursor ?? '')?.text ?? '');
       cursor = hidden.has(lastBucket) ? encodeCursor({ kind: 'prefix', text: lastBucket }) : page.cursor;
-      limit = MAX_LIST_PAGE_SIZE;
+      limit = Math.max(limit, SKIP_PAGE_SIZE);
     } while (cursor !== null && found.length < request.limit);
     return found;
   }
@@ -325,8 +325,8 @@ export class Listings {
   async *#scanHeads({ bucket, ...request }: HeadQuery): AsyncGenerator<readonly HeadEntry[], void> {
     let cursor: string | null = null;
     do {
-      // A further page is needed only behind invisible keys. Skipping those must not take longer with a low limit.
-      const limit: number = cursor === null ? request.limit : MAX_LIST_PAGE_SIZE;
+      // A further page is needed only behind invisible keys. Skipping those must not take a round per key.
+      const limit: number = cursor === null ? request.limit : Math.max(request.limit, SKIP_PAGE_SIZE);
       const page = await this.#readHeads({ ...request, limit, cursor });
       yield page.entries.filter(({ head }) => head === null || isInBucket(head, bucket.id));
       ({ cursor } = page);
