@@ -95,3 +95,21 @@ test.each([
   expect(response.text).toContain('must not contain text');
   expect(getMaxCharsPerTick()).toBeLessThan(200_000);
 });
+
+test.each([
+  { bucket: 'searches', element: 'NotResource', keys: [...Array.from({ length: 25 }, (_, i) => `*aab${i}*`), 'a*'] },
+  { bucket: 'wildcards', element: 'Resource', keys: [`other/${'*'.repeat(9000)}`] },
+])('lifecycle rules share one CPU budget for a Deny with many $bucket', async ({ bucket, element, keys }) => {
+  const credential = await gateway.addUser(bucket, [], true);
+  const resources = keys.map((key) => `arn:aws:s3:::${bucket}/${key}`);
+  const Statement = [{ Effect: 'Deny', Principal: '*', Action: 's3:DeleteObject', [element]: resources }];
+  await gateway.send('PUT', `/${bucket}`, { credential });
+  await gateway.send('PUT', `/${bucket}?policy`, { credential, body: JSON.stringify({ Statement }) });
+  const put = async (ruleCount: number): Promise<string | null> => {
+    const filter = `<Filter><Prefix>${'a'.repeat(300)}</Prefix></Filter>`;
+    const rule = `<Rule><Status>Enabled</Status>${filter}<Expiration><Days>1</Days></Expiration></Rule>`;
+    const body = `<LifecycleConfiguration>${rule.repeat(ruleCount)}</LifecycleConfiguration>`;
+    return (await gateway.send('PUT', `/${bucket}?lifecycle`, { credential, body })).code;
+  };
+  expect([await put(10), await put(1000)]).toEqual([null, 'AccessDenied']);
+});

@@ -6,6 +6,7 @@ import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../iam/access/condition-keys.t
 import { findDeniedEffect, type Authorization } from '../../iam/access/decision.ts';
 import type { ConditionValues } from '../../iam/access/policy.ts';
 import { getCanonicalId, type Principal, type User } from '../../iam/access/principal.ts';
+import type { Budget } from '../../iam/access/wildcard.ts';
 import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
 import type { Sessions } from '../../iam/sts/sessions.ts';
 import type { Notifications } from '../../services/notifications/notifications.ts';
@@ -56,6 +57,8 @@ export interface S3Service {
 
 /** Early headers cannot carry a new version's ID, so they wait for as long as a 30-second client timeout allows. */
 const VERSIONED_KEEP_ALIVE_DELAY_MS = 20_000;
+/** Limits the `checkEffects` calls of a request, of which 1,000 lifecycle rules make as many, to about 100 ms. */
+const MAX_EFFECT_STEPS = 40_000_000;
 /** The only parameter that is repeated to form a list. */
 const LIST_PARAMETER = 'events';
 const EMPTY_QUERY: Query = new Map();
@@ -74,6 +77,7 @@ export class S3Request {
   readonly headers: IncomingHttpHeaders;
   readonly service: S3Service;
   #s3ConditionValues: ConditionValues | undefined;
+  #effectBudget: Budget | undefined;
 
   constructor(
     context: RequestContext,
@@ -178,10 +182,13 @@ export class S3Request {
   /**
    * For a request that affects the objects under a prefix without needing permission on them, such as a lifecycle rule.
    *
-   * @throws S3Error AccessDenied if a Deny covers one of the actions for any of these objects.
+   * @throws S3Error AccessDenied if a Deny covers one of the actions for any of these objects, or if the request's
+   *   checks have exhausted their CPU budget.
    */
   checkEffects(effects: readonly Action[], { name, access }: Bucket, prefix: string): void {
-    const denied = findDeniedEffect(this, effects, { bucket: name, prefix, settings: access });
+    const { principal, conditionValues } = this;
+    const caller = { principal, conditionValues, sharedBudget: (this.#effectBudget ??= { steps: MAX_EFFECT_STEPS }) };
+    const denied = findDeniedEffect(caller, effects, { bucket: name, prefix, settings: access });
     if (denied === null) return;
     this.context.audit?.recordDecision(false, denied);
     throw new S3Error('AccessDenied', `The request has the effect of ${denied}, which a policy denies.`);

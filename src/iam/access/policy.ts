@@ -56,6 +56,8 @@ export interface PolicyRequest {
 
 /** CPU budget of one evaluation, about a millisecond. A step is roughly one compared character. */
 const MAX_EVALUATION_STEPS = 400_000;
+/** The cost of copying one segment or token of a pattern. */
+const STEPS_PER_SUBSTITUTION = 32;
 /** An aws:SourceIp range with a shorter prefix makes a policy public. */
 const MIN_IPV4_PREFIX = 8;
 const MIN_IPV6_PREFIX = 32;
@@ -130,9 +132,12 @@ class Evaluation implements MatchContext {
     if (this.#request.isPrefix !== true) return resources.some(matches) !== isNotResource;
     // Only a pattern that ends in "*" excludes everything under the prefix.
     if (isNotResource) return !resources.some((pattern) => pattern.at(-1)?.length === 0 && matches(pattern));
-    return resources.some(
-      (pattern) => matches(pattern) || canExtend(substituteVariables(pattern, this.resolve) ?? [], this.#resource),
-    );
+    return resources.some((pattern) => matches(pattern) || this.#extendsResource(pattern));
+  }
+
+  #extendsResource(pattern: Pattern): boolean {
+    for (const segment of pattern) this.budget.steps -= STEPS_PER_SUBSTITUTION * (1 + segment.length);
+    return canExtend(substituteVariables(pattern, this.resolve) ?? [], this.#resource);
   }
 
   readonly resolve = ({ key, fallback }: Variable): string | null => {

@@ -41,8 +41,9 @@ export const putBucketLifecycleConfiguration: ResourceHandler = async (request, 
   const root = await readConfiguration(request, 'LifecycleConfiguration');
   let count = 0;
   const lifecycle = parseLifecycle(root, () => `${request.context.requestId}-${++count}`);
+  const existingRules = new Map(bucket.lifecycle.map((rule) => [rule.id, rule]));
   for (const rule of lifecycle)
-    if (rule.isEnabled && !bucket.lifecycle.some((existing) => isDeepStrictEqual(existing, rule)))
+    if (rule.isEnabled && !isDeepStrictEqual(existingRules.get(rule.id), rule))
       request.checkEffects(listEffects(rule), bucket, rule.prefix);
   await request.store.buckets.update(
     bucket,
