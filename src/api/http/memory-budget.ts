@@ -23,6 +23,8 @@ const QUEUED_SHARE_FACTOR = 1;
 const IMMEDIATE_SHARE_FACTOR = 3;
 /** A larger estimate is capped, because it would fit only on an idle node. Only administrators send such requests. */
 const MAX_QUEUED_BYTES = BUDGET_BYTES / 4;
+/** A waiting client that holds less has priority. Not zero, because a busy client always has a response in transit. */
+const STARVED_BYTES = BUDGET_BYTES / 64;
 const MAX_WAITERS = 1024;
 /** Shorter than the read timeout of the AWS SDKs, so that they get an error that they retry. */
 export const MAX_WAIT_MS = 30_000;
@@ -130,12 +132,16 @@ export class MemoryBudget {
     return heldBytes + addedBytes <= shareFactor * (BUDGET_BYTES - this.#usedBytes + freedBytes - addedBytes);
   }
 
+  #isStarved(client: string): boolean {
+    return (this.#bytesByClient.get(client) ?? 0) < STARVED_BYTES;
+  }
+
   #startWaiters(): void {
     for (const [client, queue] of this.#queues) {
       const { reservation, bytes, resolve } = queue[0] as Waiter;
       if (!this.#fits(reservation, bytes, QUEUED_SHARE_FACTOR)) {
-        // Let memory drain for a user who holds none. Otherwise smaller requests could overtake this one forever.
-        if (!reservation.isAnonymous && !this.#bytesByClient.has(client)) return;
+        // Let memory drain for a starved user. Otherwise smaller requests could overtake this one forever.
+        if (!reservation.isAnonymous && this.#isStarved(client)) return;
         continue;
       }
       queue.shift();
@@ -156,7 +162,7 @@ export class MemoryBudget {
       this.#expireWaiters();
       this.#startWaiters();
       const starved = [...this.#queues].flatMap(([client, [first]]) =>
-        first === undefined || this.#bytesByClient.has(client) ? [] : [first],
+        first !== undefined && this.#isStarved(client) ? [first] : [],
       );
       const waiter = starved.find(({ reservation }) => !reservation.isAnonymous) ?? starved[0];
       if (waiter !== undefined) this.#evictFor(waiter);
@@ -180,7 +186,7 @@ export class MemoryBudget {
   }
 
   /**
-   * Makes room for a client that holds nothing, by disconnecting slow requests of the clients that hold the most.
+   * Makes room for a starved client, by disconnecting slow requests of the clients that hold the most.
    * Shares alone would let a few clients keep the whole budget by never reading their responses.
    */
   #evictFor({ reservation, bytes }: Waiter): void {

@@ -27,6 +27,7 @@ export function estimateDocumentBytes(length: number): number {
 interface BudgetedRequest extends MemoryHolder {
   readonly queueKey: string;
   readonly user: string | null;
+  readonly identity: { readonly isPresigned: boolean };
   readonly accessChecks: { recheckIfDue(): Promise<void> };
   readonly metrics: { recordRejection(reason: 'overload'): void } | undefined;
   waitUntilDequeued(ready: Promise<void>): Promise<boolean>;
@@ -41,7 +42,9 @@ export class RequestMemory {
   constructor(budget: MemoryBudget, request: BudgetedRequest) {
     this.#budget = budget;
     this.#request = request;
-    this.#reservation = new Reservation(request, request.queueKey, request.user === null);
+    // Anyone may hold a presigned URL, and must not be able to stall the signer's own requests with it.
+    const client = request.identity.isPresigned ? `${request.queueKey} (presigned)` : request.queueKey;
+    this.#reservation = new Reservation(request, client, request.user === null);
   }
 
   /**

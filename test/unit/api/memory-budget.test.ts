@@ -25,6 +25,7 @@ afterEach(() => void jest.useRealTimers());
 class FakeRequest {
   readonly queueKey: string;
   readonly user: string | null;
+  readonly identity: { readonly isPresigned: boolean };
   readonly memory: RequestMemory;
   readonly accessChecks = { recheckIfDue: () => Promise.resolve() };
   readonly metrics = undefined;
@@ -32,8 +33,9 @@ class FakeRequest {
   isConnected = true;
   isStalled = false;
 
-  constructor(client: string, mebibytes: number) {
+  constructor(client: string, mebibytes: number, isPresigned = false) {
     this.queueKey = client;
+    this.identity = { isPresigned };
     this.user = /^\d/.test(client) ? null : client;
     this.memory = new RequestMemory(budget, this);
     this.memory.reserve(mebibytes * MIB).then(
@@ -140,4 +142,19 @@ test('a slow request is not evicted if that would not make room', async () => {
   const waiter = await send('carl', 64);
   await jest.advanceTimersByTimeAsync(2 * MIN_HOLD_MS);
   expect([upload.state, waiter[0]?.state]).toEqual(['running', 'waiting']);
+});
+
+test('a client that holds a little memory still gets slow requests evicted', async () => {
+  const holders = [...(await send('anna', 32, 4)), ...(await send('ben', 32, 2))];
+  const download = await send('carl', 0.125);
+  for (const holder of [...holders, ...download]) holder.isStalled = true;
+  const listing = await send('carl', 50);
+  await jest.advanceTimersByTimeAsync(MIN_HOLD_MS + 1000);
+  expect([download[0]?.state, listing[0]?.state]).toEqual(['running', 'running']);
+});
+
+test("the holders of presigned URLs cannot use up the signer's share", async () => {
+  const completions = Array.from({ length: 10 }, () => new FakeRequest('anna', 36, true));
+  expect(count(await send('anna', 50), 'running')).toBe(1);
+  expect(count(completions, 'running')).toBe(3);
 });
