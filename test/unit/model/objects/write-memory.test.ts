@@ -1,5 +1,7 @@
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
+import { BUDGET_BYTES } from '../../../../src/api/http/memory-budget.ts';
 import { RequestBody } from '../../../../src/api/http/request-body.ts';
+import { BULK_WRITE_BYTES, estimateDocumentBytes } from '../../../../src/api/http/request-memory.ts';
 import { S3Gateway } from '../../../support/s3-gateway.ts';
 
 let gateway: S3Gateway;
@@ -37,7 +39,8 @@ test.each([
   ['CompleteMultipartUpload', 'POST', UPLOAD, `<CompleteMultipartUpload>${PART}</CompleteMultipartUpload>`],
   ['AbortMultipartUpload', 'DELETE', UPLOAD, ''],
   ['DeleteObjects', 'POST', '/files?delete', '<Delete><Object><Key>a</Key></Object></Delete>'],
-])('at most 32 %s requests run at once, and at most 24 of one user', async (_name, method, target, body) => {
+])("one user's %s requests fill half of the memory, and leave room for others", async (_name, method, target, body) => {
+  const limit = Math.floor(BUDGET_BYTES / 2 / (BULK_WRITE_BYTES + estimateDocumentBytes(body.length)));
   const barrier = createBarrier();
   jest.spyOn(gateway.store.uploads, 'complete').mockImplementation(barrier.wait);
   jest.spyOn(gateway.store.uploads, 'get').mockImplementation(barrier.wait);
@@ -45,17 +48,17 @@ test.each([
   const credential = await gateway.addUser('other');
   const grants = [{ resource: 'files/', permissions: ['write', 'delete'] }] as const;
   await gateway.identities.saveUser({ name: 'other', grants, mayCreateBuckets: false, roles: [] }, 'any');
-  const responses = Array.from({ length: 30 }, () => gateway.send(method, target, { body }));
-  while (barrier.count < 24) await sleep(5);
+  const responses = Array.from({ length: 36 }, () => gateway.send(method, target, { body }));
+  while (barrier.count < limit) await sleep(5);
   await sleep(100);
   const runningForOneUser = barrier.count;
   responses.push(...Array.from({ length: 10 }, () => gateway.send(method, target, { body, credential })));
-  while (barrier.count < 32) await sleep(5);
+  while (barrier.count < runningForOneUser + 10) await sleep(5);
   await sleep(100);
   const running = barrier.count;
   barrier.release();
   await Promise.all(responses);
-  expect([runningForOneUser, running, barrier.count]).toEqual([24, 32, 40]);
+  expect([runningForOneUser, running, barrier.count]).toEqual([limit, limit + 10, 46]);
 });
 
 test("a document counts against its user's limit until the handler returns", async () => {
@@ -64,15 +67,19 @@ test("a document counts against its user's limit until the handler returns", asy
   const body = `<CompleteMultipartUpload>${PART}</CompleteMultipartUpload>`.padEnd(4 * 2 ** 20);
   const send = (): ReturnType<S3Gateway['send']> => gateway.send('POST', UPLOAD, { body });
   const responses = [];
-  while (responses.length < 8) {
+  while (responses.length < 3) {
     responses.push(send());
     while (barrier.count < responses.length) await sleep(1);
   }
   complete.mockRestore();
-  const { code } = await send();
+  const acquire = jest.spyOn(gateway.memoryBudget, 'acquire');
+  const queued = send();
+  while (acquire.mock.calls.length === 0) await sleep(1);
+  const { usedBytes } = gateway.memoryBudget;
   barrier.release();
   await Promise.all(responses);
-  expect([code, (await send()).code]).toEqual(['SlowDown', 'NoSuchUpload']);
+  expect(usedBytes).toBe(3 * (BULK_WRITE_BYTES + estimateDocumentBytes(body.length)));
+  expect((await queued).code).toBe('NoSuchUpload');
 });
 
 test('a rejected copy closes its source', async () => {
