@@ -13,6 +13,7 @@ import { api, session, formatError } from './api.ts';
 import { Buckets } from './buckets.tsx';
 import { DeletedObjects } from './deleted-objects.tsx';
 import { Metrics } from './metrics.tsx';
+import { NewKeyDialog } from './new-key-dialog.tsx';
 import { ObjectBrowser } from './object-browser.tsx';
 import { ToastRegion, showErrorToast } from './toast.tsx';
 import { Users } from './users.tsx';
@@ -169,7 +170,7 @@ function Console({
         </span>
       </header>
       <main>
-        {view === 'people' && <Users />}
+        {view === 'people' && <Users isAuthDisabled={isOpen} />}
         {view === 'webhooks' && <Webhooks />}
         {view === 'ring' && <Cluster isOperator={isOperator} />}
         {view === 'metrics' && <Metrics isAdmin={hasRole('admin')} />}
@@ -189,4 +190,11 @@ function Console({
 }
 
 const root = document.getElementById('app');
-if (root !== null) render(<App />, root);
+if (root !== null)
+  render(
+    <>
+      <App />
+      <NewKeyDialog />
+    </>,
+    root,
+  );

@@ -1,12 +1,7 @@
 /** Management of users, permissions and access keys. */
 import type { JSX } from 'preact';
 import { useContext, useState } from 'preact/hooks';
-import type {
-  GrantJson as Grant,
-  KeyJson as Key,
-  NewKeyJson as NewKey,
-  UserJson as User,
-} from '../../src/common/domain/api-types.ts';
+import type { GrantJson as Grant, KeyJson as Key, UserJson as User } from '../../src/common/domain/api-types.ts';
 import {
   CreateAccessKey,
   DeleteAccessKey,
@@ -20,19 +15,11 @@ import {
 import { api } from './api.ts';
 import { DeclarationStatus, DeclaredLabel, DeclaredWarning } from './declaration.tsx';
 import { formatCount, formatDate } from './formats.ts';
+import { showNewKey } from './new-key-dialog.tsx';
 import { getFormList, Groups, Policies } from './policies.tsx';
 import { showToast, showErrorToast } from './toast.tsx';
 import { TrustForm, WebIdentities } from './web-identities.tsx';
-import {
-  ActionForm,
-  CopyField,
-  Dialog,
-  Field,
-  ErrorMessage,
-  IsTemporary,
-  useRequest,
-  getFormValue,
-} from './widgets.tsx';
+import { ActionForm, Dialog, Field, ErrorMessage, IsTemporary, useRequest, getFormValue } from './widgets.tsx';
 
 const PERMISSIONS = ['list', 'read', 'write', 'delete', 'administer', 'backup'] as const;
 const ROLES = {
@@ -61,7 +48,7 @@ async function listKeys(users: readonly User[]): Promise<readonly Key[]> {
   return keys;
 }
 
-export function Users(): JSX.Element {
+export function Users({ isAuthDisabled }: { readonly isAuthDisabled: boolean }): JSX.Element {
   const isReadOnly = useContext(IsTemporary);
   const openLabel = isReadOnly ? 'View' : 'Edit';
   // The cursors that led to the current page.
@@ -70,9 +57,8 @@ export function Users(): JSX.Element {
   const keys = useRequest(() => listKeys(users.value?.users ?? []), [users.value]);
   const nextCursor = users.value?.cursor ?? null;
   const [editedUser, setEditedUser] = useState<User | null>(null);
-  const [createdKey, setCreatedKey] = useState<NewKey | null>(null);
   const createKey = async (user: string): Promise<void> => {
-    setCreatedKey(await api.call(CreateAccessKey, { targetUser: user }));
+    showNewKey(await api.call(CreateAccessKey, { targetUser: user }));
     keys.reload();
   };
   const openUser = (name: string): void => {
@@ -105,6 +91,12 @@ export function Users(): JSX.Element {
         <p class="card notice">
           With single sign-on, this page is read-only, because a change here could grant access that outlasts your
           session. To make changes, sign in with an access key.
+        </p>
+      )}
+      {isAuthDisabled && (
+        <p class="card notice">
+          The first access key enables authentication permanently. Give its user the admin role, or you will have to
+          restart a node with a root key to administer the cluster.
         </p>
       )}
       <DeclarationStatus />
@@ -192,13 +184,6 @@ export function Users(): JSX.Element {
           onChange={users.reload}
           onCreateKey={createKey}
         />
-      )}
-      {createdKey !== null && (
-        <Dialog title="New access key" onClose={() => setCreatedKey(null)}>
-          <p>The secret key is shown only once. Store it securely.</p>
-          <CopyField label="Access key" text={createdKey.accessKey} />
-          <CopyField label="Secret key" text={createdKey.secretKey} />
-        </Dialog>
       )}
     </section>
   );

@@ -1,12 +1,17 @@
-/** Starts a cluster with authentication enabled, and a browser for the console of its first node. */
+/** Starts a cluster, by default with a root key, and a browser for the console of its first node. */
 import { existsSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { chromium, type Browser, type Page } from 'playwright-core';
 import { reservePorts, RealCluster, type RealNode } from '../../support/real-cluster.ts';
 
+type Environment = Readonly<Record<string, string>>;
+
 const AXE_CORE_SOURCE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 export const ROOT_CREDENTIALS = { id: 'rootkey', secret: 'root-secret' };
-const ENVIRONMENT = { DHT_ROOT_ACCESS_KEY: ROOT_CREDENTIALS.id, DHT_ROOT_SECRET_KEY: ROOT_CREDENTIALS.secret };
+const ROOT_KEY_ENVIRONMENT: Environment = {
+  DHT_ROOT_ACCESS_KEY: ROOT_CREDENTIALS.id,
+  DHT_ROOT_SECRET_KEY: ROOT_CREDENTIALS.secret,
+};
 const BROWSER_PATHS = ['/usr/bin/chromium', '/usr/bin/chromium-browser', '/usr/bin/google-chrome'];
 const START_TIMEOUT_MS = 90_000;
 const UI_TIMEOUT_MS = 30_000;
@@ -21,18 +26,30 @@ export class ConsoleFixture {
   /** The console port of each node. */
   readonly ports: readonly number[];
   readonly #flags: readonly string[];
+  readonly #environment: Environment;
 
-  private constructor(cluster: RealCluster, browser: Browser, ports: readonly number[], flags: readonly string[]) {
+  private constructor(
+    cluster: RealCluster,
+    browser: Browser,
+    ports: readonly number[],
+    flags: readonly string[],
+    environment: Environment,
+  ) {
     this.cluster = cluster;
     this.browser = browser;
     this.ports = ports;
     this.#flags = flags;
+    this.#environment = environment;
   }
 
-  static async start(nodeCount: number, flags: readonly string[] = []): Promise<ConsoleFixture> {
+  static async start(
+    nodeCount: number,
+    flags: readonly string[] = [],
+    environment = ROOT_KEY_ENVIRONMENT,
+  ): Promise<ConsoleFixture> {
     const cluster = await RealCluster.create();
     const browser = await chromium.launch({ executablePath: BROWSER_PATH ?? '', args: ['--no-sandbox'] });
-    const fixture = new ConsoleFixture(cluster, browser, await reservePorts(nodeCount), flags);
+    const fixture = new ConsoleFixture(cluster, browser, await reservePorts(nodeCount), flags, environment);
     try {
       for (let i = 0; i < nodeCount; i++) {
         const node = await cluster.add();
@@ -51,7 +68,7 @@ export class ConsoleFixture {
     const [bootstrapNode] = this.cluster.nodes;
     const seeds = bootstrapNode === undefined || bootstrapNode === node ? [] : ['--join', bootstrapNode.name];
     const flags = ['--console-port', String(this.ports[node.index]), '--s3-domain', 's3.localhost'];
-    this.cluster.start(node, [...flags, ...this.#flags, ...seeds], null, ENVIRONMENT);
+    this.cluster.start(node, [...flags, ...this.#flags, ...seeds], null, this.#environment);
   }
 
   get url(): string {

@@ -125,3 +125,32 @@ describeWithBrowser('console users', () => {
     await page.getByText('The declaration manages this user').waitFor();
   });
 });
+
+describeWithBrowser('console users of an open cluster', () => {
+  test('the first access key, which ends the anonymous session, stays visible until it is dismissed', async () => {
+    const fixture = await ConsoleFixture.start(1, [], {});
+    try {
+      const page = await fixture.open();
+      await page.getByRole('link', { name: 'Users' }).click();
+      await page.getByText('The first access key enables authentication permanently').waitFor();
+      await page.getByRole('button', { name: 'Create user' }).click();
+      await page.getByLabel('User name').fill('ann');
+      await page.getByLabel('Admin: full access').check();
+      await page.getByRole('button', { name: 'Create user and access key' }).click();
+      const dialog = page.getByRole('dialog', { name: 'New access key' });
+      await dialog.waitFor();
+      // The node takes up to five seconds to notice. Its first 401 replaces the page behind the dialog.
+      for (let i = 0; (await page.locator('main.sign-in').count()) === 0; i++) {
+        await page.evaluate(`location.hash = '#/${i % 2 === 0 ? 'files' : 'people'}'`);
+        await page.waitForTimeout(500);
+      }
+      const id = await dialog.getByRole('textbox', { name: 'Access key' }).inputValue();
+      const secret = await dialog.getByRole('textbox', { name: 'Secret key' }).inputValue();
+      await page.keyboard.press('Escape');
+      await signIn(page, { id, secret });
+      await page.getByRole('link', { name: 'Users' }).waitFor();
+    } finally {
+      await fixture.stop();
+    }
+  });
+});
