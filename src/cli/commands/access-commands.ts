@@ -18,6 +18,7 @@ import {
 import type { Input } from '../../common/operations/operation.ts';
 import { fetchBucketNames } from './bucket-command.ts';
 import type { CommandContext } from './command-context.ts';
+import { resolveGatewayCredentials } from './connection-settings.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
 import { NodeClient } from './node-client.ts';
 import { collectValues } from './option-parsers.ts';
@@ -249,6 +250,14 @@ async function addKey(context: CommandContext, user: string, flags: NewKeyFlags)
   // Do not print an imported secret: it is already in use, and this output often ends up in a deployment log.
   const secretLines = imported === null ? [`secret key  ${key.secretKey}`, 'The secret is not shown again.'] : [];
   printResult(context, key, [`access key  ${key.accessKey}`, ...secretLines]);
+  // Only an open node accepts this request without credentials.
+  if ((await resolveGatewayCredentials(context)) === null)
+    printNotice(
+      context.deps.terminal,
+      'the cluster now requires authentication, because it has an access key. To use this key, set ' +
+        `DHT_TOKEN=ACCESS_KEY:SECRET_KEY. Unless ${user} has the admin role, restart a node (or "npm start") with ` +
+        'DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY set to administer the cluster.',
+    );
 }
 
 /** Keys are imported from a file because command-line arguments are visible to other local users. */

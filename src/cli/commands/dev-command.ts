@@ -145,7 +145,8 @@ async function printReadyMessage(
   const requiresAuth = link !== first.console;
   const signInHint =
     link === null
-      ? 'Sign in with your access key.'
+      ? 'Sign in with your access key.\n' +
+        'If the cluster has no administrator, restart with DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY set.'
       : 'This sign-in link works once and expires in 10 minutes. After that, use your access key.';
   const headline =
     absent.length === 0

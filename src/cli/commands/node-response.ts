@@ -5,8 +5,9 @@ import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { CommandFailure, EXIT, type ExitCode } from './exit-code.ts';
 
 const CREDENTIALS_HINT =
-  'Check DHT_TOKEN; a replaced root key stays revoked. Cluster commands such as status and recover also accept the ' +
-  "node's cluster secret (--cluster-secret-file), even without a quorum.";
+  'Check DHT_TOKEN; a replaced root key stays revoked. Status and recovery also accept the cluster secret ' +
+  '(--cluster-secret-file), even without a quorum. If the cluster has no administrator, restart a node with ' +
+  'DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY set.';
 
 export class HttpStatusError extends CommandFailure {
   /** The parsed application/problem+json body, or null if the body has another format. */
