@@ -102,6 +102,14 @@ describe('while the mode is unknown', () => {
     await expectStatus([...STATUS, 'admin POST /v1/node/join'], /503/);
   });
 
+  test('an open node that has lost its quorum says so, and does not advise a restart', async () => {
+    fixture = await HttpFixture.start({ adminToken: OPERATOR_TOKEN });
+    fixture.isAuthModeOutdated = true;
+    const { detail } = await readProblem(await send('gateway GET /v1/objects'));
+    expect(detail).toMatch(/^This node has no quorum.*"dht status"/);
+    expect(detail).not.toContain('--anonymous');
+  });
+
   test('a remote client cannot manage a node whose last read of the mode was slow', async () => {
     fixture = await HttpFixture.start({ isExposed: true });
     fixture.isAuthModeOutdated = true;

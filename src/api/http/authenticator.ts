@@ -89,7 +89,8 @@ const REMOTE_CLIENT: User = {
 const JOINING_CLIENT: User = { ...LOCAL_CLIENT, mayCreateBuckets: false, roles: ['viewer', 'operator'] };
 
 const CLUSTER_SECRET_ADVICE =
-  'Status and recovery need no quorum with the cluster secret: pass --cluster-secret-file to the dht command.';
+  'Status and recovery need no quorum with the cluster secret: pass --cluster-secret-file to the dht command. ' +
+  'A generated secret is in DATA_DIR/cluster-secret.';
 const ROOT_KEY_ADVICE = 'This node has no cluster secret, so restart it with the root key for status and recovery.';
 
 export class Authenticator {
@@ -188,6 +189,12 @@ export class Authenticator {
   }
 
   #createUnknownModeError(): DhtError {
+    // The last known mode suffices for status and recovery.
+    if (this.isAuthDisabled)
+      return new DhtError(
+        'DHT_ERR_NOT_READY',
+        'This node has no quorum, so it cannot confirm that the cluster is still open. Run "dht status".',
+      );
     const cause =
       this.#options.isAwaitingCluster?.() === true
         ? 'it has not joined a cluster yet'
