@@ -5,6 +5,7 @@
 
 /** The replacement of each removed flag. Its variable is named as usual: --users-file is DHT_USERS_FILE. */
 const REPLACEMENTS: Readonly<Record<string, string>> = {
+  '--api': '"dht canary" always uses the S3 API',
   '--gateway-tokens-file':
     'set a root key with --root-key-file or DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY, and create an access key ' +
     'for each client with "dht user add"; see docs/operations/credentials.md',
