@@ -161,7 +161,7 @@ describe('admin API', () => {
     expect(fixture.node.recoveries).toHaveLength(3);
   });
 
-  test('POST requires the admin token when the port is not bound to loopback', async () => {
+  test('POST requires the operator token when the port is not bound to loopback', async () => {
     await restartFixture({ adminToken: 'correct' });
     for (const headers of [{}, { authorization: 'Bearer wrong' }, { authorization: 'Basic correct' }] as Record<
       string,

@@ -31,7 +31,7 @@ test('a buffered response does not keep the rest of the object or a Buffer pool 
   expect(bodies.map((body) => body.buffer.byteLength - body.length)).toEqual([0, 0]);
 });
 
-/** Resolves once the request has a response, which nobody reads. */
+/** Resolves once the request has a response, whose body is left unread. */
 async function sendWithoutReading(target: string, bearer: string): Promise<ClientRequest> {
   const headers = { authorization: `Bearer ${bearer}` };
   const pendingRequest = request(`http://${gateway.host}${target}`, { headers, agent: false });

@@ -186,7 +186,7 @@ function checkListeners(settings: NodeSettings): void {
   if (!isLoopback(adminListen))
     fail(
       `--admin-listen "${adminListen}" is not a loopback address, so --cluster-secret-file is required to derive ` +
-        'the admin token',
+        'the operator token',
     );
 }
 

@@ -21,7 +21,7 @@ export interface CommandDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly metricsServer: () => MetricsServer;
-  /** Derives the admin token from the cluster secret. */
+  /** Derives the operator token from the cluster secret. */
   readonly adminToken: (clusterSecret: string) => string;
 }
 

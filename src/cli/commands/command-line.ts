@@ -84,8 +84,11 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
     .option('--url <url>', 'gateway URL (env: DHT_URL, default: http://localhost:8080)', collectValues)
     .option('--admin-url <url>', 'admin URL (env: DHT_ADMIN_URL, default: http://localhost:9464)')
     .option('--token-file <file>', 'file with ACCESS_KEY:SECRET_KEY (env: DHT_TOKEN_FILE)')
-    .option('--token <token>', 'the token itself; visible to other local users, so prefer DHT_TOKEN')
-    .option('--cluster-secret-file <file>', 'used to derive the admin token (env: DHT_CLUSTER_SECRET_FILE)')
+    .option('--token <token>', 'ACCESS_KEY:SECRET_KEY; visible to other local users, so prefer DHT_TOKEN')
+    .option(
+      '--cluster-secret-file <file>',
+      'cluster secret, which works without a quorum (env: DHT_CLUSTER_SECRET_FILE)',
+    )
     .addHelpText('after', EXIT_CODE_HELP)
     .exitOverride()
     .configureHelp({ showGlobalOptions: true })

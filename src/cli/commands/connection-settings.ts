@@ -9,13 +9,13 @@ import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-
 const DEFAULT_GATEWAY_URL = 'http://localhost:8080';
 const DEFAULT_ADMIN_URL = 'http://localhost:9464';
 const MAX_FILE_BYTES = 1024 * 1024;
-/** Matches ACCESS_KEY:SECRET_KEY, whose secret may contain ":", or the admin token. */
+/** Matches ACCESS_KEY:SECRET_KEY, whose secret may contain ":", or the operator token. */
 const TOKEN_PATTERN = /^[\x21-\x39\x3b-\x7e]+(?::[\x21-\x7e]+)?$/;
 /** Matches ACCESS_KEY:SECRET_KEY:SESSION_TOKEN. */
 const SESSION_PATTERN = /^(ASIA\w{16}:[\w-]+):([\w-]+)$/;
 
 export interface GatewayCredentials {
-  /** ACCESS_KEY:SECRET_KEY, or the admin token. */
+  /** ACCESS_KEY:SECRET_KEY, or the operator token. */
   readonly token: string;
   readonly sessionToken?: string;
 }

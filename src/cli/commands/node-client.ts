@@ -175,7 +175,7 @@ export class NodeClient extends ApiClient {
   }
 
   /**
-   * Retries. The privileged admin token is sent only if the environment's token is unusable, or if the node rejects
+   * Retries. The privileged operator token is sent only if the environment's token is unusable, or if the node rejects
    * the user's token or responds with 503, as it does if it needs a quorum to verify that token.
    */
   async #sendIdempotentToAdmin(send: (auth: Headers) => Promise<HttpResponse>): Promise<HttpResponse> {

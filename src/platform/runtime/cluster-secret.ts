@@ -1,6 +1,6 @@
 /**
  * The secret shared by all nodes of a cluster, and the keys derived from it. The secret is never used directly. Each
- * purpose has a separate HKDF-SHA256 key, so a leaked admin token, for example, does not reveal the transport key.
+ * purpose has a separate HKDF-SHA256 key, so a leaked operator token, for example, does not reveal the transport key.
  *
  * During a rotation the secret file has two lines. A node authenticates with the first and accepts both. Roll out "old,
  * new" to all nodes, then "new, old", then "new". Source: [RFC5869] "HKDF-Expand"; protocol#encryption.

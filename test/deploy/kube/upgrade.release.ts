@@ -58,7 +58,7 @@ function connect(key: string): s3.S3Client {
   return new s3.S3Client({ endpoint: url, region: 'us-east-1', forcePathStyle: true, maxAttempts: 8, credentials });
 }
 
-/** Returns the distinct statuses with which the pods answer a listing. */
+/** Returns the distinct statuses that the pods return for a listing. */
 async function listStatuses(key: string | null): Promise<number[]> {
   const headers = key === null ? {} : { authorization: `Bearer ${key}` };
   const pods = await client.listPods(RELEASE);

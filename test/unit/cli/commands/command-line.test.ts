@@ -285,7 +285,7 @@ describe('dht get', () => {
 });
 
 describe('cluster commands', () => {
-  test('join and leave send the admin token only if a cluster secret is configured', async () => {
+  test('join and leave send the operator token only if a cluster secret is configured', async () => {
     adapters.inputFiles.set('s', Buffer.from('secret'));
     adapters.responses = [jsonResponse(200, { host: 'h', port: 1, state: 'serving', epoch: 2 })];
     expect(await run(['join', 'a:1', 'b:2', '--cluster-secret-file', 's'])).toBe(EXIT.OK);
@@ -344,7 +344,7 @@ describe('cluster commands', () => {
     expect(adapters.stdout).toBe(message);
   });
 
-  test('status and explain send the admin token only after the user token is rejected', async () => {
+  test('status and explain send the operator token only after the user token is rejected', async () => {
     const unauthorized = jsonResponse(401, {
       code: 'DHT_ERR_UNAUTHORIZED',
       title: 'Unauthorized',
@@ -366,7 +366,7 @@ describe('cluster commands', () => {
     expect(await run(['status'])).toBe(EXIT.ERROR);
     expect(adapters.requests.map(({ headers }) => headers)).toEqual([{}]);
     expect(adapters.stderr).toMatch(/Unknown token\. Check DHT_TOKEN.*--cluster-secret-file/);
-    // A missing secret file must not matter when the request needs no admin token.
+    // A missing secret file must not matter when the request needs no operator token.
     adapters.responses = [jsonResponse(200, { members: [], ranges: {} })];
     await run(['status'], { DHT_CLUSTER_SECRET_FILE: 'none' });
     expect(adapters.stderr).not.toContain('DHT_CLUSTER_SECRET_FILE');
