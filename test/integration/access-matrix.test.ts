@@ -8,7 +8,8 @@ import { assertDefined } from '../../src/common/domain/assert.ts';
 import type { Port } from '../../src/common/operations/operation.ts';
 import { OPERATIONS } from '../../src/common/operations/table.ts';
 import { CALLS } from '../../src/compat/minio/admin/admin-api.ts';
-import { toKeyParent } from '../../src/iam/sts/sessions.ts';
+import { parseProviders } from '../../src/iam/oidc/provider-config.ts';
+import { toKeyParent, type ResolvedSession } from '../../src/iam/sts/sessions.ts';
 import { findOperation, listOperations, toPath } from '../support/operations.ts';
 import { buildPresignedQuery, buildSignedHeaders, type SigningKey } from '../support/sign-request.ts';
 import { HttpFixture } from './http-fixture.ts';
@@ -17,11 +18,20 @@ const OPERATOR_TOKEN = 'operator-token-0123456789';
 /** Each has the role of its name. "user" has neither a role nor a grant. */
 const USERS = ['user', 'viewer', 'operator', 'admin'] as const;
 type UserName = (typeof USERS)[number];
-/** "session" and "presigned" derive from the administrator's key. */
-const DIRECT_CALLERS = ['anonymous', 'wrong secret', 'presigned', 'session', 'operator token', ...USERS] as const;
+/** "session" and "presigned" derive from the administrator's key. The OIDC callers are administrators too. */
+const DIRECT_CALLERS = [
+  'anonymous',
+  'wrong secret',
+  'presigned',
+  'session',
+  'OIDC session',
+  'operator token',
+  ...USERS,
+] as const;
 const CONSOLE_CALLERS = [
   'console anonymous',
   'console bearer',
+  'console single sign-on',
   ...USERS.map((name) => `console ${name}` as const),
 ] as const;
 const CALLERS = [...DIRECT_CALLERS, ...CONSOLE_CALLERS];
@@ -29,7 +39,7 @@ type Caller = (typeof CALLERS)[number];
 
 const DIRECT_ADMINS: readonly Caller[] = ['admin', 'operator token'];
 const PERMANENT_ADMINS: readonly Caller[] = [...DIRECT_ADMINS, 'console admin'];
-const ADMINS: readonly Caller[] = [...PERMANENT_ADMINS, 'session'];
+const ADMINS: readonly Caller[] = [...PERMANENT_ADMINS, 'session', 'OIDC session', 'console single sign-on'];
 const OPERATORS: readonly Caller[] = [...ADMINS, 'operator', 'console operator'];
 const VIEWERS: readonly Caller[] = [...ADMINS, 'viewer', 'console viewer'];
 const SIGNED_IN: readonly Caller[] = [...OPERATORS, ...VIEWERS, 'user', 'console user'];
@@ -87,7 +97,7 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
   { port: 'admin', allowed: OPERATORS, routes: ['GET /v1/ring/preview', 'POST /v1/ring/remove'] },
   {
     port: 'admin',
-    allowed: [...DIRECT_ADMINS, 'session', 'operator'],
+    allowed: [...DIRECT_ADMINS, 'session', 'OIDC session', 'operator'],
     routes: ['node/join', 'node/leave', 'ring/topology', 'ring/recover'].map((path) => `POST /v1/${path}`),
   },
   {
@@ -105,11 +115,16 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
     allowed: CALLERS.filter((caller) => caller !== 'presigned'),
     routes: ['GET /session', 'POST /session', 'DELETE /session', 'POST /oidc/start', 'POST /oidc/session'],
   },
-  { port: 'console', allowed: USERS.map((name) => `console ${name}` as const), routes: ['POST /links'] },
+  {
+    port: 'console',
+    allowed: [...USERS.map((name) => `console ${name}` as const), 'console single sign-on'],
+    routes: ['POST /links'],
+  },
 ];
 
 let fixture: HttpFixture;
-let session: SigningKey & { readonly token: string };
+let session: ResolvedSession;
+let oidcSession: ResolvedSession;
 const cookies = new Map<string, string>();
 
 const toKey = (name: UserName): SigningKey => ({ id: `${name}-key`, secret: `secret-of-${name}` });
@@ -131,6 +146,20 @@ beforeAll(async () => {
   const parent = toKeyParent(assertDefined(await identities.findKey(toKey('admin').id), 'key'));
   const limits = { durationSeconds: null, policy: null, policyNames: [] };
   session = await singleSignOn.sessions.issue({ parent, name: 'test', ...limits });
+  const client = { url: 'https://console.example', clientId: 'console' };
+  const provider = {
+    name: 'corp',
+    issuer: 'https://idp.example',
+    audiences: ['dht'],
+    groupsClaim: 'groups',
+    console: client,
+  };
+  singleSignOn.federation.providers.configure(parseProviders(JSON.stringify([provider])));
+  await identities.groups.save({ name: 'admins', policies: ['consoleAdmin'] });
+  const subject = { kind: 'federated', provider: 'corp', subject: 'ann', name: 'ann', groups: ['admins'] } as const;
+  oidcSession = await singleSignOn.sessions.issue({ parent: subject, name: 'test', ...limits });
+  const token = await singleSignOn.ssoSessions.create({ parent: subject, expiresMs: oidcSession.claims.expiresMs });
+  cookies.set('console single sign-on', `dht-session-${consolePort}=sso:${token}`);
   // Every path parameter has the value "here".
   expect(await send('admin', 'gateway', 'PUT', '/here')).toBe(200);
 });
@@ -154,6 +183,7 @@ function send(caller: Caller, port: Port, method: string, target: string, authen
     'wrong secret': authenticate({ ...admin, secret: 'wrong-secret' }),
     'operator token': { authorization: `Bearer ${OPERATOR_TOKEN}` },
     session: { ...authenticate(session), 'x-amz-security-token': session.token },
+    'OIDC session': { ...authenticate(oidcSession), 'x-amz-security-token': oidcSession.token },
     'console bearer': bearer(admin),
   };
   const ownTarget = caller === 'presigned' ? `${path}?${buildPresignedQuery(admin, { method, host, path })}` : target;
@@ -218,7 +248,7 @@ test.each([...CALLS.keys()])(
     // An admitted call of this API version gets status 426, and so changes nothing.
     const path = `/minio/admin/v4/${name}`;
     const sign = (key: SigningKey): OutgoingHttpHeaders => {
-      const headers = key === session ? { 'x-amz-security-token': session.token } : {};
+      const headers = 'token' in key ? { 'x-amz-security-token': String(key.token) } : {};
       return buildSignedHeaders(key, {
         method,
         host: `127.0.0.1:${fixture.port}`,
