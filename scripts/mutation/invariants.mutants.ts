@@ -17,6 +17,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/v1/bucket-handlers.ts', ADMIN, [
     ["a restore reads a denied bucket's copy", "{ effects: ['s3:ListBucket', 's3:GetObject'] }", '{}'],
   ]),
+  ...createMutants('src/api/v1/configuration-handlers.ts', ADMIN, [
+    ["a replaced webhook receives a denied bucket's events", 'if (replace)', 'if (false)'],
+    ["a replaced target receives a denied bucket's objects", 'if (body.replace)', 'if (false)'],
+  ]),
   ...createMutants('src/api/admin/status-handlers.ts', ADMIN, [
     ["a viewer searches a node's keys", 'node.files(null, 1)', 'node.files(cursor ?? null, 1)'],
     ["a node's keys ignore a Deny", "{ effects: ['s3:ListBucket'] }", '{}'],
@@ -60,12 +64,20 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/s3/operations/import.ts', EFFECTS, [
     ["completing an import ignores the upload's lock", 'await authorizeCompletion(request, bucket, upload);', ''],
     ['an import replaces a protected null version', 'versionId === NULL_VERSION_ID &&', 'false &&'],
+    ['an import removes a legal hold by omitting it', 'lock.legalHold === null', 'false'],
+    [
+      'an import skips the default retention despite a Deny',
+      "checkEffects(['s3:PutObjectRetention'],",
+      'checkEffects([],',
+    ],
   ]),
   ...createMutants('src/api/s3/operations/bucket-lifecycle.ts', EFFECTS, [
     ['a lifecycle rule ignores a Deny', 'checkEffects(listEffects(rule),', 'checkEffects([],'],
   ]),
   ...createMutants('src/api/s3/operations/bucket-replication.ts', EFFECTS, [
     ['a replication rule ignores a Deny', 'checkEffects(COPY_EFFECTS,', 'checkEffects([],'],
+    ['a destination is a denied bucket', 'bucket.name === destinationName ||', ''],
+    ["a destination is a denied bucket's copy", '|| bucket.replication?.destination.bucket === destinationName', ''],
   ]),
   ...createMutants('src/api/s3/operations/bucket-notification.ts', EFFECTS, [
     ['a notification rule ignores a Deny', "checkEffects(['s3:ListBucket'],", 'checkEffects([],'],

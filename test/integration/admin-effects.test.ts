@@ -7,6 +7,7 @@ import { HttpFixture } from './http-fixture.ts';
 
 const ROOT = { id: 'rootkey', secret: 'root-secret' };
 const ROOT_TOKEN = `${ROOT.id}:${ROOT.secret}`;
+const NOWHERE = 'http://127.0.0.1:1';
 let fixture: HttpFixture;
 let userCount = 0;
 
@@ -56,6 +57,12 @@ test.each([
     isScoped: true,
   },
   { line: 'POST gateway/v1/buckets/vault/replication/resume', action: 'PutReplicationConfiguration', isScoped: true },
+  { line: 'PUT gateway/v1/webhooks/hook', action: 'ListBucket', body: { endpoint: NOWHERE, replace: true } },
+  {
+    line: 'PUT gateway/v1/targets/far',
+    action: 'GetObject',
+    body: { endpoint: NOWHERE, accessKey: 'key', secretKey: 'secret-key', replace: true },
+  },
   { line: 'POST gateway/v1/config/export', action: 'GetBucketPolicy' },
   { line: 'POST gateway/v1/declaration/validate', action: 'GetLifecycleConfiguration', body: { text: '' } },
 ])('$line obeys a Deny of s3:$action', async ({ line, action, body, isScoped = false }) => {
@@ -73,6 +80,9 @@ test('an operation that spans buckets obeys a Deny of s3:ListAllMyBuckets', asyn
   const { token } = await addUser({ roles: ['admin'] }, { Action: 's3:ListAllMyBuckets', Resource: '*' });
   for (const target of ['fsck', 'fsck/results', 'node?files=true'])
     expect((await call(`GET admin/v1/${target}`, token)).status).toBe(403);
+  // The error names the buckets that use them.
+  for (const target of ['webhooks/hook', 'targets/far'])
+    expect((await call(`DELETE gateway/v1/${target}?dryRun=true`, token)).status).toBe(403);
   expect((await call('GET admin/v1/fsck?prefix=vault/', token)).status).not.toBe(403);
 });
 

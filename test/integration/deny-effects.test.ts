@@ -71,6 +71,53 @@ test.each([
   expect(await sendIfDenied('other')).not.toBe('AccessDenied');
 });
 
+test('an import cannot remove a legal hold by omitting it if setting it to OFF is denied', async () => {
+  const hold = { 'x-amz-object-lock-legal-hold': 'ON' };
+  await gateway.send('PUT', '/vault/held?dht-import&versionId=v', { headers: { ...IDENTITY, ...hold } });
+  const Condition = { StringEquals: { 's3:object-lock-legal-hold': 'OFF' } };
+  const credential = await addAdmin({ Action: 's3:PutObjectLegalHold', Resource: '*', Condition });
+  const protect = async (headers: Record<string, string>): Promise<string | null> =>
+    (await gateway.send('PUT', '/vault/held?dht-import-protection&versionId=v', { credential, headers })).code;
+  expect([await protect(hold), await protect({})]).toEqual([null, 'AccessDenied']);
+});
+
+test('an import, which skips the default retention, obeys a Deny of s3:PutObjectRetention', async () => {
+  const configuration =
+    '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>' +
+    '<Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>';
+  await gateway.send('PUT', '/worm', { headers: { 'x-amz-bucket-object-lock-enabled': 'true' } });
+  expect((await gateway.send('PUT', '/worm?object-lock', { body: configuration })).status).toBe(200);
+  const credential = await addAdmin({ Action: 's3:PutObjectRetention', Resource: '*' });
+  const send = async (method: string, target: string, headers = {}, body = ''): Promise<string | null> =>
+    (await gateway.send(method, target, { credential, headers, body })).code;
+  expect(await send('PUT', '/worm/a?dht-import&versionId=v', IDENTITY)).toBe('AccessDenied');
+  const id = /<UploadId>(.*?)</.exec((await gateway.send('POST', '/worm/a?dht-import-uploads')).text)?.[1] ?? '';
+  const parts =
+    '<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>e</ETag></Part></CompleteMultipartUpload>';
+  expect(await send('POST', `/worm/a?dht-import-upload=${id}&versionId=v`, IDENTITY, parts)).toBe('AccessDenied');
+  expect(await send('PUT', '/worm/a')).toBeNull();
+  expect(await send('PUT', '/vault/plain?dht-import&versionId=v', IDENTITY)).toBeNull();
+});
+
+test.each(['GetObject', 'PutObject', 'DeleteObject'])(
+  'a replication destination that is another bucket or its copy obeys its Deny of s3:%s',
+  async (action) => {
+    await gateway.send('PUT', '/scratch');
+    const { buckets } = gateway.store;
+    const replication = { role: '', destination: { target: 'far', bucket: 'backup' }, rules: [], configuredMs: 0 };
+    await buckets.update(await buckets.get('vault'), () => ({ replication }));
+    const credential = await addAdmin({ Action: `s3:${action}`, Resource: 'arn:aws:s3:::vault/*' });
+    // Even a disabled rule selects the copy from which "dht replication restore" reads.
+    const replicate = async (destination: string): Promise<string | null> => {
+      const body = REPLICATION.replace('copy', destination).replace('Enabled', 'Disabled');
+      return (await gateway.send('PUT', '/scratch?replication', { credential, body })).code;
+    };
+    expect([await replicate('vault'), await replicate('backup')]).toEqual(['AccessDenied', 'AccessDenied']);
+    expect(await replicate('copy')).not.toBe('AccessDenied');
+    await buckets.update(await buckets.get('vault'), () => ({ replication: null }));
+  },
+);
+
 test("completing an import upload obeys a Deny of the upload's legal hold", async () => {
   const headers = { 'x-amz-object-lock-legal-hold': 'ON' };
   const { text } = await gateway.send('POST', '/vault/large?dht-import-uploads', { headers });

@@ -9,6 +9,7 @@ import type { KmsKeys, KmsKeyView } from '../../model/encryption/kms-keys.ts';
 import type { Notifications } from '../../services/notifications/notifications.ts';
 import type { WebhookSummary } from '../../services/notifications/webhooks.ts';
 import { implement, type Implementation } from '../http/dispatcher.ts';
+import { checkEffects } from '../http/gate.ts';
 import { validate } from '../http/json-requests.ts';
 
 export interface ConfigurationServices {
@@ -40,9 +41,11 @@ function implementWebhooks(notifications: Notifications): Implementation[] {
       const all = (await webhooks.list()).map(toWebhookJson);
       return { webhooks: all.map((webhook) => ({ ...webhook, buckets: buckets.get(webhook.name) ?? [] })) };
     }),
-    implement(operations.PutWebhook, async ({ webhook: name, body: { replace, ...fields } }) =>
-      toWebhookJson(await webhooks.add(validate(webhookDefinitionSchema, { name, ...fields }), replace)),
-    ),
+    implement(operations.PutWebhook, async ({ webhook: name, body: { replace, ...fields } }, context) => {
+      // A replacement receives the events of every bucket that uses the webhook.
+      if (replace) checkEffects({ effects: ['s3:ListBucket'] }, context, {});
+      return toWebhookJson(await webhooks.add(validate(webhookDefinitionSchema, { name, ...fields }), replace));
+    }),
     implement(operations.DeleteWebhook, ({ webhook, dryRun }) => webhooks.delete(webhook, { dryRun })),
     implement(operations.TestWebhook, async ({ webhook }) => ({ status: await notifications.testWebhook(webhook) })),
   ];
@@ -56,7 +59,9 @@ function implementTargets(replication: BucketReplication): Implementation[] {
       const all = await targets.list();
       return { targets: all.map((target) => ({ ...target, buckets: buckets.get(target.name) ?? [] })) };
     }),
-    implement(operations.PutReplicationTarget, ({ replicationTarget, body }) => {
+    implement(operations.PutReplicationTarget, ({ replicationTarget, body }, context) => {
+      // A replacement receives the objects of every bucket that uses the target.
+      if (body.replace) checkEffects({ effects: ['s3:ListBucket', 's3:GetObject'] }, context, {});
       const key = { id: body.accessKey, secret: body.secretKey };
       const connection = { endpoint: new URL(body.endpoint).origin, region: body.region, key };
       return replication.addTarget(replicationTarget, connection, body.replace);

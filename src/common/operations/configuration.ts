@@ -54,6 +54,7 @@ export const DeleteWebhook = defineOperation({
   route: 'DELETE /v1/webhooks/:webhook',
   summary: 'Unregister a webhook that no bucket uses',
   ...ADMIN_WRITE,
+  effects: ['s3:ListAllMyBuckets'],
   query: dryRunQuery,
   errors: {
     DHT_ERR_NOT_FOUND: 'The webhook does not exist.',
@@ -103,6 +104,7 @@ export const DeleteReplicationTarget = defineOperation({
   route: 'DELETE /v1/targets/:replicationTarget',
   summary: 'Unregister a replication target that no bucket uses',
   ...ADMIN_WRITE,
+  effects: ['s3:ListAllMyBuckets'],
   query: dryRunQuery,
   errors: {
     DHT_ERR_NOT_FOUND: 'The target does not exist.',

@@ -1,9 +1,10 @@
 /** Source: [S3] PutBucketReplication, "Replication configuration file elements". */
-import { isBucketName } from '../../../model/buckets/bucket.ts';
+import { hasIdentityPolicies } from '../../../iam/access/principal.ts';
+import { isBucketName, type Bucket } from '../../../model/buckets/bucket.ts';
 import type { ReplicationConfig, ReplicationRule } from '../../../model/buckets/replication-rules.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { createGetHandler, readConfiguration } from '../bucket-configuration.ts';
-import { invalidArgument, type ResourceHandler } from '../s3-request.ts';
+import { invalidArgument, type ResourceHandler, type S3Request } from '../s3-request.ts';
 import { malformedXml, type XmlElement, type XmlNode } from '../xml.ts';
 
 const ARN_PREFIX = 'arn:aws:s3:::';
@@ -11,6 +12,8 @@ const MAX_ID_LENGTH = 255;
 /** All bucket settings share one size-limited record. */
 const MAX_CONFIG_BYTES = 8 * 1024;
 const COPY_EFFECTS = ['s3:ListBucket', 's3:GetObject', 's3:GetObjectVersion', 's3:GetObjectTagging'] as const;
+/** Replication writes to the destination, and a restore reads from it. */
+const DESTINATION_EFFECTS = ['s3:ListBucket', 's3:GetObject', 's3:PutObject', 's3:DeleteObject'] as const;
 
 export const getBucketReplication = createGetHandler(
   ({ replication = null }) =>
@@ -32,6 +35,7 @@ export const putBucketReplication: ResourceHandler = async (request, _authz, buc
   const rules = elements.map((element) => parseRule(element, getSinceMs));
   checkRules(rules);
   for (const { isEnabled, prefix } of rules) if (isEnabled) request.checkEffects(COPY_EFFECTS, bucket, prefix);
+  await checkDestinationEffects(request, bucket, destination.bucket);
   const config = { role: root.childText('Role') ?? '', destination, rules, configuredMs };
   if (Buffer.byteLength(JSON.stringify(config)) > MAX_CONFIG_BYTES)
     throw new S3Error('MaxMessageLengthExceeded', `The replication rules are limited to ${MAX_CONFIG_BYTES} bytes.`);
@@ -43,6 +47,16 @@ export const deleteBucketReplication: ResourceHandler = async (request, _authz, 
   await request.service.replication.unconfigure(bucket);
   request.respond(204);
 };
+
+/** A target can be this cluster or hold its backups, so the destination can be another bucket or that bucket's copy. */
+async function checkDestinationEffects(request: S3Request, source: Bucket, destinationName: string): Promise<void> {
+  if (!hasIdentityPolicies(request.principal)) return;
+  const replicatedNames = [...(await request.service.replication.targets.listBuckets()).values()].flat();
+  await request.store.buckets.scan([destinationName, ...replicatedNames], (bucket) => {
+    const isAffected = bucket.name === destinationName || bucket.replication?.destination.bucket === destinationName;
+    if (isAffected && bucket.name !== source.name) request.checkEffects(DESTINATION_EFFECTS, bucket, '');
+  });
+}
 
 function parseDestination(rules: readonly XmlElement[]): ReplicationConfig['destination'] {
   const [arn = '', ...others] = new Set(

@@ -7,7 +7,7 @@ import type { ImportStateJson, StoredVersionJson } from '../../../common/domain/
 import { ModelError } from '../../../common/domain/model-error.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
-import { getImportOrigin, type Version } from '../../../model/records/object-version.ts';
+import { getImportOrigin, type ObjectProtection, type Version } from '../../../model/records/object-version.ts';
 import { NULL_VERSION_ID } from '../../../model/records/seq.ts';
 import { checkImportedRetention, requireUnedited } from '../../../model/transaction/import-rules.ts';
 import type { Precondition } from '../../../model/transaction/guards.ts';
@@ -52,6 +52,7 @@ export async function getImportState(request: S3Request, authz: Authorization): 
 export async function importObject(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const imported = { ...parseIdentity(request, bucket), etag: parseEtag(request) };
   const object = { ...(await parseObjectHeaders(request, authz, bucket)), encryption: parseEncryptionRequest(request) };
+  checkSkippedRetention(request, bucket, object.protection);
   const { isClientWaiting } = request.context;
   const result = await withUploadBody(request, MAX_PUT_BYTES, parseExpectedChecksum(request, null), (body) =>
     writeOnce(request, authz, imported, (precondition) =>
@@ -76,6 +77,7 @@ export async function completeImportUpload(request: S3Request, authz: Authorizat
   await writeOnce(request, authz, imported, async (precondition) => {
     const upload = await getImportUpload(request, authz);
     await authorizeCompletion(request, bucket, upload);
+    checkSkippedRetention(request, bucket, upload.protection);
     await request.store.uploads.complete(authz, upload.id, { ...completion, precondition });
   });
   request.respond(200, ['x-amz-version-id', imported.versionId]);
@@ -89,10 +91,15 @@ export async function abortImportUpload(request: S3Request, authz: Authorization
 
 /** Replaces the tags, retention and legal hold of an imported version. */
 export async function importProtection(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
-  requireVersionId(request);
+  const versionId = requireVersionId(request);
   const tags = parseTagQuery(request.header(TAGS_HEADER) ?? '');
   checkTags(tags);
   const lock = parseLockHeaders(request, bucket, true);
+  // Omitting the legal hold removes it, so policy conditions must see it as OFF.
+  if (bucket.objectLock !== null && lock.legalHold === null)
+    await request
+      .withHeader('x-amz-object-lock-legal-hold', 'OFF')
+      .authorize('s3:PutObjectLegalHold', bucket, request.key, versionId);
   await updateProtection(request, authz, bucket, {
     event: 'ObjectTagging:Put',
     change: (version) => {
@@ -107,6 +114,12 @@ export async function deleteImportedVersion(request: S3Request, authz: Authoriza
   const versionId = requireVersionId(request);
   await request.store.objects.deleteVersion(authz, versionId, { precondition: IS_UNEDITED, bypassesGovernance: false });
   request.respond(204);
+}
+
+/** An imported version does not get the bucket's default retention, which has the effect of removing it. */
+function checkSkippedRetention(request: S3Request, bucket: Bucket, { retention }: ObjectProtection): void {
+  if (retention === null && bucket.objectLock?.default)
+    request.checkEffects(['s3:PutObjectRetention'], bucket, request.key);
 }
 
 /** Runs a write that succeeds without effect if an earlier request has imported the same version. */
