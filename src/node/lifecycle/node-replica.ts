@@ -80,8 +80,8 @@ export class NodeReplica implements LocalReplica {
       const code = isUnreadable(cause) ? 'DHT_ERR_DATA_DAMAGED' : 'DHT_ERR_DISK_FAILED';
       throw new DhtError(code, `Cannot read ${this.#getPath(name)}: ${String(cause)}`, { cause });
     });
-    // The file is empty if its first write failed.
-    if (bytes === null || bytes.length === 0) return null;
+    // An empty file counts as damaged, even after a failed first write: the node did have something to save.
+    if (bytes === null) return null;
     const [text = '', checksum] = bytes.toString('utf8').split('\n', 2);
     if (checksum === String(crc32(text))) return text;
     throw new DhtError('DHT_ERR_DATA_DAMAGED', `Checksum mismatch in ${this.#getPath(name)}`);

@@ -73,12 +73,18 @@ describe('a state file', () => {
     await replica.writeState('scan-cursor', 'é'.repeat(4096));
     await replica.writeState('scan-cursor', 'last');
     const restarted = await boot(volume);
-    expect([await restarted.readState('scan-cursor'), await restarted.readState('scan-counts')]).toEqual([
-      'last',
-      null,
-    ]);
+    expect(await restarted.readState('scan-cursor')).toBe('last');
     volume.flipBit('/data/scan-cursor', 0, 0);
     await expect(restarted.readState('scan-cursor')).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DAMAGED' });
+  });
+
+  test('that is empty, because its first write failed, is not reported as missing', async () => {
+    const volume = new SimDisk({ clock: createTestClock(), random: createTestRandom('disk') }, options);
+    const replica = await boot(volume);
+    await replica.writeState('scan-cursor', 'first');
+    volume.setCapacity(volume.usedBytes());
+    await expect(replica.writeState('auth-mode', 'unknown')).rejects.toMatchObject({ code: 'ENOSPC' });
+    await expect(replica.readState('auth-mode')).rejects.toMatchObject({ code: 'DHT_ERR_DATA_DAMAGED' });
   });
 
   test.each([
