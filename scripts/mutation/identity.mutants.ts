@@ -10,6 +10,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['mode: a node stays open without a quorum', ' && ageMs < SETTINGS_CACHE.maxAgeMs', ''],
       ['mode: a cluster that had credentials is opened', '(await this.#hasHadCredentials())', 'false'],
       ['mode: saved gateway tokens are ignored', 'if (await this.#hasLoadedTokens()) return true;', ''],
+      ['mode: the buckets of gateway tokens are ignored', '(await this.#hasTokenBucket())', 'false'],
       ['mode: a joined node opens its cluster', '!(await this.#mayChooseOpen(clusterId))', 'false'],
       ['mode: a restart lets a joined node open its cluster', 'await this.#save(NEW_NODE);', ''],
       ['mode: a node stays open in another cluster', ' && this.#open.clusterId === this.#deps.node()?.clusterId', ''],

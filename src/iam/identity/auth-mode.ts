@@ -12,9 +12,16 @@ import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { SETTINGS_CACHE } from '../../documents/document-cache.ts';
 import type { Documents } from '../../documents/documents.ts';
-import { AUTH_OPEN_NAME, KEY_PREFIX, REVOKED_TOKEN_PREFIX, toKeyRevocation } from '../../documents/reserved-names.ts';
+import {
+  AUTH_OPEN_NAME,
+  BUCKET_PREFIX,
+  KEY_PREFIX,
+  REVOKED_TOKEN_PREFIX,
+  toKeyRevocation,
+} from '../../documents/reserved-names.ts';
+import { RESERVED_USER_NAMES } from '../access/principal.ts';
 import type { AuthRequirement } from './auth-requirement.ts';
-import type { Freshness } from './identities.ts';
+import { RANDOM_USER_ID, type Freshness } from './identities.ts';
 
 /** "unknown" is a state of a node, which then serves no client. */
 export type AuthMode = 'required' | 'open' | 'unknown';
@@ -63,6 +70,8 @@ const STORE_WAIT = { attempts: 20, intervalMs: 100 };
 const RECOVERY_WAIT_MS = 3_000;
 /** The `auth-mode` file has this text, or the ID of the cluster that the node has seen to be open. */
 const NEW_NODE = 'unknown';
+/** Bounds the search for a bucket that a gateway token has created. */
+const MAX_BUCKETS_CHECKED = 100;
 
 export class AuthModeTracker {
   readonly #deps: AuthModeTrackerDeps;
@@ -171,6 +180,24 @@ export class AuthModeTracker {
     if (await this.#hasLoadedTokens()) return true;
     for (const prefix of [KEY_PREFIX, toKeyRevocation(''), REVOKED_TOKEN_PREFIX])
       if ((await this.#deps.documents.listNames(prefix, { limit: 1, includesCorrupt: true })).length > 0) return true;
+    const hasSavedMode = (await this.#deps.localReplica.readState('auth-mode').catch(() => null)) !== null;
+    return !hasSavedMode && !this.#isNewNode && (await this.#hasTokenBucket());
+  }
+
+  /** This is the only trace of the tokens of other nodes: a token's buckets have its name as their owner. */
+  async #hasTokenBucket(): Promise<boolean> {
+    const { documents } = this.#deps;
+    for (const name of await documents.listNames(BUCKET_PREFIX, {
+      limit: MAX_BUCKETS_CHECKED,
+      includesCorrupt: true,
+    })) {
+      const bucket = await documents.read(BUCKET_PREFIX + name).catch((error: unknown) => {
+        if (isDamage(error)) return null;
+        throw error;
+      });
+      const owner = (bucket?.value as { readonly owner?: string } | undefined)?.owner ?? '';
+      if (owner !== '' && !RESERVED_USER_NAMES.includes(owner) && !RANDOM_USER_ID.test(owner)) return true;
+    }
     return false;
   }
 
@@ -179,7 +206,7 @@ export class AuthModeTracker {
       const text = await this.#deps.localReplica.readState('token-state');
       return Object.values(JSON.parse(text ?? '{}') as Record<string, readonly string[]>).flat().length > 0;
     } catch (error) {
-      if (error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED') return true;
+      if (isDamage(error)) return true;
       throw error;
     }
   }
@@ -201,4 +228,8 @@ export class AuthModeTracker {
       log.debug('Failed to save the authentication mode', { detail: String(error) });
     });
   }
+}
+
+function isDamage(error: unknown): boolean {
+  return error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED';
 }

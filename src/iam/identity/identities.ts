@@ -111,7 +111,7 @@ const MAX_SECRET_LENGTH = 128;
 const MAX_KEYS_PER_USER = 100;
 const USER_ID_BYTES = 32;
 /** Longer than any user name. */
-const RANDOM_USER_ID = /^[\da-f]{64}$/;
+export const RANDOM_USER_ID = /^[\da-f]{64}$/;
 /** The name of an ID never changes, so entries do not expire. */
 const USER_NAME_CACHE = { ...THROTTLED_SETTINGS_CACHE, freshMs: Infinity, maxAgeMs: Infinity };
 

@@ -3,6 +3,7 @@ import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import { Documents } from '../../../../src/documents/documents.ts';
 import {
   AUTH_REQUIRED_NAME,
+  BUCKET_PREFIX,
   KEY_PREFIX,
   REVOKED_TOKEN_PREFIX,
   toKeyRevocation,
@@ -94,6 +95,18 @@ describe('a cluster without a stored mode', () => {
     const node = createNode(CLUSTER_ID);
     node.localReplica.files.set('token-state', tokenState);
     expect([await node.resolve(), await (await joinNode()).resolve()]).toEqual([mode, mode]);
+  });
+
+  test.each([
+    { owner: 'first', mode: 'required' },
+    { owner: 'anonymous', mode: 'open' },
+    { owner: 'root', mode: 'open' },
+    { owner: 'ab'.repeat(32), mode: 'open' },
+    { owner: undefined, mode: 'open' },
+  ])('becomes $mode on a node without saved tokens if a bucket belongs to $owner', async ({ owner, mode }) => {
+    const node = createNode('upgraded');
+    await node.documents.write(`${BUCKET_PREFIX}photos`, { owner }, { kind: 'none' });
+    expect(await node.resolve()).toBe(mode);
   });
 
   test.each([
