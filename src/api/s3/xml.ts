@@ -9,6 +9,7 @@ import { ROOT_ALIASES, XML_SCHEMAS, type Content, type XmlDocumentName } from '.
 
 const MAX_CDATA_SECTIONS = 10_000;
 const MAX_ELEMENT_ATTRIBUTES = 100;
+const NO_ATTRIBUTES = {};
 /** The sax parser limits names, comments and other markup to 64 KiB, but checks that limit only between writes. */
 const PARSER_CHUNK_LENGTH = 16 * 1024;
 /** Parser writes between yields to the event loop. One such batch takes about 10 ms on the slowest input. */
@@ -34,6 +35,7 @@ const CONTROL_REFERENCES = Object.fromEntries(
 /** A parsed element that conforms to its schema. Namespace prefixes are removed from element names. */
 export class XmlElement {
   readonly name: string;
+  /** Empty except for Grantee. */
   readonly attributes: Readonly<Record<string, string>>;
   readonly children: XmlElement[] = [];
   /** Verbatim for strings, and trimmed for other types. A boolean is "true" or "false". */
@@ -142,13 +144,14 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
   const roots: XmlElement[] = [];
   let cdataCount = 0;
   let attributeCount = 0;
-  parser.onattribute = () => {
+  parser.onattribute = ({ value }) => {
     if (++attributeCount > MAX_ELEMENT_ATTRIBUTES) throw malformedXml('too many attributes');
+    flattenAndCheck(value, 'an attribute');
   };
   parser.onopentag = ({ name, attributes }) => {
     attributeCount = 0;
-    const element = new XmlElement(name.slice(name.lastIndexOf(':') + 1), attributes as Record<string, string>);
-    rejectAttributes(element);
+    const localName = name.slice(name.lastIndexOf(':') + 1);
+    const element = new XmlElement(localName, selectAttributes(localName, attributes as XmlElement['attributes']));
     const parent = openElements.at(-1);
     if (
       parent === undefined &&
@@ -165,8 +168,7 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
   const appendText = (fragment: string): void => {
     const element = openElements.at(-1)?.element;
     if (element === undefined) return;
-    // `includes` also makes V8 flatten the string, which sax builds from many small concatenations.
-    if (fragment.includes('\0')) throw malformedXml(`${element.name} contains an invalid character`);
+    flattenAndCheck(fragment, element.name);
     element.text += fragment;
   };
   parser.ontext = appendText;
@@ -183,6 +185,8 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
   for (let offset = 0; offset < text.length; offset += PARSER_CHUNK_LENGTH) {
     parser.write(text.slice(offset, offset + PARSER_CHUNK_LENGTH));
     parser.flush();
+    // The parser's fields hold any unfinished comment, name or attribute while other requests run.
+    for (const field of Object.values(parser)) if (typeof field === 'string') flattenAndCheck(field, 'the markup');
     yield;
   }
   parser.close();
@@ -191,13 +195,21 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
 }
 
 /**
- * Rejects attributes except on Grantee. If they were ignored, a lifecycle rule with `<Filter Prefix="tmp/"/>` would
- * expire the whole bucket.
+ * Rejects NUL. The search also makes V8 flatten the string, which sax builds one character at a time, at 32 bytes each.
  */
-function rejectAttributes({ name, attributes }: XmlElement): void {
+function flattenAndCheck(text: string, label: string): void {
+  if (text.includes('\0')) throw malformedXml(`${label} contains an invalid character`);
+}
+
+/**
+ * Returns the attributes to keep. Only Grantee may have any besides those of XML itself. If they were ignored, a
+ * lifecycle rule with `<Filter Prefix="tmp/"/>` would expire the whole bucket.
+ */
+function selectAttributes(name: string, attributes: XmlElement['attributes']): XmlElement['attributes'] {
+  if (name === 'Grantee') return attributes;
   const unknown = Object.keys(attributes).find((attribute) => !/^xmlns$|^(?:xmlns|xml|xsi):/.test(attribute));
-  if (unknown !== undefined && name !== 'Grantee')
-    throw malformedXml(`unexpected attribute ${unknown.slice(0, MAX_QUOTED_LENGTH)}`);
+  if (unknown !== undefined) throw malformedXml(`unexpected attribute ${unknown.slice(0, MAX_QUOTED_LENGTH)}`);
+  return NO_ATTRIBUTES;
 }
 
 /** Validates and appends a child element. Returns the schema of the child's content. */
