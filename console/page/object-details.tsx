@@ -2,7 +2,6 @@
 import type { JSX } from 'preact';
 import { useContext, useEffect, useState } from 'preact/hooks';
 import { CreateShareLink } from '../../src/common/operations/console.ts';
-import { DeleteObject, PutObject } from '../../src/common/operations/objects.ts';
 import { api, apiFetch, toObjectUrl, toResourcePath } from './api.ts';
 import { formatBytes, formatDate, getBaseName } from './formats.ts';
 import { showToast, showErrorToast } from './toast.tsx';

@@ -1,7 +1,6 @@
 /** S3 bucket and object operations used by the console. */
 import type { BucketSummaryJson } from '../../src/common/domain/api-types.ts';
 import { GetBucketPermissions, ListBuckets } from '../../src/common/operations/buckets.ts';
-import { GetObject } from '../../src/common/operations/objects.ts';
 import { api, ApiError, apiFetch, fetchXml, escapeXml, toObjectUrl, toResourcePath, getElementText } from './api.ts';
 
 export interface Entry {

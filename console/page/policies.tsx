@@ -13,7 +13,6 @@ import {
   PutPolicy,
   UpdateGroup,
 } from '../../src/common/operations/identities.ts';
-import { GetObject } from '../../src/common/operations/objects.ts';
 import { api } from './api.ts';
 import { DeclaredLabel, DeclaredWarning } from './declaration.tsx';
 import { showErrorToast } from './toast.tsx';

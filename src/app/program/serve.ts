@@ -162,8 +162,7 @@ export async function serve(
     handshakesMax: connections.handshakes,
   });
   const disk = supervisor === null ? new NodeDisk() : new DriveDisk(settings.dataDir, supervisor.directoryId);
-  let refuse: (error: MissingRootKeyError) => void = () => undefined;
-  const whenRefused = new Promise<MissingRootKeyError>((resolve) => (refuse = resolve));
+  const { promise: whenRefused, resolve: refuse } = Promise.withResolvers<MissingRootKeyError>();
   const node = await startNode(
     { ...settings, bootstrapExpect },
     { clock, random, log, meter, connections, installation, secret, services, network, disk, minio, refuse },

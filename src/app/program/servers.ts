@@ -294,7 +294,7 @@ function createApps(
 }
 
 function createGateway(context: AppContext, access: Authenticator): App {
-  const { settings, state, services, clock, meter, hostBucket, throttle, servers } = context;
+  const { settings, services, clock, meter, hostBucket, throttle, servers } = context;
   const gatewayServices = {
     ...services,
     throttle,

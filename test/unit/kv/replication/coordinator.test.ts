@@ -399,7 +399,6 @@ describe('reads', () => {
       [2, 1],
     ] as const) {
       const cluster = createCluster();
-      const reader = cluster.node(3).coordinator;
       cluster.injectFault = isolate(cluster.node(lagging).id);
       await cluster.clock.runUntilSettled(cluster.node(3).objects.put(buildPut('n', 'x')));
       await flushMicrotasks();
