@@ -224,9 +224,10 @@ export function startBackgroundWork(
       dropSecondSecret();
       log.error('Ignoring the second cluster secret, which has been revoked', { detail: 'remove its line' });
     } else if (services.wrappingKeys().length > 1) log.info('The keyring accepts both cluster secrets');
+    // This exits if the Secret has gained another root key, which enabling the token would revoke.
+    await migrateToken?.(await authRequirement.isConfiguredKeyRevoked());
     // The root key is shared with other nodes in encrypted form, and decrypting it requires the cluster secret.
     await authRequirement.enable(hasSecret ? identities : null);
-    await migrateToken?.(authRequirement.isRootKeyRevoked);
     for (const name of buckets)
       if ((await store.buckets.find(name)) === null) await store.buckets.create(name, { owner: 'root' }, true);
     if (declarationFile !== null) services.declarations.watch(declarationFile, createFileReader(scope.clock));

@@ -94,6 +94,16 @@ export class AuthRequirement {
   }
 
   /**
+   * Like `isRootKeyRevoked`, but consults the cluster, and also works before `enable`.
+   *
+   * @throws DhtError if no quorum is available.
+   */
+  async isConfiguredKeyRevoked(): Promise<boolean> {
+    const { rootKey } = this.#deps;
+    return rootKey !== null && (await this.isRevoked(rootKey, 'current'));
+  }
+
+  /**
    * Permanently enables authentication and makes this node's root key the current one, unless that key is revoked. Does
    * nothing without a root key. Safe to retry after a failure.
    *
