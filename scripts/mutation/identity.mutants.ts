@@ -28,6 +28,12 @@ export const MUTANTS: readonly Mutant[] = [
       ['mode: a remote anonymous client is an administrator', 'isRemote ? REMOTE_CLIENT', 'false ? REMOTE_CLIENT'],
       ['mode: a proxied client counts as local', ' || isForwardedFromRemote(req)', ''],
       ['mode: a slow read lets a remote client manage a node', '(req, user);', '(req, JOINING_CLIENT);'],
+      ['mode: a late body reaches a closed cluster', 'guardBody(req, () => ', 'guardBody(req, () => true || '],
+      [
+        'mode: a pending request outlasts a partition',
+        'if (this.isAuthDisabled) await this.requireKnownMode(this.#getFreshness(req));',
+        '',
+      ],
       ['mode: a remote client makes a node join', 'isRecovery && !isRemote', 'isRecovery'],
       ['mode: a member without a quorum is open for recovery', ' && isAwaitingCluster?.() === true', ''],
     ],

@@ -1,6 +1,10 @@
 /** What clients without credentials may do while authentication is disabled, or while the mode is unknown. */
+import { once } from 'node:events';
+import { request as startRequest, type ClientRequest } from 'node:http';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from '@jest/globals';
 import { DhtError } from '../../src/common/domain/error-catalog.ts';
+import { ManualClock } from '../support/replica-cluster.ts';
 import { HttpFixture, readProblem } from './http-fixture.ts';
 
 const OPERATOR_TOKEN = 'operator-token';
@@ -41,6 +45,14 @@ async function expectStatus(requests: readonly string[], status: RegExp, headers
     expect(`${(await send(request, headers)).status} ${request}`).toMatch(new RegExp(`^${status.source} `));
 }
 
+/** Resolves once the request has been authorized, and the node waits for its body. */
+async function sendHeaders(path: string, body: string): Promise<ClientRequest> {
+  const headers = { expect: '100-continue', 'content-length': body.length };
+  const request = startRequest({ host: '127.0.0.1', port: fixture.port, method: 'PUT', path, headers, agent: false });
+  await once(request, 'continue');
+  return request;
+}
+
 describe('with authentication disabled', () => {
   test.each([
     { client: 'on a non-loopback port', isExposed: true, headers: {} },
@@ -63,6 +75,34 @@ describe('with authentication disabled', () => {
     await fixture.stop();
     fixture = await HttpFixture.start({ adminToken: OPERATOR_TOKEN, isExposed: true });
     await expectStatus(requests, /20\d/, AS_OPERATOR);
+  });
+
+  test.each([
+    { path: '/v1/users/eve', body: '{"roles":["admin"]}' },
+    { path: '/photos', body: '<CreateBucketConfiguration/>' },
+    { path: '/v1/objects/small', body: 'x' },
+    { path: '/v1/objects/large', body: 'x'.repeat(1 << 20) },
+  ])('PUT $path has no effect if the node joins another cluster before the body arrives', async ({ path, body }) => {
+    fixture = await HttpFixture.start();
+    const request = await sendHeaders(path, body);
+    fixture.authMode = 'unknown';
+    await expect(once(request.end(body), 'response')).rejects.toThrow();
+    fixture.authMode = 'open';
+    await expectStatus([`gateway GET ${path}`], /404/);
+  });
+
+  test('a pending request ends if the node cannot confirm that the cluster is still open', async () => {
+    const clock = new ManualClock();
+    fixture = await HttpFixture.start({ clock });
+    const request = await sendHeaders('/v1/users/eve', '{}');
+    const errors: unknown[] = [];
+    request.on('error', (error) => errors.push(error));
+    fixture.isAuthModeOutdated = true;
+    for (let i = 0; i < 200 && errors.length === 0; i++) {
+      if (clock.timerCount > 0) clock.step();
+      await sleep(10);
+    }
+    expect(errors).toHaveLength(1);
   });
 
   test('an event stream ends when authentication is enabled', async () => {

@@ -35,6 +35,7 @@ import {
   parsePlainCredential,
   type PlainCredential,
 } from './credentials.ts';
+import { guardBody } from './body-collector.ts';
 import { checkCrossSite, type HostNames } from './cross-site.ts';
 import { joinRepeatedHeaders } from './header-values.ts';
 import { isForwardedFromRemote } from './remote-client.ts';
@@ -223,8 +224,16 @@ export class Authenticator {
   #acceptWithoutCredentials(req: IncomingMessage, user: User): RequestIdentity | AuthRejection {
     const detail = checkCrossSite(req, this.#options.hosts);
     if (detail !== null) return rejectCrossSite(detail);
-    recheckUser(req, user, () => Promise.resolve(this.#findDefaultUser(req)));
+    recheckUser(req, user, () => this.#reloadDefaultUser(req));
+    // The periodic recheck is too late: a client could make the node join a closed cluster, and then send the body.
+    guardBody(req, () => retainsPermissions(user, this.#findDefaultUser(req)));
     return createIdentity(user);
+  }
+
+  /** @throws DhtError DHT_ERR_NOT_READY if the node was open, but cannot confirm that it still is. */
+  async #reloadDefaultUser(req: IncomingMessage): Promise<User | null> {
+    if (this.isAuthDisabled) await this.requireKnownMode(this.#getFreshness(req));
+    return this.#findDefaultUser(req);
   }
 
   async #authenticate(req: IncomingMessage): Promise<RequestIdentity | AuthRejection> {

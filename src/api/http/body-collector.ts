@@ -17,6 +17,20 @@ const EMPTY = Buffer.alloc(0);
 /** The connection is closed after this many bytes of a rejected body. */
 const MAX_DISCARD_BYTES = 4 * 1024 * 1024;
 
+const bodyGuards = new WeakMap<IncomingMessage, () => boolean>();
+
+/** Makes the body count as aborted if `mayContinue` returns false when a part of it, or its end, is read. */
+export function guardBody(req: IncomingMessage, mayContinue: () => boolean): void {
+  if (hasRequestBody(req)) bodyGuards.set(req, mayContinue);
+}
+
+/** Returns false, after closing the connection, if the request's guard rejects the body. */
+export function checkBodyGuard(req: IncomingMessage): boolean {
+  if (bodyGuards.get(req)?.() !== false) return true;
+  req.socket.destroy();
+  return false;
+}
+
 /**
  * Whether the client waits for "100 Continue" before sending its body. Matches the parsing of node:http, which accepts
  * repeated or list-valued Expect headers and ignores them in HTTP/1.0.
@@ -46,6 +60,7 @@ export function collectBody(req: IncomingMessage, res: ServerResponse, maxBytes:
   // The HTTP server emits no stream events for a request that has no body, so do not wait for 'end'.
   if (!hasRequestBody(req)) return Promise.resolve({ kind: 'body', bytes: EMPTY });
   const isFullyBuffered = req.complete && !req.destroyed && req.readableLength <= maxBytes;
+  if (!checkBodyGuard(req)) return Promise.resolve({ kind: 'aborted' });
   if (isFullyBuffered)
     return Promise.resolve({ kind: 'body', bytes: (req.read(req.readableLength) as Buffer | null) ?? EMPTY });
   return new Promise((resolve) => {
@@ -57,7 +72,7 @@ export function collectBody(req: IncomingMessage, res: ServerResponse, maxBytes:
       else queue.push(chunk);
     };
     const onEnd = (): void => {
-      if (!req.complete) return finish({ kind: 'aborted' });
+      if (!req.complete || !checkBodyGuard(req)) return finish({ kind: 'aborted' });
       const chunks = queue.drain();
       const [first] = chunks;
       finish({

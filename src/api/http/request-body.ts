@@ -11,7 +11,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import { freeBuffer } from '../../common/domain/body-memory.ts';
-import { hasRequestBody, sendContinue } from './body-collector.ts';
+import { checkBodyGuard, hasRequestBody, sendContinue } from './body-collector.ts';
 import { ChunkQueue } from './chunk-queue.ts';
 
 const READ_AHEAD_BYTES = CHUNK_BYTES;
@@ -91,6 +91,7 @@ export class RequestBody implements BodySource {
 
   readonly #onData = (bytes: Buffer): void => {
     if (this.#state !== 'flowing') return;
+    if (!checkBodyGuard(this.#req)) return this.#fail('aborted');
     this.#byteCount += bytes.length;
     if (this.#byteCount > this.#options.maxBytes) return this.#fail('too-large');
     this.#options.onBytes(bytes);
@@ -101,7 +102,7 @@ export class RequestBody implements BodySource {
   };
 
   readonly #onEnd = (): void => {
-    if (!this.#req.complete) return this.#fail('aborted');
+    if (!this.#req.complete || !checkBodyGuard(this.#req)) return this.#fail('aborted');
     if (this.#state !== 'flowing') return;
     this.#state = 'ended';
     this.#chunks.flush();
