@@ -129,6 +129,11 @@ describe('while the mode is unknown', () => {
     expect((await readProblem(await send('admin GET /v1/ring'))).detail).toContain('--cluster-secret-file');
   });
 
+  test.each(['AssumeRole', 'AssumeRoleWithWebIdentity&WebIdentityToken=a.b.c'])('STS rejects %s', async (action) => {
+    await start(false, false);
+    await expectStatus([`gateway POST /?Version=2011-06-15&Action=${action}`], /503/);
+  });
+
   test('a node that has not joined serves status and join to local clients', async () => {
     await start(false, true);
     await expectStatus(STATUS, /200/);

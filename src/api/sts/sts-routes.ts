@@ -60,6 +60,8 @@ export class StsRoutes {
 
   async #serve(context: RequestContext): Promise<void> {
     const { req, res, requestId } = context;
+    // AssumeRoleWithWebIdentity never calls the authenticator.
+    await this.#deps.access.requireKnownMode('current');
     const body = await collectDocument(req, res, MAX_BODY_BYTES);
     if (body.kind === 'aborted') return;
     if (body.kind === 'too-large') throw validationError(`The body is too large (limit ${MAX_BODY_BYTES} bytes).`);
