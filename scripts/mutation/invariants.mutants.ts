@@ -71,16 +71,22 @@ export const MUTANTS: readonly Mutant[] = [
       'checkEffects([],',
     ],
   ]),
+  ...createMutants('src/api/v1/bucket-handlers.ts', EFFECTS, [
+    ['a resumed lifecycle rule ignores a Deny', 'lifecycle: bucket.lifecycle, ', ''],
+  ]),
+  ...createMutants('src/maintenance/config-backup/config-backup.ts', EFFECTS, [
+    ['imported rules ignore a Deny', 'authorizeRules(name, settings)', 'authorizeRules(name, {})'],
+  ]),
   ...createMutants('src/api/s3/operations/bucket-lifecycle.ts', EFFECTS, [
-    ['a lifecycle rule ignores a Deny', 'checkEffects(listEffects(rule),', 'checkEffects([],'],
+    ['a lifecycle rule ignores a Deny', '{ lifecycle: changedRules }', '{}'],
   ]),
   ...createMutants('src/api/s3/operations/bucket-replication.ts', EFFECTS, [
-    ['a replication rule ignores a Deny', 'checkEffects(COPY_EFFECTS,', 'checkEffects([],'],
+    ['a replication rule ignores a Deny', '{ replication: config }', '{}'],
     ['a destination is a denied bucket', 'bucket.name === destinationName ||', ''],
     ["a destination is a denied bucket's copy", '|| bucket.replication?.destination.bucket === destinationName', ''],
   ]),
   ...createMutants('src/api/s3/operations/bucket-notification.ts', EFFECTS, [
-    ['a notification rule ignores a Deny', "checkEffects(['s3:ListBucket'],", 'checkEffects([],'],
+    ['a notification rule ignores a Deny', '{ notifications: rules }', '{}'],
   ]),
   ...createMutants('src/api/s3/operations/object-tagging.ts', EFFECTS, [
     ['an empty tag set ignores a Deny', 'tags.length === 0', 'false'],

@@ -153,6 +153,24 @@ test.each([
   expect((await gateway.send('PUT', '/vault?lifecycle', { credential, body })).code).toBe(code);
 });
 
+test.each([
+  { action: 'DeleteObject', prefix: 'logs/', status: 403 },
+  { action: 'GetObjectTagging', prefix: 'data/', status: 403 },
+  { action: 'DeleteObject', prefix: 'data/', status: 200 },
+])('importing or resuming rules returns $status if s3:$action is denied on $prefix', async (row) => {
+  const { buckets } = gateway.store;
+  await gateway.send('PUT', '/held');
+  await gateway.send('PUT', '/held?lifecycle', { body: toLifecycle(EXPIRE, 'logs/') });
+  const rules = [{ id: null, priority: 0, isEnabled: true, prefix: '', replicatesDeletes: false, sinceMs: null }];
+  const replication = { role: '', destination: { target: 'far', bucket: 'held' }, rules, configuredMs: 0 };
+  await buckets.update(await buckets.get('held'), () => ({ replication, replicationHold: 'held' }));
+  const file = JSON.parse((await gateway.send('POST', '/v1/config/export')).text) as object;
+  const credential = await addAdmin({ Action: `s3:${row.action}`, Resource: `arn:aws:s3:::held/${row.prefix}*` });
+  const imported = await gateway.send('POST', '/v1/config/import', { credential, body: JSON.stringify({ file }) });
+  const resumed = await gateway.send('POST', '/v1/buckets/held/replication/resume', { credential });
+  expect([imported.status, resumed.status === 403]).toEqual([row.status, row.status === 403]);
+});
+
 test('a Deny in the bucket policy stops a new lifecycle rule, but not keeping an existing one', async () => {
   const credential = await gateway.addUser('anna', [{ resource: 'logs/', permissions: ['administer'] }]);
   const Statement = [{ Effect: 'Deny', Principal: '*', Action: 's3:DeleteObject', Resource: 'arn:aws:s3:::logs/*' }];

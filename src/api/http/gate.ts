@@ -11,6 +11,7 @@ import { getRequiredPermission, type Action } from '../../iam/access/actions.ts'
 import { ADMIN_ACTIONS, findDeniedEffect, type Scope } from '../../iam/access/decision.ts';
 import { hasRole, isTemporary, isUnauthenticated } from '../../iam/access/principal.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
+import { listRuleEffects, type BucketRules } from '../../model/buckets/rule-effects.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import { createRejection, OPERATOR, rejectCrossSite, type Authenticator, type AuthRejection } from './authenticator.ts';
@@ -130,6 +131,12 @@ export function checkEffects({ effects }: Pick<AccessRule, 'effects'>, context: 
     'DHT_ERR_FORBIDDEN',
     `Access denied: the request has the effect of ${denied}, which a policy denies.`,
   );
+}
+
+/** Like `checkEffects`, for an operation that puts a bucket's rules into effect. */
+export function checkRuleEffects(context: RequestContext, bucket: string, rules: BucketRules): void {
+  for (const { effects, prefix } of listRuleEffects(rules))
+    checkEffects({ effects }, context, { prefix: `${bucket}/${prefix}` });
 }
 
 function toScope(input: { bucket?: string; prefix?: string; name?: string; body?: { key?: string } }): Scope {

@@ -12,6 +12,7 @@ import type { Sessions } from '../../iam/sts/sessions.ts';
 import type { Notifications } from '../../services/notifications/notifications.ts';
 import type { BucketReplication } from '../../services/bucket-replication/bucket-replication.ts';
 import type { Bucket, CorsRule } from '../../model/buckets/bucket.ts';
+import { listRuleEffects, type BucketRules } from '../../model/buckets/rule-effects.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
@@ -192,6 +193,11 @@ export class S3Request {
     if (denied === null) return;
     this.context.audit?.recordDecision(false, denied);
     throw new S3Error('AccessDenied', `The request has the effect of ${denied}, which a policy denies.`);
+  }
+
+  /** @throws S3Error AccessDenied if a Deny covers what one of the rules would do. */
+  checkRuleEffects(bucket: Bucket, rules: BucketRules): void {
+    for (const { effects, prefix } of listRuleEffects(rules)) this.checkEffects(effects, bucket, prefix);
   }
 
   /** Returns the bucket's current settings, or `bucket` itself if it has since been deleted or recreated. */

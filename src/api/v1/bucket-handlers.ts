@@ -14,7 +14,7 @@ import type { Identities } from '../../iam/identity/identities.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { implement, type Implementation } from '../http/dispatcher.ts';
-import { checkEffects, describeCaller } from '../http/gate.ts';
+import { checkEffects, checkRuleEffects, describeCaller } from '../http/gate.ts';
 import { invalidRequest } from '../http/json-requests.ts';
 import type { RequestContext } from '../http/request-context.ts';
 import { BUCKET_LISTING_BYTES, estimateDocumentBytes } from '../http/request-memory.ts';
@@ -61,7 +61,7 @@ export function implementBucketOperations({ store, identities, replication }: Bu
       await store.buckets.transferOwnership(bucket, user.id ?? user.name);
     }),
     ...implementQuotas(store),
-    ...implementReplication(replication),
+    ...implementReplication(store, replication),
   ];
 }
 
@@ -85,7 +85,7 @@ function implementQuotas({ authorizer, buckets, jobs }: ObjectModel): Implementa
   ];
 }
 
-function implementReplication(replication: BucketReplication): Implementation[] {
+function implementReplication({ buckets }: ObjectModel, replication: BucketReplication): Implementation[] {
   return [
     implement(operations.VerifyBucketReplication, ({ bucket, body }) =>
       replication.verify(bucket, body.cursor, body.deep),
@@ -97,7 +97,12 @@ function implementReplication(replication: BucketReplication): Implementation[] 
       context.audit?.set({ key: body.key });
       return replication.restore(bucket, authorizeSource(context, body.from), (restore) => restore.step(body.key));
     }),
-    implement(operations.ResumeBucketReplication, ({ bucket }) => replication.resume(bucket)),
+    implement(operations.ResumeBucketReplication, async ({ bucket: name }, context) => {
+      const bucket = await buckets.findUncached(name);
+      if (bucket !== null)
+        checkRuleEffects(context, name, { lifecycle: bucket.lifecycle, replication: bucket.replication ?? null });
+      await replication.resume(name);
+    }),
   ];
 }
 

@@ -9,7 +9,7 @@ import type { KmsKeys, KmsKeyView } from '../../model/encryption/kms-keys.ts';
 import type { Notifications } from '../../services/notifications/notifications.ts';
 import type { WebhookSummary } from '../../services/notifications/webhooks.ts';
 import { implement, type Implementation } from '../http/dispatcher.ts';
-import { checkEffects } from '../http/gate.ts';
+import { checkEffects, checkRuleEffects } from '../http/gate.ts';
 import { validate } from '../http/json-requests.ts';
 
 export interface ConfigurationServices {
@@ -29,7 +29,9 @@ export function implementConfigurationOperations(services: ConfigurationServices
     implement(operations.GetDeclarationStatus, () => declarations.getStatus()),
     implement(operations.ValidateDeclaration, ({ body }) => declarations.plan(body.text)),
     implement(operations.ExportConfig, () => configBackup.export()),
-    implement(operations.ImportConfig, ({ body }) => configBackup.import(body)),
+    implement(operations.ImportConfig, ({ body }, context) =>
+      configBackup.import(body, (bucket, rules) => checkRuleEffects(context, bucket, rules)),
+    ),
   ];
 }
 

@@ -19,6 +19,7 @@ import { toKeyRevocation, toRevocation, toUserRevocation } from '../../documents
 import { getUserId } from '../../iam/identity/identities.ts';
 import { deriveKey, unwrap, wrap } from '../../iam/identity/key-wrapping.ts';
 import { encodeAccess } from '../../iam/identity/user-record.ts';
+import type { BucketRules } from '../../model/buckets/rule-effects.ts';
 import { exportedConfigSchema, MARKER_PREFIXES, toPortableSettings, type ExportedConfig } from './exported-config.ts';
 import { listCollections, planImport, type ImportDeps } from './import-steps.ts';
 
@@ -72,9 +73,13 @@ export class ConfigBackup {
   /**
    * Validates the whole file, and then imports one page of its entries. Only creates; never changes or deletes.
    *
+   * @param authorizeRules - Throws to reject the file. It is called for each bucket before anything is created.
    * @throws DhtError DHT_ERR_REQUEST_INVALID for a wrong secret or an invalid file.
    */
-  async import({ file, secrets, dryRun, offset }: ImportRequest): Promise<ConfigImportJson> {
+  async import(
+    { file, secrets, dryRun, offset }: ImportRequest,
+    authorizeRules: (bucket: string, rules: BucketRules) => void,
+  ): Promise<ConfigImportJson> {
     const { keyring, scope, deriveWrappingKey } = this.#deps;
     const keys = secrets.map((secret) => deriveWrappingKey(Buffer.from(secret)));
     const masterKey = keyring.unwrapExported(file.keyring, keys);
@@ -84,6 +89,7 @@ export class ConfigBackup {
       this.#unfinished !== null && isDeepStrictEqual(this.#unfinished.file, file)
         ? this.#unfinished.config
         : parseConfig(decryptPayload(file, masterKey));
+    for (const { name, settings } of config.buckets) authorizeRules(name, settings);
     const phases = planImport(this.#deps, config, masterKey, dryRun);
     const entries: ConfigImportJson['entries'][number][] = [];
     let total = 0;

@@ -6,7 +6,6 @@
  * syntax that the filter used. Source: [S3] "Lifecycle configuration elements".
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { Action } from '../../../iam/access/actions.ts';
 import { DAY_MS, type LifecycleRule } from '../../../model/buckets/lifecycle-rules.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { createDeleteHandler, readConfiguration, createSizeLimitedChange } from '../bucket-configuration.ts';
@@ -42,9 +41,8 @@ export const putBucketLifecycleConfiguration: ResourceHandler = async (request, 
   let count = 0;
   const lifecycle = parseLifecycle(root, () => `${request.context.requestId}-${++count}`);
   const existingRules = new Map(bucket.lifecycle.map((rule) => [rule.id, rule]));
-  for (const rule of lifecycle)
-    if (rule.isEnabled && !isDeepStrictEqual(existingRules.get(rule.id), rule))
-      request.checkEffects(listEffects(rule), bucket, rule.prefix);
+  const changedRules = lifecycle.filter((rule) => !isDeepStrictEqual(existingRules.get(rule.id), rule));
+  request.checkRuleEffects(bucket, { lifecycle: changedRules });
   await request.store.buckets.update(
     bucket,
     createSizeLimitedChange({ lifecycle, transitionMinimumSize: minimumSize }),
@@ -53,14 +51,6 @@ export const putBucketLifecycleConfiguration: ResourceHandler = async (request, 
 };
 
 export const deleteBucketLifecycle = createDeleteHandler({ lifecycle: [] });
-
-function listEffects({ expiration, noncurrent, abortUploadsDays }: LifecycleRule): readonly Action[] {
-  const effects: Action[] = [];
-  if (expiration !== null) effects.push('markers' in expiration ? 's3:DeleteObjectVersion' : 's3:DeleteObject');
-  if (noncurrent !== null) effects.push('s3:DeleteObjectVersion');
-  if (abortUploadsDays !== null) effects.push('s3:AbortMultipartUpload');
-  return effects;
-}
 
 /**
  * @param newId - Generates an ID for a rule that has none.

@@ -28,8 +28,7 @@ export const putBucketNotificationConfiguration: ResourceHandler = async (reques
   const root = await readConfiguration(request, 'NotificationConfiguration');
   const rules = root.childrenNamed('QueueConfiguration').map(parseRule);
   checkRules(rules);
-  // Events reveal what a listing does.
-  if (rules.length > 0) request.checkEffects(['s3:ListBucket'], bucket, '');
+  request.checkRuleEffects(bucket, { notifications: rules });
   await request.service.notifications.configure(bucket, rules);
   request.respond(200);
 };

@@ -11,7 +11,6 @@ const ARN_PREFIX = 'arn:aws:s3:::';
 const MAX_ID_LENGTH = 255;
 /** All bucket settings share one size-limited record. */
 const MAX_CONFIG_BYTES = 8 * 1024;
-const COPY_EFFECTS = ['s3:ListBucket', 's3:GetObject', 's3:GetObjectVersion', 's3:GetObjectTagging'] as const;
 /** Replication writes to the destination, and a restore reads from it. */
 const DESTINATION_EFFECTS = ['s3:ListBucket', 's3:GetObject', 's3:PutObject', 's3:DeleteObject'] as const;
 
@@ -34,9 +33,9 @@ export const putBucketReplication: ResourceHandler = async (request, _authz, buc
     bucket.replication?.rules.find((rule) => rule.isEnabled && rule.prefix === prefix)?.sinceMs ?? configuredMs;
   const rules = elements.map((element) => parseRule(element, getSinceMs));
   checkRules(rules);
-  for (const { isEnabled, prefix } of rules) if (isEnabled) request.checkEffects(COPY_EFFECTS, bucket, prefix);
-  await checkDestinationEffects(request, bucket, destination.bucket);
   const config = { role: root.childText('Role') ?? '', destination, rules, configuredMs };
+  request.checkRuleEffects(bucket, { replication: config });
+  await checkDestinationEffects(request, bucket, destination.bucket);
   if (Buffer.byteLength(JSON.stringify(config)) > MAX_CONFIG_BYTES)
     throw new S3Error('MaxMessageLengthExceeded', `The replication rules are limited to ${MAX_CONFIG_BYTES} bytes.`);
   await request.service.replication.configure(bucket, config);
