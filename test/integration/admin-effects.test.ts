@@ -1,5 +1,6 @@
 /** What the admin role and the viewer role reach through the JSON operations, given a Deny or no permission to list. */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { ADMIN_WRITE, defineOperation } from '../../src/common/operations/operation.ts';
 import { OPERATIONS } from '../../src/common/operations/table.ts';
 import { KNOWN_ACTIONS } from '../../src/iam/access/actions.ts';
 import { FakeNode } from './fake-node.ts';
@@ -99,10 +100,22 @@ test.each([
 
 test('every administrative operation on a bucket declares its effects, and every effect is an action', () => {
   const onBuckets = OPERATIONS.filter(({ permission, path }) => permission === 'admin' && path.includes(':bucket'));
-  expect(onBuckets.filter(({ effects }) => effects === undefined)).toEqual([]);
+  expect(onBuckets.filter(({ effects = [] }) => effects.length === 0)).toEqual([]);
   expect(OPERATIONS.flatMap(({ effects = [] }) => effects).filter((action) => !KNOWN_ACTIONS.includes(action))).toEqual(
     [],
   );
+});
+
+test('an administrative operation that omits its effects does not compile', () => {
+  const declaration = { name: 'Purge', route: 'POST /v1/purge', summary: '', ...ADMIN_WRITE } as const;
+  // @ts-expect-error -- The effects are missing.
+  expect(defineOperation(declaration).path).toBe('/v1/purge');
+});
+
+test('an operation without effects ignores a Deny of S3 actions', async () => {
+  const { token } = await addUser({ roles: ['admin'] }, { Action: 's3:*', Resource: '*' });
+  for (const target of ['gateway/v1/users', 'admin/v1/ring', 'admin/v1/node'])
+    expect((await call(`GET ${target}`, token)).status).toBe(200);
 });
 
 test("a viewer cannot use a cursor to search a node's keys", async () => {

@@ -119,8 +119,12 @@ export async function authorizeAction(
  * @param input - The operation's valid input.
  * @throws DhtError DHT_ERR_FORBIDDEN
  */
-export function checkEffects({ effects }: Pick<AccessRule, 'effects'>, context: RequestContext, input: object): void {
-  if (effects === undefined) return;
+export function checkEffects(
+  { effects = [] }: Pick<AccessRule, 'effects'>,
+  context: RequestContext,
+  input: object,
+): void {
+  if (effects.length === 0) return;
   const scope = toScope(input);
   // An operation that spans buckets also reveals their names.
   const actions = scope.bucket === null ? [...effects, 's3:ListAllMyBuckets'] : effects;

@@ -259,6 +259,7 @@ export const GetWebhookLag = defineOperation({
   route: 'GET /v1/activity/webhooks',
   summary: 'Get the backlog of each webhook',
   ...ADMIN_STATUS,
+  effects: [],
   output: api.webhookLagSchema,
 });
 
@@ -269,5 +270,6 @@ export const CreateSignInLink = defineOperation({
   port: 'admin',
   permission: 'admin',
   credentials: ['access-key'],
+  effects: [],
   output: api.signInLinkSchema,
 });

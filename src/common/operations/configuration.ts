@@ -41,6 +41,7 @@ export const PutWebhook = defineOperation({
   route: 'PUT /v1/webhooks/:webhook',
   summary: 'Register a webhook',
   ...ADMIN_WRITE,
+  effects: [],
   body: z.strictObject({
     ...WEBHOOK_FIELDS,
     replace: z.boolean().default(false).describe('Replace the webhook if it exists.'),
@@ -67,6 +68,7 @@ export const TestWebhook = defineOperation({
   route: 'POST /v1/webhooks/:webhook/test',
   summary: 'Send a test event',
   ...ADMIN_WRITE,
+  effects: [],
   output: api.webhookTestSchema,
   errors: {
     DHT_ERR_NOT_FOUND: 'The webhook does not exist.',
@@ -88,6 +90,7 @@ export const PutReplicationTarget = defineOperation({
   route: 'PUT /v1/targets/:replicationTarget',
   summary: 'Check and register a replication target',
   ...ADMIN_WRITE,
+  effects: [],
   body: z.strictObject({
     endpoint: TARGET_FIELDS.endpoint,
     region: TARGET_FIELDS.region.default('us-east-1'),
@@ -117,6 +120,7 @@ export const ListKmsKeys = defineOperation({
   route: 'GET /v1/kms/keys',
   summary: 'List KMS keys, in no particular order',
   ...ADMIN_READ,
+  effects: [],
   query: pageQuery,
   output: api.kmsKeyListSchema,
 });
@@ -126,6 +130,7 @@ export const CreateKmsKey = defineOperation({
   route: 'PUT /v1/kms/keys/:targetKmsKey',
   summary: 'Create a KMS key',
   ...ADMIN_WRITE,
+  effects: [],
   output: api.kmsKeySchema,
   errors: { DHT_ERR_CONFLICT: 'The key already exists.', ...NO_SECRET },
 });
@@ -135,6 +140,7 @@ export const RotateKmsKey = defineOperation({
   route: 'POST /v1/kms/keys/:targetKmsKey/rotate',
   summary: 'Add a key version for new writes',
   ...ADMIN_WRITE,
+  effects: [],
   output: api.kmsKeySchema,
   errors: { ...KMS_KEY_ERRORS, DHT_ERR_CONFLICT: 'The key has too many versions.' },
 });
@@ -144,6 +150,7 @@ export const DisableKmsKey = defineOperation({
   route: 'POST /v1/kms/keys/:targetKmsKey/disable',
   summary: 'Disable a KMS key (effective on all nodes within seconds)',
   ...ADMIN_WRITE,
+  effects: [],
   output: api.kmsKeySchema,
   errors: KMS_KEY_ERRORS,
 });
@@ -153,6 +160,7 @@ export const EnableKmsKey = defineOperation({
   route: 'POST /v1/kms/keys/:targetKmsKey/enable',
   summary: 'Enable a KMS key',
   ...ADMIN_WRITE,
+  effects: [],
   output: api.kmsKeySchema,
   errors: KMS_KEY_ERRORS,
 });

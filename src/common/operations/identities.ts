@@ -9,6 +9,9 @@ import { ADMIN_READ, ADMIN_WRITE, defineOperation, PERMANENT_DIRECT } from './op
 
 const MAX_GRANTS = 1000;
 
+const IDENTITY_READ = { ...ADMIN_READ, effects: [] } as const;
+const IDENTITY_WRITE = { ...ADMIN_WRITE, effects: [] } as const;
+
 /** An array of `values`, deduplicated and sorted into their declared order. */
 const subsetOf = <T extends string>(values: readonly T[], minLength = 0) =>
   z
@@ -53,7 +56,7 @@ export const ListUsers = defineOperation({
   name: 'ListUsers',
   route: 'GET /v1/users',
   summary: 'List users, in name order',
-  ...ADMIN_READ,
+  ...IDENTITY_READ,
   query: pageQuery,
   output: api.userListSchema,
 });
@@ -62,7 +65,7 @@ export const GetUser = defineOperation({
   name: 'GetUser',
   route: 'GET /v1/users/:targetUser',
   summary: 'Get a user',
-  ...ADMIN_READ,
+  ...IDENTITY_READ,
   output: api.userSchema,
   errors: USER_NOT_FOUND,
 });
@@ -71,7 +74,7 @@ export const PutUser = defineOperation({
   name: 'PutUser',
   route: 'PUT /v1/users/:targetUser',
   summary: 'Create a user or replace its permissions',
-  ...ADMIN_WRITE,
+  ...IDENTITY_WRITE,
   body: z
     .strictObject({
       grants: z.array(grant).max(MAX_GRANTS).default([]),
@@ -101,7 +104,7 @@ export const UpdateUser = defineOperation({
   name: 'UpdateUser',
   route: 'PATCH /v1/users/:targetUser',
   summary: 'Attach or detach policies, join or leave groups, or enable or disable a user',
-  ...ADMIN_WRITE,
+  ...IDENTITY_WRITE,
   body: groupChange.extend({
     join: recordNames.optional().describe('Groups to join.'),
     leave: recordNames.optional().describe('Groups to leave.'),
@@ -114,7 +117,7 @@ export const DeleteUser = defineOperation({
   name: 'DeleteUser',
   route: 'DELETE /v1/users/:targetUser',
   summary: 'Delete a user and its access keys',
-  ...ADMIN_WRITE,
+  ...IDENTITY_WRITE,
   errors: { DHT_ERR_REQUEST_INVALID: 'The root user cannot be deleted.', ...USER_NOT_FOUND },
 });
 
@@ -122,7 +125,7 @@ export const ChangeUserTrust = defineOperation({
   name: 'ChangeUserTrust',
   route: 'POST /v1/users/:targetUser/trust',
   summary: 'Allow or forbid an OIDC subject to act as the user',
-  ...ADMIN_WRITE,
+  ...IDENTITY_WRITE,
   body: z.strictObject({
     provider: z.string().regex(PROVIDER_NAME, 'Expected the name of an OIDC provider'),
     subject: z.string().regex(SUBJECT, 'Expected 1 to 255 printable characters').describe('The "sub" claim.'),
@@ -136,7 +139,7 @@ export const ListAccessKeys = defineOperation({
   name: 'ListAccessKeys',
   route: 'GET /v1/keys',
   summary: 'List access keys, without their secrets',
-  ...ADMIN_READ,
+  ...IDENTITY_READ,
   query: pageQuery.extend({
     user: text(MAX_CURSOR_BYTES).optional().describe("Returns only this user's keys, in a single page."),
   }),
@@ -147,7 +150,7 @@ export const CreateAccessKey = defineOperation({
   name: 'CreateAccessKey',
   route: 'POST /v1/users/:targetUser/keys',
   summary: 'Create an access key. Its secret cannot be retrieved later',
-  ...ADMIN_WRITE,
+  ...IDENTITY_WRITE,
   body: z
     .strictObject({
       accessKey: z.string().optional().describe('Imports an existing key. If omitted, a random key is generated.'),
@@ -176,7 +179,7 @@ export const UpdateAccessKey = defineOperation({
   name: 'UpdateAccessKey',
   route: 'PATCH /v1/keys/:targetAccessKeyId',
   summary: 'Change an access key. An omitted property keeps its value, and null removes it',
-  ...ADMIN_WRITE,
+  ...IDENTITY_WRITE,
   body: z.strictObject({
     policy: policyText.nullish(),
     isDisabled: z.boolean().optional(),
@@ -192,7 +195,7 @@ export const DeleteAccessKey = defineOperation({
   name: 'DeleteAccessKey',
   route: 'DELETE /v1/keys/:targetAccessKeyId',
   summary: 'Delete an access key (effective on all nodes within seconds)',
-  ...ADMIN_WRITE,
+  ...IDENTITY_WRITE,
   errors: { DHT_ERR_REQUEST_INVALID: 'The root key cannot be deleted.', ...KEY_NOT_FOUND },
 });
 
@@ -200,7 +203,7 @@ export const ListPolicies = defineOperation({
   name: 'ListPolicies',
   route: 'GET /v1/policies',
   summary: 'List the built-in and stored identity policies, in name order',
-  ...ADMIN_READ,
+  ...IDENTITY_READ,
   query: pageQuery,
   output: api.policyListSchema,
 });
@@ -209,7 +212,7 @@ export const GetPolicy = defineOperation({
   name: 'GetPolicy',
   route: 'GET /v1/policies/:targetPolicy',
   summary: 'Get an identity policy',
-  ...ADMIN_READ,
+  ...IDENTITY_READ,
   output: api.policySchema,
   errors: { DHT_ERR_NOT_FOUND: 'The policy does not exist.' },
 });
@@ -218,7 +221,7 @@ export const PutPolicy = defineOperation({
   name: 'PutPolicy',
   route: 'PUT /v1/policies/:targetPolicy',
   summary: 'Create or replace an identity policy',
-  ...ADMIN_WRITE,
+  ...IDENTITY_WRITE,
   body: z.strictObject({ document: policyText, ...PRECONDITION_FIELDS }).refine(...HAS_ONE_PRECONDITION),
   output: api.policySchema,
   errors: {
@@ -231,7 +234,7 @@ export const DeletePolicy = defineOperation({
   name: 'DeletePolicy',
   route: 'DELETE /v1/policies/:targetPolicy',
   summary: 'Delete an identity policy, if it exists',
-  ...ADMIN_WRITE,
+  ...IDENTITY_WRITE,
   query: dryRunQuery,
   errors: {
     DHT_ERR_REQUEST_INVALID: 'A built-in policy cannot be deleted.',
@@ -243,7 +246,7 @@ export const ListGroups = defineOperation({
   name: 'ListGroups',
   route: 'GET /v1/groups',
   summary: 'List groups, in name order',
-  ...ADMIN_READ,
+  ...IDENTITY_READ,
   query: pageQuery,
   output: api.groupListSchema,
 });
@@ -252,7 +255,7 @@ export const GetGroup = defineOperation({
   name: 'GetGroup',
   route: 'GET /v1/groups/:targetGroup',
   summary: 'Get a group and its members',
-  ...ADMIN_READ,
+  ...IDENTITY_READ,
   output: api.groupDetailsSchema,
   errors: { DHT_ERR_NOT_FOUND: 'The group does not exist.' },
 });
@@ -261,7 +264,7 @@ export const PutGroup = defineOperation({
   name: 'PutGroup',
   route: 'PUT /v1/groups/:targetGroup',
   summary: 'Create a group or replace the given properties',
-  ...ADMIN_WRITE,
+  ...IDENTITY_WRITE,
   body: z
     .strictObject({ policies: recordNames.exactOptional(), isDisabled: z.boolean().exactOptional(), mode: createMode })
     .prefault({}),
@@ -276,7 +279,7 @@ export const UpdateGroup = defineOperation({
   name: 'UpdateGroup',
   route: 'PATCH /v1/groups/:targetGroup',
   summary: 'Attach or detach policies, or enable or disable a group',
-  ...ADMIN_WRITE,
+  ...IDENTITY_WRITE,
   body: groupChange,
   output: api.groupSchema,
   errors: { DHT_ERR_NOT_FOUND: 'The group or a policy does not exist.' },
@@ -286,7 +289,7 @@ export const DeleteGroup = defineOperation({
   name: 'DeleteGroup',
   route: 'DELETE /v1/groups/:targetGroup',
   summary: 'Delete a group, if it exists',
-  ...ADMIN_WRITE,
+  ...IDENTITY_WRITE,
   query: dryRunQuery,
   errors: { DHT_ERR_CONFLICT: 'The group has members.' },
 });
@@ -296,7 +299,7 @@ export const ImportIam = defineOperation({
   name: 'ImportIam',
   route: 'POST /minio/admin/v3/dht/import-iam',
   summary: 'Import one page of the file of "mc admin cluster iam export"',
-  ...ADMIN_WRITE,
+  ...IDENTITY_WRITE,
   credentials: PERMANENT_DIRECT,
   body: z.strictObject({
     zip: z.string().describe('The file, in base64.'),

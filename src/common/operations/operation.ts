@@ -52,7 +52,8 @@ export interface AccessRule {
   readonly credentials: readonly CredentialKind[];
   /**
    * The S3 actions whose effect the operation has. It fails if a policy of the caller denies one of them within the
-   * input `bucket`, within the input `prefix` or `name`, or else in any bucket.
+   * input `bucket`, within the input `prefix` or `name`, or else in any bucket. Empty if the operation does not
+   * reveal or change buckets or objects, or if that depends on its input and the handler calls `checkEffects`.
    */
   readonly effects?: readonly `s3:${string}`[];
   /**
@@ -61,6 +62,10 @@ export interface AccessRule {
    */
   readonly requires?: 'process' | 'node' | 'quorum';
 }
+
+/** The admin role bypasses the authorization of S3 actions, so a route that requires it must state its effects. */
+export type StatedEffects =
+  { readonly permission: Exclude<Permission, 'admin'> } | Required<Pick<AccessRule, 'effects'>>;
 
 export interface Declaration extends AccessRule {
   /** The `operation` field of the audit log, and the OpenAPI operation ID. */
@@ -101,7 +106,7 @@ export type Operation = Declaration & Endpoint;
 type PathOf<Route> = Route extends `${Method} ${infer Path}` ? Path : never;
 
 export function defineOperation<const D extends Declaration>(
-  declaration: D,
+  declaration: D & StatedEffects,
 ): D & Endpoint & { readonly path: PathOf<D['route']> } {
   const [method, path] = declaration.route.split(' ') as [Method, PathOf<D['route']>];
   return { ...declaration, method, path };

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import type { AuditFields } from '../../../api/http/audit-log.ts';
 import { parseJsonBody, validate } from '../../../api/http/json-requests.ts';
-import type { AccessRule } from '../../../common/operations/operation.ts';
+import type { AccessRule, StatedEffects } from '../../../common/operations/operation.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { ConditionValues } from '../../../iam/access/condition-keys.ts';
 import type { User } from '../../../iam/access/principal.ts';
@@ -34,7 +34,7 @@ export interface CallRequest<Query = unknown> {
 export interface AdminCall<Query = unknown> {
   /** The name in the audit log. */
   readonly operation: string;
-  readonly access: AccessRule;
+  readonly access: AccessRule & StatedEffects;
   readonly query: z.ZodType<Query>;
   readonly isRequestEncrypted?: boolean;
   readonly isResponseEncrypted?: boolean;
@@ -51,6 +51,7 @@ export function defineCall<Query>(call: AdminCall<Query>): AdminCall {
 }
 
 export const ADMIN_KEY: AccessRule = { port: 'gateway', permission: 'admin', credentials: ['access-key'] };
+export const IDENTITY_ACCESS = { ...ADMIN_KEY, effects: [] } as const;
 
 export const noQuery = z.strictObject({});
 export const accessKeyQuery = z.strictObject({ accessKey: z.string() });

@@ -2,7 +2,15 @@
 import { z } from 'zod';
 import { changeGroups } from '../../../iam/identity/user-record.ts';
 import { requireGroup, requireUser } from './accounts.ts';
-import { ADMIN_KEY, defineCall, noQuery, parseBody, statusSchema, toStatus, type CallRequest } from './admin-call.ts';
+import {
+  IDENTITY_ACCESS,
+  defineCall,
+  noQuery,
+  parseBody,
+  statusSchema,
+  toStatus,
+  type CallRequest,
+} from './admin-call.ts';
 import { AdminError } from './admin-error.ts';
 
 const groupQuery = z.strictObject({ group: z.string() });
@@ -16,13 +24,13 @@ const membersBody = z.strictObject({
 export const GROUP_CALLS = {
   'PUT update-group-members': defineCall({
     operation: 'UpdateGroup',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: noQuery,
     run: updateMembers,
   }),
   'GET group': defineCall({
     operation: 'GetGroup',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: groupQuery,
     run: async ({ services: { identities }, query }) => {
       const group = await requireGroup(identities, query.group);
@@ -32,13 +40,13 @@ export const GROUP_CALLS = {
   }),
   'GET groups': defineCall({
     operation: 'ListGroups',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: noQuery,
     run: async ({ services }) => (await services.identities.groups.list()).items.map(({ name }) => name),
   }),
   'PUT set-group-status': defineCall({
     operation: 'UpdateGroup',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: groupQuery.extend({ status: statusSchema }),
     run: async ({ services: { identities }, query: { group, status }, audit }) => {
       audit({ targetGroup: group, change: status });

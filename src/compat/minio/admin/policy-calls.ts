@@ -6,7 +6,7 @@ import type { GroupChange } from '../../../iam/identity/groups.ts';
 import type { Identities } from '../../../iam/identity/identities.ts';
 import { BUILT_IN_POLICIES, type PolicyRecord } from '../../../iam/identity/policies.ts';
 import { requireGroup, requireUser } from './accounts.ts';
-import { ADMIN_KEY, defineCall, noQuery, parseBody, type AdminCall, type CallRequest } from './admin-call.ts';
+import { IDENTITY_ACCESS, defineCall, noQuery, parseBody, type AdminCall, type CallRequest } from './admin-call.ts';
 import { AdminError } from './admin-error.ts';
 import { extendExclusions } from './policy-exclusions.ts';
 
@@ -23,7 +23,7 @@ const setPolicyQuery = z.strictObject({
 export const POLICY_CALLS = {
   'PUT add-canned-policy': defineCall({
     operation: 'PutPolicy',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: nameQuery,
     run: async ({ services, query: { name }, body, audit }) => {
       audit({ targetPolicy: name });
@@ -35,7 +35,7 @@ export const POLICY_CALLS = {
   }),
   'GET info-canned-policy': defineCall({
     operation: 'GetPolicy',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: nameQuery.extend({ v: z.literal('2').optional() }),
     run: async ({ services, query: { name, v } }) => {
       const Policy = parseDocument(await requirePolicy(services.identities, name));
@@ -44,7 +44,7 @@ export const POLICY_CALLS = {
   }),
   'GET list-canned-policies': defineCall({
     operation: 'ListPolicies',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: noQuery,
     run: async ({ services }) => {
       const policies = [...BUILT_IN_POLICIES, ...(await services.identities.policies.list()).items];
@@ -53,7 +53,7 @@ export const POLICY_CALLS = {
   }),
   'DELETE remove-canned-policy': defineCall({
     operation: 'DeletePolicy',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: nameQuery,
     run: async ({ services, query: { name }, audit }) => {
       audit({ targetPolicy: name });
@@ -67,7 +67,7 @@ export const POLICY_CALLS = {
   'POST idp/builtin/policy/detach': defineAssociation('detach'),
   'PUT set-user-or-group-policy': defineCall({
     operation: 'SetPolicies',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: setPolicyQuery,
     run: setPolicies,
   }),
@@ -76,7 +76,7 @@ export const POLICY_CALLS = {
 function defineAssociation(kind: 'attach' | 'detach'): AdminCall {
   return defineCall({
     operation: kind === 'attach' ? 'AttachPolicies' : 'DetachPolicies',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: noQuery,
     isRequestEncrypted: true,
     isResponseEncrypted: true,

@@ -12,7 +12,8 @@ const anyQuery = z.object({});
 export const INFO_CALLS = {
   'GET info': defineCall({
     operation: 'GetServerInfo',
-    access: ADMIN_KEY,
+    // A Deny only removes the usage from the response.
+    access: { ...ADMIN_KEY, effects: [] },
     query: anyQuery,
     memoryBytes: BUCKET_LISTING_BYTES,
     run: describeServer,

@@ -11,7 +11,7 @@ import {
   requireUser,
   ROOT_STAND_IN,
 } from './accounts.ts';
-import { ADMIN_KEY, accessKeyQuery, defineCall, noQuery, parseBody, type CallRequest } from './admin-call.ts';
+import { IDENTITY_ACCESS, accessKeyQuery, defineCall, noQuery, parseBody, type CallRequest } from './admin-call.ts';
 import { AdminError } from './admin-error.ts';
 import { extendExclusions } from './policy-exclusions.ts';
 
@@ -58,7 +58,7 @@ const bulkQuery = z.strictObject({
 
 const describeCall = defineCall({
   operation: 'GetAccessKey',
-  access: ADMIN_KEY,
+  access: IDENTITY_ACCESS,
   query: accessKeyQuery,
   isResponseEncrypted: true,
   run: async (request) => {
@@ -71,7 +71,7 @@ const describeCall = defineCall({
 export const SERVICE_ACCOUNT_CALLS = {
   'PUT add-service-account': defineCall({
     operation: 'CreateAccessKey',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: noQuery,
     isRequestEncrypted: true,
     isResponseEncrypted: true,
@@ -79,7 +79,7 @@ export const SERVICE_ACCOUNT_CALLS = {
   }),
   'POST update-service-account': defineCall({
     operation: 'UpdateAccessKey',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: accessKeyQuery,
     isRequestEncrypted: true,
     status: 204,
@@ -87,7 +87,7 @@ export const SERVICE_ACCOUNT_CALLS = {
   }),
   'DELETE delete-service-account': defineCall({
     operation: 'DeleteAccessKey',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: accessKeyQuery,
     status: 204,
     run: async (request) => await request.services.identities.deleteKey((await requireServiceAccount(request)).id),
@@ -96,14 +96,14 @@ export const SERVICE_ACCOUNT_CALLS = {
   'GET info-access-key': describeCall,
   'GET list-service-accounts': defineCall({
     operation: 'ListAccessKeys',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: z.strictObject({ user: text }),
     isResponseEncrypted: true,
     run: async (request) => ({ accounts: await listAccounts(request, await findParent(request, request.query.user)) }),
   }),
   'GET list-access-keys-bulk': defineCall({
     operation: 'ListAccessKeys',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: bulkQuery,
     isResponseEncrypted: true,
     run: listAccessKeys,

@@ -4,7 +4,7 @@ import { getUserId, validateCredential } from '../../../iam/identity/identities.
 import type { UserRecord } from '../../../iam/identity/user-record.ts';
 import { NO_PERMISSIONS, requireUser, ROOT_STAND_IN } from './accounts.ts';
 import {
-  ADMIN_KEY,
+  IDENTITY_ACCESS,
   accessKeyQuery,
   defineCall,
   noQuery,
@@ -20,20 +20,20 @@ const addUserBody = z.strictObject({ secretKey: z.string(), status: statusSchema
 export const USER_CALLS = {
   'PUT add-user': defineCall({
     operation: 'PutUser',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: accessKeyQuery,
     isRequestEncrypted: true,
     run: addUser,
   }),
   'GET user-info': defineCall({
     operation: 'GetUser',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: accessKeyQuery,
     run: async ({ services, query }) => toUserInfo(await requireUser(services.identities, query.accessKey)),
   }),
   'GET list-users': defineCall({
     operation: 'ListUsers',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: noQuery,
     isResponseEncrypted: true,
     run: async ({ services }) => {
@@ -43,13 +43,13 @@ export const USER_CALLS = {
   }),
   'DELETE remove-user': defineCall({
     operation: 'DeleteUser',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: accessKeyQuery,
     run: async (request) => await request.services.identities.deleteUser(await requireOtherUser(request)),
   }),
   'PUT set-user-status': defineCall({
     operation: 'UpdateUser',
-    access: ADMIN_KEY,
+    access: IDENTITY_ACCESS,
     query: accessKeyQuery.extend({ status: statusSchema }),
     run: async (request) => {
       const { services, query, audit } = request;
