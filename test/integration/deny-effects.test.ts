@@ -180,3 +180,22 @@ test('a Deny in the bucket policy stops a new lifecycle rule, but not keeping an
     (await gateway.send('PUT', '/logs?lifecycle', { ...init, body: toLifecycle(EXPIRE) })).status;
   expect([await put({ credential }), await put({}), await put({ credential })]).toEqual([403, 200, 200]);
 });
+
+test.each([
+  { Action: 's3:*', Resource: ['', '/*'], Condition: { Bool: { 'aws:SecureTransport': 'true' } } },
+  { Action: 's3:PutObject', Resource: ['/*'], Condition: { Null: { 's3:x-amz-server-side-encryption': 'true' } } },
+  { Action: ['s3:DeleteObject', 's3:DeleteObjectVersion'], Resource: ['/keep/*'] },
+])('a Deny of $Action that covers none of its effects does not stop a rule', async (denial) => {
+  const bucket = `typical-${userCount}`;
+  const statement = { ...denial, Resource: denial.Resource.map((suffix) => `arn:aws:s3:::${bucket}${suffix}`) };
+  const admin = await addAdmin(statement);
+  const owner = await gateway.addUser(bucket, [{ resource: `${bucket}/`, permissions: ['administer'] }]);
+  await gateway.send('PUT', `/${bucket}`);
+  const policy = JSON.stringify({ Statement: [{ Effect: 'Deny', Principal: '*', ...statement }] });
+  expect((await gateway.send('PUT', `/${bucket}?policy`, { body: policy })).code).toBeNull();
+  const put = async (setting: string, credential: Credential, body: string): Promise<string | null> =>
+    (await gateway.send('PUT', `/${bucket}?${setting}`, { credential, body })).code;
+  expect(await put('lifecycle', owner, toLifecycle(EXPIRE, 'logs/'))).toBeNull();
+  expect(await put('lifecycle', admin, toLifecycle(EXPIRE, 'tmp/'))).toBeNull();
+  expect(await put('replication', admin, REPLICATION)).not.toBe('AccessDenied');
+});
