@@ -39,8 +39,9 @@ test("a user's XML bodies wait for that user's share of the memory, independentl
 
 test('a DeleteObjects response counts against the budget until the client has read it', async () => {
   const { gateway, post } = await startGateway();
-  // The response echoes the key, and each escaped quote takes six bytes.
-  const body = `<Delete><Object><Key>${'"'.repeat(3_000_000)}</Key></Object></Delete>`;
+  // The response echoes each key and version ID, and each escaped quote takes six bytes.
+  const text = '"'.repeat(1100);
+  const body = `<Delete>${`<Object><Key>${text}</Key><VersionId>${text}</VersionId></Object>`.repeat(1000)}</Delete>`;
   try {
     const [response] = (await once(post(body.length).end(body), 'response')) as [IncomingMessage];
     expect(gateway.memoryBudget.usedBytes).toBe(Number(response.headers['content-length']));

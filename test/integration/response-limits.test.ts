@@ -124,6 +124,22 @@ test('an error response echoes only a limited amount of client input', async () 
   expect(text.length).toBeLessThan(16 * 1024);
 });
 
+test('DeleteObjects echoes only a limited amount of an invalid key or version ID', async () => {
+  const text = '"'.repeat(50_000);
+  const objects = `<Object><Key>${text}</Key></Object><Object><Key>k</Key><VersionId>${text}</VersionId></Object>`;
+  const response = await gateway.send('POST', '/files?delete', { body: `<Delete>${objects}</Delete>` });
+  expect(response.text.match(/<Error>/g)).toHaveLength(2);
+  expect(response.text.length).toBeLessThan(16 * 1024);
+});
+
+test('a JSON body with too many values is rejected before it is parsed, but text is not counted', async () => {
+  const post = async (value: unknown): Promise<string> =>
+    (await gateway.sendWithToken('POST', '/v1/config/import', { key, body: JSON.stringify(value) })).text();
+  expect(await post(Array.from({ length: 60_000 }, () => 0))).toContain('more than 50000 values');
+  expect(await post(['\\', ...Array.from({ length: 30_000 }, () => [0])])).toContain('more than 50000 values');
+  expect(await post({ file: '"{[,'.repeat(60_000) })).toContain('file: ');
+});
+
 test('a JSON request holds memory while it waits for its body, however short that is', async () => {
   const headers = { authorization: `Bearer ${key}`, 'content-length': 2, expect: '100-continue' };
   const pendingRequest = request(`http://${gateway.host}/v1/buckets/files/quota`, { method: 'PUT', headers });

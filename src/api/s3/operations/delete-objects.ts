@@ -24,6 +24,8 @@ const MAX_ANONYMOUS_BODY_BYTES = 256 * 1024;
 const MAX_ANONYMOUS_POLICY_STEPS = 20_000_000;
 /** Ten times as much for a user, which only a policy that is designed to be slow exceeds. */
 const MAX_USER_POLICY_STEPS = 200_000_000;
+/** Longer than any valid key or version ID, so a truncated one names no object. Escaping multiplies its size by six. */
+const MAX_ECHOED_LENGTH = 1100;
 const DELETE_CONCURRENCY = 16;
 /** Maps each conditional header of DeleteObject to the equivalent child of an Object element. */
 const CONDITION_ELEMENTS: Readonly<Record<string, string>> = {
@@ -69,7 +71,7 @@ async function deleteEntry(
 ): Promise<XmlNode> {
   const key = object.requireChild('Key').text;
   const versionId = object.childText('VersionId');
-  const version: XmlNode = versionId === null ? null : ['VersionId', versionId];
+  const version: XmlNode = versionId === null ? null : ['VersionId', truncate(versionId)];
   const action = versionId === null ? 's3:DeleteObject' : 's3:DeleteObjectVersion';
   const { audit, requestId } = request.context;
   let isAuthorized = false;
@@ -103,8 +105,12 @@ async function deleteEntry(
     const { status, code } = failure ?? { status: 500, code: 'InternalError' };
     audit?.finishItem({ action, key, versionId }, isAuthorized, { requestId, status, error: code });
     if (failure === null) throw error;
-    return ['Error', [['Key', key], version, ['Code', failure.code], ['Message', failure.message]]];
+    return ['Error', [['Key', truncate(key)], version, ['Code', failure.code], ['Message', failure.message]]];
   }
+}
+
+function truncate(text: string): string {
+  return text.slice(0, MAX_ECHOED_LENGTH);
 }
 
 /** Unlike DeleteObject, DeleteObjects reports an invalid version ID as NoSuchVersion. */
