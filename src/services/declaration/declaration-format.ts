@@ -1,8 +1,21 @@
 /** The format of a declaration file. All property names are public. Source: docs/guides/declarations.md. */
 import { createHash } from 'node:crypto';
-import { LineCounter, parseDocument } from 'yaml';
+import {
+  isAlias,
+  isCollection,
+  isNode,
+  isPair,
+  isScalar,
+  Lexer,
+  LineCounter,
+  parseDocument,
+  visit,
+  type Document,
+  type YAMLMap,
+} from 'yaml';
 import { z } from 'zod';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_DECLARATION_BYTES } from '../../common/domain/limits.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import { USER_PERMISSIONS, ROLES } from '../../common/domain/permissions.ts';
 import { parseIdentityPolicy } from '../../iam/access/identity-policy.ts';
@@ -18,6 +31,12 @@ import { MAX_GROUPS_PER_USER } from '../../iam/identity/user-record.ts';
 
 /** Bounds the work of one revision, and the list of entries to retry, which must fit into one record. */
 const MAX_ENTRIES = 2_000;
+/** The parser needs about 500 bytes per token. Ordinary YAML or JSON of the maximum size has fewer tokens. */
+const MAX_TOKENS = 400_000;
+/** The limit on a document with its aliases expanded, in characters. */
+const MAX_EXPANDED_LENGTH = 8 * 2 ** 20;
+/** What a node counts toward that limit, in addition to its text. */
+const NODE_LENGTH = 16;
 const MAX_POLICY_BYTES = 20 * 1024;
 const MAX_RETENTION_DAYS = 36_500;
 const MAX_REPORTED_ISSUES = 5;
@@ -224,16 +243,78 @@ export function parseDeclaration(source: string): Declaration {
 }
 
 function toCanonicalJson(source: string): string {
+  checkSize(source);
   const lineCounter = new LineCounter();
+  const fail = (offset: number, code: string): never => {
+    throw invalidDeclaration(`Invalid YAML in line ${lineCounter.linePos(offset).line} (${code})`);
+  };
   try {
-    const document = parseDocument(source, { lineCounter, prettyErrors: false, merge: true, stringKeys: true });
+    const document = parseYaml(source, lineCounter);
     const [problem] = [...document.errors, ...document.warnings];
-    if (problem === undefined) return JSON.stringify(sortKeys(document.toJS()));
-    throw invalidDeclaration(`Invalid YAML in line ${lineCounter.linePos(problem.pos[0]).line} (${problem.code})`);
+    if (problem !== undefined) fail(problem.pos[0], problem.code);
+    visit(document, {
+      Map: (_key, map) => {
+        const offset = findDuplicateKey(map);
+        if (offset !== null) fail(offset, 'DUPLICATE_KEY');
+      },
+    });
+    if (measureExpanded(document.contents, new Map()) > MAX_EXPANDED_LENGTH)
+      throw invalidDeclaration(`Its aliases expand to over ${MAX_EXPANDED_LENGTH} characters`);
+    return JSON.stringify(sortKeys(document.toJS()));
   } catch (error) {
     if (error instanceof DhtError) throw error;
     throw invalidDeclaration('It is nested too deeply, or has unresolved or excessive aliases');
   }
+}
+
+function parseYaml(source: string, lineCounter: LineCounter): Document.Parsed {
+  const { stackTraceLimit } = Error;
+  // The parser continues after an error and keeps every one. Their stack traces could fill the heap.
+  Error.stackTraceLimit = 0;
+  try {
+    // Its check for duplicate keys takes quadratic time.
+    return parseDocument(source, {
+      lineCounter,
+      prettyErrors: false,
+      merge: true,
+      stringKeys: true,
+      uniqueKeys: false,
+    });
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit;
+  }
+}
+
+function checkSize(source: string): void {
+  if (source.length > MAX_DECLARATION_BYTES) throw invalidDeclaration(`It exceeds ${MAX_DECLARATION_BYTES} bytes`);
+  const tokens = new Lexer().lex(source);
+  for (let count = 1; tokens.next().done !== true; count++)
+    if (count > MAX_TOKENS) throw invalidDeclaration(`It has more than ${MAX_TOKENS} YAML tokens`);
+}
+
+/** Returns the source offset of the first key that repeats an earlier one, or null. */
+function findDuplicateKey({ items }: YAMLMap): number | null {
+  const seen = new Set<unknown>();
+  for (const { key } of items) {
+    if (!isScalar(key)) continue;
+    if (seen.has(key.value)) return key.range?.[0] ?? 0;
+    seen.add(key.value);
+  }
+  return null;
+}
+
+/** @param anchorLengths - Collects the expanded length of each anchor, in document order. */
+function measureExpanded(node: unknown, anchorLengths: Map<string, number>): number {
+  if (isAlias(node)) return anchorLengths.get(node.source) ?? 0;
+  const children: readonly unknown[] = isPair(node) ? [node.key, node.value] : isCollection(node) ? node.items : [];
+  const anchor = isNode(node) ? node.anchor : undefined;
+  // An alias inside its own anchor is a cycle.
+  if (anchor !== undefined) anchorLengths.set(anchor, Infinity);
+  const ownLength = isPair(node) ? 0 : NODE_LENGTH + (isScalar(node) ? (node.source?.length ?? 0) : 0);
+  const length = children.reduce<number>((sum, child) => sum + measureExpanded(child, anchorLengths), ownLength);
+  // An inner anchor of the same name takes precedence.
+  if (anchor !== undefined && anchorLengths.get(anchor) === Infinity) anchorLengths.set(anchor, length);
+  return length;
 }
 
 function sortKeys(value: unknown): unknown {
