@@ -1,21 +1,31 @@
 /** Reads the ZIP file of `mc admin cluster iam export`. Errors never quote its contents, which include secret keys. */
 import { crc32 } from 'node:zlib';
 import { z } from 'zod';
-import { invalidRequest } from '../../../api/http/json-requests.ts';
+import { countJsonValues, invalidRequest } from '../../../api/http/json-requests.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 
 /** The limit on all files together, after decompression. */
 export const MAX_UNZIPPED_BYTES = 32 * 1024 * 1024;
+/** Of all files together. Enough for 100,000 users. A parsed value takes up to 100 bytes, however short its text. */
+const MAX_VALUES = 500_000;
 const MAX_FILES = 64;
 const DIRECTORY = 'iam-assets/';
 
 /** A Map, because a name such as "__proto__" or "constructor" must be an ordinary key. */
 function mapOf<T>(value: z.ZodType<T>): z.ZodType<ReadonlyMap<string, T>> {
   const isObject = (json: unknown): json is object => typeof json === 'object' && json !== null && !Array.isArray(json);
-  return z.preprocess((json) => (isObject(json) ? new Map(Object.entries(json)) : json), z.map(z.string(), value));
+  const toMap = (json: object): Map<string, unknown> => {
+    const entries = Object.entries(json);
+    // Only the first invalid entry is reported. The issues of all of them could exhaust the heap.
+    const invalid = entries.find(([, entry]) => !z.validate(value, entry));
+    return new Map(invalid === undefined ? entries : [invalid]);
+  };
+  return z.preprocess((json) => (isObject(json) ? toMap(json) : json), z.map(z.string(), value));
 }
 
 const status = z.enum(['enabled', 'disabled']);
+/** Unlike z.array, yields one issue however many elements are invalid. */
+const members = z.custom<string[]>((json) => Array.isArray(json) && json.every((name) => typeof name === 'string'));
 const mappings = mapOf(
   z
     .object({ policy: z.string() })
@@ -39,7 +49,7 @@ const serviceAccount = z.object({
 const filesSchema = z.object({
   'policies.json': mapOf(z.unknown()),
   'users.json': mapOf(z.object({ secretKey: z.string(), status })),
-  'groups.json': mapOf(z.object({ status, members: z.array(z.string()).nullish() })),
+  'groups.json': mapOf(z.object({ status, members: members.nullish() })),
   'svcaccts.json': mapOf(serviceAccount),
   'user_mappings.json': mappings,
   'group_mappings.json': mappings,
@@ -59,6 +69,8 @@ export async function readIamExport(zip: Buffer): Promise<IamExport> {
   const files = await unzip(zip).catch((error: unknown) => {
     throw error instanceof DhtError ? error : invalidExportError('it is not an intact ZIP file');
   });
+  const valueCount = [...files.values()].reduce((sum, bytes) => sum + countJsonValues(bytes), 0);
+  if (valueCount > MAX_VALUES) throw invalidExportError(`it has more than ${MAX_VALUES} values`);
   const known = Object.keys(filesSchema.shape);
   const parsed = known.map((name) => [name, parseJson(name, files.get(DIRECTORY + name))] as const);
   const { success, data, error } = filesSchema.safeParse(Object.fromEntries(parsed));

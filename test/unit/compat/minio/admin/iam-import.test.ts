@@ -258,6 +258,7 @@ describe('the ZIP file', () => {
 
   test.each([
     ['expands to over', createZip(files, MAX_UNZIPPED_BYTES + 1)],
+    ['more than 500000 values', createZip(toFiles({ users: { anna: Array.from({ length: 500_000 }, () => 0) } }))],
     ['not an intact ZIP', createZip(files, 1)],
     ['not an intact ZIP', Buffer.from('{}')],
     ['two files of the same name', createZip([...files, ...files])],
