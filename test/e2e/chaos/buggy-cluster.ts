@@ -159,7 +159,7 @@ export class BuggyCluster implements ChaosCluster {
     const stored = service.entries;
     const get = service.get.bind(service);
     const previousEntries: typeof stored = new Map();
-    const isWorkloadKey = (name: string): boolean => /^(\w+\/)?(k|set)\//.test(name);
+    const isWorkloadKey = (name: string): boolean => /^(\w+\/)?(k|set)-/.test(name);
     const isWriteLost = (name: string): boolean => {
       const isVersionRow = name.startsWith(VERSION_PREFIX);
       if (stored.get(name)?.record.kind === 'tombstone')

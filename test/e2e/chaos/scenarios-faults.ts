@@ -225,7 +225,7 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
             const { status, bytes } = await fetchWithRetry(node.objectUrl(`fixture-${i}`), 'GET');
             if (status !== 200 || !bytes.equals(createFixture(`fixture-${i}`)))
               context.fail(
-                `${kind}: wrong response for fixture/${i} through ${node.name} (status ${status}, ` +
+                `${kind}: wrong response for fixture-${i} through ${node.name} (status ${status}, ` +
                   `${bytes.length} bytes)`,
               );
           }
