@@ -148,7 +148,10 @@ function listStalledTransfers(user: Headers): Attack[] {
 }
 
 function listUserAttacks(user: Headers, session: Headers): Attack[] {
-  const deletion = `<Delete><Object><Key>€${'"'.repeat(4_000_000)}</Key></Object></Delete>`;
+  // The response echoes up to 1,100 characters of each key and version ID, and escaping multiplies quotes by six.
+  const quotes = `€${'"'.repeat(2000)}`;
+  const entry = `<Object><Key>${quotes}</Key><VersionId>${quotes}</VersionId></Object>`;
+  const deletion = `<Delete>${entry.repeat(1000)}</Delete>`;
   const parts = repeat(10_000, (i) => `<Part><PartNumber>${i + 1}</PartNumber><ETag>${'e'.repeat(300)}</ETag></Part>`);
   const files = repeat(3000, (i) => {
     return `--b\r\nContent-Disposition: form-data; name="file"; filename="${'n'.repeat(1100)}${i}"\r\n\r\n\r\n`;
