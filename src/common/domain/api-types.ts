@@ -61,7 +61,6 @@ export const userSchema = z.object({
 export type UserJson = InferJson<typeof userSchema>;
 
 export const userListSchema = z.object({ users: z.array(userSchema), cursor: nextCursor });
-export type UserListJson = InferJson<typeof userListSchema>;
 
 export const policySchema = z.object({
   name: string,
@@ -85,7 +84,6 @@ export const groupDetailsSchema = groupSchema.extend({ members: strings });
 export type GroupDetailsJson = InferJson<typeof groupDetailsSchema>;
 
 export const groupListSchema = z.object({ groups: z.array(groupSchema), cursor: nextCursor });
-export type GroupListJson = InferJson<typeof groupListSchema>;
 
 export const keySchema = z.object({
   accessKey: string,
@@ -101,7 +99,6 @@ export const keySchema = z.object({
 export type KeyJson = InferJson<typeof keySchema>;
 
 export const keyListSchema = z.object({ keys: z.array(keySchema), cursor: nextCursor });
-export type KeyListJson = InferJson<typeof keyListSchema>;
 
 export const newKeySchema = z.object({ user: string, accessKey: string, secretKey: string });
 export type NewKeyJson = InferJson<typeof newKeySchema>;
@@ -116,7 +113,6 @@ export const kmsKeySchema = z.object({
 export type KmsKeyJson = InferJson<typeof kmsKeySchema>;
 
 export const kmsKeyListSchema = z.object({ keys: z.array(kmsKeySchema), cursor: nextCursor });
-export type KmsKeyListJson = InferJson<typeof kmsKeyListSchema>;
 
 export const targetSchema = z.object({ name: string, endpoint: string, region: string, accessKey: string });
 export type TargetJson = InferJson<typeof targetSchema>;
@@ -124,7 +120,6 @@ export type TargetJson = InferJson<typeof targetSchema>;
 export const targetListSchema = z.object({
   targets: z.array(targetSchema.extend({ buckets: strings.describe('The buckets that are replicated to it.') })),
 });
-export type TargetListJson = InferJson<typeof targetListSchema>;
 
 export const webhookSchema = z.object({
   name: string,
@@ -139,7 +134,6 @@ export type WebhookJson = InferJson<typeof webhookSchema>;
 export const webhookListSchema = z.object({
   webhooks: z.array(webhookSchema.extend({ buckets: strings.describe('The buckets whose rules name it.') })),
 });
-export type WebhookListJson = InferJson<typeof webhookListSchema>;
 
 export const webhookTestSchema = z.object({ status: int.describe("The HTTP status of the receiver's response.") });
 
@@ -271,7 +265,6 @@ export const bucketListSchema = z.object({ buckets: z.array(bucketSummarySchema)
 export type BucketListJson = InferJson<typeof bucketListSchema>;
 
 export const permissionsSchema = z.object({ may: s3Actions });
-export type PermissionsJson = InferJson<typeof permissionsSchema>;
 
 export const quotaSchema = z.object({
   bytes: int.nullable().describe('Null if unlimited.'),
