@@ -17,7 +17,7 @@ import {
   type PolicyRequest,
   type PolicyResult,
 } from './policy.ts';
-import { getCanonicalId, hasAdminParent, isAdmin, type Principal, type User } from './principal.ts';
+import { getCanonicalId, hasAdminParent, isAdmin, listLimitPolicies, type Principal, type User } from './principal.ts';
 
 /** The Block Public Access settings, which override public ACLs and policies. */
 export interface PublicAccessBlock {
@@ -191,7 +191,7 @@ export function findDeniedEffect(
   const { principal, conditionValues: requestValues, sharedBudget } = caller;
   const user = principal.kind === 'user' ? principal : null;
   const bucketPolicy = user !== null && hasAdminParent(user) ? null : scope.settings?.policy;
-  const policies = [user?.policy ?? [], ...(user?.sessionPolicies ?? []), bucketPolicy ?? []];
+  const policies = [user?.policy ?? [], ...(user === null ? [] : listLimitPolicies(user)), bucketPolicy ?? []];
   const denials = policies.map((policy) => policy.filter(({ isDeny }) => isDeny));
   // The keys of the S3 service describe an object or a listing, and could have any value.
   const conditionValues: ConditionValues = (key) =>
@@ -225,7 +225,7 @@ function evaluateUser({ policy, sessionPolicies }: User, request: AccessRequest)
   const policyRequest = toIdentityRequest(request);
   // ListBuckets needs no Allow, because it returns only the buckets that the policies mention.
   const needsAllow = request.mode !== 'unless-denied' && request.action !== 's3:ListAllMyBuckets';
-  const limits = (sessionPolicies ?? []).map((limit) => evaluatePolicy(limit, policyRequest));
+  const limits = (sessionPolicies ?? []).map((limit) => evaluatePolicy(limit.policy, policyRequest));
   if (limits.includes('deny') || (needsAllow && limits.includes('none'))) return 'deny';
   const result = evaluatePolicy(policy ?? [], policyRequest);
   return result !== 'deny' && limits.includes('unknown') ? 'unknown' : result;

@@ -11,6 +11,11 @@ export interface Grant {
   readonly permissions: readonly UserPermission[];
 }
 
+/** `policy` may be a getter that parses on demand, so its value must not be retained. */
+export interface Limit {
+  readonly policy: Policy;
+}
+
 export interface User {
   readonly kind: 'user';
   readonly name: string;
@@ -24,7 +29,7 @@ export interface User {
   /** The statements of the policies that are attached to the user and to the user's groups. */
   readonly policy?: Policy;
   /** Limits: session policies and the inline policy of an access key. Each of them must also allow a request. */
-  readonly sessionPolicies?: readonly Policy[];
+  readonly sessionPolicies?: readonly Limit[];
   /** Unix milliseconds. Marks a temporary principal, which must not create anything that outlives it. */
   readonly expiresMs?: number;
 }
@@ -40,13 +45,17 @@ export function createAdminUser(name: string): User {
 /** Returns the user with one more limit, an earlier expiry, or both. The result never has more permissions. */
 export function restrictUser(
   user: User,
-  { policy, expiresMs }: { readonly policy?: Policy | null | undefined; readonly expiresMs?: number | undefined },
+  { limit, expiresMs }: { readonly limit?: Limit | undefined; readonly expiresMs?: number | undefined },
 ): User {
   return {
     ...user,
-    ...(policy && { sessionPolicies: [...(user.sessionPolicies ?? []), policy] }),
+    ...(limit && { sessionPolicies: [...(user.sessionPolicies ?? []), limit] }),
     ...(expiresMs !== undefined && { expiresMs: Math.min(expiresMs, user.expiresMs ?? Infinity) }),
   };
+}
+
+export function listLimitPolicies({ sessionPolicies = [] }: User): readonly Policy[] {
+  return sessionPolicies.map(({ policy }) => policy);
 }
 
 /** Whether identity policies or limits apply to the principal. Unlike grants, they can deny and have conditions. */
@@ -94,8 +103,8 @@ export function retainsPermissions(previous: User, current: User | null | undefi
   if (current === null || current === undefined || getCanonicalId(current) !== getCanonicalId(previous)) return false;
   const [previousPolicy, currentPolicy] = [previous.policy ?? [], current.policy ?? []];
   const isNoStricter = (limit: Policy): boolean =>
-    (previous.sessionPolicies ?? []).some((old) => hasStatements(limit, old, false) && hasStatements(old, limit, true));
-  if (!(current.sessionPolicies ?? []).every(isNoStricter)) return false;
+    listLimitPolicies(previous).some((old) => hasStatements(limit, old, false) && hasStatements(old, limit, true));
+  if (!listLimitPolicies(current).every(isNoStricter)) return false;
   if (!hasStatements(previousPolicy, currentPolicy, true)) return false;
   if (hasAdminParent(current)) return true;
   const isRetained = ({ resource, permissions }: Grant): boolean => {

@@ -5,7 +5,7 @@ import { canonicalizeConditionKey, type ConditionValues } from './condition-keys
 import { expandGrants } from './grants.ts';
 import { ARN_PREFIX, type Policy, type Statement } from './policy-parser.ts';
 import { evaluatePolicy, getRequestValues, matchesAction, type PolicyRequest } from './policy.ts';
-import { getCanonicalId, hasAdminParent, type User } from './principal.ts';
+import { getCanonicalId, hasAdminParent, listLimitPolicies, type User } from './principal.ts';
 import { canExtend, matchesWildcard, substituteVariables, type Pattern } from './wildcard.ts';
 
 type BucketFilter = (name: string) => boolean;
@@ -22,7 +22,7 @@ export function createBucketFilter(
   conditionValues: ConditionValues,
 ): (bucket: { readonly name: string; readonly owner: string }) => boolean {
   const request = { principal: user, action: 's3:ListAllMyBuckets', bucket: '*', key: null, conditionValues } as const;
-  const limits = (user.sessionPolicies ?? []).map((limit) => createPolicyFilter(limit, request));
+  const limits = listLimitPolicies(user).map((limit) => createPolicyFilter(limit, request));
   const isShown = hasAdminParent(user)
     ? () => true
     : createPolicyFilter([...(user.policy ?? []), ...expandGrants(user.grants)], request);
@@ -64,7 +64,7 @@ export function listNamedFolders(user: User, bucket: string, conditionValues: Co
   const request = { principal: user, action: 's3:ListBucket', bucket, key: null, conditionValues } as const;
   const isOnBucket = ({ isDeny, resources }: Statement): boolean =>
     !isDeny && resolvePatterns(resources, request).some((pattern) => matchesWildcard(pattern, ARN_PREFIX + bucket));
-  const patterns = [user.policy ?? [], expandGrants(user.grants), ...(user.sessionPolicies ?? [])]
+  const patterns = [user.policy ?? [], expandGrants(user.grants), ...listLimitPolicies(user)]
     .flat()
     .filter(isOnBucket)
     .flatMap(({ conditions }) => conditions.flatMap(({ key, patterns }) => (key === 's3:prefix' ? patterns : [])));
@@ -79,7 +79,7 @@ export function mayCreateSomeBucket(user: User): boolean {
   const allows = (policy: Policy): boolean =>
     policy.some((statement) => !statement.isDeny && matchesAction(statement, 's3:CreateBucket'));
   const isAllowed = user.mayCreateBuckets || hasAdminParent(user) || allows(user.policy ?? []);
-  return isAllowed && (user.sessionPolicies ?? []).every(allows);
+  return isAllowed && listLimitPolicies(user).every(allows);
 }
 
 /** Drops the patterns that match nothing, because a variable has no value or they are longer than any name. */

@@ -7,7 +7,8 @@
  *
  * The root key comes from the node's configuration, so it cannot be deleted, only replaced (auth-requirement.ts).
  */
-import { parseStoredIdentityPolicy } from '../access/identity-policy.ts';
+import { LRUCache } from 'lru-cache';
+import { DENY_EVERYTHING, parseStoredIdentityPolicy } from '../access/identity-policy.ts';
 import type { Policy } from '../access/policy-parser.ts';
 import {
   createAdminUser,
@@ -15,6 +16,7 @@ import {
   RESERVED_USER_NAMES,
   restrictUser,
   ROOT_USER as ROOT,
+  type Limit,
   type User,
 } from '../access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -109,6 +111,8 @@ export const KEY_ID = /^[A-Za-z0-9_.@-]{3,128}$/;
 const MIN_SECRET_LENGTH = 8;
 const MAX_SECRET_LENGTH = 128;
 const MAX_KEYS_PER_USER = 100;
+/** Total source length of the cached inline policies. Parsed, one character takes up to 100 bytes of heap. */
+const MAX_CACHED_POLICY_LENGTH = 512 * 1024;
 const USER_ID_BYTES = 32;
 /** Longer than any user name. */
 export const RANDOM_USER_ID = /^[\da-f]{64}$/;
@@ -126,7 +130,11 @@ export class Identities {
   readonly #userNames: DocumentCache<string>;
   readonly #keys: AccessKeyStore;
   readonly #decryptedSecrets = new WeakMap<StoredKey, string>();
-  readonly #inlinePolicies = new WeakMap<StoredKey, Policy>();
+  readonly #inlinePolicies = new LRUCache<string, Policy>({
+    maxSize: MAX_CACHED_POLICY_LENGTH,
+    sizeCalculation: (_policy, text) => text.length || 1,
+    memoMethod: (text) => parseStoredIdentityPolicy(text),
+  });
 
   constructor(deps: IdentitiesDeps) {
     this.#deps = deps;
@@ -151,7 +159,7 @@ export class Identities {
     // A key can outlive its user if deleting the user failed midway. A new user of that name must not inherit the key.
     if (record === null || record.isDisabled || getUserId(record) !== (key.userId ?? key.user)) return null;
     const owner = key.user === ROOT ? createRootUser(id) : await this.resolveUser(record);
-    const user = key.policy === undefined ? owner : restrictUser(owner, { policy: this.#parseInlinePolicy(key) });
+    const user = key.policy === undefined ? owner : restrictUser(owner, { limit: this.#toLimit(key.policy) });
     const secret = await this.#decryptSecret(key);
     // A revoked root key is still stored if its rotation was interrupted.
     if (key.user === ROOT && (await this.#deps.isRootKeyRevoked?.({ id, secret }, freshness)) === true) return null;
@@ -518,10 +526,14 @@ export class Identities {
     };
   }
 
-  #parseInlinePolicy(key: StoredKey): Policy {
-    const policy = this.#inlinePolicies.get(key) ?? parseStoredIdentityPolicy(key.policy);
-    this.#inlinePolicies.set(key, policy);
-    return policy;
+  /** Any user can write inline policies, so neither cached keys nor requests in flight may retain a parsed one. */
+  #toLimit(text: unknown): Limit {
+    const policies = this.#inlinePolicies;
+    return {
+      get policy() {
+        return typeof text === 'string' ? policies.memo(text) : DENY_EVERYTHING;
+      },
+    };
   }
 
   /** Decrypts the secret once per cached key record. */

@@ -12,7 +12,7 @@ import { declareLabels, type Counter, type Meter } from '../../common/ports/mete
 import type { Random } from '../../common/ports/random.ts';
 import { deniesService, parseIdentityPolicy } from '../access/identity-policy.ts';
 import type { Policy } from '../access/policy-parser.ts';
-import { restrictUser, type User } from '../access/principal.ts';
+import { listLimitPolicies, restrictUser, type User } from '../access/principal.ts';
 import { getUserId, type Freshness, type Identities, type ResolvedAccessKey } from '../identity/identities.ts';
 import type { Keyring } from '../identity/keyring.ts';
 import {
@@ -128,7 +128,7 @@ export class Sessions {
     if (typeof inlinePolicy === 'string') throw new SessionError('MalformedPolicyDocument', inlinePolicy);
     const resolved = await this.#resolveParent(parent, 'current');
     if (resolved === null) throw new SessionError('AccessDenied', 'The caller is unknown, disabled or not trusted.');
-    const policies = [resolved.user.policy ?? [], ...(resolved.user.sessionPolicies ?? [])].flat();
+    const policies = [resolved.user.policy ?? [], ...listLimitPolicies(resolved.user)].flat();
     if (deniesService(policies, 'sts')) throw new SessionError('AccessDenied', 'A policy of the caller denies STS.');
     // Clients see the expiry in whole seconds.
     const expiresMs = Math.floor(Math.min(requestedExpiryMs, resolved.expiresMs ?? Infinity) / 1000) * 1000;
@@ -236,7 +236,7 @@ export class Sessions {
     const { expiresMs, policyNames } = claims;
     if (claims.policy === null && policyNames.length === 0) return restrictUser(user, { expiresMs });
     const named = await this.#deps.identities.policies.resolve(policyNames);
-    return restrictUser(user, { policy: [...inlinePolicy, ...named.policy], expiresMs });
+    return restrictUser(user, { limit: { policy: [...inlinePolicy, ...named.policy] }, expiresMs });
   }
 }
 

@@ -51,7 +51,8 @@ function parse(...statements: object[]): Policy {
 }
 
 const withPolicy = (...statements: object[]): User => ({ ...ANNA, policy: parse(...statements) });
-const limit = (user: User, ...statements: object[]): User => restrictUser(user, { policy: parse(...statements) });
+const limit = (user: User, ...statements: object[]): User =>
+  restrictUser(user, { limit: { policy: parse(...statements) } });
 
 function evaluate(principal: User, action: Action, rest: Partial<AccessRequest> = {}): string {
   const request = { bucket: 'photos', key: 'a', settings: BUCKET, object: null, conditionValues: () => [] };

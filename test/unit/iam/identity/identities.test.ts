@@ -51,6 +51,21 @@ describe('access keys', () => {
     expect(JSON.stringify(await identities.listUserKeys('anna'))).not.toContain('secret');
   });
 
+  test('a resolved key does not retain its parsed inline policy', async () => {
+    const resolveLimit = async (i: number) => {
+      const Resource = `arn:aws:s3:::${i}/${'x'.repeat(20_000)}`;
+      const policy = JSON.stringify({ Statement: [{ Effect: 'Allow', Action: 's3:GetObject', Resource }] });
+      const { id } = await identities.createKey('anna', { credential: null, expiresMs: null, policy });
+      return (await identities.findKey(id))?.user.sessionPolicies?.[0];
+    };
+    const first = await resolveLimit(0);
+    const parsed = first?.policy;
+    expect(first?.policy).toBe(parsed);
+    for (let i = 1; i < 30; i++) expect((await resolveLimit(i))?.policy).toHaveLength(1);
+    expect(first?.policy).not.toBe(parsed);
+    expect(first?.policy).toEqual(parsed);
+  });
+
   test('a key that outlives a failed user deletion is not valid for a new user of that name', async () => {
     await identities.createKey('anna', { credential: CREDENTIAL, expiresMs: null });
     const list = jest.spyOn(store, 'list').mockRejectedValueOnce(new Error('unavailable'));
