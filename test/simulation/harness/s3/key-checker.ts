@@ -44,7 +44,7 @@ export class KeyChecker {
       if (this.#isDeletedBefore(write.proposedTick)) break;
       if (!write.isBookkeeping) this.#replay(write);
       const { current, bucket } = write.value;
-      const actual = formatVersion(current !== null && bucket?.id === this.#bucketId ? summarize(current) : undefined);
+      const actual = formatVersion(current !== null && bucket.id === this.#bucketId ? summarize(current) : undefined);
       const expected = formatVersion(this.#state.versions[0]);
       if (actual !== expected) this.#fail('I27', `head ${write.seq} has ${actual} instead of ${expected}`);
     }
@@ -93,7 +93,8 @@ export class KeyChecker {
       this.#requireRule(write, ({ abortUploadsDays }) => hasElapsed(upload.initiatedMs, abortUploadsDays, write));
       return { kind: 'abort', uploadId };
     }
-    if ((bucket ?? write.parent?.value.bucket)?.id !== this.#bucketId) return null;
+    // A tombstone has the built-in stamp.
+    if ((isBuiltIn(bucket) ? write.parent?.value.bucket : bucket)?.id !== this.#bucketId) return null;
     const { versions } = this.#state;
     const isMarkerAdded = current?.seq === write.seq;
     const deleted = versions.findIndex(({ seq }) => pending.some(({ row }) => row.id === toVersionRow(seq).id));
