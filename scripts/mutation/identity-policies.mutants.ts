@@ -30,6 +30,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['a new Deny spares requests in flight', '!hasStatements(previousPolicy, currentPolicy, true)', 'false'],
     ['a removed Allow spares requests in flight', 'hasStatements(currentPolicy, previousPolicy, false) &&', ''],
   ]),
+  ...createMutants(
+    'src/iam/access/principal.ts',
+    ['test/unit/iam/sts/sessions.test.ts'],
+    [['a changed limit spares requests in flight', 'source === b[i]', 'true']],
+  ),
   ...createMutants('src/iam/access/visibility.ts', UNIT, [
     ['every user sees every bucket', 'owner === id || isShown(name)', 'true'],
     ['a limit hides no bucket', '&& limits.every((isAllowed) => isAllowed(name))', ''],

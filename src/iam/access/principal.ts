@@ -14,6 +14,8 @@ export interface Grant {
 /** `policy` may be a getter that parses on demand, so its value must not be retained. */
 export interface Limit {
   readonly policy: Policy;
+  /** What `policy` is made of. Limits with identical sources are equal, so a recheck need not parse them. */
+  readonly sources?: readonly unknown[];
 }
 
 export interface User {
@@ -102,9 +104,12 @@ export function isAdmin(principal: Principal): boolean {
 export function retainsPermissions(previous: User, current: User | null | undefined): boolean {
   if (current === null || current === undefined || getCanonicalId(current) !== getCanonicalId(previous)) return false;
   const [previousPolicy, currentPolicy] = [previous.policy ?? [], current.policy ?? []];
-  const isNoStricter = (limit: Policy): boolean =>
-    listLimitPolicies(previous).some((old) => hasStatements(limit, old, false) && hasStatements(old, limit, true));
-  if (!listLimitPolicies(current).every(isNoStricter)) return false;
+  const isNoStricter = (limit: Limit): boolean =>
+    (previous.sessionPolicies ?? []).some((old) => hasSameSources(old, limit)) ||
+    listLimitPolicies(previous).some(
+      (old) => hasStatements(limit.policy, old, false) && hasStatements(old, limit.policy, true),
+    );
+  if (!(current.sessionPolicies ?? []).every(isNoStricter)) return false;
   if (!hasStatements(previousPolicy, currentPolicy, true)) return false;
   if (hasAdminParent(current)) return true;
   const isRetained = ({ resource, permissions }: Grant): boolean => {
@@ -117,6 +122,10 @@ export function retainsPermissions(previous: User, current: User | null | undefi
     previous.roles.every((role) => current.roles.includes(role)) &&
     (JSON.stringify(previous.grants) === JSON.stringify(current.grants) || previous.grants.every(isRetained))
   );
+}
+
+function hasSameSources({ sources: a }: Limit, { sources: b }: Limit): boolean {
+  return a !== undefined && a.length === b?.length && a.every((source, i) => source === b[i]);
 }
 
 /** Whether `policy` contains every Deny statement of `other`, or every Allow statement if `isDeny` is false. */

@@ -159,7 +159,7 @@ export class Identities {
     // A key can outlive its user if deleting the user failed midway. A new user of that name must not inherit the key.
     if (record === null || record.isDisabled || getUserId(record) !== (key.userId ?? key.user)) return null;
     const owner = key.user === ROOT ? createRootUser(id) : await this.resolveUser(record);
-    const user = key.policy === undefined ? owner : restrictUser(owner, { limit: this.#toLimit(key.policy) });
+    const user = key.policy === undefined ? owner : restrictUser(owner, { limit: this.createLimit(key.policy) });
     const secret = await this.#decryptSecret(key);
     // A revoked root key is still stored if its rotation was interrupted.
     if (key.user === ROOT && (await this.#deps.isRootKeyRevoked?.({ id, secret }, freshness)) === true) return null;
@@ -167,6 +167,24 @@ export class Identities {
     // Omit `createdMs` for the root key, so that the result matches that of nodes with a configured root key.
     const resolved = { id, secret, user, ...(key.user !== ROOT && { createdMs: key.createdMs }) };
     return key.expiresMs === null ? resolved : { ...resolved, expiresMs: key.expiresMs };
+  }
+
+  /**
+   * Returns a limit that parses an inline policy on demand. Any user can write one, so neither cached credentials nor
+   * requests in flight may retain it parsed.
+   *
+   * @param text - JSON. Anything that this release cannot parse denies everything.
+   * @param named - Further statements of the same limit.
+   */
+  createLimit(text: unknown, named: Policy = []): Limit {
+    const policies = this.#inlinePolicies;
+    return {
+      sources: [text, ...named.map((statement) => statement.source ?? statement)],
+      get policy() {
+        const inline = typeof text === 'string' ? policies.memo(text) : DENY_EVERYTHING;
+        return named.length === 0 ? inline : [...inline, ...named];
+      },
+    };
   }
 
   /** Lists users in name order. */
@@ -523,16 +541,6 @@ export class Identities {
     return {
       id: `DHT${random.hex(9).toUpperCase().slice(0, 17)}`,
       secret: Buffer.from(random.hex(30), 'hex').toString('base64url'),
-    };
-  }
-
-  /** Any user can write inline policies, so neither cached keys nor requests in flight may retain a parsed one. */
-  #toLimit(text: unknown): Limit {
-    const policies = this.#inlinePolicies;
-    return {
-      get policy() {
-        return typeof text === 'string' ? policies.memo(text) : DENY_EVERYTHING;
-      },
     };
   }
 

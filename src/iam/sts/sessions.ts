@@ -11,7 +11,6 @@ import type { Clock } from '../../common/ports/clock.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { deniesService, parseIdentityPolicy } from '../access/identity-policy.ts';
-import type { Policy } from '../access/policy-parser.ts';
 import { listLimitPolicies, restrictUser, type User } from '../access/principal.ts';
 import { getUserId, type Freshness, type Identities, type ResolvedAccessKey } from '../identity/identities.ts';
 import type { Keyring } from '../identity/keyring.ts';
@@ -79,8 +78,6 @@ export class SessionError extends Error {
 interface DecodedSession {
   readonly claims: SessionClaims;
   readonly secret: string;
-  /** The parsed `claims.policy`. Empty if there is none. */
-  readonly inlinePolicy: Policy;
 }
 
 export const MIN_DURATION_SECONDS = 900;
@@ -124,7 +121,7 @@ export class Sessions {
   async issue({ parent, name, durationSeconds, policy, policyNames }: SessionRequest): Promise<ResolvedSession> {
     const { keyring, identities, clock, random } = this.#deps;
     const requestedExpiryMs = clock.wallNow() + this.#checkDuration(durationSeconds) * 1000;
-    const inlinePolicy = parseInlinePolicy(policy);
+    const inlinePolicy = policy === null ? [] : parseIdentityPolicy(policy);
     if (typeof inlinePolicy === 'string') throw new SessionError('MalformedPolicyDocument', inlinePolicy);
     const resolved = await this.#resolveParent(parent, 'current');
     if (resolved === null) throw new SessionError('AccessDenied', 'The caller is unknown, disabled or not trusted.');
@@ -136,7 +133,7 @@ export class Sessions {
     for (const policyName of policyNames)
       if ((await identities.policies.read(policyName)) === null)
         throw new SessionError('MalformedPolicyDocument', 'A policy in PolicyArns does not exist.');
-    const user = await this.#restrict(resolved.user, claims, inlinePolicy);
+    const user = await this.#restrict(resolved.user, claims);
     const credentials = encodeSession(await keyring.derive('encrypt', KEY_LABEL), claims, random);
     if (credentials.token.length > MAX_TOKEN_LENGTH)
       throw new SessionError('PackedPolicyTooLarge', 'The session policy and the groups do not fit in a token.');
@@ -159,11 +156,11 @@ export class Sessions {
   async #find(id: string, token: string, freshness: Freshness): Promise<ResolvedSession | SessionRejection> {
     const decoded = isWellFormed(id, token) ? await this.#decode(id, token) : null;
     if (decoded === null) return 'invalid';
-    const { claims, secret, inlinePolicy } = decoded;
+    const { claims, secret } = decoded;
     if (claims.expiresMs <= this.#deps.clock.wallNow()) return 'expired';
     const parent = await this.#resolveParent(claims.parent, freshness);
     if (parent === null || getUserId(parent.user) !== claims.userId) return 'revoked';
-    return { id, secret, token, claims, user: await this.#restrict(parent.user, claims, inlinePolicy) };
+    return { id, secret, token, claims, user: await this.#restrict(parent.user, claims) };
   }
 
   #checkDuration(seconds: number | null): number {
@@ -178,13 +175,8 @@ export class Sessions {
     if (cached !== undefined) return cached;
     const key = await this.#findTokenKey();
     const session = key && decodeSession(key, id, token);
-    if (session === null) return null;
-    const inlinePolicy = parseInlinePolicy(session.claims.policy);
-    // A newer release may have issued a policy that this one cannot enforce.
-    if (typeof inlinePolicy === 'string') return null;
-    const decoded = { ...session, inlinePolicy };
-    this.#decoded.set(id + token, decoded);
-    return decoded;
+    if (session !== null) this.#decoded.set(id + token, session);
+    return session;
   }
 
   /** Returns null if the cluster has no master key, in which case no token is valid. */
@@ -232,19 +224,16 @@ export class Sessions {
     };
   }
 
-  async #restrict(user: User, claims: SessionClaims, inlinePolicy: Policy): Promise<User> {
+  async #restrict(user: User, claims: SessionClaims): Promise<User> {
     const { expiresMs, policyNames } = claims;
     if (claims.policy === null && policyNames.length === 0) return restrictUser(user, { expiresMs });
-    const named = await this.#deps.identities.policies.resolve(policyNames);
-    return restrictUser(user, { limit: { policy: [...inlinePolicy, ...named.policy] }, expiresMs });
+    const { identities } = this.#deps;
+    const { policy } = await identities.policies.resolve(policyNames);
+    const limit = claims.policy === null ? { policy } : identities.createLimit(claims.policy, policy);
+    return restrictUser(user, { limit, expiresMs });
   }
 }
 
 export function toKeyParent({ id, secret, createdMs }: ResolvedAccessKey): KeyParent {
   return { kind: 'key', id, fingerprint: hash('sha256', JSON.stringify([secret, createdMs]), 'base64url') };
-}
-
-/** Returns the statements, or an error message. */
-function parseInlinePolicy(text: string | null): Policy | string {
-  return text === null ? [] : parseIdentityPolicy(text);
 }

@@ -1,6 +1,7 @@
 import { beforeEach, expect, jest, test } from '@jest/globals';
 import type { WallMs } from '../../../../src/common/domain/instant.ts';
 import { Documents } from '../../../../src/documents/documents.ts';
+import { retainsPermissions } from '../../../../src/iam/access/principal.ts';
 import { Identities, type Credential } from '../../../../src/iam/identity/identities.ts';
 import type { SessionParent } from '../../../../src/iam/sts/session-token.ts';
 import { Sessions, toKeyParent, type ResolvedSession, type SessionRequest } from '../../../../src/iam/sts/sessions.ts';
@@ -72,6 +73,41 @@ test('a session expires after its duration, which is bounded', async () => {
   expect(meter.value('dht_sts_sessions_issued_total', { kind: 'key' })).toBe(1);
   for (const durationSeconds of [899, 7201])
     await expect(issue(KEY.id, { durationSeconds })).rejects.toMatchObject({ code: 'ValidationError' });
+});
+
+function allowReading(prefix: string): string {
+  return JSON.stringify({
+    Statement: [{ Effect: 'Allow', Action: 's3:GetObject', Resource: `arn:aws:s3:::${prefix}` }],
+  });
+}
+
+test('a session does not retain its parsed policy', async () => {
+  const { id, token } = await issue(KEY.id, { policy: allowReading('first') });
+  const { user } = (await sessions.find(id, token)) as ResolvedSession;
+  const getStatement = (): unknown => user.sessionPolicies?.[0]?.policy[0];
+  const parsed = getStatement();
+  for (let i = 0; i < 120; i++) {
+    const other = await issue(KEY.id, { policy: allowReading(`${i}/${'x'.repeat(5000)}`) });
+    expect(other.user.sessionPolicies?.[0]?.policy).toHaveLength(1);
+  }
+  expect(getStatement()).not.toBe(parsed);
+  expect(getStatement()).toEqual(parsed);
+});
+
+test('a recheck parses no unchanged limit, and notices a changed one', async () => {
+  await identities.policies.save({ name: 'named', document: allowReading('a') });
+  const key = await identities.createKey('ann', { credential: null, expiresMs: null, policy: allowReading('b') });
+  const { id, token, user } = await issue(key.id, { policy: allowReading('c'), policyNames: ['named'] });
+  const reload = async () => ((await sessions.find(id, token)) as ResolvedSession).user;
+  const current = await reload();
+  const getters = (current.sessionPolicies ?? []).map((limit) => jest.spyOn(limit, 'policy', 'get'));
+  expect(retainsPermissions(user, current)).toBe(true);
+  expect(getters.map(({ mock }) => mock.calls.length)).toEqual([0, 0]);
+  await identities.policies.save({ name: 'named', document: allowReading('d') });
+  expect(retainsPermissions(user, await reload())).toBe(false);
+  await identities.policies.save({ name: 'named', document: allowReading('a') });
+  await identities.updateKey(key.id, { policy: allowReading('e') });
+  expect(retainsPermissions(user, await reload())).toBe(false);
 });
 
 test('a session expires no later than its parent key', async () => {
