@@ -182,7 +182,17 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   express: ['api', 'minio'],
   jose: ['runtime'],
   'openid-client': ['runtime'],
-  'lru-cache': ['documents', 'sts', 'buckets', 'uploads', 'jobs', 'api', 'bucketReplication', 'notifications'],
+  'lru-cache': [
+    'documents',
+    'identity',
+    'sts',
+    'buckets',
+    'uploads',
+    'jobs',
+    'api',
+    'bucketReplication',
+    'notifications',
+  ],
   'mime-types': ['commands'],
   'p-map': [
     'repair',
