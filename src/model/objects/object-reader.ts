@@ -82,10 +82,7 @@ export class ObjectReader {
   /** Opens a version. @throws ModelError InvalidRequest for a wrong SSE-C key, KmsKeyDisabled, or InvalidArgument. */
   async get(authz: Authorization, options: ReadOptions): Promise<FoundObject | Absent> {
     const { name } = authz;
-    const stored = checkAccess(
-      authz,
-      await this.#read(name, authz.bucketId ?? BUILT_IN_STAMP.id, options.versionId, options),
-    );
+    const stored = await this.#readAuthorized(authz, options.versionId, options);
     if (stored?.version.kind !== 'object') return toAbsent(stored);
     const { register, revision } = stored;
     const { encryption } = stored.version.content;
@@ -117,10 +114,7 @@ export class ObjectReader {
   /** Returns object metadata only. Does not require the SSE-C key. */
   async find(authz: Authorization, versionId: string | null): Promise<FoundMetadata | Absent> {
     const { name } = authz;
-    const stored = checkAccess(
-      authz,
-      await this.#read(name, authz.bucketId ?? BUILT_IN_STAMP.id, versionId, METADATA_ONLY),
-    );
+    const stored = await this.#readAuthorized(authz, versionId, METADATA_ONLY);
     if (stored?.version.kind !== 'object') return toAbsent(stored);
     const version = await revealDigests(this.#deps.ciphers, name, stored.version, null);
     return { kind: 'found', name, version, revision: stored.revision, isStalePossible: false };
@@ -139,6 +133,14 @@ export class ObjectReader {
   async findForAuthorization(name: string, bucketId: Seq, versionId: string | null): Promise<ObjectVersion | null> {
     const stored = await this.#read(name, bucketId, versionId, METADATA_ONLY, false);
     return stored?.version.kind === 'object' ? stored.version : null;
+  }
+
+  async #readAuthorized(
+    authz: Authorization,
+    id: string | null,
+    options: Omit<GetRequest, 'name'>,
+  ): Promise<StoredVersion | null> {
+    return checkAccess(authz, await this.#read(authz.name, authz.bucketId ?? BUILT_IN_STAMP.id, id, options));
   }
 
   async #read(

@@ -277,11 +277,12 @@ export class Uploads {
     const { buckets, transactions, quotas } = this.#deps;
     // The head belongs to whichever bucket has the name now, or else to the built-in one.
     const cached = await buckets.find(upload.bucket);
-    const bucket = cached?.id === upload.bucketId ? cached : await buckets.findUncached(upload.bucket);
+    const bucket =
+      cached?.id === upload.bucketId ? cached : ((await buckets.findUncached(upload.bucket)) ?? BUILT_IN_BUCKET);
     const stored = await this.#measureForQuota(upload, bucket);
     await transactions.run({
       name: upload.name,
-      bucket: bucket ?? BUILT_IN_BUCKET,
+      bucket,
       *plan() {
         if (guard) yield* guard();
         return yield* planAbort(upload.id);
@@ -289,7 +290,7 @@ export class Uploads {
       event: null,
       freesSpace: true,
     });
-    if (bucket !== null && stored !== null) quotas.release(bucket, stored);
+    if (stored !== null) quotas.release(bucket, stored);
   }
 
   /** @see S3 API Reference, ListMultipartUploads */
@@ -432,8 +433,8 @@ export class Uploads {
   }
 
   /** Returns null if the bucket has no quota, or if some parts are unavailable. The next usage scan then catches up. */
-  async #measureForQuota(upload: Upload, bucket: Bucket | null): Promise<StorageAmount | null> {
-    if (bucket?.id !== upload.bucketId || bucket.quota === null) return null;
+  async #measureForQuota(upload: Upload, bucket: Bucket): Promise<StorageAmount | null> {
+    if (bucket.id !== upload.bucketId || bucket.quota === null) return null;
     return await this.measure(upload).catch((error: unknown) => {
       if (error instanceof DhtError) return null;
       throw error;
