@@ -239,6 +239,23 @@ test('the caches of buckets and parsed policies are bounded', async () => {
   expect(first.access.policy).toEqual(parsed);
 });
 
+test('the cache of parsed bucket policies holds less than 50 MiB, at 185 bytes per character', async () => {
+  const statement = {
+    Sid: 'x'.repeat((10 * 2 ** 20) / 185),
+    Effect: 'Deny',
+    Principal: '*',
+    Action: '*',
+    Resource: '*',
+  };
+  const policy = JSON.stringify({ Statement: [statement] });
+  const { buckets } = gateway.store;
+  for (let i = 0; i < 5; i++) await buckets.create(`bucket-${i}`, { owner: 'root', policy }, true);
+  const first = await buckets.get('bucket-0');
+  const parsed = first.access.policy;
+  for (let i = 1; i < 5; i++) expect((await buckets.get(`bucket-${i}`)).access.policy).toHaveLength(1);
+  expect(first.access.policy).not.toBe(parsed);
+});
+
 test('ListParts and ListMultipartUploads reserve memory for a full page even with a lower limit', async () => {
   const id = /<UploadId>([^<]+)/.exec((await gateway.send('POST', '/files/a?uploads')).text)?.[1] ?? '';
   const acquire = jest.spyOn(gateway.memoryBudget, 'acquire');

@@ -28,6 +28,9 @@ export interface Statement {
 
 export type Policy = readonly Statement[];
 
+/** The total source length that a cache of parsed policies may hold: 46 MiB, at up to 185 bytes per character. */
+export const MAX_CACHED_POLICY_LENGTH = 256 * 1024;
+
 /** Maps each user that a policy names to the canonical ID that the user had when the policy was stored. */
 export type PrincipalIds = readonly (readonly [name: string, id: string])[];
 

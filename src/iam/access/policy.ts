@@ -24,7 +24,13 @@ import {
 } from './wildcard.ts';
 
 export type { ConditionValues } from './condition-keys.ts';
-export { parsePolicy, parseStoredPolicy, type Policy, type PrincipalIds } from './policy-parser.ts';
+export {
+  MAX_CACHED_POLICY_LENGTH,
+  parsePolicy,
+  parseStoredPolicy,
+  type Policy,
+  type PrincipalIds,
+} from './policy-parser.ts';
 
 /** `unknown`: the result depends on a condition value that is not known yet. */
 export type PolicyResult = 'allow' | 'deny' | 'none' | 'unknown';

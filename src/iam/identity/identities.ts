@@ -9,7 +9,7 @@
  */
 import { LRUCache } from 'lru-cache';
 import { DENY_EVERYTHING, parseStoredIdentityPolicy } from '../access/identity-policy.ts';
-import type { Policy } from '../access/policy-parser.ts';
+import { MAX_CACHED_POLICY_LENGTH, type Policy } from '../access/policy-parser.ts';
 import {
   createAdminUser,
   LEGACY_TOKEN_NAME,
@@ -111,8 +111,6 @@ export const KEY_ID = /^[A-Za-z0-9_.@-]{3,128}$/;
 const MIN_SECRET_LENGTH = 8;
 const MAX_SECRET_LENGTH = 128;
 const MAX_KEYS_PER_USER = 100;
-/** Total source length of the cached inline policies. Parsed, one character takes up to 100 bytes of heap. */
-const MAX_CACHED_POLICY_LENGTH = 512 * 1024;
 const USER_ID_BYTES = 32;
 /** Longer than any user name. */
 export const RANDOM_USER_ID = /^[\da-f]{64}$/;

@@ -3,7 +3,12 @@ import { LRUCache } from 'lru-cache';
 import type { Acl } from '../../iam/access/acl.ts';
 import type { BucketAccess, PublicAccessBlock } from '../../iam/access/decision.ts';
 import { BUILT_IN_BUCKET_NAME } from '../../iam/access/grants.ts';
-import { parseStoredPolicy, type Policy, type PrincipalIds } from '../../iam/access/policy.ts';
+import {
+  MAX_CACHED_POLICY_LENGTH,
+  parseStoredPolicy,
+  type Policy,
+  type PrincipalIds,
+} from '../../iam/access/policy.ts';
 import type { ManagedKey } from '../encryption/object-cipher.ts';
 import type { RetentionMode, Tags } from '../records/object-version.ts';
 import type { Seq } from '../records/seq.ts';
@@ -176,8 +181,6 @@ export function newBucket(owner: string): BucketSettings {
   };
 }
 
-/** Total source length of the cached policies. Parsed, one character takes up to 100 bytes of heap. */
-const MAX_CACHED_POLICY_LENGTH = 512 * 1024;
 /** Kept outside the buckets, so that neither cached buckets nor requests in flight retain a parsed policy. */
 const parsedPolicies = new LRUCache<PolicySource, Policy>({
   maxSize: MAX_CACHED_POLICY_LENGTH,

@@ -86,7 +86,7 @@ test('a session does not retain its parsed policy', async () => {
   const { user } = (await sessions.find(id, token)) as ResolvedSession;
   const getStatement = (): unknown => user.sessionPolicies?.[0]?.policy[0];
   const parsed = getStatement();
-  for (let i = 0; i < 120; i++) {
+  for (let i = 0; i < 60; i++) {
     const other = await issue(KEY.id, { policy: allowReading(`${i}/${'x'.repeat(5000)}`) });
     expect(other.user.sessionPolicies?.[0]?.policy).toHaveLength(1);
   }
