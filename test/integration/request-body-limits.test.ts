@@ -4,7 +4,7 @@ import { request, type ClientRequest, type IncomingMessage } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, jest, test } from '@jest/globals';
 import { S3Gateway } from '../support/s3-gateway.ts';
-import { BULK_WRITE_BYTES, estimateDocumentBytes } from '../../src/api/http/request-memory.ts';
+import { estimateBatchDeleteBytes, estimateDocumentBytes } from '../../src/api/http/request-memory.ts';
 
 async function startGateway() {
   const gateway = await S3Gateway.start();
@@ -27,7 +27,9 @@ test("a user's XML bodies wait for that user's share of the memory, independentl
     const responses = pendingRequests.map((pendingRequest) => once(pendingRequest, 'response'));
     for (const pendingRequest of pendingRequests) pendingRequest.write(body.slice(0, -1));
     while (acquire.mock.calls.length < pendingRequests.length) await sleep(5);
-    expect(gateway.memoryBudget.usedBytes).toBe(3 * (estimateDocumentBytes(body.length) + BULK_WRITE_BYTES));
+    expect(gateway.memoryBudget.usedBytes).toBe(
+      2 * (estimateDocumentBytes(body.length) + estimateBatchDeleteBytes(body.length)),
+    );
     expect((await gateway.send('POST', '/files?delete', { body })).status).toBe(200);
     for (const pendingRequest of pendingRequests) pendingRequest.end(' ');
     const statuses = (await Promise.all(responses)).map(([response]) => (response as IncomingMessage).statusCode);

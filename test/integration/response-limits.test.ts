@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { request, ServerResponse, type ClientRequest } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
-import { estimateListingBytes } from '../../src/api/http/request-memory.ts';
+import { BULK_WRITE_BYTES, estimateListingBytes } from '../../src/api/http/request-memory.ts';
 import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
 import { authorizeOwner } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
@@ -130,6 +130,16 @@ test('DeleteObjects echoes only a limited amount of an invalid key or version ID
   const response = await gateway.send('POST', '/files?delete', { body: `<Delete>${objects}</Delete>` });
   expect(response.text.match(/<Error>/g)).toHaveLength(2);
   expect(response.text.length).toBeLessThan(16 * 1024);
+});
+
+test('DeleteObjects reserves enough for its document and two copies of the largest response', async () => {
+  const text = `€${'"'.repeat(1099)}`;
+  const body = `<Delete>${`<Object><Key>${text}</Key><VersionId>${text}</VersionId></Object>`.repeat(100)}</Delete>`;
+  const acquire = jest.spyOn(gateway.memoryBudget, 'acquire');
+  const response = await gateway.send('POST', '/files?delete', { body });
+  expect(response.text.split(`<Key>${text.replaceAll('"', '&quot;')}</Key>`)).toHaveLength(101);
+  const needed = BULK_WRITE_BYTES + 5 * body.length + 2 * response.text.length;
+  expect(acquire.mock.calls[0]?.[1]).toBeGreaterThan(needed);
 });
 
 test('a JSON body with too many values is rejected before it is parsed, but text is not counted', async () => {

@@ -24,6 +24,16 @@ export function estimateDocumentBytes(length: number): number {
   return length * BYTES_PER_DOCUMENT_BYTE;
 }
 
+/**
+ * What DeleteObjects needs besides its document. The response echoes up to 13 MiB of escaped keys and version IDs, and
+ * exists twice while it is serialized. The document's own estimate covers the rest.
+ *
+ * @param length - The size of the document, in bytes.
+ */
+export function estimateBatchDeleteBytes(length: number): number {
+  return BULK_WRITE_BYTES + Math.min(10 * length, 16 * 2 ** 20);
+}
+
 interface BudgetedRequest extends MemoryHolder {
   readonly queueKey: string;
   readonly user: string | null;

@@ -23,7 +23,7 @@ import { toValueList, createConditionValues } from '../http/condition-values.ts'
 import { KEEP_ALIVE_INTERVAL_MS } from '../http/keep-alive.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 import { percentDecode } from '../http/object-name.ts';
-import { parseExpectedChecksum } from './checksum-headers.ts';
+import { parseExpectedChecksum, type ExpectedChecksum } from './checksum-headers.ts';
 import { formatIsoDate, parseIsoDate } from './dates.ts';
 import { rejectQueryHeaders, selectInputs } from './operation-inputs.ts';
 import { readDocument } from './upload-body.ts';
@@ -225,10 +225,16 @@ export class S3Request {
    * Reads and verifies an XML or JSON request body.
    *
    * @param checksum - Overridden by CompleteMultipartUpload, whose checksum header describes the object.
-   * @param workBytes - Memory to reserve for the operation, in addition to that for the body.
+   * @param estimateWorkBytes - Memory to reserve for the operation, in addition to that for a body of that length.
    */
-  readBody(maxBytes: number, { checksum = parseExpectedChecksum(this, null), workBytes = 0 } = {}): Promise<Buffer> {
-    return readDocument(this, maxBytes, checksum, workBytes);
+  readBody(
+    maxBytes: number,
+    {
+      checksum = parseExpectedChecksum(this, null),
+      estimateWorkBytes = () => 0,
+    }: { checksum?: ExpectedChecksum | null; estimateWorkBytes?: (length: number) => number } = {},
+  ): Promise<Buffer> {
+    return readDocument(this, maxBytes, checksum, estimateWorkBytes);
   }
 
   /** @param headers - Alternating names and values. */

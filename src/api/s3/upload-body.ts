@@ -213,21 +213,22 @@ export function verifyChecksum(expected: string | null, { checksum }: BodyDigest
  * Buffers and verifies a body such as an XML document, after reserving the memory to parse it and to respond.
  *
  * @param maxBytes - Limit on the decoded length.
- * @param workBytes - Further memory that the handler needs. It is reserved now, because it could not wait later.
+ * @param estimateWorkBytes - Further memory that the handler needs for a body of that length. It is reserved now,
+ *   because it could not wait later.
  * @throws S3Error MaxMessageLengthExceeded, IncompleteBody, or any verification error; DhtError DHT_ERR_OVERLOADED.
  */
 export async function readDocument(
   request: BodyRequest,
   maxBytes: number,
   expected: ExpectedChecksum | null,
-  workBytes: number,
+  estimateWorkBytes: (length: number) => number,
 ): Promise<Buffer> {
   const createTooLongError = (): S3Error =>
     new S3Error('MaxMessageLengthExceeded', `The body is longer than ${maxBytes} bytes.`);
   if ((getDecodedLength(request) ?? 0) > maxBytes) throw createTooLongError();
   const body = new UploadBody(request, maxBytes, expected);
   const maxLength = body.size ?? (hasRequestBody(request.req) ? maxBytes : 0);
-  await request.context.memory.reserve(estimateDocumentBytes(maxLength) + workBytes);
+  await request.context.memory.reserve(estimateDocumentBytes(maxLength) + estimateWorkBytes(maxLength));
   const chunks: Buffer[] = [];
   let length = 0;
   try {

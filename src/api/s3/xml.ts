@@ -259,32 +259,42 @@ export type XmlContent = string | number | boolean | readonly XmlNode[];
 
 /** Root elements that AWS sends without a namespace. Clients match them by their unqualified names. */
 const UNQUALIFIED_ROOTS: readonly string[] = ['Error', 'PostResponse'];
+/** A response is encoded in chunks, because its whole text and the parts of that would take up to four times its size. */
+const ENCODED_CHUNK_LENGTH = 64 * 1024;
 const ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' };
 
 export function serializeXml(root: XmlNode, namespace = NAMESPACE): Buffer {
-  const parts = [XML_DECLARATION];
+  const chunks: Buffer[] = [];
+  let pending = XML_DECLARATION;
+  const append = (text: string): void => {
+    pending += text;
+    if (pending.length < ENCODED_CHUNK_LENGTH) return;
+    chunks.push(Buffer.from(pending));
+    pending = '';
+  };
   write(
-    parts,
+    append,
     root,
     root === null || root === undefined || UNQUALIFIED_ROOTS.includes(root[0]) ? '' : ` xmlns="${namespace}"`,
   );
-  return Buffer.from(parts.join(''));
+  const last = Buffer.from(pending);
+  return chunks.length === 0 ? last : Buffer.concat([...chunks, last]);
 }
 
-function write(parts: string[], node: XmlNode, attributes = ''): void {
+function write(append: (text: string) => void, node: XmlNode, attributes = ''): void {
   if (node === null || node === undefined) return;
   const [name, content] = node;
   // The name may be followed by attributes, such as xsi:type.
   const [tag = name] = name.split(' ');
   if (typeof content === 'object') {
-    parts.push(`<${name}${attributes}>`);
-    for (const child of content) write(parts, child);
-    parts.push(`</${tag}>`);
+    append(`<${name}${attributes}>`);
+    for (const child of content) write(append, child);
+    append(`</${tag}>`);
     return;
   }
   const text = escape(String(content));
   // As on AWS, quotes are escaped in ETags but not in error messages, which some clients match without parsing.
-  parts.push(`<${name}${attributes}>${name === 'Message' ? text.replaceAll('&quot;', '"') : text}</${tag}>`);
+  append(`<${name}${attributes}>${name === 'Message' ? text.replaceAll('&quot;', '"') : text}</${tag}>`);
 }
 
 /** Control characters become character references. XML 1.0 forbids these, but S3 clients accept them. */

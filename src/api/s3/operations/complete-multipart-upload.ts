@@ -53,7 +53,10 @@ export async function completeMultipartUpload(request: S3Request, authz: Authori
 /** Reads the list of parts, and the headers that describe the whole object. */
 export async function readCompletion(request: S3Request) {
   const checksum = parseChecksumTrailer(request);
-  const document = await request.readBody(MAX_COMPLETION_BYTES, { checksum, workBytes: BULK_WRITE_BYTES });
+  const document = await request.readBody(MAX_COMPLETION_BYTES, {
+    checksum,
+    estimateWorkBytes: () => BULK_WRITE_BYTES,
+  });
   return {
     parts: parseParts(await parseXmlBody(request, document, 'CompleteMultipartUpload')),
     size: parseObjectSize(request),

@@ -6,7 +6,7 @@ import { hasIdentityPolicies } from '../../../iam/access/principal.ts';
 import type { Budget } from '../../../iam/access/wildcard.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
-import { BULK_WRITE_BYTES } from '../../http/request-memory.ts';
+import { estimateBatchDeleteBytes } from '../../http/request-memory.ts';
 import { parseDeletePrecondition } from '../conditions.ts';
 import { toS3Error } from '../error-mapping.ts';
 import { checkVersionId } from '../object-version.ts';
@@ -36,7 +36,7 @@ const CONDITION_ELEMENTS: Readonly<Record<string, string>> = {
 
 export async function deleteObjects(request: S3Request, initialBucket: Bucket): Promise<void> {
   const maxBytes = request.principal.kind === 'anonymous' ? MAX_ANONYMOUS_BODY_BYTES : MAX_BODY_BYTES;
-  const body = await request.readBody(maxBytes, { workBytes: BULK_WRITE_BYTES });
+  const body = await request.readBody(maxBytes, { estimateWorkBytes: estimateBatchDeleteBytes });
   const root = await parseXmlInSlices(body, 'Delete', request.context.clock);
   // The policy or ACL may have changed while the body arrived.
   const bucket = await request.reloadBucket(initialBucket);
