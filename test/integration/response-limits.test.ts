@@ -2,12 +2,15 @@
 import { once } from 'node:events';
 import { request, ServerResponse, type ClientRequest } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { gzipSync } from 'node:zlib';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import { BULK_WRITE_BYTES, estimateListingBytes } from '../../src/api/http/request-memory.ts';
 import { encodeCursor } from '../../src/common/domain/list-cursor.ts';
+import { wrap } from '../../src/iam/identity/key-wrapping.ts';
+import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { authorizeOwner } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
-import type { BucketListJson } from '../../src/common/domain/api-types.ts';
+import type { BucketListJson, ConfigFileJson } from '../../src/common/domain/api-types.ts';
 
 const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
 let gateway: S3Gateway;
@@ -148,6 +151,26 @@ test('a JSON body with too many values is rejected before it is parsed, but text
   expect(await post(Array.from({ length: 60_000 }, () => 0))).toContain('more than 50000 values');
   expect(await post(['\\', ...Array.from({ length: 30_000 }, () => [0])])).toContain('more than 50000 values');
   expect(await post({ file: '"{[,'.repeat(60_000) })).toContain('file: ');
+});
+
+test('declarations and configuration files reserve memory however small they are', async () => {
+  const resize = jest.spyOn(gateway.memoryBudget, 'resize');
+  const post = async (path: string, body?: object): Promise<unknown> => {
+    resize.mockClear();
+    const response = await gateway.sendWithToken('POST', path, { key, ...(body && { body: JSON.stringify(body) }) });
+    expect(resize.mock.calls.map(([, bytes]) => bytes)).toContain(64 * 2 ** 20);
+    return await response.json();
+  };
+  await post('/v1/declaration/validate', { text: '{}' });
+  await post('/v1/config/import', { file: await post('/v1/config/export'), dryRun: true });
+});
+
+test('a configuration file with too many values is rejected before it is parsed', async () => {
+  const file = (await (await gateway.sendWithToken('POST', '/v1/config/export', { key })).json()) as ConfigFileJson;
+  const payloadKey = await gateway.keyring.derive('encrypt', 'configuration file');
+  const payload = wrap(payloadKey, gzipSync(`[${'0,'.repeat(2_000_000)}0]`), file.exported, new NodeRandom());
+  const body = JSON.stringify({ file: { ...file, payload } });
+  expect(await (await gateway.sendWithToken('POST', '/v1/config/import', { key, body })).text()).toContain('too large');
 });
 
 test('a JSON request holds memory while it waits for its body, however short that is', async () => {

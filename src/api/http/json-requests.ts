@@ -1,10 +1,10 @@
 /** Parsing and validation of JSON requests. Object data never passes through here. */
 import type { z } from 'zod';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { countJsonValues } from '../../common/domain/json-values.ts';
 
 /** A parsed value takes up to 100 bytes, and a validation issue ten times that. A body of 64 KiB has fewer values. */
 const MAX_BODY_VALUES = 50_000;
-const [QUOTE, BACKSLASH, COMMA, OPEN_BRACKET, OPEN_BRACE] = Buffer.from('"\\,[{');
 
 /**
  * Parses a request body. Returns undefined if it is empty.
@@ -19,19 +19,6 @@ export function parseJsonBody(bytes: Buffer): unknown {
   } catch {
     throw invalidRequest('The request body is not valid JSON.');
   }
-}
-
-/** Returns an upper bound on the array elements and object members in a JSON text, without allocating them. */
-export function countJsonValues(bytes: Buffer): number {
-  let count = 0;
-  let isInString = false;
-  for (let i = 0; i < bytes.length; i++) {
-    const byte = bytes[i];
-    if (byte === QUOTE) isInString = !isInString;
-    else if (byte === BACKSLASH) i++;
-    else if (!isInString && (byte === COMMA || byte === OPEN_BRACKET || byte === OPEN_BRACE)) count++;
-  }
-  return count;
 }
 
 /** @throws DhtError DHT_ERR_REQUEST_INVALID, describing the first violation. */

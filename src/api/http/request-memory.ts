@@ -11,6 +11,8 @@ export const BULK_WRITE_BYTES = 4 * 2 ** 20;
 const LISTING_ENTRY_BYTES = 25 * 1024;
 /** A listing of buckets reads 32 at a time, and the settings of each can take hundreds of KiB. */
 export const BUCKET_LISTING_BYTES = 24 * 2 ** 20;
+/** However small a declaration or a configuration file is, its aliases or its compressed payload can expand. */
+export const CONFIGURATION_BYTES = 64 * 2 ** 20;
 /** Covers the bytes, their text and the parsed tree, or a response that escapes each byte with up to six. */
 const BYTES_PER_DOCUMENT_BYTE = 8;
 

@@ -11,6 +11,7 @@ import type { WebhookSummary } from '../../services/notifications/webhooks.ts';
 import { implement, type Implementation } from '../http/dispatcher.ts';
 import { checkEffects, checkRuleEffects } from '../http/gate.ts';
 import { validate } from '../http/json-requests.ts';
+import { CONFIGURATION_BYTES } from '../http/request-memory.ts';
 
 export interface ConfigurationServices {
   readonly notifications: Notifications;
@@ -27,11 +28,18 @@ export function implementConfigurationOperations(services: ConfigurationServices
     ...implementTargets(services.replication),
     ...implementKmsKeys(services.kmsKeys),
     implement(operations.GetDeclarationStatus, () => declarations.getStatus()),
-    implement(operations.ValidateDeclaration, ({ body }) => declarations.plan(body.text)),
-    implement(operations.ExportConfig, () => configBackup.export()),
-    implement(operations.ImportConfig, ({ body }, context) =>
-      configBackup.import(body, (bucket, rules) => checkRuleEffects(context, bucket, rules)),
-    ),
+    implement(operations.ValidateDeclaration, async ({ body }, { memory }) => {
+      await memory.reserve(CONFIGURATION_BYTES);
+      return await declarations.plan(body.text);
+    }),
+    implement(operations.ExportConfig, async (_input, { memory }) => {
+      await memory.reserve(CONFIGURATION_BYTES);
+      return await configBackup.export();
+    }),
+    implement(operations.ImportConfig, async ({ body }, context) => {
+      await context.memory.reserve(CONFIGURATION_BYTES);
+      return await configBackup.import(body, (bucket, rules) => checkRuleEffects(context, bucket, rules));
+    }),
   ];
 }
 

@@ -9,6 +9,7 @@ import pMap from 'p-map';
 import { z } from 'zod';
 import { CONFIG_FORMAT, type ConfigFileJson, type ConfigImportJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { countJsonValues } from '../../common/domain/json-values.ts';
 import { MAX_CONFIG_FILE_BYTES, MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
@@ -41,6 +42,8 @@ export interface ImportRequest {
 
 const PAYLOAD_LABEL = 'configuration file';
 const MAX_PLAINTEXT_BYTES = 64 * 2 ** 20;
+/** A user with one access key has about 25 values. */
+const MAX_VALUES = 2_000_000;
 /** Leaves room for the file's other properties and for the rest of an import request. */
 const MAX_PAYLOAD_LENGTH = MAX_CONFIG_FILE_BYTES - 32 * 1024;
 const PAGE_SIZE = 500;
@@ -65,7 +68,7 @@ export class ConfigBackup {
     const plaintext = Buffer.from(JSON.stringify(parseConfig(await this.#readConfig())));
     const exported = new Date(clock.wallNow()).toISOString();
     const payload = wrap(await keyring.derive('encrypt', PAYLOAD_LABEL), gzipSync(plaintext), exported, random);
-    if (plaintext.length > MAX_PLAINTEXT_BYTES || payload.length > MAX_PAYLOAD_LENGTH)
+    if (plaintext.length > MAX_PLAINTEXT_BYTES || payload.length > MAX_PAYLOAD_LENGTH || hasTooManyValues(plaintext))
       throw new DhtError('DHT_ERR_TOO_LARGE', 'The configuration is too large to export.');
     return { ...CONFIG_FORMAT, exported, keyring: await keyring.exportWrapped(), payload };
   }
@@ -162,11 +165,16 @@ function decryptPayload({ payload, exported }: ConfigFileJson, masterKey: Buffer
   const compressed = unwrap(deriveKey(masterKey, PAYLOAD_LABEL), payload, exported);
   if (compressed === null) throw invalidFile('The file is corrupt or has been edited.');
   try {
-    return JSON.parse(gunzipSync(compressed, { maxOutputLength: MAX_PLAINTEXT_BYTES }).toString('utf8'));
+    const plaintext = gunzipSync(compressed, { maxOutputLength: MAX_PLAINTEXT_BYTES });
+    if (!hasTooManyValues(plaintext)) return JSON.parse(plaintext.toString('utf8'));
   } catch {
     // A SyntaxError quotes its input, which contains secrets.
-    throw invalidFile('The payload of the file is malformed or too large.');
   }
+  throw invalidFile('The payload of the file is malformed or too large.');
+}
+
+function hasTooManyValues(plaintext: Buffer): boolean {
+  return countJsonValues(plaintext) > MAX_VALUES;
 }
 
 function parseConfig(value: unknown): ExportedConfig {

@@ -1,0 +1,15 @@
+/** Measures a JSON text before it is parsed. A parsed value takes up to 100 bytes, however short its text. */
+const [QUOTE, BACKSLASH, COMMA, OPEN_BRACKET, OPEN_BRACE] = Buffer.from('"\\,[{');
+
+/** Returns an upper bound on the array elements and object members in a JSON text, without allocating them. */
+export function countJsonValues(bytes: Buffer): number {
+  let count = 0;
+  let isInString = false;
+  for (let i = 0; i < bytes.length; i++) {
+    const byte = bytes[i];
+    if (byte === QUOTE) isInString = !isInString;
+    else if (byte === BACKSLASH) i++;
+    else if (!isInString && (byte === COMMA || byte === OPEN_BRACKET || byte === OPEN_BRACE)) count++;
+  }
+  return count;
+}
