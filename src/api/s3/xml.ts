@@ -259,7 +259,7 @@ export type XmlContent = string | number | boolean | readonly XmlNode[];
 
 /** Root elements that AWS sends without a namespace. Clients match them by their unqualified names. */
 const UNQUALIFIED_ROOTS: readonly string[] = ['Error', 'PostResponse'];
-/** A response is encoded in chunks, because its whole text and the parts of that would take up to four times its size. */
+/** A response is encoded in chunks, because its whole text, in parts and joined, takes up to four times its size. */
 const ENCODED_CHUNK_LENGTH = 64 * 1024;
 const ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' };
 
