@@ -74,17 +74,20 @@ run_suite() {
 }
 
 # count_results EXIT_CODE. Prints "PASSED FAILED" for the current step; one without a Jest report counts as one test.
+# Appends the tests that did not pass to failures.txt.
 count_results() {
-  node - "$reports/$step.json" "$1" <<'JS'
-const { existsSync, readFileSync } = require('node:fs');
-const [file, exitCode] = process.argv.slice(2);
+  node - "$reports/$step.json" "$1" "$reports/failures.txt" <<'JS'
+const { appendFileSync, existsSync, readFileSync } = require('node:fs');
+const [file, exitCode, failuresFile] = process.argv.slice(2);
 let [passed, failed] = [exitCode === '0' ? 1 : 0, 0];
 if (existsSync(file)) {
   const report = JSON.parse(readFileSync(file, 'utf8'));
   const tests = report.testResults.flatMap(({ assertionResults }) => assertionResults);
   const notPassed = tests.filter(({ status }) => status !== 'passed');
-  for (const { status, fullName } of notPassed)
-    console.error(`${status === 'failed' ? 'FAILED' : 'SKIPPED'}: ${fullName}`);
+  for (const { status, fullName, failureMessages } of notPassed) {
+    const reason = (failureMessages?.[0] ?? '').replace(/\s+/g, ' ').slice(0, 400);
+    appendFileSync(failuresFile, `${status === 'failed' ? 'FAILED' : 'SKIPPED'}: ${fullName}\n  ${reason}\n`);
+  }
   [passed, failed] = [tests.length - notPassed.length, notPassed.length + report.numRuntimeErrorTestSuites];
 }
 console.log(passed, failed === 0 && (exitCode !== '0' || passed === 0) ? 1 : failed);
@@ -133,6 +136,8 @@ run_steps() {
     echo "=== ${summary[-1]}"
   done
 
+  # Last, because CI services truncate long logs.
+  [ ! -e "$reports/failures.txt" ] || cat "$reports/failures.txt"
   printf '%s\n' "" "${summary[@]}" "$(printf '%-14s %5d s' total "$SECONDS")"
   echo "$passed passed, $failed failed"
   [ "$failed" = 0 ] && [ "$passed" -gt 0 ]
