@@ -207,3 +207,14 @@ test('a queued listing fails if its access key, grant or bucket policy is revoke
   const succeeded = await outcomes;
   expect(cases.filter((_, i) => succeeded[i])).toEqual(cases.filter(({ revocation }) => revocation === 'none'));
 }, 30_000);
+
+test('a running /v1 bucket listing fails if its access key is revoked', async () => {
+  const credential = await gateway.addUser('bucket-lister');
+  expect((await gateway.send('GET', '/v1/buckets', { credential })).status).toBe(200);
+  const listNames = jest.spyOn(gateway.store.buckets, 'listNames').mockImplementationOnce(async () => {
+    await gateway.identities.deleteKey(credential.id);
+    return [];
+  });
+  await expect(gateway.send('GET', '/v1/buckets', { credential })).rejects.toThrow('socket hang up');
+  listNames.mockRestore();
+});
