@@ -53,3 +53,17 @@ test('a DeleteObjects response counts against the budget until the client has re
     await gateway.stop();
   }
 }, 20_000);
+
+test('a bucket configuration reserves memory for a tree of empty elements', async () => {
+  const { gateway } = await startGateway();
+  const rule = `<Rule><Status/><Filter>${'<Tag><Key/><Value/></Tag>'.repeat(100)}</Filter></Rule>`;
+  const body = `<LifecycleConfiguration>${rule.repeat(10)}</LifecycleConfiguration>`;
+  const acquire = jest.spyOn(gateway.memoryBudget, 'acquire');
+  try {
+    expect((await gateway.send('PUT', '/files?lifecycle', { body })).status).toBe(400);
+    // The tree alone takes 16 bytes of heap per byte of this document.
+    expect(acquire.mock.calls[0]?.[1]).toBeGreaterThan(20 * body.length);
+  } finally {
+    await gateway.stop();
+  }
+}, 20_000);

@@ -36,6 +36,16 @@ export function estimateBatchDeleteBytes(length: number): number {
   return BULK_WRITE_BYTES + Math.min(10 * length, 16 * 2 ** 20);
 }
 
+/**
+ * What a bucket configuration needs besides its document. Its schema allows tens of thousands of empty elements, such
+ * as the tags of lifecycle rules, whose tree is 16 times as large as their text.
+ *
+ * @param length - The size of the document, in bytes.
+ */
+export function estimateXmlTreeBytes(length: number): number {
+  return 16 * length;
+}
+
 interface BudgetedRequest extends MemoryHolder {
   readonly queueKey: string;
   readonly user: string | null;

@@ -194,6 +194,25 @@ interface PolicySource {
   readonly principalIds: BucketSettings['policyPrincipalIds'];
 }
 
+/** Lists of rules with less JSON than this stay parsed. */
+const MIN_COMPACTED_RULES_LENGTH = 4096;
+const parsedRules = new LRUCache<Buffer, object>({
+  maxSize: 2 ** 20,
+  sizeCalculation: (_rules, json) => json.length,
+  memoMethod: (json) => JSON.parse(json.toString()) as object,
+});
+
+/**
+ * Replaces a long list of rules by its JSON, which is parsed on access. Each request in flight can hold its own copy of
+ * a bucket, outside the memory budget, and parsed rules take several times as much memory.
+ */
+function compactRules(bucket: Bucket, name: 'lifecycle' | 'cors'): void {
+  const text = JSON.stringify(bucket[name]);
+  if (text.length < MIN_COMPACTED_RULES_LENGTH) return;
+  const json = Buffer.from(text);
+  Object.defineProperty(bucket, name, { enumerable: true, get: () => parsedRules.memo(json) });
+}
+
 export function toBucket(record: Exclude<BucketRecord, { state: 'deleted' }>, generation: Seq): Bucket {
   // Apply defaults for settings that older documents lack.
   const settings = { ...newBucket(''), ...record };
@@ -213,7 +232,10 @@ export function toBucket(record: Exclude<BucketRecord, { state: 'deleted' }>, ge
     hasAcls,
     isVersioned,
   };
-  return { ...settings, generation, access };
+  const bucket = { ...settings, generation, access };
+  compactRules(bucket, 'lifecycle');
+  compactRules(bucket, 'cors');
+  return bucket;
 }
 
 /**
