@@ -67,3 +67,23 @@ test('a bucket configuration reserves memory for a tree of empty elements', asyn
     await gateway.stop();
   }
 }, 20_000);
+
+test('stalled forms reserve memory, and a nearly full heap then rejects only anonymous requests', async () => {
+  const { gateway } = await startGateway();
+  const url = `http://${gateway.host}/files`;
+  const headers = { 'content-type': 'multipart/form-data; boundary=b', 'content-length': 10_000 };
+  const forms = Array.from({ length: 8 }, () =>
+    request(url, { method: 'POST', headers, agent: false }).on('error', () => undefined),
+  );
+  try {
+    for (const form of forms) form.write('--b');
+    while (gateway.memoryBudget.usedBytes < forms.length * estimateDocumentBytes(10_000)) await sleep(5);
+    expect((await fetch(url, { method: 'HEAD' })).status).toBe(403);
+    jest.spyOn(gateway.memoryBudget, 'isHeapNearlyFull').mockReturnValue(true);
+    expect((await fetch(url, { method: 'HEAD' })).status).toBe(503);
+    expect((await gateway.send('HEAD', '/files')).status).toBe(200);
+  } finally {
+    for (const form of forms) form.destroy();
+    await gateway.stop();
+  }
+}, 20_000);

@@ -17,6 +17,9 @@ import type { OperationMetrics } from './operation-metrics.ts';
 import { RequestSlots } from './request-slots.ts';
 import { ConcurrencyLimiter } from './concurrency-limiter.ts';
 
+/** With fewer requests in flight, they are not what fills the heap, and rejecting more would not help. */
+const MIN_REQUESTS_TO_SHED = 8;
+
 export interface AdmissionDeps {
   readonly clock: Clock;
   readonly meter: Meter;
@@ -105,6 +108,11 @@ export class Admission {
 
   /** Returns a function that releases the slots, or null if none is available to the client. */
   #acquireSlots(context: RequestContext, client: string): (() => void) | null {
+    if (this.#requestSlots.usedCount >= MIN_REQUESTS_TO_SHED && context.isHeapNearlyFull()) {
+      if (context.user === null) return null;
+      // A stalled request may hold memory that it never reserved.
+      this.#requestSlots.evictSlowest();
+    }
     const releaseSlots = this.#requestSlots.acquire(context, client);
     if (releaseSlots === null || !isLargeUpload(context.req)) return releaseSlots;
     const releaseUpload = this.#uploadSlots.acquire(context, client);

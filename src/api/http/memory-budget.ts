@@ -6,6 +6,8 @@
  * holds memory never waits for more, which rules out deadlock. Object data is not counted: it is streamed through
  * buffers of a fixed size, which the request slots bound.
  *
+ * Estimates can be wrong, so while the measured heap is nearly full, large reservations run one at a time.
+ *
  * Source: [DynamicThresholds] "The DT scheme".
  *
  * @see docs/reference/s3.md#limits
@@ -14,6 +16,8 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { SlotMap } from '../../common/domain/slot-map.ts';
 import { FairShares } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import type { Heap } from '../../common/ports/heap.ts';
+import { HeapPressure } from './heap-pressure.ts';
 
 /** With the request slots, the connections and the node itself, this fits in 1 GiB and a heap of 512 MiB. */
 export const BUDGET_BYTES = 256 * 2 ** 20;
@@ -25,6 +29,8 @@ const IMMEDIATE_SHARE_FACTOR = 3;
 const MAX_QUEUED_BYTES = BUDGET_BYTES / 4;
 /** A waiting client that holds less has priority. Not zero, because a busy client always has a response in transit. */
 const STARVED_BYTES = BUDGET_BYTES / 64;
+/** Reservations up to this size are granted even if the heap is nearly full. */
+const SMALL_BYTES = 64 * 1024;
 const MAX_WAITERS = 1024;
 /** Shorter than the read timeout of the AWS SDKs, so that they get an error that they retry. */
 export const MAX_WAIT_MS = 30_000;
@@ -65,6 +71,7 @@ interface Waiter {
 
 export class MemoryBudget {
   readonly #clock: Clock;
+  readonly #pressure: HeapPressure | null;
   readonly #reservations = new SlotMap<Reservation>();
   readonly #bytesByClient = new Map<string, number>();
   /** One queue per client. The map's order is the round-robin order. */
@@ -74,8 +81,19 @@ export class MemoryBudget {
   #anonymousBytes = 0;
   #isChecking = false;
 
-  constructor(clock: Clock) {
+  /** @param heap - Null to rely on the estimates alone. */
+  constructor(clock: Clock, heap: Heap | null = null) {
     this.#clock = clock;
+    this.#pressure = heap === null ? null : new HeapPressure(clock, heap);
+  }
+
+  isHeapNearlyFull(): boolean {
+    return this.#pressure?.isHigh() ?? false;
+  }
+
+  /** Whether the heap has room for new work. A lone request always has, so a large idle heap blocks nobody. */
+  hasHeapFor(reservation: Reservation, bytes: number): boolean {
+    return bytes <= SMALL_BYTES || this.#usedBytes - reservation.bytes <= SMALL_BYTES || !this.isHeapNearlyFull();
   }
 
   get usedBytes(): number {
@@ -90,7 +108,8 @@ export class MemoryBudget {
   acquire(reservation: Reservation, estimatedBytes: number): Promise<void> | null {
     const { client } = reservation;
     const bytes = Math.min(estimatedBytes, MAX_QUEUED_BYTES);
-    if (this.#queues.size === 0 && this.#fits(reservation, bytes, QUEUED_SHARE_FACTOR)) {
+    const isNext = this.#queues.size === 0 || (bytes <= SMALL_BYTES && this.isHeapNearlyFull());
+    if (isNext && this.#canStart(reservation, bytes)) {
       this.resize(reservation, bytes);
       return null;
     }
@@ -132,6 +151,10 @@ export class MemoryBudget {
     return heldBytes + addedBytes <= shareFactor * (BUDGET_BYTES - this.#usedBytes + freedBytes - addedBytes);
   }
 
+  #canStart(reservation: Reservation, bytes: number): boolean {
+    return this.#fits(reservation, bytes, QUEUED_SHARE_FACTOR) && this.hasHeapFor(reservation, bytes);
+  }
+
   #isStarved(client: string): boolean {
     return (this.#bytesByClient.get(client) ?? 0) < STARVED_BYTES;
   }
@@ -139,7 +162,7 @@ export class MemoryBudget {
   #startWaiters(): void {
     for (const [client, queue] of this.#queues) {
       const { reservation, bytes, resolve } = queue[0] as Waiter;
-      if (!this.#fits(reservation, bytes, QUEUED_SHARE_FACTOR)) {
+      if (!this.#canStart(reservation, bytes)) {
         // Let memory drain for a starved user. Otherwise smaller requests could overtake this one forever.
         if (!reservation.isAnonymous && this.#isStarved(client)) return;
         continue;
@@ -196,6 +219,11 @@ export class MemoryBudget {
       .filter(({ isAnonymous }) => isAnonymous || !reservation.isAnonymous)
       .filter(({ holder, slot }) => elapsedMs(slot?.resizedAt ?? now, now) >= MIN_HOLD_MS && holder.isBlockedOnClient())
       .sort((a, b) => getClientBytes(b) - getClientBytes(a) || b.bytes - a.bytes);
+    if (!this.hasHeapFor(reservation, bytes)) {
+      // The estimates have proved wrong, so they cannot tell how many evictions are enough.
+      for (const { holder } of candidates) holder.evict();
+      return;
+    }
     let freedBytes = 0;
     const fits = (): boolean => this.#fits(reservation, bytes, QUEUED_SHARE_FACTOR, freedBytes);
     const victims: MemoryHolder[] = [];

@@ -225,6 +225,10 @@ export class RequestContext implements EvictableRequest {
     return this.#keepAlive !== null && this.res.headersSent && !this.res.writableEnded;
   }
 
+  isHeapNearlyFull(): boolean {
+    return this.#deps.memoryBudget.isHeapNearlyFull();
+  }
+
   /** The request's share of the memory budget. It is released when the response closes. */
   get memory(): RequestMemory {
     if (this.#memory !== null) return this.#memory;

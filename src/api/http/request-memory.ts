@@ -81,7 +81,10 @@ export class RequestMemory {
     const reservation = this.#reservation;
     if (bytes <= Math.max(reservation.bytes, UNCOUNTED_BYTES)) return;
     if (!request.isClientWaiting()) throw createDisconnectError();
-    if (reservation.bytes > 0) return this.#resizeOrReject(bytes);
+    if (reservation.bytes > 0) {
+      if (!this.#budget.hasHeapFor(reservation, bytes)) throw this.#reject();
+      return this.#resizeOrReject(bytes);
+    }
     const whenDecided = this.#budget.acquire(reservation, bytes);
     if (whenDecided !== null && !(await request.waitUntilDequeued(whenDecided))) {
       this.release();
@@ -101,6 +104,11 @@ export class RequestMemory {
     const bytes = length > UNCOUNTED_BYTES ? length : 0;
     if (mayReject) this.#resizeOrReject(bytes);
     else this.#budget.resize(this.#reservation, bytes);
+  }
+
+  /** Lowers the reservation to at most `bytes`, once the work turns out to need less than its upper bound. */
+  shrink(bytes: number): void {
+    if (bytes < this.#reservation.bytes) this.#budget.resize(this.#reservation, bytes > UNCOUNTED_BYTES ? bytes : 0);
   }
 
   release(): void {

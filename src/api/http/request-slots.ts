@@ -51,7 +51,7 @@ export class RequestSlots {
 
   /** Returns a function that releases the slot, or null if none is available to the client. */
   acquire(request: EvictableRequest, client: string): (() => void) | null {
-    if (!this.#shares.canAcquire(client) && !this.#evictSlowest()) return null;
+    if (!this.#shares.canAcquire(client) && !this.evictSlowest()) return null;
     const slot: Slot = { id: 0, request, client, lastSample: sampleProgress(request, this.#clock.monotonicNow()) };
     slot.id = this.#slots.add(slot);
     this.#shares.acquire(client);
@@ -64,7 +64,8 @@ export class RequestSlots {
     if (this.#slots.delete(slot.id)) this.#shares.release(slot.client);
   }
 
-  #evictSlowest(): boolean {
+  /** Returns false if no request is slow enough. */
+  evictSlowest(): boolean {
     const now = this.#clock.monotonicNow();
     if (
       this.#evictionCandidates.length === 0 &&

@@ -17,7 +17,7 @@ export interface PostForm {
 }
 
 /** Total size of all field names and values. AWS allows 20 KB. */
-const MAX_FIELD_BYTES = 64 * 1024;
+export const MAX_FIELD_BYTES = 64 * 1024;
 const MAX_FIELDS = 1000;
 /**
  * Maximum bytes read before the file content. Allows for part headers and for one socket read that extends into the

@@ -40,6 +40,7 @@ import { capConcurrentRequests, type ConnectionLimits } from '../../platform/run
 import { readConsolePage } from '../../platform/runtime/console-page.ts';
 import { getErrnoCode } from '../../platform/runtime/error-code.ts';
 import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-server.ts';
+import { NODE_HEAP } from '../../platform/runtime/node-heap.ts';
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import { getProgramCommand } from './commands.ts';
 import { createDeploymentPlatform } from './hosting.ts';
@@ -195,7 +196,7 @@ function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerS
     state,
     requestIds: new RequestIds(deps.random),
     startup: { isStarted: () => state.node !== null, waitReason: () => state.waitReason },
-    memoryBudget: new MemoryBudget(deps.clock),
+    memoryBudget: new MemoryBudget(deps.clock, NODE_HEAP),
     throttle: new SignInThrottle(deps.clock, deps.meter),
     // The console sends path-style requests, even if its own host name is under the S3 domain.
     hostBucket: (req) => (getContext(req).isConsole ? '' : parseHostBucket(req)),

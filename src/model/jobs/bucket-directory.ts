@@ -30,6 +30,8 @@ export interface BucketSummary extends ListedBucket {
 }
 
 const SUMMARY_BYTES = 300;
+/** Parsed rules take 4 to 7 times the size of their JSON. */
+const BYTES_PER_JSON_CHARACTER = 8;
 const MAX_CACHED_BYTES = 32 * 2 ** 20;
 
 export class BucketDirectory {
@@ -38,7 +40,7 @@ export class BucketDirectory {
   readonly #buckets: Pick<Buckets, 'getRecoveryEpoch'>;
   readonly #summaries = new LRUCache<string, BucketSummary & { readonly recoveryEpoch: number }>({
     maxSize: MAX_CACHED_BYTES,
-    sizeCalculation: ({ rules }) => SUMMARY_BYTES + 2 * JSON.stringify(rules).length,
+    sizeCalculation: ({ rules }) => SUMMARY_BYTES + BYTES_PER_JSON_CHARACTER * JSON.stringify(rules).length,
   });
 
   constructor(registers: Pick<Registers, 'list'>, documents: Documents, buckets: Pick<Buckets, 'getRecoveryEpoch'>) {

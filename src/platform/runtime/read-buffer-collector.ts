@@ -4,14 +4,12 @@
  * transfer makes few. The dead buffers would therefore accumulate until they trigger a major collection, which costs
  * far more CPU than a minor one.
  */
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
+import { getGarbageCollector } from './node-heap.ts';
 
 /** Must stay below the growth that starts a major collection, which is about 25 MiB in a node with a small heap. */
 const COLLECTION_INTERVAL_BYTES = 8 * 2 ** 20;
 
 let uncollectedBytes = 0;
-let collectGarbage: NodeJS.GCFunction | null = null;
 
 /** Counts bytes read from a socket, and schedules a minor collection after every `COLLECTION_INTERVAL_BYTES`. */
 export function recordSocketRead(byteCount: number): void {
@@ -19,12 +17,6 @@ export function recordSocketRead(byteCount: number): void {
   if (uncollectedBytes < COLLECTION_INTERVAL_BYTES) return;
   uncollectedBytes = 0;
   setImmediate(() => {
-    (collectGarbage ??= exposeGarbageCollector())({ type: 'minor' });
+    getGarbageCollector()({ type: 'minor' });
   });
-}
-
-/** The flag affects only contexts that are created after it is set. */
-function exposeGarbageCollector(): NodeJS.GCFunction {
-  setFlagsFromString('--expose-gc');
-  return runInNewContext('gc') as NodeJS.GCFunction;
 }

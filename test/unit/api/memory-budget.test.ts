@@ -14,10 +14,18 @@ const clock: Clock = {
   },
 };
 let budget: MemoryBudget;
+let heap: { live: number; garbage: number; collectionCount: number };
 
 beforeEach(() => {
   jest.useFakeTimers();
-  budget = new MemoryBudget(clock);
+  heap = { live: 0.1, garbage: 0, collectionCount: 0 };
+  budget = new MemoryBudget(clock, {
+    measureUsage: () => heap.live + heap.garbage,
+    collectGarbage: () => {
+      heap.garbage = 0;
+      heap.collectionCount++;
+    },
+  });
 });
 afterEach(() => void jest.useRealTimers());
 
@@ -157,4 +165,39 @@ test("the holders of presigned URLs cannot use up the signer's share", async () 
   const completions = Array.from({ length: 10 }, () => new FakeRequest('anna', 36, true));
   expect(count(await send('anna', 50), 'running')).toBe(1);
   expect(count(completions, 'running')).toBe(3);
+});
+
+test('a nearly full heap admits one large request and small ones, and the rest once it has room', async () => {
+  heap.live = 0.9;
+  const large = await send('anna', 1, 3);
+  expect(count(large, 'running')).toBe(1);
+  expect(count(await send('anna', 1 / 32), 'running')).toBe(1);
+  expect(heap.collectionCount).toBe(1);
+  heap.live = 0.1;
+  heap.garbage = 0.8;
+  await jest.advanceTimersByTimeAsync(2_000);
+  expect(count(large, 'running')).toBe(3);
+});
+
+test('garbage delays no request, and only a nearly full heap is collected', async () => {
+  await send('anna', 1, 3);
+  expect(heap.collectionCount).toBe(0);
+  heap.garbage = 0.8;
+  expect(count(await send('anna', 1, 3), 'running')).toBe(3);
+});
+
+test('a nearly full heap keeps reservations from growing, but not responses from being sent', async () => {
+  const [request] = await send('anna', 1, 2);
+  heap.live = 0.9;
+  await expect(request?.memory.reserve(2 * MIB)).rejects.toThrow('Too many large requests');
+  expect(() => request?.memory.holdResponse(2 * MIB, true)).not.toThrow();
+});
+
+test('a nearly full heap evicts stalled requests although the budget has room', async () => {
+  const stalled = await send('anna', 1, 3);
+  for (const request of stalled) request.isStalled = true;
+  heap.live = 0.9;
+  const waiting = await send('ben', 1);
+  await jest.advanceTimersByTimeAsync(MIN_HOLD_MS + 1_000);
+  expect([count(stalled, 'evicted'), count(waiting, 'running')]).toEqual([3, 1]);
 });

@@ -10,6 +10,7 @@ import type { BodyInput } from '../../../model/transaction/body-pipeline.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { abortOnKeyRevocation } from '../../http/authenticator.ts';
 import { redactKeyId } from '../../http/audit-log.ts';
+import { getContentLength } from '../../http/body-collector.ts';
 import { createSessionFinder, findAndAuditSession, SESSION_TOKEN_HEADER } from '../../http/credentials.ts';
 import { toHeaders } from '../../http/header-values.ts';
 import { parseFormSignature } from '../../http/signature.ts';
@@ -22,7 +23,7 @@ import { parseEncryptionRequest } from '../encryption-headers.ts';
 import { buildNewVersionHeaders, parseObjectHeaders } from '../object-headers.ts';
 import { buildObjectUrl } from '../object-url.ts';
 import { selectInputs, type InputSet } from '../operation-inputs.ts';
-import { conflictingFieldError, readPostForm, type PostForm } from '../post-form.ts';
+import { conflictingFieldError, MAX_FIELD_BYTES, readPostForm, type PostForm } from '../post-form.ts';
 import { checkPostPolicy, getLengthRange, parsePostPolicy } from '../post-policy.ts';
 import { invalidArgument, parseKey, S3Request } from '../s3-request.ts';
 import { checkTags, encodeTagQuery, parseTagging, TAGS_HEADER } from '../tag-document.ts';
@@ -41,6 +42,7 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
     throw new S3Error('InvalidRequest', 'POST Object does not support aws-chunked bodies.');
   const signedHash = identity.payload?.kind === 'hashed' ? identity.payload.sha256 : null;
   const sha256 = signedHash === null ? null : createHash('sha256');
+  await context.memory.reserve(estimateDocumentBytes(Math.min(getContentLength(req) ?? Infinity, MAX_FIELD_BYTES)));
   const body = new RequestBody(req, context.res, {
     maxBytes: 2 * MAX_PUT_BYTES,
     onBytes: (bytes) => {
@@ -56,6 +58,8 @@ export async function postObject(request: S3Request, bucket: Bucket, inputs: Inp
   try {
     const form = await readPostForm(req.headers, body, MAX_PUT_BYTES);
     const fieldLength = [...form.fields].reduce((sum, [name, value]) => sum + name.length + value.length, 0);
+    // The fields are usually far smaller than the bound, but expanding the file name can also make them larger.
+    context.memory.shrink(estimateDocumentBytes(fieldLength));
     await context.memory.reserve(estimateDocumentBytes(fieldLength));
     // Reload the bucket, because its policy or ACL may have changed while the form fields were being received.
     await storeFile(request, await request.reloadBucket(bucket), inputs, form, matchesSignedHash);
