@@ -131,7 +131,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/uploads/uploads.ts', TESTS, [
     [
       'an abort bypasses the head',
-      'await transactions.run({ name: upload.name, bucket: bucket ?? BUILT_IN_BUCKET, *plan() {',
+      'await transactions.run({ name: upload.name, bucket, *plan() {',
       `await new UploadRegisters(this.#deps.registers, upload).updateRow(({ state }) => {
         return state === 'open' ? { state: 'garbage' } : null;
       });
