@@ -52,6 +52,9 @@ async function restart(...flags: readonly string[]): Promise<void> {
   }
   launch(...flags);
   await cluster.waitUntilReady(node, READY_TIMEOUT_MS);
+  // Unlike /readyz, this probe also waits until the cluster has recorded the root key, which revokes the previous one.
+  const isProvisioned = async (): Promise<boolean> => (await fetch(`${node.url}/minio/health/ready`)).ok;
+  await waitUntil(isProvisioned, READY_TIMEOUT_MS, 'the root key is recorded');
 }
 
 function listStatuses(...keys: readonly (string | null)[]): Promise<number[]> {
@@ -109,6 +112,8 @@ test(
     api.updateSecret({ tokens: TOKEN, rootKey: 'root:a-key-of-the-operator' });
     await restart();
     expect(await listStatuses(TOKEN)).toEqual([401]);
+    const isRetired = (): Promise<boolean> => Promise.resolve(readSecretEntry('tokensMigrated') !== '');
+    await waitUntil(isRetired, READY_TIMEOUT_MS, 'the token is retired');
 
     api.updateSecret({ rootKey: '' });
     await restart();
