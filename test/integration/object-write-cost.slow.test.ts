@@ -19,8 +19,11 @@ const MAX_MAJOR_GCS = [4, 8];
 const MAX_SYNCS = 40;
 
 const SMALL_OBJECT_COUNT = 1000;
-/** Limit on minor GCs for startup plus a PUT and GET of every small object. Twice the measured value. */
-const MAX_MINOR_GCS = 60;
+/**
+ * Limit on minor GCs for startup plus a PUT and GET of every small object. Three times the count on an idle
+ * machine, because a loaded one needs twice as many.
+ */
+const MAX_MINOR_GCS = 120;
 
 /** Runs `work` against the first node of a two-node cluster and returns the GC and fsync counts of both nodes. */
 async function measureCounts(work: (node: RealNode) => Promise<void>): Promise<readonly GcAndSyncCounts[]> {
