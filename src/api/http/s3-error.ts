@@ -11,6 +11,8 @@ const STATUS = {
   BucketAlreadyOwnedByYou: 409,
   BucketNotEmpty: 409,
   ConditionalRequestConflict: 409,
+  /** An extension. Unlike ServiceUnavailable, a retry does not help. */
+  DataLost: 500,
   EntityTooLarge: 400,
   EntityTooSmall: 400,
   ExpiredToken: 400,

@@ -155,7 +155,7 @@ export const ERRORS = {
     remedy: 'Retry. If the error persists, check "dht status" for down nodes.',
   },
   DHT_ERR_DATA_LOST: {
-    status: 503,
+    status: 500,
     retryable: false,
     title: 'The data is missing or corrupt on too many replicas',
     remedy:

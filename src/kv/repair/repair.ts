@@ -12,6 +12,7 @@ import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
+import type { LostItems } from '../../common/domain/lost-items.ts';
 import type { ObjectKey, Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { acceptsRepairs, type SpaceLevel } from '../../common/domain/space-level.ts';
@@ -58,6 +59,7 @@ export interface RepairDeps {
   readonly store: RepairStore;
   readonly views: ViewSource;
   readonly transfers: Transfers;
+  readonly lostItems: LostItems;
   readonly coordinator: {
     /** Re-proposes the key's current value with a ballot higher than `above`. Resolves to true on success. */
     writeBack(name: string, above: Ballot): Promise<boolean>;

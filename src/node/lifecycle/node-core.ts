@@ -4,6 +4,7 @@
  */
 import type { NodeActivity } from '../../common/domain/activity.ts';
 import type { ChangeReader } from '../../common/domain/change-feed.ts';
+import { LostItems } from '../../common/domain/lost-items.ts';
 import { Transfers } from '../../kv/bodies/transfers.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import {
@@ -45,6 +46,7 @@ export interface NodeCore {
   readonly transfers: Transfers;
   readonly replication: Replication;
   readonly repair: Repair;
+  readonly lostItems: LostItems;
   /** Handles incoming peer requests. */
   readonly router: RequestRouter;
   /** Stops all timers and background tasks. Requests in flight may still complete. */
@@ -65,7 +67,8 @@ export function buildCore(
   const { tuning } = options;
   const { health } = deps;
   const member = new RingMember(deps, options, names);
-  const sharedDeps = { clock, meter, rules, caller, store, views: member.driver };
+  const lostItems = new LostItems();
+  const sharedDeps = { clock, meter, rules, caller, store, views: member.driver, lostItems };
   const transfers = new Transfers(sharedDeps, tuning);
   const replication = new Replication(
     { ...sharedDeps, random: random.fork('coordinator'), operations, transfers, getRepairListener: () => repair },
@@ -97,5 +100,5 @@ export function buildCore(
     transfers.sleeper.stop();
     for (const component of [repair, member, replication]) component.stop();
   };
-  return { member, transfers, replication, repair, router, halt };
+  return { member, transfers, replication, repair, lostItems, router, halt };
 }
