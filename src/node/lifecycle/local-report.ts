@@ -81,6 +81,9 @@ export class LocalReporter {
       hasKeyringFailure: configuration.hasKeyringFailure,
       hasSplitBrain: member.membership.fork !== null,
       settingWarnings: configuration.listSettingWarnings().slice(0, MAX_REPORT_LIST_LENGTH),
+      extension: {
+        lostCount: 0,
+      },
     };
   }
 

@@ -114,8 +114,10 @@ export class ReportCollector {
           return outcome.kind === 'reply' && outcome.reply.kind === 'reports-reply' ? outcome.reply.body : [];
         }),
     );
-    // Reversed, so that the first collector's report of a member takes precedence on every node.
-    const merged = indexReports(replies.reverse().flat());
+    // Reversed, so that the first collector's report of a member takes precedence on every node. A collector that runs
+    // release 0.3.0 drops the extensions, so its reports come last.
+    const reports = replies.reverse().flat();
+    const merged = indexReports([...reports, ...reports.filter(({ extension }) => extension !== undefined)]);
     return merged.size > 0 ? [...merged.values()] : await this.collect(isScrape);
   }
 

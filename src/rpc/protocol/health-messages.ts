@@ -4,6 +4,8 @@
  */
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
+import { BinaryReader } from '../../common/encoding/binary-reader.ts';
+import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 
@@ -45,9 +47,60 @@ const report = field.struct({
   /** Warnings about bootstrap-only settings that differ from the cluster's values. */
   settingWarnings: field.list(field.text(field.MAX_DETAIL_BYTES), MAX_REPORT_LIST_LENGTH, 2),
 });
-export type MemberReport = field.ValueOf<typeof report>;
+
+/**
+ * The fields that were added after release 0.3.0. They follow the reports in a reply, where 0.3.0 ignores them. Append
+ * new fields, and keep the total within MAX_EXTENSION_BYTES.
+ */
+const extension = field.struct({
+  /** Lost items that this node knows of. */
+  lostCount: field.u32,
+});
+export type ReportExtension = field.ValueOf<typeof extension>;
+
+/** `extension` is absent if the member, or the collector that relayed the report, runs release 0.3.0. */
+export type MemberReport = field.ValueOf<typeof report> & { readonly extension?: ReportExtension };
 
 const MIN_REPORT_BYTES = 64;
+/** With this much per member, the reports of the largest cluster still fit in one frame. */
+const MAX_EXTENSION_BYTES = 600;
+
+/** Writes nothing if no report is extended. Each extension has a length prefix, so that a reader skips newer fields. */
+function writeExtensions(writer: BinaryWriter, reports: readonly MemberReport[]): void {
+  if (reports.every((item) => item.extension === undefined)) return;
+  for (const item of reports) {
+    const fields = new BinaryWriter(64);
+    if (item.extension !== undefined) extension.write(fields, item.extension);
+    writer.bytes(fields.finish());
+  }
+}
+
+function readExtension(reader: BinaryReader, base: MemberReport): MemberReport {
+  const bytes = reader.remaining === 0 ? null : reader.bytes(MAX_EXTENSION_BYTES);
+  return bytes === null || bytes.length === 0 ? base : { ...base, extension: extension.read(new BinaryReader(bytes)) };
+}
+
+const extendedReport: field.Codec<MemberReport> = {
+  write: (writer, value) => {
+    report.write(writer, value);
+    writeExtensions(writer, [value]);
+  },
+  read: (reader) => readExtension(reader, report.read(reader)),
+};
+
+const extendedReports: field.BodyCodec<readonly MemberReport[]> = {
+  isBody: true,
+  write: (_, reports) => {
+    const writer = new BinaryWriter(field.COUNT_BYTES + reports.length * MIN_REPORT_BYTES);
+    writer.list(reports, report.write);
+    writeExtensions(writer, reports);
+    return writer.finish();
+  },
+  read: (_, body) => {
+    const reader = new BinaryReader(body);
+    return reader.list(MAX_MEMBERS, MIN_REPORT_BYTES, report.read).map((base) => readExtension(reader, base));
+  },
+};
 
 export const HEALTH_MESSAGES = defineMessages({
   report: {
@@ -57,8 +110,8 @@ export const HEALTH_MESSAGES = defineMessages({
     /** If `startsSync` is set, the receiver starts an anti-entropy pass and waits briefly for it. */
     fields: { startsSync: field.bool },
   },
-  'report-reply': { type: 0xb9, fields: { report } },
+  'report-reply': { type: 0xb9, fields: { report: extendedReport } },
   /** Asks a collector for the reports of all members that it can reach. A scrape accepts older ones. */
   reports: { type: 0xba, channel: 'control', replies: ['reports-reply'], fields: { isScrape: field.bool } },
-  'reports-reply': { type: 0xbb, fields: { body: field.bodyList(report, MAX_MEMBERS, MIN_REPORT_BYTES) } },
+  'reports-reply': { type: 0xbb, fields: { body: extendedReports } },
 });

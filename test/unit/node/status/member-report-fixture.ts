@@ -1,4 +1,5 @@
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import type { ReportExtension } from '../../../../src/rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../../../src/rpc/protocol/message.ts';
 
 /** Builds the report of a member without any problem, except for the overrides. */
@@ -23,6 +24,13 @@ export function buildMemberReport(nodeId: NodeId, overrides: Partial<MemberRepor
     hasKeyringFailure: false,
     hasSplitBrain: false,
     settingWarnings: [],
+    ...overrides,
+  };
+}
+
+export function buildReportExtension(overrides: Partial<ReportExtension> = {}): ReportExtension {
+  return {
+    lostCount: 0,
     ...overrides,
   };
 }

@@ -70,6 +70,10 @@ const report = fc.record({
   hasSplitBrain: fc.boolean(),
   settingWarnings: list(text),
 });
+const reportExtension = fc.record({
+  lostCount: count,
+});
+const extendedReport = fc.tuple(report, reportExtension).map(([base, extension]) => ({ ...base, extension }));
 const gossip = list(
   fc.record({
     nodeId,
@@ -514,9 +518,9 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     samples: list(fc.record({ atMs: u64, usedBytes: u64, bodyBytes: u64 })),
   }),
   report: fc.record({ kind: literal('report'), startsSync: fc.boolean() }),
-  'report-reply': fc.record({ kind: literal('report-reply'), report }),
+  'report-reply': fc.record({ kind: literal('report-reply'), report: extendedReport }),
   reports: fc.record({ kind: literal('reports'), isScrape: fc.boolean() }),
-  'reports-reply': fc.record({ kind: literal('reports-reply'), body: list(report) }),
+  'reports-reply': fc.record({ kind: literal('reports-reply'), body: list(fc.oneof(report, extendedReport)) }),
   fault: fc.record({
     kind: literal('fault'),
     code: fc.constantFrom(...(Object.keys(ERRORS) as ErrorCode[])),
