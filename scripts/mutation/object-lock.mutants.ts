@@ -56,7 +56,7 @@ export const MUTANTS: readonly Mutant[] = [
     [
       ['retention can be shortened', '>= existing.untilMs', '>= 0'],
       ['COMPLIANCE can become GOVERNANCE', 'retention.mode === existing?.mode', 'existing !== null'],
-      ['an active retention counts as expired', 'existing.untilMs <= now', 'true'],
+      ['an active retention counts as expired', 'isRetentionActive(existing, readWriteTime(clusterTime))', 'false'],
       ['a bypass changes COMPLIANCE', "bypassesGovernance && existing.mode === 'GOVERNANCE'", 'bypassesGovernance'],
       ['GOVERNANCE changes without a bypass', 'bypassesGovernance && existing.mode', 'existing.mode'],
       ['PutObjectRetention bypasses without the permission', 'if (bypassesGovernance)', 'if (false)'],

@@ -5,6 +5,7 @@ import type { Clock } from '../common/ports/clock.ts';
 import type { DigestWorkers } from '../common/ports/digest-workers.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
+import { replaceWallTime, type ClusterTime } from '../common/ports/cluster-time.ts';
 import { Buckets, type BucketsDeps } from './buckets/buckets.ts';
 import { Quotas } from './buckets/quotas.ts';
 import { Documents } from '../documents/documents.ts';
@@ -23,6 +24,7 @@ export interface ObjectModelDeps extends JobsEnvironment, Pick<BucketsDeps, 'buc
   readonly registers: Registers;
   readonly ciphers: Ciphers;
   readonly clock: Clock;
+  readonly clusterTime: ClusterTime;
   readonly random: Random;
   readonly log: Log;
   /** If absent, all uploads are hashed in place. */
@@ -36,6 +38,7 @@ export interface ObjectModelDeps extends JobsEnvironment, Pick<BucketsDeps, 'buc
 export class ObjectModel {
   /** Owns the background tasks of the model and of the services on top of it. */
   readonly scope: TaskScope;
+  readonly clusterTime: ClusterTime;
   readonly documents: Documents;
   readonly ciphers: Ciphers;
   readonly buckets: Buckets;
@@ -49,7 +52,10 @@ export class ObjectModel {
   readonly jobs: Jobs;
   readonly changeFeed: ChangeFeed;
 
-  constructor(deps: ObjectModelDeps, options: JobsOptions) {
+  constructor(nodeDeps: ObjectModelDeps, options: JobsOptions) {
+    // Nothing in the model may be dated by a clock that the cluster contradicts.
+    const deps = { ...nodeDeps, clock: replaceWallTime(nodeDeps.clock, () => nodeDeps.clusterTime.getTimestamp()) };
+    this.clusterTime = deps.clusterTime;
     const { isSingleNode = () => true, getRecoveryEpoch = () => 0 } = deps;
     const documents = new Documents(deps.registers);
     const buckets = new Buckets({

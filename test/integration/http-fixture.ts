@@ -40,6 +40,7 @@ import { createJobsOptions } from '../../src/model/jobs/jobs.ts';
 import { MemoryReplica } from '../support/memory-replica.ts';
 import type { NodeService } from '../../src/node/status/node-service.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
+import { trustLocalClock } from '../../src/common/ports/cluster-time.ts';
 import { HttpServer } from '../../src/platform/runtime/http-server.ts';
 import type { TlsIdentity } from '../../src/platform/runtime/tls-identity.ts';
 import { createLogger } from '../../src/platform/runtime/logger.ts';
@@ -164,7 +165,17 @@ export class HttpFixture {
     const documents = new Documents(registers);
     const { keyring, kmsKeys, ciphers } = createTestEncryption(registers, { clock });
     const store = new ObjectModel(
-      { registers, scope: createTestScope(clock), clock, random: new NodeRandom(), log, meter, localReplica, ciphers },
+      {
+        clusterTime: trustLocalClock(clock),
+        registers,
+        scope: createTestScope(clock),
+        clock,
+        random: new NodeRandom(),
+        log,
+        meter,
+        localReplica,
+        ciphers,
+      },
       createJobsOptions(),
     );
     const identities = new Identities({

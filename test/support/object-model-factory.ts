@@ -4,6 +4,7 @@
 import { decide, type Authorization } from '../../src/iam/access/decision.ts';
 import { createAdminUser } from '../../src/iam/access/principal.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
+import { trustLocalClock } from '../../src/common/ports/cluster-time.ts';
 import { ObjectModel, type ObjectModelDeps } from '../../src/model/object-model.ts';
 import { createJobsOptions, type JobsOptions } from '../../src/model/jobs/jobs.ts';
 import { BUILT_IN_BUCKET } from '../../src/model/buckets/bucket.ts';
@@ -35,6 +36,7 @@ export function createTestObjectStore(
   return new ObjectModel(
     {
       ...ports,
+      clusterTime: trustLocalClock(ports.clock),
       scope: createTestScope(ports.clock),
       registers: registers.connect(),
       isSingleNode: () => clock === undefined,

@@ -35,6 +35,7 @@ import { NodeRandom } from '../../src/platform/runtime/node-random.ts';
 import { ObjectModel } from '../../src/model/object-model.ts';
 import { createJobsOptions } from '../../src/model/jobs/jobs.ts';
 import type { HttpClient } from '../../src/common/ports/http-client.ts';
+import { trustLocalClock } from '../../src/common/ports/cluster-time.ts';
 import type { Notifications } from '../../src/services/notifications/notifications.ts';
 import { createTestNotifications } from './test-notifications.ts';
 import { MemoryObjects } from './memory-objects.ts';
@@ -126,6 +127,7 @@ export class S3Gateway {
     const scope = createTestScope(clock);
     const store = new ObjectModel(
       {
+        clusterTime: trustLocalClock(clock),
         registers,
         scope,
         clock,

@@ -32,6 +32,7 @@ import { BucketMetrics } from '../../model/jobs/bucket-metrics.ts';
 import { createJobsOptions } from '../../model/jobs/jobs.ts';
 import { Notifications } from '../../services/notifications/notifications.ts';
 import type { WebhookDefinition } from '../../common/domain/webhook.ts';
+import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import { ObjectModel, type ObjectModelDeps } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
 import { DigestWorkerPool } from '../../platform/runtime/digest-worker-pool.ts';
@@ -121,8 +122,14 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
   });
   const { keyring, kmsKeys, ciphers } = encryption;
   const isSingleNode = (): boolean => node()?.isSingleNode ?? false;
+  const clusterTime: ClusterTime = {
+    getConfirmed: () => startedNode()?.clusterTime.getConfirmed() ?? NO_CONFIRMED_TIME,
+    getTimestamp: () => startedNode()?.clusterTime.getTimestamp() ?? clock.wallNow(),
+    waitForSample: () => startedNode()?.clusterTime.waitForSample() ?? null,
+  };
   const store = new ObjectModel(
     {
+      clusterTime,
       registers,
       scope,
       clock,

@@ -49,7 +49,7 @@ export function isZeroBallot(a: Ballot): boolean {
   return equalBallots(a, ZERO_BALLOT);
 }
 
-/** Returns the Unix time in milliseconds encoded in the ballot. Used as Last-Modified. */
+/** Returns the Unix time in milliseconds encoded in the ballot. After a wrong clock, it can be years ahead. */
 export function getBallotWallMs(a: Ballot): number {
   return Math.floor(a.hlc / HLC_STEPS_PER_MS);
 }

@@ -9,6 +9,9 @@ export type MonotonicMs = Brand<number, 'MonotonicMs'>;
 /** Unix time in milliseconds according to the local clock. May jump. */
 export type WallMs = Brand<number, 'WallMs'>;
 
+/** Unix time in milliseconds that has passed according to a majority of the clocks (ports/cluster-time.ts). */
+export type ConfirmedMs = Brand<number, 'ConfirmedMs'>;
+
 export function elapsedMs(from: MonotonicMs, to: MonotonicMs): number {
   return to - from;
 }

@@ -58,6 +58,8 @@ export const OPERATION_DEADLINE_MS = 30_000;
 export const STAGING_TTL_MS = 24 * 3600 * 1000;
 /** Maximum clock skew. A peer's ballot that is further ahead does not advance the local hybrid logical clock (R2). */
 export const MAX_HLC_SKEW_MS = 60_000;
+/** Clocks that differ by at most this much count as agreeing. */
+export const MAX_CLOCK_ERROR_MS = 1_000;
 /** How far the timestamp in an idempotency key may be ahead of the node's clock. */
 export const MAX_CLIENT_CLOCK_SKEW_MS = 5_000;
 /** Maximum names per page when listing the objects stored on one node. */

@@ -1,4 +1,4 @@
-/** Clock interface. Use monotonic time for timeouts and wall time only for version timestamps. */
+/** Clock interface. Use monotonic time for timeouts. The wall clock can be wrong: see cluster-time.ts. */
 import type { MonotonicMs, WallMs } from '../domain/instant.ts';
 
 export interface Timer {

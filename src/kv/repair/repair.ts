@@ -21,6 +21,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
+import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
@@ -51,6 +52,7 @@ export interface RepairStore extends RegisterStore, NodeStateStore {
 
 export interface RepairDeps {
   readonly clock: Clock;
+  readonly clusterTime: ClusterTime;
   readonly log: Log;
   readonly random: Random;
   readonly meter: Meter;
@@ -162,10 +164,14 @@ export class Repair {
       { ...pageOptions, retryMs, maxWriteBacksPerPass: options.maxWriteBacksPerPass },
     );
     this.corruptions = createCorruptionRepair(deps, options.corruptions, metrics.recordCorruptionRepaired);
-    this.#tombstoneGc = new TombstoneGc({ ...syncDeps, isRestoring }, { ...options.tombstoneGc, callTimeoutMs });
+    this.#tombstoneGc = new TombstoneGc(
+      { ...syncDeps, isRestoring, clusterTime: deps.clusterTime },
+      { ...options.tombstoneGc, callTimeoutMs },
+    );
     this.#source = new RepairSource(
       {
         ...syncDeps,
+        clusterTime: deps.clusterTime,
         throttle: transfers.rate.throttleSend,
         onSent: transfers.recordSent,
         onPurged: metrics.recordTombstonesPurged,

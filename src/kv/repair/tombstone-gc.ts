@@ -7,8 +7,8 @@
  * takes over only if the first replica's purge requests (wire name `erase`) were lost.
  *
  * The minimum age exists only so that a client retry can find its earlier result (R9). The age is measured with the
- * wall clock, and a skewed clock causes an unknown outcome, never data loss. However, a retry whose `Idempotency-Key`
- * has no timestamp is applied as a new write after the purge. Source: protocol R13.
+ * confirmed time, and an error in it causes an unknown outcome, never data loss. However, a retry whose
+ * `Idempotency-Key` has no timestamp is applied as a new write after the purge. Source: protocol R13.
  */
 import { getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -22,6 +22,7 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { getAllReplicaSets, findMember, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterStore, TombstoneEntry } from '../../storage/register-store.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
 export interface TombstoneGcDeps {
@@ -30,6 +31,7 @@ export interface TombstoneGcDeps {
   readonly views: ViewSource;
   readonly rules: Rules;
   readonly sleeper: Sleeper;
+  readonly clusterTime: ClusterTime;
   readonly writeBack: (name: string, above: Ballot) => Promise<boolean>;
   /** A snapshot restore infers deletions from the watermarks, so they must not rise until it is complete. */
   readonly isRestoring: () => boolean;
@@ -123,7 +125,7 @@ export class TombstoneGc {
 
   #isDue({ version, accepted }: TombstoneEntry, replicaIndex: number): boolean {
     const { ageMs, minSinceAcceptMs, staggerMs } = this.#options;
-    const now = this.#deps.sleeper.clock.wallNow();
+    const now = this.#deps.clusterTime.getConfirmed();
     return (
       now - getBallotWallMs(version) >= ageMs + replicaIndex * staggerMs &&
       now - getBallotWallMs(accepted) >= minSinceAcceptMs

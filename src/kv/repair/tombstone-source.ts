@@ -2,8 +2,8 @@
  * Replica side of tombstone GC: compares tombstones on request and purges them. The replica does not trust the
  * requester: it rechecks its own state and layout epoch atomically with the purge. Replies wait for fsync (R1).
  *
- * The replica also requires that half of the minimum tombstone age has elapsed by its own clock. This tolerates normal
- * skew, but prevents a requester with a fast clock from purging a tombstone while clients are still retrying.
+ * The replica also requires that half of the minimum tombstone age has elapsed by its confirmed time. This prevents
+ * a 0.3.0 requester with a fast clock from purging a tombstone while clients are still retrying.
  *
  * Source: protocol R13; register/tombstone-purge.ts. The `rules` flags are always true, except in tests.
  */
@@ -17,7 +17,7 @@ import type {
   TombstonesReply,
   TombstonesRequest,
 } from '../../rpc/protocol/message.ts';
-import type { Clock } from '../../common/ports/clock.ts';
+import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { AcceptorState } from '../register/acceptor.ts';
 import { decidePurge, compareTombstone } from '../register/tombstone-purge.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
@@ -30,11 +30,11 @@ export interface TombstoneSourceDeps {
   readonly store: RegisterStore;
   readonly views: ViewSource;
   readonly rules: Rules;
-  readonly clock: Clock;
+  readonly clusterTime: ClusterTime;
   readonly onPurged: (count: number) => void;
 }
 
-/** Fraction of the minimum ages that must have elapsed by this node's clock. */
+/** Fraction of the minimum ages that must have elapsed by this node's confirmed time. */
 const MIN_AGE_FRACTION = 0.5;
 
 export type TombstoneSourceOptions = Pick<TombstoneGcOptions, 'ageMs' | 'minSinceAcceptMs'>;
@@ -97,7 +97,7 @@ export class TombstoneSource {
 
   #isOldEnough(key: ObjectKey, ballot: Ballot): boolean {
     const indexEntry = this.#deps.store.getSummary(key);
-    const now = this.#deps.clock.wallNow();
+    const now = this.#deps.clusterTime.getConfirmed();
     const { ageMs, minSinceAcceptMs } = this.#minAges;
     return (
       indexEntry?.kind !== 'tombstone' ||

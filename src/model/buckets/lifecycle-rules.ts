@@ -1,4 +1,5 @@
 /** Lifecycle rules and when they are due. Source: [S3] "Managing your storage lifecycle". */
+import type { ConfirmedMs } from '../../common/domain/instant.ts';
 import type { Tags } from '../records/object-version.ts';
 
 export interface LifecycleRule {
@@ -32,8 +33,7 @@ export interface LifecycleUpload {
 }
 
 export interface LifecycleTime {
-  /** Unix milliseconds. */
-  readonly nowMs: number;
+  readonly nowMs: ConfirmedMs;
   /** The length of a rule's day in milliseconds; shorter in tests. */
   readonly dayMs: number;
 }

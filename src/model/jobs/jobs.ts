@@ -14,6 +14,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
+import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Bucket, Usage } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
@@ -57,6 +58,7 @@ export interface JobsDeps extends JobsEnvironment {
   readonly uploads: Uploads;
   readonly uploadData: UploadData;
   readonly clock: Clock;
+  readonly clusterTime: ClusterTime;
   readonly log: Log;
 }
 

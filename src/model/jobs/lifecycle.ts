@@ -6,7 +6,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import { isOutcomeUnknown, type Registers } from '../../common/domain/register-update.ts';
-import type { Clock } from '../../common/ports/clock.ts';
+import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import {
@@ -43,7 +43,7 @@ export interface LifecycleDeps {
   readonly transactions: Transactions;
   readonly uploads: Pick<Uploads, 'abort'>;
   readonly quotas: Quotas;
-  readonly clock: Clock;
+  readonly clusterTime: ClusterTime;
   readonly onLifecycleAction?: ((action: LifecycleAction) => void) | undefined;
 }
 
@@ -120,7 +120,7 @@ export class Lifecycle {
   }
 
   getTime(): LifecycleTime {
-    return { nowMs: this.#deps.clock.wallNow(), dayMs: this.#dayMs };
+    return { nowMs: this.#deps.clusterTime.getConfirmed(), dayMs: this.#dayMs };
   }
 
   /** Deletes a version, or hides it behind a delete marker, if it is still due. Returns null if it is not. */

@@ -1,5 +1,6 @@
 /** The typed object version that every API reads and writes. All property names are part of the stored format. */
 import type { Meta } from '../../common/domain/object-operation.ts';
+import type { ConfirmedMs } from '../../common/domain/instant.ts';
 import type { Acl } from '../../iam/access/acl.ts';
 import type { Encryption } from '../encryption/object-cipher.ts';
 import type { Checksum } from './checksums.ts';
@@ -111,7 +112,7 @@ export type Version = ObjectVersion | DeleteMarker;
  *
  * @param bypassesGovernance - The caller has s3:BypassGovernanceRetention and requested it.
  */
-export function isLocked(version: Version, nowMs: number, bypassesGovernance: boolean): boolean {
+export function isLocked(version: Version, nowMs: ConfirmedMs, bypassesGovernance: boolean): boolean {
   if (version.kind !== 'object') return false;
   const { legalHold, retention } = version.protection;
   if (legalHold === 'ON') return true;

@@ -61,6 +61,8 @@ export type EventType = (typeof EVENT_TYPES)[number];
 export interface ChangeEvent {
   /** The sequencer: it increases with each commit to the key. */
   readonly seq: Seq;
+  /** Unix milliseconds. Absent if it is the time in `seq`. */
+  readonly timeMs?: number;
   readonly type: EventType;
   readonly bucketId: Seq;
   readonly versionId: string;

@@ -15,12 +15,12 @@ const RECORD_OVERHEAD_BYTES = 256;
 
 /** Returns the version that a commit added. If an earlier attempt made the commit, it is rebuilt from the request. */
 export function getAddedVersion(
-  { change, ballot, bucket }: Commit,
+  { change, ballot, nowMs, bucket }: Commit,
   draft: ObjectDraft | MarkerDraft,
   imported: ImportedIdentity | null,
 ): Version {
   const replayed = { draft, imported, isNull: bucket.versioning !== 'enabled', prev: null };
-  return assignIdentity(change?.current.kind === 'added' ? change.current : replayed, ballot);
+  return assignIdentity(change?.current.kind === 'added' ? change.current : replayed, { ballot, nowMs });
 }
 
 /** Returns what a version counts toward usage. `object` is null for a delete marker. */

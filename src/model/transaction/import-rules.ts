@@ -2,6 +2,7 @@
 import { ModelError } from '../../common/domain/model-error.ts';
 import { getImportOrigin, type Retention, type Version } from '../records/object-version.ts';
 import { NULL_VERSION_ID } from '../records/seq.ts';
+import { isRetentionActive, type WriteTime } from './write-time.ts';
 
 /**
  * An imported version may follow only another imported version: its predecessor in the source, or an older one.
@@ -37,9 +38,9 @@ export function requireUnedited(version: Version): void {
 }
 
 /** @throws ModelError ObjectLocked if `next` weakens an active COMPLIANCE retention. */
-export function checkImportedRetention(existing: Retention | null, next: Retention | null, nowMs: number): void {
-  if (existing?.mode !== 'COMPLIANCE' || existing.untilMs <= nowMs) return;
-  if (next?.mode !== 'COMPLIANCE' || next.untilMs < existing.untilMs)
+export function checkImportedRetention(existing: Retention | null, next: Retention | null, time: WriteTime): void {
+  if (existing?.mode !== 'COMPLIANCE') return;
+  if ((next?.mode !== 'COMPLIANCE' || next.untilMs < existing.untilMs) && isRetentionActive(existing, time))
     throw new ModelError('ObjectLocked', 'An active COMPLIANCE retention cannot be shortened or removed.');
 }
 

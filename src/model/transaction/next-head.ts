@@ -13,6 +13,7 @@ import {
 } from '../records/records.ts';
 import { formatVersionId, NULL_VERSION_ID, toSeq } from '../records/seq.ts';
 import type { Change, NewVersion } from './plans.ts';
+import { getModifiedMs } from './write-time.ts';
 
 /** Describes a change to the outbox's consumers. */
 export interface EventSource {
@@ -20,6 +21,12 @@ export interface EventSource {
   readonly type: EventType | ((change: Change) => EventType);
   /** The canonical user ID of the requester, or null for an anonymous client. */
   readonly principal: string | null;
+}
+
+export interface CommitStamp {
+  readonly ballot: Ballot;
+  /** When the commit was proposed, in Unix milliseconds. */
+  readonly nowMs: number;
 }
 
 /** Bytes of JSON. A head with more events is spilled to a segment row before the next commit. */
@@ -42,11 +49,12 @@ export function buildNextHead(
   bucket: Bucket,
   change: Change,
   source: EventSource | null,
-  ballot: Ballot,
+  stamp: CommitStamp,
   name = '',
 ): Head {
+  const { ballot } = stamp;
   const next = change.current;
-  const added = next.kind === 'added' ? assignIdentity(next, ballot) : null;
+  const added = next.kind === 'added' ? assignIdentity(next, stamp) : null;
   const current = 'version' in next ? next.version : next.kind === 'unchanged' ? head.current : added;
   const isNullAdded = added?.id === NULL_VERSION_ID;
   const committed: Head = {
@@ -61,7 +69,7 @@ export function buildNextHead(
     dirty: head.dirty,
   };
   if (bucket.subscriptions.length === 0 || source === null) return committed;
-  const event = describeChange(bucket, change, source, ballot);
+  const event = describeChange(bucket, change, source, stamp);
   return event === null ? committed : publish(committed, bucket, name, { ...event, ...selectMetadata(bucket, added) });
 }
 
@@ -70,13 +78,16 @@ export function describeChange(
   bucket: Bucket,
   change: Change,
   source: EventSource,
-  ballot: Ballot,
+  stamp: CommitStamp,
 ): ChangeEvent | null {
-  const subject = change.current.kind === 'added' ? assignIdentity(change.current, ballot) : change.subject;
+  const { ballot, nowMs } = stamp;
+  const timeMs = getModifiedMs(ballot, nowMs);
+  const subject = change.current.kind === 'added' ? assignIdentity(change.current, stamp) : change.subject;
   if (subject === null) return null;
   const content = subject.kind === 'object' ? subject.content : null;
   return {
     seq: toSeq(ballot),
+    ...(timeMs !== getBallotWallMs(ballot) && { timeMs }),
     type: typeof source.type === 'string' ? source.type : source.type(change),
     bucketId: bucket.id,
     versionId: subject.id,
@@ -97,10 +108,10 @@ function selectMetadata({ notifications = [] }: Bucket, added: Version | null): 
   return { metadata: hasHeaders ? { ...metadata, headers: Object.fromEntries(headers) } : metadata };
 }
 
-export function assignIdentity({ draft, isNull, prev, imported }: NewVersion, ballot: Ballot): Version {
+export function assignIdentity({ draft, isNull, prev, imported }: NewVersion, { ballot, nowMs }: CommitStamp): Version {
   const seq = toSeq(ballot);
   const id = imported?.versionId ?? (isNull ? NULL_VERSION_ID : formatVersionId(seq));
-  return { ...draft, seq, id, prev, modifiedMs: imported?.modifiedMs ?? getBallotWallMs(ballot) };
+  return { ...draft, seq, id, prev, modifiedMs: imported?.modifiedMs ?? getModifiedMs(ballot, nowMs) };
 }
 
 function recordCompletion(change: PendingChange, { seq, id, prev, modifiedMs }: Version): PendingChange {

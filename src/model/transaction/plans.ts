@@ -11,6 +11,7 @@ import { isProtectedEtag, type Ciphers } from '../encryption/object-cipher.ts';
 import {
   getImportOrigin,
   isLocked,
+  NO_PROTECTION,
   withProtection,
   type MarkerDraft,
   type ObjectDraft,
@@ -25,15 +26,15 @@ import { toAliasRow, toVersionRow } from '../records/row-names.ts';
 import { isWellFormedVersionId, NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
 import { checkImportOrder, checkNullReplacement, requireUnedited } from './import-rules.ts';
 import { hasImportedId, hasOwnBody, type KeyRegisters } from './key-registers.ts';
+import { isRetentionActive, type WriteTime } from './write-time.ts';
 
 export type Plan<T> = Generator<(key: KeyRegisters, ciphers: Ciphers) => Promise<unknown>, T, unknown>;
 
-export interface PlanContext {
+export interface PlanContext extends WriteTime {
   /** Has no pending changes, or they have been applied. */
   readonly head: Head;
   /** At least as new as the settings of the head's last commit. */
   readonly bucket: Bucket;
-  readonly nowMs: number;
 }
 
 /** The attributes that an import carries over from another store. */
@@ -193,17 +194,24 @@ export type LockBypass = 'none' | 'governance' | 'all';
 
 /** The only function that may destroy a version. Returns the row deletions that must commit with it. */
 function* destroy(
-  { head, nowMs }: PlanContext,
+  context: PlanContext,
   victim: Version,
   refs: ReferenceChanges,
   bypass: LockBypass,
 ): Plan<PendingChange[]> {
-  if (bypass !== 'all' && isLocked(victim, nowMs, bypass === 'governance'))
-    throw new ModelError('ObjectLocked', 'Access Denied because object protected by object lock.');
+  const { head, confirmedMs } = context;
+  if (bypass !== 'all' && isLocked(victim, confirmedMs, bypass === 'governance')) rejectLocked(victim, context);
   yield* refs.remove(victim);
   if (victim === head.current && !head.isArchivable) return [];
   const rows = [toVersionRow(victim.seq), ...(hasImportedId(victim) ? [toAliasRow(victim.id)] : [])];
   return rows.map((row) => ({ kind: 'delete', row }));
+}
+
+function rejectLocked(version: Version, time: WriteTime): never {
+  const { legalHold, retention } = version.kind === 'object' ? version.protection : NO_PROTECTION;
+  // Throws a retryable error if only the confirmation of the time is missing.
+  if (legalHold !== 'ON' && retention !== null) isRetentionActive(retention, time);
+  throw new ModelError('ObjectLocked', 'Access Denied because object protected by object lock.');
 }
 
 /** Returns the version with this ID, or null. */

@@ -11,7 +11,7 @@
  * Source: protocol#objects.
  */
 import { hash } from 'node:crypto';
-import { equalBallots, type Ballot } from '../../common/domain/ballot.ts';
+import { equalBallots, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ID_HEX_LENGTH, type OpId } from '../../common/domain/ids.ts';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
@@ -23,7 +23,7 @@ import {
   type UpdateOutcome,
   type UpdateRequest,
 } from '../../common/domain/register-update.ts';
-import type { Clock } from '../../common/ports/clock.ts';
+import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import { BUILT_IN_BUCKET, splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Ciphers } from '../encryption/object-cipher.ts';
@@ -35,7 +35,7 @@ import { NULL_VERSION_ID } from '../records/seq.ts';
 import type { ChangeFeed } from './change-feed.ts';
 import { createBucketMismatchError } from './guards.ts';
 import { getLiveRecord, isUnchanged, KeyRegisters, type HeadSnapshot } from './key-registers.ts';
-import { buildNextHead, describeChange, isOutboxFull, type EventSource } from './next-head.ts';
+import { buildNextHead, describeChange, isOutboxFull, type CommitStamp, type EventSource } from './next-head.ts';
 import {
   findVersion,
   planDeleteVersion,
@@ -45,12 +45,13 @@ import {
   type Plan,
   type PlanContext,
 } from './plans.ts';
+import { readWriteTime } from './write-time.ts';
 
 export interface TransactionDeps {
   readonly registers: Registers;
   readonly buckets: Pick<Buckets, 'findUncached' | 'confirmExists' | 'getIdState'>;
   readonly ciphers: Ciphers;
-  readonly clock: Clock;
+  readonly clusterTime: ClusterTime;
   /** Throws DhtError DHT_ERR_OVERLOADED if the bucket's outbox backlog is over its limit. */
   readonly checkBacklog: (bucket: Bucket) => Promise<void>;
   readonly changeFeed?: ChangeFeed;
@@ -75,10 +76,9 @@ export interface TransactionRequest {
   readonly isClientWaiting?: IsClientWaiting | undefined;
 }
 
-export interface Commit {
+export interface Commit extends CommitStamp {
   /** Null if an earlier attempt by the client made the commit. */
   readonly change: Change | null;
-  readonly ballot: Ballot;
   /** The settings under which the change was planned. */
   readonly bucket: Bucket;
   /** The key had no current object. */
@@ -120,7 +120,7 @@ export class Transactions {
     const { head } = await key.readHead();
     // The version may not belong to the request's bucket, and a rejection would reveal it. The commit decides.
     if (head.current !== null && head.bucket.id !== bucket.id) return;
-    const plan = guard(head.current, { head, bucket, nowMs: this.#deps.clock.wallNow() });
+    const plan = guard(head.current, { head, bucket, ...readWriteTime(this.#deps.clusterTime) });
     await runPlan(plan, key, this.#deps.ciphers);
   }
 
@@ -151,7 +151,7 @@ class Transaction {
   readonly #key: KeyRegisters;
   #bucket: Bucket;
   /** Any of these rounds may turn out to be the one that took effect. */
-  readonly #proposals: { readonly ballot: Ballot; readonly change: Change }[] = [];
+  readonly #proposals: (CommitStamp & { readonly change: Change })[] = [];
   #mayUseBody = false;
 
   constructor(deps: TransactionDeps, request: TransactionRequest) {
@@ -164,6 +164,8 @@ class Transaction {
   async run(): Promise<Commit | null> {
     const { name, bucket, body = null, freesSpace = false, obeysBacklogLimit = !freesSpace } = this.#request;
     try {
+      const sample = this.#deps.clusterTime.waitForSample();
+      if (sample !== null) await sample;
       if (bucket.subscriptions.length > 0 && obeysBacklogLimit) await this.#deps.checkBacklog(bucket);
       const commit = await this.#deps.registers.serialize(name, (onConflict) => this.#commit(onConflict));
       if (commit !== null) await this.#confirmBucket(commit);
@@ -174,11 +176,11 @@ class Transaction {
     }
   }
 
-  #notifyListeners({ bucket, change, ballot }: Commit): void {
+  #notifyListeners({ bucket, change, ballot, nowMs }: Commit): void {
     const { changeFeed } = this.#deps;
     const { name, event: source } = this.#request;
     if (change === null || source === null || changeFeed?.isRecording(bucket) !== true) return;
-    const event = describeChange(bucket, change, source, ballot);
+    const event = describeChange(bucket, change, source, { ballot, nowMs });
     if (event !== null) changeFeed.record(bucket, { key: name.slice(bucket.name.length + 1), event });
   }
 
@@ -277,13 +279,14 @@ class Transaction {
   }
 
   #plan(head: Head): Plan<Change | null> {
-    return this.#request.plan({ head, bucket: this.#bucket, nowMs: this.#deps.clock.wallNow() });
+    return this.#request.plan({ head, bucket: this.#bucket, ...readWriteTime(this.#deps.clusterTime) });
   }
 
   #propose(head: Head, change: Change, ballot: Ballot): ReturnType<UpdateRequest['change']> {
-    const next = buildNextHead(head, this.#bucket, change, this.#request.event, ballot, this.#request.name);
+    const stamp = { ballot, nowMs: this.#deps.clusterTime.getTimestamp() };
+    const next = buildNextHead(head, this.#bucket, change, this.#request.event, stamp, this.#request.name);
     // The head's pending changes may include the new version's identity, which the plan could not know.
-    this.#proposals.push({ ballot, change: { ...change, pending: next.pending } });
+    this.#proposals.push({ ...stamp, change: { ...change, pending: next.pending } });
     return encodeHead(next, typeof change.body === 'string' ? change.body : 'staged');
   }
 
@@ -307,11 +310,13 @@ class Transaction {
   }
 
   async #finish({ version, isCreated, receipt }: Extract<UpdateOutcome, { kind: 'written' }>): Promise<Commit> {
-    const change = this.#proposals.find(({ ballot }) => equalBallots(ballot, version))?.change ?? null;
+    const proposal = this.#proposals.find(({ ballot }) => equalBallots(ballot, version));
+    const change = proposal?.change ?? null;
+    const nowMs = proposal?.nowMs ?? Math.min(getBallotWallMs(version), this.#deps.clusterTime.getTimestamp());
     // An earlier attempt made the commit, with a body of its own.
     if (change === null) this.#mayUseBody = false;
     if (change !== null && change.pending.length > 0) await settle(this.#key, change, version);
-    return { change, ballot: version, bucket: this.#bucket, isCreated, receipt };
+    return { change, ballot: version, nowMs, bucket: this.#bucket, isCreated, receipt };
   }
 
   /** Whether the head's last commit used this bucket, and settings that are no newer than this request's. */
@@ -359,7 +364,12 @@ async function purgeCurrent(deps: TransactionDeps, key: KeyRegisters, snapshot: 
   const { head } = snapshot;
   await key.applyPending(snapshot);
   // The deleted bucket's settings are gone, so the defaults stand in for them.
-  const plan = planDeleteVersion({ head, bucket: BUILT_IN_BUCKET, nowMs: 0 }, null, allowAny, 'all');
+  const plan = planDeleteVersion(
+    { head, bucket: BUILT_IN_BUCKET, nowMs: 0, confirmedMs: NO_CONFIRMED_TIME },
+    null,
+    allowAny,
+    'all',
+  );
   const { change, error } = await decide(plan, key, deps.ciphers);
   if (change === null) throw error ?? new Error('A purge must destroy a version.');
   const outcome = await deps.registers.update({
@@ -370,7 +380,7 @@ async function purgeCurrent(deps: TransactionDeps, key: KeyRegisters, snapshot: 
     change: (state, ballot) => {
       if (!isUnchanged(getLiveRecord(state), snapshot)) return KEEP;
       // No request can read the promoted version, so it needs no body.
-      const next = buildNextHead(head, BUILT_IN_BUCKET, change, null, ballot);
+      const next = buildNextHead(head, BUILT_IN_BUCKET, change, null, { ballot, nowMs: 0 });
       return encodeHead({ ...next, bucket: head.bucket, events: [], dirty: {} }, 'none');
     },
   });

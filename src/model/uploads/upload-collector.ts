@@ -12,7 +12,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
-import type { Clock } from '../../common/ports/clock.ts';
+import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import { decodeRow } from '../records/record-codec.ts';
 import type { Table } from '../records/row-names.ts';
 import type { NamedRecord } from '../records/scan.ts';
@@ -32,7 +32,7 @@ import { UploadRegisters } from './upload-registers.ts';
 export interface UploadCollectorDeps {
   readonly registers: Registers;
   readonly uploadData: Pick<UploadData, 'readManifest'>;
-  readonly clock: Clock;
+  readonly clusterTime: ClusterTime;
 }
 
 export interface CollectionResult {
@@ -95,9 +95,11 @@ export class UploadCollector {
   }
 
   async #getRetentionLeftMs(rows: UploadRegisters, row: StoredUpload, record: LiveRecord): Promise<number> {
-    const nowMs = this.#deps.clock.wallNow();
+    const { clusterTime } = this.#deps;
+    const nowMs = clusterTime.getTimestamp();
     const sinceMs = row.renewedMs ?? getBallotWallMs(record.version);
-    if (sinceMs <= nowMs + MAX_HLC_SKEW_MS) return sinceMs + GARBAGE_RETENTION_MS - nowMs;
+    if (sinceMs <= nowMs + MAX_HLC_SKEW_MS)
+      return Math.min(sinceMs + GARBAGE_RETENTION_MS - clusterTime.getConfirmed(), GARBAGE_RETENTION_MS);
     // A clock that was far ahead must not keep the garbage until that time comes.
     await rows.updateRow(() => ({ renewedMs: nowMs }));
     return GARBAGE_RETENTION_MS;

@@ -3,12 +3,12 @@
  * through the key's head, so exactly one of them wins, and upload-collector.ts then deletes whatever is unused.
  * Source: protocol#objects.
  */
-import { getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_RECORD_VALUE_BYTES } from '../../common/domain/limits.ts';
 import { createNoSuchBucketError, createNoSuchUploadError, ModelError } from '../../common/domain/model-error.ts';
 import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
 import { getCanonicalId } from '../../iam/access/principal.ts';
 import { BUILT_IN_BUCKET, type Bucket, type StorageAmount } from '../buckets/bucket.ts';
@@ -43,6 +43,7 @@ import {
 import { createGuard, findAuthorizedBucket, mayContainMd5, type Precondition } from '../transaction/guards.ts';
 import { planAbort, planAdd, type ImportedIdentity, type Plan } from '../transaction/plans.ts';
 import type { Transactions } from '../transaction/transaction.ts';
+import { getModifiedMs } from '../transaction/write-time.ts';
 import {
   checkParts,
   checkSameParts,
@@ -82,6 +83,7 @@ export interface UploadsDeps extends BodyPipelineDeps {
   readonly ciphers: Ciphers;
   readonly uploadData: UploadData;
   readonly clock: Clock;
+  readonly clusterTime: ClusterTime;
 }
 
 export interface NewUpload extends Omit<UploadParameters, 'bucketId' | 'initiatedMs' | 'encryption'> {
@@ -134,12 +136,13 @@ export class Uploads {
   /** @see S3 API Reference, CreateMultipartUpload */
   async create(authz: Authorization, request: NewUpload): Promise<Upload> {
     checkMetadataSize(request);
-    const { registers, ciphers, quotas, clock, random } = this.#deps;
+    const { registers, ciphers, quotas, clusterTime, random } = this.#deps;
     const { name } = authz;
+    await clusterTime.waitForSample();
     const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
     const encryption = request.encryption ?? bucket.encryption;
     const cipher = encryption === null ? null : await ciphers.create(name, encryption);
-    const initiatedMs = Math.floor(clock.wallNow());
+    const initiatedMs = Math.floor(clusterTime.getTimestamp());
     // The time prefix makes the upload IDs of a key sort by initiation time.
     const id = initiatedMs.toString(16).padStart(TIME_DIGITS, '0') + random.hex(10);
     const parameters = {
@@ -211,7 +214,12 @@ export class Uploads {
       const signed = cipher === null ? content : { ...content, mac: computePartMac({ ...content, number }, cipher) };
       await rows.insert(
         name,
-        (ballot) => encodePartRow({ ...signed, seq: toSeq(ballot), modifiedMs: getBallotWallMs(ballot) }),
+        (ballot) =>
+          encodePartRow({
+            ...signed,
+            seq: toSeq(ballot),
+            modifiedMs: getModifiedMs(ballot, this.#deps.clusterTime.getTimestamp()),
+          }),
         {
           above,
           body: body.staged,

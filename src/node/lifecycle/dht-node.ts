@@ -47,6 +47,7 @@ import type { FsckSource } from './local-report.ts';
 import { isSoleMember, MembershipCommands } from './membership-commands.ts';
 import { fetchChanges } from '../status/changes.ts';
 import type { ChangeFetcher } from '../../common/domain/change-feed.ts';
+import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import { fetchActivity, type ClusterActivity } from '../status/activity.ts';
 import { assembleNode, type NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
@@ -213,6 +214,7 @@ export class DhtNode implements NodeService {
     const { member, scrub, systemRecords, store, repair, discovery } = this.#components;
     discovery.start();
     member.start();
+    this.#components.clockMonitor.start();
     scrub.start();
     systemRecords.start();
     const layout = store.layout();
@@ -224,6 +226,10 @@ export class DhtNode implements NodeService {
   /** The local store, exposed for the simulator's invariant checkers. */
   get store(): RegisterStore & NodeStateStore {
     return this.#components.store;
+  }
+
+  get clusterTime(): ClusterTime {
+    return this.#components.clockMonitor;
   }
 
   /** This node's own registers, for the object model's background jobs. */

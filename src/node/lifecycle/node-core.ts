@@ -7,6 +7,7 @@ import type { ChangeReader } from '../../common/domain/change-feed.ts';
 import { LostItems } from '../../common/domain/lost-items.ts';
 import { Transfers } from '../../kv/bodies/transfers.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import { replaceWallTime } from '../../common/ports/cluster-time.ts';
 import {
   RingMember,
   type RingMemberDeps,
@@ -17,6 +18,7 @@ import type { SystemRecordService } from '../../kv/repair/system/system-records.
 import { Replication } from '../../kv/replication/replication.ts';
 import type { CapacityReply, PeersReply } from '../../rpc/protocol/message.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
+import { ClockMonitor } from './clock-monitor.ts';
 import type { NodeTuning } from './node-tuning.ts';
 import { RequestRouter, type HealthService } from './request-router.ts';
 
@@ -43,6 +45,7 @@ export interface NodeCoreOptions extends RingMemberOptions {
 
 export interface NodeCore {
   readonly member: RingMember;
+  readonly clockMonitor: ClockMonitor;
   readonly transfers: Transfers;
   readonly replication: Replication;
   readonly repair: Repair;
@@ -69,9 +72,18 @@ export function buildCore(
   const member = new RingMember(deps, options, names);
   const lostItems = new LostItems();
   const sharedDeps = { clock, meter, rules, caller, store, views: member.driver, lostItems };
+  const clockMonitor = new ClockMonitor(sharedDeps);
+  const ballotClock = replaceWallTime(clock, () => clockMonitor.getBallotTime());
   const transfers = new Transfers(sharedDeps, tuning);
   const replication = new Replication(
-    { ...sharedDeps, random: random.fork('coordinator'), operations, transfers, getRepairListener: () => repair },
+    {
+      ...sharedDeps,
+      clock: ballotClock,
+      random: random.fork('coordinator'),
+      operations,
+      transfers,
+      getRepairListener: () => repair,
+    },
     tuning,
   );
   const { coordinator } = replication;
@@ -81,10 +93,22 @@ export function buildCore(
   const isRestorePending = (): boolean => getSystemRecords().isRestorePending();
   const isRestoring = (): boolean => deps.isRestoring?.() === true;
   const repair: Repair = new Repair(
-    { ...sharedDeps, log, random, transfers, coordinator, onCleanupDone, onCaughtUp, isRestorePending, isRestoring },
+    {
+      ...sharedDeps,
+      clusterTime: clockMonitor,
+      log,
+      random,
+      transfers,
+      coordinator,
+      onCleanupDone,
+      onCaughtUp,
+      isRestorePending,
+      isRestoring,
+    },
     tuning,
   );
   const router = new RequestRouter({
+    clock,
     member,
     getActivity: deps.getActivity,
     readChanges: deps.readChanges,
@@ -98,7 +122,7 @@ export function buildCore(
   });
   const halt = (): void => {
     transfers.sleeper.stop();
-    for (const component of [repair, member, replication]) component.stop();
+    for (const component of [clockMonitor, repair, member, replication]) component.stop();
   };
-  return { member, transfers, replication, repair, lostItems, router, halt };
+  return { member, clockMonitor, transfers, replication, repair, lostItems, router, halt };
 }

@@ -10,6 +10,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 import { isSystemName, SYSTEM_PREFIX } from '../../common/domain/partition.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import type { Clock } from '../../common/ports/clock.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type {
   CapacityReply,
@@ -35,6 +36,7 @@ export interface HealthService {
 }
 
 export interface RequestRouterDeps {
+  readonly clock: Clock;
   readonly member: RingMember;
   readonly replication: Replication;
   readonly repair: Repair;
@@ -152,6 +154,8 @@ export class RequestRouter implements RequestHandler {
       case 'system-slice':
       case 'system-records':
         return getSystemRecords().handle(request);
+      case 'time':
+        return { kind: 'time-reply', wallMs: Math.max(0, Math.floor(this.#deps.clock.wallNow())) };
       case 'peers':
         return this.#deps.listPeers(from);
       case 'activity': {

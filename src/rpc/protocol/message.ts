@@ -20,6 +20,7 @@ import { RESTORE_MESSAGES } from './restore-messages.ts';
 import { MEMBERSHIP_MESSAGES } from './membership-messages.ts';
 import { STAGE_MESSAGES } from './stage-messages.ts';
 import { SYSTEM_MESSAGES } from './system-messages.ts';
+import { TIME_MESSAGES } from './time-messages.ts';
 import { TURN_MESSAGES } from './turn-messages.ts';
 
 export type * from './capacity-messages.ts';
@@ -43,6 +44,7 @@ export const MESSAGES = {
   ...TOMBSTONE_GC_MESSAGES,
   ...HISTORY_MESSAGES,
   ...TURN_MESSAGES,
+  ...TIME_MESSAGES,
   ...ACTIVITY_MESSAGES,
   ...CHANGE_MESSAGES,
   ...CAPACITY_MESSAGES,

@@ -34,7 +34,7 @@ export async function buildEventRecord(
     eventVersion: '2.0',
     eventSource: 'minio:s3',
     awsRegion: deps.region,
-    eventTime: new Date(Math.floor(parseSeq(event.seq).hlc / HLC_STEPS_PER_MS)).toISOString(),
+    eventTime: new Date(event.timeMs ?? Math.floor(parseSeq(event.seq).hlc / HLC_STEPS_PER_MS)).toISOString(),
     eventName: `s3:${event.type}`,
     userIdentity: { principalId },
     // Requests are not recorded. The fields are present for consumers with a strict schema.

@@ -1,6 +1,7 @@
 /** With two of six nodes down, a request needs only the quorum of its own key. */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { trustLocalClock } from '../../../src/common/ports/cluster-time.ts';
 import { createAdminUser } from '../../../src/iam/access/principal.ts';
 import { DEFAULT_KMS_KEY_ID } from '../../../src/model/encryption/kms-keys.ts';
 import { Identities } from '../../../src/iam/identity/identities.ts';
@@ -29,7 +30,10 @@ function createGateway(scenario: Scenario, node: SimNode): { model: ObjectModel;
   const { clock, random } = scenario.sim;
   const { ciphers, keyring } = createTestEncryption(registers, { clock, random });
   const deps = { clock, random, registers, localReplica, ciphers, log: silentLog, meter: SIM_METER };
-  const model = new ObjectModel({ ...deps, scope: createTestScope(deps.clock) }, createJobsOptions());
+  const model = new ObjectModel(
+    { ...deps, clusterTime: trustLocalClock(deps.clock), scope: createTestScope(deps.clock) },
+    createJobsOptions(),
+  );
   return { model, identities: new Identities({ ...deps, documents: model.documents, keyring, rootKey: () => null }) };
 }
 

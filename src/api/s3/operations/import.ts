@@ -5,6 +5,7 @@
  */
 import type { ImportStateJson, StoredVersionJson } from '../../../common/domain/import-state.ts';
 import { ModelError } from '../../../common/domain/model-error.ts';
+import { readWriteTime } from '../../../model/transaction/write-time.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { getImportOrigin, type ObjectProtection, type Version } from '../../../model/records/object-version.ts';
@@ -104,7 +105,7 @@ export async function importProtection(request: S3Request, authz: Authorization,
     event: 'ObjectTagging:Put',
     change: (version) => {
       requireUnedited(version);
-      checkImportedRetention(version.protection.retention, lock.retention, request.context.wallNow());
+      checkImportedRetention(version.protection.retention, lock.retention, readWriteTime(request.store.clusterTime));
       return { tags, ...lock, origin: 'imported' };
     },
   });
@@ -186,7 +187,7 @@ function parseIdentity(request: S3Request, bucket: Bucket): ImportedIdentity {
     request.checkEffects(['s3:DeleteObjectVersion'], bucket, request.key);
   const time = request.header(TIME_HEADER) ?? '';
   const modifiedMs = parseIsoDate(time);
-  if (modifiedMs === null || modifiedMs < 0 || modifiedMs > request.context.wallNow() + MAX_FUTURE_MS)
+  if (modifiedMs === null || modifiedMs < 0 || modifiedMs > request.store.clusterTime.getTimestamp() + MAX_FUTURE_MS)
     throw invalidArgument(TIME_HEADER, time, `${TIME_HEADER} must be an ISO 8601 time between 1970 and now.`);
   const previousId = checkVersionId(request.header('x-amz-dht-previous-version-id'));
   if (previousId === versionId) throw invalidArgument('versionId', versionId, 'A version cannot follow itself.');

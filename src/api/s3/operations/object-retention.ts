@@ -1,5 +1,6 @@
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
+import { isRetentionActive, readWriteTime } from '../../../model/transaction/write-time.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { formatIsoDate } from '../dates.ts';
 import { parseRetention } from '../object-headers.ts';
@@ -30,12 +31,12 @@ export async function getObjectRetention(request: S3Request, authz: Authorizatio
 export async function putObjectRetention(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const root = await readSubresource(request, 'Retention');
   requireObjectLock(bucket);
-  const now = request.context.wallNow();
+  const { clusterTime } = request.store;
   const mode = root.childText('Mode');
   const retainUntilDate = root.childText('RetainUntilDate');
   const isEmpty = mode === null && retainUntilDate === null;
   if (!isEmpty) root.childEnum('Mode', ['GOVERNANCE', 'COMPLIANCE']);
-  const retention = isEmpty ? null : parseRetention(mode ?? '', retainUntilDate ?? '', now);
+  const retention = isEmpty ? null : parseRetention(mode ?? '', retainUntilDate ?? '', clusterTime.getTimestamp());
   const bypassesGovernance = request.parseFlag('x-amz-bypass-governance-retention');
   const requestWithRetention = request
     .withHeader('x-amz-object-lock-mode', mode ?? '')
@@ -48,10 +49,10 @@ export async function putObjectRetention(request: S3Request, authz: Authorizatio
     // Only a bypass can shorten an active retention period.
     freesSpace: bypassesGovernance,
     change: ({ protection: { retention: existing } }) => {
-      const isExpired = existing === null || existing.untilMs <= now;
       const isExtension =
         retention !== null && retention.mode === existing?.mode && retention.untilMs >= existing.untilMs;
-      if (!isExtension && !isExpired && !(bypassesGovernance && existing.mode === 'GOVERNANCE'))
+      const isAllowed = existing === null || isExtension || (bypassesGovernance && existing.mode === 'GOVERNANCE');
+      if (!isAllowed && isRetentionActive(existing, readWriteTime(clusterTime)))
         throw new S3Error('AccessDenied', 'An active retention period cannot be shortened or changed to another mode.');
       return { retention };
     },

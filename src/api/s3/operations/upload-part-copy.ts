@@ -28,7 +28,7 @@ export async function uploadPartCopy(request: S3Request, authz: Authorization): 
       'CopyPartResult',
       [
         ['ETag', `"${etag}"`],
-        ['LastModified', formatIsoDate(request.context.wallNow())],
+        ['LastModified', formatIsoDate(request.store.clusterTime.getTimestamp())],
         checksum && [`Checksum${checksum.algorithm}`, checksum.value],
       ],
     ],

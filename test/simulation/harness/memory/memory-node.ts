@@ -130,6 +130,7 @@ export class MemoryNode {
     this.process = { gate, store, core };
     onStart(core);
     core.repair.start();
+    core.clockMonitor.start();
     const layout = store.layout();
     if (layout !== null) core.repair.resume(layout);
   }

@@ -5,10 +5,11 @@
  */
 // eslint-disable-next-line @typescript-eslint/no-restricted-imports -- It does no I/O and is deterministic.
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { getBallotWallMs, type Ballot } from '../../../../src/common/domain/ballot.ts';
+import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { Registers, StagedBody, UpdateRequest } from '../../../../src/common/domain/register-update.ts';
 import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
+import { getModifiedMs } from '../../../../src/model/transaction/write-time.ts';
 import type { BucketRecord } from '../../../../src/model/buckets/bucket.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import type { Version } from '../../../../src/model/records/object-version.ts';
@@ -47,7 +48,7 @@ export interface Write<Value> {
   readonly operation: Operation | undefined;
   /** The writer declared that the write is not the commit of a change. */
   readonly isBookkeeping: boolean;
-  readonly ballotMs: number;
+  readonly modifiedMs: number;
   readonly proposedMs: number;
   readonly proposedTick: number;
   /** Infinity unless the value is known to be chosen. */
@@ -144,7 +145,7 @@ export class History {
         parent: seen && writes.get(formatWriteId(seen)),
         operation,
         isBookkeeping: request.isIdempotent === true,
-        ballotMs: getBallotWallMs(ballot),
+        modifiedMs: getModifiedMs(ballot, this.#clock.wallNow()),
         proposedMs: this.#clock.wallNow(),
         proposedTick: this.tick(),
         chosenTick: Infinity,

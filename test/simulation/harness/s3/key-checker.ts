@@ -67,7 +67,7 @@ export class KeyChecker {
     const allowed = this.#listSettings(operation?.settingsTick ?? 0, write.proposedTick).filter(
       ({ seq }) => seq >= floor && (isBuiltIn(head.bucket) || seq === head.bucket.generation),
     );
-    const context = { nowMs: write.proposedMs, seq: write.seq, modifiedMs: write.ballotMs };
+    const context = { nowMs: write.proposedMs, seq: write.seq, modifiedMs: write.modifiedMs };
     const outcomes = allowed.map((settings) => ({
       settings,
       effect: execute(this.#state, request, { ...context, versioning: settings.value.versioning }),

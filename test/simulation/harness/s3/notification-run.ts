@@ -5,6 +5,7 @@
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { Registers } from '../../../../src/common/domain/register-update.ts';
 import { NoResponseError, type HttpClient } from '../../../../src/common/ports/http-client.ts';
+import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import { decide, type Authorization } from '../../../../src/iam/access/decision.ts';
 import { createAdminUser } from '../../../../src/iam/access/principal.ts';
 import type { NotificationRule } from '../../../../src/model/buckets/notification-rules.ts';
@@ -120,7 +121,10 @@ class NotificationRun {
     const ports = { clock, random, log: new SimLog(() => undefined, {}), meter: SIM_METER };
     const localReplica = new MemoryReplica(this.#registers.memory);
     const deps = { ...ports, registers, localReplica, ciphers, isSingleNode: () => false };
-    const model = new ObjectModel({ ...deps, scope: createTestScope(deps.clock) }, createJobsOptions());
+    const model = new ObjectModel(
+      { ...deps, clusterTime: trustLocalClock(deps.clock), scope: createTestScope(deps.clock) },
+      createJobsOptions(),
+    );
     const notifications = new Notifications({
       ...{ ...ports, store: model, keyring, region: '' },
       declaredWebhooks: RULES.map(({ id }) => ({ name: id, endpoint: `http://${id}`, authToken: null, ca: null })),

@@ -25,6 +25,7 @@ import { Violation } from './key-checker.ts';
 import { RestoreWorkload, type ModelProcess } from './restore-workload.ts';
 import { createCluster } from './s3-cluster-run.ts';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 
 const TIMEOUT_MS = 60_000;
 const POLL_MS = 50;
@@ -162,7 +163,10 @@ class RestoreRun {
     }
     const { ciphers } = createTestEncryption(registers, ports);
     const deps = { ...ports, registers, localReplica, ciphers, log, meter: SIM_METER, isSingleNode: () => false };
-    const model = new ObjectModel({ ...deps, scope: createTestScope(deps.clock) }, createJobsOptions(DAY_MS));
+    const model = new ObjectModel(
+      { ...deps, clusterTime: trustLocalClock(deps.clock), scope: createTestScope(deps.clock) },
+      createJobsOptions(DAY_MS),
+    );
     this.#models.set(node, { model, exited });
     model.start();
   }

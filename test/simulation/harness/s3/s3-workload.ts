@@ -6,6 +6,7 @@ import type { OpId } from '../../../../src/common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { Registers } from '../../../../src/common/domain/register-update.ts';
 import type { LocalReplica } from '../../../../src/common/ports/local-replica.ts';
+import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import type { Subscription } from '../../../../src/model/buckets/bucket.ts';
 import type { LifecycleRule } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';
@@ -100,7 +101,17 @@ export class S3Workload {
     const log = new SimLog(() => undefined, {});
     const scope = createTestScope(ports.clock);
     const model = new ObjectModel(
-      { ...ports, scope, registers, localReplica, ciphers, log, meter: SIM_METER, isSingleNode: () => false },
+      {
+        ...ports,
+        clusterTime: trustLocalClock(ports.clock),
+        scope,
+        registers,
+        localReplica,
+        ciphers,
+        log,
+        meter: SIM_METER,
+        isSingleNode: () => false,
+      },
       { ...createJobsOptions(DAY_MS), scanIntervalMs: 4 * DAY_MS, takeoverDelayMs: 2_000 },
     );
     for (const { id } of SUBSCRIPTIONS) model.jobs.registerConsumer(id, this.#createConsumer(gate));

@@ -4,6 +4,7 @@ import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import { ALL_RULES, type Rules } from '../../../../src/common/domain/rules.ts';
 import { TombstoneSource } from '../../../../src/kv/repair/tombstone-source.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import { createSingleRangeLayout, ReplicaCluster } from '../../../support/replica-cluster.ts';
 import { bodyId, buildLiveRecord, tombstone } from '../../storage/store-fixture.ts';
 
@@ -19,7 +20,7 @@ async function getRecordKindAfterPurge(rules: Rules): Promise<string | null> {
   await store.promise(KEY, 'n', ballotAt(8), { bodyId: bodyId(8), bytes: Buffer.from('new') });
   await store.accept(KEY, 'n', ballotAt(8), buildLiveRecord(ballotAt(8), bodyId(8), 3));
   const source = new TombstoneSource(
-    { store, views, rules, clock: cluster.clock, onPurged: () => undefined },
+    { store, views, rules, clusterTime: trustLocalClock(cluster.clock), onPurged: () => undefined },
     { ageMs: 0, minSinceAcceptMs: 0 },
   );
   // 'erase' is the wire name of the purge request.

@@ -9,9 +9,10 @@ import {
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildPut, LEGAL_HOLD, StoreFixture } from '../../../support/store-fixture.ts';
+import type { ConfirmedMs } from '../../../../src/common/domain/instant.ts';
 
 const AUTHZ = authorizeOwner(BUCKET, 'a');
-const NOW = Date.UTC(2026, 0, 1);
+const NOW = Date.UTC(2026, 0, 1) as ConfirmedMs;
 const until = (mode: RetentionMode, untilMs: number): Partial<ObjectProtection> => ({ retention: { mode, untilMs } });
 
 test.each<readonly [string, Partial<ObjectProtection>, boolean, boolean]>([

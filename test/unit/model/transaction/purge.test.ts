@@ -1,6 +1,7 @@
 /** The purge of versions that a write left behind when it lost a race with DeleteBucket. It ignores Object Lock. */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { Transactions } from '../../../../src/model/transaction/transaction.ts';
 import { BUCKET, LEGAL_HOLD, StoreFixture } from '../../../support/store-fixture.ts';
@@ -9,7 +10,13 @@ const NAME = `${BUCKET}/a`;
 const RECORD_NAME = BUCKET_PREFIX + BUCKET;
 
 function purge({ registers, clock, node: { buckets, ciphers } }: StoreFixture): Promise<void> {
-  const deps = { registers: registers.connect(), buckets, ciphers, clock, checkBacklog: () => Promise.resolve() };
+  const deps = {
+    registers: registers.connect(),
+    buckets,
+    ciphers,
+    clusterTime: trustLocalClock(clock),
+    checkBacklog: () => Promise.resolve(),
+  };
   return new Transactions(deps).purge(NAME);
 }
 

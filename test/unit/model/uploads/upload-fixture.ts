@@ -17,6 +17,7 @@ import { UploadData, type MultipartData } from '../../../../src/model/uploads/up
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { silentLog } from '../../../support/silent-log.ts';
 import { BUCKET, PLAIN_OBJECT, type StoreFixture } from '../../../support/store-fixture.ts';
+import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 
 export const AUTHZ = authorizeOwner(BUCKET, 'a');
 /** An import has no minimum part size, which keeps tests with several parts small. */
@@ -85,7 +86,11 @@ export function listWork(fixture: StoreFixture): string[] {
 
 /** Returns a collector on a node that has just started, so it has cached no manifest. */
 export function createCollector({ registers, clock }: StoreFixture): UploadCollector {
-  return new UploadCollector({ registers, clock, uploadData: new UploadData({ registers, clock, log: silentLog }) });
+  return new UploadCollector({
+    registers,
+    clusterTime: trustLocalClock(clock),
+    uploadData: new UploadData({ registers, clock, log: silentLog }),
+  });
 }
 
 /** Visits each row that has work, once. Returns the errors, after which a job runner would retry. */

@@ -1,0 +1,34 @@
+/** The time according to the cluster, which no single wrong clock can change. Source: protocol#time. */
+import type { ConfirmedMs, WallMs } from '../domain/instant.ts';
+import type { Clock } from './clock.ts';
+
+export interface ClusterTime {
+  /**
+   * Returns a time that has passed according to a majority of the clocks, or NO_CONFIRMED_TIME. Every irreversible
+   * decision that depends on the date must use this.
+   */
+  getConfirmed(): ConfirmedMs;
+  /**
+   * Returns the time with which to date a write or start a delay: the local clock's, unless other clocks contradict it.
+   * If the clocks are split, it errs on the late side, so that no period ends early.
+   */
+  getTimestamp(): WallMs;
+  /** Returns a brief wait if `getTimestamp` is about to improve, as after a start or a jump. A write must await it. */
+  waitForSample(): Promise<void> | null;
+}
+
+/** Before every deadline, so nothing is due. */
+export const NO_CONFIRMED_TIME = -Infinity as ConfirmedMs;
+
+/** For code that runs outside a cluster. */
+export function trustLocalClock(clock: Pick<Clock, 'wallNow'>): ClusterTime {
+  return {
+    getConfirmed: () => clock.wallNow() as number as ConfirmedMs,
+    getTimestamp: () => clock.wallNow(),
+    waitForSample: () => null,
+  };
+}
+
+export function replaceWallTime(clock: Clock, wallNow: () => WallMs): Clock {
+  return { wallNow, monotonicNow: () => clock.monotonicNow(), after: (delayMs, fn) => clock.after(delayMs, fn) };
+}

@@ -1,0 +1,207 @@
+/**
+ * Compares this node's clock with its peers'. Results are offsets from the monotonic clock, so a jump of the local wall
+ * clock between two rounds changes nothing. Clocks of different rounds are never combined: each of them may have been
+ * the only wrong one at its time. Source: protocol#time.
+ */
+import { getSkewMs, judgeClocks, selectWitnesses, type ClockOffset } from '../../cluster/ring/clock-quorum.ts';
+import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
+import type { ConfirmedMs, WallMs } from '../../common/domain/instant.ts';
+import type { LayoutMember } from '../../common/domain/layout.ts';
+import type { Clock, Timer } from '../../common/ports/clock.ts';
+import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+
+export interface ClockMonitorDeps {
+  readonly clock: Clock;
+  readonly caller: PeerCaller;
+  readonly views: Pick<ViewSource, 'current'>;
+}
+
+interface RoundStart {
+  /** Monotonic milliseconds, like every `at` in this file. */
+  readonly at: number;
+  readonly epoch: number;
+  readonly local: ClockOffset;
+  /** Whether the local clock had jumped since the round before. */
+  readonly hasJumped: boolean;
+}
+
+const TICK_MS = 1_000;
+const ROUND_INTERVAL_MS = 10_000;
+/** The interval after a round in which no majority agreed. */
+const RETRY_INTERVAL_MS = 2_000;
+/** The interval while writes arrive and no other clock is known. */
+const BLIND_INTERVAL_MS = 100;
+const CALL_TIMEOUT_MS = 2_000;
+const MAX_WRITE_WAIT_MS = 500;
+/** How long a confirmation outlasts the majority that gave it. */
+const CONFIRMATION_TTL_MS = 60_000;
+/** With only one clock, a forward jump above MAX_UNHELD_JUMP_MS is confirmed once it has lasted this long. */
+export const JUMP_HOLD_MS = 15 * 60_000;
+const MAX_UNHELD_JUMP_MS = 60_000;
+
+export class ClockMonitor implements ClusterTime {
+  readonly #deps: ClockMonitorDeps;
+  #timer: Timer | null = null;
+  #isSampling = false;
+  /** Resolves when the current round finds an agreement, ends, or has taken MAX_WRITE_WAIT_MS. */
+  #firstResult: Promise<void> | null = null;
+  #roundCount = 0;
+  #last: RoundStart | null = null;
+  #isAgreed = false;
+  #confirmed: { readonly at: number; readonly offset: number } | null = null;
+  /** The last offset on which a majority agreed, for as long as some clock still shows it. */
+  #agreed: ClockOffset | null = null;
+  /** The peers' clocks that replied in the last round. */
+  #peers: readonly ClockOffset[] = [];
+  /** The highest offset that was confirmed, and since when a higher one has been held back. */
+  #trusted: { readonly offset: number; heldSince: number | null } | null = null;
+
+  constructor(deps: ClockMonitorDeps) {
+    this.#deps = deps;
+  }
+
+  start(): void {
+    this.#sampleIfDue(this.#isAgreed ? ROUND_INTERVAL_MS : RETRY_INTERVAL_MS);
+    this.#timer = this.#deps.clock.after(TICK_MS, () => this.start());
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+  }
+
+  getConfirmed(): ConfirmedMs {
+    const now = this.#deps.clock.monotonicNow();
+    if (this.#confirmed === null || now - this.#confirmed.at > CONFIRMATION_TTL_MS) return NO_CONFIRMED_TIME;
+    return Math.floor(now + this.#confirmed.offset) as ConfirmedMs;
+  }
+
+  getTimestamp(): WallMs {
+    if (this.#agreed !== null) return this.getBallotTime();
+    const latest = this.#peers.reduce((a, b) => (b.low > a.low ? b : a), this.#readLocal());
+    return this.#correct(latest);
+  }
+
+  /** Like `getTimestamp`, but follows only a majority, because a ballot that is too high can never be lowered. */
+  getBallotTime(): WallMs {
+    return this.#agreed === null ? this.#deps.clock.wallNow() : this.#correct(this.#agreed);
+  }
+
+  waitForSample(): Promise<void> | null {
+    const isBlind = this.#agreed === null && this.#peers.length === 0;
+    if (isBlind && this.#deps.views.current()?.layout.members.length === 1) return null;
+    if (isBlind || this.#hasJumped()) this.#sampleIfDue(BLIND_INTERVAL_MS);
+    return isBlind || this.#last?.hasJumped === true ? this.#firstResult : null;
+  }
+
+  /**
+   * Milliseconds by which the local clock is ahead of the majority (negative: behind), or 0 within the tolerance.
+   * Without a majority, the largest difference from a peer. With only one clock, the jump that is being held back.
+   */
+  get skewMs(): number {
+    const local = this.#readLocal();
+    const trusted = this.#trusted;
+    if (trusted !== null && trusted.heldSince !== null) return Math.round(local.low - trusted.offset);
+    const skews = (this.#agreed === null ? this.#peers : [this.#agreed]).map((offset) => getSkewMs(local, offset));
+    return Math.round(skews.reduce((a, b) => (Math.abs(b) > Math.abs(a) ? b : a), 0));
+  }
+
+  #correct(reference: ClockOffset): WallMs {
+    const { clock } = this.#deps;
+    const [wallMs, now] = [clock.wallNow(), clock.monotonicNow()];
+    const isRight = getSkewMs({ low: wallMs - now, high: wallMs - now }, reference) === 0;
+    return isRight ? wallMs : (Math.floor(now + reference.high) as WallMs);
+  }
+
+  #readLocal(): ClockOffset {
+    const { clock } = this.#deps;
+    const before = clock.monotonicNow();
+    const wallMs = clock.wallNow();
+    return { low: wallMs - clock.monotonicNow(), high: wallMs - before };
+  }
+
+  #hasJumped(): boolean {
+    return this.#last !== null && getSkewMs(this.#readLocal(), this.#last.local) !== 0;
+  }
+
+  #sampleIfDue(intervalMs: number): void {
+    const { clock, views } = this.#deps;
+    const view = views.current();
+    if (view === null || this.#isSampling) return;
+    const [last, at, hasJumped] = [this.#last, clock.monotonicNow(), this.#hasJumped()];
+    const { epoch } = view.layout;
+    // A small cluster's majority changes with every member.
+    const isResized = epoch !== last?.epoch && this.#peers.length < 2;
+    if (last !== null && at - last.at < intervalMs && !hasJumped && !isResized) return;
+    this.#last = { at, epoch, hasJumped, local: this.#readLocal() };
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const release = (): void => {
+      timer.cancel();
+      if (this.#firstResult === promise) this.#firstResult = null;
+      resolve();
+    };
+    const timer = clock.after(MAX_WRITE_WAIT_MS, release);
+    this.#firstResult = promise;
+    void this.#sample(view, release).then(release);
+  }
+
+  async #sample(view: ClusterView, onAgreed: () => void): Promise<void> {
+    const witnesses = selectWitnesses(view, this.#roundCount++);
+    const offsets: ClockOffset[] = [];
+    const local = this.#readLocal();
+    const listPeers = (): ClockOffset[] => offsets.filter((offset) => offset !== local);
+    this.#isSampling = true;
+    this.#isAgreed = false;
+    await Promise.all(
+      witnesses.map(async (witness) => {
+        const offset = witness.nodeId === view.self ? local : await this.#readPeer(witness);
+        if (offset === null) return;
+        offsets.push(offset);
+        if (offset !== local) this.#peers = listPeers();
+        // A peer that does not reply must not delay what the others confirm.
+        this.#isAgreed = this.#applyVerdict(view, offsets, witnesses.length);
+        if (this.#isAgreed) onAgreed();
+      }),
+    );
+    const agreed = this.#agreed;
+    if (agreed !== null && offsets.length > 1 && offsets.every((offset) => getSkewMs(offset, agreed) !== 0))
+      this.#agreed = null;
+    this.#peers = listPeers();
+    this.#isSampling = false;
+  }
+
+  /** Returns whether a majority agrees. */
+  #applyVerdict({ layout: { members } }: ClusterView, offsets: readonly ClockOffset[], witnessCount: number): boolean {
+    const verdict = judgeClocks(offsets, witnessCount);
+    if (verdict === null) return false;
+    const at = this.#deps.clock.monotonicNow();
+    const isAlone = members.length === 1;
+    const hasOneClock = isAlone || members.every(({ machine }) => machine !== '' && machine === members[0]?.machine);
+    if (!hasOneClock) this.#trusted = null;
+    this.#confirmed = { at, offset: hasOneClock ? this.#holdJump(verdict.earliest, at) : verdict.earliest };
+    if (verdict.agreed === null) return false;
+    // A node's agreement with itself must not outweigh the first peer that joins.
+    this.#agreed = isAlone ? null : verdict.agreed;
+    return true;
+  }
+
+  /** No other host can contradict a single clock, but the monotonic clock reveals a jump. */
+  #holdJump(offset: number, now: number): number {
+    const trusted = this.#trusted;
+    if (trusted !== null && offset > trusted.offset + MAX_UNHELD_JUMP_MS) {
+      trusted.heldSince ??= now;
+      if (now - trusted.heldSince < JUMP_HOLD_MS) return trusted.offset;
+    }
+    this.#trusted = { offset: Math.max(offset, trusted?.offset ?? offset), heldSince: null };
+    return offset;
+  }
+
+  /** Returns null if the peer does not reply, or runs release 0.3.0. */
+  async #readPeer({ nodeId, advertise }: LayoutMember): Promise<ClockOffset | null> {
+    const { clock, caller } = this.#deps;
+    const sentAt = clock.monotonicNow();
+    const outcome = await caller.call<'time'>({ nodeId, advertise }, { kind: 'time' }, CALL_TIMEOUT_MS);
+    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'time-reply') return null;
+    return { low: outcome.reply.wallMs - clock.monotonicNow(), high: outcome.reply.wallMs - sentAt };
+  }
+}

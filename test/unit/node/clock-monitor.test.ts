@@ -1,0 +1,89 @@
+import { expect, test } from '@jest/globals';
+import { NO_OVERLOAD } from '../../../src/cluster/ring/cluster-view.ts';
+import type { NodeId } from '../../../src/common/domain/ids.ts';
+import type { WallMs } from '../../../src/common/domain/instant.ts';
+import type { Layout } from '../../../src/common/domain/layout.ts';
+import { NO_CONFIRMED_TIME, replaceWallTime } from '../../../src/common/ports/cluster-time.ts';
+import { ClockMonitor, JUMP_HOLD_MS } from '../../../src/node/lifecycle/clock-monitor.ts';
+import type { PeerCaller, PeerTarget } from '../../../src/rpc/peer/peer-caller.ts';
+import { EventQueue } from '../../simulation/harness/event-queue.ts';
+import { SimClock } from '../../simulation/harness/sim-clock.ts';
+
+const HOUR_MS = 3_600_000;
+
+/** @param skews - In hours by node, starting with the one under test. Null for a peer that does not reply. */
+function startMonitor(skews: (number | null)[]) {
+  const events = new EventQueue();
+  const clock = new SimClock(events);
+  const read = (node: number): WallMs => (clock.wallNow() + (skews[node] ?? 0) * HOUR_MS) as WallMs;
+  const members = skews.map((_, i) => ({ nodeId: `${i}`, name: `host${i}:1`, zone: '', machine: '' }));
+  const layout = { epoch: 1, members } as unknown as Layout;
+  const view = { self: '0' as NodeId, layout, unreachable: new Set<NodeId>(), overload: NO_OVERLOAD };
+  const calls: string[] = [];
+  const call = ({ nodeId }: PeerTarget): Promise<unknown> => {
+    calls.push(String(nodeId));
+    const reply = { kind: 'time-reply', wallMs: read(Number(nodeId)) };
+    return Promise.resolve(skews[Number(nodeId)] === null ? { kind: 'no-reply' } : { kind: 'reply', reply });
+  };
+  const deps = { caller: { call } as PeerCaller, views: { current: () => view } };
+  const monitor = new ClockMonitor({ ...deps, clock: replaceWallTime(clock, () => read(0)) });
+  monitor.start();
+  const toHours = (ms: number): number => Math.round((ms - clock.wallNow()) / HOUR_MS) + 0;
+  /** Lets time pass, and returns the errors of the monitor's times in hours. */
+  const advance = async (ms: number) => {
+    for (const endMs = clock.nowMs() + ms; clock.nowMs() < endMs;) {
+      await new Promise(setImmediate);
+      const event = events.pop();
+      clock.advanceTo(event?.atMs ?? endMs);
+      event?.run?.();
+    }
+    const [confirmed, timestamp] = [toHours(monitor.getConfirmed()), toHours(monitor.getTimestamp())];
+    return { confirmed, timestamp, ballot: toHours(monitor.getBallotTime()), skew: monitor.skewMs / HOUR_MS };
+  };
+  return { advance, calls };
+}
+
+test.each([
+  [[0, 0, 0], { confirmed: 0, timestamp: 0, ballot: 0, skew: 0 }],
+  [[5, 0, 0], { confirmed: 0, timestamp: 0, ballot: 0, skew: 5 }],
+  [[-5, 0, 0], { confirmed: 0, timestamp: 0, ballot: 0, skew: -5 }],
+  [[0, 5, 0], { confirmed: 0, timestamp: 0, ballot: 0, skew: 0 }],
+  [[0, 5, null], { confirmed: 0, timestamp: 5, ballot: 0, skew: -5 }],
+  [[-5, 0], { confirmed: -5, timestamp: 0, ballot: -5, skew: -5 }],
+  [[5, 5, 0, 0], { confirmed: 0, timestamp: 5, ballot: 5, skew: 5 }],
+  [[5, null, null], { confirmed: NO_CONFIRMED_TIME, timestamp: 5, ballot: 5, skew: 0 }],
+])('clocks that are off by %j hours give %j', async (skews, expected) => {
+  expect(await startMonitor(skews).advance(3_000)).toEqual(expected);
+});
+
+test('an agreement outlasts the jump of one of two clocks', async () => {
+  const skews = [0, 0];
+  const { advance } = startMonitor(skews);
+  await advance(1_000);
+  skews[1] = 5;
+  expect(await advance(30_000)).toMatchObject({ confirmed: 0, timestamp: 0 });
+});
+
+test('a confirmation follows the monotonic clock, and expires without a majority', async () => {
+  const skews: (number | null)[] = [0, 0, 0];
+  const { advance } = startMonitor(skews);
+  await advance(1_000);
+  skews.splice(0, 3, 5, null, null);
+  expect(await advance(30_000)).toMatchObject({ confirmed: 0, timestamp: 0 });
+  expect(await advance(40_000)).toMatchObject({ confirmed: NO_CONFIRMED_TIME, timestamp: 0 });
+});
+
+test('a single node confirms a forward jump only once it has lasted', async () => {
+  const skews = [0];
+  const { advance } = startMonitor(skews);
+  await advance(1_000);
+  skews[0] = 5;
+  expect(await advance(JUMP_HOLD_MS - 1_000)).toMatchObject({ confirmed: 0, timestamp: 5, skew: 5 });
+  expect(await advance(20_000)).toMatchObject({ confirmed: 5, skew: 0 });
+});
+
+test('a node of a large cluster sends less than one request per second', async () => {
+  const { advance, calls } = startMonitor(Array.from({ length: 200 }, () => 0));
+  await advance(99_000);
+  expect(calls).toHaveLength(80);
+});
