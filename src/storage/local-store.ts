@@ -43,6 +43,7 @@ import type { LogRecord } from './log/log-record.ts';
 import { LogMaintenance, type LogMaintenanceTuning, type MaintenanceStats } from './log/log-maintenance.ts';
 import type {
   BodyCheck,
+  BodyIdentity,
   BodyWriter,
   LayoutSlot,
   LinkOutcome,
@@ -403,7 +404,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   hasBody(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.#bodies.locate(key, bodyId) !== null || this.#state.hasEmptyBody(key, bodyId);
+    return this.#bodies.has(key, bodyId) || this.#state.hasEmptyBody(key, bodyId);
   }
 
   readBody(
@@ -413,6 +414,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     length: number,
   ): Promise<{ readonly bytes: Buffer; readonly size: number } | null> {
     return this.#bodies.read(key, bodyId, offset, length).catch(throwReadError);
+  }
+
+  readUnverifiedBody(bodyId: BodyId, offset: number, length: number): Promise<Buffer | null> {
+    return this.#bodies.readUnverified(bodyId, offset, length).catch(throwReadError);
   }
 
   scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
@@ -547,6 +552,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     // An earlier call or a download may have staged the body, in a batch that is still in flight.
     await this.whenDurable(key);
     return 'stored';
+  }
+
+  async linkIdenticalBody(key: ObjectKey, body: BodyIdentity, origin: WriteOrigin = 'replica'): Promise<boolean> {
+    if ((this.#log.failure ?? this.#checkAdmission(key, true, origin)) !== null) return false;
+    return this.#bodies.linkIdentical(key, body).catch(() => false);
   }
 
   /** Runs a file operation. If it is out of space but helps to free some, releases the ballast and runs it again. */

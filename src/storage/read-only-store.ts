@@ -1,6 +1,6 @@
 /**
  * Reads the data directory of a stopped node without modifying it. It recovers the index as a node does at startup, but
- * takes no lock, leaves a torn log tail in place and quarantines nothing, so it works on a read-only volume.
+ * takes no lock, leaves a torn log tail in place and repairs nothing, so it works on a read-only volume.
  */
 import { BODY_LIMITS } from '../common/domain/body-limits.ts';
 import { DhtError } from '../common/domain/error-catalog.ts';
@@ -9,7 +9,15 @@ import type { ObjectRecord, RecordBody } from '../common/domain/stored-object.ts
 import type { Clock } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
-import { getBodyPath, readBodyMetadata, verifyChunks } from './bodies/body-format.ts';
+import {
+  getBodyPath,
+  getQuarantinePath,
+  readBodyMetadata,
+  recoverBodyChecksums,
+  verifyChunks,
+} from './bodies/body-format.ts';
+import { checkBodyFile } from './bodies/damaged-files.ts';
+import { openIfExists } from './bodies/disk-errors.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log/log-format.ts';
 import type { LogSegments } from './log/log-segments.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
@@ -35,6 +43,8 @@ export type ReadOnlyOutcome =
 export interface BodyCopy {
   /** Returns the verified bytes from `offset` to the end of their chunk. Rejects if they are corrupt. */
   read(offset: number): Promise<Buffer>;
+  /** Set if the file has lost its checksums. Like `read`, but the caller must verify the SHA-256 of the whole body. */
+  readUnverified?(offset: number): Promise<Buffer>;
   close(): Promise<void>;
 }
 
@@ -89,8 +99,12 @@ export class ReadOnlyStore {
   /** Returns null if this node does not store the body. Rejects if it is corrupt, or its file cannot be opened. */
   async openBody(key: ObjectKey, body: RecordBody): Promise<BodyCopy | null> {
     const location = this.#state.locateBody(key, body.bodyId, this.#deps.clock.monotonicNow());
-    if (location === null) return null;
-    if (location.at === BODY_IN_FILE) return await this.#openBodyFile(body);
+    if (location === null) return body.where === 'file' ? await this.#openBodyFile(body) : null;
+    if (location.at === BODY_IN_FILE) {
+      const copy = await this.#openBodyFile(body);
+      if (copy === null) throw createDamageError(`${getBodyPath(this.directory, body.bodyId)} is missing`);
+      return copy;
+    }
     const bytes = verifyInlineBody(await this.#segments.read(location.at, BODY_PREFIX_BYTES + body.size), body.size);
     if (bytes === null) throw createDamageError(`checksum mismatch in the body at log position ${location.at}`);
     return { read: (offset) => Promise.resolve(bytes.subarray(offset)), close: () => Promise.resolve() };
@@ -106,24 +120,35 @@ export class ReadOnlyStore {
     return this.#segments.close();
   }
 
-  async #openBodyFile({ bodyId, size, sha256 }: RecordBody): Promise<BodyCopy> {
-    const path = getBodyPath(this.directory, bodyId);
-    const file = await this.#deps.disk.open(path, 'read');
+  /** Returns null if there is no file. */
+  async #openBodyFile({ bodyId, size, sha256 }: RecordBody): Promise<BodyCopy | null> {
+    const { disk } = this.#deps;
+    const inPlace = await openIfExists(disk, getBodyPath(this.directory, bodyId), 'read');
+    const path = (inPlace === null ? getQuarantinePath : getBodyPath)(this.directory, bodyId);
+    const file = inPlace ?? (await openIfExists(disk, path, 'read'));
+    if (file === null) return null;
     const metadata = await readBodyMetadata(file, bodyId).catch(() => null);
-    if (metadata?.size !== size || metadata.sha256 !== sha256) {
+    const isMismatch = inPlace === null && (await checkBodyFile(file, bodyId).catch(() => null)) === 'mismatch';
+    if (isMismatch || (metadata !== null && (metadata.size !== size || metadata.sha256 !== sha256))) {
       await file.close();
-      throw createDamageError(`invalid footer in ${path}`);
+      throw createDamageError(`SHA-256 mismatch in ${path}`);
     }
-    const read = async (offset: number): Promise<Buffer> => {
-      const chunk = Math.floor(offset / metadata.chunkBytes);
-      const start = chunk * metadata.chunkBytes;
-      const length = Math.min(metadata.chunkBytes, size - start);
+    const chunkBytes = metadata?.chunkBytes ?? BODY_LIMITS.chunkBytes;
+    const checksums = metadata ?? (await recoverBodyChecksums(file, bodyId, size, chunkBytes).catch(() => null));
+    const read = async (offset: number, isIntact: (bytes: Buffer, chunk: number) => boolean): Promise<Buffer> => {
+      const chunk = Math.floor(offset / chunkBytes);
+      const start = chunk * chunkBytes;
+      const length = Math.min(chunkBytes, size - start);
       const bytes = await file.read(start, length);
-      if (bytes.length !== length || !verifyChunks(bytes, chunk, metadata))
+      if (bytes.length !== length || !isIntact(bytes, chunk))
         throw createDamageError(`checksum mismatch at offset ${start} of ${path}`);
       return bytes.subarray(offset - start);
     };
-    return { read, close: () => file.close() };
+    return {
+      read: (offset) => read(offset, (bytes, chunk) => checksums !== null && verifyChunks(bytes, chunk, checksums)),
+      ...(metadata === null && { readUnverified: (offset: number) => read(offset, () => true) }),
+      close: () => file.close(),
+    };
   }
 }
 

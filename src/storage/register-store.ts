@@ -55,6 +55,8 @@ export interface LoadedRecord {
  */
 export type BodyCheck = 'size' | 'sha256';
 
+export type BodyIdentity = Pick<RecordBody, 'bodyId' | 'size' | 'sha256'>;
+
 /** Writes one large body. Unusable after `finish` or `abort`. */
 export interface BodyWriter {
   /** Bytes written so far. Initially non-zero when resuming an interrupted transfer. */
@@ -80,7 +82,7 @@ export interface BodyWriter {
 export type WriteOrigin = 'client' | 'replica' | 'frees-space';
 
 /**
- * `missing`: this node has no readable file of the source body, so the new body must be downloaded instead. `busy`: the
+ * `missing`: this node has no file of the source body, so the new body must be downloaded instead. `busy`: the
  * new body is being written, linked or removed.
  */
 export type LinkOutcome = 'stored' | 'missing' | 'busy';
@@ -182,6 +184,12 @@ export interface RegisterStore {
     origin?: WriteOrigin,
   ): Promise<LinkOutcome>;
   /**
+   * Stores a large body as a hard link to an intact local file with the same link prefix and SHA-256, such as another
+   * version's. Atomically replaces a corrupt file. Resolves once that is durable, or to false if there is no such file
+   * or it cannot be linked. Never rejects.
+   */
+  linkIdenticalBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<boolean>;
+  /**
    * Drops a staged body without waiting for its TTL. Does nothing if the body is not staged or the key's accepted
    * record references it. Never rejected for lack of capacity.
    */
@@ -194,12 +202,13 @@ export interface RegisterStore {
    */
   openBody(key: ObjectKey, bodyId: BodyId, check: BodyCheck, origin?: WriteOrigin): Promise<BodyWriter | 'busy'>;
   /**
-   * Returns whether the body is staged, or stored for the accepted record. Await `whenDurable` for durability. For the
-   * body of a record that is not accepted yet, use `isBodyStored`.
+   * Returns whether the body is staged, or stored for the accepted record, and is not known to be corrupt. Await
+   * `whenDurable` for durability. For the body of a record that is not accepted yet, use `isBodyStored`.
    */
   hasBody(key: ObjectKey, bodyId: BodyId): boolean;
   /**
-   * Reads and verifies bytes [offset, offset + length) of a body. Returns null if the body is not stored or is corrupt.
+   * Reads and verifies bytes [offset, offset + length) of a body. Returns null if those bytes are missing or corrupt.
+   * The other chunks of a corrupt file stay readable, although `hasBody` is false.
    * A large body that is replaced during a download stays readable as long as the download keeps reading it.
    */
   readBody(
@@ -208,6 +217,11 @@ export interface RegisterStore {
     offset: number,
     length: number,
   ): Promise<{ readonly bytes: Buffer; readonly size: number } | null>;
+  /**
+   * Reads exactly bytes [offset, offset + length) of a body file that has lost its checksums, for example by
+   * truncation. The caller must verify the SHA-256 of the whole body. Returns null for any other file.
+   */
+  readUnverifiedBody(bodyId: BodyId, offset: number, length: number): Promise<Buffer | null>;
 
   /** Returns up to `limit` registers of the token range after the cursor, clockwise from `range.from`. */
   scan(

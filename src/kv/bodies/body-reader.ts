@@ -2,8 +2,9 @@
  * Streams a byte range of an immutable body from its replicas, with read-ahead and per-chunk failover. A body ID always
  * identifies the same bytes, so chunks from different replicas never mix versions.
  *
- * Every fetch but the first starts at a chunk boundary. If every replica reports the body missing, the object was
- * replaced or is lost, and the stream fails. Unresponsive replicas are retried for up to `progressTimeoutMs`.
+ * Every fetch but the first starts at a chunk boundary. If every replica reports a chunk missing or corrupt, the
+ * object was replaced or is lost, and the stream fails. Unresponsive replicas are retried for up to
+ * `progressTimeoutMs`.
  *
  * Memory: at most `readAheadWindowBytes` plus one chunk per stream. A shared budget bounds the total read-ahead, so
  * many slow readers cannot exhaust memory. Source: protocol#reads, R8.
@@ -67,6 +68,10 @@ export interface RemoteBodyReaderTask {
   readonly isInFile: boolean;
   /** Returns the replicas to fetch from, in preference order. Called for every chunk. */
   readonly getReplicas: () => readonly PeerTarget[];
+  /** Tried before the replicas. Resolves to null if this node lacks the bytes, and rejects if that is unknown. */
+  readonly readLocal?: (offset: number, length: number) => Promise<Buffer | null>;
+  /** Tried when no replica has supplied the bytes. The caller must verify the whole body. */
+  readonly readUnverified?: (offset: number, length: number, isMissingEverywhere: boolean) => Promise<Buffer | null>;
   /** Called if every replica lacks the body, to tell data loss from an overwrite. Never rejects. */
   readonly isLost?: () => Promise<boolean>;
 }
@@ -181,11 +186,14 @@ export class RemoteBodyReader implements BodyReader {
   /** Resolves to null if no replica can supply the range. Never rejects. */
   async #fetch(offset: number, length: number): Promise<Buffer | null> {
     const { caller, sleeper } = this.#deps;
-    const { callTimeoutMs, progressTimeoutMs } = this.#options;
-    const { name, bodyId, size } = this.#task;
+    const { callTimeoutMs, progressTimeoutMs, chunkBytes } = this.#options;
+    const { name, bodyId, size, readLocal, readUnverified } = this.#task;
     const startedAt = sleeper.clock.monotonicNow();
     for (;;) {
-      let isMissingEverywhere = true;
+      const local = readLocal === undefined ? null : await readLocal(offset, length).catch(() => undefined);
+      if (local?.length === length) return local;
+      let isMissingEverywhere = local !== undefined;
+      let isMissingSomewhere = false;
       for (const target of this.#rankReplicas()) {
         const outcome = await caller.call<'body-fetch'>(
           target,
@@ -198,10 +206,17 @@ export class RemoteBodyReader implements BodyReader {
           this.#failedReplicas.delete(target.nodeId);
           return reply.body;
         }
-        if (reply?.hasBody !== false) isMissingEverywhere = false;
+        if (reply?.hasBody === false) isMissingSomewhere = true;
+        else isMissingEverywhere = false;
         this.#failedReplicas.add(target.nodeId);
       }
-      if (isMissingEverywhere)
+      if (isMissingSomewhere && (offset % chunkBytes) + length > chunkBytes) return this.#fetchChunks(offset, length);
+      const unverified =
+        readUnverified === undefined
+          ? null
+          : await readUnverified(offset, length, isMissingEverywhere).catch(() => undefined);
+      if (unverified?.length === length) return unverified;
+      if (isMissingEverywhere && unverified !== undefined)
         this.#failure = new DhtError(
           'DHT_ERR_BODY_GONE',
           'no replica has the object data any longer; it was probably replaced or deleted during the read',
@@ -213,6 +228,21 @@ export class RemoteBodyReader implements BodyReader {
       await sleeper.wait(RETRY_DELAY_MS);
       if (this.#isCanceled) return null;
     }
+  }
+
+  /** Fetches a range one chunk at a time, because its replicas may be corrupt in different chunks. */
+  async #fetchChunks(offset: number, length: number): Promise<Buffer | null> {
+    const { chunkBytes } = this.#options;
+    const bytes = Buffer.alloc(length);
+    for (let start = offset; start < offset + length;) {
+      const end = Math.min(start - (start % chunkBytes) + chunkBytes, offset + length);
+      const chunk = await this.#fetch(start, end - start);
+      if (chunk === null) return null;
+      chunk.copy(bytes, start - offset);
+      this.free(chunk);
+      start = end;
+    }
+    return bytes;
   }
 
   #rankReplicas(): readonly PeerTarget[] {

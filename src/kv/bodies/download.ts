@@ -3,17 +3,24 @@
  * body (R6) and when repair copies a record (R10). An interrupted download keeps its partial file so that the next
  * attempt can resume. Length and SHA-256 are verified before the body counts as stored.
  *
+ * A corrupt body is rebuilt in the same way: each chunk comes from the local file if it is intact there, and otherwise
+ * from any replica that has it. A body whose data this node already stores, for another version or copy, is linked
+ * instead of downloaded. Downloads of the same data therefore run one after another.
+ *
  * Concurrent requests for the same body share one download and may add source nodes to it. At most `downloadsMax`
  * downloads run at a time, each buffering `readAheadWindowBytes` plus the chunks being written. Source:
  * protocol#catch-up, R6, R10.
  */
-import type { BodyId, NodeId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { LRUCache } from 'lru-cache';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids.ts';
+import type { ByteRange } from '../../common/domain/object-operation.ts';
+import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findMember } from '../../cluster/ring/placement.ts';
-import type { BodyWriter, RegisterStore } from '../../storage/register-store.ts';
+import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import type { BodyIdentity, BodyWriter, RegisterStore } from '../../storage/register-store.ts';
+import { readWithRetry } from '../../storage/unreadable.ts';
 import { ReadAheadBudget, RemoteBodyReader, type RemoteBodyReaderOptions } from './body-reader.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
@@ -37,8 +44,8 @@ export interface BodyDownloadOptions extends RemoteBodyReaderOptions {
 export interface BodyDownloadTask {
   readonly key: ObjectKey;
   readonly name: string;
-  readonly body: Pick<RecordBody, 'bodyId' | 'size' | 'sha256'>;
-  /** Nodes known or likely to hold the body, in preference order. */
+  readonly body: BodyIdentity;
+  /** Nodes known or likely to hold the body, in preference order. The key's other replicas are tried after them. */
   readonly holders: readonly NodeId[];
   /** Background downloads are throttled in favor of client traffic. */
   readonly isBackground: boolean;
@@ -46,23 +53,37 @@ export interface BodyDownloadTask {
   readonly freesSpace?: boolean;
 }
 
-/** A download fails if no replica supplies the body, the disk is full or another writer has it open. Retry later. */
-export type BodyDownloadResult = 'stored' | 'failed';
+/**
+ * `lost`: this node, the holders and every replica of the key replied, and some chunk is intact on none of them. That
+ * is also the case after the body was replaced. `failed`: a source did not reply, the disk is full or another writer
+ * has the body open. Retry later.
+ */
+export type BodyDownloadResult = 'stored' | 'failed' | 'lost';
 
 interface Download {
   holders: readonly NodeId[];
   bytes: number;
   isBackground: boolean;
+  /** Null until bytes without a checksum are used. Then whether every replica had replied that it lacks them. */
+  isLostOnMismatch: boolean | null;
+  /** The unfinished downloads of the same data, oldest first. Includes this one. */
+  readonly group: Download[];
   readonly completion: Promise<BodyDownloadResult>;
 }
 
 /** Maximum disk writes in flight per download. */
 const MAX_CONCURRENT_WRITES = 4;
+/** Forgetting a lost chunk only costs another copy of the chunks before it. */
+const MAX_LOST_OFFSETS = 16_384;
+const READ_RETRY_DELAY_MS = 100;
 
 export class BodyDownloads {
   readonly #deps: BodyDownloadDeps;
   readonly #options: BodyDownloadOptions;
   readonly #downloads = new Map<BodyId, Download>();
+  readonly #groups = new Map<string, Download[]>();
+  /** The first lost chunk of each body. A retry asks for it before it copies anything. */
+  readonly #lostOffsets = new LRUCache<BodyId, number>({ max: MAX_LOST_OFFSETS });
   readonly #slotWaiters: (() => void)[] = [];
   readonly #readAheadBudget: ReadAheadBudget;
   #activeCount = 0;
@@ -75,7 +96,7 @@ export class BodyDownloads {
 
   /** Returns the bytes downloaded so far, or null if the body is not being downloaded. */
   progress(bodyId: BodyId): number | null {
-    return this.#downloads.get(bodyId)?.bytes ?? null;
+    return this.#downloads.get(bodyId)?.group[0]?.bytes ?? null;
   }
 
   /** Downloads the body, or joins a download in progress. Never rejects. */
@@ -85,24 +106,33 @@ export class BodyDownloads {
     const existing = this.#downloads.get(bodyId);
     if (existing !== undefined) {
       existing.holders = [...new Set([...task.holders, ...existing.holders])];
-      existing.isBackground &&= task.isBackground;
+      for (const member of existing.group) member.isBackground &&= task.isBackground;
       return existing.completion;
     }
-    if (this.#deps.sleeper.isStopped || this.#slotWaiters.length >= this.#options.maxQueuedDownloads)
+    if (this.#deps.sleeper.isStopped || this.#downloads.size - this.#activeCount >= this.#options.maxQueuedDownloads)
       return Promise.resolve('failed');
-    const slot = this.#acquireSlot();
+    const groupId = getLinkPrefix(bodyId) + task.body.sha256;
+    const group = this.#groups.get(groupId) ?? [];
+    const slot = group.at(-1)?.completion.then(() => this.#acquireSlot()) ?? this.#acquireSlot();
     const download: Download = {
       holders: task.holders,
       bytes: 0,
       isBackground: task.isBackground,
+      isLostOnMismatch: null,
+      group,
       completion: slot
         .then(() => this.#run(task, download))
         .finally(() => {
           this.#downloads.delete(bodyId);
+          group.shift();
+          if (group.length === 0) this.#groups.delete(groupId);
           this.#activeCount--;
           this.#slotWaiters.shift()?.();
         }),
     };
+    for (const member of group) member.isBackground &&= task.isBackground;
+    group.push(download);
+    this.#groups.set(groupId, group);
     this.#downloads.set(bodyId, download);
     return download.completion;
   }
@@ -123,34 +153,67 @@ export class BodyDownloads {
     });
   }
 
-  async #run({ key, name, body, freesSpace }: BodyDownloadTask, download: Download): Promise<BodyDownloadResult> {
-    const { store, caller, sleeper } = this.#deps;
+  async #run(task: BodyDownloadTask, download: Download): Promise<BodyDownloadResult> {
+    const { store, sleeper } = this.#deps;
+    const { key, body } = task;
     if (sleeper.isStopped) return 'failed';
-    const origin = freesSpace === true ? 'frees-space' : 'replica';
+    const origin = task.freesSpace === true ? 'frees-space' : 'replica';
+    if (store.hasBody(key, body.bodyId) || (await store.linkIdenticalBody(key, body, origin))) return 'stored';
+    const failure = await this.#probeLostChunk(task, download);
+    if (failure !== null) return failure;
     // An I/O error fails only this attempt. The store decides whether the disk itself has failed.
     const writer = await store.openBody(key, body.bodyId, 'sha256', origin).catch(() => 'busy' as const);
     if (writer === 'busy') return 'failed';
-    download.bytes = writer.length;
-    const range = { offset: writer.length, length: Math.max(0, body.size - writer.length) };
-    const stream = new RemoteBodyReader({ caller, sleeper, readAheadBudget: this.#readAheadBudget }, this.#options, {
-      name,
-      bodyId: body.bodyId,
-      size: body.size,
-      range,
-      isInFile: true,
-      getReplicas: () => this.#resolveTargets(download.holders),
-    });
-    const isComplete = await this.#copy(stream, writer, download);
-    if (!isComplete) {
+    const offset = writer.length;
+    download.bytes = offset;
+    const stream = this.#openStream(task, download, { offset, length: Math.max(0, body.size - offset) });
+    const outcome = await this.#copy(stream, writer, download);
+    if (outcome !== 'copied') {
+      if (outcome === 'lost') this.#lostOffsets.set(body.bodyId, writer.length);
       await writer.abort('keep');
-      return 'failed';
+      return outcome;
     }
     const result = await writer.finish({ size: body.size, sha256: body.sha256 }).catch(() => 'failed' as const);
-    return result === 'stored' ? 'stored' : 'failed';
+    if (result !== 'mismatch') return result;
+    return download.isLostOnMismatch === true && offset === 0 ? 'lost' : 'failed';
   }
 
-  /** Returns false if a chunk cannot be fetched or written. */
-  async #copy(stream: RemoteBodyReader, writer: BodyWriter, download: Download): Promise<boolean> {
+  /** Returns null if no chunk was lost in the last attempt, or if that chunk is back. */
+  async #probeLostChunk(task: BodyDownloadTask, download: Download): Promise<'failed' | 'lost' | null> {
+    const offset = this.#lostOffsets.get(task.body.bodyId);
+    if (offset === undefined) return null;
+    try {
+      await this.#openStream(task, download, { offset, length: this.#options.chunkBytes }).next();
+    } catch (error) {
+      return classifyFailure(error);
+    }
+    this.#lostOffsets.delete(task.body.bodyId);
+    return null;
+  }
+
+  #openStream({ key, name, body }: BodyDownloadTask, download: Download, range: ByteRange): RemoteBodyReader {
+    const { store, caller, sleeper } = this.#deps;
+    const { bodyId, size } = body;
+    return new RemoteBodyReader({ caller, sleeper, readAheadBudget: this.#readAheadBudget }, this.#options, {
+      name,
+      bodyId,
+      size,
+      range,
+      isInFile: true,
+      getReplicas: () => this.#resolveTargets(key, download.holders),
+      readLocal: async (offset, length) => {
+        const read = (): ReturnType<RegisterStore['readBody']> => store.readBody(key, bodyId, offset, length);
+        return (await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS)))?.bytes ?? null;
+      },
+      readUnverified: async (offset, length, isMissingEverywhere) => {
+        const bytes = await store.readUnverifiedBody(bodyId, offset, length);
+        if (bytes !== null) download.isLostOnMismatch = isMissingEverywhere && download.isLostOnMismatch !== false;
+        return bytes;
+      },
+    });
+  }
+
+  async #copy(stream: RemoteBodyReader, writer: BodyWriter, download: Download): Promise<'copied' | 'failed' | 'lost'> {
     const writes: Promise<void>[] = [];
     try {
       for (let chunk = await stream.next(); chunk !== null; chunk = await stream.next()) {
@@ -163,10 +226,10 @@ export class BodyDownloads {
         if (download.isBackground) await this.#deps.throttle(length);
       }
       await Promise.all(writes);
-      return true;
-    } catch {
+      return 'copied';
+    } catch (error) {
       stream.cancel();
-      return false;
+      return classifyFailure(error);
     }
   }
 
@@ -178,14 +241,19 @@ export class BodyDownloads {
     this.#deps.onBytes(length);
   }
 
-  #resolveTargets(holders: readonly NodeId[]): readonly PeerTarget[] {
+  #resolveTargets(key: ObjectKey, holders: readonly NodeId[]): readonly PeerTarget[] {
     const view = this.#deps.views.current();
     if (view === null) return [];
     const targets: PeerTarget[] = [];
-    for (const nodeId of holders) {
+    const { all } = findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits));
+    for (const nodeId of new Set([...holders, ...all])) {
       const member = findMember(view.layout, nodeId);
       if (member !== undefined && nodeId !== view.self) targets.push({ nodeId, advertise: member.advertise });
     }
     return targets;
   }
+}
+
+function classifyFailure(error: unknown): 'failed' | 'lost' {
+  return error instanceof DhtError && error.code === 'DHT_ERR_BODY_GONE' ? 'lost' : 'failed';
 }

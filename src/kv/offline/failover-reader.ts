@@ -59,6 +59,11 @@ export class FailoverReader implements BodyReader {
       this.#preferred = index;
       return chunk;
     }
+    // Only the SHA-256 can verify a file that has lost its checksums.
+    for (const opening of this.#digest === null ? [] : [...this.#copies.values()]) {
+      const chunk = await opening.then((copy) => copy?.readUnverified?.(this.#offset)).catch(() => undefined);
+      if (chunk !== undefined) return chunk;
+    }
     return null;
   }
 

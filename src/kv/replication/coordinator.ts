@@ -6,7 +6,7 @@
  * Source: protocol#writes; [CASPaxos] "The protocol".
  */
 import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
-import type { Epoch } from '../../common/domain/ids.ts';
+import type { BodyId, Epoch } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type {
   BodySource,
@@ -92,7 +92,7 @@ export class Coordinator implements Registers {
     const largeBodies = {
       sleeper: new Sleeper(deps.clock),
       readAheadBudget: new ReadAheadBudget(options.readAheadBytesMax),
-      isBodyLost: (name: string) => this.#isBodyLost(name),
+      isBodyLost: (name: string, bodyId: BodyId) => this.#isBodyLost(name, bodyId),
     };
     this.#context = {
       ...deps,
@@ -210,8 +210,10 @@ export class Coordinator implements Registers {
     new QuorumRead(this.#context, name, wantBody, deadline, writeBack, done).begin();
   }
 
-  async #isBodyLost(name: string): Promise<boolean> {
+  async #isBodyLost(name: string, bodyId: BodyId): Promise<boolean> {
     const outcome = await this.get({ name, consistency: 'linearizable', wantBody: true });
+    // A body with a lost chunk is still found, because its other chunks are readable.
+    if (outcome.kind === 'found') return outcome.record.body.bodyId === bodyId;
     return outcome.kind === 'unavailable' && outcome.code === 'DHT_ERR_DATA_LOST';
   }
 

@@ -54,7 +54,7 @@ export function createReplicaBodyOpener(
         range,
         isInFile: body.where === 'file',
         getReplicas: () => rankTargets(context, name, holders),
-        isLost: () => largeBodies.isBodyLost(name),
+        isLost: () => largeBodies.isBodyLost(name, body.bodyId),
       },
     );
 }

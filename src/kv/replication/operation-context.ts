@@ -5,7 +5,7 @@
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { NodeId } from '../../common/domain/ids.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import type { NotApplied } from '../../common/domain/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -63,8 +63,8 @@ export const RETRIED_OPS: readonly RetriedOp[] = ['update', 'identity', 'get', '
 export interface LargeBodies {
   readonly sleeper: Sleeper;
   readonly readAheadBudget: ReadAheadBudget;
-  /** Reads the key again and returns whether every replica has lost its current body. Never rejects. */
-  readonly isBodyLost: (name: string) => Promise<boolean>;
+  /** Rereads the key and returns whether a body that no replica could supply is lost, not replaced. Never rejects. */
+  readonly isBodyLost: (name: string, bodyId: BodyId) => Promise<boolean>;
 }
 
 /** Callbacks that report replica divergence to the repair subsystem. They must be fast and must not throw. */

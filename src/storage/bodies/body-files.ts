@@ -17,7 +17,7 @@ import { RESERVE_BYTES } from '../../common/domain/space-level.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { BodyId } from '../../common/domain/ids.ts';
+import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskSpace } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -35,11 +35,12 @@ import {
   getBodyPath,
   getStagedPath,
   getChecksumsPath,
+  getRepairDirectory,
+  parseBodyFileName,
   type BodyFileMetadata,
 } from './body-format.ts';
 import { BodyDirectories } from './body-directories.ts';
 import { BodyHandles, type BodyRead } from './body-handles.ts';
-import { quarantineBody } from './body-quarantine.ts';
 import { BodyFileWriter, SYNC_INTERVAL_CHUNKS } from './body-writer.ts';
 import type { BodyCheck, BodyWriter, LinkOutcome } from '../register-store.ts';
 
@@ -71,6 +72,15 @@ export interface BodyWriteRequest {
   readonly mayBeLogged: () => boolean;
 }
 
+export interface BodyRelinkRequest {
+  /** Checks the new link, at its temporary path, before it replaces anything. */
+  readonly isUsable: (path: string) => Promise<boolean>;
+  /** Logs that the body is stored. Null if only the file of a stored body changes. */
+  readonly onCommit: (() => Promise<void>) | null;
+  /** Returns whether the state currently references the body. */
+  readonly isReferenced: () => boolean;
+}
+
 /** Maximum concurrent writers, each using two file descriptors. Additional writers get `busy`. */
 const MAX_WRITERS = 512;
 /** Inodes reserved for log segments, checkpoints and files created at startup. */
@@ -94,8 +104,6 @@ export class BodyFiles {
    * reference is durable, because a crash before then would restore the reference.
    */
   readonly #pendingOrphans = new Map<BodyId, Promise<void>>();
-  /** Quarantine moves in flight. Writers wait for them, so that a new, valid file is not quarantined by mistake. */
-  readonly #quarantinesInFlight = new Map<BodyId, Promise<void>>();
   readonly #handles: BodyHandles;
   readonly #directories: BodyDirectories;
   /** How many more uploads fit in the free space that was last measured. */
@@ -120,7 +128,6 @@ export class BodyFiles {
    * @throws DHT_ERR_DISK_FULL if the volume is out of space.
    */
   async openWriter(bodyId: BodyId, request: BodyWriteRequest): Promise<BodyWriter | 'busy'> {
-    await this.#quarantinesInFlight.get(bodyId);
     if (this.#isClosed) throw new DhtError('DHT_ERR_NOT_READY', 'the store is closed');
     if (this.#writers.has(bodyId) || this.#unlinksInFlight.has(bodyId) || this.#writers.size >= MAX_WRITERS)
       return 'busy';
@@ -187,7 +194,7 @@ export class BodyFiles {
    */
   async link(sourceId: BodyId, bodyId: BodyId, onCommit: () => Promise<void>): Promise<LinkOutcome | 'unsupported'> {
     if (this.#isClosed) throw new DhtError('DHT_ERR_NOT_READY', 'the store is closed');
-    if (this.#isInUse(bodyId) || this.#quarantinesInFlight.has(bodyId)) return 'busy';
+    if (this.#isInUse(bodyId)) return 'busy';
     this.#writers.set(bodyId, null);
     const linking = this.#link(sourceId, bodyId, onCommit);
     this.#runInBackground(linking);
@@ -210,17 +217,79 @@ export class BodyFiles {
         if (isLinkUnsupported(error)) return 'unsupported';
         throw error;
       }
-      const syncEntry = this.#directories.getNextSync(getBodyDirectory(directory, bodyId));
-      await syncEntry().catch((error: unknown) => {
-        if (!isTransientDiskError(error)) this.#deps.onFailure(error);
-        throw error;
-      });
+      await this.#syncEntry(bodyId);
       this.#markCommitted(bodyId);
       await onCommit();
       return 'stored';
     } finally {
       this.#writers.delete(bodyId);
     }
+  }
+
+  /** Returns the committed bodies that have the same link prefix, and so probably the same data. */
+  async listSiblings(bodyId: BodyId): Promise<readonly BodyId[]> {
+    const prefix = getLinkPrefix(bodyId);
+    return (await this.#deps.disk.list(getBodyDirectory(this.#options.directory, bodyId)))
+      .filter((name) => name.startsWith(prefix) && name !== bodyId)
+      .flatMap((name) => parseBodyFileName(name) ?? [])
+      .filter((siblingId) => this.isSettled(siblingId));
+  }
+
+  /** Returns an ID that hard links share, or null if the file is missing or unreadable. */
+  getFileId(bodyId: BodyId): Promise<string | null> {
+    return this.#deps.disk.getFileId(getBodyPath(this.#options.directory, bodyId)).catch(() => null);
+  }
+
+  /**
+   * Atomically replaces a body's file, if it has one, with a durable hard link to the file of `sourceId`. Returns false
+   * if the body is in use or the link is not usable. Disk errors propagate.
+   */
+  async relink(sourceId: BodyId, bodyId: BodyId, request: BodyRelinkRequest): Promise<boolean> {
+    if (this.#isClosed || this.#isInUse(bodyId)) return false;
+    this.#writers.set(bodyId, null);
+    const linking = this.#relink(sourceId, bodyId, request).finally(() => this.#writers.delete(bodyId));
+    this.#runInBackground(linking);
+    return linking;
+  }
+
+  async #relink(sourceId: BodyId, bodyId: BodyId, request: BodyRelinkRequest): Promise<boolean> {
+    const { disk } = this.#deps;
+    const { directory } = this.#options;
+    // Not in `staging/`, where a resumed transfer would truncate the shared file.
+    const path = `${getRepairDirectory(directory)}/${bodyId}.link`;
+    await removeIfExists(disk, path);
+    try {
+      await this.#directories.createIn(getRepairDirectory(directory), () =>
+        disk.link(getBodyPath(directory, sourceId), path),
+      );
+      if (!(await request.isUsable(path))) return false;
+      // Until the log record is written, the file of a body that is not stored is an orphan.
+      if (!request.isReferenced()) this.addOrphan(bodyId);
+      await disk.rename(path, getBodyPath(directory, bodyId));
+    } finally {
+      await removeIfExists(disk, path);
+    }
+    this.#handles.invalidate(bodyId);
+    await this.#syncEntry(bodyId);
+    if (request.onCommit === null) return true;
+    // An interrupted download may have left files.
+    for (const getPath of [getStagedPath, getChecksumsPath]) await removeIfExists(disk, getPath(directory, bodyId));
+    this.#markCommitted(bodyId);
+    await request.onCommit();
+    return true;
+  }
+
+  /** Returns whether a file at the body's final path is complete and durable. */
+  isSettled(bodyId: BodyId): boolean {
+    return !this.#isInUse(bodyId) && !this.#orphans.has(bodyId);
+  }
+
+  async #syncEntry(bodyId: BodyId): Promise<void> {
+    const sync = this.#directories.getNextSync(getBodyDirectory(this.#options.directory, bodyId));
+    await sync().catch((error: unknown) => {
+      if (!isTransientDiskError(error)) this.#deps.onFailure(error);
+      throw error;
+    });
   }
 
   #markCommitted(bodyId: BodyId): void {
@@ -245,8 +314,8 @@ export class BodyFiles {
   }
 
   /** Reads bytes [offset, offset + length). Disk errors propagate. */
-  read(bodyId: BodyId, offset: number, length: number): Promise<BodyRead> {
-    return this.#handles.read(bodyId, offset, length);
+  read(bodyId: BodyId, offset: number, length: number, expectedSize?: number): Promise<BodyRead> {
+    return this.#handles.read(bodyId, offset, length, expectedSize);
   }
 
   /** Unlinks the files of unreferenced bodies once `whenDurable` resolves. */
@@ -295,24 +364,6 @@ export class BodyFiles {
         this.addOrphan(bodyId);
       }),
     );
-  }
-
-  /** Moves a corrupt file to the quarantine directory for inspection, freeing its path for a repaired replica. */
-  quarantine(bodyId: BodyId): void {
-    if (this.#unlinksInFlight.has(bodyId) || this.#quarantinesInFlight.has(bodyId)) return;
-    // A writer is open for this body. Either the writer replaces the corrupt file, or the file is deleted as an orphan.
-    if (this.#writers.has(bodyId)) return void this.addOrphan(bodyId);
-    this.#handles.invalidate(bodyId);
-    const move = quarantineBody(this.#deps.disk, this.#options.directory, bodyId)
-      .catch((error: unknown) => {
-        this.#deps.log.warn('Failed to quarantine a corrupt body file', { bodyId, error: String(error) });
-        this.addOrphan(bodyId);
-      })
-      .finally(() => {
-        this.#quarantinesInFlight.delete(bodyId);
-      });
-    this.#quarantinesInFlight.set(bodyId, move);
-    this.#runInBackground(move);
   }
 
   addOrphan(bodyId: BodyId): void {

@@ -39,14 +39,20 @@ const TAIL_BYTES = BODY_FOOTER_BYTES + 256 * CHUNK_CHECKSUM_BYTES;
 /** Suffix of the sidecar file that holds the chunk checksums of a staged file, used to resume a transfer. */
 const CHECKSUMS_SUFFIX = '.sums';
 
-export interface BodyFileMetadata {
-  readonly bodyId: BodyId;
+/** What a read needs in order to verify the chunks of a file. */
+export interface BodyChecksums {
   readonly size: number;
-  readonly sha256: string;
   readonly chunkBytes: number;
   /** 0 if the file has no block checksums. */
   readonly blockBytes: number;
   readonly table: Buffer;
+  /** Set only if the trailer is damaged. A chunk is also intact if it matches its entry in one of these tables. */
+  readonly spareTables?: readonly Buffer[];
+}
+
+export interface BodyFileMetadata extends BodyChecksums {
+  readonly bodyId: BodyId;
+  readonly sha256: string;
 }
 
 export function getStagingDirectory(directory: string): string {
@@ -71,6 +77,16 @@ export function getBodyDirectory(directory: string, bodyId: BodyId): string {
 
 export function getBodyPath(directory: string, bodyId: BodyId): string {
   return `${getBodyDirectory(directory, bodyId)}/${bodyId}`;
+}
+
+/** Holds the marks of corrupt files, and hard links that are about to replace a file. */
+export function getRepairDirectory(directory: string): string {
+  return `${directory}/repair`;
+}
+
+/** Where release 0.3.0 moved a corrupt file. */
+export function getQuarantinePath(directory: string, bodyId: BodyId): string {
+  return `${directory}/quarantine/${bodyId}`;
 }
 
 /** Parses a file name under `staging/` or `bodies/`. Returns null for files that the store did not create. */
@@ -128,8 +144,49 @@ export async function readBodyMetadata(file: DiskFile, bodyId: BodyId): Promise<
   // A copy, because a slice would pin its whole backing buffer for as long as the file is open.
   const table = Buffer.alloc(tableBytes);
   (trailerBytes <= tailBytes ? tail.subarray(-trailerBytes) : await file.read(tableOffset, tableBytes)).copy(table);
-  const isValid = crc32(footer.subarray(CRC_DATA_OFFSET), crc32(table)) === footer.readUInt32BE(CRC_OFFSET);
-  return isValid ? { ...fields, table } : null;
+  return isFooterIntact(footer, table) ? { ...fields, table } : null;
+}
+
+/**
+ * Finds the chunk checksums of a file whose trailer is invalid. Their position follows from the body's size, and
+ * version 2 has them twice, because the last block checksum of a chunk is the chunk's. They need no verification of
+ * their own: a damaged checksum matches no chunk.
+ *
+ * @returns Null if the file ends before its checksums, or if its footer is intact and names another body or version.
+ */
+export async function recoverBodyChecksums(
+  file: DiskFile,
+  bodyId: BodyId,
+  size: number,
+  chunkBytes: number,
+): Promise<BodyChecksums | null> {
+  const blockBytes = getBlockBytes(chunkBytes);
+  const blocksBytes = blockBytes === 0 ? 0 : CHUNK_CHECKSUM_BYTES * countChunks(size, blockBytes);
+  const tableBytes = CHUNK_CHECKSUM_BYTES * countChunks(size, chunkBytes);
+  const tail = await file.read(size, blocksBytes + tableBytes + BODY_FOOTER_BYTES);
+  if (tail.length < CHUNK_CHECKSUM_BYTES) return null;
+  const trailer = Buffer.alloc(blocksBytes + tableBytes + BODY_FOOTER_BYTES);
+  tail.copy(trailer);
+  const getTable = (offset: number): Buffer => trailer.subarray(offset, offset + tableBytes);
+  for (const tableOffset of [0, blocksBytes]) {
+    const fields = trailer.subarray(
+      tableOffset + tableBytes + CRC_OFFSET,
+      tableOffset + tableBytes + BODY_FOOTER_BYTES,
+    );
+    const footer = Buffer.concat([MAGIC, fields]);
+    if (isFooterIntact(footer, getTable(tableOffset)) && parseFooter(footer, bodyId) === null) return null;
+  }
+  const lastBlocks = Buffer.alloc(tableBytes);
+  for (let at = 0; blockBytes > 0 && at < tableBytes; at += CHUNK_CHECKSUM_BYTES) {
+    const end = Math.min(((at + CHUNK_CHECKSUM_BYTES) * chunkBytes) / blockBytes, blocksBytes);
+    trailer.copy(lastBlocks, at, end - CHUNK_CHECKSUM_BYTES, end);
+  }
+  const spareTables = blockBytes === 0 ? [] : [lastBlocks, getTable(0)];
+  return { size, chunkBytes, blockBytes: 0, table: getTable(blocksBytes), spareTables };
+}
+
+function isFooterIntact(footer: Buffer, table: Buffer): boolean {
+  return crc32(footer.subarray(CRC_DATA_OFFSET), crc32(table)) === footer.readUInt32BE(CRC_OFFSET);
 }
 
 function parseFooter(footer: Buffer, bodyId: BodyId): Omit<BodyFileMetadata, 'table'> | null {
@@ -147,12 +204,14 @@ function parseFooter(footer: Buffer, bodyId: BodyId): Omit<BodyFileMetadata, 'ta
 }
 
 /** Verifies consecutive chunks, starting at chunk index `first`. Only the last chunk of the body may be short. */
-export function verifyChunks(bytes: Buffer, first: number, { chunkBytes, table }: BodyFileMetadata): boolean {
+export function verifyChunks(bytes: Buffer, first: number, { chunkBytes, table, spareTables }: BodyChecksums): boolean {
+  const matches = (sum: number, chunk: number): boolean =>
+    sum === table.readUInt32BE(chunk * CHUNK_CHECKSUM_BYTES) ||
+    (spareTables?.some((spare) => sum === spare.readUInt32BE(chunk * CHUNK_CHECKSUM_BYTES)) ?? false);
   // `checksum` caches its result, which is reused when the chunk is sent in an RPC frame.
-  if (bytes.length <= chunkBytes) return checksum(bytes) === table.readUInt32BE(first * CHUNK_CHECKSUM_BYTES);
+  if (bytes.length <= chunkBytes) return matches(checksum(bytes), first);
   for (let offset = 0, chunk = first; offset < bytes.length; offset += chunkBytes, chunk++) {
-    if (crc32(bytes.subarray(offset, offset + chunkBytes)) !== table.readUInt32BE(chunk * CHUNK_CHECKSUM_BYTES))
-      return false;
+    if (!matches(crc32(bytes.subarray(offset, offset + chunkBytes)), chunk)) return false;
   }
   return true;
 }

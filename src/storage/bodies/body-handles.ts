@@ -15,8 +15,15 @@ import type { BodyId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { openIfExists } from './disk-errors.ts';
-import { getBodyPath, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
+import {
+  getBodyPath,
+  readBodyMetadata,
+  recoverBodyChecksums,
+  type BodyChecksums,
+  type BodyFileMetadata,
+} from './body-format.ts';
 import { readVerified } from './body-range.ts';
+import { withFile } from './damaged-files.ts';
 
 export interface BodyHandlesDeps {
   readonly disk: Disk;
@@ -26,6 +33,7 @@ export interface BodyHandlesDeps {
 export interface BodyHandlesOptions {
   /** The node's data directory. */
   readonly directory: string;
+  readonly chunkBytes: number;
   /** How long an unlinked file stays readable after its last read. */
   readonly lingerMs: number;
   /** Cache size. */
@@ -33,7 +41,7 @@ export interface BodyHandlesOptions {
 }
 
 export type BodyRead =
-  | { readonly kind: 'read'; readonly bytes: Buffer; readonly size: number }
+  | { readonly kind: 'read'; readonly bytes: Buffer; readonly size: number; readonly isTrailerIntact: boolean }
   | { readonly kind: 'missing' }
   | { readonly kind: 'corrupt' };
 
@@ -48,7 +56,7 @@ interface Handle {
   lastReadAt: MonotonicMs;
 }
 
-type OpenResult = { readonly file: DiskFile; readonly metadata: BodyFileMetadata } | 'missing' | 'corrupt';
+type OpenResult = { readonly file: DiskFile; readonly metadata: BodyChecksums } | 'missing' | 'corrupt';
 
 export class BodyHandles {
   readonly #deps: BodyHandlesDeps;
@@ -73,9 +81,13 @@ export class BodyHandles {
     return this.#unlinkedHandles.has(bodyId);
   }
 
-  /** Reads and verifies bytes [offset, offset + length). An empty read only opens the file. Disk errors propagate. */
-  async read(bodyId: BodyId, offset: number, length: number): Promise<BodyRead> {
-    const handle = this.#acquire(bodyId);
+  /**
+   * Reads and verifies bytes [offset, offset + length). An empty read only opens the file. Disk errors propagate.
+   *
+   * @param expectedSize - The body's size, if known. With it, a file whose trailer is damaged can still be read.
+   */
+  async read(bodyId: BodyId, offset: number, length: number, expectedSize?: number): Promise<BodyRead> {
+    const handle = this.#acquire(bodyId, expectedSize);
     try {
       const result = await handle.opening;
       if (result === 'missing' || result === 'corrupt') {
@@ -87,7 +99,7 @@ export class BodyHandles {
       const end = Math.min(offset + length, size);
       if (end < size) this.#trackPartialRead(bodyId);
       const bytes = end <= offset ? Buffer.alloc(0) : await readVerified(file, metadata, { start: offset, end });
-      if (bytes !== null) return { kind: 'read', bytes, size };
+      if (bytes !== null) return { kind: 'read', bytes, size, isTrailerIntact: metadata.spareTables === undefined };
       this.#evict(bodyId, handle);
       return { kind: 'corrupt' };
     } catch (error) {
@@ -102,11 +114,9 @@ export class BodyHandles {
   }
 
   /** Returns the footer and checksum table, or null if the file is missing or corrupt. Disk errors propagate. */
-  async readMetadata(bodyId: BodyId): Promise<BodyFileMetadata | null> {
-    const result = await this.#open(bodyId);
-    if (typeof result === 'string') return null;
-    await result.file.close();
-    return result.metadata;
+  readMetadata(bodyId: BodyId): Promise<BodyFileMetadata | null> {
+    const path = getBodyPath(this.#options.directory, bodyId);
+    return withFile(this.#deps.disk, path, (file) => readBodyMetadata(file, bodyId));
   }
 
   /** Evicts the handle, so that the next read reopens the file. */
@@ -141,10 +151,10 @@ export class BodyHandles {
   }
 
   /** Returns the cached handle, or opens one, and increments its reader count. */
-  #acquire(bodyId: BodyId): Handle {
+  #acquire(bodyId: BodyId, expectedSize?: number): Handle {
     const handles = this.#unlinkedHandles.has(bodyId) ? this.#unlinkedHandles : this.#handles;
     const handle = handles.get(bodyId) ?? {
-      opening: this.#open(bodyId),
+      opening: this.#open(bodyId, expectedSize),
       readers: 0,
       lastReadAt: this.#deps.clock.monotonicNow(),
     };
@@ -174,11 +184,13 @@ export class BodyHandles {
     return { opening: this.#open(bodyId), readers: 0, lastReadAt };
   }
 
-  async #open(bodyId: BodyId): Promise<OpenResult> {
+  async #open(bodyId: BodyId, expectedSize?: number): Promise<OpenResult> {
     const file = await openIfExists(this.#deps.disk, getBodyPath(this.#options.directory, bodyId), 'read');
     if (file === null) return 'missing';
     try {
-      const metadata = await readBodyMetadata(file, bodyId);
+      let metadata: BodyChecksums | null = await readBodyMetadata(file, bodyId);
+      if (expectedSize !== undefined)
+        metadata ??= await recoverBodyChecksums(file, bodyId, expectedSize, this.#options.chunkBytes);
       if (metadata !== null) return { file, metadata };
     } catch (error) {
       await file.close();

@@ -7,6 +7,7 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { getBodiesDirectory, parseBodyFileName, getBodyPath, getStagingDirectory } from './body-format.ts';
 import { BodyIdSet } from './body-id-set.ts';
+import { loadDamageMarks, type DamageMark } from './damage-marks.ts';
 
 interface BodyLink {
   /** The first link to the same file. */
@@ -25,6 +26,8 @@ export interface BodyInventory {
   readonly redundantStaged: readonly BodyId[];
   /** For each file that several referenced bodies share, all of its links except the first. */
   readonly links: readonly BodyLink[];
+  /** The files that were known to be corrupt before the restart. */
+  readonly marks: ReadonlyMap<BodyId, DamageMark>;
 }
 
 /** Calls `visit` for each body that the log expects to have a file. `key` is null if the body is staged. */
@@ -57,7 +60,8 @@ export async function scanBodyFiles(
   });
   const unreferenced = [...new Set([...files.list('unmarked'), ...stagedIds])].sort();
   const links = addKeys(await findLinks(disk, directory, files.list('marked')), visitReferenced);
-  return { missing, unreferenced, redundantStaged: redundantStaged.sort(), links };
+  const marks = await loadDamageMarks(disk, directory);
+  return { missing, unreferenced, redundantStaged: redundantStaged.sort(), links, marks };
 }
 
 async function findBodyFiles(disk: Disk, directory: string): Promise<BodyIdSet> {

@@ -2,13 +2,14 @@
  * Locates, reads and deletes the object bodies stored on this node. Small bodies are inline in the write-ahead log, and
  * large bodies have their own files. StoreState alone determines whether a body is stored.
  *
- * A body that fails its checksum or whose file is missing is reported to `onCorruption` and marked as not stored, so it
- * is never served or counted. The object's metadata is kept and the node keeps running, because the body can be
- * repaired from another replica. Hard links to a corrupt file are detected and repaired one by one.
+ * Damage is reported to `onCorruption`, and the body no longer counts as stored. The object's metadata is kept and the
+ * node keeps running. A corrupt file stays in place and serves its intact chunks, which may be the last ones, until a
+ * rebuilt file replaces it or its record is replaced. The rebuilt file also replaces the corrupt file's other links.
  *
  * Source: protocol#reads, protocol#body-files, R6, R7.
  */
-import { createHash } from 'node:crypto';
+import { createHash, hash } from 'node:crypto';
+import { LRUCache } from 'lru-cache';
 import { assert } from '../../common/domain/assert.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
@@ -19,11 +20,14 @@ import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { LogCache } from '../log/log-cache.ts';
 import { BodyFiles } from './body-files.ts';
-import type { BodyFileMetadata } from './body-format.ts';
+import { readBodyMetadata } from './body-format.ts';
+import type { BodyRead } from './body-handles.ts';
 import type { BodyInventory } from './body-inventory.ts';
+import { DamageMarks, type DamageMark } from './damage-marks.ts';
+import { checkBodyFile, DamagedFiles, withFile } from './damaged-files.ts';
 import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
-import type { BodyCheck, BodyWriter, LinkOutcome } from '../register-store.ts';
+import type { BodyCheck, BodyIdentity, BodyWriter, LinkOutcome } from '../register-store.ts';
 import { SharedFiles } from './shared-files.ts';
 import type { BodyLocation } from './staged-bodies.ts';
 import type { StoreState } from '../store-state.ts';
@@ -61,6 +65,11 @@ export interface BodyBytes {
 const EMPTY_BODY: BodyBytes = { bytes: Buffer.alloc(0), size: 0 };
 /** Bytes verified between throttling delays. */
 const VERIFY_CHUNK_BYTES = 1024 * 1024;
+/** Forgetting a verified file only costs another read of it. */
+const MAX_VERIFIED_FILES = 4096;
+const CORRUPT_TRAILER: DamageMark = { kind: 'corrupt', offset: 0 };
+/** Logged for a link to a file whose footer is damaged. Recovery does not use the value. */
+const UNKNOWN_SHA256 = '0'.repeat(64);
 
 export class LocalBodies {
   readonly #deps: LocalBodiesDeps;
@@ -69,12 +78,18 @@ export class LocalBodies {
   readonly #chunkBytes: number;
   readonly #sharedFiles = new SharedFiles();
   readonly #linksInFlight = new Map<BodyId, Promise<LinkOutcome>>();
+  readonly #marks: DamageMarks;
+  readonly #damagedFiles: DamagedFiles;
+  /** By link prefix, a body whose SHA-256 was verified recently, so that its many versions do not each reread it. */
+  readonly #verifiedFiles = new LRUCache<string, BodyId>({ max: MAX_VERIFIED_FILES });
 
   constructor(deps: LocalBodiesDeps, options: LocalBodiesOptions) {
     this.#deps = deps;
     this.#files = new BodyFiles({ ...deps, dropExpired: () => this.#dropExpired() }, options);
     this.#cache = new LogCache(options.cacheBytes);
     this.#chunkBytes = options.bodies.chunkBytes;
+    this.#marks = new DamageMarks(deps.disk, options.directory);
+    this.#damagedFiles = new DamagedFiles(deps.disk, options.directory, this.#chunkBytes);
   }
 
   /** Returns the disk space used by complete body files. A file with several links counts once. */
@@ -82,7 +97,12 @@ export class LocalBodies {
     return this.#deps.state.sumFileBytes() - this.#sharedFiles.savedBytes;
   }
 
-  /** Returns null if the body is not stored on this node. */
+  /** Returns whether the body is stored and not known to be corrupt. */
+  has(key: ObjectKey, bodyId: BodyId): boolean {
+    return this.locate(key, bodyId) !== null && this.#marks.get(bodyId) === undefined;
+  }
+
+  /** Returns null if the body is not on this node. A corrupt file still has a location. */
   locate(key: ObjectKey, bodyId: BodyId): BodyLocation | null {
     return this.#deps.state.locateBody(key, bodyId, this.#deps.clock.monotonicNow());
   }
@@ -92,12 +112,12 @@ export class LocalBodies {
     this.#cache.put(at, body);
   }
 
-  /** Reads bytes [offset, offset + length). Returns null if the body is not stored. Disk errors propagate. */
+  /** Reads bytes [offset, offset + length). Returns null if they are missing or corrupt. Disk errors propagate. */
   async read(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
     const location = this.locate(key, bodyId);
     if (location === null && this.#deps.state.hasEmptyBody(key, bodyId)) return EMPTY_BODY;
-    if (location === null)
-      return this.#files.isUnlinkedButOpen(bodyId) ? this.#readFile(key, bodyId, offset, length) : null;
+    if (this.#marks.get(bodyId)?.kind === 'mismatch') return null;
+    if (location === null) return this.#readUnlocated(key, bodyId, offset, length);
     const { at, size } = location;
     if (at === BODY_IN_FILE) return this.#readFile(key, bodyId, offset, length);
     const cached = this.#cache.read(at, offset, offset + length);
@@ -112,16 +132,92 @@ export class LocalBodies {
     return { bytes: body.subarray(offset, offset + length), size };
   }
 
-  openWriter(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'> {
+  async #readUnlocated(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
+    const { state } = this.#deps;
+    if (this.#files.isUnlinkedButOpen(bodyId)) return this.#readFile(key, bodyId, offset, length);
+    if (state.isReplaced(key, bodyId)) return null;
+    const size = state.getBodySize(key, bodyId);
+    const bytes = await this.#damagedFiles.readMisplaced(bodyId, size, offset, length);
+    return bytes === null ? null : { bytes, size };
+  }
+
+  /** See `RegisterStore.readUnverifiedBody`. */
+  readUnverified(bodyId: BodyId, offset: number, length: number): Promise<Buffer | null> {
+    return this.#damagedFiles.readUnverified(bodyId, offset, length);
+  }
+
+  async openWriter(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'> {
+    const corruptLinks = this.#marks.get(bodyId) === undefined ? [] : await this.#listLinks(bodyId);
     return this.#files.openWriter(bodyId, {
       check,
-      onCommit: (size, sha256) => {
+      onCommit: async (size, sha256) => {
         this.#sharedFiles.remove(bodyId);
-        return this.#deps.logBodyFile(key, bodyId, size, sha256);
+        this.#marks.delete(bodyId);
+        if (check === 'sha256') this.#verifiedFiles.set(getLinkPrefix(bodyId), bodyId);
+        await this.#deps.logBodyFile(key, bodyId, size, sha256);
+        await this.#replaceLinks(corruptLinks, bodyId, size);
       },
       isReferenced: () => this.locate(key, bodyId) !== null,
       mayBeLogged: () => this.#deps.state.mayLogNameBodyFile(key, bodyId) || this.#mayBeLinkSource(bodyId),
     });
+  }
+
+  /** Returns the other bodies that share the body's file. Never rejects. */
+  async #listLinks(bodyId: BodyId): Promise<readonly BodyId[]> {
+    const fileId = await this.#files.getFileId(bodyId);
+    const links: BodyId[] = [];
+    for (const siblingId of await this.#files.listSiblings(bodyId).catch(() => []))
+      if (fileId !== null && (await this.#files.getFileId(siblingId)) === fileId) links.push(siblingId);
+    return links;
+  }
+
+  /** Points the links of a corrupt file at the rebuilt one. The scrub finds any that this misses. Never rejects. */
+  async #replaceLinks(links: readonly BodyId[], sourceId: BodyId, size: number): Promise<void> {
+    for (const bodyId of links) {
+      // A body that was deleted meanwhile must not get its file back.
+      const isUsable = async (): Promise<boolean> => (await this.#files.getFileId(bodyId)) !== null;
+      const request = { isUsable, onCommit: null, isReferenced: () => true };
+      if (!(await this.#files.relink(sourceId, bodyId, request).catch(() => false))) continue;
+      this.#marks.delete(bodyId);
+      this.#sharedFiles.add(sourceId, bodyId, size);
+    }
+  }
+
+  /** See `RegisterStore.linkIdenticalBody`. Disk errors propagate. */
+  async linkIdentical(key: ObjectKey, body: BodyIdentity): Promise<boolean> {
+    const { bodyId } = body;
+    const verifiedId = this.#verifiedFiles.get(getLinkPrefix(bodyId)) ?? bodyId;
+    const isCorrupt = this.#marks.get(bodyId) !== undefined;
+    if (verifiedId !== bodyId && !isCorrupt && (await this.#linkTo(key, body, verifiedId, true))) return true;
+    const triedFiles = new Set([null, isCorrupt ? await this.#files.getFileId(bodyId) : null]);
+    for (const sourceId of await this.#files.listSiblings(bodyId)) {
+      const fileId = await this.#files.getFileId(sourceId);
+      if (triedFiles.has(fileId)) continue;
+      triedFiles.add(fileId);
+      if (await this.#linkTo(key, body, sourceId, false)) return true;
+    }
+    return false;
+  }
+
+  /** Returns false after any failure, such as a deleted source or the link limit of the file system. */
+  async #linkTo(key: ObjectKey, body: BodyIdentity, sourceId: BodyId, isVerified: boolean): Promise<boolean> {
+    const { bodyId, size, sha256 } = body;
+    if (this.#marks.get(sourceId) !== undefined) return false;
+    const isUsable = async (path: string): Promise<boolean> =>
+      this.#files.isSettled(sourceId) &&
+      (await withFile(this.#deps.disk, path, async (file) => {
+        const metadata = await readBodyMetadata(file, bodyId);
+        if (metadata?.size !== size || metadata.sha256 !== sha256) return false;
+        return isVerified || (await checkBodyFile(file, bodyId)) === 'intact';
+      })) === true;
+    const onCommit = (): Promise<void> => {
+      this.#marks.delete(bodyId);
+      this.#verifiedFiles.set(getLinkPrefix(bodyId), bodyId);
+      if (this.#files.isSettled(sourceId)) this.#sharedFiles.add(sourceId, bodyId, size);
+      return this.#deps.logBodyFile(key, bodyId, size, sha256);
+    };
+    const isReferenced = (): boolean => this.locate(key, bodyId) !== null || !this.#deps.state.isReplaced(key, bodyId);
+    return this.#files.relink(sourceId, bodyId, { isUsable, onCommit, isReferenced }).catch(() => false);
   }
 
   /** A link in flight takes whatever file is at its source's path, even if the source has been deleted meanwhile. */
@@ -150,19 +246,27 @@ export class LocalBodies {
   async #link(key: ObjectKey, sourceKey: ObjectKey, sourceId: BodyId, bodyId: BodyId): Promise<LinkOutcome> {
     assert(getLinkPrefix(bodyId) === getLinkPrefix(sourceId), 'the ID of a link must be derived from its source');
     const isSourceStored = (): boolean => this.locate(sourceKey, sourceId)?.at === BODY_IN_FILE;
-    const source = isSourceStored() ? await this.#files.readMetadata(sourceId) : null;
-    if (source === null) return 'missing';
+    const location = this.locate(sourceKey, sourceId);
+    if (location?.at !== BODY_IN_FILE) return 'missing';
+    const { size } = location;
+    const sourceMark = this.#marks.get(sourceId);
+    const sha256 = (await this.#files.readMetadata(sourceId))?.sha256;
     // A download may have finished meanwhile, and its file must not be replaced.
     if (this.locate(key, bodyId) !== null) return 'stored';
     const outcome = await this.#files.link(sourceId, bodyId, () => {
-      if (isSourceStored()) this.#sharedFiles.add(sourceId, bodyId, source.size);
-      return this.#deps.logBodyFile(key, bodyId, source.size, source.sha256);
+      if (isSourceStored()) this.#sharedFiles.add(sourceId, bodyId, size);
+      // A corrupt file is linked too, because its intact chunks must outlive the source.
+      const mark = this.#marks.get(sourceId) ?? sourceMark ?? (sha256 === undefined ? CORRUPT_TRAILER : null);
+      if (mark === null) this.#marks.delete(bodyId);
+      else this.#marks.add(bodyId, mark);
+      return this.#deps.logBodyFile(key, bodyId, size, sha256 ?? UNKNOWN_SHA256);
     });
-    return outcome === 'unsupported' ? this.#copy(key, sourceKey, source, bodyId) : outcome;
+    if (outcome !== 'unsupported') return outcome;
+    return sha256 === undefined ? 'missing' : this.#copy(key, sourceKey, { bodyId: sourceId, size, sha256 }, bodyId);
   }
 
   /** Every replica reaches the link limit at the same time, so downloading the body instead is not an option. */
-  async #copy(key: ObjectKey, sourceKey: ObjectKey, source: BodyFileMetadata, bodyId: BodyId): Promise<LinkOutcome> {
+  async #copy(key: ObjectKey, sourceKey: ObjectKey, source: BodyIdentity, bodyId: BodyId): Promise<LinkOutcome> {
     const writer = await this.openWriter(key, bodyId, 'size');
     if (writer === 'busy') return writer;
     try {
@@ -189,12 +293,13 @@ export class LocalBodies {
   }
 
   /** Applies the result of the startup scan: drops bodies with missing files and schedules orphans for removal. */
-  reconcile({ missing, unreferenced, redundantStaged, links }: BodyInventory): void {
+  reconcile({ missing, unreferenced, redundantStaged, links, marks }: BodyInventory): void {
     for (const [bodyId, key] of missing) {
       this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
       // A null key denotes a staged (uploaded but uncommitted) body. No record references it, so its loss is harmless.
       if (key !== null) this.#deps.onCorruption(`the file of body ${bodyId} is missing`, key);
     }
+    if (marks.size > 0) this.#restoreMarks(marks);
     const replaced = new Set(this.#deps.state.takeUnreferenced());
     this.#files.unlink(
       unreferenced.filter((bodyId) => replaced.has(bodyId)),
@@ -207,31 +312,45 @@ export class LocalBodies {
       this.#sharedFiles.add(sourceId, bodyId, this.#deps.state.getBodySize(key, bodyId));
   }
 
-  close(): Promise<void> {
-    return this.#files.close();
+  #restoreMarks(marks: BodyInventory['marks']): void {
+    for (const [bodyId, mark] of marks) this.#marks.restore(bodyId, mark);
+    const stale = new Set(marks.keys());
+    this.#deps.state.visitBodyFiles((bodyId, key) => {
+      if (stale.delete(bodyId) && key !== null) this.#deps.onCorruption(`the file of body ${bodyId} is corrupt`, key);
+    });
+    for (const bodyId of stale) this.#marks.delete(bodyId);
+  }
+
+  async close(): Promise<void> {
+    await this.#files.close();
+    await this.#marks.flush();
   }
 
   async #readFile(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
-    const result = await this.#files.read(bodyId, offset, length);
-    if (result.kind === 'read') return { bytes: result.bytes, size: result.size };
-    // The body may have been replaced and unlinked during the read, which is not corruption.
-    if (this.locate(key, bodyId)?.at !== BODY_IN_FILE) return null;
-    this.#markFileLost(key, bodyId);
-    this.#deps.onCorruption(`the file of body ${bodyId} is ${result.kind === 'missing' ? 'missing' : 'corrupt'}`, key);
-    if (result.kind === 'corrupt') this.#files.quarantine(bodyId);
-    return null;
+    const result = await this.#readAndReport(key, bodyId, offset, length);
+    return result.kind === 'read' ? { bytes: result.bytes, size: result.size } : null;
   }
 
-  /** Reads the whole body from disk and checks its SHA-256. A corrupt body is marked as not stored. */
+  async #readAndReport(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyRead> {
+    const result = await this.#files.read(bodyId, offset, length, this.locate(key, bodyId)?.size);
+    if (result.kind === 'read' && result.isTrailerIntact) return result;
+    // The body may have been replaced and unlinked during the read, which is not corruption.
+    if (this.locate(key, bodyId)?.at === BODY_IN_FILE) {
+      if (result.kind === 'missing') this.#markFileMissing(key, bodyId);
+      else this.#markCorrupt(key, bodyId, { kind: 'corrupt', offset }, 'is corrupt');
+    }
+    return result;
+  }
+
+  /** Reads the whole body from disk and checks its SHA-256. The result decides whether it counts as stored. */
   async verify(key: ObjectKey, { bodyId, size, sha256 }: RecordBody, throttle: () => Promise<void>): Promise<boolean> {
     const location = this.locate(key, bodyId);
     if (location === null) return size === 0;
-    const digest = createHash('sha256');
     const { at } = location;
     if (at !== BODY_IN_FILE) {
       const stored = await readWithRetry(() => this.#deps.readLog(at, BODY_PREFIX_BYTES + size), throttle);
       const body = stored === null ? null : verifyInlineBody(stored, size);
-      if (body !== null && digest.update(body).digest('hex') === sha256) return true;
+      if (body !== null && hash('sha256', body, 'hex') === sha256) return true;
       if (this.locate(key, bodyId)?.at !== at) return true;
       this.#cache.delete(at);
       this.#deps.state.markBodyLost(key, bodyId, at);
@@ -241,30 +360,34 @@ export class LocalBodies {
       );
       return false;
     }
-    const markCorrupt = (problem: string): false => {
-      this.#markFileLost(key, bodyId);
-      this.#files.quarantine(bodyId);
-      this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, null);
-      return false;
+    return this.#verifyFile(key, { bodyId, size, sha256 }, throttle);
+  }
+
+  async #verifyFile(key: ObjectKey, body: BodyIdentity, throttle: () => Promise<void>): Promise<boolean> {
+    const { bodyId, size, sha256 } = body;
+    const readIntact = async (offset: number): Promise<Buffer | null> => {
+      const read = await readWithRetry(() => this.#readAndReport(key, bodyId, offset, VERIFY_CHUNK_BYTES), throttle);
+      if (read === null) this.#markCorrupt(key, bodyId, { kind: 'corrupt', offset }, 'is unreadable');
+      return read?.kind === 'read' && read.isTrailerIntact ? read.bytes : null;
     };
+    const mark = this.#marks.get(bodyId);
     // A cached handle would hide a deleted file or a damaged footer.
     this.#files.invalidateHandle(bodyId);
+    // Repair verifies a corrupt file before every attempt, so start where it failed.
+    if (mark !== undefined && (await readIntact(mark.offset)) === null) return this.#deps.state.isReplaced(key, bodyId);
+    const digest = createHash('sha256');
     for (let offset = 0; offset < size; offset += VERIFY_CHUNK_BYTES) {
-      const read = await readWithRetry(
-        async () => ({
-          result: await this.#readFile(key, bodyId, offset, Math.min(VERIFY_CHUNK_BYTES, size - offset)),
-        }),
-        throttle,
-      );
-      if (read === null) return this.locate(key, bodyId)?.at === BODY_IN_FILE ? markCorrupt('is unreadable') : true;
-      const { result } = read;
-      if (result === null)
-        return this.locate(key, bodyId)?.at !== BODY_IN_FILE && this.#deps.state.isReplaced(key, bodyId);
-      digest.update(result.bytes);
+      const bytes = await readIntact(offset);
+      if (bytes === null) return this.#deps.state.isReplaced(key, bodyId);
+      digest.update(bytes);
       await throttle();
     }
-    if (size === 0 || digest.digest('hex') === sha256) return true;
-    return markCorrupt('has a SHA-256 mismatch');
+    if (size > 0 && digest.digest('hex') !== sha256) {
+      this.#markCorrupt(key, bodyId, { kind: 'mismatch', offset: 0 }, 'has a SHA-256 mismatch');
+      return false;
+    }
+    if (this.#marks.get(bodyId) === mark) this.#marks.delete(bodyId);
+    return this.#marks.get(bodyId) === undefined;
   }
 
   #dropExpired(): readonly BodyId[] {
@@ -274,12 +397,23 @@ export class LocalBodies {
 
   #takeUnreferenced(): readonly BodyId[] {
     const unreferenced = this.#deps.state.takeUnreferenced();
-    for (const bodyId of unreferenced) this.#sharedFiles.remove(bodyId);
+    for (const bodyId of unreferenced) {
+      this.#sharedFiles.remove(bodyId);
+      this.#marks.delete(bodyId);
+    }
     return unreferenced;
   }
 
-  #markFileLost(key: ObjectKey, bodyId: BodyId): void {
+  #markCorrupt(key: ObjectKey, bodyId: BodyId, mark: DamageMark, problem: string): void {
+    if (this.locate(key, bodyId)?.at !== BODY_IN_FILE) return;
+    this.#verifiedFiles.delete(getLinkPrefix(bodyId));
+    if (this.#marks.add(bodyId, mark)) this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, key);
+  }
+
+  #markFileMissing(key: ObjectKey, bodyId: BodyId): void {
     this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
     this.#sharedFiles.remove(bodyId);
+    this.#marks.delete(bodyId);
+    this.#deps.onCorruption(`the file of body ${bodyId} is missing`, key);
   }
 }

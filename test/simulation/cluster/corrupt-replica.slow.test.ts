@@ -83,7 +83,7 @@ describe('corruption on one replica', () => {
     });
   });
 
-  test('a corrupt body file is quarantined and fetched from another replica', async () => {
+  test('a corrupt body file is rebuilt from another replica', async () => {
     await runOnThreeNodes(async (scenario, [nodeA, , nodeC]) => {
       const marker = 'here is the middle of a large body';
       const body = Buffer.alloc(300 * 1024, 'x');
@@ -95,8 +95,6 @@ describe('corruption on one replica', () => {
       expect(injectCorruption(nodeC, marker)).toBe(1);
       await waitForDetection(scenario, nodeC);
       await waitForRepair(scenario, nodeC);
-      const paths = [...nodeC.disk.snapshot().keys()];
-      expect(paths.filter((path) => path.includes('/quarantine/')).length).toBe(1);
       expect(
         assertDefined(
           [...nodeC.disk.snapshot()].find(([path]) => path.includes('/bodies/')),

@@ -776,11 +776,6 @@ describe('corruption', () => {
     ['a chunk', 2 * CHUNK_BYTES + 5, 2 * CHUNK_BYTES],
     ['the last chunk', 5 * CHUNK_BYTES + 99, 5 * CHUNK_BYTES],
     ['the checksum table', checksumTableOffset + 3, 0],
-    ['the footer', checksumTableOffset + 24 + 30, 0],
-    ['the magic number', checksumTableOffset + 24, 0],
-    ['the version', checksumTableOffset + 24 + 15, 0],
-    ['the size', checksumTableOffset + 24 + 16, 0],
-    ['the chunk size', checksumTableOffset + 24 + 27, 0],
   ])('in %s is never served, and rewriting the body repairs it', async (_region, position, offset) => {
     let store = await openStoreOrThrow(disk.boot(), OPTIONS);
     await putFile(store, 1, bytes);
@@ -796,13 +791,28 @@ describe('corruption', () => {
     expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
   });
 
-  test('in one chunk leaves the other chunks readable until the corruption is detected', async () => {
+  test.each([
+    ['the footer', 30],
+    ['the magic number', 0],
+    ['the version', 15],
+    ['the size', 16],
+    ['the chunk size', 27],
+    ['the body ID', 33],
+  ])('in %s is reported, and every chunk stays readable', async (_region, position) => {
+    const { store, corruptions } = await openStoreAndRecordCorruptions(disk);
+    await putFile(store, 1, bytes);
+    disk.flipBit(getBodyPath(bodyId(1)), checksumTableOffset + 24 + position, 1);
+    expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
+    expect([corruptions, store.hasBody(key, bodyId(1))]).toEqual([[`the file of body ${bodyId(1)} is corrupt`], false]);
+  });
+
+  test('in one chunk leaves the other chunks readable', async () => {
     const { disk, store } = await createStore();
     await putFile(store, 1, bytes);
     disk.flipBit(getBodyPath(bodyId(1)), 2 * CHUNK_BYTES + 5, 1);
+    expect(await store.readBody(key, bodyId(1), 2 * CHUNK_BYTES - 1, 2)).toBeNull();
     expect(await store.readBody(key, bodyId(1), 0, 2 * CHUNK_BYTES)).not.toBeNull();
     expect(await store.readBody(key, bodyId(1), 3 * CHUNK_BYTES, 1e6)).not.toBeNull();
-    expect(await store.readBody(key, bodyId(1), 2 * CHUNK_BYTES - 1, 2)).toBeNull();
   });
 
   test('is not reported for a failed read', async () => {

@@ -50,6 +50,7 @@ describe('scanBodyFiles', () => {
       ]),
       unreferenced: [id(3), id(4), id(5)],
       redundantStaged: [id(1)],
+      marks: new Map(),
       links: [
         { sourceId: id(2), bodyId: id(2, 1), key: KEY },
         { sourceId: id(2), bodyId: id(2, 2), key: null },

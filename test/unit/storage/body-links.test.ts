@@ -4,7 +4,7 @@ import { hash } from 'node:crypto';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { deriveLinkId, type BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
-import { getBodyPath } from '../../../src/storage/bodies/body-format.ts';
+import { getBodyPath, getQuarantinePath } from '../../../src/storage/bodies/body-format.ts';
 import type { LocalStore, LocalStoreDeps, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import type { WriteOrigin } from '../../../src/storage/register-store.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
@@ -35,6 +35,8 @@ const sumFileBytes = (store: LocalStore): number =>
   store.diskBytes() - store.totals().logBytes - store.maintenanceStats().checkpointBytes;
 const canRead = async (store: LocalStore, key: ObjectKey, id: BodyId): Promise<boolean> =>
   (await store.readBody(key, id, 0, DATA.length))?.bytes.equals(DATA) === true;
+const isShared = (disk: SimDisk): boolean =>
+  disk.getFileId(getBodyPath(DIRECTORY, SOURCE)) === disk.getFileId(getBodyPath(DIRECTORY, LINK));
 const remove = (store: LocalStore, key: ObjectKey): Promise<void> =>
   store.accept(key, key, ballot(9), tombstone(ballot(9)));
 
@@ -118,24 +120,96 @@ describe('linkBody', () => {
     expect(await canRead(store, ROW, bodyId(1))).toBe(false);
   });
 
-  test('each link to a corrupt file is quarantined and repaired on its own', async () => {
+  test('a rebuilt file replaces every link to the corrupt one', async () => {
     const disk = createTestDisk('1');
     const store = await createStore(disk);
     const isIntact = async (key: ObjectKey): Promise<boolean> => (await store.verify(key, tick)).isIntact;
-    await store.linkBody(ROW, HEAD, SOURCE, LINK);
-    await accept(store, ROW, LINK);
-    expect(await isIntact(ROW)).toBe(true);
     disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
-    for (const [key, id, otherId] of [
-      [HEAD, SOURCE, LINK],
-      [ROW, LINK, SOURCE],
-    ] as const) {
-      expect([await isIntact(key), store.hasBody(key, id)]).toEqual([false, false]);
-      await tick();
-      expect([listFiles(disk), sumFileBytes(store)]).toEqual([[otherId], DATA.length]);
-      await putFile(store, key, id);
-      expect([await isIntact(key), sumFileBytes(store)]).toEqual([true, 2 * DATA.length]);
+    expect(await isIntact(HEAD)).toBe(false);
+    expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('stored');
+    await accept(store, ROW, LINK);
+    expect([store.hasBody(HEAD, SOURCE), store.hasBody(ROW, LINK)]).toEqual([false, false]);
+    await putFile(store, HEAD, SOURCE);
+    expect([store.hasBody(ROW, LINK), await isIntact(HEAD), await isIntact(ROW)]).toEqual([true, true, true]);
+    expect([isShared(disk), sumFileBytes(store)]).toEqual([true, DATA.length]);
+  });
+});
+
+describe('linkIdenticalBody', () => {
+  const BODY = { bodyId: LINK, size: DATA.length, sha256: SHA256 };
+
+  test('durably stores a body as a link to the file of another version', async () => {
+    const disk = createTestDisk('1');
+    await createStore(disk);
+    let store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    expect(await store.linkIdenticalBody(ROW, BODY)).toBe(true);
+    expect(sumFileBytes(store)).toBe(DATA.length);
+    store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    expect([await canRead(store, ROW, LINK), isShared(disk)]).toEqual([true, true]);
+  });
+
+  test('links neither other data nor a file with undetected corruption', async () => {
+    const disk = createTestDisk('1');
+    await createStore(disk);
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    expect(await store.linkIdenticalBody(ROW, { ...BODY, sha256: hash('sha256', 'other') })).toBe(false);
+    disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
+    expect(await store.linkIdenticalBody(ROW, BODY)).toBe(false);
+    expect(disk.files().filter(([path]) => path.includes(LINK))).toEqual([]);
+  });
+
+  test('replaces a corrupt file', async () => {
+    const disk = createTestDisk('1');
+    const store = await createStore(disk);
+    await putFile(store, ROW, LINK);
+    disk.flipBit(getBodyPath(DIRECTORY, LINK), 2000, 0);
+    expect([await canRead(store, ROW, LINK), await store.linkIdenticalBody(ROW, BODY)]).toEqual([false, true]);
+    expect([await canRead(store, ROW, LINK), store.hasBody(ROW, LINK), isShared(disk)]).toEqual([true, true, true]);
+  });
+});
+
+describe('a corrupt file', () => {
+  test('stays corrupt and partly readable after a restart, until good bytes return', async () => {
+    const disk = createTestDisk('1');
+    let store = await createStore(disk);
+    disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
+    expect(await canRead(store, HEAD, SOURCE)).toBe(false);
+    await store.close();
+    const reported: (ObjectKey | null)[] = [];
+    store = await openStoreOrThrow(disk.boot(), OPTIONS, { onCorruption: (_detail, key) => reported.push(key) });
+    expect([reported, store.hasBody(HEAD, SOURCE)]).toEqual([[HEAD], false]);
+    expect((await store.readBody(HEAD, SOURCE, 2048, 1000))?.bytes).toEqual(DATA.subarray(2048));
+    disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
+    expect([(await store.verify(HEAD, tick)).isIntact, store.hasBody(HEAD, SOURCE)]).toEqual([true, true]);
+  });
+
+  test('is removed with its record', async () => {
+    const disk = createTestDisk('1');
+    const store = await createStore(disk);
+    disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
+    expect(await canRead(store, HEAD, SOURCE)).toBe(false);
+    await remove(store, HEAD);
+    await store.close();
+    expect(disk.files().filter(([path]) => path.includes(SOURCE))).toEqual([]);
+  });
+
+  test.each(['in place', 'quarantined'])('serves nothing %s if only its SHA-256 is wrong', async (place) => {
+    const disk = createTestDisk('1');
+    let store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    const writer = await store.openBody(HEAD, SOURCE, 'size');
+    if (writer === 'busy') throw new Error(writer);
+    for (const length of [1024, 1024, 952]) await writer.append(Buffer.alloc(length));
+    await writer.finish({ size: DATA.length, sha256: SHA256 });
+    await accept(store, HEAD, SOURCE);
+    expect((await store.verify(HEAD, tick)).isIntact).toBe(false);
+    await store.close();
+    if (place === 'quarantined') {
+      disk.makeDirectory(`${DIRECTORY}/quarantine`);
+      disk.rename(getBodyPath(DIRECTORY, SOURCE), getQuarantinePath(DIRECTORY, SOURCE));
+      disk.kill();
     }
+    store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    expect(await store.readBody(HEAD, SOURCE, 0, 10)).toBeNull();
   });
 });
 

@@ -198,6 +198,14 @@ export class MemoryStore implements RepairStore {
   }
 
   /** Copies the source, because all bodies in this store are inline. */
+  linkIdenticalBody(): Promise<boolean> {
+    return Promise.resolve(false);
+  }
+
+  readUnverifiedBody(): Promise<null> {
+    return Promise.resolve(null);
+  }
+
   async linkBody(key: ObjectKey, sourceKey: ObjectKey, sourceBodyId: BodyId, newBodyId: BodyId): Promise<LinkOutcome> {
     const bytes = this.#findBody(sourceKey, sourceBodyId);
     if (this.hasBody(key, newBodyId)) await this.whenDurable(key);

@@ -85,10 +85,16 @@ describe('a body download', () => {
     expect(await cluster.clock.runUntilSettled(downloads.download(task(1)))).toBe('stored');
   });
 
-  test('fails immediately if no replica has the body', async () => {
+  test('reports the body as lost immediately if no replica has it', async () => {
     const { cluster, task } = await createCluster(0);
-    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('failed');
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('lost');
     expect(cluster.clock.nowMs).toBe(0);
+  });
+
+  test('does not report the body as lost while a replica does not reply', async () => {
+    const { cluster, task } = await createCluster(0);
+    cluster.injectFault = (_from, to) => (to === cluster.node(1).id ? 'lose-request' : undefined);
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('failed');
   });
 
   test('uses a source that is added while it is running', async () => {

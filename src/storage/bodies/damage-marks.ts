@@ -1,0 +1,86 @@
+/**
+ * Tracks which body files are known to be corrupt. Such a file stays in place and keeps serving its intact chunks until
+ * a rebuilt file replaces it, but it does not count as a stored replica.
+ *
+ * Each mark is also an empty file, `repair/<body ID>.<kind>`, so that a restart resumes the repair. Writing it is best
+ * effort: the next read or scrub restores a lost mark, and verification clears a stale one.
+ *
+ * Source: protocol#corruption.
+ */
+import { isValidId, type BodyId } from '../../common/domain/ids.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import { getRepairDirectory } from './body-format.ts';
+import { removeIfExists } from './disk-errors.ts';
+
+export interface DamageMark {
+  /** `mismatch`: the chunk checksums match but the SHA-256 does not, so no chunk of the file can be trusted. */
+  readonly kind: 'corrupt' | 'mismatch';
+  /** Offset of the read that failed. 0 after a restart. */
+  readonly offset: number;
+}
+
+/** Loads the marks, and removes the temporary links that a crash left in the same directory. */
+export async function loadDamageMarks(disk: Disk, directory: string): Promise<ReadonlyMap<BodyId, DamageMark>> {
+  const marks = new Map<BodyId, DamageMark>();
+  for (const name of await disk.list(getRepairDirectory(directory)).catch(() => [])) {
+    const [id = '', kind] = name.split('.');
+    if (!isValidId(id)) continue;
+    if (kind === 'link') await disk.remove(`${getRepairDirectory(directory)}/${name}`).catch(() => undefined);
+    if (kind === 'corrupt' || kind === 'mismatch') marks.set(id as BodyId, { kind, offset: 0 });
+  }
+  return marks;
+}
+
+export class DamageMarks {
+  readonly #disk: Disk;
+  readonly #directory: string;
+  readonly #marks = new Map<BodyId, DamageMark>();
+  /** Never rejects. */
+  #lastUpdate = Promise.resolve();
+
+  /** @param directory - The node's data directory. */
+  constructor(disk: Disk, directory: string) {
+    this.#disk = disk;
+    this.#directory = getRepairDirectory(directory);
+  }
+
+  get(bodyId: BodyId): DamageMark | undefined {
+    return this.#marks.size === 0 ? undefined : this.#marks.get(bodyId);
+  }
+
+  /** Adds a mark that is already on disk. */
+  restore(bodyId: BodyId, mark: DamageMark): void {
+    this.#marks.set(bodyId, mark);
+  }
+
+  /** Returns false if the body was already marked. A `mismatch` is never downgraded. */
+  add(bodyId: BodyId, mark: DamageMark): boolean {
+    const previous = this.#marks.get(bodyId);
+    if (previous?.kind !== 'mismatch') this.#marks.set(bodyId, mark);
+    if (previous?.kind !== this.#marks.get(bodyId)?.kind)
+      this.#update(async () => {
+        await this.#disk.makeDirectory(this.#directory);
+        await (await this.#disk.open(`${this.#directory}/${bodyId}.${mark.kind}`, 'create')).close();
+        await this.#disk.syncDirectory(this.#directory);
+      });
+    return previous === undefined;
+  }
+
+  delete(bodyId: BodyId): void {
+    if (!this.#marks.delete(bodyId)) return;
+    this.#update(async () => {
+      for (const kind of ['corrupt', 'mismatch'])
+        await removeIfExists(this.#disk, `${this.#directory}/${bodyId}.${kind}`);
+      await this.#disk.syncDirectory(this.#directory);
+    });
+  }
+
+  /** Waits for the updates started so far. */
+  flush(): Promise<void> {
+    return this.#lastUpdate;
+  }
+
+  #update(change: () => Promise<void>): void {
+    this.#lastUpdate = this.#lastUpdate.then(change).catch(() => undefined);
+  }
+}

@@ -1,0 +1,95 @@
+/**
+ * Reads body files that may be damaged, without the handle cache.
+ *
+ * Source: protocol#corruption.
+ */
+import { createHash } from 'node:crypto';
+import { freeBody } from '../../common/domain/body-memory.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import type { Disk, DiskFile } from '../../common/ports/disk.ts';
+import { catchUnreadable } from '../unreadable.ts';
+import { getBodyPath, getQuarantinePath, readBodyMetadata, recoverBodyChecksums } from './body-format.ts';
+import { readVerified } from './body-range.ts';
+import { openIfExists } from './disk-errors.ts';
+
+/** Runs `use` on the open file. Returns null if the file does not exist. */
+export async function withFile<T>(disk: Disk, path: string, use: (file: DiskFile) => Promise<T>): Promise<T | null> {
+  const file = await openIfExists(disk, path, 'read');
+  return file === null ? null : await use(file).finally(() => file.close());
+}
+
+/**
+ * Reads a whole file. `mismatch`: every chunk matches its checksum, but the body does not match the SHA-256 in the
+ * footer. Disk errors propagate.
+ */
+export async function checkBodyFile(file: DiskFile, bodyId: BodyId): Promise<'intact' | 'corrupt' | 'mismatch'> {
+  const metadata = await readBodyMetadata(file, bodyId);
+  if (metadata === null) return 'corrupt';
+  const { size, chunkBytes, sha256 } = metadata;
+  const digest = createHash('sha256');
+  for (let start = 0; start < size; start += chunkBytes) {
+    const chunk = await readVerified(file, metadata, { start, end: Math.min(start + chunkBytes, size) });
+    if (chunk === null) return 'corrupt';
+    digest.update(chunk);
+    freeBody(chunk);
+  }
+  return digest.digest('hex') === sha256 ? 'intact' : 'mismatch';
+}
+
+export class DamagedFiles {
+  readonly #disk: Disk;
+  readonly #directory: string;
+  readonly #chunkBytes: number;
+  /** The result of `checkBodyFile` for quarantined files, of which there are at most eight. */
+  readonly #quarantineChecks = new Map<BodyId, Promise<string | null>>();
+
+  constructor(disk: Disk, directory: string, chunkBytes: number) {
+    this.#disk = disk;
+    this.#directory = directory;
+    this.#chunkBytes = chunkBytes;
+  }
+
+  /**
+   * Reads and verifies a range of a body whose file went missing. An operator may have put the file back, or release
+   * 0.3.0 may have moved it to `quarantine/`. Returns null if neither has the range intact. Disk errors propagate.
+   */
+  async readMisplaced(bodyId: BodyId, size: number, offset: number, length: number): Promise<Buffer | null> {
+    const end = Math.min(offset + length, size);
+    const read = async (file: DiskFile): Promise<Buffer | null> => {
+      const checksums =
+        (await readBodyMetadata(file, bodyId)) ?? (await recoverBodyChecksums(file, bodyId, size, this.#chunkBytes));
+      if (checksums?.size !== size) return null;
+      return end <= offset ? Buffer.alloc(0) : await readVerified(file, checksums, { start: offset, end });
+    };
+    return (
+      (await withFile(this.#disk, getBodyPath(this.#directory, bodyId), read)) ??
+      (await withFile(this.#disk, getQuarantinePath(this.#directory, bodyId), async (file) =>
+        (await this.#checkQuarantined(file, bodyId)) === 'mismatch' ? null : await read(file),
+      ))
+    );
+  }
+
+  /** See `RegisterStore.readUnverifiedBody`. */
+  async readUnverified(bodyId: BodyId, offset: number, length: number): Promise<Buffer | null> {
+    for (const getPath of [getBodyPath, getQuarantinePath]) {
+      const bytes = await withFile(this.#disk, getPath(this.#directory, bodyId), async (file) =>
+        (await catchUnreadable(readBodyMetadata(file, bodyId))) === null
+          ? await catchUnreadable(file.read(offset, length))
+          : null,
+      );
+      if (bytes?.length === length) return bytes;
+    }
+    return null;
+  }
+
+  /** A file that was quarantined for its SHA-256 has valid chunk checksums, and would serve wrong bytes. */
+  #checkQuarantined(file: DiskFile, bodyId: BodyId): Promise<string | null> {
+    let check = this.#quarantineChecks.get(bodyId);
+    if (check === undefined) {
+      check = catchUnreadable(checkBodyFile(file, bodyId));
+      this.#quarantineChecks.set(bodyId, check);
+      check.catch(() => this.#quarantineChecks.delete(bodyId));
+    }
+    return check;
+  }
+}
