@@ -40,8 +40,6 @@ export interface DocumentWriteOptions {
 
 /** Selects the first `limit` names that follow `after`. By default, all names are selected. */
 export interface NamePage {
-  /** Lists corrupt documents instead of failing. */
-  readonly includesCorrupt?: boolean;
   readonly after?: string | null | undefined;
   readonly limit?: number | undefined;
 }
@@ -137,7 +135,7 @@ export class Documents {
   /** Lists the names that start with `prefix`, in order and with the prefix removed. */
   async listNames(
     prefix: string,
-    { after = null, limit = Infinity, includesCorrupt = false }: NamePage = {},
+    { after = null, limit = Infinity }: NamePage = {},
   ): Promise<readonly string[]> {
     const from = after === null ? null : { name: prefix + after, isInclusive: false };
     const names: string[] = [];
@@ -150,7 +148,6 @@ export class Documents {
         limit: pageSize,
         cursor,
         from,
-        includesCorrupt,
       });
       if (page.kind === 'failed') throw new DhtError(page.code, page.detail);
       names.push(...page.objects.map(({ name }) => name.slice(prefix.length)));

@@ -27,7 +27,7 @@ import {
 } from '../common/domain/limits.ts';
 import type { RestoreProgress } from '../common/domain/restore.ts';
 import type { ObjectKey, Position, TokenRange } from '../common/domain/ring-position.ts';
-import type { ObjectRecord } from '../common/domain/stored-object.ts';
+import { type RecordBody, type ObjectRecord } from '../common/domain/stored-object.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import type { Disk, DiskLock } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
@@ -389,6 +389,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     const loaded = await this.load(key, summary).catch(() => null);
     if (loaded !== null) return loaded.name;
     return this.#scanForName(key);
+  }
+
+  describeBody(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null> {
+    return this.#bodies.describe(key, bodyId).catch(throwReadError);
   }
 
   whenDurable(key: ObjectKey): Promise<void> {

@@ -140,6 +140,10 @@ export interface RegisterStore {
    * @throws DHT_ERR_DATA_DAMAGED if the record is corrupt. Reporting it as absent would lose an acknowledged write.
    */
   load(key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null>;
+  /** Returns the name of an accepted register, even if its record is corrupt, which takes a scan of all names. */
+  findName(key: ObjectKey): Promise<string | null>;
+  /** Describes a stored body without its record. Returns null if the body is not stored or is corrupt. */
+  describeBody(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null>;
   /**
    * Resolves when all changes to the key so far are durable, except promises whose logging is deferred (see `promise`).
    */

@@ -44,7 +44,7 @@ import type {
   UpdateRequest,
 } from '../../src/common/domain/register-update.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
-import type { LiveRecord, ObjectRecord, RecordBody } from '../../src/common/domain/stored-object.ts';
+import { describeEmptyBody, type LiveRecord, type ObjectRecord, type RecordBody } from '../../src/common/domain/stored-object.ts';
 import {
   put,
   putStream,
@@ -55,7 +55,6 @@ import {
   type PutRequest,
   type PutStreamRequest,
 } from './conditional-writes.ts';
-import { describeEmptyBody } from '../../src/kv/register/proposal.ts';
 import { WriteOperation, type WriteResult } from '../../src/kv/register/write-operation.ts';
 
 const NODE_ID = 'ab'.repeat(16) as NodeId;

@@ -72,7 +72,7 @@ export interface ListRequest {
   readonly includesHidden?: boolean;
   /** Omits the keys of token ranges whose quorum is known to be unreachable, instead of failing. */
   readonly skipsUnavailable?: boolean;
-  /** Lists a key whose record is corrupt (DHT_ERR_DATA_LOST) without its `record`, instead of failing. */
+  /** With `records`, lists a key whose record is lost with `lostRecord` instead of failing with DHT_ERR_DATA_LOST. */
   readonly includesCorrupt?: boolean;
 }
 
@@ -95,6 +95,8 @@ export interface ListedObject {
   readonly modified: string;
   /** Present only if requested. Excludes the operation history and chunk checksums. */
   readonly record?: LiveRecord;
+  /** Takes the place of `record` if that is lost (lost-record.ts). */
+  readonly lostRecord?: LiveRecord;
 }
 
 export type ListOutcome =
@@ -154,4 +156,10 @@ export type GetOutcome =
       readonly isStalePossible: boolean;
     }
   | { readonly kind: 'absent' }
-  | { readonly kind: 'unavailable'; readonly code: ErrorCode; readonly detail: string };
+  | {
+      readonly kind: 'unavailable';
+      readonly code: ErrorCode;
+      readonly detail: string;
+      /** Present if the record itself is lost (lost-record.ts), rather than only its body. */
+      readonly lostRecord?: LiveRecord;
+    };

@@ -76,6 +76,11 @@ export interface UpdateRequest extends WriteIdentity {
    * runs again, so the outcome can be `kept` although an earlier round wrote.
    */
   readonly isIdempotent?: boolean;
+  /**
+   * `change` also runs if the record is lost (lost-record.ts), and may replace it. Otherwise, and if `change` keeps it,
+   * the update fails with DHT_ERR_DATA_LOST.
+   */
+  readonly replacesLost?: boolean;
   /** The update is a step of freeing space or revoking access, so the disk and index limits do not apply. */
   readonly freesSpace?: boolean;
   readonly isClientWaiting?: IsClientWaiting;

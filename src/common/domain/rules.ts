@@ -78,6 +78,10 @@ export interface Rules {
   readonly purgeReconcilesReplicas: boolean;
   /** L12: a forced recovery runs as a rebalance, so reads use the surviving replicas until the new ones catch up. */
   readonly recoveryReadsSurvivors: boolean;
+  /** R8: a replica with a corrupt record counts toward a quorum only once its value is known or superseded. */
+  readonly corruptCopyIsNotAbsent: boolean;
+  /** R8: a record is lost only if every replica has replied without a readable copy. */
+  readonly lossNeedsEveryReplica: boolean;
 }
 
 export const ALL_RULES: Rules = {
@@ -116,4 +120,6 @@ export const ALL_RULES: Rules = {
   purgeRechecksTombstone: true,
   purgeReconcilesReplicas: true,
   recoveryReadsSurvivors: true,
+  corruptCopyIsNotAbsent: true,
+  lossNeedsEveryReplica: true,
 };

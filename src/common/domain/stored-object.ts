@@ -3,8 +3,9 @@
  * and have random IDs, so two writers never share one. The record holds the body's size, digest and location.
  * Source: protocol#registers.
  */
+import { hash } from 'node:crypto';
 import type { Ballot } from './ballot.ts';
-import type { BodyId, OpId } from './ids.ts';
+import { ID_HEX_LENGTH, type BodyId, type OpId } from './ids.ts';
 
 /** The result of an operation, kept so that a retry returns the same result (R9). */
 export interface OpResult {
@@ -65,3 +66,12 @@ export type ObjectRecord = LiveRecord | TombstoneRecord;
 
 /** Operations kept in a record's history (protocol#retries). */
 export const MAX_OP_HISTORY = 8;
+
+const EMPTY_SHA256 = hash('sha256', '', 'hex');
+
+/** Describes the body of a record that has none. An empty body is never staged or fetched. */
+export function describeEmptyBody({ hlc, nodeId }: Ballot): RecordBody {
+  const bodyId = (hlc.toString(16) + nodeId).slice(0, ID_HEX_LENGTH) as BodyId;
+  return { bodyId, size: 0, sha256: EMPTY_SHA256, where: 'inline', chunkCrcs: [] };
+}
+

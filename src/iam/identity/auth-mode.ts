@@ -179,7 +179,7 @@ export class AuthModeTracker {
   async #hasHadCredentials(): Promise<boolean> {
     if (await this.#hasLoadedTokens()) return true;
     for (const prefix of [KEY_PREFIX, toKeyRevocation(''), REVOKED_TOKEN_PREFIX])
-      if ((await this.#deps.documents.listNames(prefix, { limit: 1, includesCorrupt: true })).length > 0) return true;
+      if ((await this.#deps.documents.listNames(prefix, { limit: 1 })).length > 0) return true;
     const hasSavedMode = (await this.#deps.localReplica.readState('auth-mode').catch(() => null)) !== null;
     return !hasSavedMode && !this.#isNewNode && (await this.#hasTokenBucket());
   }
@@ -187,10 +187,7 @@ export class AuthModeTracker {
   /** This is the only trace of the tokens of other nodes: a token's buckets have its name as their owner. */
   async #hasTokenBucket(): Promise<boolean> {
     const { documents } = this.#deps;
-    for (const name of await documents.listNames(BUCKET_PREFIX, {
-      limit: MAX_BUCKETS_CHECKED,
-      includesCorrupt: true,
-    })) {
+    for (const name of await documents.listNames(BUCKET_PREFIX, { limit: MAX_BUCKETS_CHECKED })) {
       const bucket = await documents.read(BUCKET_PREFIX + name).catch((error: unknown) => {
         if (isDamage(error)) return null;
         throw error;
@@ -231,5 +228,5 @@ export class AuthModeTracker {
 }
 
 function isDamage(error: unknown): boolean {
-  return error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED';
+  return error instanceof DhtError && (error.code === 'DHT_ERR_DATA_DAMAGED' || error.code === 'DHT_ERR_DATA_LOST');
 }

@@ -8,9 +8,8 @@
  *
  * Source: [CASPaxos] "Change functions"; protocol#registers, protocol#retries.
  */
-import { hash } from 'node:crypto';
 import { getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
-import { ID_HEX_LENGTH, type BodyId, type OpId } from '../../common/domain/ids.ts';
+import type { OpId } from '../../common/domain/ids.ts';
 import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_RECORD_VALUE_BYTES } from '../../common/domain/limits.ts';
 import type {
   NotApplied,
@@ -19,12 +18,7 @@ import type {
   RegisterWrite,
   UpdateRequest,
 } from '../../common/domain/register-update.ts';
-import {
-  MAX_OP_HISTORY,
-  type ObjectRecord,
-  type OpResult,
-  type RecordBody,
-} from '../../common/domain/stored-object.ts';
+import { describeEmptyBody, MAX_OP_HISTORY, type ObjectRecord, type OpResult, type RecordBody } from '../../common/domain/stored-object.ts';
 
 export interface UpdateIntent {
   readonly kind: 'update';
@@ -35,6 +29,8 @@ export interface UpdateIntent {
   readonly body: RecordBody | null;
   /** The (epoch, clock) of the new version must be above that of this ballot. */
   readonly above: Ballot;
+  /** @see UpdateRequest.replacesLost */
+  readonly replacesLost?: boolean;
 }
 
 /** A write-back: re-proposes the current value unchanged (the identity function), so that a quorum accepts it. */
@@ -45,14 +41,6 @@ export interface IdentityIntent {
 export type WriteIntent = UpdateIntent | IdentityIntent;
 
 export type RecordChange = Exclude<RegisterChange, { kind: 'keep' }>;
-
-const EMPTY_SHA256 = hash('sha256', '', 'hex');
-
-/** Describes the body of a record that has none. An empty body is never staged or fetched. */
-export function describeEmptyBody({ hlc, nodeId }: Ballot): RecordBody {
-  const bodyId = (hlc.toString(16) + nodeId).slice(0, ID_HEX_LENGTH) as BodyId;
-  return { bodyId, size: 0, sha256: EMPTY_SHA256, where: 'inline', chunkCrcs: [] };
-}
 
 /** Returns why the write cannot be proposed, or null if it can. */
 export function validateWrite(write: RegisterWrite, stagedBody: RecordBody | null): NotApplied | null {

@@ -15,7 +15,8 @@
  */
 import { compareBallots, maxBallot, toUpperBoundBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { getOperationPrefix, type NodeId, type OpId } from '../../common/domain/ids.ts';
-import type { NotApplied, RegisterState } from '../../common/domain/register-update.ts';
+import { isLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
+import { KEEP, type NotApplied, type RegisterState } from '../../common/domain/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/stored-object.ts';
 import { JointQuorum, getVotingSets, type ReplicaSets } from './joint-quorum.ts';
@@ -30,6 +31,7 @@ import {
 import { getBodyId, type AcceptedValue } from './read-decision.ts';
 import { findLongestHistory } from './operation-history.ts';
 import { decideRetry, checkEarlierAttempt, isHistoryFull, type SentProposal } from './retry-decision.ts';
+import { CorruptCopies, type CopyReport } from './corrupt-copies.ts';
 
 /**
  * A replica's reply to PREPARE. `watermark` is the highest ballot among the tombstones that the replica has purged.
@@ -48,7 +50,7 @@ export type WriteResult =
   | { readonly kind: 'applied'; readonly op: Omit<OpResult, 'opId'> }
   /** The chosen value is unchanged: a write-back, or an update that kept it. */
   | { readonly kind: 'unchanged'; readonly current: AcceptedValue | null; readonly holders: readonly NodeId[] }
-  /** The change function returned a record that cannot be stored. Nothing was applied. */
+  /** The change function returned a record that cannot be stored, or the record is lost. Nothing was applied. */
   | { readonly kind: 'invalid'; readonly failure: NotApplied }
   /** The client reused an idempotency key for a different write. Nothing was applied. */
   | { readonly kind: 'key-reused' }
@@ -67,6 +69,7 @@ export type WriteStep =
   | { readonly kind: 'finished'; readonly result: WriteResult };
 
 const WAIT: WriteStep = { kind: 'wait' };
+const LOST: WriteResult = { kind: 'invalid', failure: { kind: 'not-applied', ...RECORD_LOST } };
 const NO_NODES: ReadonlySet<NodeId> = new Set();
 
 /** The earliest time at which the client may have sent this write to another node. */
@@ -98,6 +101,7 @@ export class WriteOperation {
   #accepts!: JointQuorum;
   #highestValueQuorum!: JointQuorum;
   #replicaSets!: ReplicaSets;
+  #corruptCopies!: CorruptCopies;
   #highestAccepted: AcceptedValue | null = null;
   #watermark: Ballot = ZERO_BALLOT;
   #conflictingBallot: Ballot = ZERO_BALLOT;
@@ -132,12 +136,14 @@ export class WriteOperation {
    * @param suspected - Nodes that are probably down. After a rejection, the round does not wait for them.
    * @param firstSent - Null if the write was sent only to this node. Otherwise `ballot.hlc` must be at least
    *   `firstSent.hlc`.
+   * @param isRemoved - See `CorruptCopies`.
    */
   begin(
     ballot: Ballot,
     sets: ReplicaSets,
     suspected: ReadonlySet<NodeId>,
     firstSent: FirstAttemptTime | null = null,
+    isRemoved: (nodeId: NodeId) => boolean = () => false,
   ): void {
     this.#phase = 'preparing';
     this.#ballot = ballot;
@@ -145,6 +151,7 @@ export class WriteOperation {
     this.#firstSent = firstSent;
     this.#histories = null;
     this.#replicaSets = getVotingSets(sets, this.#rules);
+    this.#corruptCopies = new CorruptCopies(sets, this.#rules, isRemoved);
     this.#promises = new JointQuorum(this.#replicaSets);
     this.#accepts = new JointQuorum(this.#replicaSets);
     this.#highestValueQuorum = new JointQuorum(this.#replicaSets);
@@ -158,11 +165,27 @@ export class WriteOperation {
   onPrepareReply(nodeId: NodeId, report: PromiseReport): WriteStep {
     if (this.#phase !== 'preparing') return WAIT;
     this.#replicaReports.push({ nodeId, accepted: report.accepted, isStaged: report.isStaged });
-    if (report.state === 'rejected') return this.#recordFailure(this.#promises, nodeId, report.promised);
+    if (report.state === 'rejected') return this.#countReports(nodeId, 'failed', report.promised);
     this.#watermark = maxBallot(this.#watermark, report.watermark);
-    const order = compareBallots(report.accepted?.ballot ?? ZERO_BALLOT, this.#highestAccepted?.ballot ?? ZERO_BALLOT);
+    return this.#countReports(nodeId, report.accepted, ZERO_BALLOT);
+  }
+
+  /** Counts a reply to PREPARE, and any withheld replies of corrupt replicas that it releases. */
+  #countReports(from: NodeId, reported: CopyReport['accepted'], conflictingBallot: Ballot): WriteStep {
+    for (const { nodeId, accepted } of this.#corruptCopies.add(from, reported)) {
+      const step =
+        accepted === 'failed'
+          ? this.#recordFailure(this.#promises, nodeId, conflictingBallot)
+          : this.#recordPromise(nodeId, accepted);
+      if (step.kind !== 'wait') return step;
+    }
+    return WAIT;
+  }
+
+  #recordPromise(nodeId: NodeId, accepted: AcceptedValue | null): WriteStep {
+    const order = compareBallots(accepted?.ballot ?? ZERO_BALLOT, this.#highestAccepted?.ballot ?? ZERO_BALLOT);
     if (order > 0) {
-      this.#highestAccepted = report.accepted;
+      this.#highestAccepted = accepted;
       this.#highestValueQuorum = new JointQuorum(this.#replicaSets);
     }
     if (order >= 0) this.#highestValueQuorum.recordVote(nodeId);
@@ -187,7 +210,7 @@ export class WriteOperation {
   }
 
   onPrepareFailure(nodeId: NodeId): WriteStep {
-    return this.#phase === 'preparing' ? this.#recordFailure(this.#promises, nodeId, ZERO_BALLOT) : WAIT;
+    return this.#phase === 'preparing' ? this.#countReports(nodeId, 'failed', ZERO_BALLOT) : WAIT;
   }
 
   onAcceptFailure(nodeId: NodeId): WriteStep {
@@ -211,6 +234,9 @@ export class WriteOperation {
   #decide(): WriteStep {
     const { intent } = this;
     const unchanged: WriteResult = { kind: 'unchanged', current: this.#highestAccepted, holders: [] };
+    // Storing the loss replaces the corrupt records, which may yet become readable, so only a rebalance does it.
+    if (intent.kind === 'identity' && this.#corruptCopies.hasFoundLoss && !this.#replicaSets.isMoving)
+      return this.#finish(LOST);
     if (intent.kind === 'identity') return this.#finishOnceChosen(unchanged, true);
     const state = { record: this.#highestAccepted?.record ?? null, watermark: this.#watermark };
     const history = intent.opId !== null && this.#rules.idempotentRetry ? this.#checkHistory(intent.opId, state) : null;
@@ -220,12 +246,15 @@ export class WriteOperation {
       this.#phase = 'idle';
       return { kind: 'retry', conflictingBallot };
     }
-    const change = intent.change(state, this.#ballot);
+    const isLost = isLostRecord(state.record);
+    const change = isLost && intent.replacesLost !== true ? KEEP : intent.change(state, this.#ballot);
     if (history === 'inconclusive' && !(change.kind === 'keep' && change.ignoresEarlierAttempt === true))
       return this.#finish({ kind: 'earlier-attempt-unknown' });
-    if (change.kind === 'keep') return this.#finishOnceChosen(unchanged, false);
+    if (change.kind === 'keep' && !isLost) return this.#finishOnceChosen(unchanged, false);
+    if (change.kind === 'keep') return this.#finish(this.hasProposed ? { kind: 'unknown' } : LOST);
     const failure = change.kind === 'write' ? validateWrite(change, intent.body) : null;
     if (failure === null) return this.#proposeChange(intent, change, state);
+    if (isLost) return this.#finish(this.hasProposed ? { kind: 'unknown' } : { kind: 'invalid', failure });
     // Only the history can rule out that an earlier round of this update took effect.
     if (intent.opId === null && this.hasProposed) return this.#finish({ kind: 'unknown' });
     return this.#finishOnceChosen({ kind: 'invalid', failure }, false);

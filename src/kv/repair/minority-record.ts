@@ -34,11 +34,11 @@ export async function resolveMinorityRecord(
   store: RegisterStore,
   writeBack: WriteBackKeyFn,
   layout: Layout,
-  { key, ...metadata }: ScanEntry,
+  { key }: ScanEntry,
 ): Promise<MinorityRecordResult> {
-  const stored = await store.load(key, metadata);
-  if (stored === null) return 'failed';
-  const result = await writeBack(stored.name, layout.epoch);
+  const name = await store.findName(key);
+  if (name === null) return 'failed';
+  const result = await writeBack(name, layout.epoch);
   if (result !== 'absent') return result === 'chosen' ? 'superseded' : 'failed';
   return layout.recoveries.length === 0 ? 'droppable' : 'kept';
 }

@@ -27,6 +27,7 @@ import {
 } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
+import { isCorruptCopy } from '../../common/domain/lost-record.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { ObjectKey, TokenRange } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
@@ -336,10 +337,10 @@ export class RangeSync {
   async #writeBackLocal(merged: MergedEntry): Promise<SyncOutcome> {
     const { store, writeBack } = this.#deps;
     const summary = store.getSummary(merged.key);
-    const loaded = summary === null ? null : await store.load(merged.key, summary).catch(() => null);
-    if (loaded === null) return 'done';
-    const decision = this.#decideAction(merged, merged.accepted, loaded.record.kind);
-    return decision.kind !== 'write-back' || (await writeBack(loaded.name, decision.above)) ? 'done' : 'failed';
+    const name = await store.findName(merged.key);
+    if (name === null || summary === null || summary.kind === 'none') return 'done';
+    const decision = this.#decideAction(merged, merged.accepted, summary.kind);
+    return decision.kind !== 'write-back' || (await writeBack(name, decision.above)) ? 'done' : 'failed';
   }
 
   async #fetchRecords(source: PeerTarget, keys: readonly ObjectKey[]): Promise<RecordsReply | null> {
@@ -366,6 +367,12 @@ export class RangeSync {
   ): Promise<SyncOutcome> {
     const { store, rules } = this.#deps;
     const { key, name, ballot, record } = transferredRecord;
+    if (isCorruptCopy(record)) {
+      // A write-back takes the value from another replica or, during a rebalance, moves it as a lost record. Otherwise
+      // the source repairs its own copy, so a failure need not hold up the range.
+      const isResolved = await this.#deps.writeBack(name, merged.promised);
+      return isResolved || !this.#task.isRebalancing ? 'done' : 'failed';
+    }
     const largeBody = record.kind === 'object' && record.body.where === 'file' ? record.body : null;
     for (;;) {
       const decision = this.#decideAction(merged, ballot, record.kind);

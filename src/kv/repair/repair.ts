@@ -42,8 +42,6 @@ import { TombstoneGc, type TombstoneGcOptions } from './tombstone-gc.ts';
 /** The register store, plus the operations needed to handle corruption and full disks. */
 export interface RepairStore extends RegisterStore, NodeStateStore {
   spaceView(): { readonly level: SpaceLevel };
-  /** Returns the object name stored under `key`, even if its record is unreadable. */
-  findName(key: ObjectKey): Promise<string | null>;
   /** Verifies the register's record and body on disk. */
   verify(key: ObjectKey, pause: () => Promise<void>): Promise<VerifyResult>;
   /** Requests a checkpoint, so that recovery no longer depends on corrupt log records. */

@@ -22,6 +22,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import { deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember, RecoveryRecord } from '../../common/domain/layout.ts';
+import { isCorruptCopy } from '../../common/domain/lost-record.ts';
 import { findPartitionKey } from '../../common/domain/partition.ts';
 import { isReservedName } from '../../common/domain/reserved-name.ts';
 import { formatSalvageName, mayFollowFirstSnapshot, SALVAGE_PREFIX } from '../../common/domain/restore.ts';
@@ -239,7 +240,7 @@ export class SnapshotMerge {
     if (reply?.kind === 'fault' && reply.code === 'DHT_ERR_DATA_DAMAGED') return null;
     if (reply?.kind !== 'records-reply') throw createNoReplyError(source);
     const [record] = reply.records;
-    return record === undefined ? null : { ...record, bytes: reply.body ?? Buffer.alloc(0) };
+    return record === undefined || isCorruptCopy(record.record) ? null : { ...record, bytes: reply.body ?? Buffer.alloc(0) };
   }
 }
 

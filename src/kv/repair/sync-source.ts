@@ -21,8 +21,9 @@ import type {
   TransferredRecord,
 } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import type { RegisterStore } from '../../storage/register-store.ts';
+import { type LoadedRecord, type RegisterSummary, type RegisterStore } from '../../storage/register-store.ts';
 import { checkEpochMismatch } from './epoch-mismatch.ts';
+import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/corrupt-copy.ts';
 
 export interface SyncSourceDeps {
   /** Charges outgoing bytes to the background rate limit. Resolves when they may be sent. */
@@ -146,11 +147,21 @@ export class SyncSource {
     return { kind: 'receipts-reply', epoch: request.epoch, states };
   }
 
+  /** Describes a corrupt record instead of failing, which would also block every other key of the request. */
+  async #load(key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null> {
+    const { store } = this.#deps;
+    // The receiver only starts a write-back, so mistaking a transient error for corruption is harmless.
+    const loaded = await loadUnlessCorrupt(store, key, summary, () => Promise.resolve());
+    if (loaded !== 'corrupt') return loaded;
+    const name = await store.findName(key);
+    return name === null ? null : { name, record: await describeCorruptRecord(store, key, summary) };
+  }
+
   /** Reads the accepted record and its inline body. Resolves to null if there is none. */
   async #read(key: ObjectKey): Promise<StoredRecord | null> {
     const { store } = this.#deps;
     const indexEntry = store.getSummary(key);
-    const loaded = indexEntry === null || indexEntry.kind === 'none' ? null : await store.load(key, indexEntry);
+    const loaded = indexEntry === null || indexEntry.kind === 'none' ? null : await this.#load(key, indexEntry);
     if (indexEntry === null || loaded === null) return null;
     const { name, record } = loaded;
     const isInline = record.kind === 'object' && record.body.where === 'inline';

@@ -165,7 +165,8 @@ export class Coordinator implements Registers {
         resolve(outcome);
       };
       if (request.consistency === 'one') {
-        void readNearest(this.#context, name, wantBody, deadline).then(done);
+        void readNearest(this.#context, name, wantBody, deadline).then((outcome) =>
+ outcome === null ? this.#read(name, wantBody, deadline, done) : done(outcome));
         return;
       }
       this.#read(name, wantBody, deadline, done);

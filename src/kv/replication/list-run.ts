@@ -5,7 +5,7 @@
  * If the cluster layout changes or a quorum is temporarily unavailable, the scan resumes after the last resolved key.
  * At the deadline, it returns a partial page with a cursor, or fails if no key was resolved.
  */
-import { equalBallots, formatBallot, getBallotWallMs, ZERO_BALLOT } from '../../common/domain/ballot.ts';
+import { equalBallots, formatBallot, getBallotWallMs } from '../../common/domain/ballot.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import { findPartitionPosition } from '../../common/domain/hasher.ts';
 import { isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -27,8 +27,9 @@ import {
   type ListLowerBound,
   type ListPosition,
 } from '../../common/domain/list-cursor.ts';
+import { isLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
 import { takeBackoffDelayMs, getRemainingMs, type OperationContext } from './operation-context.ts';
-import { isRecordLost, loadListedRecords, type ReadRecordByName, type RecordRef } from './listed-records.ts';
+import { getListedRecord, loadListedRecords, type ReadRecordByName, type RecordRef } from './listed-records.ts';
 import { ListQueue } from './list-queue.ts';
 import { KeyMerger, type MergedKey } from './key-merger.ts';
 
@@ -44,8 +45,6 @@ type ScanResult =
 
 /** Maximum concurrent linearizable reads for keys on which the replicas disagree. */
 const READ_CONCURRENCY = 32;
-
-const CORRUPT_ENTRY = { accepted: ZERO_BALLOT, version: ZERO_BALLOT, recordKind: 'object', size: 0 } as const;
 
 /** The queue's client for range reads that are expected to fail. No valid prefix equals a lone surrogate. */
 const UNREACHABLE_CLIENT = '\ud800';
@@ -219,11 +218,10 @@ class PageLister {
       batch.map(async ({ name, entry: listed, holders, isResolved }, i) => {
         if (isResolved) return;
         const outcome = await this.#readName(name, this.#deadline);
-        if (this.#request.includesCorrupt === true && isRecordLost(outcome))
-          batch[i] = { name, entry: { ...CORRUPT_ENTRY, name }, holders: [], isResolved: true };
-        else if (outcome.kind === 'unavailable') readError = `cannot read "${name}": ${outcome.detail}`;
+        const record = getListedRecord(outcome);
+        if (outcome.kind === 'unavailable' && record === null) readError = `cannot read "${name}": ${outcome.detail}`;
         else {
-          const entry = outcome.kind === 'found' ? toListedEntry(name, outcome.record) : null;
+          const entry = record && toListedEntry(name, record);
           const isAsListed = entry !== null && listed !== null && equalBallots(entry.version, listed.version);
           batch[i] = { name, entry, holders: isAsListed ? holders : [], isResolved: true };
         }
@@ -272,17 +270,19 @@ class PageLister {
     if (this.#request.records !== 'all' || this.#objects.length === 0)
       return { ...page, objects: this.#objects.map(toListedObject) };
     const records = await this.#queue.recordLoads.run(this.#request.prefix, this.#objects.length, () =>
-      loadListedRecords(this.#context, this.#readName, this.#objects, this.#deadline, this.#request.includesCorrupt),
+      loadListedRecords(this.#context, this.#readName, this.#objects, this.#deadline),
     );
     if (records instanceof Error) return toFailure(records.code, records.message);
     // An object may have been deleted or hidden after the scan.
-    const objects = this.#objects.flatMap(({ name }) => {
+    const objects = this.#objects.flatMap(({ name }): ListedObject[] => {
       const record = records.get(name) ?? null;
       if (record === null) return [];
-      if (record === 'corrupt') return [toListedObject({ ...CORRUPT_ENTRY, name })];
       const entry = toListedEntry(name, record);
-      return this.#isVisible(entry) ? [{ ...toListedObject(entry), record }] : [];
+      if (!this.#isVisible(entry)) return [];
+      return [{ ...toListedObject(entry), ...(isLostRecord(record) ? { lostRecord: record } : { record }) }];
     });
+    const lost = this.#request.includesCorrupt === true ? undefined : objects.find(({ lostRecord }) => lostRecord);
+    if (lost !== undefined) return toFailure(RECORD_LOST.code, `cannot read "${lost.name}": ${RECORD_LOST.detail}`);
     return { ...page, objects };
   }
 

@@ -19,21 +19,20 @@ export interface RecordRef extends Pick<ListedEntry, 'name' | 'version'> {
   readonly holders: readonly NodeId[];
 }
 
-/** Records by name. Null if the object was deleted after it was listed. */
-type Records = Map<string, LiveRecord | 'corrupt' | null>;
+/** Records by name, which may be lost records. Null if the object was deleted after it was listed. */
+type Records = Map<string, LiveRecord | null>;
 
 /** Performs a linearizable read of a record, without its body, within the deadline. */
 export type ReadRecordByName = (name: string, deadline: MonotonicMs) => Promise<GetOutcome>;
 
 const READ_CONCURRENCY = 32;
 
-/** Resolves to a record or null for every entry, or to an error if any record cannot be read. */
+/** Resolves to a record or null for every entry, or to an error if any record is unavailable. */
 export async function loadListedRecords(
   context: OperationContext,
   read: ReadRecordByName,
   entries: readonly RecordRef[],
   deadline: MonotonicMs,
-  includesCorrupt = false,
 ): Promise<Records | DhtError> {
   const recordsByName: Records = new Map();
   const view = context.views.current();
@@ -51,18 +50,20 @@ export async function loadListedRecords(
   const readRemaining = async (): Promise<void> => {
     for (let next = remaining.pop(); next !== undefined && readError === null; next = remaining.pop()) {
       const outcome = await read(next.name, deadline);
-      if (includesCorrupt && isRecordLost(outcome)) recordsByName.set(next.name, 'corrupt');
-      else if (outcome.kind === 'unavailable')
+      const record = getListedRecord(outcome);
+      if (outcome.kind === 'unavailable' && record === null)
         readError = new DhtError(outcome.code, `cannot read "${next.name}": ${outcome.detail}`);
-      else recordsByName.set(next.name, outcome.kind === 'found' ? outcome.record : null);
+      else recordsByName.set(next.name, record);
     }
   };
   await Promise.all(Array.from({ length: Math.min(READ_CONCURRENCY, remaining.length) }, readRemaining));
   return readError ?? recordsByName;
 }
 
-export function isRecordLost(outcome: GetOutcome): boolean {
-  return outcome.kind === 'unavailable' && outcome.code === 'DHT_ERR_DATA_LOST';
+/** A key stays listed even if its record is lost. */
+export function getListedRecord(outcome: GetOutcome): LiveRecord | null {
+  if (outcome.kind === 'absent') return null;
+  return outcome.kind === 'found' ? outcome.record : (outcome.lostRecord ?? null);
 }
 
 /** Fetches a batch, which takes several requests if its records exceed a frame. Stops at a failed or empty reply. */

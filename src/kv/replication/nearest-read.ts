@@ -6,22 +6,26 @@ import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { GetOutcome } from '../../common/domain/object-operation.ts';
 import type { ReadRequest } from '../../rpc/protocol/message.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
+import { isCorruptCopy, isLostRecord } from '../../common/domain/lost-record.ts';
 import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
 import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
 import { locateBody, createMemoryBodyOpener, createReplicaBodyOpener } from './large-body.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import { rankReplicas, getBodySourceDeps, getRemainingMs, type OperationContext } from './operation-context.ts';
+import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 
 /** Maximum passes over the replicas. Each pass tries them in sequence, using the latest layout. */
 const MAX_PASSES = 3;
 
+/** Resolves to null if it found only corrupt, lost or older records. Only a quorum read can tell if they are lost. */
 export async function readNearest(
   context: OperationContext,
   name: string,
   wantBody: boolean,
   deadline: MonotonicMs,
-): Promise<GetOutcome> {
+): Promise<GetOutcome | null> {
   const { caller, views, options } = context;
+  let corruptBallot: Ballot | null = null;
   for (let pass = 0; pass < MAX_PASSES; pass++) {
     const view = views.current();
     if (view === null)
@@ -45,6 +49,12 @@ export async function readNearest(
         break;
       if (reply?.kind !== 'read-reply') continue;
       const record = reply.accepted?.record ?? null;
+      const ballot = reply.accepted?.ballot ?? ZERO_BALLOT;
+      if (corruptBallot !== null && compareBallots(ballot, corruptBallot) < 0) continue;
+      if (isCorruptCopy(record) || isLostRecord(record)) {
+        corruptBallot = ballot;
+        continue;
+      }
       if (record?.kind !== 'object') return { kind: 'absent' };
       const open = createReplicaBodyOpener(context, name, record.body, [nodeId]);
       if (!wantBody) return { kind: 'found', record, body: null, open, isStalePossible: true };
@@ -66,6 +76,7 @@ export async function readNearest(
       if (body !== null)
         return { kind: 'found', record, body, open: createMemoryBodyOpener(body), isStalePossible: true };
     }
+    if (corruptBallot !== null) return null;
   }
   return buildUnavailableOutcome();
 }

@@ -21,28 +21,24 @@ import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { ReadReply, ReadRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { Timer } from '../../common/ports/clock.ts';
-import { JointQuorum, majoritySize } from '../register/joint-quorum.ts';
+import { CorruptCopies, type CopyReport } from '../register/corrupt-copies.ts';
+import { majoritySize } from '../register/joint-quorum.ts';
 import { ReadTally, type AcceptedValue } from '../register/read-decision.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { objectKey, getNamePosition } from '../../common/domain/hasher.ts';
+import { isLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
 import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
 import { locateBody, createMemoryBodyOpener, createReplicaBodyOpener, type BodyOpener } from './large-body.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
-import {
-  rankReplicas,
-  takeBackoffDelayMs,
-  getBodySourceDeps,
-  shortenDeadlineIfUnreachable,
-  getRemainingMs,
-  type OperationContext,
-} from './operation-context.ts';
+import { isRemoved, rankReplicas, takeBackoffDelayMs, getBodySourceDeps, shortenDeadlineIfUnreachable, getRemainingMs, type OperationContext } from './operation-context.ts';
 import type { QuorumWriteResult } from './quorum-write.ts';
 
 interface Round {
   readonly view: ClusterView;
   readonly sets: ReplicaSets;
   readonly tally: ReadTally;
+  readonly corruptCopies: CorruptCopies;
   /** The replica from which the body was requested. */
   readonly bodyReplicaId: NodeId | null;
   bodyReply: ReadReply | null;
@@ -66,8 +62,6 @@ interface Round {
 
 /** One such round may have raced with an overwrite. More allow for a transient disk error. */
 const MAX_ROUNDS_WITHOUT_BODY = 3;
-/** Allows for a transient disk error. */
-const MAX_ROUNDS_WITHOUT_RECORD = 3;
 
 export class QuorumRead {
   readonly #context: OperationContext;
@@ -81,9 +75,6 @@ export class QuorumRead {
   #attempt = 0;
   /** The last body that was missing on every replica, and in how many rounds. */
   #missingBody: { readonly bodyId: BodyId; readonly rounds: number } | null = null;
-  /** The replicas whose latest reply was that their record is unreadable. */
-  #corruptReplicas: Set<NodeId> | null = null;
-  #roundsWithoutRecord = 0;
 
   /**
    * @param writeBack - Queues a write-back for this key.
@@ -126,6 +117,7 @@ export class QuorumRead {
       view,
       sets,
       tally: new ReadTally(sets, this.#context.rules),
+      corruptCopies: new CorruptCopies(sets, this.#context.rules, (id) => isRemoved(layout, id)),
       bodyReplicaId,
       bodyReply: null,
       unqueriedReplicas: order.slice(quorum),
@@ -149,10 +141,6 @@ export class QuorumRead {
       else this.#requestBallot(round, id);
     });
     if (round.unqueriedReplicas.length > 0) this.#startHedgeTimer(round);
-  }
-
-  #isRecordLost(sets: ReplicaSets): boolean {
-    return this.#corruptReplicas !== null && new JointQuorum(sets).isImpossible(this.#corruptReplicas);
   }
 
   /** Orders the replicas: this node, other healthy replicas from a random offset, slow ones, then unreachable ones. */
@@ -217,10 +205,6 @@ export class QuorumRead {
     );
     void this.#context.caller.call<'read'>(target, request, timeoutMs).then((outcome) => {
       const reply = outcome.kind === 'reply' ? outcome.reply : null;
-      // A round ends once a majority has failed, so late replies count too.
-      if (reply?.kind === 'fault' && reply.code === 'DHT_ERR_DATA_DAMAGED')
-        (this.#corruptReplicas ??= new Set()).add(id);
-      else if (reply?.kind === 'read-reply') this.#corruptReplicas?.delete(id);
       if (round !== this.#round) return;
       round.readsInFlight--;
       if (reply?.kind === 'stale-epoch') {
@@ -238,12 +222,15 @@ export class QuorumRead {
     });
   }
 
-  #recordReply(round: Round, id: NodeId, accepted: AcceptedValue | null | 'failed'): void {
+  #recordReply(round: Round, id: NodeId, reported: CopyReport['accepted']): void {
     round.pendingReplyCount--;
-    if (accepted === 'failed') round.tally.fail(id);
-    else {
-      round.replies.push({ id, accepted: accepted?.ballot ?? ZERO_BALLOT });
-      round.tally.add(id, accepted);
+    if (reported !== 'failed') round.replies.push({ id, accepted: reported?.ballot ?? ZERO_BALLOT });
+    for (const { nodeId, accepted } of round.corruptCopies.add(id, reported)) {
+      // Once a quorum of readable copies has replied, a higher corrupt one was never chosen.
+      const isLost = accepted !== 'failed' && isLostRecord(accepted?.record);
+      if (isLost && round.corruptCopies.hasFoundLoss && round.tally.decision !== 'wait') break;
+      if (accepted === 'failed') round.tally.fail(nodeId);
+      else round.tally.add(nodeId, accepted);
     }
     this.#evaluate(round);
     this.#matchBallots(round);
@@ -251,7 +238,10 @@ export class QuorumRead {
 
   #evaluate(round: Round): void {
     const { tally } = round;
-    const { decision } = tally;
+    const { decision, highest } = tally;
+    // An error needs no write-back, which would replace the corrupt copies.
+    if (decision === 'split' && round.corruptCopies.hasFoundLoss && isLostRecord(highest?.record))
+      return this.#deliver(round, highest, []);
     if (
       decision !== 'agreed' &&
       round.unqueriedReplicas.length > 0 &&
@@ -264,11 +254,6 @@ export class QuorumRead {
       case 'wait':
         return;
       case 'impossible':
-        if (this.#isRecordLost(round.sets) && ++this.#roundsWithoutRecord >= MAX_ROUNDS_WITHOUT_RECORD) {
-          this.#endRound(round);
-          const detail = 'the record is corrupt on too many replicas to form a quorum';
-          return this.#onComplete({ kind: 'unavailable', code: 'DHT_ERR_DATA_LOST', detail });
-        }
         if (round.unreachableReplicas !== null)
           this.#deadline = shortenDeadlineIfUnreachable(
             this.#context,
@@ -366,6 +351,7 @@ export class QuorumRead {
       return;
     }
     const { record } = value;
+    if (isLostRecord(record)) return this.#onComplete({ kind: 'unavailable', ...RECORD_LOST, lostRecord: record });
     if (!this.#wantBody) {
       this.#completeStreamed(record, createReplicaBodyOpener(this.#context, this.#name, record.body, holders));
       return;

@@ -32,14 +32,7 @@ import {
 } from '../register/write-operation.ts';
 import { DownloadProgress } from '../bodies/download-progress.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
-import {
-  rankReplicas,
-  takeBackoffDelayMs,
-  shortenDeadlineIfUnreachable,
-  isQuorumOutOfSpace,
-  getRemainingMs,
-  type OperationContext,
-} from './operation-context.ts';
+import { isRemoved, rankReplicas, takeBackoffDelayMs, shortenDeadlineIfUnreachable, isQuorumOutOfSpace, getRemainingMs, type OperationContext } from './operation-context.ts';
 import { buildOutOfSpaceRejection, parseOutOfSpace, type WriteRejection } from '../bodies/rejection.ts';
 
 /** The cluster view and the accepting replicas (`chosenBy`) of the final round, which are reported to the client. */
@@ -173,7 +166,7 @@ export class QuorumWrite {
     };
     this.#round = round;
     this.#attempt++;
-    this.#operation.begin(ballot, sets, view.unreachable, this.#task.firstSent);
+    this.#operation.begin(ballot, sets, view.unreachable, this.#task.firstSent, (id) => isRemoved(layout, id));
     const { name, intent, origin } = this.#task;
     const body = Buffer.isBuffer(this.#body) && this.#body.length > 0 ? this.#body : null;
     const descriptor = intent.kind === 'update' && body !== null ? intent.body : null;

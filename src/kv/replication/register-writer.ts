@@ -14,11 +14,11 @@ import { MAX_CLIENT_CLOCK_SKEW_MS, MAX_NAME_BYTES } from '../../common/domain/li
 import { CLIENT_ALWAYS_WAITING, type WriteReceipt } from '../../common/domain/object-operation.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { NotApplied, UpdateOutcome, UpdateRequest } from '../../common/domain/register-update.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { describeEmptyBody, type RecordBody } from '../../common/domain/stored-object.ts';
 import { findOwner } from '../../cluster/ring/owner.ts';
 import { findMember, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
 import type { WriteOrigin } from '../../storage/register-store.ts';
-import { describeEmptyBody, type UpdateIntent } from '../register/proposal.ts';
+import type { UpdateIntent } from '../register/proposal.ts';
 import type { FirstAttemptTime } from '../register/write-operation.ts';
 import { getBodyLocation } from './body-stager.ts';
 import { KeyQueue } from './key-queue.ts';
@@ -79,11 +79,14 @@ export class RegisterWriter {
     return this.#scheduler.run(name, 'multi-step', createDeadline(this.#context), work);
   }
 
-  /** Re-proposes the key's current value above `minBallot`. Resolves to true once it, or its absence, is chosen. */
+  /**
+   * Re-proposes the key's current value above `minBallot`. Resolves to true once it, or its absence, is chosen, or if
+   * its record is lost, which no retry would change.
+   */
   writeBack(name: string, minBallot: Ballot): Promise<boolean> {
     return new Promise((resolve) => {
       this.runWriteBack(name, minBallot, createDeadline(this.#context), (outcome) => {
-        resolve(outcome.kind === 'completed' && outcome.result.kind === 'unchanged');
+        resolve(outcome.kind === 'completed');
       });
     });
   }
@@ -140,8 +143,9 @@ export class RegisterWriter {
     { deadline, firstSent, onConflict }: Pick<WriteTask, 'deadline' | 'firstSent' | 'onConflict'>,
   ): Promise<UpdateOutcome> {
     const { name, change, body = null, above = ZERO_BALLOT, isClientWaiting = CLIENT_ALWAYS_WAITING } = request;
+    const { replacesLost = false } = request;
     const opId = this.#assignOpId(request);
-    const intent: UpdateIntent = { kind: 'update', opId, change, body: body?.descriptor ?? null, above };
+    const intent: UpdateIntent = { kind: 'update', opId, change, body: body?.descriptor ?? null, above, replacesLost };
     const location = body && getBodyLocation(body);
     if (location?.kind === 'inline') location.isSent = true;
     const task: WriteTask = {

@@ -48,6 +48,7 @@ import { getBallotToExceed, decideAccept, decidePrepare, type AcceptorState } fr
 import type { AcceptedValue } from '../register/read-decision.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
+import { isCorruptCopy } from '../../common/domain/lost-record.ts';
 import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import {
   isBodyStored,
@@ -65,6 +66,7 @@ import { HotKeyHistory, type HotKeyHistoryOptions } from './hot-key-history.ts';
 import { TurnQueues } from './turn-queues.ts';
 import { PendingDownloads, type PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
 import { toFaultReply } from '../bodies/rejection.ts';
+import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/corrupt-copy.ts';
 
 export interface ReplicaDeps {
   readonly store: RegisterStore;
@@ -335,6 +337,7 @@ export class Replica {
     const summary = store.getSummary(key);
     const accepted = await this.#loadAccepted(key, request.name, summary, store.whenDurable(key));
     if (typeof accepted === 'string') return buildReadFault(accepted);
+    if (isCorruptCopy(accepted?.record)) return buildReadFault('unreadable');
     const body = accepted?.record.kind === 'object' ? accepted.record.body : null;
     return {
       kind: 'inspect-reply',
@@ -410,7 +413,7 @@ export class Replica {
     return { kind: 'admitted', layout, key, summary, state };
   }
 
-  /** Loads the accepted record and waits for the given log write to become durable. */
+  /** Loads the accepted record, or describes it if it is corrupt, and waits for the given log write to become durable. */
   async #loadAccepted(
     key: ObjectKey,
     name: string,
@@ -421,7 +424,12 @@ export class Replica {
       await this.#waitDurable(logWrite);
       return null;
     }
-    const loadPromise = this.#deps.store.load(key, summary).catch(classifyReadError);
+    const { store, sleeper } = this.#deps;
+    const loadPromise = loadUnlessCorrupt(store, key, summary, () => sleeper.wait(READ_RETRY_DELAY_MS))
+      .then(async (found) =>
+        found === 'corrupt' ? { name, record: await describeCorruptRecord(store, key, summary) } : found,
+      )
+      .catch(classifyReadError);
     await this.#waitDurable(logWrite);
     const loaded = await loadPromise;
     if (typeof loaded === 'string') return loaded;

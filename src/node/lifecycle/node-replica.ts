@@ -6,6 +6,7 @@ import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { computeObjectKey } from '../../common/domain/hasher.ts';
+import { isLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
 import { getKeyPosition, getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Disk } from '../../common/ports/disk.ts';
@@ -71,6 +72,7 @@ export class NodeReplica implements LocalReplica {
     const key = computeObjectKey(name, layout.keyBits);
     const summary = store.getSummary(key);
     const record = summary?.kind === 'object' ? (await store.load(key, summary))?.record : null;
+    if (isLostRecord(record)) throw new DhtError('DHT_ERR_DATA_DAMAGED', RECORD_LOST.detail);
     return record?.kind === 'object' ? record : null;
   }
 

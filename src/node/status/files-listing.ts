@@ -56,8 +56,8 @@ export async function listFilesPage(
   for (let offset = 0; offset < entries.length; offset += RECORD_LOAD_CONCURRENCY) {
     const objects = await Promise.all(
       entries.slice(offset, offset + RECORD_LOAD_CONCURRENCY).map(async (entry) => {
-        const record = entry.kind === 'object' && !entry.isHidden ? await store.load(entry.key, entry) : null;
-        return record === null ? null : { name: record.name, key: entry.key };
+        const name = entry.kind === 'object' && !entry.isHidden ? await store.findName(entry.key) : null;
+        return name === null ? null : { name, key: entry.key };
       }),
     );
     for (const object of objects) {

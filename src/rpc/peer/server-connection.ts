@@ -14,15 +14,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import { freeBody } from '../../common/domain/body-memory.ts';
 import { decodeMessage } from '../protocol/codec.ts';
 import type { Frame } from '../protocol/frame.ts';
-import {
-  getChannel,
-  canFreeBody,
-  isRequest,
-  type FaultReply,
-  type PeerReply,
-  type PeerRequest,
-  type RequestKind,
-} from '../protocol/message.ts';
+import { adaptReply, getChannel, canFreeBody, isRequest, type FaultReply, type PeerReply, type PeerRequest, type RequestKind } from '../protocol/message.ts';
 import { FrameStream, type CloseReason } from './frame-stream.ts';
 import type { LocalNode } from './local-node.ts';
 import type { PeerIdentity, RequestHandler } from './peer-caller.ts';
@@ -162,7 +154,7 @@ export class ServerConnection {
     this.#requestsInFlight--;
     this.#bytesInFlight -= bytes;
     if (canFreeBody(request.kind) && reply.kind !== 'fault') freeBody(body);
-    this.#reply(reqId, reply);
+    this.#reply(reqId, adaptReply(reply, this.#frames.version));
     this.#resumeIfBelowLimits();
   }
 

@@ -107,6 +107,21 @@ export class LocalBodies {
     return this.#deps.state.locateBody(key, bodyId, this.#deps.clock.monotonicNow());
   }
 
+  /** Returns null if the body is not stored or is corrupt. Disk errors propagate. */
+  async describe(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null> {
+    const location = this.locate(key, bodyId);
+    if (location === null) return null;
+    const { at, size } = location;
+    if (at === BODY_IN_FILE) {
+      const metadata = await this.#files.readMetadata(bodyId);
+      return metadata && { bodyId, size, sha256: metadata.sha256, where: 'file', chunkCrcs: [] };
+    }
+    const stored = await this.read(key, bodyId, 0, size);
+    if (stored === null) return null;
+    const sha256 = createHash('sha256').update(stored.bytes).digest('hex');
+    return { bodyId, size, sha256, where: 'inline', chunkCrcs: [] };
+  }
+
   /** Caches a newly written inline body, which is likely to be read soon. */
   cacheBody(at: number, body: Buffer): void {
     this.#cache.put(at, body);

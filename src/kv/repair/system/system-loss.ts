@@ -9,10 +9,10 @@ import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { objectKey } from '../../../common/domain/hasher.ts';
 import type { Layout } from '../../../common/domain/layout.ts';
 import { AUTH_REQUIRED_NAME } from '../../../common/domain/partition.ts';
+import { describeEmptyBody } from '../../../common/domain/stored-object.ts';
 import { getSlice, type SystemRecord } from '../../../common/encoding/system-record-encoding.ts';
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
 import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';
-import { describeEmptyBody } from '../../register/proposal.ts';
 import { SystemHolder, type HolderContext } from './system-holder.ts';
 
 export const SYSTEM_LOSS_DETAIL =

@@ -14,7 +14,7 @@ import type { BodyId, ClusterId, Epoch, NodeId } from '../../../../src/common/do
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';
 import type { SpaceLevel } from '../../../../src/common/domain/space-level.ts';
-import type { ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
+import { type RecordBody, type ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
 import type { RepairStore } from '../../../../src/kv/repair/repair.ts';
 import type { LogRecord } from '../../../../src/storage/log/log-record.ts';
@@ -246,6 +246,13 @@ export class MemoryStore implements RepairStore {
     return bytes ?? (this.#state.hasEmptyBody(key, bodyId) ? Buffer.alloc(0) : null);
   }
 
+  async describeBody(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null> {
+    const stored = await this.readBody(key, bodyId, 0, Infinity);
+    if (stored === null) return null;
+    const where = stored.size > this.#options.bodies.inlineBytesMax ? 'file' : 'inline';
+    return { bodyId, size: stored.size, sha256: hash('sha256', stored.bytes, 'hex'), where, chunkCrcs: [] };
+  }
+
   hasBody(key: ObjectKey, bodyId: BodyId): boolean {
     return this.#findBody(key, bodyId) !== null;
   }
@@ -375,8 +382,9 @@ export class MemoryStore implements RepairStore {
     return { level: 'ample' };
   }
 
-  findName(): Promise<string | null> {
-    return Promise.resolve(null);
+  findName(key: ObjectKey): Promise<string | null> {
+    const { entries } = this.scanNames('', null, Number.MAX_SAFE_INTEGER);
+    return Promise.resolve(entries.find((entry) => entry.key === key)?.name ?? null);
   }
 
   verify(): Promise<VerifyResult> {

@@ -5,6 +5,7 @@ import type { GetOutcome } from '../../../../src/common/domain/object-operation.
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
 import { parseBallot } from '../../../../src/common/domain/ballot.ts';
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import {
   flushMicrotasks,
   createSingleRangeLayout,
@@ -420,17 +421,17 @@ describe('reads', () => {
     cluster.node(1).store.corruptBody(summary.bodyId, null);
     expect(getBodyText(await get(cluster, cluster.node(0)))).toBe('good');
   });
-  test.each([0, 1, 2])('report a lost record only if a majority says so (%i down)', async (downCount) => {
+  test.each([0, 1, 2])('report a lost record only if every replica says so (%i down)', async (downCount) => {
     await put(cluster, cluster.node(0), 'x');
     await flushMicrotasks();
-    for (const { store } of cluster.nodes) store.load = () => Promise.reject(new Error('Checksum mismatch.'));
+    for (const { store } of cluster.nodes) store.load = () => Promise.reject(new DhtError('DHT_ERR_DATA_DAMAGED', 'Checksum mismatch.'));
     const fault = isolate(...cluster.nodes.slice(0, downCount).map(({ id }) => id));
     cluster.injectFault = (from, to, { kind }) => (kind === 'read' ? fault(from, to) : undefined);
     const request = { prefix: '', delimiter: null, limit: 10, cursor: null } as const;
     const { coordinator } = cluster.node(3);
     const page = await cluster.clock.runUntilSettled(coordinator.list({ ...request, records: 'all' }));
     for (const outcome of [page, await get(cluster, cluster.node(3))])
-      expect(outcome).toMatchObject({ code: downCount === 2 ? 'DHT_ERR_NO_QUORUM' : 'DHT_ERR_DATA_LOST' });
+      expect(outcome).toMatchObject({ code: downCount > 0 ? 'DHT_ERR_NO_QUORUM' : 'DHT_ERR_DATA_LOST' });
     expect(await cluster.clock.runUntilSettled(coordinator.list(request))).toMatchObject({ objects: [{ name: 'n' }] });
   });
   test('hedge the body fetch if a replica hangs after returning the record', async () => {

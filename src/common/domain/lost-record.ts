@@ -1,0 +1,39 @@
+/**
+ * Placeholders for a record that cannot be read. They carry what the index knows about it: its version, whether it is
+ * hidden, and its body if that is intact. Their values are not JSON, so no release can mistake them for an object.
+ *
+ * A *corrupt copy* describes one replica, appears only in replies, and is never stored. A *lost record* means that no
+ * replica can read the value. It is stored only when a rebalance must move it. Source: protocol#lost-records.
+ */
+import { DhtError } from './error-catalog.ts';
+import type { LiveRecord, ObjectRecord } from './stored-object.ts';
+
+export const CORRUPT_COPY_VALUE = '\0corrupt';
+const LOST_RECORD_VALUE = '\0lost';
+
+export const RECORD_LOST = {
+  code: 'DHT_ERR_DATA_LOST',
+  detail: 'the metadata record is corrupt on every replica that has it',
+} as const;
+
+export function isCorruptCopy(record: ObjectRecord | null | undefined): boolean {
+  return record?.kind === 'object' && record.value === CORRUPT_COPY_VALUE;
+}
+
+export function isLostRecord(record: ObjectRecord | null | undefined): boolean {
+  return record?.kind === 'object' && record.value === LOST_RECORD_VALUE;
+}
+
+export function toLostRecord(corruptCopy: LiveRecord): LiveRecord {
+  return { ...corruptCopy, value: LOST_RECORD_VALUE };
+}
+
+export function isDataLost(error: unknown): boolean {
+  return error instanceof DhtError && error.code === 'DHT_ERR_DATA_LOST';
+}
+
+/** A rejection handler that turns lost data into null. */
+export function ignoreLost(error: unknown): null {
+  if (isDataLost(error)) return null;
+  throw error;
+}

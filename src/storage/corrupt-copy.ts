@@ -1,0 +1,52 @@
+/** Describes a corrupt record from its index entry, which is intact. Source: protocol#lost-records. */
+import { getBallotWallMs } from '../common/domain/ballot.ts';
+import { DhtError } from '../common/domain/error-catalog.ts';
+import { CORRUPT_COPY_VALUE } from '../common/domain/lost-record.ts';
+import type { ObjectKey } from '../common/domain/ring-position.ts';
+import { describeEmptyBody, type ObjectRecord } from '../common/domain/stored-object.ts';
+import type { LoadedRecord, RegisterStore, RegisterSummary } from './register-store.ts';
+import { catchUnreadable, readWithRetry } from './unreadable.ts';
+
+/**
+ * Like `RegisterStore.load`, but returns `corrupt` for a checksum mismatch or a repeated media error.
+ *
+ * @throws DhtError DHT_ERR_DISK_FAILED if the read failed but the record may be intact.
+ */
+export async function loadUnlessCorrupt(
+  store: Pick<RegisterStore, 'load'>,
+  key: ObjectKey,
+  summary: RegisterSummary,
+  retryDelay: () => Promise<void>,
+): Promise<LoadedRecord | null | 'corrupt'> {
+  try {
+    const result = await readWithRetry(async () => ({ loaded: await store.load(key, summary) }), retryDelay);
+    return result === null ? 'corrupt' : result.loaded;
+  } catch (error) {
+    if (error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED') return 'corrupt';
+    throw error;
+  }
+}
+
+/**
+ * Returns a corrupt copy (lost-record.ts) or, for a tombstone, an equivalent tombstone. Either has lost its operation
+ * history, so a retry of an earlier write has an unknown outcome (R9).
+ */
+export async function describeCorruptRecord(
+  store: Pick<RegisterStore, 'describeBody'>,
+  key: ObjectKey,
+  { kind, version, bodyId, isHidden }: RegisterSummary,
+): Promise<ObjectRecord> {
+  const base = { version, ops: [], historyWatermark: version };
+  if (kind === 'tombstone') return { kind, ...base };
+  const body = bodyId === null ? null : await catchUnreadable(store.describeBody(key, bodyId));
+  return {
+    kind: 'object',
+    ...base,
+    body: body ?? describeEmptyBody(version),
+    contentType: '',
+    meta: [],
+    createdMs: getBallotWallMs(version),
+    value: CORRUPT_COPY_VALUE,
+    ...(isHidden && { isHidden }),
+  };
+}

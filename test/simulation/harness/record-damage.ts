@@ -1,0 +1,31 @@
+/** A fault that corrupts the record of one register on one running node. */
+import { objectKey } from '../../../src/common/domain/hasher.ts';
+import { RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES } from '../../../src/storage/log/log-format.ts';
+import type { RecordLocation } from '../../../src/storage/store-state.ts';
+import type { SimNode } from './sim-node.ts';
+
+/** The offset of the log position in a segment's header (log-format.ts). */
+const POSITION_OFFSET = 24;
+
+/**
+ * Flips one bit of the node's accepted record. The node sees it once the record has left its cache.
+ *
+ * @returns A function that flips the bit back, or null if the node has no such record.
+ */
+export function corruptRecord(node: SimNode, name: string): (() => void) | null {
+  const instance = node.instance();
+  const layout = instance?.layout() ?? null;
+  const summary = layout && instance?.store.getSummary(objectKey(name, layout.keyBits));
+  if (!summary || summary.kind === 'none') return null;
+  const { position } = summary.recordLocation as RecordLocation;
+  const [segment] = [...node.disk.snapshot()]
+    .filter(([, bytes]) => bytes.length >= SEGMENT_HEADER_BYTES && bytes.toString('latin1', 0, 6) === 'dhtlog')
+    .map(([path, bytes]) => ({ path, offset: position - Number(bytes.readBigUInt64BE(POSITION_OFFSET)) }))
+    .filter(({ offset }) => offset >= 0)
+    .sort((a, b) => a.offset - b.offset);
+  if (segment === undefined) return null;
+  const flip = (): void =>
+    node.disk.flipBit(segment.path, SEGMENT_HEADER_BYTES + segment.offset + RECORD_HEADER_BYTES, 2);
+  flip();
+  return flip;
+}
