@@ -133,10 +133,7 @@ export class Documents {
   }
 
   /** Lists the names that start with `prefix`, in order and with the prefix removed. */
-  async listNames(
-    prefix: string,
-    { after = null, limit = Infinity }: NamePage = {},
-  ): Promise<readonly string[]> {
+  async listNames(prefix: string, { after = null, limit = Infinity }: NamePage = {}): Promise<readonly string[]> {
     const from = after === null ? null : { name: prefix + after, isInclusive: false };
     const names: string[] = [];
     let cursor: string | null = null;

@@ -25,6 +25,7 @@ import {
   MAX_RECORD_CHUNK_CRCS,
   MAX_RECORD_VALUE_BYTES,
 } from '../common/domain/limits.ts';
+import { isLostRecord } from '../common/domain/lost-record.ts';
 import type { RestoreProgress } from '../common/domain/restore.ts';
 import type { ObjectKey, Position, TokenRange } from '../common/domain/ring-position.ts';
 import { type RecordBody, type ObjectRecord } from '../common/domain/stored-object.ts';
@@ -377,6 +378,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       this.#reportCorruption(`checksum mismatch in the record at log position ${recordAt}`, null);
       return { bytes: recordBytes, isIntact: false };
     }
+    if (isLostRecord(loaded.record)) return { bytes: recordBytes, isIntact: !isUnchanged() };
     if (loaded.record.kind !== 'object' || bodyId === null) return { bytes: recordBytes, isIntact: true };
     const isIntact = await this.#bodies.verify(key, loaded.record.body, throttle);
     return { bytes: recordBytes + loaded.record.body.size, isIntact: isIntact || !isUnchanged() };
@@ -525,6 +527,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     const bodyAt = record.kind === 'object' ? (this.#bodies.locate(key, record.body.bodyId)?.at ?? 0) : 0;
     const commit = this.#commitChange({ kind: 'accept', key, name, ballot, bodyAt, record }, null, key, origin);
     this.#onAccept?.(key, name);
+    if (isLostRecord(record)) this.#deps.onCorruption('a rebalance moved a lost record here', key);
     return commit;
   }
 

@@ -24,6 +24,7 @@ import {
   parseCursor,
   type ListPosition,
 } from '../../src/common/domain/list-cursor.ts';
+import { isLostRecord, RECORD_LOST, toLostRecord } from '../../src/common/domain/lost-record.ts';
 import { compareNames } from '../../src/common/domain/name-order.ts';
 import type {
   BodyReader,
@@ -44,7 +45,12 @@ import type {
   UpdateRequest,
 } from '../../src/common/domain/register-update.ts';
 import { ALL_RULES } from '../../src/common/domain/rules.ts';
-import { describeEmptyBody, type LiveRecord, type ObjectRecord, type RecordBody } from '../../src/common/domain/stored-object.ts';
+import {
+  describeEmptyBody,
+  type LiveRecord,
+  type ObjectRecord,
+  type RecordBody,
+} from '../../src/common/domain/stored-object.ts';
 import {
   put,
   putStream,
@@ -128,6 +134,14 @@ export class MemoryObjects implements Registers {
       .filter(([, { record }]) => record.kind === 'object')
       .map(([name]) => name)
       .sort(compareNames);
+  }
+
+  /** Replaces a live record with what remains of it when it is corrupt on every replica. */
+  loseRecord(name: string): void {
+    const entry = this.entries.get(name);
+    assert(entry?.record.kind === 'object', 'only a live record can be lost');
+    const rest = { ops: [], historyWatermark: entry.record.version, contentType: '', meta: [], hasWork: false };
+    this.entries.set(name, { ...entry, record: toLostRecord({ ...entry.record, ...rest }) });
   }
 
   /** Returns the costs since the last call, and resets them. */
@@ -219,6 +233,7 @@ export class MemoryObjects implements Registers {
     const entry = this.entries.get(name);
     if (entry?.record.kind !== 'object') return { kind: 'absent' };
     const { record, body } = entry;
+    if (isLostRecord(record)) return { kind: 'unavailable', ...RECORD_LOST, lostRecord: record };
     return {
       kind: 'found',
       record,
@@ -255,12 +270,14 @@ export class MemoryObjects implements Registers {
       if (commonPrefix !== null) commonPrefixes.push(commonPrefix);
       else {
         const { size } = record.body;
+        if (records === 'all' && isLostRecord(record) && request.includesCorrupt !== true)
+          return { kind: 'failed', ...RECORD_LOST };
         objects.push({
           name,
           size,
           etag: `"${formatBallot(record.version)}"`,
           modified: new Date(getBallotWallMs(record.version)).toISOString(),
-          ...(records === 'all' && { record }),
+          ...(records === 'all' && (isLostRecord(record) ? { lostRecord: record } : { record })),
         });
       }
     }
@@ -311,12 +328,12 @@ export class MemoryObjects implements Registers {
   }
 
   #runRound(request: UpdateRequest): WriteResult {
-    const { name, change, body = null, above = ZERO_BALLOT, fingerprint } = request;
+    const { name, change, body = null, above = ZERO_BALLOT, fingerprint, replacesLost = false } = request;
     const clientOpId = request.opId && fingerprint ? withFingerprint(request.opId, fingerprint) : request.opId;
     const opId = request.isIdempotent === true ? null : (clientOpId ?? (this.#nextId() as OpId));
     const record = this.entries.get(name)?.record;
     const ballot = this.#nextBallot(maxBallot(maxBallot(above, this.watermark), record?.version ?? ZERO_BALLOT));
-    const intent = { kind: 'update', opId, change, body: body?.descriptor ?? null, above } as const;
+    const intent = { kind: 'update', opId, change, body: body?.descriptor ?? null, above, replacesLost } as const;
     const operation = new WriteOperation(intent, ALL_RULES);
     const { firstSentMs = null } = request;
     const hlc = this.checksFirstSentTime && firstSentMs !== null ? firstSentMs * HLC_STEPS_PER_MS : ballot.hlc;

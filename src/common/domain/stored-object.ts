@@ -74,4 +74,3 @@ export function describeEmptyBody({ hlc, nodeId }: Ballot): RecordBody {
   const bodyId = (hlc.toString(16) + nodeId).slice(0, ID_HEX_LENGTH) as BodyId;
   return { bodyId, size: 0, sha256: EMPTY_SHA256, where: 'inline', chunkCrcs: [] };
 }
-

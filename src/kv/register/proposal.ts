@@ -18,7 +18,13 @@ import type {
   RegisterWrite,
   UpdateRequest,
 } from '../../common/domain/register-update.ts';
-import { describeEmptyBody, MAX_OP_HISTORY, type ObjectRecord, type OpResult, type RecordBody } from '../../common/domain/stored-object.ts';
+import {
+  describeEmptyBody,
+  MAX_OP_HISTORY,
+  type ObjectRecord,
+  type OpResult,
+  type RecordBody,
+} from '../../common/domain/stored-object.ts';
 
 export interface UpdateIntent {
   readonly kind: 'update';

@@ -1,17 +1,17 @@
 /**
  * Repairs keys whose local record is unreadable or whose body is missing.
  *
- * The key's Paxos ballots remain in the index, so the replica still rejects lower ballots. The replica cannot report
- * the value, so it fails PREPARE and READ for the key instead of replying "no value". The repair is a write-back: a
- * Paxos round that re-proposes the value with the highest ballot among the other replicas. The ACCEPT phase of that
- * round restores the local record and body (R6). A value that only this replica had accepted was never chosen and may
- * be lost.
+ * The key's Paxos ballots remain in the index, so the replica still rejects lower ballots. The repair is a write-back: a
+ * Paxos round that re-proposes the highest value that any replica can read. The ACCEPT phase of that round restores the
+ * local record and body (R6). A value that only this replica had accepted was never chosen and may be lost.
  *
  * After each attempt, the key is verified on disk. If the key is still corrupt, the repair is retried with exponential
- * backoff. The queue is bounded; the next scrub finds any key that did not fit. Source: protocol#corruption, R5, R6,
- * R8, R16; [Amnesia17].
+ * backoff. The queue is bounded; the next scrub finds any key that did not fit. A lost record is rechecked too, but
+ * leaves the queue, so it cannot crowd out keys that can be repaired. Source: protocol#corruption, R5, R6, R8, R16;
+ * [Amnesia17].
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { LostItems } from '../../common/domain/lost-items.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -23,8 +23,11 @@ export interface CorruptionRepairDeps {
   /** Resolves to the object name, or null if this node no longer stores the key. */
   readonly findName: (key: ObjectKey) => Promise<string | null>;
   readonly isIntact: (key: ObjectKey) => Promise<boolean>;
+  readonly isRecordLost: (name: string) => Promise<boolean | 'unknown'>;
+  readonly lostItems: LostItems;
   readonly writeBack: (name: string) => Promise<boolean>;
   readonly onRepaired: () => void;
+  /** Called when every queued key has been repaired or found to be lost. */
   readonly onAllIntact: () => void;
 }
 
@@ -40,6 +43,8 @@ export class CorruptionRepair {
   readonly #options: CorruptionRepairOptions;
   /** Maps each key to its retry timer, or to null while a repair attempt is running. */
   readonly #pending = new Map<ObjectKey, Timer | null>();
+  /** The keys in `#pending` whose record is lost. The registry bounds their number. */
+  readonly #lost = new Set<ObjectKey>();
   #isStopped = false;
 
   constructor(deps: CorruptionRepairDeps, options: CorruptionRepairOptions) {
@@ -48,11 +53,19 @@ export class CorruptionRepair {
   }
 
   get pendingCount(): number {
-    return this.#pending.size;
+    return this.#pending.size - this.#lost.size;
   }
 
   add(key: ObjectKey): void {
-    if (this.#isStopped || this.#pending.has(key) || this.#pending.size >= this.#options.pendingMax) return;
+    if (this.#isStopped || this.#pending.has(key) || this.pendingCount >= this.#options.pendingMax) return;
+    this.#schedule(key, this.#options.delayMinMs);
+  }
+
+  /** Rechecks a lost record soon, because it has been overwritten. */
+  onAccepted(key: ObjectKey): void {
+    const timer = this.#lost.has(key) ? this.#pending.get(key) : null;
+    if (timer === null || timer === undefined) return;
+    timer.cancel();
     this.#schedule(key, this.#options.delayMinMs);
   }
 
@@ -60,6 +73,7 @@ export class CorruptionRepair {
     this.#isStopped = true;
     for (const timer of this.#pending.values()) timer?.cancel();
     this.#pending.clear();
+    this.#lost.clear();
   }
 
   #schedule(key: ObjectKey, delayMs: number): void {
@@ -78,16 +92,37 @@ export class CorruptionRepair {
 
   #complete(key: ObjectKey): void {
     this.#pending.delete(key);
-    if (this.#pending.size === 0) this.#deps.onAllIntact();
+    this.#clearLoss(key);
+    if (this.pendingCount === 0) this.#deps.onAllIntact();
+  }
+
+  #reportLoss(key: ObjectKey, name: string): void {
+    const { lostItems, clock, log, onAllIntact } = this.#deps;
+    lostItems.report({ key, name, part: 'record', sinceMs: clock.wallNow() });
+    if (this.#isStopped || this.#lost.has(key) || lostItems.get(key) === null) return;
+    this.#lost.add(key);
+    log.error('Record lost: no replica has a readable copy', { key });
+    if (this.pendingCount === 0) onAllIntact();
+  }
+
+  #clearLoss(key: ObjectKey): void {
+    this.#lost.delete(key);
+    this.#deps.lostItems.clear(key, 'record');
   }
 
   /** Resolves to true if no further attempt is needed. Never rejects: the store reports fatal errors itself. */
   async #attempt(key: ObjectKey): Promise<boolean> {
-    const { findName, isIntact, writeBack, log, onRepaired } = this.#deps;
+    const { findName, isIntact, isRecordLost, lostItems, writeBack, log, onRepaired } = this.#deps;
     try {
       if (await isIntact(key)) return true;
-      const name = await findName(key);
+      const name = lostItems.get(key)?.name ?? (await findName(key));
       if (name === null || this.#isStopped) return true;
+      const isLost = await isRecordLost(name);
+      if (isLost === true) {
+        this.#reportLoss(key, name);
+        return false;
+      }
+      if (isLost === false) this.#clearLoss(key);
       await writeBack(name);
       if (this.#isStopped || !(await isIntact(key))) return false;
       log.info('Repaired corrupt object', { key });

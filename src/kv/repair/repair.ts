@@ -13,6 +13,7 @@ import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { LostItems } from '../../common/domain/lost-items.ts';
+import type { Registers } from '../../common/domain/register-update.ts';
 import type { ObjectKey, Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { acceptsRepairs, type SpaceLevel } from '../../common/domain/space-level.ts';
@@ -60,7 +61,7 @@ export interface RepairDeps {
   readonly views: ViewSource;
   readonly transfers: Transfers;
   readonly lostItems: LostItems;
-  readonly coordinator: {
+  readonly coordinator: Pick<Registers, 'get'> & {
     /** Re-proposes the key's current value with a ballot higher than `above`. Resolves to true on success. */
     writeBack(name: string, above: Ballot): Promise<boolean>;
     writeBackInEpoch: WriteBackKeyFn;
@@ -261,7 +262,7 @@ function buildSyncDeps({
 }
 
 function createCorruptionRepair(
-  { clock, log, store, coordinator }: RepairDeps,
+  { clock, log, store, coordinator, lostItems }: RepairDeps,
   options: CorruptionRepairOptions,
   onRepaired: () => void,
 ): CorruptionRepair {
@@ -271,6 +272,11 @@ function createCorruptionRepair(
       log,
       findName: (key) => store.findName(key),
       isIntact: async (key) => (await store.verify(key, () => Promise.resolve())).isIntact,
+      isRecordLost: async (name) => {
+        const outcome = await coordinator.get({ name, consistency: 'linearizable', wantBody: false });
+        return outcome.kind === 'unavailable' && (outcome.lostRecord !== undefined || 'unknown');
+      },
+      lostItems,
       writeBack: (name) => coordinator.writeBack(name, ZERO_BALLOT),
       onRepaired,
       onAllIntact: () => {

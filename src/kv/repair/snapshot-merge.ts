@@ -240,7 +240,9 @@ export class SnapshotMerge {
     if (reply?.kind === 'fault' && reply.code === 'DHT_ERR_DATA_DAMAGED') return null;
     if (reply?.kind !== 'records-reply') throw createNoReplyError(source);
     const [record] = reply.records;
-    return record === undefined || isCorruptCopy(record.record) ? null : { ...record, bytes: reply.body ?? Buffer.alloc(0) };
+    return record === undefined || isCorruptCopy(record.record)
+      ? null
+      : { ...record, bytes: reply.body ?? Buffer.alloc(0) };
   }
 }
 

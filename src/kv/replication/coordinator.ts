@@ -166,7 +166,8 @@ export class Coordinator implements Registers {
       };
       if (request.consistency === 'one') {
         void readNearest(this.#context, name, wantBody, deadline).then((outcome) =>
- outcome === null ? this.#read(name, wantBody, deadline, done) : done(outcome));
+          outcome === null ? this.#read(name, wantBody, deadline, done) : done(outcome),
+        );
         return;
       }
       this.#read(name, wantBody, deadline, done);

@@ -31,7 +31,15 @@ import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/rin
 import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
 import { locateBody, createMemoryBodyOpener, createReplicaBodyOpener, type BodyOpener } from './large-body.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
-import { isRemoved, rankReplicas, takeBackoffDelayMs, getBodySourceDeps, shortenDeadlineIfUnreachable, getRemainingMs, type OperationContext } from './operation-context.ts';
+import {
+  isRemoved,
+  rankReplicas,
+  takeBackoffDelayMs,
+  getBodySourceDeps,
+  shortenDeadlineIfUnreachable,
+  getRemainingMs,
+  type OperationContext,
+} from './operation-context.ts';
 import type { QuorumWriteResult } from './quorum-write.ts';
 
 interface Round {

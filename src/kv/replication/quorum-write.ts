@@ -32,7 +32,15 @@ import {
 } from '../register/write-operation.ts';
 import { DownloadProgress } from '../bodies/download-progress.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
-import { isRemoved, rankReplicas, takeBackoffDelayMs, shortenDeadlineIfUnreachable, isQuorumOutOfSpace, getRemainingMs, type OperationContext } from './operation-context.ts';
+import {
+  isRemoved,
+  rankReplicas,
+  takeBackoffDelayMs,
+  shortenDeadlineIfUnreachable,
+  isQuorumOutOfSpace,
+  getRemainingMs,
+  type OperationContext,
+} from './operation-context.ts';
 import { buildOutOfSpaceRejection, parseOutOfSpace, type WriteRejection } from '../bodies/rejection.ts';
 
 /** The cluster view and the accepting replicas (`chosenBy`) of the final round, which are reported to the client. */

@@ -116,7 +116,10 @@ export async function assembleNode(
   const { replication, repair } = core;
   const file = new SystemCopyFile({ disk: diskMonitor.disk, log: deps.log }, directory);
   const systemRecords = new SystemRecords({ ...deps, caller, store, views: core.member.driver, file }, options.tuning);
-  store.setAcceptListener(systemRecords.onAccepted);
+  store.setAcceptListener((key, name) => {
+    systemRecords.onAccepted(key, name);
+    core.repair.corruptions.onAccepted(key);
+  });
   const configuration = createConfigurationCheck(deps, options, names.name, { ...peers, member: core.member });
   const reporter = new LocalReporter(deps.clock, { ...core, store, systemRecords, configuration });
   const collector = new ReportCollector({ clock: deps.clock, caller, views: core.member.driver });

@@ -14,7 +14,16 @@ import type { Clock } from '../../common/ports/clock.ts';
 import { freeBody } from '../../common/domain/body-memory.ts';
 import { decodeMessage } from '../protocol/codec.ts';
 import type { Frame } from '../protocol/frame.ts';
-import { adaptReply, getChannel, canFreeBody, isRequest, type FaultReply, type PeerReply, type PeerRequest, type RequestKind } from '../protocol/message.ts';
+import {
+  adaptReply,
+  getChannel,
+  canFreeBody,
+  isRequest,
+  type FaultReply,
+  type PeerReply,
+  type PeerRequest,
+  type RequestKind,
+} from '../protocol/message.ts';
 import { FrameStream, type CloseReason } from './frame-stream.ts';
 import type { LocalNode } from './local-node.ts';
 import type { PeerIdentity, RequestHandler } from './peer-caller.ts';

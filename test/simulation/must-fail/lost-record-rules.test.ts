@@ -11,12 +11,15 @@ async function readCorruptRecord(rules: Rules, third: 'stale' | 'down'): Promise
   await runOnThreeNodes(async (scenario, [a, b, c]) => {
     await scenario.put(a, 'file', 'old');
     await scenario.sleep(100);
-    if (third === 'stale') for (const node of [a, b]) scenario.partition(node, c);
+    if (third === 'stale') c.crash();
     await scenario.put(a, 'file', 'new');
     await scenario.sleep(100);
     for (const node of [a, b]) corruptRecord(node, 'file');
     if (third === 'down') c.crash();
-    else for (const node of [a, b]) scenario.heal(node, c);
+    else {
+      c.start();
+      await scenario.sleep(5_000);
+    }
     result = await readOrFail(scenario, a, 'file');
   }, createDamageScenario(rules));
   return result;

@@ -1,5 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { LostItems } from '../../../../src/common/domain/lost-items.ts';
 import type { Log } from '../../../../src/common/ports/log.ts';
 import { CorruptionRepair } from '../../../../src/kv/repair/corruption-repair.ts';
 import { getNextRetryDelayMs } from '../../../../src/kv/repair/retry-delay.ts';
@@ -16,6 +17,8 @@ test('forgets an unrepairable object soon after it is deleted', async () => {
       log,
       findName: () => Promise.resolve('n'),
       isIntact: () => Promise.resolve(clock.nowMs >= deletedAtMs),
+      isRecordLost: () => Promise.resolve(false),
+      lostItems: new LostItems(),
       writeBack: () => Promise.resolve(false),
       onRepaired: ignore,
       onAllIntact: ignore,
