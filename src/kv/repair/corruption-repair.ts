@@ -1,7 +1,7 @@
 /**
  * Repairs keys whose local record is unreadable or whose body is missing.
  *
- * The key's Paxos ballots remain in the index, so the replica still rejects lower ballots. The repair is a write-back: a
+ * The key's ballots remain in the index, so the replica still rejects lower ballots. The repair is a write-back: a
  * Paxos round that re-proposes the highest value that any replica can read. The ACCEPT phase of that round restores the
  * local record and body (R6). A value that only this replica had accepted was never chosen and may be lost.
  *

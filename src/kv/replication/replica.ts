@@ -413,7 +413,7 @@ export class Replica {
     return { kind: 'admitted', layout, key, summary, state };
   }
 
-  /** Loads the accepted record, or describes it if it is corrupt, and waits for the given log write to become durable. */
+  /** Loads the accepted record, or describes a corrupt one, and waits for the given log write to become durable. */
   async #loadAccepted(
     key: ObjectKey,
     name: string,
