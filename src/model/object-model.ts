@@ -65,7 +65,7 @@ export class ObjectModel {
       getRecoveryEpoch,
       flushOutbox: (bucket) => this.jobs.flushOutbox(bucket),
     });
-    const quotas = new Quotas(deps);
+    const quotas = new Quotas({ ...deps, isSingleNode, recountUsage: (name) => this.jobs.recountUsage(name) });
     this.changeFeed = new ChangeFeed(deps.clock);
     const transactions = new Transactions({
       ...deps,

@@ -16,6 +16,8 @@ export interface Backlog {
   readonly ageMs: number;
 }
 
+const MAX_NAMED_DELIVERIES = 1_000;
+
 export class JobMetrics {
   readonly #log: Log;
   readonly #tasks: Counter;
@@ -24,9 +26,16 @@ export class JobMetrics {
   readonly #backlog: Gauge;
   readonly #backlogAge: Gauge;
   readonly #events: Gauge;
+  /** The keys that the log has named since the outbox was last empty. */
+  readonly #named = new Set<string>();
 
-  /** @param getAgesMs - Called on each scrape. */
-  constructor(meter: Meter, log: Log, getAgesMs: () => { readonly scan: number; readonly usage: number }) {
+  /** @param getAgesMs - Called on each scrape, like `countStuck`. */
+  constructor(
+    meter: Meter,
+    log: Log,
+    getAgesMs: () => { readonly scan: number; readonly usage: number },
+    countStuck: () => number,
+  ) {
     this.#log = log;
     const allJobs = [...WORK_JOBS, ...SCAN_JOBS];
     // Prometheus reserves the label `job` for the scrape configuration.
@@ -65,7 +74,12 @@ export class JobMetrics {
       name: 'dht_jobs_usage_age_seconds',
       help: 'Age of the published bucket usage. One node publishes it; the others report 0.',
     });
+    const stuck = meter.gauge({
+      name: 'dht_jobs_stuck_deliveries',
+      help: "Keys in this node's own token ranges that a replication target or webhook rejects, or that are damaged.",
+    });
     meter.onScrape(() => {
+      stuck.set(countStuck());
       const { scan, usage } = getAgesMs();
       scanAge.set(Math.max(0, scan) / 1000);
       usageAge.set(Math.max(0, usage) / 1000);
@@ -81,6 +95,13 @@ export class JobMetrics {
     this.#log.debug('Background task failed; it will be retried', { kind, bucket, detail: String(error) });
   }
 
+  /** Names each key once. */
+  warnAboutStuckDelivery(name: string, error: unknown): void {
+    if (this.#named.has(name) || this.#named.size >= MAX_NAMED_DELIVERIES) return;
+    this.#named.add(name);
+    this.#log.warn('A change cannot be delivered; it will be retried', { name, detail: String(error) });
+  }
+
   recordScanned(records: number): void {
     this.#scanned.add(records);
   }
@@ -90,6 +111,7 @@ export class JobMetrics {
   }
 
   setBacklog(kind: WorkJob, { items, ageMs }: Backlog): void {
+    if (kind === 'outbox' && items === 0) this.#named.clear();
     this.#backlog.set(items, { kind });
     this.#backlogAge.set(ageMs / 1000, { kind });
   }

@@ -73,7 +73,12 @@ export class Jobs {
   readonly #recounts: UsageRecounts;
 
   constructor(deps: JobsDeps, options: JobsOptions) {
-    const metrics = new JobMetrics(deps.meter, deps.log, () => ({ scan: this.#scanner.ageMs, usage: reports.ageMs }));
+    const metrics = new JobMetrics(
+      deps.meter,
+      deps.log,
+      () => ({ scan: this.#scanner.ageMs, usage: reports.ageMs }),
+      () => this.countStuckDeliveries(),
+    );
     const services = { ...deps, metrics };
     const outbox = new Outbox(services);
     const backlog = new OutboxBacklog(services, options.maxBacklogEvents);
@@ -154,6 +159,11 @@ export class Jobs {
       .slice(0, MAX_BACKLOG_WEBHOOKS);
   }
 
+  /** Counts the deliveries in this node's own ranges that fail because their item is rejected or damaged. */
+  countStuckDeliveries(): number {
+    return this.#sweepers.reduce((sum, { stuckCount }) => sum + stuckCount, 0);
+  }
+
   /** Tries for a few seconds to deliver the events of a bucket that has no objects. Never rejects. */
   flushOutbox(bucket: Bucket): Promise<void> {
     return this.#outbox.flush(bucket);
@@ -173,8 +183,8 @@ export class Jobs {
     return readAllUsage(this.#deps.registers);
   }
 
-  /** Measures one bucket's usage now, which takes minutes for a large bucket. Never rejects. */
-  recountUsage(bucketName: string): Promise<void> {
+  /** Measures one bucket's usage now, which takes minutes for a large bucket. Resolves to false if that fails. */
+  recountUsage(bucketName: string): Promise<boolean> {
     return this.#recounts.request(bucketName);
   }
 }

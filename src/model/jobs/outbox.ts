@@ -17,6 +17,7 @@ import { formatRowName, getTablePrefix, parseRowName } from '../records/row-name
 import { scanRecords } from '../records/scan.ts';
 import { toSeq, type Seq } from '../records/seq.ts';
 import { getLiveRecord, KeyRegisters, type HeadSnapshot } from '../transaction/key-registers.ts';
+import { isItemFailure } from './item-error.ts';
 
 export interface Delivery {
   readonly bucket: Bucket;
@@ -28,7 +29,8 @@ export interface Delivery {
 /**
  * Resolves once the changes are durable at their destination. After a rejection or 30 seconds, they are delivered
  * again. An event is first delivered after all earlier events of its key, but can be repeated at any later time, even
- * concurrently through another node. Its `seq` identifies it.
+ * concurrently through another node. Its `seq` identifies it. An ItemError delays only this key, and any other error
+ * the whole bucket.
  */
 export type OutboxConsumer = (delivery: Delivery, subscription: string) => Promise<void>;
 
@@ -142,9 +144,11 @@ export class Outbox {
     const deliverAll = async (): Promise<void> => {
       for await (const { name, subscriptions, segmentId } of this.#listWaiting(bucket)) {
         if (elapsedMs(startedAt, scope.clock.monotonicNow()) >= FLUSH_TIMEOUT_MS) return;
-        const deliveries = subscriptions
-          .filter((id) => !failed.has(id))
-          .map((id) => this.deliver(name, id, { segmentId, maxBatches: Infinity }).catch(() => failed.add(id)));
+        const deliver = (id: string): Promise<unknown> =>
+          this.deliver(name, id, { segmentId, maxBatches: Infinity }).catch(
+            (error: unknown) => isItemFailure(error) || failed.add(id),
+          );
+        const deliveries = subscriptions.filter((id) => !failed.has(id)).map(deliver);
         await Promise.all(deliveries);
       }
     };

@@ -10,11 +10,11 @@ import type { Clock } from '../../common/ports/clock.ts';
 
 export interface QueuedTask {
   readonly lane: string;
-  /** A task is refused while another with the same ID waits or runs in its lane. */
+  /** A task is refused while another with the same ID waits or runs in any lane. */
   readonly id: string;
   /** The register in which the sweep found the task. */
   readonly name: string;
-  /** Resolves to whether the task succeeded. Must not reject. */
+  /** Resolves to false if the task failed in a way that the lane's other tasks probably will. Must not reject. */
   readonly run: () => Promise<boolean>;
 }
 
@@ -28,8 +28,6 @@ const MAX_PAUSE_MS = 30_000;
 
 class Lane {
   waiting: QueuedTask[] = [];
-  /** The IDs of the waiting and running tasks. */
-  readonly ids = new Set<string>();
   running = 0;
   /** Consecutive failures. */
   failures = 0;
@@ -52,6 +50,8 @@ export class TaskQueue {
   readonly #concurrency: number;
   readonly #getShare: () => number;
   readonly #lanes = new Map<string, Lane>();
+  /** The IDs of the waiting and running tasks. */
+  readonly #ids = new Set<string>();
   /** The lanes that can start a task, in round-robin order. */
   readonly #ready = new Set<Lane>();
   #running = 0;
@@ -73,12 +73,12 @@ export class TaskQueue {
     const lane = this.#lanes.get(task.lane) ?? new Lane();
     this.#lanes.set(task.lane, lane);
     lane.isOffered = true;
-    if (lane.ids.has(task.id) || (lane.resumeAfter !== null && compareNames(task.name, lane.resumeAfter) <= 0)) return;
+    if (this.#ids.has(task.id) || (lane.resumeAfter !== null && compareNames(task.name, lane.resumeAfter) <= 0)) return;
     lane.hasRefused ||=
       lane.waiting.length >= MAX_LANE_LENGTH || this.#queued >= this.#scale(MAX_QUEUED_TASKS) || this.#isPaused(lane);
     if (lane.hasRefused) return;
     lane.resumeAfter = task.name;
-    lane.ids.add(task.id);
+    this.#ids.add(task.id);
     lane.waiting.push(task);
     this.#queued++;
     this.#startTasks(lane);
@@ -87,7 +87,7 @@ export class TaskQueue {
   /** Call after each sweep. */
   endSweep(): void {
     for (const [key, lane] of this.#lanes) {
-      if (!lane.isOffered && lane.ids.size === 0 && !this.#isPaused(lane)) this.#lanes.delete(key);
+      if (!lane.isOffered && lane.running + lane.waiting.length === 0 && !this.#isPaused(lane)) this.#lanes.delete(key);
       if (!lane.hasRefused) lane.resumeAfter = null;
       lane.hasRefused = false;
       lane.isOffered = false;
@@ -119,7 +119,7 @@ export class TaskQueue {
     const isOk = await task.run();
     this.#running--;
     lane.running--;
-    lane.ids.delete(task.id);
+    this.#ids.delete(task.id);
     lane.failures = isOk ? 0 : lane.failures + 1;
     if (isOk) lane.pauseMs = 0;
     else if (lane.failures >= FAILURES_BEFORE_PAUSE && !this.#isPaused(lane)) this.#pause(lane);
@@ -143,7 +143,7 @@ export class TaskQueue {
   }
 
   #dropWaiting(lane: Lane): void {
-    for (const { id } of lane.waiting) lane.ids.delete(id);
+    for (const { id } of lane.waiting) this.#ids.delete(id);
     this.#queued -= lane.waiting.length;
     lane.waiting = [];
   }

@@ -28,15 +28,15 @@ const THROTTLE_PAUSE_MS = 50;
 export class UsageRecounts {
   readonly #deps: UsageRecountsDeps;
   /** Counts that have not started, by bucket. Requests share them, so that the queue is bounded. */
-  readonly #queued = new Map<string, Promise<void>>();
-  #queueTail: Promise<void> = Promise.resolve();
+  readonly #queued = new Map<string, Promise<boolean>>();
+  #queueTail = Promise.resolve(true);
 
   constructor(deps: UsageRecountsDeps) {
     this.#deps = deps;
   }
 
-  /** Queues a count. Never rejects; the next scan makes up for a failure. */
-  request(name: string): Promise<void> {
+  /** Queues a count. Resolves to false if it fails, which the next scan makes up for. */
+  request(name: string): Promise<boolean> {
     const { metrics } = this.#deps;
     const queued = this.#queued.get(name);
     if (queued !== undefined) return queued;
@@ -45,8 +45,12 @@ export class UsageRecounts {
         this.#queued.delete(name);
         await this.#count(name);
         metrics.recordSuccess('usage');
+        return true;
       })
-      .catch((error: unknown) => metrics.recordFailure('usage', name, error));
+      .catch((error: unknown) => {
+        metrics.recordFailure('usage', name, error);
+        return false;
+      });
     this.#queued.set(name, this.#queueTail);
     return this.#queueTail;
   }

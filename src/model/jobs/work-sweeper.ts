@@ -8,6 +8,7 @@ import { compareNames } from '../../common/domain/name-order.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { LocalEntry, LocalReplica } from '../../common/ports/local-replica.ts';
+import { isItemFailure } from './item-error.ts';
 import type { Backlog, JobMetrics, WorkJob } from './job-metrics.ts';
 import type { JobsOptions } from './jobs-options.ts';
 import { TaskQueue } from './task-queue.ts';
@@ -63,6 +64,8 @@ interface Schedule {
   /** Monotonic milliseconds. */
   notBefore: number;
   attempts: number;
+  /** The last attempt failed because of the item itself. */
+  isStuck: boolean;
 }
 
 interface Item {
@@ -97,6 +100,8 @@ export class WorkSweeper {
   #deliveries = new Map<string, Map<string, Backlog>>();
   #sweptDeliveries = this.#deliveries;
   #events = new Map<string, number>();
+  #stuckCount = 0;
+  #sweptStuckCount = 0;
 
   constructor(deps: WorkSweeperDeps, source: WorkSource, options: JobsOptions) {
     this.#deps = deps;
@@ -108,6 +113,11 @@ export class WorkSweeper {
   /** Returns the undelivered changes in this node's own ranges by subscription and bucket, as of the last sweep. */
   getBacklogs(): ReadonlyMap<string, ReadonlyMap<string, Backlog>> {
     return this.#sweptDeliveries;
+  }
+
+  /** The deliveries in this node's own ranges that fail because of their item, as of the last sweep. */
+  get stuckCount(): number {
+    return this.#sweptStuckCount;
   }
 
   /** Sweeps until the scope stops. */
@@ -146,6 +156,7 @@ export class WorkSweeper {
     this.#backlogs = new Map();
     this.#deliveries = new Map();
     this.#events = new Map();
+    this.#stuckCount = 0;
     for await (const [entry, rank] of this.#listEntries(this.#throttle)) await this.#visit(entry, rank);
     for (const [name, { lastSweep }] of this.#items) if (lastSweep !== sweep) this.#items.delete(name);
     for (const [key, queue] of this.#queues) {
@@ -155,6 +166,7 @@ export class WorkSweeper {
     for (const job of Object.keys(this.#source.concurrency) as WorkJob[])
       this.#deps.metrics.setBacklog(job, this.#backlogs.get(job) ?? { items: 0, ageMs: 0 });
     this.#sweptDeliveries = this.#deliveries;
+    this.#sweptStuckCount = this.#stuckCount;
     void this.#source.onEvents?.(this.#events);
   }
 
@@ -191,8 +203,10 @@ export class WorkSweeper {
       // One offer per delay, even if it is refused. Otherwise all replicas would work through the same backlog.
       if (rank > 0) schedule.notBefore = clock.monotonicNow();
       const { bucket, id } = schedule.task;
-      const run = (): Promise<boolean> => this.#runTask(schedule, rank > 0);
-      this.#getQueue(schedule.task).offer({ lane: bucket, id, name: entry.name, run });
+      const run = async (): Promise<boolean> => (await this.#runTask(schedule, rank > 0)) || schedule.isStuck;
+      // Stuck items have their own lane, so that no other item waits for their retries.
+      const lane = schedule.isStuck ? `${bucket}/stuck` : bucket;
+      this.#getQueue(schedule.task).offer({ lane, id, name: entry.name, run });
     }
   }
 
@@ -235,12 +249,13 @@ export class WorkSweeper {
     const nowMs = this.#deps.clock.wallNow();
     // The writer's clock may have been ahead.
     const dueMs = Math.min(getBallotWallMs(version), nowMs) + task.delayMs;
-    return { task, dueMs, notBefore: seenAt + Math.max(0, dueMs - nowMs), attempts: 0 };
+    return { task, dueMs, notBefore: seenAt + Math.max(0, dueMs - nowMs), attempts: 0, isStuck: false };
   }
 
   #countBacklog(schedules: readonly Schedule[], events: number): void {
     addEvents(this.#events, schedules[0]?.task, events);
-    for (const { task, dueMs } of schedules) {
+    for (const { task, dueMs, isStuck } of schedules) {
+      if (isStuck && task.job === 'outbox') this.#stuckCount++;
       const ageMs = this.#deps.clock.wallNow() - dueMs;
       if (ageMs < 0) continue;
       addToBacklog(this.#backlogs, task.job, ageMs);
@@ -253,15 +268,18 @@ export class WorkSweeper {
 
   async #runTask(schedule: Schedule, isTakeover: boolean): Promise<boolean> {
     const { clock, metrics } = this.#deps;
-    const { job, bucket, run } = schedule.task;
+    const { job, bucket, id, run } = schedule.task;
     let dueInMs: number | null = null;
     let isOk = true;
     try {
       dueInMs = await run(isTakeover);
       metrics.recordSuccess(job);
+      schedule.isStuck = false;
     } catch (error) {
       isOk = false;
       metrics.recordFailure(job, bucket, error);
+      schedule.isStuck = isItemFailure(error);
+      if (schedule.isStuck && job === 'outbox') metrics.warnAboutStuckDelivery(id, error);
     }
     if (dueInMs !== null) schedule.dueMs = clock.wallNow() + dueInMs;
     // Even after a success, a stale local record keeps its work bit until it is repaired.

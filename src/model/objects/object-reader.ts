@@ -122,11 +122,16 @@ export class ObjectReader {
 
   /**
    * Returns the revision of the commit that left the key without a current object. Returns "" if the key has an object,
-   * or no head in this bucket. A head without versions is removed as soon as its outbox is empty.
+   * no head in this bucket, or was discarded. A head without versions is removed as soon as its outbox is empty.
    */
   async findDeleteRevision({ name, bucketId }: Authorization): Promise<string> {
     const { head } = await new KeyRegisters(this.#deps.registers, name).readHead();
-    return head.bucket.id === bucketId && head.current?.kind !== 'object' ? head.revision : '';
+    return head.bucket.id === bucketId && head.current?.kind !== 'object' && !head.isAfterDiscard ? head.revision : '';
+  }
+
+  /** @see Head.isAfterDiscard */
+  async isAfterDiscard({ name }: Authorization): Promise<boolean> {
+    return (await new KeyRegisters(this.#deps.registers, name).readHead()).head.isAfterDiscard;
   }
 
   /** Returns the version on which an authorization depends, or null if it is missing or is a delete marker. */

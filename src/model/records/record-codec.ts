@@ -59,6 +59,7 @@ export function decodeHead(record: LiveRecord): Head {
     nullSeq: stored.nullSeq ?? EMPTY_HEAD.nullSeq,
     isArchivable: stored.isArchivable ?? EMPTY_HEAD.isArchivable,
     hasAliases: stored.hasAliases ?? EMPTY_HEAD.hasAliases,
+    isAfterDiscard: stored.isAfterDiscard ?? EMPTY_HEAD.isAfterDiscard,
     bucket: stored.bucket ?? EMPTY_HEAD.bucket,
     pending: stored.pending ?? EMPTY_HEAD.pending,
     events: stored.events ?? EMPTY_HEAD.events,

@@ -90,6 +90,8 @@ export interface Head {
   readonly isArchivable: boolean;
   /** Some version may have an imported ID. */
   readonly hasAliases: boolean;
+  /** A current version was discarded, and no object was written since. The off-site copy may be all that is left. */
+  readonly isAfterDiscard: boolean;
   /** The bucket of the last commit. */
   readonly bucket: BucketStamp;
   readonly pending: readonly PendingChange[];
@@ -105,6 +107,7 @@ export const EMPTY_HEAD: Head = {
   nullSeq: null,
   isArchivable: false,
   hasAliases: false,
+  isAfterDiscard: false,
   bucket: BUILT_IN_STAMP,
   pending: [],
   events: [],

@@ -145,7 +145,8 @@ async function stageStream(
   reservation: QuotaReservation | null,
 ): Promise<HashedBody> {
   const reserve = (chunk: Buffer): void => {
-    if ((source.size ?? null) === null) reservation?.add({ bytes: chunk.length, objects: 0, metadataBytes: 0 });
+    // Even adding nothing fails once the part's upload is aborted.
+    reservation?.add({ bytes: (source.size ?? null) === null ? chunk.length : 0, objects: 0, metadataBytes: 0 });
   };
   const plaintext = new HashedSource(
     source,

@@ -57,12 +57,15 @@ export function buildNextHead(
   const added = next.kind === 'added' ? assignIdentity(next, stamp) : null;
   const current = 'version' in next ? next.version : next.kind === 'unchanged' ? head.current : added;
   const isNullAdded = added?.id === NULL_VERSION_ID;
+  // No client asked for a change that has no event, so replication must not follow it.
+  const isDiscard = source === null && next.kind !== 'unchanged';
   const committed: Head = {
     current,
     revision: next.kind === 'unchanged' ? head.revision : formatBallot(ballot),
     nullSeq: isNullAdded ? added.seq : head.nullSeq,
     isArchivable: added === null ? next.kind === 'promoted' || head.isArchivable : !isNullAdded,
     hasAliases: head.hasAliases || (next.kind === 'added' && next.imported !== null && !isNullAdded),
+    isAfterDiscard: added?.kind !== 'object' && (isDiscard || head.isAfterDiscard),
     bucket: isBuiltIn(bucket) ? BUILT_IN_STAMP : { id: bucket.id, generation: bucket.generation },
     pending: added === null ? change.pending : change.pending.map((pending) => recordCompletion(pending, added)),
     events: isOutboxFull(head) ? [] : head.events,

@@ -13,7 +13,7 @@ import type { Authorization } from '../../iam/access/decision.ts';
 import { getCanonicalId } from '../../iam/access/principal.ts';
 import { BUILT_IN_BUCKET, type Bucket, type StorageAmount } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
-import type { Quotas } from '../buckets/quotas.ts';
+import type { Quotas, QuotaUpload } from '../buckets/quotas.ts';
 import {
   isProtectedEtag,
   type Ciphers,
@@ -157,11 +157,16 @@ export class Uploads {
       throw new ModelError('InvalidRequest', 'The headers of the multipart upload are too large.');
     const upload = { ...parameters, name, id, bucket: bucket.name, key: authz.key ?? '', isSpread: false };
     const rows = new UploadRegisters(registers, upload);
-    await withReservation(quotas, bucket, { amount: measureUploadRow(upload) }, async () => {
-      await rows.insert(formatUploadName(upload), () => record);
-      const entry = encodeUploadEntry(parameters);
-      await rows.insert(formatUploadName(upload, 'upload-entry'), () => entry).catch(rethrowAsUnknown);
-    });
+    await withReservation(
+      quotas,
+      bucket,
+      { amount: measureUploadRow(upload), upload: this.#toQuotaUpload(upload) },
+      async () => {
+        await rows.insert(formatUploadName(upload), () => record);
+        const entry = encodeUploadEntry(parameters);
+        await rows.insert(formatUploadName(upload, 'upload-entry'), () => entry).catch(rethrowAsUnknown);
+      },
+    );
     return upload;
   }
 
@@ -202,32 +207,37 @@ export class Uploads {
     const above = await rows.findPartBallot(number);
     const name = formatPartName(upload, { number, unique: random.hex(8) });
     const amount = measureVersion(name, getDeclaredSize(input) ?? 0, null);
-    return await withReservation(quotas, bucket, { amount }, async (reservation) => {
-      const body = await stageBody(this.#deps, name, input, cipher, reservation, getSaltPrefix(number));
-      const { etag, checksum, salt } = body.stored;
-      const content = {
-        size: body.digests.size,
-        etag,
-        checksum: toChecksumValue(checksum),
-        ...(salt !== null && { salt }),
-      };
-      const signed = cipher === null ? content : { ...content, mac: computePartMac({ ...content, number }, cipher) };
-      await rows.insert(
-        name,
-        (ballot) =>
-          encodePartRow({
-            ...signed,
-            seq: toSeq(ballot),
-            modifiedMs: getModifiedMs(ballot, this.#deps.clusterTime.getTimestamp()),
-          }),
-        {
-          above,
-          body: body.staged,
-          ...(isClientWaiting && { isClientWaiting }),
-        },
-      );
-      return { etag: body.etag, checksum: body.digests.checksum };
-    });
+    return await withReservation(
+      quotas,
+      bucket,
+      { amount, upload: this.#toQuotaUpload(upload) },
+      async (reservation) => {
+        const body = await stageBody(this.#deps, name, input, cipher, reservation, getSaltPrefix(number));
+        const { etag, checksum, salt } = body.stored;
+        const content = {
+          size: body.digests.size,
+          etag,
+          checksum: toChecksumValue(checksum),
+          ...(salt !== null && { salt }),
+        };
+        const signed = cipher === null ? content : { ...content, mac: computePartMac({ ...content, number }, cipher) };
+        await rows.insert(
+          name,
+          (ballot) =>
+            encodePartRow({
+              ...signed,
+              seq: toSeq(ballot),
+              modifiedMs: getModifiedMs(ballot, this.#deps.clusterTime.getTimestamp()),
+            }),
+          {
+            above,
+            body: body.staged,
+            ...(isClientWaiting && { isClientWaiting }),
+          },
+        );
+        return { etag: body.etag, checksum: body.digests.checksum };
+      },
+    );
   }
 
   /**
@@ -298,7 +308,7 @@ export class Uploads {
       event: null,
       freesSpace: true,
     });
-    if (stored !== null) quotas.release(bucket, stored);
+    if (bucket.id === upload.bucketId && bucket.quota !== null) await quotas.releaseAborted(bucket, upload, stored);
   }
 
   /** @see S3 API Reference, ListMultipartUploads */
@@ -362,6 +372,7 @@ export class Uploads {
       });
       if (commit === null) throw new Error('A plan that adds a version always changes the key.');
       releaseDestroyed(quotas, name, commit);
+      quotas.forgetUpload(bucket, upload.id);
       if (stored !== null) quotas.release(bucket, { ...stored, bytes: Math.max(stored.bytes - content.size, 0) });
       return { ...(getAddedVersion(commit, draft, imported) as ObjectVersion), content };
     });
@@ -438,6 +449,14 @@ export class Uploads {
         });
     }
     return revealed;
+  }
+
+  #toQuotaUpload({ name, id }: UploadRef): QuotaUpload {
+    const isAborted = async (): Promise<boolean> => {
+      const row = await new UploadRegisters(this.#deps.registers, { name, id }).readCommittedRow();
+      return row === null || (row.state === 'garbage' && (row.completion ?? null) === null);
+    };
+    return { id, isAborted };
   }
 
   /** Returns null if the bucket has no quota, or if some parts are unavailable. The next usage scan then catches up. */

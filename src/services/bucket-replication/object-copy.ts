@@ -64,6 +64,11 @@ export function isOwnCopy(copy: TargetHeaders, bucket: Bucket): boolean {
   return copy.get(SOURCE_HEADER)?.startsWith(`${bucket.id}-`) === true;
 }
 
+/** Whether this bucket wrote the copy for a version that followed this one. */
+export function isCopyOfLaterVersion(copy: TargetHeaders, bucket: Bucket, { seq }: ObjectVersion): boolean {
+  return isOwnCopy(copy, bucket) && (copy.get(SOURCE_HEADER)?.split('-')[1] ?? '') > seq;
+}
+
 /**
  * Whether the copy is of a write that the source has lost, or that another cluster made after the key's last change
  * here. A recovery or a snapshot restore keeps the bucket ID, and an import does not. The copy may be all that is left.

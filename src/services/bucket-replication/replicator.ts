@@ -13,6 +13,7 @@ import {
   REPLICATION_SUBSCRIPTION,
   type ReplicationConfig,
 } from '../../model/buckets/replication-rules.ts';
+import { ItemError } from '../../model/jobs/item-error.ts';
 import type { Jobs } from '../../model/jobs/jobs.ts';
 import type { FoundMetadata, FoundObject, ObjectReader } from '../../model/objects/object-reader.ts';
 import type { ObjectVersion } from '../../model/records/object-version.ts';
@@ -23,6 +24,7 @@ import {
   formatSourceId,
   isAmbiguousKey,
   isAheadOfSource,
+  isCopyOfLaterVersion,
   isCurrentCopy,
   isOwnCopy,
 } from './object-copy.ts';
@@ -35,7 +37,7 @@ export type ReplicatedBucket = Bucket & { readonly replication: ReplicationConfi
 
 export interface ReplicatorDeps {
   readonly buckets: Pick<Buckets, 'isReplicationHeld'>;
-  readonly reader: Pick<ObjectReader, 'find' | 'findDeleteRevision' | 'get'>;
+  readonly reader: Pick<ObjectReader, 'find' | 'findDeleteRevision' | 'isAfterDiscard' | 'get'>;
   readonly jobs: Pick<Jobs, 'markChanged'>;
   readonly targets: Targets;
   readonly transfers: Transfers;
@@ -48,7 +50,7 @@ const MAX_RUNNING_PER_BUCKET = 16;
 const MAX_RUNNING = 128;
 const BUSY_WAIT_MS = 5_000;
 const MAX_ROUNDS = 4;
-/** Errors that concern one object and would recur. Retrying them would slow down the rest of the bucket. */
+/** Errors that concern one object and would recur. Only the next comparison retries them. */
 const OBJECT_REJECTIONS = new Set([
   ...['EntityTooLarge', 'InvalidArgument', 'InvalidTag', 'InvalidURI', 'KeyTooLongError', 'MetadataTooLarge'],
   ...['NotImplemented', 'XMinioInvalidObjectName', 'XMinioInvalidResourceName'],
@@ -68,7 +70,7 @@ export class Replicator {
    * Resolves once the target has a state that the key had after this call, or the object was reported as not
    * replicable. A transfer goes on if the caller stops waiting, and a later call finds its result.
    *
-   * @throws S3Error, BusyError or DhtError. The caller should retry.
+   * @throws ItemError, S3Error, BusyError or DhtError. The caller should retry.
    */
   async replicate(bucket: ReplicatedBucket, key: string): Promise<void> {
     const rule = findReplicationRule(bucket.replication, key);
@@ -78,7 +80,7 @@ export class Replicator {
     const previous = this.#running.get(name);
     if (previous !== undefined) await this.#deps.scope.withTimeout(previous, BUSY_WAIT_MS);
     if (this.#running.has(name) || !this.#hasRoom(bucket)) throw new BusyError('Earlier transfers are still running.');
-    const work = this.#converge(bucket, key, rule.replicatesDeletes).finally(() => this.#running.delete(name));
+    const work = this.#deliver(bucket, key, rule.replicatesDeletes).finally(() => this.#running.delete(name));
     const recordFailure = (error: unknown): void => {
       if (!(error instanceof BusyError)) this.#deps.metrics.recordProblem('failed', bucket.name, String(error));
     };
@@ -116,12 +118,23 @@ export class Replicator {
     return this.#running.size < MAX_RUNNING && inBucket.length < MAX_RUNNING_PER_BUCKET;
   }
 
+  async #deliver(bucket: ReplicatedBucket, key: string, replicatesDeletes: boolean): Promise<void> {
+    const client = await this.#deps.targets.connect(bucket.replication.destination);
+    await this.#converge(client, bucket, key, replicatesDeletes).catch(async (error: unknown) => {
+      throw (await client.isObjectError(error)) ? new ItemError(`The target rejects it: ${String(error)}`) : error;
+    });
+  }
+
   /**
    * Another node may deliver a newer state and clear the key's flag while this write is in flight. So any writer
    * to the target reads the source again afterward. If it fails to, the periodic comparison finds the old copy.
    */
-  async #converge(bucket: ReplicatedBucket, key: string, replicatesDeletes: boolean): Promise<void> {
-    const client = await this.#deps.targets.connect(bucket.replication.destination);
+  async #converge(
+    client: TargetClient,
+    bucket: ReplicatedBucket,
+    key: string,
+    replicatesDeletes: boolean,
+  ): Promise<void> {
     for (let round = 0; round < MAX_ROUNDS; round++) {
       const found = await this.#find(bucket, key);
       // The read may have waited for a recovery.
@@ -161,6 +174,9 @@ export class Replicator {
     const copy = await client.headObject(key);
     if (copy !== null && isCurrentCopy(copy, bucket, version)) return false;
     if (copy !== null && this.#isAhead(copy, bucket, revision)) return await this.#keepCopy(bucket, key, version);
+    if (copy !== null && isCopyOfLaterVersion(copy, bucket, version))
+      if (await this.#deps.reader.isAfterDiscard(authorizeRead(bucket, key)))
+        return await this.#keepCopy(bucket, key, version);
     try {
       const source = await this.open(bucket, key, version);
       if (source === null) return true;

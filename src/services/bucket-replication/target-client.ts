@@ -5,7 +5,7 @@ import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
 import { MAX_EMPTY_PAGES } from '../../common/s3-client/listing.ts';
 import { S3Client, type S3ClientDeps } from '../../common/s3-client/s3-client.ts';
-import { ignoreCode, ignoreStatus, S3Error } from '../../common/s3-client/s3-error.ts';
+import { ignoreCode, ignoreStatus, isResponse, S3Error } from '../../common/s3-client/s3-error.ts';
 import type { AccessKey } from '../../common/s3-client/signing.ts';
 import { getChildText } from '../../common/s3-client/xml-response.ts';
 import type { Tags } from '../../model/records/object-version.ts';
@@ -50,6 +50,12 @@ export class TargetClient extends S3Client {
   /** A key that is limited to one bucket may not list buckets, but AccessDenied shows that its signature is valid. */
   async checkAccessKey(): Promise<void> {
     await this.sendForXml('ListAllMyBucketsResult', 'GET', { path: '' }).catch(ignoreCode('AccessDenied'));
+  }
+
+  /** Whether the error concerns only its object: the target is not throttling, and it still serves the bucket. */
+  async isObjectError(error: unknown): Promise<boolean> {
+    if (!(error instanceof S3Error) || isResponse(error, 429, 503)) return false;
+    return await this.listObjects(null, 1).then(Boolean, () => false);
   }
 
   /** Returns the destination ARNs of the bucket's own replication rules, or none if the target discloses none. */

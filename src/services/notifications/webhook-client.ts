@@ -11,7 +11,15 @@ export interface WebhookClientDeps {
 }
 
 /** The receiver did not accept a request. The message contains neither the URL's path nor the response body. */
-export class WebhookError extends Error {}
+export class WebhookError extends Error {
+  /** Null if there was no response. */
+  readonly status: number | null;
+
+  constructor(message: string, status: number | null = null) {
+    super(message);
+    this.status = status;
+  }
+}
 
 export const REQUEST_TIMEOUT_MS = 10_000;
 const DRAIN_TIMEOUT_MS = 1_000;
@@ -49,7 +57,7 @@ export class WebhookClient {
     await this.#scope.withTimeout(drain(response.body), DRAIN_TIMEOUT_MS).catch(() => null);
     response.body.cancel();
     if (response.status < 200 || response.status > 299)
-      throw new WebhookError(`${new URL(endpoint).origin} responded with status ${response.status}`);
+      throw new WebhookError(`${new URL(endpoint).origin} responded with status ${response.status}`, response.status);
     return response.status;
   }
 }

@@ -5,6 +5,7 @@ import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import { findNotificationRule, getWebhookName } from '../../model/buckets/notification-rules.ts';
+import { ItemError } from '../../model/jobs/item-error.ts';
 import { DELIVERY_TIMEOUT_MS, type Delivery } from '../../model/jobs/outbox.ts';
 import type { OutboxEvent } from '../../model/records/records.ts';
 import type { Seq } from '../../model/records/seq.ts';
@@ -25,6 +26,8 @@ const TIME_SLICE_MS = DELIVERY_TIMEOUT_MS - 2 * REQUEST_TIMEOUT_MS;
 const MAX_PROGRESS_BYTES = 4 * 2 ** 20;
 const WARNING_INTERVAL_MS = 60_000;
 const MAX_WARNED_WEBHOOKS = 256;
+/** These describe the receiver. Any other status may be its response to one event, even 500. */
+const OUTAGE_STATUSES = [401, 408, 429, 502, 503, 504];
 
 export class WebhookConsumer {
   readonly #deps: WebhookConsumerDeps;
@@ -83,7 +86,9 @@ export class WebhookConsumer {
       this.#requests.add(1, { result: 'delivered' });
     } catch (error) {
       this.#recordFailure(name, bucket.name, error);
-      throw error;
+      const isRejected =
+        error instanceof WebhookError && error.status !== null && !OUTAGE_STATUSES.includes(error.status);
+      throw isRejected ? new ItemError(`Webhook ${name}: ${error.message}`) : error;
     }
   }
 

@@ -3,9 +3,10 @@ import type { BodySource } from '../../../../src/common/domain/object-operation.
 import type { BucketSettings, QuotaLimits, Usage } from '../../../../src/model/buckets/bucket.ts';
 import { getMetadataLimit } from '../../../../src/model/buckets/quotas.ts';
 import { BUCKET_USAGE_PREFIX, updateValue, USAGE_SUMMARY_NAME } from '../../../../src/model/buckets/usage.ts';
+import type { ObjectModel } from '../../../../src/model/object-model.ts';
 import type { PutObject } from '../../../../src/model/objects/objects.ts';
 import type { Upload } from '../../../../src/model/uploads/upload-records.ts';
-import { authorizeOwner } from '../../../support/object-model-factory.ts';
+import { authorizeOwner, createTestObjectStore } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildPut, PLAIN_OBJECT, StoreFixture } from '../../../support/store-fixture.ts';
 
 const [STORED, FULL] = ['stored', 'QuotaExceeded'];
@@ -260,4 +261,74 @@ test('writes read the usage once in a while, and never without a quota', async (
   expect(await countReads()).toBe(1);
   fixture = await StoreFixture.create();
   expect([await countReads(), await fixture.read(null, 'last')]).toEqual([0, '\0'.repeat(1000)]);
+});
+
+describe('after a restart', () => {
+  async function restart(): Promise<ObjectModel> {
+    await fixture.advance(1_000);
+    return createTestObjectStore(fixture.registers, 'restarted', fixture.clock);
+  }
+
+  test.each([false, true])('earlier writes still count (measured before them: %s)', async (isMeasured) => {
+    await createBucket({ bytes: 100 });
+    if (isMeasured) await recount();
+    expect([await put('a', 30), await putPart(await createUpload(), source(3))]).toEqual([STORED, STORED]);
+    const node = await restart();
+    expect(await Promise.all([put('b', 41, node), put('c', 40, node), put('d', 1, node)])).toEqual([
+      FULL,
+      STORED,
+      FULL,
+    ]);
+  });
+
+  test.each([
+    [false, 'DHT_ERR_OVERLOADED'],
+    [true, STORED],
+  ])('if the count fails and a measurement exists (%s), a write yields %s', async (isMeasured, expected) => {
+    await createBucket({ bytes: 100 });
+    await put('a', 60);
+    if (isMeasured) await recount();
+    const node = await restart();
+    const recover = fixture.failReads((name) => name === `${BUCKET}/`);
+    expect(await put('b', 1, node)).toBe(expected);
+    recover();
+    await fixture.advance(10_000);
+    await put('c', 41, node);
+    await fixture.advance(1);
+    expect([await put('c', 41, node), await put('c', 39, node)]).toEqual([FULL, STORED]);
+  });
+});
+
+describe.each(['peer', 'node'] as const)('an abort through the %s', (aborter) => {
+  test('frees the quota of a part in flight, and cuts the part off', async () => {
+    await createBucket({ bytes: 100 });
+    const upload = await createUpload();
+    const [started, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const body = source(9, 90);
+    const next = (): Promise<Buffer | null> => (started.resolve(), resumed.promise.then(() => body.next()));
+    const part = putPart(upload, { size: 90, next });
+    await started.promise;
+    await fixture[aborter].uploads.abort(upload);
+    expect(await put('a', 60)).toBe(STORED);
+    resumed.resolve();
+    expect([await part, await put('b', 41), await put('b', 40)]).toEqual(['NoSuchUpload', FULL, STORED]);
+  });
+
+  test.each([false, true])('frees stored parts exactly once (measured: %s)', async (isMeasured) => {
+    await createBucket({ bytes: 100 });
+    const upload = await createUpload();
+    expect([await put('a', 10), await putPart(upload, source(8)), await put('b', 11)]).toEqual([STORED, STORED, FULL]);
+    if (isMeasured) await recount();
+    await fixture[aborter].uploads.abort(upload);
+    await fixture.advance(3_000);
+    expect([await put('b', 91), await put('b', 90)]).toEqual([FULL, STORED]);
+  });
+
+  test('frees a part that starts just after it', async () => {
+    await createBucket({ bytes: 100 });
+    const upload = await createUpload();
+    await fixture[aborter].uploads.abort(upload);
+    await putPart(upload, source(8));
+    expect(await put('a', 100)).toBe(STORED);
+  });
 });

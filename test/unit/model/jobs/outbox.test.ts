@@ -7,6 +7,8 @@ import {
 } from '../../../../src/model/buckets/bucket.ts';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
+import { ItemError } from '../../../../src/model/jobs/item-error.ts';
 import type { Delivery } from '../../../../src/model/jobs/outbox.ts';
 import type { ObjectProtection } from '../../../../src/model/records/object-version.ts';
 import type { EventType } from '../../../../src/model/records/records.ts';
@@ -158,6 +160,37 @@ describe('an events subscription', () => {
     expect([consumer.sizes, listWork(fixture)]).toEqual([range(50), []]);
   });
 });
+
+test.each([new ItemError('Rejected.'), new DhtError('DHT_ERR_DATA_LOST', 'Lost.')])(
+  'keys that fail with %s delay only themselves, are counted, and catch up in order',
+  async (error) => {
+    const fixture = await setUp([FIRST]);
+    const node = new JobNode(fixture).start();
+    const delivered: string[] = [];
+    let [attempts, isFailing] = [0, true];
+    node.jobs.registerConsumer(FIRST.id, async ({ key, events }) => {
+      attempts++;
+      // Slow enough that the retries alone would keep the bucket's slots busy.
+      if (isFailing && key.startsWith('bad'))
+        throw await node.model.scope.wait(attempts > 100 ? 9_000 : 0).then(() => error);
+      delivered.push(...events.map(({ object }) => `${key} ${object?.size}`));
+    });
+    for (const key of range(100)) await write(fixture, 0, 2, `bad-${key}`);
+    for (const size of range(5)) {
+      await write(fixture, size, size + 1, 'good');
+      await fixture.advance(2_500);
+      expect(delivered.splice(0)).toEqual([`good ${size}`]);
+    }
+    expect(node.meter.value('dht_jobs_stuck_deliveries')).toBe(100);
+    isFailing = false;
+    await fixture.advance(MINUTE_MS);
+    expect([delivered.length, delivered.filter((line) => line.startsWith('bad-7 '))]).toEqual([
+      200,
+      ['bad-7 0', 'bad-7 1'],
+    ]);
+    expect(node.meter.value('dht_jobs_stuck_deliveries')).toBe(0);
+  },
+);
 
 describe('a consumer that is down', () => {
   test.each([fail, hang])('neither blocks nor duplicates another one (%p), and catches up', async (behave) => {
