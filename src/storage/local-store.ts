@@ -35,6 +35,7 @@ import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
 import { scanBodyFiles, type BodyInventory } from './bodies/body-inventory.ts';
 import { isOutOfSpace, toBodyWriteError } from './bodies/disk-errors.ts';
+import { findReferences, type BodyReference } from './bodies/body-references.ts';
 import { LogCache } from './log/log-cache.ts';
 import { LocalBodies } from './bodies/local-bodies.ts';
 import { writeIdentity, type Identity } from './volume/identity-file.ts';
@@ -55,6 +56,7 @@ import type {
   RegisterSummary,
   RegisterStore,
   StoreTotals,
+  UnreferencedBody,
 } from './register-store.ts';
 import { PromiseCeiling } from './promise-ceiling.ts';
 import { OwnershipMonitor } from './volume/ownership-monitor.ts';
@@ -112,6 +114,9 @@ export type OpenOutcome =
 
 /** Names scanned before yielding to the event loop. */
 const NAME_SCAN_BATCH_SIZE = 2_000;
+
+/** Stands in for an unknown key in a `discard-body` record. */
+const NO_KEY = '0'.repeat(40) as ObjectKey;
 
 /** A failed read does not imply corruption. The error is passed to the caller, which tries another replica. */
 function throwReadError(error: unknown): never {
@@ -218,7 +223,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         nodeId: identity.nodeId,
         keyBits: identity.keyBits,
         salt,
-        segmentBytes: options.segmentBytes,
+        segmentBytes: space.fitSegmentBytes(options.segmentBytes),
       },
       segments,
       end,
@@ -232,7 +237,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         verifyOwnership,
         syncUnlinks: () => this.#bodies.syncUnlinks(),
         waitUnlessStalled: (work) => space.waitUnlessStalled(work),
-        getFreeBytes: () => space.freeBytes,
+        space,
         onCorruption: (detail, key) => {
           this.#reportCorruption(detail, key);
         },
@@ -260,7 +265,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       { directory: options.directory, bodies: options.bodies, cacheBytes: options.bodyCacheBytes },
     );
     this.#bodies.reconcile(inventory);
-    space.setFullListener(() => this.#maintenance.onVolumeFull());
+    space.setPressureListener(() => this.#maintenance.onSpacePressure());
     const { lostBodies } = recovered;
     if (lostBodies > 0) this.#reportCorruption(`corrupt or missing bodies in the log: ${lostBodies}`, null);
     // The newest checkpoint is corrupt, so write another to restore a fallback for recovery.
@@ -581,6 +586,28 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     await this.#bodies.waitForLink(bodyId);
     if (this.#state.isDiscardable(key, bodyId))
       await this.#commitChange({ kind: 'discard-body', key, bodyId }, null, key);
+  }
+
+  /** Returns the staged bodies and the orphaned files that have been unreferenced for at least `minAgeMs`. */
+  listUnreferenced(minAgeMs: number): readonly UnreferencedBody[] {
+    const orphans = this.#bodies.listOrphans(minAgeMs).map((bodyId) => ({ bodyId, key: null }));
+    return [...this.#state.listStaged(minAgeMs, this.#deps.clock.monotonicNow()), ...orphans];
+  }
+
+  /** Deletes those of the bodies that `listUnreferenced` would still return. */
+  async dropUnreferenced(bodies: readonly UnreferencedBody[], minAgeMs: number): Promise<void> {
+    if (bodies.length === 0) return;
+    const bodyIds = new Set(bodies.map(({ bodyId }) => bodyId));
+    const discards = this.#state
+      .listStaged(minAgeMs, this.#deps.clock.monotonicNow())
+      .filter(({ bodyId }) => bodyIds.has(bodyId))
+      .map(({ bodyId, key }) => this.#commitChange({ kind: 'discard-body', key: key ?? NO_KEY, bodyId }, null, 'none'));
+    await Promise.all([...discards, this.#bodies.removeOrphans([...bodyIds], minAgeMs)]);
+  }
+
+  /** Returns the accepted records, readable or not, that reference these bodies. */
+  findReferences(bodies: readonly UnreferencedBody[]): Promise<readonly BodyReference[]> {
+    return findReferences(this.#state.index, bodies, this.#deps.clock);
   }
 
   openBody(

@@ -87,6 +87,13 @@ export type WriteOrigin = 'client' | 'replica' | 'frees-space';
  */
 export type LinkOutcome = 'stored' | 'missing' | 'busy';
 
+/** A staged body or an orphaned file. */
+export interface UnreferencedBody {
+  readonly bodyId: BodyId;
+  /** The register that it was stored for. Null for an orphan, and for a staged body loaded from a checkpoint. */
+  readonly key: ObjectKey | null;
+}
+
 export interface TombstoneEntry {
   readonly key: ObjectKey;
   readonly accepted: Ballot;

@@ -41,6 +41,7 @@ import type {
   ScanEntry,
   StoreTotals,
   TombstoneEntry,
+  UnreferencedBody,
 } from './register-store.ts';
 import { StagedBodies, type BodyLocation } from './bodies/staged-bodies.ts';
 
@@ -122,7 +123,8 @@ export class StoreState {
       case 'promise': {
         const promised = this.index.find(record.key)?.promised ?? ZERO_BALLOT;
         this.index.setPromised(record.key, maxBallot(promised, record.ballot));
-        if (record.staged !== null) this.#stagedBodies.add(record.staged, { at: at.bodyAt, size: bodyBytes }, now);
+        if (record.staged !== null)
+          this.#stagedBodies.add(record.key, record.staged, { at: at.bodyAt, size: bodyBytes }, now);
         return;
       }
       case 'accept':
@@ -135,7 +137,7 @@ export class StoreState {
         this.#moveBody(record, at.bodyAt);
         return;
       case 'stage':
-        this.#stagedBodies.add(record.bodyId, { at: at.bodyAt, size: bodyBytes }, now);
+        this.#stagedBodies.add(record.key, record.bodyId, { at: at.bodyAt, size: bodyBytes }, now);
         return;
       case 'watermark':
         for (const buckets of findOverlappingBuckets(record.range, this.#keyBits))
@@ -176,7 +178,7 @@ export class StoreState {
       case 'body-file':
         this.#unreferencedBodyFiles.delete(record.bodyId);
         if (this.index.find(record.key)?.bodyId === record.bodyId) this.index.setBodyPosition(record.key, BODY_IN_FILE);
-        else this.#stagedBodies.add(record.bodyId, { at: BODY_IN_FILE, size: record.size }, now);
+        else this.#stagedBodies.add(record.key, record.bodyId, { at: BODY_IN_FILE, size: record.size }, now);
         return;
       case 'discard-body':
         if (this.isDiscardable(record.key, record.bodyId)) this.#stagedBodies.drop(record.bodyId);
@@ -190,8 +192,12 @@ export class StoreState {
     return this.#stagedBodies.snapshot();
   }
 
+  listStaged(minAgeMs: number, now: MonotonicMs): UnreferencedBody[] {
+    return this.#stagedBodies.listOlderThan(minAgeMs, now);
+  }
+
   loadStaged(bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
-    this.#stagedBodies.add(bodyId, location, now);
+    this.#stagedBodies.add(null, bodyId, location, now);
   }
 
   /** Locates a body that is staged or referenced by the key's accepted record. Returns null if it is not stored. */
@@ -512,7 +518,7 @@ export class StoreState {
       this.visitRange(range, null, (key, entry) => {
         discarded.push(key);
         if (entry.bodyId !== null && entry.bodyAt !== 0)
-          this.#stagedBodies.add(entry.bodyId, { at: entry.bodyAt, size: entry.size }, now);
+          this.#stagedBodies.add(key, entry.bodyId, { at: entry.bodyAt, size: entry.size }, now);
         return 'continue';
       });
     }

@@ -53,7 +53,10 @@ export type RegisterChange =
 
 export const KEEP: RegisterChange = { kind: 'keep' };
 
-/** A body that awaits a record. It belongs to one register, and may be offered to several updates of that register. */
+/**
+ * A body that awaits a record. It belongs to one register, and may be offered to several updates of that register. The
+ * replicas sweep it, unless a record references it, after an update that is idempotent or may have written.
+ */
 export interface StagedBody {
   readonly name: string;
   readonly descriptor: RecordBody;

@@ -12,6 +12,7 @@ import type { BodySource } from '../../common/domain/object-operation.ts';
 import type { CopyBodyRequest, NotApplied, StagedBody, StageOutcome } from '../../common/domain/register-update.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import type { BodyHolds } from '../bodies/body-holds.ts';
 import { readInline } from '../bodies/inline-body.ts';
 import { LinkFanOut } from '../bodies/link-fan-out.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
@@ -49,9 +50,11 @@ export function getBodyLocation({ location }: StagedBody): BodyLocation {
 export class BodyStager {
   readonly #context: OperationContext;
   readonly #options: BodyStagerOptions;
+  readonly #holds: BodyHolds;
   #uploadCount = 0;
 
-  constructor(context: OperationContext, options: BodyStagerOptions) {
+  constructor(context: OperationContext, options: BodyStagerOptions, holds: BodyHolds) {
+    this.#holds = holds;
     this.#context = context;
     this.#options = options;
   }
@@ -87,11 +90,12 @@ export class BodyStager {
     return { kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: 'no replica returned the data to be copied' };
   }
 
-  /** See `Registers.discardBody`. A replica that misses the message drops the body after STAGING_TTL_MS. */
+  /** See `Registers.discardBody`. A replica that misses the message sweeps the body later. */
   discard(body: StagedBody): void {
     const { views, caller, options } = this.#context;
     const location = getBodyLocation(body);
     const view = views.current();
+    this.#holds.release(body.descriptor.bodyId);
     if (location.kind === 'replicas') location.discard();
     else if (location.isSent && location.bytes.length > 0 && view !== null) {
       const request = { kind: 'stage-abort', name: body.name, bodyId: body.descriptor.bodyId } as const;
@@ -119,7 +123,12 @@ export class BodyStager {
     const deps = { caller, sleeper: largeBodies.sleeper };
     const bodyId = createFileBodyId(largeBodies.sleeper.clock.wallNow(), random.hex(16));
     const fanOut = new UploadFanOut(deps, this.#getUploadOptions(), view, findSets(view, name), name, bodyId);
-    const result = await fanOut.run(source);
+    const result = await this.#holds.holdDuring(
+      name,
+      bodyId,
+      () => fanOut.run(source),
+      ({ kind }) => kind === 'rejected',
+    );
     this.#uploadCount--;
     if (result.kind === 'rejected') return { ...result, kind: 'not-applied' };
     const location: BodyLocation = { kind: 'replicas', holders: result.holders, discard: () => fanOut.abort() };
@@ -152,7 +161,12 @@ export class BodyStager {
       sets,
       { kind: 'link', name, bodyId, sourceName, sourceBodyId, freesSpace },
     );
-    const rejection = await fanOut.run();
+    const rejection = await this.#holds.holdDuring(
+      name,
+      bodyId,
+      () => fanOut.run(),
+      (result) => result !== null,
+    );
     if (rejection !== null) return { kind: 'not-applied', ...rejection };
     const location: BodyLocation = { kind: 'replicas', holders: fanOut.holders, discard: () => fanOut.abort() };
     return { kind: 'staged', body: { name, descriptor: { ...source.body, bodyId }, location } };

@@ -31,6 +31,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { HybridClock } from '../register/hybrid-clock.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { BodyHolds } from '../bodies/body-holds.ts';
 import { ReadAheadBudget } from '../bodies/body-reader.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import { AcceptedBallots } from './accepted-ballots.ts';
@@ -80,6 +81,7 @@ const OVERLOADED: NotApplied = {
 };
 
 export class Coordinator implements Registers {
+  readonly holds: BodyHolds;
   readonly #context: OperationContext;
   readonly #options: CoordinatorOptions;
   readonly #writer: RegisterWriter;
@@ -109,7 +111,8 @@ export class Coordinator implements Registers {
         this.#read(name, false, deadline, resolve);
       });
     this.#lister = new Lister(this.#context, readRecord, options.listingsMax);
-    this.#stager = new BodyStager(this.#context, options);
+    this.holds = new BodyHolds(deps.clock);
+    this.#stager = new BodyStager(this.#context, options, this.holds);
     this.#writer = new RegisterWriter(this.#context, options);
   }
 
@@ -128,7 +131,7 @@ export class Coordinator implements Registers {
   async update(request: UpdateRequest): Promise<UpdateOutcome> {
     let lastChange = null as RegisterChange | null;
     const change: UpdateRequest['change'] = (state, ballot) => (lastChange = request.change(state, ballot));
-    const outcome = await this.#admit(() => this.#writer.update({ ...request, change }));
+    const outcome = await this.#holdBody(request, () => this.#admit(() => this.#writer.update({ ...request, change })));
     const isNoOp = outcome.kind === 'kept' && lastChange?.kind === 'keep' && lastChange.ignoresEarlierAttempt === true;
     // A successful write is counted later, once every replica has replied.
     if (outcome.kind !== 'written' && request.isIdempotent !== true && !isNoOp)
@@ -217,6 +220,14 @@ export class Coordinator implements Registers {
     // A body with a lost chunk is still found, because its other chunks are readable.
     if (outcome.kind === 'found') return outcome.record.body.bodyId === bodyId;
     return outcome.kind === 'unavailable' && outcome.code === 'DHT_ERR_DATA_LOST';
+  }
+
+  /** Keeps a large body from being swept until no further update can offer it. Each PREPARE resends an inline one. */
+  #holdBody({ body, isIdempotent }: UpdateRequest, update: () => Promise<UpdateOutcome>): Promise<UpdateOutcome> {
+    if (body?.descriptor.where !== 'file') return update();
+    const isFinal = ({ kind }: UpdateOutcome): boolean =>
+      isIdempotent === true || kind === 'written' || kind === 'unknown';
+    return this.holds.holdDuring(body.name, body.descriptor.bodyId, update, isFinal);
   }
 
   async #admit<T>(operation: () => Promise<T>): Promise<T | NotApplied> {

@@ -12,6 +12,7 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import type { CapacityReply, CapacitySample } from '../../rpc/protocol/message.ts';
+import { BodySweeper } from '../../kv/bodies/body-sweeper.ts';
 import { SystemRecords } from '../../kv/repair/system/system-records.ts';
 import type { Coordinator } from '../../kv/replication/coordinator.ts';
 import { buildCapacityReply } from '../status/capacity.ts';
@@ -95,6 +96,7 @@ export async function assembleNode(
     report: (startsSync) => reporter.report(startsSync),
     collect: (isScrape: boolean) => collector.collect(isScrape),
   };
+  const isRestoring = (): boolean => findUnfinishedRestore(store) !== null;
   const core = buildCore(
     {
       ...deps,
@@ -107,13 +109,19 @@ export async function assembleNode(
       capacity: getCapacity,
       health,
       listPeers,
-      isRestoring: () => findUnfinishedRestore(store) !== null,
+      listClaims: (request) => sweeper.listClaims(request),
+      isRestoring,
     },
     { ...options, weight: options.weight === 'auto' ? getVolumeWeight(store.spaceView().totalBytes) : options.weight },
     names,
   );
   coreRef.core = core;
   const { replication, repair } = core;
+  const { holds } = replication.coordinator;
+  const sweeper: BodySweeper = new BodySweeper(
+    { store, holds, caller, views: core.member.driver, sleeper: core.transfers.sleeper, isRestoring },
+    options.tuning.bodySweeper,
+  );
   const file = new SystemCopyFile({ disk: diskMonitor.disk, log: deps.log }, directory);
   const systemRecords = new SystemRecords({ ...deps, caller, store, views: core.member.driver, file }, options.tuning);
   store.setAcceptListener((key, name) => {
@@ -136,6 +144,7 @@ export async function assembleNode(
 
   await peers.server.listen(options.listenHost, address.port).catch(closeAndRethrow);
   repair.start();
+  void sweeper.run();
   return {
     ...core,
     address,

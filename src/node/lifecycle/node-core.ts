@@ -20,7 +20,7 @@ import type { CapacityReply, PeersReply } from '../../rpc/protocol/message.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import { ClockMonitor } from './clock-monitor.ts';
 import type { NodeTuning } from './node-tuning.ts';
-import { RequestRouter, type HealthService } from './request-router.ts';
+import { RequestRouter, type ClaimsHandler, type HealthService } from './request-router.ts';
 
 export interface NodeCoreDeps extends RingMemberDeps {
   readonly store: RepairStore;
@@ -32,6 +32,8 @@ export interface NodeCoreDeps extends RingMemberDeps {
   /** Reports on the layers above the node. Absent if there are none. */
   readonly getActivity?: () => NodeActivity;
   readonly readChanges?: ChangeReader;
+  /** Absent if the store has no body sweeper. */
+  readonly listClaims?: ClaimsHandler;
   /** Returns this node's reply to a `capacity` request. */
   readonly capacity: () => Promise<CapacityReply>;
   readonly health: HealthService;
@@ -118,6 +120,7 @@ export function buildCore(
     capacity,
     health,
     isRestoring,
+    listClaims: deps.listClaims,
     listPeers: deps.listPeers,
   });
   const halt = (): void => {

@@ -35,6 +35,8 @@ export interface HealthService {
   collect(isScrape: boolean): Promise<readonly MemberReport[]>;
 }
 
+export type ClaimsHandler = (request: RequestOf<'claims'>) => Promise<ReplyOf<'claims'>>;
+
 export interface RequestRouterDeps {
   readonly clock: Clock;
   readonly member: RingMember;
@@ -43,6 +45,7 @@ export interface RequestRouterDeps {
   readonly getSystemRecords: () => SystemRecordService;
   readonly capacity: () => Promise<CapacityReply>;
   readonly health: HealthService;
+  readonly listClaims: ClaimsHandler | undefined;
   readonly listPeers: (from: PeerIdentity) => PeersReply;
   readonly getActivity: (() => NodeActivity) | undefined;
   readonly readChanges: ChangeReader | undefined;
@@ -156,6 +159,8 @@ export class RequestRouter implements RequestHandler {
         return getSystemRecords().handle(request);
       case 'time':
         return { kind: 'time-reply', wallMs: Math.max(0, Math.floor(this.#deps.clock.wallNow())) };
+      case 'claims':
+        return this.#deps.listClaims?.(request) ?? { kind: 'fault', code: 'DHT_ERR_NOT_READY', detail: 'no sweeper' };
       case 'peers':
         return this.#deps.listPeers(from);
       case 'activity': {

@@ -5,6 +5,9 @@ import * as field from './message-fields.ts';
 /** All messages of one body share a connection, so they arrive in order. */
 const ORDERED_BY_BODY = { channel: 'body', orderingKey: ({ bodyId }: { bodyId: string }) => bodyId } as const;
 
+/** Bodies per `claims` request. */
+export const MAX_CLAIM_BODIES = 8192;
+
 export const STAGE_MESSAGES = defineMessages({
   /** One chunk of a large body. An upload starts at offset 0 or resumes where an earlier attempt ended. */
   stage: {
@@ -57,4 +60,31 @@ export const STAGE_MESSAGES = defineMessages({
   },
   /** `isStored` is true once the link is durable, and false if the replica lacks the source. */
   'link-reply': { type: 0x6b, fields: { isStored: field.bool } },
+  /** Asks which of these bodies the member holds or references. `key` is null if the sender does not know it. */
+  claims: {
+    type: 0xe6,
+    minVersion: 8,
+    channel: 'data',
+    replies: ['claims-reply'],
+    fields: {
+      epoch: field.u64,
+      body: field.bodyList(
+        field.struct({ bodyId: field.bodyId, key: field.optional(field.key) }),
+        MAX_CLAIM_BODIES,
+        17,
+      ),
+    },
+  },
+  /** A body can be both held and referenced. `isStored` is true for a record whose body the member stores. */
+  'claims-reply': {
+    type: 0xe7,
+    minVersion: 8,
+    fields: {
+      body: field.bodyList(
+        field.struct({ bodyId: field.bodyId, key: field.key, isStored: field.bool }),
+        2 * MAX_CLAIM_BODIES,
+        37,
+      ),
+    },
+  },
 });

@@ -8,8 +8,8 @@
  * never mistaken for the old one.
  *
  * Orphans are unreferenced files, left for example by an interrupted transfer or by a crash before the log record was
- * written. They do not count as stored. They are kept so that a transfer can resume, until the staging TTL expires or
- * space runs low.
+ * written. They do not count as stored. They are kept so that a transfer can resume, until they are swept, the
+ * staging TTL expires or space runs low.
  *
  * Source: protocol#body-files, R6, R7.
  */
@@ -415,14 +415,29 @@ export class BodyFiles {
     });
   }
 
-  /** Removes orphans that are at least `minAgeMs` old. */
-  async #removeOrphans(minAgeMs: number): Promise<void> {
-    const { clock, log } = this.#deps;
-    for (const bodyId of [...this.#orphans.keys()]) {
+  /** Returns the orphans that are at least `minAgeMs` old and not in use. */
+  listOrphans(minAgeMs: number): readonly BodyId[] {
+    return [...this.#orphans.keys()].filter((bodyId) => this.#isIdleOrphan(bodyId, minAgeMs));
+  }
+
+  /** Removes those of the bodies that are orphans, at least `minAgeMs` old and not in use. Never rejects. */
+  removeOrphans(bodyIds: readonly BodyId[], minAgeMs: number): Promise<void> {
+    const removal = this.#removeOrphans(minAgeMs, bodyIds);
+    this.#runInBackground(removal);
+    return removal;
+  }
+
+  #isIdleOrphan(bodyId: BodyId, minAgeMs: number): boolean {
+    const orphanedAt = this.#orphans.get(bodyId);
+    if (orphanedAt === undefined || this.#isInUse(bodyId)) return false;
+    return elapsedMs(orphanedAt, this.#deps.clock.monotonicNow()) >= minAgeMs;
+  }
+
+  async #removeOrphans(minAgeMs: number, bodyIds: readonly BodyId[] = [...this.#orphans.keys()]): Promise<void> {
+    const { log } = this.#deps;
+    for (const bodyId of bodyIds) {
       // A link or a resumed transfer may have committed the body while earlier orphans were being removed.
-      const orphanedAt = this.#orphans.get(bodyId);
-      if (orphanedAt === undefined) continue;
-      if (elapsedMs(orphanedAt, clock.monotonicNow()) < minAgeMs || this.#isInUse(bodyId)) continue;
+      if (this.#isClosed || !this.#isIdleOrphan(bodyId, minAgeMs)) continue;
       this.#orphans.delete(bodyId);
       this.#unlinksInFlight.add(bodyId);
       try {

@@ -302,6 +302,14 @@ export class LocalBodies {
     if (unreferenced.length > 0) this.#files.unlink(unreferenced, durable);
   }
 
+  listOrphans(minAgeMs: number): readonly BodyId[] {
+    return this.#files.listOrphans(minAgeMs);
+  }
+
+  removeOrphans(bodyIds: readonly BodyId[], minAgeMs: number): Promise<void> {
+    return this.#files.removeOrphans(bodyIds, minAgeMs);
+  }
+
   /** Waits for the unlinks started so far and makes them durable. Disk errors propagate. */
   syncUnlinks(): Promise<void> {
     return this.#files.syncUnlinks();

@@ -2,14 +2,16 @@
  * Tracks object bodies that are on disk but that no accepted record references. Either the write has not reached the
  * Paxos accept phase yet, or this node discarded the key and keeps the body in case the key is streamed back.
  *
- * An entry is removed when a record references it, when it is discarded, when its TTL expires (the TTL resets on
- * restart), or when the count limit is exceeded. Eviction is safe because the accept phase can fetch the body from
+ * An entry is removed when a record references it, when it is discarded or swept, when its TTL expires (the TTL resets
+ * on restart), or when the count limit is exceeded. Eviction is safe because the accept phase can fetch the body from
  * another replica.
  *
  * Source: protocol R6, R7, R14.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { UnreferencedBody } from '../register-store.ts';
 
 export interface BodyLocation {
   /** Offset in the write-ahead log, or BODY_IN_FILE if the body has its own file. */
@@ -29,7 +31,10 @@ export interface StagedBodiesOptions {
 export class StagedBodies {
   readonly #options: StagedBodiesOptions;
   /** Oldest first. */
-  readonly #bodies = new Map<BodyId, BodyLocation & { readonly stagedAt: MonotonicMs }>();
+  readonly #bodies = new Map<
+    BodyId,
+    BodyLocation & { readonly key: ObjectKey | null; readonly stagedAt: MonotonicMs }
+  >();
 
   constructor(options: StagedBodiesOptions) {
     this.#options = options;
@@ -40,9 +45,9 @@ export class StagedBodies {
     return body !== undefined && !this.#isExpired(body.stagedAt, now) ? body : null;
   }
 
-  add(bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
+  add(key: ObjectKey | null, bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
     this.#bodies.delete(bodyId);
-    this.#bodies.set(bodyId, { at: location.at, size: location.size, stagedAt: now });
+    this.#bodies.set(bodyId, { at: location.at, size: location.size, key, stagedAt: now });
     if (this.#bodies.size > this.#options.countMax) this.#evictBatch(now);
   }
 
@@ -93,6 +98,16 @@ export class StagedBodies {
   /** Returns all entries, oldest first. Locations are immutable, so a shallow copy suffices. */
   snapshot(): { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] } {
     return { ids: [...this.#bodies.keys()], locations: [...this.#bodies.values()] };
+  }
+
+  /** Returns the bodies that were staged at least `minAgeMs` ago. */
+  listOlderThan(minAgeMs: number, now: MonotonicMs): UnreferencedBody[] {
+    const bodies: UnreferencedBody[] = [];
+    for (const [bodyId, { key, stagedAt }] of this.#bodies) {
+      if (elapsedMs(stagedAt, now) < minAgeMs) break;
+      bodies.push({ bodyId, key });
+    }
+    return bodies;
   }
 
   entries(): Iterable<readonly [BodyId, BodyLocation]> {

@@ -12,12 +12,13 @@
  * that would clearly speed up the next startup.
  *
  * A nearly full volume rejects client writes, so its log would never grow by `checkpointBytes`, and deleted inline
- * bodies would stay forever. Rounds then also start after any growth (`onVolumeFull`). A round that runs out of space
- * is aborted and retried later. Any other disk error is fatal.
+ * bodies would stay forever. Under such pressure, rounds also start after any growth (`onSpacePressure`), and compact
+ * every segment that yields a gain, a few at a time. A round that runs out of space is aborted and retried later. Any
+ * other disk error is fatal.
  *
  * Cost: the checkpoint interval is at least the size of the last checkpoint, so checkpoints account for at most half of
- * all bytes written. Compaction copies at most one byte per byte reclaimed. Log size is bounded by
- * `live / minLiveFraction + 3 * checkpointBytes`, plus whatever is written during a round.
+ * all bytes written. Compaction copies at most one byte per byte reclaimed, or 32 under pressure. Log size is bounded
+ * by `live / minLiveFraction + 3 * checkpointBytes`, plus whatever is written during a round.
  *
  * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
  */
@@ -36,6 +37,7 @@ import { formatSegmentName } from './log-format.ts';
 import type { Segment } from './log-segments.ts';
 import { computeLiveFraction, findUnreferencedSegments, type SegmentUsage } from './segment-usage.ts';
 import type { StoreState } from '../store-state.ts';
+import type { SpaceGuard } from '../volume/space-guard.ts';
 
 export interface LogMaintenanceTuning {
   /** Minimum log growth between checkpoints. A higher value means fewer writes but longer crash recovery. */
@@ -58,8 +60,7 @@ export interface LogMaintenanceDeps {
   readonly syncUnlinks: () => Promise<void>;
   /** Waits for `work`, but rejects with DHT_ERR_DISK_FULL if log writes are blocked on disk space. */
   readonly waitUnlessStalled: (work: Promise<void>) => Promise<void>;
-  /** Free bytes on the volume, as of a few seconds ago. */
-  readonly getFreeBytes: () => number;
+  readonly space: Pick<SpaceGuard, 'freeBytes' | 'ballastBytes' | 'measureFreeBytes' | 'releaseBallast'>;
   readonly onFailure: (error: unknown) => void;
   /** `key` identifies the affected object, or is null if there is none or it is unknown. */
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
@@ -96,19 +97,27 @@ const REPLAY_COST_FACTOR = 4;
 const OVERSIZE_FACTOR = 3;
 /** Shorter delays are accumulated instead of scheduling a timer. */
 const MIN_DELAY_MS = 5;
-/** On a full volume, the pause between rounds is at least this long, and this many times as long as a checkpoint. */
-const RECLAIM_PAUSE_MS = 30_000;
+/** Under pressure, the pause between rounds is at least this long, and this many times as long as a checkpoint. */
+const RECLAIM_PAUSE_MS = 5_000;
 const RECLAIM_PAUSE_FACTOR = 10;
 /** The pause ends early once the log has grown by this fraction of the free space. */
 const RECLAIM_GROWTH_FRACTION = 1 / 4;
 /** Compaction frees nothing until the next checkpoint, so its copies may take only this fraction of the free space. */
 const MAX_COPY_FRACTION = 1 / 2;
+/** The same for a single segment under pressure, if no other fits. Earlier releases wrote large ones on any volume. */
+const MAX_SINGLE_COPY_FRACTION = 7 / 8;
+/** Under pressure, segments with at most this live fraction are compacted. */
+const RECLAIM_LIVE_FRACTION = 0.97;
+/** Under pressure, a checkpoint frees the compacted segments once the copies are this many times its own size. */
+const RECLAIM_COPY_FACTOR = 4;
 
 const NO_OP = { kind: 'drop-registers', keys: [] } as const;
 const NOTHING_COPIED: CompactionResult = { copiedBytes: 0, corruptSegments: new Set() };
 
 /** Aborts a round when the store is closing. */
 class AbortedError extends Error {}
+/** Aborts a compaction when other writers have taken the space that it planned with. */
+class OutOfHeadroomError extends Error {}
 
 export class LogMaintenance {
   readonly #deps: LogMaintenanceDeps;
@@ -117,7 +126,7 @@ export class LogMaintenance {
   /** Log position at which the next checkpoint is due. */
   #nextCheckpointPosition: number;
   #task: Promise<void> | null = null;
-  /** The end of the last round that a full volume caused. */
+  /** The end of the last round under pressure, or the start of the pressure. */
   #lastReclaim: { readonly position: number; readonly at: MonotonicMs } | null = null;
   #isStopping = false;
   #isUnthrottled = false;
@@ -166,10 +175,13 @@ export class LogMaintenance {
     });
   }
 
-  /** Starts a round if the log may contain new garbage. Called periodically while the volume is nearly full. */
-  onVolumeFull(): void {
+  /** Starts a round if it may free space. Called periodically while the volume is short of space. */
+  onSpacePressure(): void {
     const { log, clock } = this.#deps;
-    if (this.#task !== null || this.#isStopping || !this.#isReclaimDue()) return;
+    if (this.#task !== null || this.#isStopping || log.failure !== null) return;
+    const isDue = this.#isReclaimDue();
+    this.#lastReclaim ??= { position: log.durablePosition, at: clock.monotonicNow() };
+    if (!isDue) return;
     this.#task = this.#runAndHandleErrors(() => this.#reclaimSpace()).finally(() => {
       this.#task = null;
       this.#lastReclaim = { position: log.durablePosition, at: clock.monotonicNow() };
@@ -247,36 +259,82 @@ export class LogMaintenance {
   async #runRound(): Promise<void> {
     // Each pass needs a new checkpoint to refresh segment usage, or it would select the same segments again.
     while (await this.#checkpoint()) {
-      if ((await this.#compact()) < Math.max(this.#options.checkpointBytes, this.#newestCheckpoint?.bytes ?? 0)) return;
+      const budgetBytes = this.#deps.space.freeBytes * MAX_COPY_FRACTION;
+      const segments = this.#fitSegments(this.#listSparseSegments(this.#options.minLiveFraction), budgetBytes);
+      const reclaimedBytes = await this.#compact(segments, (bytes) => this.#throttle(bytes));
+      if (reclaimedBytes < Math.max(this.#options.checkpointBytes, this.#checkpointBytes)) return;
     }
   }
 
+  get #checkpointBytes(): number {
+    return this.#newestCheckpoint?.bytes ?? 0;
+  }
+
+  /** A checkpoint must not take the space that deletes need. */
+  #canCheckpoint(freeBytes: number): boolean {
+    return freeBytes * MAX_COPY_FRACTION > this.#checkpointBytes;
+  }
+
   #isReclaimDue(): boolean {
-    const { log, clock, getFreeBytes } = this.#deps;
-    // A checkpoint must not take the space that deletes need.
-    if (log.failure !== null || getFreeBytes() * MAX_COPY_FRACTION <= (this.#newestCheckpoint?.bytes ?? 0))
-      return false;
-    if (this.#lastReclaim === null) return true;
-    const growthBytes = log.durablePosition - this.#lastReclaim.position;
+    const { log, clock, space } = this.#deps;
+    if (this.#lastReclaim === null) return this.#canCheckpoint(space.freeBytes);
+    // Only a log that is about to need the ballast anyway justifies releasing it for a checkpoint.
+    if (log.durablePosition - this.#lastReclaim.position > space.freeBytes * RECLAIM_GROWTH_FRACTION)
+      return this.#canCheckpoint(space.freeBytes + space.ballastBytes);
     const pauseMs = Math.max(RECLAIM_PAUSE_MS, RECLAIM_PAUSE_FACTOR * this.#checkpointMs);
-    const isPauseOver = elapsedMs(this.#lastReclaim.at, clock.monotonicNow()) >= pauseMs;
-    return growthBytes > (isPauseOver ? 0 : getFreeBytes() * RECLAIM_GROWTH_FRACTION);
+    if (elapsedMs(this.#lastReclaim.at, clock.monotonicNow()) < pauseMs || !this.#canCheckpoint(space.freeBytes))
+      return false;
+    const hasGrown = log.durablePosition > (this.#newestCheckpoint?.position ?? 0);
+    return hasGrown || this.#planReclaim(space.freeBytes + space.ballastBytes).length > 0;
   }
 
   /** Alternates checkpoints and compaction for as long as the log shrinks. */
   async #reclaimSpace(): Promise<void> {
-    const { log, getFreeBytes } = this.#deps;
+    const { log, space } = this.#deps;
+    if (!this.#canCheckpoint(space.freeBytes)) await space.releaseBallast();
     // On a small volume, the garbage in the active segment alone could use up the free space.
     const activeBytes = log.durablePosition - (log.segments.last()?.position ?? 0);
-    if (activeBytes > getFreeBytes() * RECLAIM_GROWTH_FRACTION) {
+    if (activeBytes > space.freeBytes * RECLAIM_GROWTH_FRACTION) {
       log.requestRotation();
       log.append(NO_OP, null, 'none');
     }
     let previousBytes = Infinity;
     while ((await this.#checkpoint()) && log.bytes < previousBytes) {
       previousBytes = log.bytes;
-      if ((await this.#compact()) <= 0) return;
+      if (!(await this.#compactUnderPressure())) return;
     }
+  }
+
+  /** Returns false if there was nothing to gain. */
+  async #compactUnderPressure(): Promise<boolean> {
+    const { space } = this.#deps;
+    let freeBytes = await space.measureFreeBytes();
+    if (this.#planReclaim(freeBytes).length === 0 && this.#planReclaim(freeBytes + space.ballastBytes).length > 0) {
+      await space.releaseBallast();
+      freeBytes = await space.measureFreeBytes();
+    }
+    const segments = this.#planReclaim(freeBytes);
+    const copyBytes = segments.reduce((sum, { number }) => sum + this.#usage.copyBytes(number), 0);
+    // Other nodes on this volume plan with the same free space. A log that runs out of it cannot free any.
+    const minFreeBytes = (freeBytes - copyBytes + this.#checkpointBytes) / 2;
+    const throttle = async (bytes: number): Promise<void> => {
+      await this.#throttle(bytes);
+      if ((await space.measureFreeBytes()) < minFreeBytes) throw new OutOfHeadroomError();
+    };
+    await this.#compact(segments, throttle).catch((error: unknown) => {
+      if (!(error instanceof OutOfHeadroomError)) throw error;
+    });
+    return segments.length > 0;
+  }
+
+  /** Returns the segments that one pass under pressure should compact. */
+  #planReclaim(freeBytes: number): readonly Segment[] {
+    const segments = this.#listSparseSegments(RECLAIM_LIVE_FRACTION);
+    const passBytes = Math.max(this.#options.checkpointBytes, RECLAIM_COPY_FACTOR * this.#checkpointBytes);
+    const fitting = this.#fitSegments(segments, Math.min(passBytes, freeBytes * MAX_COPY_FRACTION));
+    if (fitting.length > 0) return fitting;
+    const maxBytes = freeBytes * MAX_SINGLE_COPY_FRACTION - this.#checkpointBytes;
+    return segments.filter(({ number }) => this.#usage.copyBytes(number) <= maxBytes).slice(0, 1);
   }
 
   /** Returns false if the log has failed. */
@@ -297,12 +355,12 @@ export class LogMaintenance {
     return true;
   }
 
-  /** Compacts sparse segments and returns the bytes that the next checkpoint will reclaim. */
-  async #compact(): Promise<number> {
+  /** Compacts the segments and returns the bytes that the next checkpoint will reclaim. */
+  async #compact(segments: readonly Segment[], throttle: (bytes: number) => Promise<void>): Promise<number> {
     const { log, state, clock, onCorruption } = this.#deps;
     const usage = this.#usage;
     let reclaimedBytes = 0;
-    for (const group of groupSegments(this.#selectSparseSegments(), state.index.allocatedBytes)) {
+    for (const group of groupSegments(segments, state.index.allocatedBytes)) {
       const liveSegments = group.filter(({ number }) => usage.liveBytes(number) > 0);
       const { copiedBytes, corruptSegments: corrupt } =
         liveSegments.length === 0
@@ -313,7 +371,7 @@ export class LogMaintenance {
                 state,
                 onCorruption,
                 now: () => clock.monotonicNow(),
-                throttle: (bytes) => this.#throttle(bytes),
+                throttle,
                 isBehind: () => this.#isOversized(),
               },
               liveSegments,
@@ -328,20 +386,24 @@ export class LogMaintenance {
     return reclaimedBytes;
   }
 
-  /** Returns the segments to compact, sparsest first, as far as the volume has space for their live data. */
-  #selectSparseSegments(): readonly Segment[] {
-    const { log, getFreeBytes } = this.#deps;
+  /** Returns the segments with at most this live fraction, sparsest first. */
+  #listSparseSegments(maxLiveFraction: number): readonly Segment[] {
+    const { log } = this.#deps;
     const usage = this.#usage;
     const checkpointPosition = this.#newestCheckpoint?.position ?? 0;
-    let budgetBytes = getFreeBytes() * MAX_COPY_FRACTION;
     return log.segments
       .all()
       .filter(({ number, end }) => end !== null && end <= checkpointPosition && !this.#corruptSegments.has(number))
       .map((segment) => ({ segment, liveFraction: computeLiveFraction(segment, usage) }))
-      .filter(({ liveFraction }) => liveFraction <= this.#options.minLiveFraction)
+      .filter(({ liveFraction }) => liveFraction <= maxLiveFraction)
       .sort((a, b) => a.liveFraction - b.liveFraction)
-      .map(({ segment }) => segment)
-      .filter(({ number }) => (budgetBytes -= usage.liveBytes(number)) >= 0);
+      .map(({ segment }) => segment);
+  }
+
+  /** Returns the leading segments whose copies fit in the budget. */
+  #fitSegments(segments: readonly Segment[], budgetBytes: number): readonly Segment[] {
+    let remainingBytes = budgetBytes;
+    return segments.filter(({ number }) => (remainingBytes -= this.#usage.copyBytes(number)) >= 0);
   }
 
   /** Adopts a durable checkpoint and deletes the checkpoints and segments that are now obsolete. */

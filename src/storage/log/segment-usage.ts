@@ -11,9 +11,13 @@ import { visitLogPositions, type BucketEntries } from '../index/entry-format.ts'
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log-format.ts';
 import type { LogSegments, Segment } from './log-segments.ts';
 
+/** Compaction precedes each body with a `move-body` record, which is dead at once. An upper bound of its size. */
+const MOVE_RECORD_BYTES = 64;
+
 export class SegmentUsage {
   readonly #segments: LogSegments;
   readonly #liveBytes = new Map<number, number>();
+  readonly #overheadBytes = new Map<number, number>();
   /** Caches the last lookup, because adjacent index entries are often adjacent in the log. */
   #lastSegment: Segment | null = null;
   #firstDanglingPosition: number | null = null;
@@ -26,17 +30,22 @@ export class SegmentUsage {
   /** Adds the records and bodies referenced by the entries of one index bucket. */
   addEntries(entries: BucketEntries): void {
     visitLogPositions(entries, (recordPosition, recordBytes, bodyPosition, bodyBytes) => {
-      this.#add(recordPosition, recordBytes);
+      this.#add(recordPosition, recordBytes, 0);
       if (bodyPosition !== 0) this.addBody(bodyPosition, bodyBytes);
     });
   }
 
   addBody(position: number, bytes: number): void {
-    if (position !== BODY_IN_FILE) this.#add(position, BODY_PREFIX_BYTES + bytes);
+    if (position !== BODY_IN_FILE) this.#add(position, BODY_PREFIX_BYTES + bytes, MOVE_RECORD_BYTES);
   }
 
   liveBytes(segment: number): number {
     return this.#liveBytes.get(segment) ?? 0;
+  }
+
+  /** Returns the bytes that compacting the segment would append to the log. */
+  copyBytes(segment: number): number {
+    return this.liveBytes(segment) + (this.#overheadBytes.get(segment) ?? 0);
   }
 
   /** Live bytes across all segments. */
@@ -49,7 +58,7 @@ export class SegmentUsage {
     return this.#firstDanglingPosition;
   }
 
-  #add(position: number, bytes: number): void {
+  #add(position: number, bytes: number, overheadBytes: number): void {
     let segment = this.#lastSegment;
     if (segment === null || position < segment.position || (segment.end !== null && position >= segment.end)) {
       segment = this.#segments.find(position);
@@ -60,6 +69,8 @@ export class SegmentUsage {
       this.#lastSegment = segment;
     }
     this.#liveBytes.set(segment.number, this.liveBytes(segment.number) + bytes);
+    if (overheadBytes > 0)
+      this.#overheadBytes.set(segment.number, (this.#overheadBytes.get(segment.number) ?? 0) + overheadBytes);
     this.#totalLiveBytes += bytes;
   }
 }
@@ -79,10 +90,10 @@ export function findUnreferencedSegments(
     .map(({ number }) => number);
 }
 
-/** Returns the live fraction of a closed segment. */
+/** Returns the size of the copies that compacting a closed segment would write, as a fraction of its size. */
 export function computeLiveFraction(segment: Segment, usage: SegmentUsage): number {
   return (
-    usage.liveBytes(segment.number) /
+    usage.copyBytes(segment.number) /
     Math.max(1, assertDefined(segment.end, 'end of a closed segment') - segment.position)
   );
 }

@@ -81,6 +81,8 @@ export interface SpaceView extends DiskSpace {
 
 /** The ballast is at most the volume size divided by this. */
 const BALLAST_DIVISOR = 64;
+const SEGMENTS_PER_BALLAST = 4;
+const MIN_SEGMENT_BYTES = 256 * 1024;
 /** Smallest block size that file systems deduplicate. */
 const PAGE_BYTES = 4096;
 const REJECTION_REPORT_TTL_MS = 600_000;
@@ -115,7 +117,9 @@ export class SpaceGuard {
   /** Number of blocked log writes. */
   #blockedWrites = 0;
   readonly #stallListeners = new Set<() => void>();
-  #onFull: (() => void) | null = null;
+  #onPressure: (() => void) | null = null;
+  /** Set when the volume is too full for a write, and cleared once it has ample space again. */
+  #isUnderPressure = false;
   readonly #timers = new Set<Timer>();
   #ballastWrite: Promise<void> | null = null;
   #isClosed = false;
@@ -156,9 +160,26 @@ export class SpaceGuard {
     return this.#space.totalBytes === 0 ? Infinity : this.#space.freeBytes;
   }
 
-  /** Sets the function that is called after each sample that finds the volume too full for client writes. */
-  setFullListener(listener: () => void): void {
-    this.#onFull = listener;
+  get ballastBytes(): number {
+    return this.#ballastBytes;
+  }
+
+  /** Returns the bytes that are free now, or as of the last sample if the volume does not tell. */
+  async measureFreeBytes(): Promise<number> {
+    const space = await this.#deps.disk.getSpace(this.#options.directory).catch(() => this.#space);
+    return space.totalBytes === 0 ? Infinity : space.freeBytes;
+  }
+
+  /** Limits the size of log segments, so that the space of the ballast suffices to compact some of them. */
+  fitSegmentBytes(maxBytes: number): number {
+    const { totalBytes } = this.#space;
+    const fittingBytes = Math.max(MIN_SEGMENT_BYTES, Math.floor(totalBytes / BALLAST_DIVISOR / SEGMENTS_PER_BALLAST));
+    return totalBytes === 0 ? maxBytes : Math.min(maxBytes, fittingBytes);
+  }
+
+  /** Sets the function that is called after each sample, from when the volume is too full until it is ample again. */
+  setPressureListener(listener: () => void): void {
+    this.#onPressure = listener;
   }
 
   view(): SpaceView {
@@ -186,6 +207,7 @@ export class SpaceGuard {
   }
 
   recordRejection(detail: string): void {
+    this.#isUnderPressure = true;
     const isRepeat = this.#lastRejection?.detail === detail;
     this.#lastRejection = { detail, at: this.#deps.clock.monotonicNow() };
     if (!isRepeat)
@@ -307,7 +329,9 @@ export class SpaceGuard {
     };
     this.#isLogOutOfSpace = this.isStalled;
     const { level } = this;
-    if (isAtLeast(level, 'full')) this.#onFull?.();
+    if (isAtLeast(level, 'full')) this.#isUnderPressure = true;
+    if (this.#isUnderPressure) this.#onPressure?.();
+    if (level === 'ample') this.#isUnderPressure = false;
     if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };
     if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${formatFreeSpace(this.view())}`, fields);

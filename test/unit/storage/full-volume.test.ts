@@ -296,7 +296,10 @@ describe('a volume that is full of small objects', () => {
   const BODY_BYTES = 16_000;
 
   /** Fills a volume. `pass` lets some seconds go by. */
-  async function createFullStore(segmentBytes = 64 * 1024): Promise<{
+  async function createFullStore(
+    segmentBytes = 64 * 1024,
+    bodyBytes = BODY_BYTES,
+  ): Promise<{
     store: LocalStore;
     disk: SimDisk;
     count: number;
@@ -314,7 +317,7 @@ describe('a volume that is full of small objects', () => {
     };
     let count = 0;
     while (store.spaceView().level !== 'full') {
-      await put(store, ++count, BODY_BYTES);
+      for (let bytes = 0; bytes < BODY_BYTES; bytes += bodyBytes) await put(store, ++count, bodyBytes);
       await pass(1);
     }
     return { store, disk, count, pass };
@@ -323,6 +326,7 @@ describe('a volume that is full of small objects', () => {
   test.each([
     ['all', () => false],
     ['two thirds', (n: number) => n % 3 === 0],
+    ['40%', (n: number) => n % 5 > 1],
   ])('regains space after %s of them are deleted, without ever running out', async (_, isKept) => {
     const { store, disk, count, pass } = await createFullStore();
     const numbers = Array.from({ length: count }, (_, i) => i + 1);
@@ -334,6 +338,54 @@ describe('a volume that is full of small objects', () => {
     const recovered = await openStoreOrThrow(disk.boot());
     expect(numbers.filter((n) => isStored(recovered, n))).toEqual(numbers.filter(isKept));
     await recovered.close();
+  });
+
+  test.each([
+    ['nearly full', false, false],
+    ['completely full', true, false],
+    ['completely full and the node restarts', true, true],
+  ])('regains the space of a tenth of them when it is %s', async (_, isExhausted, isRestarted) => {
+    const clock = createTestClock();
+    const disk = createDisk(32 * MIB);
+    const space = { ...storeOptions.space, ballastBytes: MIB, ballastChunkBytes: MIB };
+    const options = { segmentBytes: 64 * MIB, space };
+    let store = await openStoreOrThrow(disk.boot(), options, { clock });
+    const pass = async (seconds: number): Promise<void> => {
+      for (let i = 0; i < seconds; i++) {
+        clock.advance(1000);
+        await new Promise(setImmediate);
+      }
+    };
+    let count = 0;
+    while (store.spaceView().level !== 'full') {
+      await put(store, ++count, 20_000);
+      if (count % 20 === 0) await pass(1);
+    }
+    if (isExhausted) disk.setUsedFraction(1);
+    const { freeBytes } = disk.space();
+    for (let n = 10; n <= count; n += 10)
+      await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(9000), tombstone(ballot(9000)));
+    if (isRestarted) {
+      disk.crash();
+      store = await openStoreOrThrow(disk.boot(), options, { clock });
+    }
+    await pass(30);
+    const gainedBytes = disk.space().freeBytes - freeBytes + store.spaceView().ballastBytes - (32 * MIB) / 64;
+    expect(gainedBytes).toBeGreaterThan(0.07 * count * 20_000);
+    expect(store.spaceView().isStalled).toBe(false);
+    for (let n = 1; n <= count; n++) expect(isStored(store, n)).toBe(n % 10 !== 0);
+    await store.close();
+  });
+
+  test('does not copy tiny objects again and again', async () => {
+    const { store, pass } = await createFullStore(64 * 1024, 500);
+    await pass(60);
+    const { copiedBytes } = store.maintenanceStats();
+    for (let n = 1; n <= 5; n++) {
+      await store.promise(buildKeyAt(1000), 'file 1', ballot(9000 + n), null);
+      await pass(10);
+    }
+    expect(store.maintenanceStats().copiedBytes - copiedBytes).toBeLessThan(2 * 64 * 1024);
   });
 
   test.each([64 * 1024, MIB])('is not exhausted by rewrites that bypass the limit (segments of %i)', async (bytes) => {

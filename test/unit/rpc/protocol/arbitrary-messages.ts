@@ -403,6 +403,11 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     state: fc.constantFrom('stored' as const, 'mismatch' as const, 'rejected' as const),
   }),
   'stage-abort': fc.record({ kind: literal('stage-abort'), name, bodyId }),
+  claims: fc.record({ kind: literal('claims'), epoch, body: fc.array(fc.record({ bodyId, key: orNull(key) })) }),
+  'claims-reply': fc.record({
+    kind: literal('claims-reply'),
+    body: fc.array(fc.record({ bodyId, key, isStored: fc.boolean() })),
+  }),
   'stage-abort-reply': fc.record({ kind: literal('stage-abort-reply') }),
   list: fc.record({
     kind: literal('list'),

@@ -1,0 +1,159 @@
+/**
+ * Deletes the bodies that this node stores but none of its records references: staged bodies and orphaned files. Lost
+ * races, missed commits and crashes leave them behind.
+ *
+ * The sweeper asks every member for its *claims*. A member claims a body that it may still propose (body-holds.ts), or
+ * that its index references, even through a corrupt record. A body is deleted after two consecutive passes without a
+ * claim. One is not enough: a replica can reply before an ACCEPT arrives, and the coordinator after it has finished.
+ * If any member does not reply, nothing is deleted.
+ *
+ * Cost: one request per member and batch, and none while there are no candidates. Checkpoints and orphans do not name
+ * their register, so each member scans its index for those. Source: protocol#sweeping, R7.
+ */
+import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { objectKey } from '../../common/domain/hasher.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
+import { MAX_CLAIM_BODIES } from '../../rpc/protocol/stage-messages.ts';
+import type { LocalStore } from '../../storage/local-store.ts';
+import type { UnreferencedBody } from '../../storage/register-store.ts';
+import type { BodyHolds } from './body-holds.ts';
+
+export interface BodySweeperDeps {
+  readonly store: Pick<LocalStore, 'listUnreferenced' | 'dropUnreferenced' | 'findReferences' | 'hasBody'>;
+  readonly holds: BodyHolds;
+  readonly caller: PeerCaller;
+  readonly views: ViewSource;
+  readonly sleeper: Sleeper;
+  /** Whether a restore from snapshots is unfinished. */
+  readonly isRestoring: () => boolean;
+}
+
+export interface BodySweeperOptions {
+  /** The delay between passes, and the minimum age of a candidate. A body is deleted within three intervals. */
+  readonly intervalMs: number;
+  /** The delay doubles up to this value while some member does not reply. */
+  readonly intervalMaxMs: number;
+  /** Timeout of a request, which may include a scan of the member's index. */
+  readonly callTimeoutMs: number;
+}
+
+interface Claim {
+  readonly nodeId: NodeId;
+  readonly key: ObjectKey;
+  /** False for a hold, and for a record whose body is missing or damaged on that member. */
+  readonly isStored: boolean;
+}
+
+/** What the last pass found out about a candidate. */
+interface Finding {
+  readonly key: ObjectKey | null;
+  readonly isGarbage: boolean;
+}
+
+export class BodySweeper {
+  readonly #deps: BodySweeperDeps;
+  readonly #options: BodySweeperOptions;
+  #findings = new Map<BodyId, Finding>();
+
+  constructor(deps: BodySweeperDeps, options: BodySweeperOptions) {
+    this.#deps = deps;
+    this.#options = options;
+  }
+
+  /** Sweeps until the sleeper stops. */
+  async run(): Promise<void> {
+    const { sleeper, holds } = this.#deps;
+    const { intervalMs, intervalMaxMs } = this.#options;
+    let delayMs = intervalMs;
+    for (await sleeper.wait(delayMs); !sleeper.isStopped; await sleeper.wait(delayMs)) {
+      holds.releaseIdle();
+      delayMs = (await this.#sweep()) ? intervalMs : Math.min(2 * delayMs, intervalMaxMs);
+    }
+  }
+
+  /** @throws DhtError DHT_ERR_NOT_READY if this node's index may lack records, or its layout is not the sender's. */
+  async listClaims({ epoch, body: bodies }: RequestOf<'claims'>): Promise<ReplyOf<'claims'>> {
+    const { store, holds } = this.#deps;
+    const layout = this.#getSettledView()?.layout;
+    if (layout?.epoch !== epoch) throw new DhtError('DHT_ERR_NOT_READY', 'this node is not settled in that epoch');
+    const held = bodies.flatMap(({ bodyId }) => {
+      const name = holds.findName(bodyId);
+      return name === null ? [] : [{ bodyId, key: objectKey(name, layout.keyBits), isStored: false }];
+    });
+    const references = await store.findReferences(bodies);
+    const referenced = references.map(({ bodyId, key }) => ({ bodyId, key, isStored: store.hasBody(key, bodyId) }));
+    return { kind: 'claims-reply', body: [...held, ...referenced] };
+  }
+
+  /** Returns null while records are moving or being restored, or may have been lost in a restart (R16). */
+  #getSettledView(): ClusterView | null {
+    const { views, isRestoring, sleeper } = this.#deps;
+    const view = views.current();
+    if (view?.layout.phase !== 'stable' || views.layoutBarrier() !== null) return null;
+    return isRestoring() || sleeper.isStopped ? null : view;
+  }
+
+  /** Returns false if a member failed to reply. */
+  async #sweep(): Promise<boolean> {
+    const { store } = this.#deps;
+    const { intervalMs } = this.#options;
+    const previous = this.#findings;
+    this.#findings = new Map();
+    const view = this.#getSettledView();
+    if (view === null || !canAskAllMembers(view)) return true;
+    const candidates = store
+      .listUnreferenced(intervalMs)
+      .map(({ bodyId, key }) => ({ bodyId, key: key ?? previous.get(bodyId)?.key ?? null }));
+    for (let start = 0; start < candidates.length; start += MAX_CLAIM_BODIES) {
+      const batch = candidates.slice(start, start + MAX_CLAIM_BODIES);
+      const claims = await this.#fetchClaims(view, batch);
+      if (claims === null || this.#getSettledView()?.layout.epoch !== view.layout.epoch) return false;
+      const garbage = batch.filter(({ bodyId, key }) => {
+        const bodyClaims = claims.get(bodyId) ?? [];
+        const finding = { key: key ?? bodyClaims[0]?.key ?? null, isGarbage: isGarbage(view, bodyClaims) };
+        this.#findings.set(bodyId, finding);
+        return finding.isGarbage && previous.get(bodyId)?.isGarbage === true;
+      });
+      // The store reports a disk failure itself, and the next pass repeats anything else that failed.
+      await store.dropUnreferenced(garbage, intervalMs).catch(() => undefined);
+    }
+    return true;
+  }
+
+  /** Returns null unless every member replies. */
+  async #fetchClaims({ layout }: ClusterView, body: readonly UnreferencedBody[]): Promise<Map<BodyId, Claim[]> | null> {
+    const request = { kind: 'claims', epoch: layout.epoch, body } as const;
+    const outcomes = await Promise.all(
+      layout.members.map(({ nodeId, advertise }) =>
+        this.#deps.caller.call<'claims'>({ nodeId, advertise }, request, this.#options.callTimeoutMs),
+      ),
+    );
+    const claims = new Map<BodyId, Claim[]>();
+    for (const outcome of outcomes) {
+      if (outcome.kind !== 'reply' || outcome.reply.kind !== 'claims-reply') return null;
+      for (const { bodyId, key, isStored } of outcome.reply.body)
+        claims.set(bodyId, [...(claims.get(bodyId) ?? []), { nodeId: outcome.from, key, isStored }]);
+    }
+    return claims;
+  }
+}
+
+/** A node that is no longer a member keeps everything, because a forced recovery may have left it the last copy. */
+function canAskAllMembers({ layout: { members }, self, unreachable }: ClusterView): boolean {
+  return members.some(({ nodeId }) => nodeId === self) && members.every(({ nodeId }) => !unreachable.has(nodeId));
+}
+
+/** A claimed body is still garbage on a node that does not replicate its key, once every replica stores it (R15). */
+function isGarbage({ layout, self }: ClusterView, claims: readonly Claim[]): boolean {
+  const [first] = claims;
+  if (first === undefined) return true;
+  if (claims.some(({ nodeId, isStored }) => nodeId === self || !isStored)) return false;
+  const replicas = findReplicaSets(layout, getKeyPosition(first.key, layout.keyBits)).all;
+  return replicas.every((replica) => claims.some(({ nodeId }) => nodeId === replica));
+}
