@@ -217,7 +217,7 @@ export class BodyFiles {
         if (isLinkUnsupported(error)) return 'unsupported';
         throw error;
       }
-      await this.#syncEntry(bodyId);
+      await this.#syncDirectory(getBodyDirectory(directory, bodyId));
       this.#markCommitted(bodyId);
       await onCommit();
       return 'stored';
@@ -270,7 +270,8 @@ export class BodyFiles {
       await removeIfExists(disk, path);
     }
     this.#handles.invalidate(bodyId);
-    await this.#syncEntry(bodyId);
+    await this.#syncDirectory(getBodyDirectory(directory, bodyId));
+    await this.#syncDirectory(getRepairDirectory(directory));
     if (request.onCommit === null) return true;
     // An interrupted download may have left files.
     for (const getPath of [getStagedPath, getChecksumsPath]) await removeIfExists(disk, getPath(directory, bodyId));
@@ -284,8 +285,8 @@ export class BodyFiles {
     return !this.#isInUse(bodyId) && !this.#orphans.has(bodyId);
   }
 
-  async #syncEntry(bodyId: BodyId): Promise<void> {
-    const sync = this.#directories.getNextSync(getBodyDirectory(this.#options.directory, bodyId));
+  async #syncDirectory(directory: string): Promise<void> {
+    const sync = this.#directories.getNextSync(directory);
     await sync().catch((error: unknown) => {
       if (!isTransientDiskError(error)) this.#deps.onFailure(error);
       throw error;

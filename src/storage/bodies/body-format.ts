@@ -26,6 +26,7 @@ import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { checksum, CHECKSUM_BLOCK_BYTES } from '../../common/encoding/checksum.ts';
 import type { DiskFile } from '../../common/ports/disk.ts';
+import { catchUnreadable } from '../unreadable.ts';
 
 export const BODY_FOOTER_BYTES = 80;
 /** Size of one entry in the checksum table. */
@@ -131,8 +132,13 @@ export function encodeBodyTrailer(metadata: BodyFileMetadata): Buffer {
 export async function readBodyMetadata(file: DiskFile, bodyId: BodyId): Promise<BodyFileMetadata | null> {
   const fileBytes = await file.size();
   if (fileBytes < BODY_FOOTER_BYTES) return null;
-  const tailBytes = Math.min(fileBytes, TAIL_BYTES);
-  const tail = await file.read(fileBytes - tailBytes, tailBytes);
+  let tailBytes = Math.min(fileBytes, TAIL_BYTES);
+  let tail = await catchUnreadable(file.read(fileBytes - tailBytes, tailBytes));
+  if (tail === null) {
+    // The bad sector may hold only data.
+    tailBytes = BODY_FOOTER_BYTES;
+    tail = await file.read(fileBytes - tailBytes, tailBytes);
+  }
   const footer = tail.subarray(-BODY_FOOTER_BYTES);
   const fields = tail.length === tailBytes ? parseFooter(footer, bodyId) : null;
   if (fields === null) return null;
