@@ -3,9 +3,10 @@
  * wire protocol and the filesystem, so they run much faster than a full-node simulation.
  *
  * `registers` is per-key Paxos and `layouts` is cluster reconfiguration. `s3-ring` is the S3 layer on a simulated
- * cluster, and `restore` restores such a cluster from volume snapshots.
+ * cluster, and `restore` restores such a cluster from volume snapshots. `damage` corrupts body files on full nodes.
  */
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { runDamageSimulation } from './damage-run.ts';
 import { runMembershipStress } from './membership/membership-stress.ts';
 import { runLayouts } from './memory/layout-run.ts';
 import { runRegisters } from './memory/register-run.ts';
@@ -21,6 +22,7 @@ export const COMPONENTS = [
   'membership',
   's3',
   's3-ring',
+  'damage',
   'restore',
   'notifications',
   'sessions',
@@ -45,6 +47,8 @@ export async function runComponent(component: Component, seed: number): Promise<
       return runNotificationSimulation(seed);
     case 'sessions':
       return runSessionSimulation(seed);
+    case 'damage':
+      return runDamageSimulation(seed);
     case 's3-ring':
       return runS3Cluster(seed);
     case 'restore':

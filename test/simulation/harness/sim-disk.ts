@@ -208,7 +208,38 @@ export class SimDisk {
     const file = this.#entries.get(path);
     if (file === undefined) return;
     file.flipBit(position, bit);
+    this.#markCorrupt(file);
+  }
+
+  /** Makes every read that includes this position of the file fail with EIO. */
+  addBadSector(path: string, position: number): void {
+    const file = this.open(path, 'read');
+    file.badOffsets.push(position);
+    this.#markCorrupt(file);
+  }
+
+  /** Durably cuts off the end of a file. */
+  truncateFile(path: string, length: number): void {
+    const file = this.open(path, 'read');
+    file.truncate(length);
+    file.markSynced(file.changeCount);
+    this.#markCorrupt(file);
+  }
+
+  /** Durably removes one link to a file. */
+  loseFile(path: string): void {
+    this.remove(path);
+    this.syncDirectory(path.slice(0, path.lastIndexOf('/')));
     this.#corruptPaths.add(path);
+  }
+
+  /** Records that a test has undone the corruption of a file. */
+  markIntact(path: string): void {
+    this.#corruptFiles.delete(this.open(path, 'read'));
+  }
+
+  #markCorrupt(file: SimFile): void {
+    for (const [path, linked] of this.#entries) if (linked === file) this.#corruptPaths.add(path);
     this.#corruptFiles.add(file);
   }
 
@@ -506,7 +537,11 @@ class FileHandle implements DiskFile {
   }
 
   read(position: number, length: number): Promise<Buffer> {
-    return this.#run('read', () => this.#file.read(position, length));
+    return this.#run('read', () => {
+      if (this.#file.badOffsets.some((offset) => offset >= position && offset < position + length))
+        throw createDiskError('EIO', 'read');
+      return this.#file.read(position, length);
+    });
   }
 
   /** Reads the caller's buffers only on completion, as a real disk may, to expose premature buffer reuse. */

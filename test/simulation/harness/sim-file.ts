@@ -33,6 +33,9 @@ export class SimFile {
   /** Total changes so far. A sync covers only the changes made before the sync started. */
   #changeCount = 0;
 
+  /** Reads that include one of these offsets fail with EIO. */
+  readonly badOffsets: number[] = [];
+
   /** Creates a file whose content is fully durable. */
   static fromContent(content: Buffer): SimFile {
     const file = new SimFile();
