@@ -315,6 +315,25 @@ test('reads around corruption, and leaves no file for an object that it cannot r
   });
 });
 
+test('exports a file whose footer is corrupt or whose checksums are cut off', async () => {
+  const [footless, truncated] = [randomBytes(2 * CHUNK_BYTES), randomBytes(2 * CHUNK_BYTES)];
+  await putObject('footless', footless, null);
+  await putObject('truncated', truncated, null);
+  await replicate([0]);
+  await stopNodes();
+  for (const name of Object.keys(await hashFiles(getDirectory(0)))) {
+    const file = path.join(getDirectory(0), name);
+    const content = await fs.readFile(file);
+    if (content.includes(footless)) await fs.writeFile(file, content.fill(0, content.length - 80));
+    if (content.includes(truncated)) await fs.truncate(file, truncated.length);
+  }
+  expect((await runExport([0, 1])).failures).toEqual({});
+  expect(await hashFiles(path.join(root, 'out', BUCKET))).toEqual({
+    footless: hash('sha256', footless),
+    truncated: hash('sha256', truncated),
+  });
+});
+
 test('reads a corrupt record from another replica, but never an older one in its place', async () => {
   await fixture.put('old', {}, 'outdated');
   await fixture.put('data', { tags: [['tag', 'on both nodes']] }, 'shared');

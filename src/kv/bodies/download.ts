@@ -45,7 +45,7 @@ export interface BodyDownloadTask {
   readonly key: ObjectKey;
   readonly name: string;
   readonly body: BodyIdentity;
-  /** Nodes known or likely to hold the body, in preference order. The key's other replicas are tried after them. */
+  /** Nodes known or likely to hold the body, in preference order. The other members are tried after them. */
   readonly holders: readonly NodeId[];
   /** Background downloads are throttled in favor of client traffic. */
   readonly isBackground: boolean;
@@ -54,9 +54,9 @@ export interface BodyDownloadTask {
 }
 
 /**
- * `lost`: this node, the holders and every replica of the key replied, and some chunk is intact on none of them. That
- * is also the case after the body was replaced. `failed`: a source did not reply, the disk is full or another writer
- * has the body open. Retry later.
+ * `lost`: this node, the holders, the key's replicas and all reachable members replied, and some chunk is intact on
+ * none of them. That is also the case after the body was replaced. `failed`: a source did not reply, the disk is full
+ * or another writer has the body open. Retry later.
  */
 export type BodyDownloadResult = 'stored' | 'failed' | 'lost';
 
@@ -200,7 +200,7 @@ export class BodyDownloads {
       size,
       range,
       isInFile: true,
-      getReplicas: () => this.#resolveTargets(key, download.holders),
+      getReplicas: () => this.#addOtherMembers(this.#resolveTargets(key, download.holders)),
       readLocal: async (offset, length) => {
         const read = (): ReturnType<RegisterStore['readBody']> => store.readBody(key, bodyId, offset, length);
         return (await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS)))?.bytes ?? null;
@@ -211,6 +211,15 @@ export class BodyDownloads {
         return bytes;
       },
     });
+  }
+
+  /** The last intact copy of a chunk may be on a previous replica, which the layout no longer names. */
+  #addOtherMembers(targets: readonly PeerTarget[]): readonly PeerTarget[] {
+    const view = this.#deps.views.current();
+    if (view === null) return targets;
+    const excluded = new Set([view.self, ...targets.map(({ nodeId }) => nodeId)]);
+    const others = view.layout.members.filter(({ nodeId }) => !excluded.has(nodeId) && !view.unreachable.has(nodeId));
+    return [...targets, ...others.map(({ nodeId, advertise }) => ({ nodeId, advertise }))];
   }
 
   async #copy(stream: RemoteBodyReader, writer: BodyWriter, download: Download): Promise<'copied' | 'failed' | 'lost'> {

@@ -31,7 +31,7 @@ import type { BodyCheck, BodyIdentity, BodyWriter, LinkOutcome } from '../regist
 import { SharedFiles } from './shared-files.ts';
 import type { BodyLocation } from './staged-bodies.ts';
 import type { StoreState } from '../store-state.ts';
-import { readWithRetry } from '../unreadable.ts';
+import { isUnreadable, readWithRetry } from '../unreadable.ts';
 
 export interface LocalBodiesDeps {
   readonly disk: Disk;
@@ -67,6 +67,7 @@ const EMPTY_BODY: BodyBytes = { bytes: Buffer.alloc(0), size: 0 };
 const VERIFY_CHUNK_BYTES = 1024 * 1024;
 /** Forgetting a verified file only costs another read of it. */
 const MAX_VERIFIED_FILES = 4096;
+const MAX_READ_ERRORS = 256;
 const CORRUPT_TRAILER: DamageMark = { kind: 'corrupt', offset: 0 };
 /** Logged for a link to a file whose footer is damaged. Recovery does not use the value. */
 const UNKNOWN_SHA256 = '0'.repeat(64);
@@ -82,6 +83,8 @@ export class LocalBodies {
   readonly #damagedFiles: DamagedFiles;
   /** By link prefix, a body whose SHA-256 was verified recently, so that its many versions do not each reread it. */
   readonly #verifiedFiles = new LRUCache<string, BodyId>({ max: MAX_VERIFIED_FILES });
+  /** The body ID and offset of each read whose last attempt failed with EIO. */
+  readonly #readErrors = new LRUCache<string, true>({ max: MAX_READ_ERRORS });
 
   constructor(deps: LocalBodiesDeps, options: LocalBodiesOptions) {
     this.#deps = deps;
@@ -350,8 +353,19 @@ export class LocalBodies {
   }
 
   async #readFile(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
-    const result = await this.#readAndReport(key, bodyId, offset, length);
+    const result = await this.#readAndReport(key, bodyId, offset, length).catch((error: unknown) => {
+      if (isUnreadable(error)) this.#recordReadError(key, bodyId, offset);
+      throw error;
+    });
+    if (this.#readErrors.size > 0) this.#readErrors.delete(`${bodyId} ${offset}`);
     return result.kind === 'read' ? { bytes: result.bytes, size: result.size } : null;
+  }
+
+  /** A single EIO may be transient. When the caller's retry fails too, repair need not wait for the scrub. */
+  #recordReadError(key: ObjectKey, bodyId: BodyId, offset: number): void {
+    const read = `${bodyId} ${offset}`;
+    if (this.#readErrors.has(read)) this.#markCorrupt(key, bodyId, { kind: 'corrupt', offset }, 'is unreadable');
+    else this.#readErrors.set(read, true);
   }
 
   async #readAndReport(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyRead> {

@@ -44,11 +44,12 @@ export function damageRecoverably(
   random: Random,
   replicas: readonly SimNode[],
   target: DamageTarget,
+  mayLoseChecksums: boolean,
   onFault: (kind: string) => void,
 ): boolean {
   const { bodyId, size, chunkBytes } = target;
   const keepers = Array.from({ length: countChunks(size, chunkBytes) }, () => pick(random, replicas));
-  const withoutChecksums = chance(random, 0.3) ? pick(random, replicas) : null;
+  const withoutChecksums = chance(random, 0.3) && mayLoseChecksums ? pick(random, replicas) : null;
   for (const node of replicas) {
     const { disk } = node;
     if (!keepers.includes(node) && chance(random, 0.5)) {

@@ -90,7 +90,9 @@ class DamageRun {
     const hasJoin = this.#cluster.nodes().length < 4 && chance(random, 0.3);
     for (const object of this.#objects.slice(1)) {
       if (hasJoin || chance(random, 0.7)) {
-        object.needsRebuild = damageRecoverably(random, this.#findReplicas(object), object, (kind) => this.#count(kind));
+        const replicas = this.#findReplicas(object);
+        // A node rebuilds a file without checksums only while it is a replica.
+        object.needsRebuild = damageRecoverably(random, replicas, object, !hasJoin, (kind) => this.#count(kind));
       } else {
         this.#count('lost chunk');
         object.lostAt = random.intBelow(object.size);

@@ -183,6 +183,29 @@ describe('a corrupt file', () => {
     expect([(await store.verify(HEAD, tick)).isIntact, store.hasBody(HEAD, SOURCE)]).toEqual([true, true]);
   });
 
+  test('is reported when the retry of a read also fails with EIO', async () => {
+    const disk = createTestDisk('1');
+    const store = await createStore(disk);
+    disk.addBadSector(getBodyPath(DIRECTORY, SOURCE), 10);
+    for (const isStored of [true, false]) {
+      await expect(store.readBody(HEAD, SOURCE, 0, 100)).rejects.toThrow();
+      expect(store.hasBody(HEAD, SOURCE)).toBe(isStored);
+    }
+    expect((await store.readBody(HEAD, SOURCE, 1024, 2000))?.bytes).toEqual(DATA.subarray(1024));
+  });
+
+  test('serves its intact chunks after release 0.3.0 has quarantined it', async () => {
+    const disk = createTestDisk('1');
+    await (await createStore(disk)).close();
+    disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 10, 0);
+    disk.makeDirectory(`${DIRECTORY}/quarantine`);
+    disk.rename(getBodyPath(DIRECTORY, SOURCE), getQuarantinePath(DIRECTORY, SOURCE));
+    disk.kill();
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    expect([store.hasBody(HEAD, SOURCE), await store.readBody(HEAD, SOURCE, 0, 100)]).toEqual([false, null]);
+    expect((await store.readBody(HEAD, SOURCE, 1024, 2000))?.bytes).toEqual(DATA.subarray(1024));
+  });
+
   test('is removed with its record', async () => {
     const disk = createTestDisk('1');
     const store = await createStore(disk);

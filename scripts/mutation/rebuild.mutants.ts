@@ -1,0 +1,29 @@
+/** Mutants for the rebuild of corrupt body files, and for the hard links that repair preserves. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const SIMULATION = ['test/simulation/swarm/damage.slow.test.ts'];
+const STORE = ['test/unit/storage/body-links.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/storage/bodies/local-bodies.ts', SIMULATION, [
+    ['a corrupt file serves nothing', "this.#marks.get(bodyId)?.kind === 'mismatch'", 'this.#marks.get(bodyId)'],
+  ]),
+  ...createMutants('src/storage/bodies/local-bodies.ts', STORE, [
+    ['a file with a wrong SHA-256 is served', "this.#marks.get(bodyId)?.kind === 'mismatch'", 'false'],
+    ['a corrupt file is linked', "isVerified || (await checkBodyFile(file, bodyId)) === 'intact'", 'true'],
+    ['a file with other data is linked', 'metadata?.size !== size || metadata.sha256 !== sha256', 'false'],
+    ['links keep the corrupt file', 'await this.#replaceLinks(corruptLinks, bodyId, size);', ''],
+    ['a restart forgets the corruption', 'this.#marks.restore(bodyId, mark);', 'void [bodyId, mark];'],
+  ]),
+  ...createMutants('src/storage/bodies/body-files.ts', STORE, [
+    ['a link is logged before it is durable', 'await this.#syncDirectory(getRepairDirectory(directory));', ''],
+  ]),
+  ...createMutants('src/kv/bodies/body-reader.ts', SIMULATION, [
+    ['a fetch needs all of its chunks on one replica', 'if (isMissingSomewhere &&', 'if (false &&'],
+    ['a rebuild ignores the local file', 'if (local?.length === length) return local;', ''],
+  ]),
+  ...createMutants('src/kv/bodies/download.ts', SIMULATION, [
+    ['repair expands hard links', '(await store.linkIdenticalBody(key, body, origin))', 'false'],
+    ['copies are downloaded concurrently', 'getLinkPrefix(bodyId) + task.body.sha256', 'bodyId'],
+  ]),
+];

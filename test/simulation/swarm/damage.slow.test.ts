@@ -1,0 +1,16 @@
+/**
+ * `npm run test:release -- swarm` runs many more seeds. Each mutant in scripts/mutation/rebuild.mutants.ts that names
+ * this file must make one of these seeds fail.
+ */
+import { expect, test } from '@jest/globals';
+import { runDamageSimulation } from '../harness/damage-run.ts';
+
+const SEEDS = [1, 2, 3, 11];
+
+test.each(SEEDS)(
+  'an object survives while each chunk is intact somewhere, for seed %i',
+  async (seed) => {
+    expect((await runDamageSimulation(seed)).violation).toBeNull();
+  },
+  120_000,
+);
