@@ -183,6 +183,8 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   jose: ['runtime'],
   'openid-client': ['runtime'],
   'lru-cache': [
+    'storage',
+    'bodies',
     'documents',
     'identity',
     'sts',

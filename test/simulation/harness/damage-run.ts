@@ -24,7 +24,14 @@ import { findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { decidePut } from '../../support/conditional-writes.ts';
-import { damageRecoverably, findBodyFiles, findBodyPaths, flipEverywhere, restoreBit, type DamageTarget } from './body-damage.ts';
+import {
+  damageRecoverably,
+  findBodyFiles,
+  findBodyPaths,
+  flipEverywhere,
+  restoreBit,
+  type DamageTarget,
+} from './body-damage.ts';
 import { createDhtInstance } from './dht-program.ts';
 import type { SeedReport } from './memory/register-run.ts';
 import { SimCluster } from './sim-cluster.ts';
@@ -156,7 +163,13 @@ class DamageRun {
     const commit = async (target: string, staged: StageOutcome): Promise<void> => {
       if (staged.kind !== 'staged') throw new Error(staged.detail);
       const change = () => decidePut({ condition: { kind: 'none' }, contentType: '', meta: [] }, null);
-      const { kind } = await registers.update({ name: target, opId: null, firstSentMs: null, body: staged.body, change });
+      const { kind } = await registers.update({
+        name: target,
+        opId: null,
+        firstSentMs: null,
+        body: staged.body,
+        change,
+      });
       if (kind !== 'written') throw new Error(`Writing "${target}" is ${kind}.`);
       // A slow replica would otherwise download each copy.
       await this.#sim.clock.sleep(100);
@@ -165,7 +178,10 @@ class DamageRun {
     const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
     if (found.kind !== 'found') throw new Error(`"${name}" is ${found.kind}.`);
     const source = { sourceName: name, source: found.record, bytes: null, freesSpace: false };
-    const copies = Array.from({ length: this.#random.intBelow(4) }, (_, i) => `${ROW_PREFIX}v${name}${PARTITION_KEY_END}${i}`);
+    const copies = Array.from(
+      { length: this.#random.intBelow(4) },
+      (_, i) => `${ROW_PREFIX}v${name}${PARTITION_KEY_END}${i}`,
+    );
     for (const copy of copies) await commit(copy, await registers.copyBody({ ...source, name: copy }));
     const { bodyId } = found.record.body;
     return { names: [name, ...copies], bytes, bodyId, size, chunkBytes, lostAt: null, needsRebuild: false };
@@ -258,7 +274,11 @@ function createCluster(sim: Simulation, chunkBytes: number): SimCluster {
     tuning: {
       ...NODE_TUNING,
       bodies: { ...BODY_LIMITS, inlineBytesMax: 1024, chunkBytes },
-      store: { ...store, segmentBytes: 2 ** 16, space: { ...store.space, ballastBytes: 4096, ballastChunkBytes: 1024 } },
+      store: {
+        ...store,
+        segmentBytes: 2 ** 16,
+        space: { ...store.space, ballastBytes: 4096, ballastChunkBytes: 1024 },
+      },
       scrub: { passDurationMs: 4_000, chunkDelayMs: 1, saveIntervalMs: 1_000 },
       corruptions: { ...corruptions, delayMaxMs: 4_000 },
       keyRepair: { ...keyRepair, delayMaxMs: 4_000 },
