@@ -331,6 +331,18 @@ function buildRuntimeRow(): Row {
           query(`max by (instance) (time() - ${onlyNodes(selector('process_start_time_seconds'))})`, '{{instance}}'),
         ],
       }),
+      timeSeries({
+        title: 'Clock skew',
+        unit: 's',
+        description: "How far each node's clock is ahead of its peers'. Negative values mean behind.",
+        queries: [query(`max by (instance) (${selector('dht_clock_skew_seconds')})`, '{{instance}}')],
+      }),
+      timeSeries({
+        title: 'Time confirmed',
+        unit: 'short',
+        description: '1 if a majority of clocks confirms the time. At 0, the node postpones time-based deletions.',
+        queries: [query(`min by (instance) (${selector('dht_clock_confirmed')})`, '{{instance}}')],
+      }),
     ],
   };
 }

@@ -27,6 +27,7 @@ const SECTIONS: readonly (readonly [prefix: string, title: string])[] = [
   ['dht_cluster_health', 'Ring'],
   ['dht_ring_', 'Ring'],
   ['dht_node_', 'Node'],
+  ['dht_clock_', 'Node'],
   ['dht_build_info', 'Node'],
   ['dht_failure_detector_', 'Failure detection'],
   ['dht_gossip_', 'Gossip'],

@@ -31,7 +31,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     ...SESSIONS,
     name: 'unexpired revocations are deleted',
-    from: 'if (lastExpiryMs + RETENTION_MS > clock.wallNow()) continue;',
+    from: 'if (lastExpiryMs + RETENTION_MS > clusterTime.getConfirmed()) continue;',
     to: '',
   },
   {

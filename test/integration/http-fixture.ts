@@ -307,6 +307,7 @@ export class HttpFixture {
     const consoleApp = createConsoleApp(
       {
         clock,
+        clusterTime: trustLocalClock(clock),
         access: authenticator,
         gateway,
         admin,

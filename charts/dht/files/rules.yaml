@@ -458,6 +458,16 @@ groups:
           runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtUsageStale.md
   - name: dht-runtime
     rules:
+      - alert: DhtClockSkew
+        expr: |
+          max by (namespace, job, instance) (abs(dht_clock_skew_seconds{job="dht"})) > 5 or min by (namespace, job, instance) (dht_clock_confirmed{job="dht"}) == 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node's clock is wrong or unconfirmed."
+          description: "The clock of {{ $labels.instance }} differs from its peers' by more than five seconds, or no majority of clocks confirms the time."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtClockSkew.md
       - alert: DhtEventLoopBlocked
         expr: |
           max by (namespace, job, instance) (nodejs_eventloop_lag_p99_seconds{job="dht"}) > 0.5

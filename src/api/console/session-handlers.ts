@@ -7,6 +7,7 @@ import * as operations from '../../common/operations/console.ts';
 import type { ValidInput } from '../../common/operations/operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
+import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import { isTemporary, listRoles } from '../../iam/access/principal.ts';
 import { mayCreateSomeBucket } from '../../iam/access/visibility.ts';
 import type { Documents } from '../../documents/documents.ts';
@@ -21,6 +22,7 @@ import { hasSsoCookie, SingleSignOn, type FederatedCaller, type SingleSignOnServ
 
 export interface SessionHandlersDeps {
   readonly clock: Clock;
+  readonly clusterTime: ClusterTime;
   readonly random: Random;
   readonly documents: Documents;
   readonly access: Authenticator;
@@ -43,6 +45,7 @@ export class SessionHandlers {
     this.#deps = deps;
     this.#sessions = new ConsoleSessions({
       clock,
+      clusterTime: deps.clusterTime,
       random,
       documents,
       findKey: (id) => access.findKey(id),

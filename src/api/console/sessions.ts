@@ -12,6 +12,7 @@ import { REVOKED_SESSIONS_PREFIX } from '../../documents/reserved-names.ts';
 import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
+import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import { findAndAuditKey } from '../http/authenticator.ts';
 import { isSameToken } from '../http/credentials.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
@@ -20,6 +21,7 @@ import { formatCookie, readCookie } from './cookies.ts';
 
 export interface ConsoleSessionsDeps {
   readonly clock: Clock;
+  readonly clusterTime: ClusterTime;
   readonly random: Random;
   readonly documents: Documents;
   /** Resolves to null for an unknown or expired key. Rejects with a DhtError if the lookup fails. */
@@ -120,13 +122,13 @@ export class ConsoleSessions {
 
   /** Deletes the revocation lists whose sessions have all expired. Safe to run on several nodes at once. */
   async deleteExpired(): Promise<void> {
-    const { documents, clock } = this.#deps;
+    const { documents, clusterTime } = this.#deps;
     for (const keyId of await documents.listNames(REVOKED_SESSIONS_PREFIX)) {
       const document = await documents.read(REVOKED_SESSIONS_PREFIX + keyId);
       if (document === null) continue;
       const { revokedThroughMs, sessions } = document.value as RevocationList;
       const lastExpiryMs = Math.max(revokedThroughMs, ...sessions.map(({ expiresMs }) => expiresMs));
-      if (lastExpiryMs + RETENTION_MS > clock.wallNow()) continue;
+      if (lastExpiryMs + RETENTION_MS > clusterTime.getConfirmed()) continue;
       await documents.remove(REVOKED_SESSIONS_PREFIX + keyId, { kind: 'version', versions: [document.version] });
     }
   }

@@ -128,7 +128,7 @@ export function evaluateReadConditions(request: S3Request, version: ObjectVersio
     return prefix === '' ? parseHttpDate(text) : parseConditionDate(prefix + name, text);
   };
   // An If-Modified-Since date in the future is ignored.
-  const now = request.context.wallNow();
+  const now = request.store.clusterTime.getTimestamp();
   const modifiedTime = Math.floor(version.modifiedMs / 1000) * 1000;
   const ifMatch = header('if-match');
   const unmodifiedSince = date('if-unmodified-since');

@@ -32,7 +32,7 @@ import { BucketMetrics } from '../../model/jobs/bucket-metrics.ts';
 import { createJobsOptions } from '../../model/jobs/jobs.ts';
 import { Notifications } from '../../services/notifications/notifications.ts';
 import type { WebhookDefinition } from '../../common/domain/webhook.ts';
-import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
+import { NO_CONFIRMED_TIME, replaceWallTime, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import { ObjectModel, type ObjectModelDeps } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
 import { DigestWorkerPool } from '../../platform/runtime/digest-worker-pool.ts';
@@ -85,7 +85,13 @@ export interface GatewayServices extends S3Service {
 }
 
 export function createGatewayServices(settings: NodeSettings, deps: GatewayServicesDeps): GatewayServices {
-  const { node: startedNode, isInMaintenance, clusterSecret, scope, clock, random, log, meter, audit } = deps;
+  const { node: startedNode, isInMaintenance, clusterSecret, scope, random, log, meter, audit } = deps;
+  const clusterTime: ClusterTime = {
+    getConfirmed: () => startedNode()?.clusterTime.getConfirmed() ?? NO_CONFIRMED_TIME,
+    getTimestamp: () => startedNode()?.clusterTime.getTimestamp() ?? deps.clock.wallNow(),
+    waitForSample: () => startedNode()?.clusterTime.waitForSample() ?? null,
+  };
+  const clock = replaceWallTime(deps.clock, () => clusterTime.getTimestamp());
   const node = (): DhtNode | null => (isInMaintenance() ? null : startedNode());
   const registers = createLazyRegisters(node);
   const { rootAccessKey, rootSecretKey } = settings;
@@ -122,11 +128,6 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
   });
   const { keyring, kmsKeys, ciphers } = encryption;
   const isSingleNode = (): boolean => node()?.isSingleNode ?? false;
-  const clusterTime: ClusterTime = {
-    getConfirmed: () => startedNode()?.clusterTime.getConfirmed() ?? NO_CONFIRMED_TIME,
-    getTimestamp: () => startedNode()?.clusterTime.getTimestamp() ?? clock.wallNow(),
-    waitForSample: () => startedNode()?.clusterTime.waitForSample() ?? null,
-  };
   const store = new ObjectModel(
     {
       clusterTime,

@@ -275,6 +275,7 @@ function createApps(
   const consoleApp = createConsoleApp(
     {
       ...common,
+      clusterTime: store.clusterTime,
       random: random.fork('console sessions'),
       documents,
       gateway,

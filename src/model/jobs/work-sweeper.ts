@@ -233,7 +233,8 @@ export class WorkSweeper {
       return item;
     }
     const { untrackedDelayMs } = this.#source;
-    const isDue = untrackedDelayMs === 0 || clock.wallNow() - getBallotWallMs(version) >= untrackedDelayMs;
+    // A ballot that is far ahead says nothing about the register's age.
+    const isDue = untrackedDelayMs === 0 || Math.abs(clock.wallNow() - getBallotWallMs(version)) >= untrackedDelayMs;
     return rank === 0 && isDue ? item : null;
   }
 

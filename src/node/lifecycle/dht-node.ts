@@ -41,6 +41,7 @@ import type {
   TopologyRequest,
 } from '../status/node-service.ts';
 import { registerRepairGauges } from '../status/repair-gauges.ts';
+import { registerClockMetrics } from '../status/clock-report.ts';
 import { registerClusterHealthMetrics } from '../status/cluster-health-metrics.ts';
 import { createClientOperations } from './client-operations.ts';
 import type { FsckSource } from './local-report.ts';
@@ -110,6 +111,10 @@ export class DhtNode implements NodeService {
     registerMaintenanceMetrics(
       meter,
       readIfStarted(({ store }) => store.maintenanceStats()),
+    );
+    registerClockMetrics(
+      meter,
+      readIfStarted(({ clockMonitor }) => clockMonitor),
     );
     registerClusterHealthMetrics(
       meter,

@@ -9,7 +9,7 @@ import type { LocalStore } from '../../storage/local-store.ts';
 import type { ConfigurationCheck } from './configuration-check.ts';
 import type { NodeCore } from './node-core.ts';
 
-interface Components extends Pick<NodeCore, 'member' | 'repair' | 'transfers'> {
+interface Components extends Pick<NodeCore, 'member' | 'clockMonitor' | 'repair' | 'transfers'> {
   readonly store: LocalStore;
   readonly systemRecords: SystemRecords;
   readonly configuration: ConfigurationCheck;
@@ -82,6 +82,8 @@ export class LocalReporter {
       hasSplitBrain: member.membership.fork !== null,
       settingWarnings: configuration.listSettingWarnings().slice(0, MAX_REPORT_LIST_LENGTH),
       extension: {
+        clockSkewMs: Math.abs(this.#components.clockMonitor.skewMs),
+        isClockAhead: this.#components.clockMonitor.skewMs > 0,
         lostCount: 0,
       },
     };

@@ -10,6 +10,7 @@ import { getAllReplicaSets, getEffectiveReplicas, type ReplicaSets } from '../..
 import { computeRingShares } from '../../cluster/ring/shares.ts';
 import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
+import { listClockWarnings } from './clock-report.ts';
 import { assessHealth, type HealthInput, type HealthVerdict } from './health-verdict.ts';
 import { listFailureDomainWarnings } from '../../cluster/ring/single-points-of-failure.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
@@ -71,6 +72,7 @@ export function buildRingReport({
     recoveries: layout.recoveries,
     warnings: [
       ...[...reports.values()].flatMap(({ nodeId, settingWarnings }) => (nodeId === self ? [] : settingWarnings)),
+      ...listClockWarnings(layout, reports),
       ...listReplicationWarnings(layout),
       ...listFailureDomainWarnings(layout),
       ...listWeightWarnings(layout, reports),

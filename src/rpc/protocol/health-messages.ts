@@ -53,6 +53,9 @@ const report = field.struct({
  * new fields, and keep the total within MAX_EXTENSION_BYTES.
  */
 const extension = field.struct({
+  /** By how much this node's clock differs from its peers'. */
+  clockSkewMs: field.u64,
+  isClockAhead: field.bool,
   /** Lost items that this node knows of. */
   lostCount: field.u32,
 });

@@ -611,6 +611,27 @@ tests:
       - { series: 'dht_storage_operation_duration_seconds_bucket{namespace="s",job="dht",instance="a",op="fsync",le="+Inf"}', values: '0+9x90' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtStorageSlow",alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtClockSkew fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_clock_skew_seconds{namespace="s",job="dht",instance="a"}', values: '-60x30' }
+      - { series: 'dht_clock_confirmed{namespace="s",job="dht",instance="a"}', values: '1x30' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtClockSkew",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtClockSkew fires without a confirmed time
+    interval: 1m
+    input_series:
+      - { series: 'dht_clock_skew_seconds{namespace="s",job="dht",instance="a"}', values: '0x30' }
+      - { series: 'dht_clock_confirmed{namespace="s",job="dht",instance="a"}', values: '0x30' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtClockSkew",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtClockSkew does not fire
+    interval: 1m
+    input_series:
+      - { series: 'dht_clock_skew_seconds{namespace="s",job="dht",instance="a"}', values: '2x30' }
+      - { series: 'dht_clock_confirmed{namespace="s",job="dht",instance="a"}', values: '1x17 0x3 1x10' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtClockSkew",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtEventLoopBlocked fires
     interval: 1m
     input_series:

@@ -63,6 +63,18 @@ describe('a tombstone', () => {
     });
   });
 
+  test('is not purged early when it was written by a node whose clock is ten days behind', async () => {
+    await runScenario(async (scenario, nodes) => {
+      await scenario.sleep(3_000);
+      nodes[0].skew.skewMs = -10 * 86_400_000;
+      await scenario.put(nodes[0], 'file', 'gone soon');
+      await scenario.sleep(2 * GRACE_PERIOD_MS);
+      await scenario.remove(nodes[0], 'file');
+      await scenario.sleep(GRACE_PERIOD_MS - 100);
+      expect(countTombstones(scenario, nodes)).toEqual([1, 1, 1]);
+    });
+  });
+
   test('is kept while a replica with the old value is down, so the value is not resurrected', async () => {
     await runScenario(async (scenario, nodes) => {
       const [a, b, c] = nodes;

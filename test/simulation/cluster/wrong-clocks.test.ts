@@ -100,6 +100,20 @@ describe('a clock that is ahead', () => {
     });
   });
 
+  test('expires nothing on a single node right after the jump', async () => {
+    await runOnNodes(1, async (scenario, nodes) => {
+      const node = assertDefined(nodes[0], 'node');
+      const model = connect(scenario, node);
+      await createBucket(model, EXPIRING);
+      const upload = await model.uploads.create(KEY, { ...PLAIN_OBJECT, owner: 'anna', checksum: null });
+      await scenario.sleep(3_000);
+      node.skew.skewMs = YEARS_MS;
+      await scenario.sleep(ROUND_MS);
+      await model.jobs.runScan();
+      expect(await model.uploads.find(KEY, upload.id)).not.toBeNull();
+    });
+  });
+
   test.each([1, 3])('leaves new writes with the right date after its correction, with %i nodes', async (count) => {
     await runOnNodes(count, async (scenario, nodes) => {
       const node = assertDefined(nodes[0], 'node');
@@ -129,6 +143,19 @@ describe('a clock that is behind', () => {
       for (const ms of [version.modifiedMs, upload.initiatedMs, retainedFromMs])
         expect(Math.abs(ms - startMs)).toBeLessThan(5_000);
     });
+  });
+});
+
+test("every node's status names a wrong clock until it is corrected", async () => {
+  await runOnThreeNodes(async (scenario, [observer, , wrong]) => {
+    const listWarnings = async (skewMs: number): Promise<string[]> => {
+      wrong.skew.skewMs = skewMs;
+      await scenario.sleep(2_000);
+      return (await scenario.getStatus(observer)).warnings.filter((text) => text.startsWith('Clock skew'));
+    };
+    expect(await listWarnings(YEARS_MS)).toEqual([expect.stringContaining('node:3 is 730 days ahead')]);
+    expect(await listWarnings(-30_000)).toEqual([expect.stringContaining('node:3 is 30 seconds behind')]);
+    expect(await listWarnings(0)).toEqual([]);
   });
 });
 

@@ -38,7 +38,7 @@ test('the object model matches the reference model, delivers every change and le
 }, 300_000);
 
 test('the S3 invariants hold on full nodes under crashes, partitions and membership changes', async () => {
-  expect((await runSeeds(runS3Cluster, FULL_NODE_SEEDS)).failures).toEqual([]);
+  expect((await runSeeds((seed) => runS3Cluster(seed), FULL_NODE_SEEDS)).failures).toEqual([]);
 }, 300_000);
 
 test('the same seed produces the same result', async () => {

@@ -2,7 +2,7 @@
  * Checks that, after faults stop, all replicas of a key converge and no repair work remains (invariant I20). Runs
  * before any read, because read repair would hide divergence.
  *
- * Each replica purges tombstones by its own clock, so under clock skew one replica may keep a tombstone for hours. A
+ * Replicas can confirm different times, so under clock skew one replica may keep a tombstone for hours. A
  * replica counts as having purged a tombstone if its watermark (highest purged ballot) is at or above the tombstone's
  * ballot.
  */

@@ -34,7 +34,7 @@ export async function runFinalChecks(sim: Simulation, workload: S3Workload, endp
     await abortUploads(workload);
     for (const { model: node } of endpoints) await node.jobs.runScan();
     await runJobs(endpoints);
-    workload.skew.skewMs += 2 * GARBAGE_RETENTION_MS;
+    await workload.skipTime(2 * GARBAGE_RETENTION_MS);
     await runJobs(endpoints);
     // A Paxos round reveals which proposals with an unknown outcome were chosen.
     for (const name of [BUCKET_PREFIX + BUCKET, ...workload.keys.map((key) => `${BUCKET}/${key}`)])

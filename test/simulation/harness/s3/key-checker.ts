@@ -6,6 +6,7 @@ import { toVersionRow } from '../../../../src/model/records/row-names.ts';
 import { DAY_MS, summarize, type History, type Operation, type Write } from './history.ts';
 import { EMPTY_KEY, execute, formatVersion, isError, isLocked } from './reference.ts';
 import type { Effect, KeyRequest, KeyState, ReferenceVersion } from './reference.ts';
+import { MAX_CLOCK_ERROR_MS } from '../../../../src/common/domain/limits.ts';
 
 type Settings = Write<Exclude<BucketRecord, { state: 'deleted' }>>;
 
@@ -67,6 +68,9 @@ export class KeyChecker {
     const allowed = this.#listSettings(operation?.settingsTick ?? 0, write.proposedTick).filter(
       ({ seq }) => seq >= floor && (isBuiltIn(head.bucket) || seq === head.bucket.generation),
     );
+    const { current } = write.value;
+    if (current?.seq === write.seq && current.modifiedMs < write.proposedMs - 2 * MAX_CLOCK_ERROR_MS)
+      this.#fail('I27', `${write.seq} is dated ${write.proposedMs - current.modifiedMs} ms before its true time`);
     const context = { nowMs: write.proposedMs, seq: write.seq, modifiedMs: write.modifiedMs };
     const outcomes = allowed.map((settings) => ({
       settings,

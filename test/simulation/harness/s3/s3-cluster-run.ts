@@ -1,4 +1,4 @@
-/** Runs the S3 workload and the background jobs on full nodes, under crashes, partitions, joins and leaves. */
+/** Runs the S3 workload and the background jobs on full nodes, under node, network and clock faults. */
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
@@ -14,17 +14,18 @@ import { between, pick, type SimRandom } from '../sim-random.ts';
 import { Simulation } from '../simulation.ts';
 import { countEvents, runFinalChecks } from './final-checks.ts';
 import type { Endpoint } from './s3-client.ts';
-import { S3Workload } from './s3-workload.ts';
+import { CLOCK_ROUND_MS, S3Workload, type Profile } from './s3-workload.ts';
 
 const SEEDS = ['node:1', 'node:2', 'node:3', 'node:4'];
+const CLOCK_JUMPS_MS = [5_000, 3_600_000, 730 * 86_400_000];
 const MAX_JOINS = 2;
 const QUIESCE_TIMEOUT_MS = 120_000;
 /** Lets the jobs in flight end. */
 const SETTLE_MS = 5_000;
 
-export async function runS3Cluster(seed: number): Promise<SeedReport> {
+export async function runS3Cluster(seed: number, profile: Partial<Profile> = {}): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: 5_000_000 });
-  const run = new S3ClusterRun(sim);
+  const run = new S3ClusterRun(sim, profile);
   const { violations } = await sim.run(() => run.main());
   run.workload.history.context.disable();
   return { seed, violation: violations[0] ?? null, counts: { ...run.faultCounts, ...countEvents(run.workload) } };
@@ -32,7 +33,7 @@ export async function runS3Cluster(seed: number): Promise<SeedReport> {
 
 class S3ClusterRun {
   readonly workload: S3Workload;
-  readonly faultCounts = { crashes: 0, partitions: 0, joins: 0, leaves: 0 };
+  readonly faultCounts = { crashes: 0, partitions: 0, joins: 0, leaves: 0, 'clock jumps': 0 };
   readonly #sim: Simulation;
   readonly #random: SimRandom;
   readonly #network: SimNetwork;
@@ -41,19 +42,23 @@ class S3ClusterRun {
   readonly #endpoints = new Map<Promise<void>, Endpoint>();
   #isWorkloadDone = false;
 
-  constructor(sim: Simulation) {
+  constructor(sim: Simulation, profile: Partial<Profile>) {
     this.#sim = sim;
     this.#random = sim.random.fork('faults');
     this.#network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
     this.#cluster = createCluster(sim, this.#network);
-    this.workload = new S3Workload(sim, () => this.#listEndpoints());
+    this.workload = new S3Workload(sim, () => this.#listEndpoints(), profile);
   }
 
   async main(): Promise<void> {
     for (let port = 1; port <= SEEDS.length; port++) this.#addNode(port);
     await this.#waitForQuiescence();
     await this.workload.createBucket();
-    await Promise.all([this.workload.run().then(() => (this.#isWorkloadDone = true)), this.#injectFaults()]);
+    await Promise.all([
+      this.workload.run().then(() => (this.#isWorkloadDone = true)),
+      this.#injectFaults(),
+      this.#injectClockJumps(),
+    ]);
     await this.#waitForQuiescence();
     await this.#sim.clock.sleep(SETTLE_MS);
     await runFinalChecks(this.#sim, this.workload, this.#listEndpoints());
@@ -67,9 +72,10 @@ class S3ClusterRun {
   #findEndpoint(node: SimNode): Endpoint | undefined {
     const exited = node.gateway()?.exited;
     if (exited === undefined || this.#endpoints.has(exited)) return exited && this.#endpoints.get(exited);
-    const { objects: registers, localReplica } = node.instance()?.service as DhtNode;
+    const { objects: registers, localReplica, clusterTime } = node.instance()?.service as DhtNode;
     const gate = new ProcessGate(this.#sim.clock);
-    const endpoint = this.workload.createEndpoint({ registers, localReplica, gate, exited });
+    const time = { skew: node.skew, clusterTime };
+    const endpoint = this.workload.createEndpoint({ registers, localReplica, gate, exited, time });
     this.#endpoints.set(exited, endpoint);
     // The caller may be running a request, to which the jobs' writes must not be attributed.
     this.workload.history.context.run(undefined, () => endpoint.model.start());
@@ -108,6 +114,19 @@ class S3ClusterRun {
         counts.leaves++;
         void node.instance()?.service.leave();
       } else if (counts.joins < MAX_JOINS) this.#addNode(SEEDS.length + ++counts.joins);
+    }
+  }
+
+  /** One clock at a time is wrong. The history is checked against the true time. */
+  async #injectClockJumps(): Promise<void> {
+    const random = this.#sim.random.fork('clock jumps');
+    while (!this.#isWorkloadDone) {
+      const { skew } = pick(random, this.#cluster.nodes());
+      this.faultCounts['clock jumps']++;
+      skew.skewMs = pick(random, CLOCK_JUMPS_MS) * pick(random, [1, -1]);
+      await this.#sim.clock.sleep(between(random, 1_000, 8_000));
+      skew.skewMs = 0;
+      await this.#sim.clock.sleep(CLOCK_ROUND_MS);
     }
   }
 

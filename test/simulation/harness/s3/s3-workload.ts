@@ -6,7 +6,7 @@ import type { OpId } from '../../../../src/common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { Registers } from '../../../../src/common/domain/register-update.ts';
 import type { LocalReplica } from '../../../../src/common/ports/local-replica.ts';
-import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
+import { trustLocalClock, type ClusterTime } from '../../../../src/common/ports/cluster-time.ts';
 import type { Subscription } from '../../../../src/model/buckets/bucket.ts';
 import type { LifecycleRule } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';
@@ -29,6 +29,8 @@ export interface NodeParts {
   readonly localReplica: LocalReplica;
   readonly gate: ProcessGate;
   readonly exited: Promise<void>;
+  /** The error of a full node's clock, and the time that its cluster confirms. */
+  readonly time?: { readonly skew: WallSkew; readonly clusterTime: ClusterTime };
 }
 
 interface ClientUpload {
@@ -40,8 +42,11 @@ interface ClientUpload {
   part: { readonly number: number; readonly etag: string; readonly content: string } | null;
 }
 
+export type Profile = ReturnType<typeof chooseProfile>;
 type Action = (client: S3Client) => Promise<unknown>;
 
+/** Covers a comparison of the clocks that has to wait for an earlier one. */
+export const CLOCK_ROUND_MS = 4_000;
 const CLIENTS = 4;
 const ACTIONS_PER_CLIENT = 12;
 const MAX_ATTEMPTS = 4;
@@ -71,39 +76,41 @@ const LIFECYCLE_RULES = (
 export class S3Workload {
   readonly history: History;
   readonly keys: readonly string[];
-  /** Added to the wall clock of every object model, to skip the retention of garbage. */
-  readonly skew: WallSkew = { skewMs: 0 };
+  /** The error of every wall clock that is not a full node's. */
+  readonly #skew: WallSkew = { skewMs: 0 };
+  readonly #skews = new Set([this.#skew]);
   readonly #sim: Simulation;
   readonly #random: SimRandom;
   readonly #listEndpoints: () => readonly Endpoint[];
-  readonly #profile: ReturnType<typeof chooseProfile>;
+  readonly #profile: Profile;
   readonly #uploads: ClientUpload[] = [];
   readonly #background: Promise<unknown>[] = [];
   #labelCount = 0;
   #nodeCount = 0;
   #isRunning = false;
 
-  constructor(sim: Simulation, listEndpoints: () => readonly Endpoint[]) {
+  constructor(sim: Simulation, listEndpoints: () => readonly Endpoint[], profile: Partial<Profile> = {}) {
     this.#sim = sim;
     this.#random = sim.random.fork('workload');
     this.#listEndpoints = listEndpoints;
-    this.#profile = chooseProfile(this.#random);
+    this.#profile = { ...chooseProfile(this.#random), ...profile };
     this.history = new History(sim.clock);
     this.keys = chance(this.#random, 0.7) ? ['a'] : ['a', 'b'];
   }
 
   /** Builds the object model of one process. */
-  createEndpoint({ registers: unobserved, localReplica, gate, exited }: NodeParts): Endpoint {
+  createEndpoint({ registers: unobserved, localReplica, gate, exited, time }: NodeParts): Endpoint {
     const registers = this.history.observe(unobserved);
     const random = this.#sim.random.fork(`model ${++this.#nodeCount}`);
-    const ports = { clock: new ProcessClock(this.#sim.clock, gate, this.skew), random };
+    const clock = new ProcessClock(this.#sim.clock, gate, time?.skew ?? this.#skew);
+    if (time !== undefined) this.#skews.add(time.skew);
+    const ports = { clock, random, clusterTime: time?.clusterTime ?? trustLocalClock(clock) };
     const { ciphers } = createTestEncryption(registers, ports);
     const log = new SimLog(() => undefined, {});
     const scope = createTestScope(ports.clock);
     const model = new ObjectModel(
       {
         ...ports,
-        clusterTime: trustLocalClock(ports.clock),
         scope,
         registers,
         localReplica,
@@ -116,6 +123,12 @@ export class S3Workload {
     );
     for (const { id } of SUBSCRIPTIONS) model.jobs.registerConsumer(id, this.#createConsumer(gate));
     return { model, registers, exited };
+  }
+
+  /** Advances all wall clocks, and waits until the nodes have compared them. */
+  async skipTime(ms: number): Promise<void> {
+    for (const skew of this.#skews) skew.skewMs += ms;
+    if (this.#skews.size > 1) await this.#sim.clock.sleep(CLOCK_ROUND_MS);
   }
 
   /** Creates the bucket unless it exists. */
@@ -169,6 +182,7 @@ export class S3Workload {
     const put: Action = (client) => this.#write(client, 'put');
     const deleteVersion: Action = (client) =>
       client.deleteVersion(this.#pickVersion(client)?.id ?? 'null', chance(random, 0.3));
+    if (this.#profile.retentionMs > 0) return [put, deleteVersion, deleteVersion];
     const multipart: Action = (client) => this.#advanceUpload(client);
     const groups: readonly (readonly Action[])[] = [
       [put],
@@ -266,10 +280,12 @@ export class S3Workload {
   }
 
   #createObject(): NewObject {
+    const { retentionMs } = this.#profile;
     const label = `w${++this.#labelCount}`;
     const size = chance(this.#random, this.#profile.largeBodyRate) ? MAX_INLINE_BODY_BYTES + 1 : 20;
     return {
       ...NO_ATTRIBUTES,
+      ...(retentionMs > 0 && { retention: { mode: 'COMPLIANCE', untilMs: this.#sim.clock.wallNow() + retentionMs } }),
       ...(chance(this.#random, 0.4) && this.#chooseChange()),
       label,
       content: `${label}:${size}`,
@@ -341,5 +357,7 @@ function chooseProfile(random: SimRandom) {
     slowUploadRate: pick(random, [0, 0, 0.15]),
     thinkMs: pick(random, [30, 200, 800]),
     jobPauseMs: pick(random, [600, 4_000]),
+    /** If positive, every object is locked for this long, and clients mostly try to delete versions. */
+    retentionMs: 0,
   };
 }

@@ -30,6 +30,8 @@ export function buildMemberReport(nodeId: NodeId, overrides: Partial<MemberRepor
 
 export function buildReportExtension(overrides: Partial<ReportExtension> = {}): ReportExtension {
   return {
+    clockSkewMs: 0,
+    isClockAhead: false,
     lostCount: 0,
     ...overrides,
   };

@@ -71,6 +71,8 @@ const report = fc.record({
   settingWarnings: list(text),
 });
 const reportExtension = fc.record({
+  clockSkewMs: count,
+  isClockAhead: fc.boolean(),
   lostCount: count,
 });
 const extendedReport = fc.tuple(report, reportExtension).map(([base, extension]) => ({ ...base, extension }));

@@ -1,13 +1,13 @@
 import { expect, test } from '@jest/globals';
-import { NO_OVERLOAD } from '../../../src/cluster/ring/cluster-view.ts';
-import type { NodeId } from '../../../src/common/domain/ids.ts';
-import type { WallMs } from '../../../src/common/domain/instant.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
-import { NO_CONFIRMED_TIME, replaceWallTime } from '../../../src/common/ports/cluster-time.ts';
-import { ClockMonitor, JUMP_HOLD_MS } from '../../../src/node/lifecycle/clock-monitor.ts';
-import type { PeerCaller, PeerTarget } from '../../../src/rpc/peer/peer-caller.ts';
-import { EventQueue } from '../../simulation/harness/event-queue.ts';
-import { SimClock } from '../../simulation/harness/sim-clock.ts';
+import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
+import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import type { WallMs } from '../../../../src/common/domain/instant.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { NO_CONFIRMED_TIME, replaceWallTime } from '../../../../src/common/ports/cluster-time.ts';
+import { ClockMonitor, JUMP_HOLD_MS } from '../../../../src/node/lifecycle/clock-monitor.ts';
+import type { PeerCaller, PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
+import { EventQueue } from '../../../simulation/harness/event-queue.ts';
+import { SimClock } from '../../../simulation/harness/sim-clock.ts';
 
 const HOUR_MS = 3_600_000;
 

@@ -1,0 +1,36 @@
+import { createMutants, type Mutant } from './mutant.ts';
+
+const UNIT = ['test/unit/node/lifecycle/clock-monitor.test.ts'];
+const CLUSTER = ['test/simulation/cluster/wrong-clocks.test.ts'];
+const SEEDS = ['test/simulation/must-fail/time-rules.slow.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/cluster/ring/clock-quorum.ts', UNIT, [
+    ['the fastest clock confirms the time', 'lows.at(-majority)', 'lows.at(-1)'],
+    ['half of the clocks are a majority', 'Math.floor(witnessCount / 2) + 1', 'Math.ceil(witnessCount / 2)'],
+  ]),
+  ...createMutants('src/cluster/ring/clock-quorum.ts', CLUSTER, [
+    ['the nodes of one host outvote the other hosts', 'hosts.length === 1', 'true'],
+  ]),
+  ...createMutants('src/node/lifecycle/clock-monitor.ts', UNIT, [
+    ['a single node trusts a jump', 'now - trusted.heldSince < JUMP_HOLD_MS', 'false'],
+    ['a confirmation never expires', 'now - this.#confirmed.at > CONFIRMATION_TTL_MS', 'false'],
+    ['split clocks date a write early', 'b.low > a.low', 'false'],
+  ]),
+  ...createMutants('src/node/lifecycle/clock-monitor.ts', SEEDS, [
+    ['deletions follow the local clock', 'Math.floor(now + this.#confirmed.offset)', 'this.#deps.clock.wallNow()'],
+    ['writes are dated by the local clock', 'return isRight ?', 'return true ?'],
+  ]),
+  ...createMutants('src/model/transaction/write-time.ts', CLUSTER, [
+    ['a retention period ends without confirmation', 'time.getConfirmed()', 'time.getTimestamp()'],
+    ['Last-Modified follows the ballot', 'Math.abs(ballotMs - nowMs) <= MAX_CLOCK_ERROR_MS', 'true'],
+  ]),
+  ...createMutants(
+    'src/node/lifecycle/node-core.ts',
+    ['test/simulation/cluster/tombstone-gc.test.ts'],
+    [['a slow clock backdates tombstones', 'clockMonitor.getBallotTime()', 'clock.wallNow()']],
+  ),
+  ...createMutants('src/model/jobs/lifecycle.ts', CLUSTER, [
+    ['lifecycle rules need no confirmed time', 'clusterTime.getConfirmed()', 'clusterTime.getTimestamp()'],
+  ]),
+];
