@@ -208,7 +208,7 @@ export class S3Request {
 
   /** The request's values for policy condition keys. */
   readonly conditionValues: ConditionValues = (name) => {
-    this.#s3ConditionValues ??= createS3ConditionValues(this, () => this.context.wallNow());
+    this.#s3ConditionValues ??= createS3ConditionValues(this, () => this.store.clusterTime.getTimestamp());
     return createConditionValues(this.context, this.#s3ConditionValues)(name);
   };
 

@@ -34,7 +34,7 @@ export async function readObject(
     return context.reject('DHT_ERR_REQUEST_INVALID', `Invalid consistency "${consistency}". Use linearizable or one.`);
   const options = { consistency, wantBody: method === 'GET', versionId: null, customerKey: null } as const;
   const object = await store.reader.get(authz, options);
-  if (object.kind === 'found') return await sendObject(context, object, method);
+  if (object.kind === 'found') return await sendObject(context, object, method, store.clusterTime.getTimestamp());
   context.sendProblem(
     'DHT_ERR_NOT_FOUND',
     checkUnknownParameters(query, ['consistency']) === null
@@ -43,10 +43,15 @@ export async function readObject(
   );
 }
 
-async function sendObject(context: RequestContext, object: FoundObject, method: 'GET' | 'HEAD'): Promise<void> {
+async function sendObject(
+  context: RequestContext,
+  object: FoundObject,
+  method: 'GET' | 'HEAD',
+  nowMs: number,
+): Promise<void> {
   const { headers } = context.req;
   const { size } = object.version.content;
-  const precondition = evaluatePreconditions(headers, object, context.wallNow());
+  const precondition = evaluatePreconditions(headers, object, nowMs);
   switch (precondition.kind) {
     case 'proceed':
       break;
