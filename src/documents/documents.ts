@@ -6,6 +6,7 @@ import pMap, { pMapSkip } from 'p-map';
 import { equalBallots, type Ballot } from '../common/domain/ballot.ts';
 import { DhtError } from '../common/domain/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES, MAX_LIST_PAGE_SIZE } from '../common/domain/limits.ts';
+import { ignoreLost } from '../common/domain/lost-record.ts';
 import {
   KEEP,
   type RegisterChange,
@@ -40,6 +41,8 @@ export interface DocumentWriteOptions {
 
 /** Selects the first `limit` names that follow `after`. By default, all names are selected. */
 export interface NamePage {
+  /** `readPage` omits lost documents instead of failing. Only for display: a decision must not ignore them. */
+  readonly skipsLost?: boolean;
   readonly after?: string | null | undefined;
   readonly limit?: number | undefined;
 }
@@ -99,7 +102,7 @@ export class Documents {
     if (staged.kind !== 'staged') throw new DhtError(staged.code, staged.detail);
     const record = { ...DOCUMENT_RECORD, isHidden };
     const change = (state: RegisterState): RegisterChange => (isConditionMet(condition, state) ? record : KEEP);
-    return await this.#update({ name, change, body: staged.body, freesSpace });
+    return await this.#update({ name, change, body: staged.body, freesSpace, replacesLost: condition.kind === 'none' });
   }
 
   /**
@@ -129,7 +132,7 @@ export class Documents {
       isMet = isConditionMet(condition, state);
       return isMet && state.record?.kind === 'object' ? { kind: 'delete' } : KEEP;
     };
-    return (await this.#update({ name, change, freesSpace: true })) || isMet;
+    return (await this.#update({ name, change, freesSpace: true, replacesLost: condition.kind === 'none' })) || isMet;
   }
 
   /** Lists the names that start with `prefix`, in order and with the prefix removed. */
@@ -159,14 +162,15 @@ export class Documents {
     const items = await this.readAll(
       names.map((name) => prefix + name),
       parse,
+      page.skipsLost,
     );
     return { items, next: names.length === page.limit ? (names.at(-1) ?? null) : null };
   }
 
   /** Reads and parses documents with bounded concurrency. Skips those that do not exist. */
-  readAll<T>(names: readonly string[], parse: (document: Document) => T): Promise<T[]> {
+  readAll<T>(names: readonly string[], parse: (document: Document) => T, skipsLost = false): Promise<T[]> {
     const read = async (name: string): Promise<T | typeof pMapSkip> => {
-      const document = await this.read(name);
+      const document = await (skipsLost ? this.read(name).catch(ignoreLost) : this.read(name));
       return document === null ? pMapSkip : parse(document);
     };
     return pMap(names, read, { concurrency: READ_CONCURRENCY });

@@ -31,7 +31,7 @@ async function listHeldBuckets({ documents, buckets }: ObjectModel): Promise<str
   // Every replicated or held bucket has a resync record, so the others need not be read.
   await buckets.scan(await documents.listNames(RESYNC_PREFIX), (bucket) => {
     if (buckets.isReplicationHeld(bucket)) names.push(bucket.name);
-  });
+  }, { onLost: () => undefined });
   return names;
 }
 

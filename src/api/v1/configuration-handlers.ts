@@ -85,7 +85,7 @@ function implementTargets(replication: BucketReplication): Implementation[] {
 function implementKmsKeys(keys: KmsKeys): Implementation[] {
   return [
     implement(operations.ListKmsKeys, async ({ cursor, limit }) => {
-      const { items, next } = await keys.list({ after: cursor, limit });
+      const { items, next } = await keys.list({ after: cursor, limit, skipsLost: true });
       return { keys: items.map(toKmsKeyJson), cursor: next };
     }),
     implement(operations.CreateKmsKey, ({ targetKmsKey }) => keys.create(targetKmsKey).then(toKmsKeyJson)),

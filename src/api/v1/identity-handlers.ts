@@ -34,7 +34,7 @@ export function implementIdentityOperations({ identities, federation }: Identity
 function implementUsers(identities: Identities, providers: Providers): Implementation[] {
   return [
     implement(operations.ListUsers, async ({ cursor, limit }) => {
-      const { items, next } = await identities.listUsers({ after: cursor, limit });
+      const { items, next } = await identities.listUsers({ after: cursor, limit, skipsLost: true });
       return { users: items.map(toUserJson), cursor: next };
     }),
     implement(operations.GetUser, async ({ targetUser: name }) => {
@@ -73,7 +73,7 @@ function implementKeys(identities: Identities): Implementation[] {
   return [
     implement(operations.ListAccessKeys, async ({ user, cursor, limit }) => {
       if (user !== undefined) return { keys: (await identities.listUserKeys(user)).map(toKeyJson), cursor: null };
-      const { items, next } = await identities.listKeys({ after: cursor, limit });
+      const { items, next } = await identities.listKeys({ after: cursor, limit, skipsLost: true });
       return { keys: items.map(toKeyJson), cursor: next };
     }),
     implement(operations.CreateAccessKey, async ({ targetUser: user, body }, context) => {
@@ -100,7 +100,7 @@ function implementKeys(identities: Identities): Implementation[] {
 function implementPolicies({ policies }: Identities): Implementation[] {
   return [
     implement(operations.ListPolicies, async ({ cursor = '', limit }) => {
-      const { items, next } = await policies.list({ after: cursor || null, limit });
+      const { items, next } = await policies.list({ after: cursor || null, limit, skipsLost: true });
       const builtIn = BUILT_IN_POLICIES.filter(({ name }) => name > cursor && (next === null || name < next));
       const all = [...items, ...builtIn].sort((a, b) => (a.name < b.name ? -1 : 1));
       const page = all.slice(0, limit);
@@ -127,7 +127,7 @@ function implementPolicies({ policies }: Identities): Implementation[] {
 function implementGroups({ groups }: Identities): Implementation[] {
   return [
     implement(operations.ListGroups, async ({ cursor, limit }) => {
-      const { items, next } = await groups.list({ after: cursor, limit });
+      const { items, next } = await groups.list({ after: cursor, limit, skipsLost: true });
       return { groups: items.map(toGroupJson), cursor: next };
     }),
     implement(operations.GetGroup, async ({ targetGroup: name }) => {

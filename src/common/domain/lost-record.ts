@@ -16,6 +16,15 @@ export const RECORD_LOST = {
   detail: 'the metadata record is corrupt on every replica that has it',
 } as const;
 
+export class RecordLostError extends DhtError {
+  readonly lostRecord: LiveRecord;
+
+  constructor(lostRecord: LiveRecord) {
+    super(RECORD_LOST.code, RECORD_LOST.detail);
+    this.lostRecord = lostRecord;
+  }
+}
+
 export function isCorruptCopy(record: ObjectRecord | null | undefined): boolean {
   return record?.kind === 'object' && record.value === CORRUPT_COPY_VALUE;
 }
@@ -35,5 +44,11 @@ export function isDataLost(error: unknown): boolean {
 /** A rejection handler that turns lost data into null. */
 export function ignoreLost(error: unknown): null {
   if (isDataLost(error)) return null;
+  throw error;
+}
+
+/** A rejection handler that returns the lost record that a read found. */
+export function getLostRecord(error: unknown): LiveRecord {
+  if (error instanceof RecordLostError) return error.lostRecord;
   throw error;
 }

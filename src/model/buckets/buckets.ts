@@ -13,6 +13,7 @@
 import { HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
+import { isDataLost, isLostRecord } from '../../common/domain/lost-record.ts';
 import { createNoSuchBucketError, ModelError } from '../../common/domain/model-error.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ConditionValues } from '../../iam/access/condition-keys.ts';
@@ -141,16 +142,26 @@ export class Buckets {
     return this.#deps.documents.listNames(BUCKET_PREFIX);
   }
 
-  /** Visits the named buckets that exist, in order. Holds only a few at a time, and yields to the event loop. */
+  /**
+   * Visits the named buckets that exist, in order. Holds only a few at a time, and yields to the event loop.
+   *
+   * @param onLost - Called for a bucket whose record is lost. Without it, the scan fails with DHT_ERR_DATA_LOST.
+   */
   async scan(
     names: readonly string[],
     visit: (bucket: Bucket) => Promise<void> | void,
-    isDone = (): boolean => false,
+    { isDone = () => false, onLost }: { isDone?: () => boolean; onLost?: (name: string) => void } = {},
   ): Promise<void> {
     const { clock } = this.#deps;
+    const find = (name: string): Promise<Bucket | null> =>
+      this.find(name).catch((error: unknown) => {
+        if (onLost === undefined || !isDataLost(error)) throw error;
+        onLost(name);
+        return null;
+      });
     let yieldedAt = clock.monotonicNow();
     for (let at = 0; at < names.length && !isDone(); at += READ_CONCURRENCY)
-      for (const bucket of await Promise.all(names.slice(at, at + READ_CONCURRENCY).map((name) => this.find(name)))) {
+      for (const bucket of await Promise.all(names.slice(at, at + READ_CONCURRENCY).map(find))) {
         if (bucket !== null) await visit(bucket);
         if (elapsedMs(yieldedAt, clock.monotonicNow()) < SCAN_SLICE_MS) continue;
         await this.#sleep(0);
@@ -179,7 +190,7 @@ export class Buckets {
       if (!isClientWaiting()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
       if (summaries.length < limit && isVisible(bucket)) summaries.push(await summarize(bucket));
     };
-    await this.scan(names, visit, () => summaries.length >= limit);
+    await this.scan(names, visit, { isDone: () => summaries.length >= limit, onLost: () => undefined });
     return summaries;
   }
 
@@ -365,7 +376,7 @@ export class Buckets {
       );
     // Events move from heads to segments, so scanning in this order cannot miss any.
     const segments = { prefix: `${getTablePrefix('events')}${name}/`, limit: EMPTINESS_PAGE_SIZE };
-    for await (const { record } of scanRecords(this.#deps.registers, segments))
+    for await (const { record } of scanRecords(this.#deps.registers, segments, 'skip'))
       if (decodeRow<EventSegment>(record).events.some(({ bucketId }) => bucketId === id))
         throw createUndeliveredEventsError();
   }
@@ -377,7 +388,9 @@ export class Buckets {
    */
   async #hasVersions(name: string, id: Seq): Promise<boolean> {
     const heads = { prefix: `${name}/`, limit: EMPTINESS_PAGE_SIZE, includesHidden: true };
-    for await (const { record } of scanRecords(this.#deps.registers, heads)) {
+    for await (const { record } of scanRecords(this.#deps.registers, heads, 'include')) {
+      // A lost head may have versions, even locked ones.
+      if (isLostRecord(record)) return true;
       const head = decodeHead(record);
       const { current, bucket, events, dirty } = head;
       if (current !== null && isInBucket(head, id)) return true;

@@ -6,6 +6,7 @@
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { isLostRecord } from '../../common/domain/lost-record.ts';
 import { USAGE_PREFIX } from '../../common/domain/partition.ts';
 import type { RegisterChange, Registers, RegisterState, UpdateRequest } from '../../common/domain/register-update.ts';
 import { decodeRow, encodeRow } from '../records/record-codec.ts';
@@ -66,7 +67,7 @@ export async function readAllUsage(registers: Pick<Registers, 'get' | 'list'>): 
   const summary = await readValue<UsageSummary>(registers, USAGE_SUMMARY_NAME);
   const records = new Map<string, Versioned<UsageRecord>>();
   const request = { prefix: BUCKET_USAGE_PREFIX, limit: MAX_LIST_PAGE_SIZE, includesHidden: true };
-  for await (const { name, record } of scanRecords(registers, request))
+  for await (const { name, record } of scanRecords(registers, request, 'skip'))
     records.set(name, { value: decodeRow<UsageRecord>(record), version: record.version });
   return (bucket) =>
     toMeasurement(bucket, summary, records.get(BUCKET_USAGE_PREFIX + bucket.name) ?? null)?.usage ?? null;
@@ -85,13 +86,13 @@ function toMeasurement(
   return { usage: { bytes, objects, metadataBytes, countedMs: latest.value.countedMs }, version: latest.version };
 }
 
-/** Reads a record that `updateValue` wrote. Returns null if there is none. @throws DhtError without a quorum. */
+/** Reads a record that `updateValue` wrote. Returns null if it is absent or lost. @throws DhtError */
 export async function readValue<T extends object>(
   registers: Pick<Registers, 'get'>,
   name: string,
 ): Promise<Versioned<T> | null> {
   const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
-  if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
+  if (found.kind === 'unavailable' && !found.lostRecord) throw new DhtError(found.code, found.detail);
   return found.kind === 'found' ? { value: decodeRow<T>(found.record), version: found.record.version } : null;
 }
 
@@ -108,10 +109,10 @@ export async function updateValue<T extends object>(
   options: Pick<UpdateRequest, 'freesSpace'> = {},
 ): Promise<void> {
   const apply = ({ record }: RegisterState): RegisterChange => {
-    const value = change(record?.kind === 'object' ? decodeRow<T>(record) : null);
+    const value = change(record?.kind === 'object' && !isLostRecord(record) ? decodeRow<T>(record) : null);
     return value === null ? { kind: 'keep' } : { ...encodeRow(value), isHidden: true };
   };
-  const outcome = await registers.update({ ...options, name, opId: null, isIdempotent: true, change: apply });
+  const outcome = await registers.update({ ...options, name, opId: null, isIdempotent: true, replacesLost: true, change: apply });
   if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
 }
 

@@ -56,7 +56,7 @@ export function createLocalSource(
   };
 }
 
-/** Reads the chosen records of the whole cluster. The source throws DhtError if any token range lacks a quorum. */
+/** Reads all chosen records, except lost ones. The source throws DhtError if a token range lacks a quorum. */
 export function createClusterSource(registers: Pick<Registers, 'list'>, throttle: Throttle): RecordSource {
   return async function* (prefix, after) {
     const from = after === null ? null : { name: after, isInclusive: false };
@@ -65,7 +65,7 @@ export function createClusterSource(registers: Pick<Registers, 'list'>, throttle
       from,
       limit: MAX_LIST_PAGE_SIZE,
       includesHidden: true,
-    })) {
+    }, 'skip')) {
       yield record;
       await throttle(1);
     }

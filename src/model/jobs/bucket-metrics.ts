@@ -67,7 +67,7 @@ export class BucketMetrics {
   async #read(): Promise<ReadonlyMap<string, StorageAmount>> {
     const buckets: [string, StorageAmount][] = [];
     const request = { prefix: BUCKET_USAGE_PREFIX, limit: MAX_LIST_PAGE_SIZE, includesHidden: true };
-    for await (const { name, record } of scanRecords(this.#deps.registers, request)) {
+    for await (const { name, record } of scanRecords(this.#deps.registers, request, 'skip')) {
       const usage = decodeRow<UsageRecord>(record);
       // The record of a deleted bucket stays, with zero amounts.
       if (usage.bytes + usage.objects > 0) buckets.push([name.slice(BUCKET_USAGE_PREFIX.length), usage]);

@@ -226,7 +226,7 @@ export class Lifecycle {
     const end = formatRowName(name, toVersionRow(above));
     let count = 0;
     const limit = Math.min(required, MAX_LIST_PAGE_SIZE);
-    for await (const row of scanRecords(this.#deps.registers, { prefix, from, limit })) {
+    for await (const row of scanRecords(this.#deps.registers, { prefix, from, limit }, 'skip')) {
       if (row.name >= end) return false;
       if (++count === required) return true;
     }

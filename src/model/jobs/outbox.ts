@@ -162,13 +162,13 @@ export class Outbox {
   }: Bucket): AsyncGenerator<{ name: string; subscriptions: string[]; segmentId: Seq | null }> {
     const { registers } = this.#deps;
     const request = { limit: FLUSH_PAGE_SIZE, includesHidden: true };
-    for await (const { name, record } of scanRecords(registers, { ...request, prefix: `${bucket}/` })) {
+    for await (const { name, record } of scanRecords(registers, { ...request, prefix: `${bucket}/` }, 'skip')) {
       const head = decodeHead(record);
       if (head.current !== null && isInBucket(head, id)) return;
       yield { name, subscriptions: listSubscriptions(head), segmentId: null };
     }
     const prefix = `${getTablePrefix('events')}${bucket}/`;
-    for await (const { name, record } of scanRecords(registers, { ...request, prefix })) {
+    for await (const { name, record } of scanRecords(registers, { ...request, prefix }, 'skip')) {
       const row = parseRowName(name);
       const subscriptions = listSubscriptions({ ...decodeRow<EventSegment>(record), dirty: {} });
       if (row !== null) yield { name: row.partitionKey, subscriptions, segmentId: row.id };
@@ -197,7 +197,7 @@ export class Outbox {
     const prefix = formatRowName(name, { table: 'events', id: '' });
     const bound = from && { name: prefix + from.id, isInclusive: from.isInclusive };
     const segments: Segment[] = [];
-    for await (const row of scanRecords(this.#deps.registers, { prefix, from: bound, limit: SEGMENTS_PER_BATCH })) {
+    for await (const row of scanRecords(this.#deps.registers, { prefix, from: bound, limit: SEGMENTS_PER_BATCH }, 'skip')) {
       segments.push({ id: row.name.slice(prefix.length), events: decodeRow<EventSegment>(row.record).events });
       if (segments.length === SEGMENTS_PER_BATCH) break;
     }

@@ -3,6 +3,7 @@
  * local records, bucket by bucket, and needs a quorum only to act. Source: protocol#objects.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { isDataLost } from '../../common/domain/lost-record.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -80,7 +81,8 @@ export class ScanPass {
     for await (const listed of directory.list(this.#position.bucket)) {
       if (listed.name !== this.#position.bucket) this.#position = { bucket: listed.name, phase: 'keys', after: null };
       await this.#scanBucket(listed).catch((error: unknown) => {
-        this.#counts = null;
+        // A bucket whose record is lost must not withhold the usage of all others.
+        if (!isDataLost(error)) this.#counts = null;
         this.#recordFailure('usage', error);
       });
       await Promise.all(this.#actions);

@@ -101,7 +101,7 @@ export class UsageReports {
     if (staged.kind !== 'staged') throw new DhtError(staged.code, staged.detail);
     const header: ReportHeader = { startMs, ringSize, spans };
     const record = { ...encodeRow(header, { body: 'staged' }), isHidden: true };
-    const outcome = await registers.update({ name, opId: null, body: staged.body, change: () => record });
+    const outcome = await registers.update({ name, opId: null, body: staged.body, replacesLost: true, change: () => record });
     if (outcome.kind === 'not-applied') registers.discardBody(staged.body);
     if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
   }
@@ -175,7 +175,7 @@ export class UsageReports {
   async #listReports(): Promise<Report[]> {
     const reports: Report[] = [];
     const request = { prefix: REPORT_PREFIX, limit: MAX_LIST_PAGE_SIZE, includesHidden: true };
-    for await (const { name, record } of scanRecords(this.#deps.registers, request))
+    for await (const { name, record } of scanRecords(this.#deps.registers, request, 'skip'))
       reports.push({ ...decodeRow<ReportHeader>(record), name, version: record.version });
     return reports;
   }
@@ -211,7 +211,7 @@ export class UsageReports {
   async #writeTotals(totals: Map<string, BucketTotal>, countedMs: number): Promise<void> {
     const { registers, scope } = this.#deps;
     const request = { prefix: BUCKET_USAGE_PREFIX, limit: MAX_LIST_PAGE_SIZE, includesHidden: true };
-    for await (const { name, record } of scanRecords(registers, request)) {
+    for await (const { name, record } of scanRecords(registers, request, 'skip')) {
       const bucket = name.slice(BUCKET_USAGE_PREFIX.length);
       const stored = decodeRow<UsageRecord>(record);
       const total = totals.get(bucket) ?? { bucketId: stored.bucketId, ...NO_STORAGE };

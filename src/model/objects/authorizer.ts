@@ -167,7 +167,7 @@ export class Authorizer {
       unseen.delete(bucket.name);
       if (hidesBuckets || (await this.authorize(toListingQuery(query, ''), bucket, null)) === null)
         hidden.add(`${bucket.name}/`);
-    });
+    }, { onLost: (name) => hidden.add(`${name}/`) });
     // Identity policies also govern the names that have a first segment but are not in a bucket.
     const listing = { ...query, action: 's3:ListBucket' } as const;
     for (const segment of hasIdentityPolicies(query.principal) ? unseen : [])

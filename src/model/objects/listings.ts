@@ -13,6 +13,7 @@ import {
   type ListLowerBound,
   type ListPosition,
 } from '../../common/domain/list-cursor.ts';
+import { ignoreLost } from '../../common/domain/lost-record.ts';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { ListOutcome, ListRequest } from '../../common/domain/object-operation.ts';
@@ -33,6 +34,7 @@ import { checkMissingVersionId } from '../transaction/plans.ts';
 import { getBucketPrefix } from './authorizer.ts';
 import { VersionRowScanner, type KeySelection } from './noncurrent-versions.ts';
 import { revealDigests } from './object-reader.ts';
+import { describeLostHead } from '../records/lost-versions.ts';
 
 export interface ListingsDeps {
   readonly registers: Registers;
@@ -117,6 +119,8 @@ interface HeadEntry {
   /** Includes the bucket. */
   readonly name: string;
   readonly head: Head | null;
+  /** The head is a stand-in for a lost record. */
+  readonly isLost?: boolean;
 }
 
 /** Selects heads of one bucket. With `includesHidden`, also those whose current version is a delete marker. */
@@ -233,9 +237,10 @@ export class Listings {
       }
       const bucketName = splitName(name)?.bucket;
       if (bucketName === undefined || (head !== null && isBuiltIn(head.bucket))) return true;
-      if (head === null) return await this.#isNamePrefixVisible(bucketName, name);
+      // The keys of a bucket whose record is lost are hidden.
+      if (head === null) return (await this.#isNamePrefixVisible(bucketName, name).catch(ignoreLost)) ?? false;
       const { id } = head.bucket;
-      const verdict = verdicts.get(bucketName + id) ?? this.#isBucketIdVisible(authz, bucketName, id);
+      const verdict = verdicts.get(bucketName + id) ?? this.#isBucketIdVisible(authz, bucketName, id).catch((error: unknown) => ignoreLost(error) ?? false);
       verdicts.set(bucketName + id, verdict);
       return await verdict;
     });
@@ -272,11 +277,11 @@ export class Listings {
           continue;
         }
         const { current, revision } = head;
-        const below = key === after?.key ? await this.#findMarkerSeq(name, head, after.versionId) : null;
+        const below = key === after?.key ? await this.#findMarkerSeq({ ...entry, head }, after.versionId) : null;
         if (current !== null && (below === null || current.seq < below))
           yield { key, version: current, revision, isLatest: true };
         const readAhead = entry === lastWithRows ? null : selection;
-        for await (const version of rows.scan(name, head, { below, getLimit, readAhead }))
+        for await (const version of rows.scan(name, head, { below, getLimit, readAhead, includesLost: true }))
           yield { key, version, revision, isLatest: false };
       }
     }
@@ -289,22 +294,27 @@ export class Listings {
     const isListed = marker.key.startsWith(prefix) && findCommonPrefix(marker.key, prefix, delimiter) === null;
     const key = new KeyRegisters(this.#deps.registers, `${bucket.name}/${marker.key}`);
     const canExist = Buffer.byteLength(marker.key) <= MAX_OBJECT_KEY_BYTES;
-    checkMissingVersionId(isListed && canExist ? (await key.readHead()).head : EMPTY_HEAD, marker.versionId);
+    const snapshot = isListed && canExist ? await key.readHead().catch(ignoreLost) : { head: EMPTY_HEAD };
+    if (snapshot !== null) checkMissingVersionId(snapshot.head, marker.versionId);
   }
 
   /**
    * Returns the sequence number of a version that may have been deleted. Returns null if it cannot be determined; the
    * key is then listed from its start, because repeating versions is safer than omitting them.
    */
-  async #findMarkerSeq(name: string, head: Head, id: string | null): Promise<Seq | null> {
+  async #findMarkerSeq({ name, head, isLost }: HeadEntry & { head: Head }, id: string | null): Promise<Seq | null> {
     if (id === null) return null;
     if (id === head.current?.id) return head.current.seq;
-    if (id === NULL_VERSION_ID) return head.nullSeq;
+    const key = new KeyRegisters(this.#deps.registers, name);
+    if (id === NULL_VERSION_ID) return isLost === true ? await key.findNullSeq() : head.nullSeq;
     const seq = parseVersionId(id);
     if (!head.hasAliases) return seq;
-    const key = new KeyRegisters(this.#deps.registers, name);
     // An alias is deleted with its version, and an ID imported from another cluster looks like a sequence number.
-    return (await key.readAlias(id)) ?? (seq !== null && (await key.readVersion(seq))?.id === id ? seq : null);
+    const alias = await key.readAlias(id).catch(ignoreLost);
+    if (alias !== null || seq === null) return alias;
+    // A version whose row is lost is listed under the ID of its sequence number.
+    const hasId = await key.readVersion(seq).then((version) => version?.id === id, ignoreLost);
+    return hasId === false ? null : seq;
   }
 
   /** Like `#scanHeads`, but omits the common prefixes that contain no visible key. */
@@ -327,18 +337,18 @@ export class Listings {
     do {
       // A further page is needed only behind invisible keys. Skipping those must not take a round per key.
       const limit: number = cursor === null ? request.limit : Math.max(request.limit, SKIP_PAGE_SIZE);
-      const page = await this.#readHeads({ ...request, limit, cursor });
+      const page = await this.#readHeads({ ...request, limit, cursor }, bucket.versioning !== 'off');
       yield page.entries.filter(({ head }) => head === null || isInBucket(head, bucket.id));
       ({ cursor } = page);
     } while (cursor !== null);
   }
 
-  async #readHeads(request: ListRequest): Promise<{ readonly entries: HeadEntry[]; readonly cursor: string | null }> {
-    const { objects, commonPrefixes, cursor } = await readPage(this.#lister, { ...request, records: 'all' });
+  async #readHeads(request: ListRequest, isVersioned = false): Promise<{ readonly entries: HeadEntry[]; readonly cursor: string | null }> {
+    const { objects, commonPrefixes, cursor } = await readPage(this.#lister, { ...request, records: 'all', includesCorrupt: true });
     const entries: HeadEntry[] = commonPrefixes.map((name) => ({ name, head: null }));
-    for (const { name, record } of objects) {
-      const head = record === undefined ? EMPTY_HEAD : decodeHead(record);
-      if (head.current !== null) entries.push({ name, head });
+    for (const { name, record, lostRecord } of objects) {
+      const head = lostRecord ? describeLostHead(lostRecord, isVersioned) : record ? decodeHead(record) : EMPTY_HEAD;
+      if (head.current !== null) entries.push({ name, head, isLost: lostRecord !== undefined });
     }
     return { entries: entries.sort((a, b) => compareNames(a.name, b.name)), cursor };
   }

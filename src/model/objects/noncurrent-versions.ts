@@ -13,10 +13,11 @@ import { PARTITION_KEY_END } from '../../common/domain/partition.ts';
 import type { Version } from '../records/object-version.ts';
 import { decodeVersionRow } from '../records/record-codec.ts';
 import { overlayPending, type Head } from '../records/records.ts';
-import { formatRowName, getTablePrefix, toVersionRow } from '../records/row-names.ts';
+import { parseRowName, formatRowName, getTablePrefix, toVersionRow } from '../records/row-names.ts';
 import { readPage } from '../records/scan.ts';
-import type { Seq } from '../records/seq.ts';
+import { invertSeq, type Seq } from '../records/seq.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
+import { describeLostVersion } from '../records/lost-versions.ts';
 
 type Bound = NonNullable<ListLowerBound>;
 
@@ -35,6 +36,8 @@ export interface ScanOptions {
   readonly getLimit: () => number;
   /** Also reads the rows of later keys, by a cluster-wide listing. Null reads only the key's own replica set. */
   readonly readAhead: KeySelection | null;
+  /** Yields a stand-in for a version whose row is lost (lost-versions.ts), instead of failing. */
+  readonly includesLost?: boolean;
 }
 
 /** A delimiter that could match in a row's ID would group the rows of a key that it does not group. */
@@ -60,20 +63,21 @@ export class VersionRowScanner {
     for (let seq = head.current?.prev ?? null; seq !== null;) {
       const isInclusive = below === null || seq < below;
       const from = { name: formatRowName(name, toVersionRow(isInclusive ? seq : below)), isInclusive };
-      const stored = await this.#findFirst(formatRowName(name, { table: 'version', id: '' }), from, options);
-      if (stored === null) return;
+      const row = await this.#findFirst(formatRowName(name, { table: 'version', id: '' }), from, options);
+      if (row === null) return;
+      const stored = decodeListedRow(row, head);
       const version = overlayPending(head, toVersionRow(stored.seq), stored);
       if (version !== null) yield version;
       seq = stored.prev;
     }
   }
 
-  /** Returns the version in the key's first row within the bound, or null. */
-  async #findFirst(keyPrefix: string, from: Bound, options: ScanOptions): Promise<Version | null> {
+  /** Returns the key's first row within the bound, or null. */
+  async #findFirst(keyPrefix: string, from: Bound, options: ScanOptions): Promise<ListedObject | null> {
     if (this.#prefix === null || !keyPrefix.startsWith(this.#prefix)) await this.#read(keyPrefix, from, options);
     for (;;) {
       const row = this.#seek(from);
-      if (row !== undefined) return row.name.startsWith(keyPrefix) ? this.#take() : null;
+      if (row !== undefined) return row.name.startsWith(keyPrefix) ? (this.#rows.pop() ?? null) : null;
       const next = this.#nextPage;
       if (next === null) return null;
       const start = isBefore(next.name, from) ? from : next;
@@ -89,20 +93,22 @@ export class VersionRowScanner {
     return this.#rows.at(-1);
   }
 
-  #take(): Version {
-    return decodeVersionRow(assertDefined(this.#rows.pop()?.record, 'record of a listed row')).version;
-  }
-
-  async #read(keyPrefix: string, from: Bound, { getLimit, readAhead }: ScanOptions): Promise<void> {
+  async #read(keyPrefix: string, from: Bound, { getLimit, readAhead, includesLost = false }: ScanOptions): Promise<void> {
     const prefix = readAhead === null ? keyPrefix : getTablePrefix('version') + readAhead.prefix;
     const delimiter = toRowDelimiter(readAhead?.delimiter ?? null);
     const request = { prefix, delimiter, limit: getLimit(), cursor: null, from, records: 'all' } as const;
-    const { objects, cursor } = await readPage(this.#registers, request);
+    const { objects, cursor } = await readPage(this.#registers, { ...request, includesCorrupt: includesLost });
     const position = cursor === null ? null : parseCursor(cursor);
     this.#rows = objects.toReversed();
     this.#prefix = prefix;
     this.#nextPage = position && getResumeBound(position);
   }
+}
+
+function decodeListedRow({ name, record, lostRecord }: ListedObject, { nullSeq }: Head): Version {
+  if (lostRecord === undefined) return decodeVersionRow(assertDefined(record, 'record of a listed row')).version;
+  const seq = invertSeq(assertDefined(parseRowName(name), 'name of a row').id);
+  return describeLostVersion(lostRecord, seq, seq === nullSeq);
 }
 
 function toRowDelimiter(delimiter: string | null): string | null {

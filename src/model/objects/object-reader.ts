@@ -1,17 +1,20 @@
 /** Reads object versions. Reads never help writers: they overlay the head's pending changes instead. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
 import type { BodyReader, ByteRange, GetRequest } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Authorization } from '../../iam/access/decision.ts';
 import { splitName } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { isProtectedEtag, type Ciphers, type CustomerKey, type ObjectCipher } from '../encryption/object-cipher.ts';
 import { verifyContent } from '../records/content-mac.ts';
-import type { DeleteMarker, ObjectVersion, Version } from '../records/object-version.ts';
+import { describeLostHead } from '../records/lost-versions.ts';
+import { withProtection, type DeleteMarker, type ObjectVersion, type Version } from '../records/object-version.ts';
 import { createLegacyRecordError, decodeVersionRow } from '../records/record-codec.ts';
-import { BUILT_IN_STAMP, isInBucket, overlayPending, type Head } from '../records/records.ts';
+import { isBuiltIn, BUILT_IN_STAMP, isInBucket, overlayPending, type Head } from '../records/records.ts';
 import { toVersionRow } from '../records/row-names.ts';
-import { NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
+import { parseSeq, NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
 import { createAccessChangedError, createBucketMismatchError, isStillAuthorized } from '../transaction/guards.ts';
 import { KeyRegisters, type FoundRegister } from '../transaction/key-registers.ts';
 import { checkMissingVersionId } from '../transaction/plans.ts';
@@ -157,7 +160,8 @@ export class ObjectReader {
   ): Promise<StoredVersion | null> {
     const key = new KeyRegisters(this.#deps.registers, name);
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const snapshot = await key.readHead(wantBody, consistency);
+      const snapshot = await key.readHead(wantBody, consistency).catch(getLostRecord);
+      if ('kind' in snapshot) return await this.#readBehindLostHead(key, snapshot, bucketId, id, wantBody);
       const { head, found } = snapshot;
       // It may be the only surviving copy of the object (decodeHead), so it must not pass for a missing key.
       if (found !== null && found.record.value === undefined) throw createLegacyRecordError();
@@ -176,6 +180,25 @@ export class ObjectReader {
       return null;
     }
     throw new DhtError('DHT_ERR_OVERLOADED', 'Too many concurrent writes to the object.');
+  }
+
+  /** A version's row does not need the head. Without a row, the version may be the lost one, so it is never absent. */
+  async #readBehindLostHead(
+    key: KeyRegisters,
+    lost: LiveRecord,
+    bucketId: Seq,
+    id: string | null,
+    wantBody: boolean,
+  ): Promise<StoredVersion> {
+    if (id === null || isBuiltIn({ id: bucketId })) throw new RecordLostError(lost);
+    const head = { ...describeLostHead(lost, true), nullSeq: id === NULL_VERSION_ID ? await key.findNullSeq() : null };
+    const stored = await readNoncurrent(key, head, id, wantBody);
+    // Only the head names the bucket. A version that is older than this bucket may belong to an earlier one.
+    if (stored === null || parseSeq(stored.version.seq).hlc < parseSeq(bucketId).hlc) throw new RecordLostError(lost);
+    await this.#deps.buckets.checkNotDeleted({ name: splitName(key.name)?.bucket ?? '', id: bucketId });
+    // The head may have revoked the grants in the row.
+    const { version } = stored;
+    return version.kind === 'object' ? { ...stored, version: withProtection(version, { acl: null }) } : stored;
   }
 
   /** Handles a key that was written to a bucket other than the one for which the request was authorized. */

@@ -40,7 +40,7 @@ import {
   requestVersionQuota,
   withReservation,
 } from '../transaction/commit-results.ts';
-import { createGuard, findAuthorizedBucket, mayContainMd5, type Precondition } from '../transaction/guards.ts';
+import { isUnconditional, createGuard, findAuthorizedBucket, mayContainMd5, type Precondition } from '../transaction/guards.ts';
 import {
   findVersion,
   planAdd,
@@ -173,6 +173,7 @@ export class Objects {
         event: (change) => `ObjectRemoved:${getDeletionEvent(change)}`,
         identity,
         freesSpace,
+        replacesLost: isUnconditional(authz, request),
         isClientWaiting: request.isClientWaiting,
       });
     const commit = await (bucket.versioning === 'off'
@@ -285,6 +286,7 @@ export class Objects {
         plan: (context) => planAdd(context, { draft, guard, imported, ...(source && { source }) }),
         event: request.event ?? 'ObjectCreated:Put',
         body: body.staged,
+        replacesLost: source === undefined && isUnconditional(authz, request),
         identity,
         isClientWaiting: request.isClientWaiting,
       });

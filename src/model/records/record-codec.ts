@@ -4,7 +4,7 @@
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES } from '../../common/domain/limits.ts';
-import { isLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
+import { isLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { RegisterChange, RegisterWrite } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
@@ -91,7 +91,7 @@ export function encodeRow(
 /** @throws DhtError DHT_ERR_DATA_DAMAGED if the record is not in this format, or DHT_ERR_DATA_LOST if it is lost. */
 export function decodeRow<Row extends object>(record: LiveRecord): Row {
   const { value } = record;
-  if (isLostRecord(record)) throw new DhtError(RECORD_LOST.code, RECORD_LOST.detail);
+  if (isLostRecord(record)) throw new RecordLostError(record);
   if (value === undefined) throw createLegacyRecordError();
   return JSON.parse(value) as Row;
 }

@@ -23,17 +23,20 @@ export async function readPage(
 /**
  * Yields the records under a prefix in name order, reading `limit` of them at a time.
  *
+ * @param onLost - What to do with a lost record (lost-record.ts). `include` yields it, and decoding it throws.
  * @throws DhtError if a page cannot be read.
  */
 export async function* scanRecords(
   registers: Pick<Registers, 'list'>,
   request: Pick<ListRequest, 'prefix' | 'from' | 'limit' | 'includesHidden'>,
+  onLost: 'fail' | 'skip' | 'include' = 'fail',
 ): AsyncGenerator<NamedRecord, void> {
-  for await (const objects of scanPages(registers, request))
-    for (const { name, record } of objects) if (record !== undefined) yield { name, record };
+  for await (const objects of scanPages(registers, { ...request, includesCorrupt: onLost !== 'fail' }))
+    for (const { name, lostRecord, record = onLost === 'include' ? lostRecord : undefined } of objects)
+      if (record !== undefined) yield { name, record };
 }
 
-/** Like `scanRecords`, but yields a null record for a corrupt register. Such a register may also be a tombstone. */
+/** Like `scanRecords`, but yields null for a lost record. */
 export async function* scanIncludingCorrupt(
   registers: Pick<Registers, 'list'>,
   prefix: string,

@@ -64,6 +64,14 @@ function* checkVersion(
   if (!precondition.holds(revealed, revision)) throw new PreconditionFailedError(revealed, revision);
 }
 
+/** Whether a request replaces the current version without depending on it in any way. */
+export function isUnconditional(
+  { objectSnapshot }: Authorization,
+  { precondition, imported }: { readonly precondition?: Precondition | null; readonly imported?: object | null },
+): boolean {
+  return objectSnapshot === undefined && !precondition && !imported;
+}
+
 /** Whether the owner, ACL and tags that the authorization depends on are unchanged. */
 export function isStillAuthorized({ objectSnapshot }: Authorization, version: Version | null): boolean {
   return (

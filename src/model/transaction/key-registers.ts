@@ -1,6 +1,8 @@
 /** Reads and writes the head and rows of one object key. Every method throws DhtError if it cannot reach a quorum. */
 import { equalBallots, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { getLostRecord, isDataLost, isLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
 import type { GetOutcome, GetRequest } from '../../common/domain/object-operation.ts';
 import {
   KEEP,
@@ -84,6 +86,16 @@ export class KeyRegisters {
     return value === undefined ? null : decodeVersionRow(value.record).version;
   }
 
+  /** Finds the newest null version without the head, by scanning the rows. Skips lost rows. */
+  async findNullSeq(): Promise<Seq | null> {
+    const prefix = formatRowName(this.name, { table: 'version', id: '' });
+    for await (const { record } of scanRecords(this.#registers, { prefix, limit: MAX_LIST_PAGE_SIZE }, 'skip')) {
+      const { id, seq } = decodeVersionRow(record).version;
+      if (id === NULL_VERSION_ID) return seq;
+    }
+    return null;
+  }
+
   async readAlias(versionId: string): Promise<Seq | null> {
     const found = await this.readRow(toAliasRow(versionId));
     return found && decodeRow<AliasRow>(found.record).seq;
@@ -103,9 +115,11 @@ export class KeyRegisters {
   async applyChanges(pending: readonly PendingChange[], headVersion: Ballot): Promise<void> {
     const stamp = toSeq(headVersion);
     await Promise.all(
-      pending.map((change) =>
-        this.updateRow(change.row, (state) => applyChange(change, stamp, state), { above: headVersion }),
-      ),
+      pending.map((change) => {
+        // A committed deletion needs nothing from its row. Any other change must wait until the row is readable.
+        const options = { above: headVersion, replacesLost: change.kind === 'delete' };
+        return this.updateRow(change.row, (state) => applyChange(change, stamp, state), options);
+      }),
     );
   }
 
@@ -118,7 +132,9 @@ export class KeyRegisters {
     const row = toVersionRow(current.seq);
     const body = hasOwnBody(current) ? await this.copyBody(this.name, found, formatRowName(this.name, row)) : null;
     const record = encodeVersionRow({ stamp, version: current }, body === null ? 'none' : 'staged');
-    let fence = await this.#createRow(row, stamp, record, body);
+    let fence = await this.#createRow(row, stamp, record, body).catch((error: unknown) =>
+      this.#deleteLostCopy(snapshot, row, error),
+    );
     if (fence === null && hasImportedId(current))
       fence = await this.#createRow(toAliasRow(current.id), stamp, encodeRow({ stamp, seq: current.seq }), null);
     if (fence !== null) await this.replaceHead(snapshot, snapshot.head, fence);
@@ -165,6 +181,16 @@ export class KeyRegisters {
     return outcome.body;
   }
 
+  /** A lost row of the current version is only a copy of the head. Returns the fence for a new attempt. */
+  async #deleteLostCopy(snapshot: HeadSnapshot, row: RowId, error: unknown): Promise<Ballot> {
+    const lost = isDataLost(error) ? await this.readRow(row).then(() => null, getLostRecord) : null;
+    if (lost === null || !(await this.isHeadUnchanged(snapshot))) throw error;
+    const change = ({ record }: RegisterState): RegisterChange =>
+      record !== null && equalBallots(record.version, lost.version) ? DELETE : KEEP;
+    await this.updateRow(row, change, { replacesLost: true });
+    return lost.version;
+  }
+
   /** Returns null if the row exists afterward, or else the ballot that the head's version must exceed. */
   async #createRow(row: RowId, stamp: Seq, write: RegisterChange, body: StagedBody | null): Promise<Ballot | null> {
     const result = { fence: null as Ballot | null, isProposed: false };
@@ -186,6 +212,7 @@ export class KeyRegisters {
 
   async #read(request: GetRequest): Promise<FoundRegister | null> {
     const outcome = await this.#registers.get(request);
+    if (outcome.kind === 'unavailable' && outcome.lostRecord) throw new RecordLostError(outcome.lostRecord);
     if (outcome.kind === 'unavailable') throw new DhtError(outcome.code, outcome.detail);
     return outcome.kind === 'found' ? outcome : null;
   }
@@ -199,7 +226,7 @@ export class KeyRegisters {
   }
 }
 
-type UpdateOptions = Pick<UpdateRequest, 'above' | 'body'>;
+type UpdateOptions = Pick<UpdateRequest, 'above' | 'body' | 'replacesLost'>;
 
 export function getLiveRecord({ record }: RegisterState): LiveRecord | null {
   return record?.kind === 'object' ? record : null;
@@ -223,6 +250,9 @@ function getStamp(record: LiveRecord): Seq {
 
 function applyChange(change: PendingChange, stamp: Seq, state: RegisterState): RegisterChange {
   const record = getLiveRecord(state);
+  // A version is never recreated, but an alias can be. If it is newer than the head, it may belong to a later commit.
+  if (record !== null && isLostRecord(record))
+    return change.row.table !== 'alias' || toSeq(record.version) <= stamp ? DELETE : KEEP;
   // A writer may have been paused while later commits changed the row.
   if (record !== null && getStamp(record) >= stamp) return KEEP;
   if (change.kind === 'delete') {

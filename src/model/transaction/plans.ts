@@ -4,6 +4,7 @@
  * runs plans. Source: protocol#objects.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ignoreLost } from '../../common/domain/lost-record.ts';
 import { createNoSuchUploadError, ModelError } from '../../common/domain/model-error.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import { DAY_MS } from '../buckets/lifecycle-rules.ts';
@@ -347,7 +348,10 @@ class ReferenceChanges {
   }
 
   *#adjust(uploadId: string, manifestId: string, delta: number): Plan<void> {
-    const refs = this.#counts.get(uploadId)?.refs ?? (yield* read((key) => key.readUpload(uploadId)))?.refs;
+    // A count that stays too high only keeps the parts, so a lost row need not prevent a deletion.
+    const readUpload = (key: KeyRegisters): ReturnType<KeyRegisters['readUpload']> =>
+      delta < 0 ? key.readUpload(uploadId).catch(ignoreLost) : key.readUpload(uploadId);
+    const refs = this.#counts.get(uploadId)?.refs ?? (yield* read(readUpload))?.refs;
     // Without its row, the upload's data is already lost. That must not prevent deleting the version.
     if (refs !== undefined) this.#counts.set(uploadId, { manifestId, refs: refs + delta });
   }

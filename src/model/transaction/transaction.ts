@@ -14,6 +14,7 @@ import { hash } from 'node:crypto';
 import { equalBallots, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ID_HEX_LENGTH, type OpId } from '../../common/domain/ids.ts';
+import { getLostRecord, ignoreLost, isDataLost, isLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
 import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/object-operation.ts';
 import {
@@ -23,10 +24,12 @@ import {
   type UpdateOutcome,
   type UpdateRequest,
 } from '../../common/domain/register-update.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import { BUILT_IN_BUCKET, splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Ciphers } from '../encryption/object-cipher.ts';
+import { describeLostHead } from '../records/lost-versions.ts';
 import type { Version } from '../records/object-version.ts';
 import { decodeHead, encodeHead } from '../records/record-codec.ts';
 import { EMPTY_HEAD, isBuiltIn, isInBucket, type Head } from '../records/records.ts';
@@ -73,6 +76,8 @@ export interface TransactionRequest {
   readonly freesSpace?: boolean;
   /** Whether a full outbox backlog blocks the change. By default it does, unless the change frees space. */
   readonly obeysBacklogLimit?: boolean;
+  /** The change does not depend on the current version, so it may replace a lost head in an unversioned bucket. */
+  readonly replacesLost?: boolean;
   readonly isClientWaiting?: IsClientWaiting | undefined;
 }
 
@@ -127,8 +132,8 @@ export class Transactions {
   /** Returns the key's null version in its stored form, or null. It may be gone by the time the caller commits. */
   async findNullVersion({ name, bucket }: Pick<TransactionRequest, 'name' | 'bucket'>): Promise<Version | null> {
     const key = new KeyRegisters(this.#deps.registers, name);
-    const { head } = await key.readHead();
-    if (!isInBucket(head, bucket.id)) return null;
+    const head = (await key.readHead().catch(ignoreLost))?.head;
+    if (head === undefined || !isInBucket(head, bucket.id)) return null;
     return await runPlan(findVersion(head, NULL_VERSION_ID), key, this.#deps.ciphers);
   }
 
@@ -185,8 +190,29 @@ class Transaction {
   }
 
   async #commit(onConflict: () => Promise<void>): Promise<Commit | null> {
-    const inRound = this.#bucket.versioning === 'off' ? await this.#commitInRound() : RESTART;
-    return inRound === RESTART ? await this.#retry(onConflict) : inRound;
+    try {
+      const inRound = this.#bucket.versioning === 'off' ? await this.#commitInRound() : RESTART;
+      return inRound === RESTART ? await this.#retry(onConflict) : inRound;
+    } catch (error) {
+      if (!isDataLost(error) || this.#request.replacesLost !== true) throw error;
+      const lost = await this.#key.readHead().then(() => null, getLostRecord);
+      return (lost && (await this.#replaceLost(lost))) ?? (await this.#retry(onConflict));
+    }
+  }
+
+  /** Returns null if the head is no longer that lost record. Any rows and parts that it referenced stay. */
+  async #replaceLost(lost: LiveRecord): Promise<Commit | null> {
+    // Versioning cannot be turned off again. If it is off after the head was read, that head has no lock or history.
+    await this.#reloadBucket();
+    if (this.#bucket.versioning !== 'off') throw new RecordLostError(lost);
+    const head = describeLostHead(lost, false);
+    const change = await runPlan(this.#plan(head), this.#key, this.#deps.ciphers);
+    const replace: UpdateRequest['change'] = ({ record }, ballot) => {
+      if (record === null || !isLostRecord(record) || !equalBallots(record.version, lost.version)) return KEEP;
+      return change === null ? { kind: 'delete' } : this.#propose(head, change, ballot);
+    };
+    const outcome = await this.#update(this.#request.body, replace, true);
+    return outcome.kind === 'written' ? await this.#finish(outcome) : null;
   }
 
   /** Plans inside the Paxos round. Returns RESTART if the change involves any other register. */
@@ -293,6 +319,7 @@ class Transaction {
   async #update(
     body: StagedBody | null | undefined,
     change: UpdateRequest['change'],
+    replacesLost = false,
   ): Promise<Extract<UpdateOutcome, { kind: 'written' | 'kept' }>> {
     const { name, identity, isClientWaiting, freesSpace = false } = this.#request;
     const outcome = await this.#deps.registers.update({
@@ -302,6 +329,7 @@ class Transaction {
       change,
       body: body ?? null,
       freesSpace,
+      replacesLost,
       ...(isClientWaiting && { isClientWaiting }),
     });
     this.#mayUseBody = Boolean(body) && (outcome.kind === 'written' || outcome.kind === 'unknown');
@@ -329,17 +357,19 @@ class Transaction {
   /** Reloads stale settings, so that they cannot destroy what was written or locked under newer ones. */
   async #checkBucket(head: Head): Promise<'proceed' | 'purge'> {
     if (this.#isBucketCurrent(head)) return 'proceed';
-    const { buckets } = this.#deps;
-    const name = getBucketName(this.#request.name);
-    if (!isBuiltIn(this.#bucket)) {
-      const bucket = await buckets.findUncached(name);
-      if (bucket?.id !== this.#bucket.id) throw createNoSuchBucketError(name);
-      this.#bucket = bucket;
-    }
+    await this.#reloadBucket();
     if (head.current === null || isInBucket(head, this.#bucket.id)) return 'proceed';
-    const state = await buckets.getIdState(name, head.bucket.id);
+    const state = await this.#deps.buckets.getIdState(getBucketName(this.#request.name), head.bucket.id);
     if (state === 'deleted') return 'purge';
     throw createBucketMismatchError(state);
+  }
+
+  async #reloadBucket(): Promise<void> {
+    if (isBuiltIn(this.#bucket)) return;
+    const name = getBucketName(this.#request.name);
+    const bucket = await this.#deps.buckets.findUncached(name);
+    if (bucket?.id !== this.#bucket.id) throw createNoSuchBucketError(name);
+    this.#bucket = bucket;
   }
 
   /** DeleteBucket may have scanned this key before the commit. Nothing is rolled back: the leftover is invisible. */

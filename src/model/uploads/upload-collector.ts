@@ -10,6 +10,7 @@ import pMap from 'p-map';
 import { getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
+import { ignoreLost } from '../../common/domain/lost-record.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
@@ -66,6 +67,8 @@ export class UploadCollector {
     if (ref === null) return DONE;
     // A part must be known to exist before its upload is found open. Otherwise a sweep in between could miss it.
     const found = await registers.get({ name: rowName, consistency: 'linearizable', wantBody: false });
+    // A lost part or manifest is deleted with its upload. A lost upload row keeps all of its parts.
+    if (found.kind === 'unavailable' && found.lostRecord) return DONE;
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     if (found.kind === 'absent' || found.record.hasWork !== true) return DONE;
     const rows = new UploadRegisters(registers, ref, true);
@@ -122,7 +125,7 @@ export class UploadCollector {
 
   /** Each row is deleted after those that it refers to, so that an interrupted deletion can resume. */
   async #deleteGarbage(rows: UploadRegisters, row: StoredUpload): Promise<number> {
-    const { parts } = await this.#readManifest(rows.upload, row);
+    const { parts } = (await this.#readManifest(rows.upload, row).catch(ignoreLost)) ?? { parts: [] };
     const namedParts = parts.flatMap(({ register }) => register ?? []);
     let bytes = await deleteAll(rows, namedParts);
     bytes += await deleteAll(rows, selectNames(rows.scanParts(row.isSpread)));

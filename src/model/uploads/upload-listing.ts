@@ -1,5 +1,6 @@
 /** Lists a bucket's open multipart uploads. @see S3 API Reference, ListMultipartUploads */
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { isLostRecord } from '../../common/domain/lost-record.ts';
 import { compareNames, getPrefixUpperBound } from '../../common/domain/name-order.ts';
 import { PARTITION_KEY_END } from '../../common/domain/partition.ts';
 import type { Bucket } from '../buckets/bucket.ts';
@@ -92,9 +93,11 @@ async function* scanEntries(
     prefix: start + prefix,
     from,
     limit: MAX_LIST_PAGE_SIZE,
-  })) {
+  }, 'include')) {
     const [key = '', id = ''] = name.slice(start.length).split(PARTITION_KEY_END);
-    const entry = decodeRow<UploadEntry>(record);
+    const entry: UploadEntry = isLostRecord(record)
+ ? { bucketId: bucket.id, initiatedMs: record.createdMs, owner: '', checksum: null, storageClass: null }
+ : decodeRow(record);
     // A prefix or marker that contains NUL can match a row's name without matching its key.
     const isInRange = key.startsWith(prefix) && compareNames(key, firstKey) >= 0;
     if (entry.bucketId === bucket.id && isInRange) yield { ...entry, key, id };

@@ -2,6 +2,7 @@
 import { maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { ignoreLost, isLostRecord } from '../../common/domain/lost-record.ts';
 import {
   KEEP,
   type RegisterChange,
@@ -11,7 +12,9 @@ import {
 } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { decodeRow, encodeUploadRow } from '../records/record-codec.ts';
+import { EMPTY_HEAD } from '../records/records.ts';
 import { scanRecords, type NamedRecord } from '../records/scan.ts';
+import { toSeq } from '../records/seq.ts';
 import { getLiveRecord, KeyRegisters } from '../transaction/key-registers.ts';
 import {
   formatManifestName,
@@ -26,9 +29,12 @@ import {
   type UploadRef,
 } from './upload-records.ts';
 
-export interface StoredPart extends PartId, PartRow {}
+export interface StoredPart extends PartId, PartRow {
+  /** Its row is lost, so it has no ETag, and it must be uploaded again. */
+  readonly isLost?: boolean;
+}
 
-type WriteOptions = Pick<UpdateRequest, 'above' | 'body' | 'isClientWaiting'>;
+type WriteOptions = Pick<UpdateRequest, 'above' | 'body' | 'isClientWaiting' | 'replacesLost'>;
 
 /** Lets one page from a partition hold its share of a listing and the entry that follows it. */
 const PAGE_SLACK = 18;
@@ -55,7 +61,7 @@ export class UploadRegisters {
   /** Returns the upload row with the head's pending change to it, if there is one. */
   async readCommittedRow(): Promise<StoredUpload | null> {
     // In the other order, a change could be applied and dropped from the head between the two reads.
-    const { head } = await this.#key.readHead();
+    const { head } = (await this.#key.readHead().catch(ignoreLost)) ?? { head: EMPTY_HEAD };
     const row = await this.readRow();
     const change = head.pending.find(({ kind, row: { id } }) => kind === 'upload' && id === this.upload.id);
     return row !== null && change?.kind === 'upload' ? { ...row, ...change.set } : row;
@@ -101,14 +107,14 @@ export class UploadRegisters {
     });
   }
 
-  /** Deletes a register if it exists. Returns the size of its body in bytes. */
+  /** Deletes a register if it exists, even if its record is lost. Returns the size of its body in bytes. */
   async delete(name: string): Promise<number> {
     let bytes = 0;
     await this.#update(name, (state) => {
       const record = getLiveRecord(state);
       bytes = record?.body.size ?? bytes;
       return record === null ? KEEP : { kind: 'delete' };
-    });
+    }, { replacesLost: true });
     return bytes;
   }
 
@@ -116,23 +122,23 @@ export class UploadRegisters {
     return this.delete(formatUploadName(this.upload));
   }
 
-  /** Yields every part row, including superseded ones, partition by partition. */
+  /** Yields every part row, including superseded and lost ones, partition by partition. */
   async *scanParts(isSpread: boolean): AsyncGenerator<NamedRecord, void> {
     for (const prefix of getPartPrefixes(this.upload, isSpread))
-      yield* scanRecords(this.#registers, { prefix, limit: MAX_LIST_PAGE_SIZE });
+      yield* scanRecords(this.#registers, { prefix, limit: MAX_LIST_PAGE_SIZE }, 'include');
   }
 
   /** Returns a ballot that is at least as high as those of the stored uploads of this part number. */
   async findPartBallot(number: number): Promise<Ballot> {
     const prefix = formatPartName(this.upload, { number, unique: '' });
     let ballot = ZERO_BALLOT;
-    for await (const { record } of scanRecords(this.#registers, { prefix, limit: MAX_LIST_PAGE_SIZE }))
+    for await (const { record } of scanRecords(this.#registers, { prefix, limit: MAX_LIST_PAGE_SIZE }, 'include'))
       ballot = maxBallot(ballot, record.version);
     return ballot;
   }
 
   scanManifests(): AsyncGenerator<NamedRecord, void> {
-    return scanRecords(this.#registers, { prefix: formatManifestName(this.upload, ''), limit: MAX_LIST_PAGE_SIZE });
+    return scanRecords(this.#registers, { prefix: formatManifestName(this.upload, ''), limit: MAX_LIST_PAGE_SIZE }, 'include');
   }
 
   /** Returns the latest upload of each of these part numbers that has one. Reads only the partitions that hold them. */
@@ -142,6 +148,8 @@ export class UploadRegisters {
     for (const prefix of prefixes)
       for await (const part of this.#scanLatestParts(prefix, 0, MAX_LIST_PAGE_SIZE))
         if (numbers.has(part.number)) parts.set(part.number, part);
+    const lost = parts.values().find(({ isLost }) => isLost);
+    if (lost) throw new DhtError('DHT_ERR_DATA_LOST', `The record of part ${lost.number} is lost. Upload it again.`);
     return parts;
   }
 
@@ -166,8 +174,8 @@ export class UploadRegisters {
     const start = formatPartName(this.upload, first).slice(getPartPrefix(this.upload, first.number).length);
     const from = { name: prefix + start, isInclusive: true };
     let latest: StoredPart | null = null;
-    for await (const { name, record } of scanRecords(this.#registers, { prefix, from, limit })) {
-      const part = { ...parsePartName(name), ...decodeRow<PartRow>(record) };
+    for await (const { name, record } of scanRecords(this.#registers, { prefix, from, limit }, 'include')) {
+      const part = { ...parsePartName(name), ...decodePart(record) };
       if (latest !== null && latest.number !== part.number) yield latest;
       if (latest?.number !== part.number || latest.seq < part.seq) latest = part;
     }
@@ -179,6 +187,13 @@ export class UploadRegisters {
     const outcome = await this.#registers.update(request);
     if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
   }
+}
+
+/** The version of a lost row is at least its `seq`, so an earlier upload of the part never takes its place. */
+function decodePart(record: LiveRecord): Omit<StoredPart, keyof PartId> {
+  if (!isLostRecord(record)) return decodeRow<PartRow>(record);
+  const { version, body, createdMs } = record;
+  return { size: body.size, etag: '', checksum: null, seq: toSeq(version), modifiedMs: createdMs, isLost: true };
 }
 
 function toConfirmed({ value = '', contentType, meta }: LiveRecord): RegisterChange {

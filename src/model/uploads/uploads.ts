@@ -5,6 +5,7 @@
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_RECORD_VALUE_BYTES } from '../../common/domain/limits.ts';
+import { isLostRecord } from '../../common/domain/lost-record.ts';
 import { createNoSuchBucketError, createNoSuchUploadError, ModelError } from '../../common/domain/model-error.ts';
 import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -40,7 +41,7 @@ import {
   requestVersionQuota,
   withReservation,
 } from '../transaction/commit-results.ts';
-import { createGuard, findAuthorizedBucket, mayContainMd5, type Precondition } from '../transaction/guards.ts';
+import { isUnconditional, createGuard, findAuthorizedBucket, mayContainMd5, type Precondition } from '../transaction/guards.ts';
 import { planAbort, planAdd, type ImportedIdentity, type Plan } from '../transaction/plans.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import { getModifiedMs } from '../transaction/write-time.ts';
@@ -321,7 +322,7 @@ export class Uploads {
     const rows = new UploadRegisters(this.#deps.registers, upload);
     let { bytes, metadataBytes } = measureUploadRow(upload);
     for await (const { name, record } of rows.scanParts(upload.isSpread)) {
-      bytes += decodeRow<PartRow>(record).size;
+      bytes += isLostRecord(record) ? record.body.size : decodeRow<PartRow>(record).size;
       metadataBytes += measureVersion(name, 0, null).metadataBytes;
     }
     for await (const { record } of rows.scanManifests()) metadataBytes += record.body.size;
@@ -368,6 +369,7 @@ export class Uploads {
         bucket: await findAuthorizedBucket(this.#deps.buckets, authz),
         plan: (context) => planAdd(context, { draft, guard, imported }),
         event: { type: 'ObjectCreated:CompleteMultipartUpload', principal: getCanonicalId(authz.principal) },
+        replacesLost: isUnconditional(authz, request),
         isClientWaiting: request.isClientWaiting,
       });
       if (commit === null) throw new Error('A plan that adds a version always changes the key.');

@@ -47,7 +47,7 @@ export const POLICY_CALLS = {
     access: IDENTITY_ACCESS,
     query: noQuery,
     run: async ({ services }) => {
-      const policies = [...BUILT_IN_POLICIES, ...(await services.identities.policies.list()).items];
+      const policies = [...BUILT_IN_POLICIES, ...(await services.identities.policies.list({ skipsLost: true })).items];
       return Object.fromEntries(policies.map((policy) => [policy.name, parseDocument(policy)]));
     },
   }),

@@ -37,7 +37,7 @@ export const USER_CALLS = {
     query: noQuery,
     isResponseEncrypted: true,
     run: async ({ services }) => {
-      const { items } = await services.identities.listUsers();
+      const { items } = await services.identities.listUsers({ skipsLost: true });
       return Object.fromEntries(items.map((user) => [user.name, toUserInfo(user)]));
     },
   }),
