@@ -48,6 +48,7 @@ import type { FsckSource } from './local-report.ts';
 import { isSoleMember, MembershipCommands } from './membership-commands.ts';
 import { fetchChanges } from '../status/changes.ts';
 import type { ChangeFetcher } from '../../common/domain/change-feed.ts';
+import type { LostItems } from '../../common/domain/lost-items.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import { fetchActivity, type ClusterActivity } from '../status/activity.ts';
 import { assembleNode, type NodeComponents } from './node-assembly.ts';
@@ -231,6 +232,10 @@ export class DhtNode implements NodeService {
   /** The local store, exposed for the simulator's invariant checkers. */
   get store(): RegisterStore & NodeStateStore {
     return this.#components.store;
+  }
+
+  get lostItems(): LostItems {
+    return this.#components.lostItems;
   }
 
   get clusterTime(): ClusterTime {

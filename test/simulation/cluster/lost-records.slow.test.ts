@@ -17,8 +17,10 @@ const LOST = 'DHT_ERR_DATA_LOST';
 const REPAIR_MS = 10_000;
 
 async function countLost(scenario: Scenario, node: SimNode): Promise<number> {
+  const { lostItems } = scenario.getInstance(node);
+  await scenario.waitUntil(() => lostItems.count > 0, 'a loss is known');
   await scenario.sleep(REPAIR_MS);
-  return scenario.getInstance(node).lostItems.count;
+  return lostItems.count;
 }
 
 async function listNames(scenario: Scenario, node: SimNode): Promise<readonly string[] | string> {
@@ -96,7 +98,9 @@ test('a lost record stays lost, and keeps its body, when its only node is replac
     for (const name of ['klarge', 'ksmall']) corruptRecord(first, name);
     const second = scenario.addNode('node:2', [first.name], 1);
     await scenario.waitUntilQuiescent();
-    await scenario.getInstance(second).service.remove(first.name);
+    for (const name of ['node:3', 'node:4']) scenario.addNode(name, [first.name], 1);
+    await scenario.waitUntilQuiescent();
+    expect(await scenario.getInstance(second).service.remove(first.name)).toEqual({ kind: 'leaving' });
     await scenario.waitUntil(() => first.instance() === null, 'the first node has left');
     const names = ['kintact', 'klarge', 'ksmall'];
     expect(await Promise.all(names.map((name) => readOrFail(scenario, second, name)))).toEqual(['data', LOST, LOST]);

@@ -58,6 +58,7 @@ export function createDhtInstance(options: DhtInstanceOptions): StartInstance {
       service: node,
       objects: createObjectService(node.objects),
       store: node.store,
+      lostItems: node.lostItems,
       status: () => node.summary(),
       // Return the store's layout only after it is durable and the node has activated it.
       layout: () => {

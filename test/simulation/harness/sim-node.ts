@@ -8,6 +8,7 @@ import { assert } from '../../../src/common/domain/assert.ts';
 import type { BodyId, NodeId } from '../../../src/common/domain/ids.ts';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
+import type { LostItems } from '../../../src/common/domain/lost-items.ts';
 import type { NodeOptions } from '../../../src/node/lifecycle/node-options.ts';
 import type { NodeService, NodeView } from '../../../src/node/status/node-service.ts';
 import type { ByteNetwork } from '../../../src/common/ports/byte-network.ts';
@@ -59,6 +60,7 @@ export interface NodeInstance {
   readonly service: NodeService;
   readonly objects: ObjectService;
   readonly store: RegisterStore;
+  readonly lostItems: LostItems;
   /** The frequently polled subset of the node's view, which is cheaper to compute. */
   status(): Pick<NodeView, 'nodeId' | 'state' | 'epoch'>;
   /** The active cluster layout, or null if there is none or it is changing. */

@@ -21,6 +21,7 @@ import {
   type WriteCondition,
 } from '../../support/conditional-writes.ts';
 import { computeNodeKey } from '../../../src/common/domain/hasher.ts';
+import { LostItems } from '../../../src/common/domain/lost-items.ts';
 import type { NodeAdapters, SimNodeConfig, NodeInstance, StartInstance } from '../harness/sim-node.ts';
 import type { RegisterStore } from '../../../src/storage/register-store.ts';
 import { buildLayout, buildMember, buildNodeView } from '../../support/builders.ts';
@@ -171,6 +172,7 @@ export class FakeCluster {
       store,
       status: () => service.view(),
       layout: () => this.#buildLayout(name),
+      lostItems: new LostItems(),
       logPosition: () => this.#writes,
       getChangeCount: () => this.#writes,
       stop: () => sleep(adapters, 100),
