@@ -29,9 +29,13 @@ export function createHoldCheck(
 async function listHeldBuckets({ documents, buckets }: ObjectModel): Promise<string[]> {
   const names: string[] = [];
   // Every replicated or held bucket has a resync record, so the others need not be read.
-  await buckets.scan(await documents.listNames(RESYNC_PREFIX), (bucket) => {
-    if (buckets.isReplicationHeld(bucket)) names.push(bucket.name);
-  }, { onLost: () => undefined });
+  await buckets.scan(
+    await documents.listNames(RESYNC_PREFIX),
+    (bucket) => {
+      if (buckets.isReplicationHeld(bucket)) names.push(bucket.name);
+    },
+    { onLost: () => undefined },
+  );
   return names;
 }
 

@@ -112,7 +112,14 @@ export async function updateValue<T extends object>(
     const value = change(record?.kind === 'object' && !isLostRecord(record) ? decodeRow<T>(record) : null);
     return value === null ? { kind: 'keep' } : { ...encodeRow(value), isHidden: true };
   };
-  const outcome = await registers.update({ ...options, name, opId: null, isIdempotent: true, replacesLost: true, change: apply });
+  const outcome = await registers.update({
+    ...options,
+    name,
+    opId: null,
+    isIdempotent: true,
+    replacesLost: true,
+    change: apply,
+  });
   if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
 }
 

@@ -60,12 +60,16 @@ export function createLocalSource(
 export function createClusterSource(registers: Pick<Registers, 'list'>, throttle: Throttle): RecordSource {
   return async function* (prefix, after) {
     const from = after === null ? null : { name: after, isInclusive: false };
-    for await (const record of scanRecords(registers, {
-      prefix,
-      from,
-      limit: MAX_LIST_PAGE_SIZE,
-      includesHidden: true,
-    }, 'skip')) {
+    for await (const record of scanRecords(
+      registers,
+      {
+        prefix,
+        from,
+        limit: MAX_LIST_PAGE_SIZE,
+        includesHidden: true,
+      },
+      'skip',
+    )) {
       yield record;
       await throttle(1);
     }

@@ -197,7 +197,11 @@ export class Outbox {
     const prefix = formatRowName(name, { table: 'events', id: '' });
     const bound = from && { name: prefix + from.id, isInclusive: from.isInclusive };
     const segments: Segment[] = [];
-    for await (const row of scanRecords(this.#deps.registers, { prefix, from: bound, limit: SEGMENTS_PER_BATCH }, 'skip')) {
+    for await (const row of scanRecords(
+      this.#deps.registers,
+      { prefix, from: bound, limit: SEGMENTS_PER_BATCH },
+      'skip',
+    )) {
       segments.push({ id: row.name.slice(prefix.length), events: decodeRow<EventSegment>(row.record).events });
       if (segments.length === SEGMENTS_PER_BATCH) break;
     }

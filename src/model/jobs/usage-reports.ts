@@ -101,7 +101,13 @@ export class UsageReports {
     if (staged.kind !== 'staged') throw new DhtError(staged.code, staged.detail);
     const header: ReportHeader = { startMs, ringSize, spans };
     const record = { ...encodeRow(header, { body: 'staged' }), isHidden: true };
-    const outcome = await registers.update({ name, opId: null, body: staged.body, replacesLost: true, change: () => record });
+    const outcome = await registers.update({
+      name,
+      opId: null,
+      body: staged.body,
+      replacesLost: true,
+      change: () => record,
+    });
     if (outcome.kind === 'not-applied') registers.discardBody(staged.body);
     if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
   }

@@ -163,11 +163,15 @@ export class Authorizer {
     const unseen = new Set(names.map(getBucketPrefix).map((location) => location.slice(0, -1)));
     // Every entry reveals the name of its bucket.
     const hidesBuckets = findDeniedEffect(query, ['s3:ListAllMyBuckets'], ALL_BUCKETS) !== null;
-    await this.#deps.buckets.scan([...unseen], async (bucket) => {
-      unseen.delete(bucket.name);
-      if (hidesBuckets || (await this.authorize(toListingQuery(query, ''), bucket, null)) === null)
-        hidden.add(`${bucket.name}/`);
-    }, { onLost: (name) => hidden.add(`${name}/`) });
+    await this.#deps.buckets.scan(
+      [...unseen],
+      async (bucket) => {
+        unseen.delete(bucket.name);
+        if (hidesBuckets || (await this.authorize(toListingQuery(query, ''), bucket, null)) === null)
+          hidden.add(`${bucket.name}/`);
+      },
+      { onLost: (name) => hidden.add(`${name}/`) },
+    );
     // Identity policies also govern the names that have a first segment but are not in a bucket.
     const listing = { ...query, action: 's3:ListBucket' } as const;
     for (const segment of hasIdentityPolicies(query.principal) ? unseen : [])

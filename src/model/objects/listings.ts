@@ -240,7 +240,9 @@ export class Listings {
       // The keys of a bucket whose record is lost are hidden.
       if (head === null) return (await this.#isNamePrefixVisible(bucketName, name).catch(ignoreLost)) ?? false;
       const { id } = head.bucket;
-      const verdict = verdicts.get(bucketName + id) ?? this.#isBucketIdVisible(authz, bucketName, id).catch((error: unknown) => ignoreLost(error) ?? false);
+      const verdict =
+        verdicts.get(bucketName + id) ??
+        this.#isBucketIdVisible(authz, bucketName, id).catch((error: unknown) => ignoreLost(error) ?? false);
       verdicts.set(bucketName + id, verdict);
       return await verdict;
     });
@@ -343,8 +345,15 @@ export class Listings {
     } while (cursor !== null);
   }
 
-  async #readHeads(request: ListRequest, isVersioned = false): Promise<{ readonly entries: HeadEntry[]; readonly cursor: string | null }> {
-    const { objects, commonPrefixes, cursor } = await readPage(this.#lister, { ...request, records: 'all', includesCorrupt: true });
+  async #readHeads(
+    request: ListRequest,
+    isVersioned = false,
+  ): Promise<{ readonly entries: HeadEntry[]; readonly cursor: string | null }> {
+    const { objects, commonPrefixes, cursor } = await readPage(this.#lister, {
+      ...request,
+      records: 'all',
+      includesCorrupt: true,
+    });
     const entries: HeadEntry[] = commonPrefixes.map((name) => ({ name, head: null }));
     for (const { name, record, lostRecord } of objects) {
       const head = lostRecord ? describeLostHead(lostRecord, isVersioned) : record ? decodeHead(record) : EMPTY_HEAD;

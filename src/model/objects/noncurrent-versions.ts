@@ -93,7 +93,11 @@ export class VersionRowScanner {
     return this.#rows.at(-1);
   }
 
-  async #read(keyPrefix: string, from: Bound, { getLimit, readAhead, includesLost = false }: ScanOptions): Promise<void> {
+  async #read(
+    keyPrefix: string,
+    from: Bound,
+    { getLimit, readAhead, includesLost = false }: ScanOptions,
+  ): Promise<void> {
     const prefix = readAhead === null ? keyPrefix : getTablePrefix('version') + readAhead.prefix;
     const delimiter = toRowDelimiter(readAhead?.delimiter ?? null);
     const request = { prefix, delimiter, limit: getLimit(), cursor: null, from, records: 'all' } as const;

@@ -40,7 +40,13 @@ import {
   requestVersionQuota,
   withReservation,
 } from '../transaction/commit-results.ts';
-import { isUnconditional, createGuard, findAuthorizedBucket, mayContainMd5, type Precondition } from '../transaction/guards.ts';
+import {
+  isUnconditional,
+  createGuard,
+  findAuthorizedBucket,
+  mayContainMd5,
+  type Precondition,
+} from '../transaction/guards.ts';
 import {
   findVersion,
   planAdd,

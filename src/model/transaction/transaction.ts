@@ -14,7 +14,13 @@ import { hash } from 'node:crypto';
 import { equalBallots, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ID_HEX_LENGTH, type OpId } from '../../common/domain/ids.ts';
-import { getLostRecord, ignoreLost, isDataLost, isLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
+import {
+  getLostRecord,
+  ignoreLost,
+  isDataLost,
+  isLostRecord,
+  RecordLostError,
+} from '../../common/domain/lost-record.ts';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
 import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/object-operation.ts';
 import {

@@ -89,15 +89,19 @@ async function* scanEntries(
 ): AsyncGenerator<ListedUpload, void> {
   const start = `${getTablePrefix('upload-entry')}${bucket.name}/`;
   const from = { name: start + firstKey, isInclusive: true };
-  for await (const { name, record } of scanRecords(registers, {
-    prefix: start + prefix,
-    from,
-    limit: MAX_LIST_PAGE_SIZE,
-  }, 'include')) {
+  for await (const { name, record } of scanRecords(
+    registers,
+    {
+      prefix: start + prefix,
+      from,
+      limit: MAX_LIST_PAGE_SIZE,
+    },
+    'include',
+  )) {
     const [key = '', id = ''] = name.slice(start.length).split(PARTITION_KEY_END);
     const entry: UploadEntry = isLostRecord(record)
- ? { bucketId: bucket.id, initiatedMs: record.createdMs, owner: '', checksum: null, storageClass: null }
- : decodeRow(record);
+      ? { bucketId: bucket.id, initiatedMs: record.createdMs, owner: '', checksum: null, storageClass: null }
+      : decodeRow(record);
     // A prefix or marker that contains NUL can match a row's name without matching its key.
     const isInRange = key.startsWith(prefix) && compareNames(key, firstKey) >= 0;
     if (entry.bucketId === bucket.id && isInRange) yield { ...entry, key, id };

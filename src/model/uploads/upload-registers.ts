@@ -110,11 +110,15 @@ export class UploadRegisters {
   /** Deletes a register if it exists, even if its record is lost. Returns the size of its body in bytes. */
   async delete(name: string): Promise<number> {
     let bytes = 0;
-    await this.#update(name, (state) => {
-      const record = getLiveRecord(state);
-      bytes = record?.body.size ?? bytes;
-      return record === null ? KEEP : { kind: 'delete' };
-    }, { replacesLost: true });
+    await this.#update(
+      name,
+      (state) => {
+        const record = getLiveRecord(state);
+        bytes = record?.body.size ?? bytes;
+        return record === null ? KEEP : { kind: 'delete' };
+      },
+      { replacesLost: true },
+    );
     return bytes;
   }
 
@@ -138,7 +142,11 @@ export class UploadRegisters {
   }
 
   scanManifests(): AsyncGenerator<NamedRecord, void> {
-    return scanRecords(this.#registers, { prefix: formatManifestName(this.upload, ''), limit: MAX_LIST_PAGE_SIZE }, 'include');
+    return scanRecords(
+      this.#registers,
+      { prefix: formatManifestName(this.upload, ''), limit: MAX_LIST_PAGE_SIZE },
+      'include',
+    );
   }
 
   /** Returns the latest upload of each of these part numbers that has one. Reads only the partitions that hold them. */

@@ -41,7 +41,13 @@ import {
   requestVersionQuota,
   withReservation,
 } from '../transaction/commit-results.ts';
-import { isUnconditional, createGuard, findAuthorizedBucket, mayContainMd5, type Precondition } from '../transaction/guards.ts';
+import {
+  isUnconditional,
+  createGuard,
+  findAuthorizedBucket,
+  mayContainMd5,
+  type Precondition,
+} from '../transaction/guards.ts';
 import { planAbort, planAdd, type ImportedIdentity, type Plan } from '../transaction/plans.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import { getModifiedMs } from '../transaction/write-time.ts';

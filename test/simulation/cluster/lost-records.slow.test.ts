@@ -24,38 +24,49 @@ async function countLost(scenario: Scenario, node: SimNode): Promise<number> {
 }
 
 async function listNames(scenario: Scenario, node: SimNode): Promise<readonly string[] | string> {
-  const request = { prefix: 'k', delimiter: null, limit: 100, cursor: null, records: 'all', includesCorrupt: true } as const;
+  const request = {
+    prefix: 'k',
+    delimiter: null,
+    limit: 100,
+    cursor: null,
+    records: 'all',
+    includesCorrupt: true,
+  } as const;
   const page = await scenario.getInstance(node).service.objects.list(request);
   return page.kind === 'page' ? page.objects.map(({ name }) => name) : page.code;
 }
 
 test.each([1, 2, 3])('on %i nodes, only a record that is corrupt on every replica is lost', async (count) => {
-  await runOnNodes(count, async (scenario, nodes) => {
-    const first = assertDefined(nodes[0], 'a node');
-    // Key i is corrupt on the nodes whose bits are set in i.
-    const names = Array.from({ length: 2 ** count }, (_, i) => `k${i}`);
-    for (const body of ['old', 'new']) for (const name of names) await scenario.put(first, name, body);
-    await scenario.put(first, 'kdeleted', 'old');
-    await scenario.remove(first, 'kdeleted');
-    await scenario.sleep(1_000);
-    for (const [bit, node] of nodes.entries())
-      for (const name of [...names.filter((_, i) => i & (1 << bit)), 'kdeleted']) corruptRecord(node, name);
-    const expected = [...names.map((_, i) => (i === names.length - 1 ? LOST : 'new')), 'absent'];
-    const check = async (): Promise<void> => {
-      for (const node of nodes) {
-        expect(await listNames(scenario, node)).toEqual(names);
-        for (const consistency of ['linearizable', 'one'] as const) {
-          const reads = [...names, 'kdeleted'].map((name) => readOrFail(scenario, node, name, consistency));
-          expect(await Promise.all(reads)).toEqual(expected);
+  await runOnNodes(
+    count,
+    async (scenario, nodes) => {
+      const first = assertDefined(nodes[0], 'a node');
+      // Key i is corrupt on the nodes whose bits are set in i.
+      const names = Array.from({ length: 2 ** count }, (_, i) => `k${i}`);
+      for (const body of ['old', 'new']) for (const name of names) await scenario.put(first, name, body);
+      await scenario.put(first, 'kdeleted', 'old');
+      await scenario.remove(first, 'kdeleted');
+      await scenario.sleep(1_000);
+      for (const [bit, node] of nodes.entries())
+        for (const name of [...names.filter((_, i) => i & (1 << bit)), 'kdeleted']) corruptRecord(node, name);
+      const expected = [...names.map((_, i) => (i === names.length - 1 ? LOST : 'new')), 'absent'];
+      const check = async (): Promise<void> => {
+        for (const node of nodes) {
+          expect(await listNames(scenario, node)).toEqual(names);
+          for (const consistency of ['linearizable', 'one'] as const) {
+            const reads = [...names, 'kdeleted'].map((name) => readOrFail(scenario, node, name, consistency));
+            expect(await Promise.all(reads)).toEqual(expected);
+          }
         }
-      }
-    };
-    await check();
-    expect(await countLost(scenario, first)).toBe(1);
-    for (const node of nodes) expect(scenario.getInstance(node).service.view().storage.scrub.unhealed).toBe(0);
-    await scenario.restartAll(nodes);
-    await check();
-  }, createDamageScenario());
+      };
+      await check();
+      expect(await countLost(scenario, first)).toBe(1);
+      for (const node of nodes) expect(scenario.getInstance(node).service.view().storage.scrub.unhealed).toBe(0);
+      await scenario.restartAll(nodes);
+      await check();
+    },
+    createDamageScenario(),
+  );
 });
 
 test('a lost record is readable again when its bytes return on one replica', async () => {
@@ -72,60 +83,74 @@ test('a lost record is readable again when its bytes return on one replica', asy
 });
 
 test.each([1, 3])('on %i nodes, only an update that opts in replaces a lost record', async (count) => {
-  await runOnNodes(count, async (scenario, nodes) => {
-    const first = assertDefined(nodes[0], 'a node');
-    await scenario.put(first, 'k', 'data');
-    await scenario.sleep(1_000);
-    for (const node of nodes) corruptRecord(node, 'k');
-    expect(await countLost(scenario, first)).toBe(1);
-    const { objects } = scenario.getInstance(first).service;
-    const update = { name: 'k', opId: null, change: () => encodeRow({}) };
-    expect(await objects.update(update)).toMatchObject({ kind: 'not-applied', code: LOST });
-    expect(await objects.update({ ...update, replacesLost: true })).toMatchObject({ kind: 'written' });
-    await scenario.sleep(2_000);
-    for (const node of nodes) expect(scenario.getInstance(node).lostItems.count).toBe(0);
-    await scenario.restartAll(nodes);
-    expect(await readOrFail(scenario, first, 'k')).toBe('');
-  }, createDamageScenario());
+  await runOnNodes(
+    count,
+    async (scenario, nodes) => {
+      const first = assertDefined(nodes[0], 'a node');
+      await scenario.put(first, 'k', 'data');
+      await scenario.sleep(1_000);
+      for (const node of nodes) corruptRecord(node, 'k');
+      expect(await countLost(scenario, first)).toBe(1);
+      const { objects } = scenario.getInstance(first).service;
+      const update = { name: 'k', opId: null, change: () => encodeRow({}) };
+      expect(await objects.update(update)).toMatchObject({ kind: 'not-applied', code: LOST });
+      expect(await objects.update({ ...update, replacesLost: true })).toMatchObject({ kind: 'written' });
+      await scenario.sleep(2_000);
+      for (const node of nodes) expect(scenario.getInstance(node).lostItems.count).toBe(0);
+      await scenario.restartAll(nodes);
+      expect(await readOrFail(scenario, first, 'k')).toBe('');
+    },
+    createDamageScenario(),
+  );
 });
 
 test('a lost record stays lost, and keeps its body, when its only node is replaced', async () => {
-  await runOnNodes(1, async (scenario, nodes) => {
-    const first = assertDefined(nodes[0], 'a node');
-    const large = Buffer.alloc(300 * 1024, 'x');
-    await scenario.getInstance(first).objects.putStream(buildStreamingPut('klarge', new TestSource(large, large.length)));
-    for (const name of ['ksmall', 'kintact']) await scenario.put(first, name, 'data');
-    for (const name of ['klarge', 'ksmall']) corruptRecord(first, name);
-    const second = scenario.addNode('node:2', [first.name], 1);
-    await scenario.waitUntilQuiescent();
-    for (const name of ['node:3', 'node:4']) scenario.addNode(name, [first.name], 1);
-    await scenario.waitUntilQuiescent();
-    expect(await scenario.getInstance(second).service.remove(first.name)).toEqual({ kind: 'leaving' });
-    await scenario.waitUntil(() => first.instance() === null, 'the first node has left');
-    const names = ['kintact', 'klarge', 'ksmall'];
-    expect(await Promise.all(names.map((name) => readOrFail(scenario, second, name)))).toEqual(['data', LOST, LOST]);
-    expect([await listNames(scenario, second), await countLost(scenario, second)]).toEqual([names, 2]);
-    const { store } = scenario.getInstance(second);
-    expect(names.map((name) => store.getSummary(objectKey(name, KEY_BITS))?.size)).toEqual([4, large.length, 4]);
-    await scenario.checkBodies(second);
-  }, createDamageScenario());
+  await runOnNodes(
+    1,
+    async (scenario, nodes) => {
+      const first = assertDefined(nodes[0], 'a node');
+      const large = Buffer.alloc(300 * 1024, 'x');
+      await scenario
+        .getInstance(first)
+        .objects.putStream(buildStreamingPut('klarge', new TestSource(large, large.length)));
+      for (const name of ['ksmall', 'kintact']) await scenario.put(first, name, 'data');
+      for (const name of ['klarge', 'ksmall']) corruptRecord(first, name);
+      const second = scenario.addNode('node:2', [first.name], 1);
+      await scenario.waitUntilQuiescent();
+      for (const name of ['node:3', 'node:4']) scenario.addNode(name, [first.name], 1);
+      await scenario.waitUntilQuiescent();
+      expect(await scenario.getInstance(second).service.remove(first.name)).toEqual({ kind: 'leaving' });
+      await scenario.waitUntil(() => first.instance() === null, 'the first node has left');
+      const names = ['kintact', 'klarge', 'ksmall'];
+      expect(await Promise.all(names.map((name) => readOrFail(scenario, second, name)))).toEqual(['data', LOST, LOST]);
+      expect([await listNames(scenario, second), await countLost(scenario, second)]).toEqual([names, 2]);
+      const { store } = scenario.getInstance(second);
+      expect(names.map((name) => store.getSummary(objectKey(name, KEY_BITS))?.size)).toEqual([4, large.length, 4]);
+      await scenario.checkBodies(second);
+    },
+    createDamageScenario(),
+  );
 });
 
 test('a dead node can be removed although a record is corrupt on all the others', async () => {
-  await runOnNodes(4, async (scenario, nodes) => {
-    const any = assertDefined(nodes[0], 'a node');
-    await scenario.put(any, 'k', 'data');
-    await scenario.sleep(1_000);
-    const [dead, ...others] = scenario.findReplicas('k', any).map((name) => scenario.getNode(name));
-    const survivor = assertDefined(others[0], 'a replica');
-    dead?.crash();
-    for (const node of others) corruptRecord(node, 'k');
-    await scenario.sleep(REPAIR_MS);
-    expect(await readOrFail(scenario, survivor, 'k')).toBe('DHT_ERR_NO_QUORUM');
-    await scenario.getInstance(survivor).service.remove(dead?.name ?? '');
-    await scenario.waitUntil(() => scenario.getInstance(survivor).layout()?.members.length === 3, 'it is removed');
-    expect(await readOrFail(scenario, survivor, 'k')).toBe(LOST);
-  }, createDamageScenario());
+  await runOnNodes(
+    4,
+    async (scenario, nodes) => {
+      const any = assertDefined(nodes[0], 'a node');
+      await scenario.put(any, 'k', 'data');
+      await scenario.sleep(1_000);
+      const [dead, ...others] = scenario.findReplicas('k', any).map((name) => scenario.getNode(name));
+      const survivor = assertDefined(others[0], 'a replica');
+      dead?.crash();
+      for (const node of others) corruptRecord(node, 'k');
+      await scenario.sleep(REPAIR_MS);
+      expect(await readOrFail(scenario, survivor, 'k')).toBe('DHT_ERR_NO_QUORUM');
+      await scenario.getInstance(survivor).service.remove(dead?.name ?? '');
+      await scenario.waitUntil(() => scenario.getInstance(survivor).layout()?.members.length === 3, 'it is removed');
+      expect(await readOrFail(scenario, survivor, 'k')).toBe(LOST);
+    },
+    createDamageScenario(),
+  );
 });
 
 test('a peer of release 0.3.0 gets a fault instead of a corrupt copy, so it has no evidence of a loss', async () => {

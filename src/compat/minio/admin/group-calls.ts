@@ -42,7 +42,8 @@ export const GROUP_CALLS = {
     operation: 'ListGroups',
     access: IDENTITY_ACCESS,
     query: noQuery,
-    run: async ({ services }) => (await services.identities.groups.list({ skipsLost: true })).items.map(({ name }) => name),
+    run: async ({ services }) =>
+      (await services.identities.groups.list({ skipsLost: true })).items.map(({ name }) => name),
   }),
   'PUT set-group-status': defineCall({
     operation: 'UpdateGroup',

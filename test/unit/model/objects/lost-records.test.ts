@@ -51,7 +51,10 @@ describe('a lost head in an unversioned bucket', () => {
     const fixture = await setUp();
     const names = await fixture.peer.listings.listNames(await fixture.authorize(null), { ...PAGE, cursor: null });
     expect(names.objects.map(({ name }) => name)).toEqual([HEAD, `${BUCKET}/b`]);
-    expect([await listKeys(fixture), await listVersionIds(fixture)]).toEqual([['a', 'b'], ['null', 'null']]);
+    expect([await listKeys(fixture), await listVersionIds(fixture)]).toEqual([
+      ['a', 'b'],
+      ['null', 'null'],
+    ]);
     await expect(fixture.read()).rejects.toMatchObject(LOST);
     await fixture.delete('b');
     await expect(fixture.run(fixture.peer.buckets.delete(BUCKET))).rejects.toMatchObject({ code: 'BucketNotEmpty' });
@@ -94,7 +97,12 @@ describe('in a versioned bucket', () => {
     fixture.registers.loseRecord(HEAD);
     expect(await listVersionIds(fixture)).toEqual([second, first, 'null', other]);
     expect([await fixture.read(first), await fixture.read('null')]).toEqual(['1', '0']);
-    for (const attempt of [() => fixture.read(), () => fixture.read(second), () => fixture.put('3'), () => fixture.delete()])
+    for (const attempt of [
+      () => fixture.read(),
+      () => fixture.read(second),
+      () => fixture.put('3'),
+      () => fixture.delete(),
+    ])
       await expect(attempt()).rejects.toMatchObject(LOST);
   });
 
@@ -191,7 +199,13 @@ test('a lost bucket record fails closed, and leaves the other buckets listed', a
   const { buckets, authorizer } = fixture.node;
   await expect(buckets.find(BUCKET)).rejects.toMatchObject(LOST);
   const admin = createAdminUser('anna');
-  expect(await buckets.listFor(admin, ({ name }) => name, () => true)).toEqual(['other']);
+  expect(
+    await buckets.listFor(
+      admin,
+      ({ name }) => name,
+      () => true,
+    ),
+  ).toEqual(['other']);
   const query = { principal: { kind: 'anonymous' }, conditionValues: () => [] } as const;
   expect(await authorizer.findUnlistable(query, [HEAD])).toEqual(new Set([`${BUCKET}/`]));
 });

@@ -1,0 +1,56 @@
+/** Checks that keep a corrupt or lost record from destroying or exposing other data. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const MODEL = ['test/unit/model/objects/lost-records.test.ts'];
+const CLUSTER = ['test/simulation/cluster/lost-records.slow.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/kv/register/corrupt-copies.ts', CLUSTER, [
+    ['a corrupt majority is not repaired', 'equalBallots(other.record.version, record.version)', 'other === null'],
+    [
+      'a removed node must confirm a loss',
+      "accepted === 'failed' && !this.#isRemoved(nodeId)",
+      "accepted === 'failed'",
+    ],
+  ]),
+  ...createMutants('src/kv/register/write-operation.ts', CLUSTER, [
+    ['any update replaces a lost record', 'isLost && intent.replacesLost !== true', 'false'],
+    ['a rebalance does not move a lost record', 'hasFoundLoss && !this.#replicaSets.isMoving', 'hasFoundLoss'],
+  ]),
+  ...createMutants('src/rpc/protocol/message.ts', CLUSTER, [
+    ['an older peer receives a corrupt copy', 'version >= CORRUPT_COPY_MIN_VERSION', 'true'],
+  ]),
+  ...createMutants('src/model/transaction/transaction.ts', MODEL, [
+    [
+      'a write replaces a lost head that may be locked',
+      "if (this.#bucket.versioning !== 'off') throw new RecordLostError(lost);",
+      '',
+    ],
+    [
+      'cached settings decide whether a lost head may be replaced',
+      "await this.#reloadBucket(); if (this.#bucket.versioning !== 'off')",
+      "if (this.#bucket.versioning !== 'off')",
+    ],
+    ['a conditional write replaces a lost head', '|| this.#request.replacesLost !== true', ''],
+  ]),
+  ...createMutants('src/model/objects/object-reader.ts', MODEL, [
+    ['a stale ACL applies behind a lost head', 'withProtection(version, { acl: null })', 'version'],
+  ]),
+  ...createMutants('src/model/objects/authorizer.ts', MODEL, [
+    ['the keys of a lost bucket are listable', 'onLost: (name) => hidden.add(`${name}/`)', 'onLost: String'],
+  ]),
+  ...createMutants('src/model/buckets/buckets.ts', MODEL, [
+    [
+      'DeleteBucket ignores a lost head',
+      'if (isLostRecord(record)) return true;',
+      'if (isLostRecord(record)) continue;',
+    ],
+  ]),
+  ...createMutants('src/model/uploads/upload-registers.ts', MODEL, [
+    [
+      'an earlier upload takes the place of a lost part',
+      "{ prefix, from, limit }, 'include'",
+      "{ prefix, from, limit }, 'skip'",
+    ],
+  ]),
+];
