@@ -21,8 +21,8 @@ export const MUTANTS: readonly Mutant[] = [
       'const rows = new VersionRowScanner(this.#lister);',
       'const rows = (query.rows ??= new VersionRowScanner(this.#lister));',
     ],
-    ['a deleted imported ID is taken for a sequence number', '(await key.readVersion(seq))?.id === id', 'true'],
-    ['a deleted null version does not resolve', 'return head.nullSeq;', 'return null;'],
+    ['a deleted imported ID is taken for a sequence number', 'version?.id === id', 'true'],
+    ['a deleted null version does not resolve', ': head.nullSeq;', ': null;'],
   ]),
   ...createMutants('src/model/objects/noncurrent-versions.ts', VERSION_TESTS, [
     ['pending changes are ignored', 'overlayPending(head, toVersionRow(stored.seq), stored)', 'stored'],

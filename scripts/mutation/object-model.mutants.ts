@@ -66,7 +66,7 @@ export const MUTANTS: readonly Mutant[] = [
       'state.record?.version ?? state.watermark',
       'state.record?.version ?? { epoch: 0, hlc: 0 }',
     ],
-    ['a tombstone can be older than its stamp', '{ above: headVersion }', '{}'],
+    ['a tombstone can be older than its stamp', '{ above: headVersion,', '{'],
   ]),
   ...createMutants('src/model/transaction/next-head.ts', TESTS, [
     [

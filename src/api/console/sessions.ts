@@ -18,6 +18,7 @@ import { isSameToken } from '../http/credentials.ts';
 import type { SignInThrottle } from '../http/sign-in-throttle.ts';
 import { getAudit } from '../http/request-context.ts';
 import { formatCookie, readCookie } from './cookies.ts';
+import { ignoreLost } from '../../common/domain/lost-record.ts';
 
 export interface ConsoleSessionsDeps {
   readonly clock: Clock;
@@ -124,7 +125,7 @@ export class ConsoleSessions {
   async deleteExpired(): Promise<void> {
     const { documents, clusterTime } = this.#deps;
     for (const keyId of await documents.listNames(REVOKED_SESSIONS_PREFIX)) {
-      const document = await documents.read(REVOKED_SESSIONS_PREFIX + keyId);
+      const document = await documents.read(REVOKED_SESSIONS_PREFIX + keyId).catch(ignoreLost);
       if (document === null) continue;
       const { revokedThroughMs, sessions } = document.value as RevocationList;
       const lastExpiryMs = Math.max(revokedThroughMs, ...sessions.map(({ expiresMs }) => expiresMs));

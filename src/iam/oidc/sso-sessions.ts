@@ -4,6 +4,7 @@
  */
 import { createHmac, hash, timingSafeEqual } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ignoreLost } from '../../common/domain/lost-record.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { Documents } from '../../documents/documents.ts';
@@ -88,7 +89,7 @@ export class SsoSessions {
     const { documents } = this.#deps;
     for (const subjectHash of await documents.listNames(SSO_SESSIONS_PREFIX)) {
       const name = SSO_SESSIONS_PREFIX + subjectHash;
-      const document = await documents.read(name);
+      const document = await documents.read(name).catch(ignoreLost);
       if (document === null || this.#listLive(document.value).length > 0) continue;
       await documents.remove(name, { kind: 'version', versions: [document.version] });
     }
