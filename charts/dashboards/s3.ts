@@ -186,6 +186,17 @@ function buildFsckRow(): Row {
     panels: [
       stat({
         ...size,
+        title: 'Lost items',
+        unit: 'short',
+        steps: [
+          [null, 'green'],
+          [1, 'red'],
+        ],
+        description: 'Objects, parts and records that are known to have no intact copy. dht lost names them.',
+        queries: [query(`max by (job) (${selector('dht_lost_items')})`, '{{job}}')],
+      }),
+      stat({
+        ...size,
         title: 'Damaged versions',
         unit: 'short',
         steps: [
@@ -214,7 +225,7 @@ function buildFsckRow(): Row {
       barGauge({
         title: 'Result of the last check',
         unit: 'short',
-        width: 12,
+        width: 6,
         height: size.height,
         min: 0,
         description: 'Versions that the last completed run checked, and its findings. It may have covered one prefix.',

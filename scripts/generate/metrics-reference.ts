@@ -37,6 +37,7 @@ const SECTIONS: readonly (readonly [prefix: string, title: string])[] = [
   ['dht_jobs_', 'Background jobs'],
   ['dht_bucket_', 'Buckets'],
   ['dht_declaration_', 'Declarations'],
+  ['dht_lost_items', 'Object checks (`dht fsck`)'],
   ['dht_fsck_', 'Object checks (`dht fsck`)'],
   ['dht_kubernetes_', 'Kubernetes'],
 ];

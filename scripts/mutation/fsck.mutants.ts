@@ -1,8 +1,40 @@
 /** Mutants for `dht fsck`, which must neither expose object names nor pass an incomplete check. */
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
+const LOST_TESTS = ['test/unit/maintenance/fsck/lost-versions.test.ts'];
+
 export const MUTANTS: readonly Mutant[] = [
   ...createPermissionMutants('cluster', [['an operator runs a check', 'CheckObjects', 'operator']]),
+  ...createPermissionMutants('cluster', [
+    ['an operator lists lost items', 'ListLostItems', 'operator'],
+    ['an operator adopts a copy', 'AdoptLostObject', 'operator'],
+    ['an operator discards a version', 'DiscardLostObject', 'operator'],
+  ]),
+  ...createMutants(
+    'src/api/admin/status-handlers.ts',
+    ['test/integration/admin-effects.test.ts'],
+    [['the status names lost objects to anyone', ' && maySeeObjectNames(context)', '']],
+  ),
+  ...createMutants('src/maintenance/fsck/discard.ts', LOST_TESTS, [
+    ['a discard bypasses GOVERNANCE retention', "guard, 'none')", "guard, 'governance')"],
+    ['a discard ignores a pending lock', "change?.kind === 'protect' &&", 'false &&'],
+    ['an intact version is discarded', "return kind === 'body-lost';", 'return true;'],
+    [
+      'a discard is replicated',
+      'plan, event: null',
+      "plan, event: { type: 'ObjectRemoved:Delete', principal: null } as const",
+    ],
+    ['a dry run discards a version', 'isDryRun ? null : change', 'change'],
+    ['a dry run discards a record', 'if (this.#request.isDryRun) return;', ''],
+    ['discarding a head drops the older versions', 'if (prev === null) return { kind', 'return { kind'],
+  ]),
+  ...createMutants('src/maintenance/fsck/lost-version.ts', LOST_TESTS, [
+    ['unavailable data counts as lost', '(assumesLost && failure.code', '(failure.code'],
+  ]),
+  ...createMutants('src/maintenance/fsck/adopt.ts', LOST_TESTS, [
+    ['any small copy is adopted', "hash('sha256', bytes, 'hex') !== sha256", 'false'],
+    ['any large copy is adopted', "this.#digest.digest('hex') !== this.#body.sha256", 'false'],
+  ]),
   ...createMutants(
     'src/kv/replication/list-run.ts',
     ['test/unit/kv/replication/listing.test.ts'],

@@ -43,6 +43,7 @@ export class ObjectModel {
   readonly ciphers: Ciphers;
   readonly buckets: Buckets;
   readonly quotas: Quotas;
+  readonly transactions: Transactions;
   readonly objects: Objects;
   readonly reader: ObjectReader;
   readonly listings: Listings;
@@ -80,6 +81,7 @@ export class ObjectModel {
     this.ciphers = deps.ciphers;
     this.buckets = buckets;
     this.quotas = quotas;
+    this.transactions = transactions;
     this.uploadData = uploadData;
     this.objects = new Objects(services);
     this.reader = new ObjectReader(services);

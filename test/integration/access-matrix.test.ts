@@ -103,11 +103,15 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
   {
     port: 'admin',
     allowed: ADMINS,
-    routes: ['ring/lookup', 'fsck', 'fsck/results', 'activity/replication', 'activity/webhooks'].map(
+    routes: ['ring/lookup', 'lost', 'fsck', 'fsck/results', 'activity/replication', 'activity/webhooks'].map(
       (path) => `GET /v1/${path}`,
     ),
   },
-  { port: 'admin', allowed: DIRECT_ADMINS, routes: ['POST /v1/fsck/results'] },
+  {
+    port: 'admin',
+    allowed: DIRECT_ADMINS,
+    routes: ['POST /v1/fsck/results', 'PUT /v1/lost/adopt', 'POST /v1/lost/discard'],
+  },
   // The operator token has no user to whom the session could belong.
   { port: 'admin', allowed: ['admin'], routes: ['POST /v1/sign-in-link'] },
   {

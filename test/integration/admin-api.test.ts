@@ -40,6 +40,16 @@ describe('admin API', () => {
     expect(await readProblem(await fixture.fetchAdmin(route))).toMatchObject({ code: 'DHT_ERR_REQUEST_INVALID' });
   });
 
+  test('refuses to adopt or discard an intact object, or a reserved name', async () => {
+    await fixture.fetchObject('plain', { method: 'PUT', body: 'abc' });
+    const adopt = (name: string): Promise<Response> =>
+      fixture.fetchAdmin(`/v1/lost/adopt?name=${name}`, { method: 'PUT', body: 'abc' });
+    for (const send of [adopt, (name: string) => post(`/v1/lost/discard?name=${name}`, {})]) {
+      expect(await readProblem(await send('plain'))).toMatchObject({ code: 'DHT_ERR_CONFLICT' });
+      expect(await readProblem(await send('%00%01keyring'))).toMatchObject({ code: 'DHT_ERR_REQUEST_INVALID' });
+    }
+  });
+
   test('checks objects, but not while their records are being restored', async () => {
     await fixture.fetchObject('plain', { method: 'PUT', body: 'abc' });
     const page = { versions: 1, bytes: 3, findings: [], lastKey: null, cursor: null };

@@ -1,5 +1,6 @@
 /** What the admin role and the viewer role reach through the JSON operations, given a Deny or no permission to list. */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { objectKey } from '../../src/common/domain/hasher.ts';
 import { ADMIN_WRITE, defineOperation } from '../../src/common/operations/operation.ts';
 import { OPERATIONS } from '../../src/common/operations/table.ts';
 import { KNOWN_ACTIONS } from '../../src/iam/access/actions.ts';
@@ -9,6 +10,7 @@ import { HttpFixture } from './http-fixture.ts';
 const ROOT = { id: 'rootkey', secret: 'root-secret' };
 const ROOT_TOKEN = `${ROOT.id}:${ROOT.secret}`;
 const NOWHERE = 'http://127.0.0.1:1';
+const node = new FakeNode();
 let fixture: HttpFixture;
 let userCount = 0;
 
@@ -34,7 +36,7 @@ async function addUser(user: object, denial?: object): Promise<{ name: string; t
 }
 
 beforeAll(async () => {
-  fixture = await HttpFixture.start({ service: new FakeNode(), rootKey: ROOT });
+  fixture = await HttpFixture.start({ service: node, rootKey: ROOT });
   await call('PUT gateway/vault');
   await call('PUT gateway/vault/a', ROOT_TOKEN, {});
 });
@@ -46,6 +48,10 @@ test.each([
   { line: 'GET admin/v1/fsck?prefix=vault/', action: 'ListBucket', isScoped: true },
   { line: 'GET admin/v1/fsck?prefix=vau', action: 'ListBucketVersions' },
   { line: 'GET admin/v1/fsck/results', action: 'ListBucket' },
+  { line: 'GET admin/v1/lost', action: 'ListBucketVersions' },
+  { line: 'PUT admin/v1/lost/adopt?name=vault/a', action: 'PutObject', body: {}, isScoped: true },
+  { line: 'POST admin/v1/lost/discard?name=vault/a', action: 'DeleteObject', body: {}, isScoped: true },
+  { line: 'POST admin/v1/lost/discard?name=vault/a', action: 'DeleteObjectVersion', body: {}, isScoped: true },
   { line: 'GET admin/v1/node?files=true', action: 'ListBucket' },
   { line: 'GET admin/v1/activity/replication', action: 'GetReplicationConfiguration' },
   { line: 'PUT gateway/v1/buckets/vault/owner', action: 'PutBucketPolicy', body: { user: 'no' }, isScoped: true },
@@ -136,4 +142,18 @@ test('a sign-in link opens a session of its creator, which ends with that user',
   expect(await listUsers()).toBe(200);
   await call(`DELETE gateway/v1/users/${name}`);
   expect(await listUsers()).toBe(401);
+});
+
+test('the status counts lost items for every viewer, but names them only to who may list them', async () => {
+  const name = 'vault/a';
+  node.lostItems = [{ key: objectKey(name, 32), name, part: 'body', sinceMs: 0 }];
+  const viewer = await addUser({ roles: ['viewer'] });
+  const denied = await addUser({ roles: ['admin'] }, { Action: 's3:ListBucket', Resource: 'arn:aws:s3:::vault' });
+  for (const { token } of [viewer, denied]) {
+    const { text } = await call('GET admin/v1/ring', token);
+    expect(JSON.parse(text)).toMatchObject({ lostItems: 1 });
+    expect(text).not.toContain('vault');
+  }
+  expect((await call('GET admin/v1/ring')).text).toContain('Lost: vault/a version null (data).');
+  node.lostItems = [];
 });

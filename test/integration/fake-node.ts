@@ -53,6 +53,7 @@ export class FakeNode implements NodeService {
   readonly updates: UpdateRequest[] = [];
   readonly streams: BodySource[] = [];
   readonly lists: ListRequest[] = [];
+  lostItems: Awaited<ReturnType<NodeService['fetchLostItems']>>['items'] = [];
   readonly joins: (readonly string[])[] = [];
   leaveCount = 0;
   readonly removedMembers: string[] = [];
@@ -211,6 +212,7 @@ export class FakeNode implements NodeService {
       safety: 'Healthy.',
       isSettled: true,
       usableCapacity: null,
+      lostItems: this.lostItems.length,
       isRemovable: false,
       removal: 'The last member cannot be removed.',
       recoveries: [],
@@ -259,6 +261,10 @@ export class FakeNode implements NodeService {
   recover(acceptDataLoss: boolean): Promise<RecoverOutcome> {
     this.recoveries.push(acceptDataLoss);
     return Promise.resolve(this.recoverOutcome);
+  }
+
+  fetchLostItems(): ReturnType<NodeService['fetchLostItems']> {
+    return Promise.resolve({ items: this.lostItems, cursor: null, missingNodes: [] });
   }
 
   fetchActivity(): ReturnType<NodeService['fetchActivity']> {

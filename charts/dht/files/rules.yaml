@@ -426,6 +426,16 @@ groups:
           summary: "A webhook is not accepting events."
           description: "Bucket notifications in {{ $labels.namespace }} keep failing. Events are kept, and writes fail once a bucket's backlog reaches its limit."
           runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtWebhookFailing.md
+      - alert: DhtDataLost
+        expr: |
+          max by (namespace, job) (dht_lost_items{job="dht"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Some stored data has no intact copy."
+          description: "At least {{ $value }} objects, parts or records in {{ $labels.namespace }} are lost. dht lost names them."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtDataLost.md
       - alert: DhtObjectsDamaged
         expr: |
           max by (namespace, job) (dht_fsck_damaged_versions{job="dht"}) > 0

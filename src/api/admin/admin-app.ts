@@ -14,6 +14,7 @@ import { addFallbackHandlers, createExpressApp } from '../http/express-app.ts';
 import { implementOpenApi } from '../http/openapi.ts';
 import { getContext, type RequestContext } from '../http/request-context.ts';
 import { createHealthChecks, implementHealthChecks, type HealthDeps } from './health.ts';
+import { implementLostItems } from './lost-items.ts';
 import { implementMembershipChanges, type DeploymentPlatform } from './membership-changes.ts';
 import { implementMetrics, type MetricsSource } from './metrics-app.ts';
 import { implementActivity, implementChecks, implementStatus } from './status-handlers.ts';
@@ -45,6 +46,7 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
     implementOpenApi(GetAdminOpenApi, version),
     ...implementStatus(services),
     ...implementChecks(services),
+    ...implementLostItems(services),
     ...implementActivity(services),
     ...implementMembershipChanges(services),
     implement(CreateSignInLink, (_input, context) => createSignInLink(deps, context)),

@@ -24,6 +24,7 @@ import type { RequestContext } from '../http/request-context.ts';
 import { coalesce } from './coalesce.ts';
 import { EventStreams } from './event-stream.ts';
 import { createHoldCheck } from './held-replication.ts';
+import { createLossWarning, fetchLostNames } from './lost-items.ts';
 
 export interface StatusServices {
   readonly node: () => NodeService;
@@ -36,6 +37,7 @@ export interface StatusServices {
 
 export function implementStatus({ node, store, clock, listDriveWarnings }: StatusServices): Implementation[] {
   const streams = new EventStreams();
+  const nameLostItems = createLossWarning(node, clock);
   const checkHolds = createHoldCheck(store, clock);
   return [
     implement(operations.GetNode, (input, context) => (input.files ? listKeys(node(), input, context) : node().view())),
@@ -43,7 +45,8 @@ export function implementStatus({ node, store, clock, listDriveWarnings }: Statu
       const holds = await checkHolds({ showsNames: maySeeBucketNames(context) });
       await node().refreshReports();
       const ring = node().ring();
-      return { ...ring, warnings: [...(listDriveWarnings?.() ?? []), ...holds, ...ring.warnings] };
+      const lost = ring.lostItems > 0 && maySeeObjectNames(context) ? await nameLostItems() : [];
+      return { ...ring, warnings: [...lost, ...(listDriveWarnings?.() ?? []), ...holds, ...ring.warnings] };
     }),
     implement(operations.GetCapacity, () => node().capacity()),
     implement(operations.StreamEvents, (_input, context) => streams.serve(node(), context)),
@@ -64,7 +67,10 @@ export function implementChecks(services: StatusServices): Implementation[] {
       const reason = maintenanceReason();
       if (reason !== null) throw new DhtError('DHT_ERR_NOT_READY', reason);
       const deps = { registers: node().objects, replicas: node(), buckets, ciphers, uploadData, clock };
-      const page = await checkPage(deps, { prefix, isDeep: deep, cursor });
+      const page = await checkPage(
+        { ...deps, lostNames: await fetchLostNames(node()) },
+        { prefix, isDeep: deep, cursor },
+      );
       const recoveries = cursor === null ? node().ring().recoveries : [];
       const losses = recoveries.flatMap(({ atMs, lostShare: share }) => (share === undefined ? [] : [{ atMs, share }]));
       return losses.length === 0 ? page : { ...page, losses };
@@ -88,6 +94,11 @@ export function implementActivity({ node, store, clock }: StatusServices): Imple
     implement(operations.GetReplicationLag, getReplicationLag),
     implement(operations.GetWebhookLag, summarize(listWebhookLag)),
   ];
+}
+
+function maySeeObjectNames(context: RequestContext): boolean {
+  const { effects } = operations.ListLostItems;
+  return maySeeBucketNames(context) && findDeniedEffect(describeCaller(context), effects, ALL_BUCKETS) === null;
 }
 
 function maySeeBucketNames(context: RequestContext): boolean {

@@ -123,7 +123,7 @@ async function serve({ operation, handle }: Implementation, req: Request, deps: 
 /** Returns the valid query parameters and body, or null if the client has disconnected. */
 async function readInput(operation: Operation, { req, res }: RequestContext): Promise<{ body?: unknown } | null> {
   const query = parseQuery(operation, parseRequestTarget(req.url ?? '').query);
-  if (operation.method === 'GET') return query;
+  if (operation.method === 'GET' || operation.bodyType !== undefined) return query;
   const { body = EMPTY_BODY, maxBodyBytes = MAX_JSON_BYTES } = operation;
   const outcome = await collectSignedBody(req, res, maxBodyBytes);
   if (outcome.kind === 'aborted') return null;

@@ -15,6 +15,7 @@ import { registerDevCommand } from './dev-command.ts';
 import { registerExportCommand } from './export-command.ts';
 import { CommandFailure, createUsageError, EXIT, ReportedFailure, type ExitCode } from './exit-code.ts';
 import { registerFsckCommand } from './fsck-command.ts';
+import { registerLostCommands } from './lost-commands.ts';
 import { registerGetCommand } from './get-command.ts';
 import { registerImportCommand } from './import-command.ts';
 import { registerKmsCommands } from './kms-command.ts';
@@ -142,6 +143,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
   registerClusterCommands(program.commandsGroup('Cluster:'), context);
   registerTopologyCommands(program, context);
   registerFsckCommand(program, context);
+  registerLostCommands(program, context);
   registerCanaryCommand(program, context);
   registerCompletionCommand(program.commandsGroup('Other:'), context);
   program

@@ -4,7 +4,13 @@ import { IdempotencyKeyGenerator } from '../../common/domain/operation-key.ts';
 import { hasDotSegment } from '../../common/domain/url-path.ts';
 import { ApiClient } from '../../common/operations/client.ts';
 import { GetObject, ListObjects } from '../../common/operations/objects.ts';
-import { encodeRequest, type EncodedRequest, type Operation } from '../../common/operations/operation.ts';
+import {
+  encodeRequest,
+  type EncodedRequest,
+  type Input,
+  type Operation,
+  type Output,
+} from '../../common/operations/operation.ts';
 import {
   NoResponseError,
   type HttpDownload,
@@ -91,6 +97,18 @@ export class NodeClient extends ApiClient {
       }),
     );
     return parseJsonResponse(putResultSchema, response, this.#gatewayUrl);
+  }
+
+  /** Sends a file as the body of an idempotent PUT to the admin port. */
+  async callWithFile<O extends Operation & { readonly output: z.ZodType }>(
+    operation: O,
+    input: Input<O>,
+    upload: FileUpload,
+  ): Promise<Output<O>> {
+    const origin = resolveAdminUrl(this.#context);
+    const url = origin + encodeRequest(operation, input).target;
+    const response = await this.#sendIdempotentToAdmin((auth) => this.#upload(url, auth, upload));
+    return parseJsonResponse(operation.output, response, origin) as Output<O>;
   }
 
   /** Starts a download. Does not retry. */

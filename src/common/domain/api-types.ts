@@ -377,6 +377,7 @@ export const HEALTH_CAUSE_CODES = [
   'no-quorum',
   'writes-rejected',
   'split-brain',
+  'data-lost',
   'objects-damaged',
   'node-down',
   'no-voter-quorum',
@@ -470,6 +471,7 @@ export const ringSchema = z.object({
   /** The verdict and its first cause, as one line of text. */
   safety: string,
   /** Whether this node can be removed permanently now. `removal` explains why. */
+  lostItems: int.describe('Items without an intact copy. A lower bound if a member knows of more than 48.'),
   isRemovable: boolean,
   removal: string,
   /** Operator-initiated recoveries, oldest first. */
@@ -640,6 +642,50 @@ export const fsckSummarySchema = z.object({
   lastFullRunAt: timestamp.nullable(),
 });
 export type FsckSummaryJson = InferJson<typeof fsckSummarySchema>;
+
+const lostItemSchema = z.object({
+  kind: z
+    .enum(['object', 'upload', 'events', 'system'])
+    .describe('A version, a multipart upload that no known version uses, undelivered events, or a system record.'),
+  bucket: string.nullable().describe('Null for a system record, and for a /v1 name without a bucket.'),
+  key: string,
+  versionId: string.nullable().describe('Null if it is unknown.'),
+  uploadId: string.nullable(),
+  partNumber: int.nullable(),
+  lost: z.enum(['data', 'metadata']),
+  since: timestamp.describe('When a running node first found the loss.'),
+});
+export type LostItemJson = InferJson<typeof lostItemSchema>;
+
+export const lostItemPageSchema = z.object({
+  items: z.array(lostItemSchema),
+  missingNodes: strings.describe('The members that did not report.'),
+  cursor: nextCursor,
+});
+
+export const adoptionSchema = z.object({
+  name: string,
+  versionId: string,
+  restoredBytes: int.describe('The size of the object, or of its lost parts.'),
+  isDryRun: boolean,
+});
+export type AdoptionJson = InferJson<typeof adoptionSchema>;
+
+export const discardSchema = z.object({
+  name: string,
+  versionId: string.nullable().describe('Null if it is unknown.'),
+  discarded: z
+    .enum(['version', 'duplicate', 'events'])
+    .describe("The version, only a lost internal duplicate of an intact version, or the key's undelivered events."),
+  current: z
+    .object({ kind: z.enum(['unchanged', 'absent', 'delete-marker', 'older-version']), versionId: string.nullable() })
+    .describe('What a read without a version ID finds afterward.'),
+  isLockUnknown: boolean.describe(
+    'The bucket has Object Lock, and any lock of the version was lost with its metadata.',
+  ),
+  isDryRun: boolean,
+});
+export type DiscardJson = InferJson<typeof discardSchema>;
 
 const requestStatsSchema = z.object({
   requests: count,

@@ -159,8 +159,8 @@ export const ERRORS = {
     retryable: false,
     title: 'The data is missing or corrupt on too many replicas',
     remedy:
-      'Run dht fsck, then upload the damaged objects again from a backup. If a record is corrupt on a majority ' +
-      'of its replicas, its key cannot be written or deleted; use another key.',
+      'Run "dht lost" to list the lost items. Restore each from a copy with "dht lost adopt", or remove it with ' +
+      '"dht lost discard". See docs/operations/lost-data.md.',
   },
   DHT_ERR_BODY_GONE: {
     status: 503,

@@ -55,6 +55,11 @@ export class LostItems {
 
   /** Returns up to `limit` items, in the order in which they were found. */
   list(limit = Infinity): LostItem[] {
-    return this.#items.values().take(limit).toArray();
+    const items: LostItem[] = [];
+    for (const item of this.#items.values()) {
+      if (items.length === limit) break;
+      items.push(item);
+    }
+    return items;
   }
 }

@@ -4,9 +4,11 @@ import * as api from '../domain/api-types.ts';
 import { MAX_FILES_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../domain/limits.ts';
 import { parseAddress } from '../domain/node-address.ts';
 import { MAX_REPLICATION_FACTOR, MAX_WEIGHT, MIN_WEIGHT } from '../domain/topology.ts';
-import { flag, pageSize, text } from './inputs.ts';
+import { dryRunQuery, flag, pageSize, text } from './inputs.ts';
 import { AUTHENTICATED, defineOperation, DIRECT, PERMANENT_DIRECT } from './operation.ts';
 
+const MAX_LOST_ITEMS_PER_PAGE = 200;
+const MAX_VERSION_ID_BYTES = 1024;
 const MAX_SEEDS = 100;
 const MAX_MEMBER_BYTES = 4096;
 /** Enough for a report in which every name has the maximum length and needs escaping. */
@@ -234,6 +236,65 @@ export const GetCheckSummary = defineOperation({
   ...STATUS,
   requires: 'quorum',
   output: api.fsckSummarySchema,
+});
+
+export const ListLostItems = defineOperation({
+  name: 'ListLostItems',
+  route: 'GET /v1/lost',
+  summary: 'List the objects, parts and records that are known to have no intact copy',
+  ...ADMIN_STATUS,
+  effects: LIST_VERSIONS,
+  query: z.object({
+    limit: pageSize(MAX_LOST_ITEMS_PER_PAGE).default(MAX_LOST_ITEMS_PER_PAGE).describe('Maximum number of items.'),
+    cursor: z
+      .string()
+      .regex(/^[\da-f]{40}$/, 'Expected the cursor of a previous page')
+      .optional()
+      .describe('The cursor of the previous page.'),
+  }),
+  output: api.lostItemPageSchema,
+});
+
+const LOST_VERSION = {
+  port: 'admin',
+  permission: 'admin',
+  credentials: PERMANENT_DIRECT,
+  query: z.object({
+    name: text(MAX_OBJECT_NAME_BYTES).describe('BUCKET/KEY'),
+    versionId: text(MAX_VERSION_ID_BYTES)
+      .optional()
+      .describe('Required unless the version is the current null version, or its ID is unknown.'),
+    assumeLost: flag.describe('Treat data as lost although a replica that may have it does not reply.'),
+    ...dryRunQuery.shape,
+  }),
+} as const;
+
+export const AdoptLostObject = defineOperation({
+  name: 'AdoptLostObject',
+  route: 'PUT /v1/lost/adopt',
+  summary: "Replace the lost data of a version with a copy of the object, if it matches the version's checksums",
+  ...LOST_VERSION,
+  effects: ['s3:PutObject', 's3:GetObject', 's3:GetObjectVersion'],
+  bodyType: '*/*',
+  output: api.adoptionSchema,
+  errors: {
+    DHT_ERR_NOT_FOUND: 'The version does not exist.',
+    DHT_ERR_CONFLICT: 'The version is not lost, or the copy does not match or cannot be verified.',
+  },
+});
+
+export const DiscardLostObject = defineOperation({
+  name: 'DiscardLostObject',
+  route: 'POST /v1/lost/discard',
+  summary: 'Permanently delete a lost version, but not its off-site copy',
+  ...LOST_VERSION,
+  effects: ['s3:DeleteObject', 's3:DeleteObjectVersion', 's3:ListBucketVersions'],
+  output: api.discardSchema,
+  errors: {
+    DHT_ERR_NOT_FOUND: 'The version does not exist.',
+    DHT_ERR_CONFLICT: 'The version is not lost.',
+    DHT_ERR_FORBIDDEN: 'The version is under retention or a legal hold.',
+  },
 });
 
 export const GetActivity = defineOperation({

@@ -5,6 +5,7 @@ import { ModelError } from '../../common/domain/model-error.ts';
 import type { ReplicaReport } from '../../common/ports/replica-checker.ts';
 
 const STATUS_BY_CAUSE = {
+  'data-lost': 'damaged',
   'bucket-unknown': 'damaged',
   'record-invalid': 'damaged',
   'upload-detached': 'damaged',
@@ -49,7 +50,7 @@ export function toProblem(error: unknown, damage: Cause = 'record-invalid'): Pro
   if (!(error instanceof DhtError || error instanceof ModelError)) throw error;
   const causes: Partial<Record<typeof error.code, Cause>> = {
     DHT_ERR_DATA_DAMAGED: damage,
-    DHT_ERR_DATA_LOST: damage,
+    DHT_ERR_DATA_LOST: 'data-lost',
     DHT_ERR_SECRET_NEEDED: 'secret-missing',
     KmsKeyNotFound: 'key-lost',
     KmsKeyDisabled: 'kms-key-disabled',

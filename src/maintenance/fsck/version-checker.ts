@@ -30,6 +30,8 @@ export interface VersionCheckerDeps {
   readonly ciphers: Ciphers;
   readonly uploadData: Pick<UploadData, 'readManifest'>;
   readonly clock: Clock;
+  /** The registers that are known to be lost, which a check that is not deep might miss. */
+  readonly lostNames?: ReadonlySet<string>;
 }
 
 export interface VersionCheckerOptions {
@@ -220,7 +222,13 @@ export class VersionChecker {
     const offset = this.#options.isDeep ? from : Math.max(0, size - 1);
     const length = Math.min(to, size) - offset;
     const reports = await this.#deps.replicas.checkReplicas(name, found.record, { offset, length });
-    return judgeReplicas(label, reports, size > 0 && length === size ? sha256 : null);
+    const problem = judgeReplicas(label, reports, size > 0 && length === size ? sha256 : null);
+    if (this.#options.isDeep || this.#deps.lostNames?.has(name) !== true) return problem;
+    const whole = found.open({ offset: 0, length: size });
+    return await drain(whole).then(
+      () => problem,
+      (error: unknown) => pickWorse(toProblem(error, 'data-corrupt'), problem),
+    );
   }
 
   /** Repeats a check that finds a problem until the register has stayed the same throughout. */
@@ -267,7 +275,7 @@ function getStoredSize({ encryption }: ObjectContent, { size, salt = '' }: Body)
   return hasTags ? getCiphertextSize(size) : size;
 }
 
-async function drain(reader: BodyReader): Promise<void> {
+export async function drain(reader: BodyReader): Promise<void> {
   try {
     for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) reader.free?.(chunk);
   } finally {

@@ -51,6 +51,7 @@ import type { ChangeFetcher } from '../../common/domain/change-feed.ts';
 import type { LostItems } from '../../common/domain/lost-items.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import { fetchActivity, type ClusterActivity } from '../status/activity.ts';
+import { fetchLostItems, type LostItemPage } from '../status/lost-item-pages.ts';
 import { assembleNode, type NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import { registerNodeCounters, type NodeCounters } from './node-counters.ts';
@@ -357,6 +358,13 @@ export class DhtNode implements NodeService {
     const view = member.driver.current();
     if (view === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node has not joined a cluster.');
     return await fetchActivity(caller, view);
+  }
+
+  async fetchLostItems(after: string, limit: number): Promise<LostItemPage> {
+    const { member, caller } = this.#components;
+    const view = member.driver.current();
+    if (view === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node has not joined a cluster.');
+    return await fetchLostItems(caller, view, after, limit);
   }
 
   readonly fetchChanges: ChangeFetcher = async (feed, cursors) => {

@@ -6,10 +6,11 @@ import type { SystemRecords } from '../../kv/repair/system/system-records.ts';
 import { MAX_REPORT_LIST_LENGTH } from '../../rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
+import { sampleLostItems } from '../status/lost-item-pages.ts';
 import type { ConfigurationCheck } from './configuration-check.ts';
 import type { NodeCore } from './node-core.ts';
 
-interface Components extends Pick<NodeCore, 'member' | 'clockMonitor' | 'repair' | 'transfers'> {
+interface Components extends Pick<NodeCore, 'member' | 'clockMonitor' | 'lostItems' | 'repair' | 'transfers'> {
   readonly store: LocalStore;
   readonly systemRecords: SystemRecords;
   readonly configuration: ConfigurationCheck;
@@ -84,7 +85,8 @@ export class LocalReporter {
       extension: {
         clockSkewMs: Math.abs(this.#components.clockMonitor.skewMs),
         isClockAhead: this.#components.clockMonitor.skewMs > 0,
-        lostCount: 0,
+        lostCount: this.#components.lostItems.count,
+        lostSample: sampleLostItems(this.#components.lostItems),
       },
     };
   }

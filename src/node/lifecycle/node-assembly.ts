@@ -18,6 +18,7 @@ import type { Coordinator } from '../../kv/replication/coordinator.ts';
 import { buildCapacityReply } from '../status/capacity.ts';
 import { CapacityHistory } from '../status/capacity-history.ts';
 import { EventLog } from '../status/event-log.ts';
+import { selectPage } from '../status/lost-item-pages.ts';
 import { ReportCollector } from '../status/report-collector.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import { Scrub } from '../../storage/scrub.ts';
@@ -95,6 +96,7 @@ export async function assembleNode(
   const health: HealthService = {
     report: (startsSync) => reporter.report(startsSync),
     collect: (isScrape: boolean) => collector.collect(isScrape),
+    listLost: (after, limit) => selectPage(core.lostItems.list(), after, limit),
   };
   const isRestoring = (): boolean => findUnfinishedRestore(store) !== null;
   const core = buildCore(

@@ -7,6 +7,7 @@ import type { NodeActivity } from '../../common/domain/activity.ts';
 import type { ChangeReader } from '../../common/domain/change-feed.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { LostItem } from '../../common/domain/lost-items.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 import { isSystemName, SYSTEM_PREFIX } from '../../common/domain/partition.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
@@ -33,6 +34,8 @@ export interface HealthService {
   report(startsSync: boolean): Promise<MemberReport>;
   /** Returns the reports of all members that this node can reach. */
   collect(isScrape: boolean): Promise<readonly MemberReport[]>;
+  /** Returns a page of this node's lost items. */
+  listLost(after: string, limit: number): readonly LostItem[];
 }
 
 export type ClaimsHandler = (request: RequestOf<'claims'>) => Promise<ReplyOf<'claims'>>;
@@ -177,6 +180,8 @@ export class RequestRouter implements RequestHandler {
         return capacity();
       case 'report':
         return health.report(request.startsSync).then((report) => ({ kind: 'report-reply', report }));
+      case 'lost-items':
+        return { kind: 'lost-items-reply', body: health.listLost(request.after, request.limit) };
       case 'reports':
         return health.collect(request.isScrape).then((body) => ({ kind: 'reports-reply', body }));
       default:

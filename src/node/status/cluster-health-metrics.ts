@@ -72,7 +72,12 @@ function registerVerdictGauges(meter: Meter): (ring: RingView) => void {
     help: '1 for each reason why the cluster is not healthy. See docs/operations/health.md.',
     labelNames: ['cause'],
   });
-  return ({ health, causes }) => {
+  const lostGauge = meter.gauge({
+    name: 'dht_lost_items',
+    help: 'Lower bound of the objects, parts and records without an intact copy. Cluster-wide; aggregate with max.',
+  });
+  return ({ health, causes, lostItems }) => {
+    lostGauge.set(lostItems);
     for (const status of HEALTH_STATUSES) healthGauge.set(Number(status === health), { status });
     for (const cause of HEALTH_CAUSE_CODES)
       causeGauge.set(Number(causes.some(({ code }) => code === cause)), { cause });

@@ -10,6 +10,7 @@ import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { isAtLeast } from '../../common/domain/space-level.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
+import { countLostItems } from './lost-item-pages.ts';
 import type { HealthCause, Liveness, RingView } from './node-service.ts';
 
 export interface HealthInput {
@@ -84,6 +85,7 @@ const CHECKS: readonly ((cluster: Cluster) => HealthCause | null)[] = [
   checkQuorums,
   checkWritability,
   checkSplitBrain,
+  checkLostItems,
   checkFsckResults,
   checkDownMembers,
   checkVoters,
@@ -148,6 +150,19 @@ function checkSplitBrain(cluster: Cluster): HealthCause | null {
     () => ({
       summary: 'Members that a recovery removed are running as a separate cluster.',
       nextStep: 'Stop one of the two clusters. See docs/operations/recovery.md.',
+    }),
+  );
+}
+
+function checkLostItems(cluster: Cluster): HealthCause | null {
+  const count = countLostItems(cluster.reports);
+  return checkReports(
+    cluster,
+    'data-lost',
+    ({ extension }) => (extension?.lostCount ?? 0) > 0,
+    () => ({
+      summary: `At least ${count} ${count === 1 ? 'item is' : 'items are'} lost: no replica has an intact copy.`,
+      nextStep: 'List them with "dht lost", then adopt a copy or discard them. See docs/operations/lost-data.md.',
     }),
   );
 }

@@ -18,6 +18,7 @@ import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { ReplicaChecker } from '../../common/ports/replica-checker.ts';
 import type { ClusterActivity } from './activity.ts';
+import type { LostItemPage } from './lost-item-pages.ts';
 
 export type NodeView = Omit<NodeJson, keyof FilesPage>;
 export type NodeState = NodeView['state'];
@@ -141,6 +142,8 @@ export interface NodeService extends ReplicaChecker {
   capacity(): Promise<CapacityView>;
   /** Gathers the recent requests and the replication backlog of all members. Needs no quorum. */
   fetchActivity(): Promise<ClusterActivity>;
+  /** Gathers a page of the items that any member knows to be lost. `after` is the previous cursor, or "". */
+  fetchLostItems(after: string, limit: number): Promise<LostItemPage>;
   previewChange(change: ChangeRequest): Promise<ChangePreview>;
   /**
    * Resolves once the voters have decided the change. The rebalance follows, until `ring().isSettled`.

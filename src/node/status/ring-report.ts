@@ -13,6 +13,7 @@ import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { listClockWarnings } from './clock-report.ts';
 import { assessHealth, type HealthInput, type HealthVerdict } from './health-verdict.ts';
 import { listFailureDomainWarnings } from '../../cluster/ring/single-points-of-failure.ts';
+import { countLostItems } from './lost-item-pages.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
 import type { Liveness, MemberView, RepairView, RingView } from './node-service.ts';
 import { computeUsableCapacity, listWeightWarnings } from './usable-capacity.ts';
@@ -66,6 +67,7 @@ export function buildRingReport({
     ranges,
     moves,
     repair,
+    lostItems: countLostItems(reports),
     ...verdict,
     isRemovable,
     removal,
@@ -105,6 +107,7 @@ function buildEmptyReport(
     ranges: { total: 0, healthy: 0, degraded: 0, unavailable: 0 },
     moves,
     repair,
+    lostItems: 0,
     ...verdict,
     isRemovable: true,
     removal: 'Yes: this node is not a member.',

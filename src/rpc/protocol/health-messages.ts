@@ -11,6 +11,9 @@ import * as field from './message-fields.ts';
 
 /** Bounds each list in a report, so that the reports of the largest cluster fit in one frame. */
 export const MAX_REPORT_LIST_LENGTH = 8;
+export const MAX_LOST_SAMPLE_SIZE = 48;
+/** This many names of the maximum length fit in one frame. */
+export const MAX_LOST_PAGE_SIZE = 500;
 const nodeIds = field.list(field.nodeId, MAX_REPORT_LIST_LENGTH, 16);
 
 /** Times are sent as ages, because clocks differ between nodes. */
@@ -58,6 +61,8 @@ const extension = field.struct({
   isClockAhead: field.bool,
   /** Lost items that this node knows of. */
   lostCount: field.u32,
+  /** Identifies some of them, so that an item is not counted once per replica. */
+  lostSample: field.list(field.u32, MAX_LOST_SAMPLE_SIZE, 4),
 });
 export type ReportExtension = field.ValueOf<typeof extension>;
 
@@ -105,7 +110,23 @@ const extendedReports: field.BodyCodec<readonly MemberReport[]> = {
   },
 };
 
+const lostItem = field.struct({
+  key: field.key,
+  name: field.name,
+  part: field.oneOf(['record', 'body']),
+  sinceMs: field.u64,
+});
+
 export const HEALTH_MESSAGES = defineMessages({
+  /** Asks for the receiver's lost items whose keys follow `after`. */
+  'lost-items': {
+    type: 0xf6,
+    minVersion: 8,
+    channel: 'data',
+    replies: ['lost-items-reply'],
+    fields: { after: field.text(2 * field.KEY_BYTES), limit: field.u16 },
+  },
+  'lost-items-reply': { type: 0xf7, minVersion: 8, fields: { body: field.bodyList(lostItem, MAX_LOST_PAGE_SIZE, 31) } },
   report: {
     type: 0xb8,
     channel: 'control',

@@ -349,6 +349,20 @@ tests:
       - { series: 'dht_jobs_notifications_total{namespace="s",job="dht",instance="a",result="failed"}', values: '0+1x5 5x25' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtWebhookFailing",alertstate="firing"}) or vector(0)', eval_time: 25m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtDataLost fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_lost_items{namespace="s",job="dht",instance="a"}', values: '0x5 2x10' }
+      - { series: 'dht_lost_items{namespace="s",job="dht",instance="b"}', values: '0x15' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDataLost",alertstate="firing"}) or vector(0)', eval_time: 10m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtDataLost does not fire after the damage is cleared
+    interval: 1m
+    input_series:
+      - { series: 'dht_lost_items{namespace="s",job="dht",instance="a"}', values: '2x5 0x10' }
+      - { series: 'dht_lost_items{namespace="s",job="dht",instance="b"}', values: '0x15' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtDataLost",alertstate="firing"}) or vector(0)', eval_time: 10m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtObjectsDamaged fires
     interval: 1m
     input_series:

@@ -106,7 +106,11 @@ export class MemoryNode {
           onRecoveryRejected: ignore,
         },
         onCleanupDone: ignore,
-        health: { report: () => Promise.reject(new Error('no status reports')), collect: () => Promise.resolve([]) },
+        health: {
+          report: () => Promise.reject(new Error('no status reports')),
+          listLost: () => [],
+          collect: () => Promise.resolve([]),
+        },
         capacity: () => {
           throw new Error('the simulated store does not report capacity');
         },

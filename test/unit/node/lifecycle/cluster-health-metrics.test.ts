@@ -14,6 +14,7 @@ const buildSnapshot = (ring: Partial<RingView>, nodeId = 'n1'): ClusterHealthSna
     health: 'healthy',
     causes: [],
     isSafe: true,
+    lostItems: 0,
     isRemovable: false,
     // `moves` is the API's field name for rebalance progress.
     moves: NO_REBALANCE,

@@ -33,6 +33,7 @@ export function buildReportExtension(overrides: Partial<ReportExtension> = {}): 
     clockSkewMs: 0,
     isClockAhead: false,
     lostCount: 0,
+    lostSample: [],
     ...overrides,
   };
 }

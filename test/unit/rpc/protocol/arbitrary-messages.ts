@@ -74,6 +74,7 @@ const reportExtension = fc.record({
   clockSkewMs: count,
   isClockAhead: fc.boolean(),
   lostCount: count,
+  lostSample: list(count),
 });
 const extendedReport = fc.tuple(report, reportExtension).map(([base, extension]) => ({ ...base, extension }));
 const gossip = list(
@@ -528,6 +529,11 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   }),
   report: fc.record({ kind: literal('report'), startsSync: fc.boolean() }),
   'report-reply': fc.record({ kind: literal('report-reply'), report: extendedReport }),
+  'lost-items': fc.record({ kind: literal('lost-items'), after: key, limit: u16 }),
+  'lost-items-reply': fc.record({
+    kind: literal('lost-items-reply'),
+    body: list(fc.record({ key, name, part: fc.constantFrom('record' as const, 'body' as const), sinceMs: u64 })),
+  }),
   reports: fc.record({ kind: literal('reports'), isScrape: fc.boolean() }),
   'reports-reply': fc.record({ kind: literal('reports-reply'), body: list(fc.oneof(report, extendedReport)) }),
   fault: fc.record({

@@ -1,0 +1,100 @@
+/** Lists, adopts and discards lost items. Source: docs/operations/lost-data.md. */
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_OBJECT_BYTES } from '../../common/domain/limits.ts';
+import { formatLostItem } from '../../common/domain/lost-item-text.ts';
+import { AdoptLostObject, DiscardLostObject, ListLostItems } from '../../common/operations/cluster.ts';
+import type { ValidInput } from '../../common/operations/operation.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { adoptCopy } from '../../maintenance/fsck/adopt.ts';
+import { discardLost } from '../../maintenance/fsck/discard.ts';
+import { describeLostItems } from '../../maintenance/fsck/lost-names.ts';
+import type { LostVersionRequest } from '../../maintenance/fsck/lost-version.ts';
+import { splitName } from '../../model/buckets/bucket.ts';
+import type { ObjectModel } from '../../model/object-model.ts';
+import type { NodeService } from '../../node/status/node-service.ts';
+import { getContentLength } from '../http/body-collector.ts';
+import { implement, type Implementation } from '../http/dispatcher.ts';
+import { RequestBody } from '../http/request-body.ts';
+import type { RequestContext } from '../http/request-context.ts';
+
+export interface LostItemServices {
+  readonly node: () => NodeService;
+  readonly store: ObjectModel;
+  readonly clock: Clock;
+  readonly maintenanceReason: () => string | null;
+}
+
+/** The status must also be available without a quorum. */
+const MAX_STATUS_WAIT_MS = 1_000;
+const MAX_STATUS_ITEMS = 5;
+
+export function implementLostItems(services: LostItemServices): Implementation[] {
+  const { node, store, clock } = services;
+  const { buckets, ciphers, quotas, transactions, uploadData } = store;
+  return [
+    implement(ListLostItems, async ({ cursor = '', limit }) => {
+      const page = await node().fetchLostItems(cursor, limit);
+      return { ...page, items: await describeLostItems(node().objects, page.items) };
+    }),
+    implement(AdoptLostObject, async (input, context) => {
+      const request = beginRequest(services, input, context);
+      const size = getContentLength(context.req);
+      if (size === null) throw new DhtError('DHT_ERR_LENGTH_REQUIRED', 'Content-Length is required.');
+      // The stored checksums authenticate the copy, so the signature's payload hash adds nothing.
+      const body = new RequestBody(context.req, context.res, { maxBytes: MAX_OBJECT_BYTES, onBytes: () => undefined });
+      const deps = { registers: node().objects, buckets, ciphers, uploadData };
+      const result = await adoptCopy(deps, request, { size, next: () => body.next() }).finally(() => body.detach());
+      context.audit?.set({ versionId: result.versionId });
+      return result;
+    }),
+    implement(DiscardLostObject, async (input, context) => {
+      const request = beginRequest(services, input, context);
+      const deps = { registers: node().objects, buckets, quotas, transactions, uploadData, clock };
+      const result = await discardLost({ ...deps, lostNames: await fetchLostNames(node()) }, request);
+      context.audit?.set({ versionId: result.versionId });
+      return result;
+    }),
+  ];
+}
+
+/** Audits and validates what the request addresses. */
+function beginRequest(
+  { maintenanceReason }: LostItemServices,
+  { name, versionId, assumeLost, dryRun }: ValidInput<typeof DiscardLostObject>,
+  { audit }: RequestContext,
+): LostVersionRequest {
+  audit?.set({ ...(splitName(name) ?? { key: name }), versionId, ...(assumeLost && { change: 'assume-lost' }) });
+  // The dispatcher rejects NUL, with which all reserved names start.
+  if (name === '') throw new DhtError('DHT_ERR_REQUEST_INVALID', 'name: Expected BUCKET/KEY.');
+  // Records that await reconciliation after a restore would count as lost.
+  const reason = maintenanceReason();
+  if (reason !== null) throw new DhtError('DHT_ERR_NOT_READY', reason);
+  return { name, versionId: versionId ?? null, assumesLost: assumeLost, isDryRun: dryRun };
+}
+
+/** Returns the register names in the first page of lost items. */
+export async function fetchLostNames(node: NodeService): Promise<ReadonlySet<string>> {
+  return new Set((await node.fetchLostItems('', Infinity)).items.map(({ name }) => name));
+}
+
+/** Returns a function that lists the warning that names the first lost items, unless they cannot be read in time. */
+export function createLossWarning(node: () => NodeService, clock: Clock): () => Promise<readonly string[]> {
+  const sleeper = new Sleeper(clock);
+  let warnings: readonly string[] = [];
+  let pending: Promise<unknown> | null = null;
+  const describe = async (): Promise<readonly string[]> => {
+    const { items } = await node().fetchLostItems('', MAX_STATUS_ITEMS + 1);
+    const names = (await describeLostItems(node().objects, items.slice(0, MAX_STATUS_ITEMS))).map(formatLostItem);
+    return names.length === 0 ? [] : [`Lost: ${names.join(', ')}${items.length > names.length ? ', and more' : ''}.`];
+  };
+  const refresh = async (): Promise<void> => {
+    warnings = [];
+    warnings = await describe().catch(() => []);
+    pending = null;
+  };
+  return async () => {
+    await (pending ??= sleeper.withTimeout(refresh(), MAX_STATUS_WAIT_MS));
+    return warnings;
+  };
+}

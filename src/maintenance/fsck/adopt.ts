@@ -1,0 +1,257 @@
+/**
+ * Replaces the lost data of a version with an operator's copy. Only bodies change: every record keeps its value, and
+ * with it the version ID, metadata and lock. Source: protocol#adopt-and-discard.
+ */
+import { createHash, hash } from 'node:crypto';
+import type { AdoptionJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { CHUNK_BYTES } from '../../common/domain/limits.ts';
+import type { BodySource } from '../../common/domain/object-operation.ts';
+import { KEEP, type Registers, type StagedBody, type UpdateRequest } from '../../common/domain/register-update.ts';
+import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { crc32 } from '../../common/encoding/crc32.ts';
+import type { Buckets } from '../../model/buckets/buckets.ts';
+import type { Ciphers, ObjectCipher } from '../../model/encryption/object-cipher.ts';
+import type { ObjectVersion } from '../../model/records/object-version.ts';
+import { formatRowName, toVersionRow } from '../../model/records/row-names.ts';
+import { getLiveRecord, KeyRegisters } from '../../model/transaction/key-registers.ts';
+import type { MultipartData, UploadData } from '../../model/uploads/upload-data.ts';
+import { formatPartName } from '../../model/uploads/upload-records.ts';
+import {
+  createChangedError,
+  createNotFoundError,
+  createNotLostError,
+  findBucket,
+  findSeq,
+  probeRecord,
+  probeRegister,
+  type LostVersionRequest,
+  type RegisterHealth,
+} from './lost-version.ts';
+import { locateVersion } from './version-checker.ts';
+
+export interface AdoptionDeps {
+  readonly registers: Registers;
+  readonly buckets: Pick<Buckets, 'findUncached'>;
+  readonly ciphers: Ciphers;
+  readonly uploadData: Pick<UploadData, 'readParts'>;
+}
+
+/** The plaintext of a single-part object or of one part. */
+interface Plaintext {
+  readonly size: number;
+  readonly salt?: string;
+}
+
+/**
+ * Each part of a multipart object is verified and replaced on its own, so a failure can leave some of them restored.
+ *
+ * @param copy - The plaintext of the whole object, with its size.
+ * @throws DhtError DHT_ERR_CONFLICT if the copy does not match, cannot be verified, or nothing is lost.
+ */
+export async function adoptCopy(
+  deps: AdoptionDeps,
+  request: LostVersionRequest,
+  copy: BodySource,
+): Promise<AdoptionJson> {
+  const { name, isDryRun } = request;
+  const key = new KeyRegisters(deps.registers, name);
+  rejectLostRecord(await probeRecord(deps.registers, name));
+  const { head } = await key.readHead();
+  const seq = await findSeq(key, head, await findBucket(deps.buckets, name), request.versionId);
+  const row = formatRowName(name, toVersionRow(seq));
+  if (head.current?.seq !== seq) rejectLostRecord(await probeRecord(deps.registers, row));
+  const holder = await locateVersion(key, seq);
+  if (holder === null) throw createNotFoundError();
+  const { version } = holder;
+  if (version.kind !== 'object') throw createNotLostError();
+  const { size, data } = version.content;
+  if (copy.size !== size) throw createMismatchError(`it has ${copy.size ?? 'an unknown number of'} bytes, not ${size}`);
+  const adoption = new Adoption(deps, request, await openCipher(deps, name, version), new ByteReader(copy));
+  if (data.kind === 'upload') await adoption.restoreParts(data);
+  else await adoption.restoreBody(holder.name, row, { ...data, size }, holder.found.record.body);
+  if (adoption.restoredBytes === null) throw createNotLostError();
+  return { name, versionId: version.id, restoredBytes: adoption.restoredBytes, isDryRun };
+}
+
+class Adoption {
+  /** Null until something lost is found. */
+  restoredBytes: number | null = null;
+  readonly #deps: AdoptionDeps;
+  readonly #request: LostVersionRequest;
+  readonly #cipher: ObjectCipher | null;
+  readonly #copy: ByteReader;
+
+  constructor(deps: AdoptionDeps, request: LostVersionRequest, cipher: ObjectCipher | null, copy: ByteReader) {
+    this.#deps = deps;
+    this.#request = request;
+    this.#cipher = cipher;
+    this.#copy = copy;
+  }
+
+  async restoreParts(data: MultipartData): Promise<void> {
+    const { name } = this.#request;
+    for (const part of await this.#deps.uploadData.readParts(name, data))
+      await this.#restore(part.register ?? formatPartName({ name, id: data.uploadId }, part), part, null);
+  }
+
+  /** A current version can also have a row, which shares its body. */
+  async restoreBody(holder: string, row: string, plaintext: Plaintext, expected: RecordBody): Promise<void> {
+    const { registers } = this.#deps;
+    await this.#restore(holder, plaintext, expected);
+    if (holder === row || this.#request.isDryRun) return;
+    const spare = await probeRegister(registers, row, this.#request.assumesLost);
+    if (spare.kind !== 'body-lost') return;
+    const source = await registers.get({ name: holder, consistency: 'linearizable', wantBody: true });
+    if (source.kind !== 'found' || source.record.body.sha256 !== spare.found.record.body.sha256) return;
+    const staged = await new KeyRegisters(registers, this.#request.name).copyBody(holder, source, row);
+    await replaceBody(registers, spare.found.record.body, staged);
+    this.restoredBytes ??= plaintext.size;
+  }
+
+  /** Consumes the register's share of the copy. */
+  async #restore(name: string, { size, salt = '' }: Plaintext, expected: RecordBody | null): Promise<void> {
+    const { registers } = this.#deps;
+    const health = await probeRegister(registers, name, this.#request.assumesLost);
+    rejectLostRecord(health);
+    if (health.kind === 'absent') throw createUnverifiableError('a record of the version is missing');
+    const plaintext = this.#copy.slice(size);
+    if (health.kind !== 'body-lost') return await skip(plaintext);
+    const { body } = health.found.record;
+    if (expected !== null && body.bodyId !== expected.bodyId) throw createChangedError();
+    // The same key and salt reproduce the stored ciphertext.
+    const stored = new ByteReader(this.#cipher?.encryptSource(plaintext, salt) ?? plaintext);
+    const verified = body.where === 'inline' ? await readInline(stored, body) : new VerifiedSource(stored, body);
+    if (!this.#request.isDryRun) await replaceBody(registers, body, await stage(registers, name, verified));
+    else if (!Buffer.isBuffer(verified)) await skip(verified);
+    this.restoredBytes = (this.restoredBytes ?? 0) + size;
+  }
+}
+
+async function openCipher(
+  { ciphers }: AdoptionDeps,
+  name: string,
+  { content: { encryption } }: ObjectVersion,
+): Promise<ObjectCipher | null> {
+  if (encryption?.kind === 'sse-c') throw createUnverifiableError("it is encrypted with the customer's key");
+  if (encryption?.algorithm === 'aes-256-ctr') throw createUnverifiableError('release 0.2 encrypted it');
+  return await ciphers.open(name, encryption, null);
+}
+
+async function readInline(stored: ByteReader, { size, sha256 }: RecordBody): Promise<Buffer> {
+  const bytes = await stored.read(size);
+  if (hash('sha256', bytes, 'hex') !== sha256) throw createMismatchError('its SHA-256 differs');
+  return bytes;
+}
+
+async function stage(registers: Registers, name: string, data: Buffer | VerifiedSource): Promise<StagedBody> {
+  const outcome = await registers.stage(name, data);
+  if (outcome.kind === 'staged') return outcome.body;
+  throw (Buffer.isBuffer(data) ? null : data.error) ?? new DhtError(outcome.code, outcome.detail);
+}
+
+/** The record may have changed meanwhile, such as by a new lock. Only its body must still be the lost one. */
+async function replaceBody(registers: Registers, lost: RecordBody, staged: StagedBody): Promise<void> {
+  let isUsed = false as boolean;
+  const change: UpdateRequest['change'] = (state) => {
+    const record = getLiveRecord(state);
+    isUsed = record?.body.bodyId === lost.bodyId || record?.body.bodyId === staged.descriptor.bodyId;
+    if (record?.value === undefined || record.body.bodyId !== lost.bodyId) return KEEP;
+    const { value, contentType, meta, hasWork = false, isHidden = false } = record;
+    return { kind: 'write', value, contentType, meta, hasWork, isHidden, body: 'staged' };
+  };
+  const outcome = await registers.update({ name: staged.name, change, body: staged, opId: null, isIdempotent: true });
+  if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
+  if (!isUsed) throw createChangedError();
+}
+
+/**
+ * Checks each chunk before it leaves this node: other data, encrypted with the same key and nonce, would weaken the
+ * encryption. The end of the body is signaled only if its SHA-256 matches, so nothing else can be staged.
+ */
+class VerifiedSource implements BodySource {
+  readonly size: number;
+  /** Why `next` rejected. */
+  error: Error | null = null;
+  readonly #stored: ByteReader;
+  readonly #body: RecordBody;
+  readonly #digest = createHash('sha256');
+  #offset = 0;
+
+  constructor(stored: ByteReader, body: RecordBody) {
+    this.size = body.size;
+    this.#stored = stored;
+    this.#body = body;
+  }
+
+  next(): Promise<Buffer | null> {
+    return this.#readChunk().catch((error: unknown) => {
+      this.error = error as Error;
+      throw error;
+    });
+  }
+
+  async #readChunk(): Promise<Buffer | null> {
+    if (this.#offset === this.size) return null;
+    const chunk = await this.#stored.read(Math.min(CHUNK_BYTES, this.size - this.#offset));
+    const expectedCrc = this.#body.chunkCrcs[this.#offset / CHUNK_BYTES];
+    if (expectedCrc !== undefined && crc32(chunk) !== expectedCrc) throw createMismatchError('a checksum differs');
+    this.#digest.update(chunk);
+    this.#offset += chunk.length;
+    if (this.#offset === this.size && this.#digest.digest('hex') !== this.#body.sha256)
+      throw createMismatchError('its SHA-256 differs');
+    return chunk;
+  }
+}
+
+/** Reads exact byte counts from a source whose chunks have any size. */
+class ByteReader {
+  readonly #source: BodySource;
+  #rest: Buffer = Buffer.alloc(0);
+
+  constructor(source: BodySource) {
+    this.#source = source;
+  }
+
+  async read(length: number): Promise<Buffer> {
+    const bytes = Buffer.alloc(length);
+    for (let filled = 0; filled < length;) {
+      const chunk = this.#rest.length > 0 ? this.#rest : await this.#source.next();
+      if (chunk === null) throw createMismatchError('it is too short');
+      const count = chunk.copy(bytes, filled);
+      this.#rest = chunk.subarray(count);
+      filled += count;
+    }
+    return bytes;
+  }
+
+  /** Returns the next `size` bytes as a source. */
+  slice(size: number): BodySource {
+    let remaining = size;
+    const next = async (): Promise<Buffer | null> => {
+      const length = Math.min(remaining, CHUNK_BYTES);
+      remaining -= length;
+      return length === 0 ? null : await this.read(length);
+    };
+    return { size, next };
+  }
+}
+
+async function skip(source: BodySource): Promise<void> {
+  while ((await source.next()) !== null);
+}
+
+function rejectLostRecord({ kind }: RegisterHealth): void {
+  if (kind === 'record-lost') throw createUnverifiableError('its metadata is lost');
+}
+
+function createMismatchError(reason: string): DhtError {
+  return new DhtError('DHT_ERR_CONFLICT', `The copy is not this version: ${reason}.`);
+}
+
+function createUnverifiableError(reason: string): DhtError {
+  return new DhtError(
+    'DHT_ERR_CONFLICT',
+    `No copy of this version can be verified, because ${reason}. Discard it, and upload the copy as a new object.`,
+  );
+}

@@ -1,0 +1,31 @@
+import { expect, test } from '@jest/globals';
+import { runCommandLine } from '../../../../src/cli/commands/command-line.ts';
+import { EXIT } from '../../../../src/cli/commands/exit-code.ts';
+import { FakeAdapters, jsonResponse, PROGRAM_OPTIONS } from './fake-adapters.ts';
+
+async function run(bodies: readonly object[], ...args: string[]): Promise<FakeAdapters> {
+  const adapters = new FakeAdapters();
+  adapters.responses = bodies.map((body) => jsonResponse(200, body));
+  expect(await runCommandLine(args, adapters.createDeps(), PROGRAM_OPTIONS)).toBe(EXIT.OK);
+  return adapters;
+}
+
+test('dht lost follows the cursor, escapes names, and says if the list may be incomplete', async () => {
+  const version = { kind: 'object', bucket: 'b', key: 'a\n', versionId: 'v1', uploadId: null, partNumber: null };
+  const items = [{ ...version, lost: 'data', since: '2026-01-01T00:00:00.000Z' }];
+  const pages = [
+    { items: [], missingNodes: ['c:1'], cursor: 'next' },
+    { items, missingNodes: [], cursor: null },
+  ];
+  const { stdout, stderr } = await run(pages, 'lost');
+  expect(stdout).toBe('2026-01-01T00:00:00.000Z  b/a\\u{a} version v1 (data)\n');
+  expect(stderr).toContain('no report from c:1');
+});
+
+test('dht lost discard --dry-run warns that an older version would become current', async () => {
+  const current = { kind: 'older-version', versionId: 'v1' };
+  const result = { name: 'b/a', versionId: 'v2', discarded: 'version', current, isLockUnknown: false, isDryRun: true };
+  const { stdout, requests } = await run([result], 'lost', 'discard', 'b/a', '--version-id', 'v2', '--dry-run');
+  expect(requests[0]?.url).toBe('http://localhost:9464/v1/lost/discard?name=b%2Fa&versionId=v2&dryRun=true');
+  expect(stdout).toMatch(/^Would discard b\/a version v2.*\n.*would return the OLDER version v1/);
+});

@@ -1,0 +1,243 @@
+/** Naming, adopting and discarding lost versions. */
+import { describe, expect, test } from '@jest/globals';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { DhtError, type ErrorCode } from '../../../../src/common/domain/error-catalog.ts';
+import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { formatLostItem } from '../../../../src/common/domain/lost-item-text.ts';
+import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
+import { adoptCopy } from '../../../../src/maintenance/fsck/adopt.ts';
+import { discardLost } from '../../../../src/maintenance/fsck/discard.ts';
+import { describeLostItems } from '../../../../src/maintenance/fsck/lost-names.ts';
+import type { LostVersionRequest } from '../../../../src/maintenance/fsck/lost-version.ts';
+import type { BucketSettings } from '../../../../src/model/buckets/bucket.ts';
+import { formatRowName, toVersionRow } from '../../../../src/model/records/row-names.ts';
+import { KeyRegisters } from '../../../../src/model/transaction/key-registers.ts';
+import { BUCKET, buildPut, LEGAL_HOLD, StoreFixture } from '../../../support/store-fixture.ts';
+import { AUTHZ, completeParts, createUpload, listRows, putPart } from '../../model/uploads/upload-fixture.ts';
+
+const NAME = `${BUCKET}/a`;
+const LARGE = 'large'.repeat(60_000);
+const VERSIONED = { versioning: 'enabled' } as const;
+const CONFLICT = { code: 'DHT_ERR_CONFLICT' };
+const DATA_LOST = { code: 'DHT_ERR_DATA_LOST' };
+const toRow = (versionId: string): string => formatRowName(NAME, toVersionRow(versionId));
+
+async function setUp(settings: Partial<BucketSettings> = {}) {
+  const fixture = await StoreFixture.create(settings);
+  const { registers, clock, peer } = fixture;
+  const failures = new Map<string, ErrorCode>();
+  const get = registers.get.bind(registers);
+  registers.get = async (request) => {
+    const found = await get(request);
+    const code = found.kind === 'found' ? failures.get(found.record.body.bodyId) : undefined;
+    if (found.kind !== 'found' || code === undefined) return found;
+    const reader = { next: () => Promise.reject(new DhtError(code, 'injected')), cancel: () => undefined };
+    return { ...found, body: null, open: () => reader };
+  };
+  const { buckets, ciphers, quotas, transactions, uploadData } = peer;
+  const deps = { registers, clock, buckets, ciphers, quotas, transactions, uploadData, lostNames: new Set<string>() };
+  const defaults = { name: NAME, versionId: null, assumesLost: false, isDryRun: false };
+  const getRecord = (name = NAME): LiveRecord => assertDefined(registers.entries.get(name), name).record as LiveRecord;
+  return {
+    fixture,
+    getRecord,
+    loseBody: (name = NAME, code: ErrorCode = 'DHT_ERR_DATA_LOST') => failures.set(getRecord(name).body.bodyId, code),
+    discard: (request: Partial<LostVersionRequest> = {}) => discardLost(deps, { ...defaults, ...request }),
+    adopt: (text: string, request: Partial<LostVersionRequest> = {}) => {
+      const chunks = [text.slice(0, 3), text.slice(3)].map((chunk) => Buffer.from(chunk));
+      const copy = { size: text.length, next: () => Promise.resolve(chunks.shift() ?? null) };
+      return adoptCopy(deps, { ...defaults, ...request }, copy);
+    },
+  };
+}
+
+async function putParts(fixture: StoreFixture): Promise<string> {
+  const upload = await createUpload(fixture);
+  for (const number of [1, 2, 17]) await putPart(fixture, upload, number, `p${number}`);
+  await completeParts(fixture, upload, [1, 2, 17]);
+  return assertDefined(
+    listRows(fixture, 'part').find((name) => name.includes('/00017/')),
+    'part 17',
+  );
+}
+
+describe('adopt', () => {
+  test.each([
+    ['small', null],
+    ['large', null],
+    ['small', 'sse-s3'],
+    ['large', 'sse-s3'],
+  ] as const)('accepts only the exact copy of a %s object (%s), and changes only its body', async (size, kind) => {
+    const { fixture, loseBody, adopt, getRecord } = await setUp();
+    const text = size === 'large' ? LARGE : size;
+    await fixture.peer.objects.put(AUTHZ, { ...buildPut(text, LEGAL_HOLD), encryption: kind && { kind } });
+    await expect(adopt(text)).rejects.toMatchObject(CONFLICT);
+    const { value } = getRecord();
+    loseBody();
+    for (const isDryRun of [true, false])
+      for (const wrong of [`${text}!`, `${text.slice(0, -1)}!`])
+        await expect(adopt(wrong, { isDryRun })).rejects.toMatchObject(CONFLICT);
+    expect(await adopt(text, { isDryRun: true })).toMatchObject({ restoredBytes: text.length });
+    await expect(fixture.read()).rejects.toMatchObject(DATA_LOST);
+    await adopt(text);
+    expect([await fixture.read(), getRecord().value]).toEqual([text, value]);
+  });
+
+  test('replaces only the lost part of a noncurrent version', async () => {
+    const { fixture, loseBody, adopt } = await setUp(VERSIONED);
+    loseBody(await putParts(fixture));
+    await fixture.put('newer');
+    await expect(adopt('p1p2p18', { versionId: 'null' })).rejects.toMatchObject(CONFLICT);
+    expect(await adopt('p1p2p17', { versionId: 'null' })).toMatchObject({ restoredBytes: 3 });
+    expect(await fixture.listVersionBodies()).toEqual(['newer', 'p1p2p17']);
+  });
+
+  test('keeps a lock that is placed during the upload', async () => {
+    const { fixture, loseBody, adopt } = await setUp(VERSIONED);
+    const versionId = await fixture.put('small');
+    loseBody();
+    fixture.runBefore(
+      (operation) => operation === 'stage',
+      () => fixture.update(null, LEGAL_HOLD),
+    );
+    await adopt('small', { versionId });
+    await expect(fixture.deleteVersion(versionId)).rejects.toMatchObject({ code: 'ObjectLocked' });
+  });
+
+  test('does not overwrite a newer object', async () => {
+    const { fixture, loseBody, adopt } = await setUp();
+    await fixture.put('small');
+    loseBody();
+    fixture.runBefore(
+      (operation) => operation === 'stage',
+      () => fixture.put('newer'),
+    );
+    await expect(adopt('small')).rejects.toThrow('changed');
+    expect(await fixture.read()).toBe('newer');
+  });
+
+  test('also restores the row of a promoted version', async () => {
+    const { fixture, loseBody, adopt, getRecord } = await setUp(VERSIONED);
+    const versionId = await fixture.put('small');
+    await fixture.deleteVersion(await fixture.put('newer'));
+    const { bodyId } = getRecord(toRow(versionId)).body;
+    for (const name of [NAME, toRow(versionId)]) loseBody(name);
+    await adopt('small', { versionId });
+    expect(getRecord(toRow(versionId)).body.bodyId).not.toBe(bodyId);
+  });
+
+  test('refuses any copy if the record is lost', async () => {
+    const { fixture, adopt } = await setUp();
+    await fixture.put('small');
+    fixture.registers.loseRecord(NAME);
+    await expect(adopt('small')).rejects.toThrow('metadata is lost');
+  });
+});
+
+describe('discard', () => {
+  test('refuses intact data, and unavailable data unless the operator assumes its loss', async () => {
+    const { fixture, loseBody, discard } = await setUp();
+    await fixture.put('small');
+    await expect(discard({ assumesLost: true })).rejects.toMatchObject(CONFLICT);
+    loseBody(NAME, 'DHT_ERR_NO_QUORUM');
+    await expect(discard()).rejects.toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
+    expect(await discard({ assumesLost: true })).toMatchObject({ current: { kind: 'absent' } });
+    expect(await fixture.read()).toBeNull();
+  });
+
+  test('announces that an older version becomes current', async () => {
+    const { fixture, loseBody, discard } = await setUp(VERSIONED);
+    const [older, versionId] = [await fixture.put('older'), await fixture.put('newer')];
+    loseBody();
+    await expect(discard()).rejects.toThrow('Specify a version ID');
+    const expected = { versionId, current: { kind: 'older-version', versionId: older } };
+    expect(await discard({ versionId, isDryRun: true })).toMatchObject(expected);
+    await expect(fixture.read()).rejects.toMatchObject(DATA_LOST);
+    expect(await discard({ versionId })).toMatchObject(expected);
+    expect(await fixture.listVersionBodies()).toEqual(['older']);
+  });
+
+  test.each([LEGAL_HOLD, { retention: { mode: 'GOVERNANCE', untilMs: 2 ** 43 } } as const])(
+    'refuses a version with %j',
+    async (protection) => {
+      const { fixture, loseBody, discard } = await setUp(VERSIONED);
+      const versionId = await fixture.put('small', protection);
+      loseBody();
+      for (const isDryRun of [true, false])
+        await expect(discard({ versionId, isDryRun })).rejects.toMatchObject({ code: 'ObjectLocked' });
+    },
+  );
+
+  test('refuses a lost row whose lock is pending in the head', async () => {
+    const { fixture, discard } = await setUp(VERSIONED);
+    const versionId = await fixture.put('older');
+    await fixture.put('newer');
+    fixture.runBefore(
+      (operation, name) => operation === 'update' && name === toRow(versionId),
+      () => Promise.resolve(fixture.registers.loseRecord(toRow(versionId))),
+    );
+    await fixture.update(versionId, LEGAL_HOLD);
+    await expect(discard({ versionId })).rejects.toMatchObject({ code: 'ObjectLocked' });
+  });
+
+  test('removes a version with a lost part', async () => {
+    const { fixture, loseBody, discard } = await setUp();
+    const part = await putParts(fixture);
+    await expect(discard()).rejects.toMatchObject(CONFLICT);
+    loseBody(part);
+    await discard();
+    expect(await fixture.read()).toBeNull();
+  });
+
+  test('removes lost records, and keeps all other versions', async () => {
+    const { fixture, discard } = await setUp();
+    await fixture.put('null version');
+    await fixture.configure(VERSIONED);
+    await fixture.put('held', LEGAL_HOLD);
+    const versionId = await fixture.put('lost row');
+    await fixture.put('lost head');
+    for (const name of [NAME, toRow(versionId)]) fixture.registers.loseRecord(name);
+    await expect(discard({ versionId })).rejects.toMatchObject(CONFLICT);
+    await discard({ isDryRun: true });
+    await expect(fixture.read()).rejects.toMatchObject(DATA_LOST);
+    expect(await discard()).toMatchObject({ current: { kind: 'delete-marker' } });
+    await discard({ versionId });
+    await fixture.put('new');
+    expect(await fixture.listVersionBodies()).toEqual(['new', 'marker', 'held', 'null version']);
+  });
+
+  test('keeps an intact current version whose row is lost', async () => {
+    const { fixture, discard } = await setUp(VERSIONED);
+    const versionId = await fixture.put('small');
+    await fixture.deleteVersion(await fixture.put('newer'));
+    fixture.registers.loseRecord(toRow(versionId));
+    expect(await discard({ versionId })).toMatchObject({ discarded: 'duplicate' });
+    await fixture.put('new');
+    expect(await fixture.listVersionBodies()).toEqual(['new', 'small']);
+  });
+
+  test.each(['body', 'record'])('of a lost %s tells replication to keep the off-site copy', async (part) => {
+    const { fixture, loseBody, discard } = await setUp(VERSIONED);
+    await fixture.put('older');
+    const versionId = await fixture.put('newer');
+    if (part === 'body') loseBody();
+    else fixture.registers.loseRecord(NAME);
+    await discard(part === 'body' ? { versionId } : {});
+    const { head } = await new KeyRegisters(fixture.registers, NAME).readHead();
+    expect(head).toMatchObject({ isAfterDiscard: true, events: [] });
+  });
+});
+
+test('names lost registers by bucket, key and version', async () => {
+  const { fixture } = await setUp(VERSIONED);
+  const part = await putParts(fixture);
+  const [older, newer] = [await fixture.put('older'), await fixture.put('newer')];
+  const items = [NAME, toRow(older), part].map(
+    (name) => ({ key: objectKey(name, 32), name, part: 'body', sinceMs: 0 }) as const,
+  );
+  expect((await describeLostItems(fixture.registers, items)).map(formatLostItem)).toEqual([
+    `photos/a version ${newer} (data)`,
+    `photos/a version ${older} (data)`,
+    'photos/a version null (data of part 17)',
+  ]);
+});
