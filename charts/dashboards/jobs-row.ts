@@ -46,6 +46,24 @@ export function buildJobsRow(): Row {
         queries: [query(`sum by (instance) (${selector('dht_jobs_outbox_events')})`, '{{instance}}')],
       }),
       timeSeries({
+        title: 'Stuck deliveries and off-site gaps',
+        unit: 'short',
+        description:
+          'stuck: keys that a replication target or webhook rejects, or that are damaged. gaps: objects that a ' +
+          'restore would miss or get outdated. "dht status" has the details.',
+        queries: [
+          query(`sum(${selector('dht_jobs_stuck_deliveries')})`, 'stuck'),
+          query(`max(${selector('dht_jobs_replication_gaps')})`, 'gaps'),
+        ],
+      }),
+      timeSeries({
+        title: 'Time since off-site verification',
+        unit: 's',
+        limit: 172_800,
+        description: 'Of the replicated bucket that was verified longest ago. Normally up to a day.',
+        queries: [query(`max by (job) (${selector('dht_jobs_replication_verification_age_seconds')})`, '{{job}}')],
+      }),
+      timeSeries({
         title: 'Lifecycle and usage scan rate',
         unit: 'ops',
         description: 'Records that each node reads from its own token ranges, throttled to about 2,500 per second.',

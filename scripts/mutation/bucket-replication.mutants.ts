@@ -23,6 +23,12 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     ['a superseded upload is completed', 'if (!(await transfer.isWanted())) return;', ''],
   ]),
+  ...createMutants(`${DIRECTORY}/object-copy.ts`, TESTS, [
+    ['a client replaces the report of gaps', 'if (isGapReportKey(key))', 'if (false)'],
+  ]),
+  ...createMutants(`${DIRECTORY}/gap-report.ts`, TESTS, [
+    ['a report with gaps is deleted', 'if (gaps.count > 0)', 'if (false)'],
+  ]),
   ...createMutants(`${DIRECTORY}/resync.ts`, TESTS, [
     ['a new resync record is deleted', 'ageMs > ORPHAN_AGE_MS', 'true'],
   ]),

@@ -39,6 +39,10 @@ export const MUTANTS: readonly Mutant[] = [
     ['a restore overwrites a concurrent write', '(version) => version === null', '() => true'],
     ['a restore mixes the parts of two copies', 'earlier?.etag === etag', 'earlier !== null'],
   ]),
+  ...createMutants('src/api/admin/replication-status.ts', TESTS, [
+    ['any viewer sees keys', 'showsKeys ? copy.examples : []', 'copy.examples'],
+    ['any viewer sees replicated buckets', 'showsNames ? copy.bucket : null', 'copy.bucket'],
+  ]),
   ...createMutants('src/services/bucket-replication/comparison.ts', TESTS, [
     ['a deep verification ignores the bytes', '!ours.equals(theirs)', 'false'],
   ]),

@@ -7,6 +7,7 @@ import { REPLICATION_SUBSCRIPTION } from '../../src/model/buckets/replication-ru
 import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
 import { RESYNC_PREFIX, toCollectionPrefix } from '../../src/documents/reserved-names.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
+import { readVerification } from '../../src/services/bucket-replication/resync.ts';
 import { createTestObjectStore } from '../support/object-model-factory.ts';
 import { putWithoutBucket } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
@@ -401,6 +402,41 @@ describe('delivery', () => {
 });
 
 describe('comparison', () => {
+  test.each([403, 413, 500])('a key that gets status %d is stuck alone, and ends no comparison', async (status) => {
+    await configure();
+    for (const key of ['a', 'b']) await put(key, key);
+    intercept = (request, forward) =>
+      request.url.endsWith('/a') ? Promise.resolve({ status, headers: new Map(), body: Buffer.alloc(0) }) : forward();
+    expect([await deliver(), await verify()]).toEqual([1, ['unreadable a']]);
+    await source.replication.resync.register('data');
+    await source.replication.resync.runIfDue('data');
+    expect(await readVerification(source.store.documents, 'data')).toMatchObject({
+      last: { objects: 2 },
+      gaps: { count: 1, named: [{ key: 'a', kind: 'unreadable' }] },
+    });
+  });
+
+  test('a lost record is reported, and its copy is kept', async () => {
+    await configure();
+    for (const key of ['a', 'b']) await put(key, key);
+    await deliver();
+    source.registers.loseRecord('data/a');
+    await target.send('DELETE', '/copy/b');
+    await runDailyComparison();
+    expect([await readCopy('a'), await readCopy('b'), await verify()]).toEqual(['a', 'b', ['damaged a']]);
+  });
+
+  test("a client's object cannot replace the report of gaps", async () => {
+    await configure();
+    const key = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
+    await put(key, 'forged');
+    await deliver();
+    expect(JSON.parse((await readCopy(key)) ?? '')).toEqual({ count: 1, named: [{ key, kind: 'not-replicable' }] });
+    await source.send('DELETE', `/data/${key}`);
+    await runDailyComparison();
+    expect(await readCopy(key)).toBeNull();
+  });
+
   test('the backfill includes adopted objects, and resumes after the last finished page', async () => {
     await source.send('DELETE', '/data');
     await putWithoutBucket(source.store, 'data/adopted', 'a');
@@ -412,7 +448,7 @@ describe('comparison', () => {
     const urls: string[] = [];
     intercept = (request, forward) => (urls.push(request.url), forward());
     await source.replication.resync.runIfDue('data');
-    expect(urls).toEqual([`http://${target.host}/copy/z`]);
+    expect(urls).toEqual([`http://${target.host}/copy/z`, expect.stringContaining('/.dht-gaps-')]);
     expect(await deliver()).toBe(0);
     expect(await verify()).toEqual([]);
     expect(await readCopy('adopted')).toBe('a');

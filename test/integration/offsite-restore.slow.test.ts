@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
-import { createHoldCheck } from '../../src/api/admin/held-replication.ts';
+import { createReplicationStatus } from '../../src/api/admin/replication-status.ts';
 import type {
   ConfigFileJson,
   ConfigImportJson,
@@ -482,11 +482,67 @@ test('a verification reports a copy that the target serves but does not list, as
   expect(await verifyDeep(old)).toEqual(['unlisted a/b', 'unlisted a/c/d']);
 });
 
+describe('a target that hides the keys below an object, as MinIO does', () => {
+  const readStatus = (showsNames: boolean): Promise<unknown> =>
+    createReplicationStatus(old.store, new NodeClock())({ showsNames, showsKeys: showsNames });
+  let isHiding: boolean;
+
+  beforeEach(() => {
+    isHiding = false;
+    intercept = async (request) => {
+      const response = await http.send(request);
+      isHiding ||= request.method === 'PUT' && request.url.endsWith('/copy/a');
+      if (!isHiding || !request.url.includes('list-type')) return response;
+      const text = String(response.body).replace(/<Contents><Key>a(?:\/|%2F).*?<\/Contents>/g, '');
+      return { ...response, body: Buffer.from(text.replace('<IsTruncated>true', '<IsTruncated>false')) };
+    };
+  });
+
+  test.each([
+    ['a', 'a/b'],
+    ['a/b', 'a'],
+  ])('is reported by the status and by a restore after %s and then %s', async (...keys) => {
+    await replicate(old);
+    expect(await readStatus(true)).toMatchObject({
+      offsiteCopies: [{ verifiedAt: expect.any(String), gaps: 0 }],
+      warnings: [],
+    });
+    for (const key of keys) {
+      await put(old, `/data/${key}`, key);
+      await replicate(old);
+    }
+    const gaps = [{ key: 'a/b', kind: 'unlisted' }];
+    expect(await readStatus(true)).toMatchObject({
+      offsiteCopies: [{ bucket: 'data', gaps: 1, examples: gaps }],
+      warnings: [expect.stringContaining('is incomplete')],
+    });
+    expect(JSON.stringify(await readStatus(false))).not.toMatch(/data|a\/b/);
+    await importFile(await exportFile());
+    expect(await call(fresh, 'buckets/data/replication/missing')).toMatchObject({
+      missing: [{ key: 'a' }, { key: 'a/b' }],
+      reports: [{ gaps, unnamed: 0 }],
+    });
+    await restoreAll();
+    expect((await fresh.send('GET', '/data/a/b')).text).toBe('a/b');
+    isHiding = false;
+    expect(await call(fresh, 'buckets/data/replication/missing')).toMatchObject({ missing: [], reports: [] });
+  });
+});
+
+test('a restore takes a malformed report for a gap', async () => {
+  await replicateAndImport();
+  await put(target, '/copy/.dht-gaps-01.json', '{');
+  expect(await call(fresh, 'buckets/data/replication/missing')).toMatchObject({
+    missing: [],
+    reports: [{ unnamed: 1 }],
+  });
+});
+
 test('a recovery or snapshot restore holds replication, reports the hold, and loses no change', async () => {
   for (const key of ['deleted', 'overwritten']) await put(old, `/data/${key}`, 'backup');
   await replicate(old);
   recover(2);
-  expect(await createHoldCheck(old.store, new NodeClock())({ showsNames: true })).toHaveLength(1);
+  expect((await createReplicationStatus(old.store, new NodeClock())({ showsNames: true })).warnings).toHaveLength(1);
   const recordProblem = jest.spyOn(ReplicationMetrics.prototype, 'recordProblem');
   await old.replication.resync.runIfDue('data');
   expect(recordProblem).toHaveBeenCalledWith('failed', 'data', expect.stringContaining('is held'));
@@ -527,7 +583,9 @@ test('replication that is first configured after a recovery is not held', async 
 
 test('the status warns about a hold until the resume, also without a quorum or a configuration', async () => {
   await replicateAndImport();
-  const check = createHoldCheck(fresh.store, new NodeClock());
+  const readStatus = createReplicationStatus(fresh.store, new NodeClock());
+  const check = async (options: { showsNames: boolean }): Promise<readonly string[]> =>
+    (await readStatus(options)).warnings;
   const checkHolds = (): Promise<readonly string[]> => check({ showsNames: true });
   expect(await check({ showsNames: false })).toEqual([expect.stringContaining('1 bucket is held: ')]);
   const warning = [expect.stringMatching(/1 bucket is held \(data\).*--dry-run.*dht replication resume/)];

@@ -406,6 +406,16 @@ groups:
           summary: "Objects are missing from the off-site copy."
           description: "Bucket replication in {{ $labels.namespace }} keeps failing, or has skipped objects that it cannot replicate."
           runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtBucketReplicationIncomplete.md
+      - alert: DhtOffsiteCopyUnverified
+        expr: |
+          max by (namespace, job) (dht_jobs_replication_gaps{job="dht"}) > 0 or max by (namespace, job) (dht_jobs_replication_verification_age_seconds{job="dht"}) > 172800
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "An off-site copy is not known to be complete."
+          description: "The scheduled verification in {{ $labels.namespace }} has found objects that a restore would miss, or has not finished for two days."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtOffsiteCopyUnverified.md
       - alert: DhtDeclarationNotApplied
         expr: |
           max by (namespace, job) (dht_declaration_state{job="dht",state!~"off|applied"}) == 1

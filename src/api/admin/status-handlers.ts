@@ -23,8 +23,8 @@ import { parseObjectName } from '../http/object-name.ts';
 import type { RequestContext } from '../http/request-context.ts';
 import { coalesce } from './coalesce.ts';
 import { EventStreams } from './event-stream.ts';
-import { createHoldCheck } from './held-replication.ts';
 import { createLossWarning, fetchLostNames } from './lost-items.ts';
+import { createReplicationStatus } from './replication-status.ts';
 
 export interface StatusServices {
   readonly node: () => NodeService;
@@ -38,15 +38,21 @@ export interface StatusServices {
 export function implementStatus({ node, store, clock, listDriveWarnings }: StatusServices): Implementation[] {
   const streams = new EventStreams();
   const nameLostItems = createLossWarning(node, clock);
-  const checkHolds = createHoldCheck(store, clock);
+  const readReplication = createReplicationStatus(store, clock);
   return [
     implement(operations.GetNode, (input, context) => (input.files ? listKeys(node(), input, context) : node().view())),
     implement(operations.GetCluster, async (_input, context) => {
-      const holds = await checkHolds({ showsNames: maySeeBucketNames(context) });
+      const showsNames = maySeeBucketNames(context);
+      const showsKeys = showsNames && maySeeObjectNames(context);
+      const { offsiteCopies, warnings } = await readReplication({ showsNames, showsKeys });
       await node().refreshReports();
       const ring = node().ring();
       const lost = ring.lostItems > 0 && maySeeObjectNames(context) ? await nameLostItems() : [];
-      return { ...ring, warnings: [...lost, ...(listDriveWarnings?.() ?? []), ...holds, ...ring.warnings] };
+      return {
+        ...ring,
+        offsiteCopies,
+        warnings: [...lost, ...(listDriveWarnings?.() ?? []), ...warnings, ...ring.warnings],
+      };
     }),
     implement(operations.GetCapacity, () => node().capacity()),
     implement(operations.StreamEvents, (_input, context) => streams.serve(node(), context)),

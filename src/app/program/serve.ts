@@ -321,6 +321,7 @@ async function startNode(
       backlogs: services.store.jobs.listReplicationBacklogs(),
       webhookBacklogs: services.store.jobs.listWebhookBacklogs(),
     }),
+    countStuckDeliveries: () => services.store.jobs.countStuckDeliveries(),
     readChanges: (feed: string, cursor: number) => services.store.changeFeed.read(feed, cursor),
     rules: ALL_RULES,
     authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),

@@ -41,6 +41,7 @@ const statusSchema = ringSchema
     causes: z.array(z.object({ summary: z.string(), nextStep: z.string() })).optional(),
     usableCapacity: ringSchema.shape.usableCapacity.optional(),
     removal: z.string().optional(),
+    offsiteCopies: ringSchema.shape.offsiteCopies,
     warnings: z.array(z.string()),
   });
 
@@ -240,6 +241,10 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
     lines.push(`Rebalancing: ${remaining ?? ''} remaining${eta}.`);
   }
   for (const { name, trouble } of members) if (typeof trouble === 'string') lines.push(`${name}: ${trouble}.`);
+  for (const { bucket, verifiedAt, objects, pending, gaps } of ring.offsiteCopies ?? []) {
+    const result = `verified at ${verifiedAt ?? ''}; objects: ${objects}, pending: ${pending}, gaps: ${gaps}`;
+    lines.push(`Off-site copy of ${bucket ?? 'a bucket'}: ${verifiedAt === null ? 'not verified yet' : result}.`);
+  }
   if (ring.removal !== undefined) lines.push(`Can this node be removed? ${ring.removal}`);
   return [...lines, ...ring.warnings.map((warning) => `Warning: ${warning}`)];
 }

@@ -36,6 +36,7 @@ export class BucketRestore {
   readonly #flags: RestoreFlags;
   readonly #totals = { restored: 0, bytes: 0, kept: 0 };
   readonly #failures: ItemFailure[] = [];
+  readonly #reports: NonNullable<RestorePageJson['reports']>[number][] = [];
   #reportedAt: number;
 
   constructor(context: CommandContext, bucket: string, flags: RestoreFlags) {
@@ -59,7 +60,19 @@ export class BucketRestore {
         false,
         this.#failures,
       );
+    if (this.#reports.length > 0) throw this.#createIncompleteFailure();
     printResult(this.#context, { bucket: this.#bucket, dryRun, ...this.#totals }, [this.#summarize()]);
+  }
+
+  #createIncompleteFailure(): CommandFailure {
+    const gaps = this.#reports.flatMap((report) => report.gaps);
+    const count = this.#reports.reduce((sum, { unnamed }) => sum + unnamed, gaps.length);
+    const message =
+      `${this.#summarize()}; the restore may be incomplete, because the target lacks or does not list at least ` +
+      `${formatObjectCount(count)} (${this.#reports.map(({ key }) => key).join(', ')}). ` +
+      'See "Gaps" in docs/operations/offsite-restore.md';
+    const failures = gaps.map(({ key, kind }) => ({ name: key, message: kind, code: null }));
+    return new CommandFailure(EXIT.ERROR, message, null, false, failures);
   }
 
   async *#listMissing(): AsyncGenerator<MissingObject> {
@@ -68,6 +81,9 @@ export class BucketRestore {
       const input = this.#toInput({ cursor });
       const page: RestorePageJson = await this.#retry(() => this.#client.call(ListRestorableObjects, input));
       this.#totals.kept += page.kept;
+      this.#reports.push(...(page.reports ?? []));
+      for (const { key, kind } of page.reports?.flatMap(({ gaps }) => gaps) ?? [])
+        printNotice(this.#context.deps.terminal, `the copy has a gap: ${kind}  ${key}`);
       this.#reportProgress();
       yield* page.missing;
       cursor = page.cursor;

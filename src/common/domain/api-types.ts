@@ -139,9 +139,22 @@ export const webhookTestSchema = z.object({ status: int.describe("The HTTP statu
 
 const replicationDifferenceSchema = z.object({
   key: string,
-  kind: z.enum(['missing', 'outdated', 'corrupt', 'unlisted', 'not-replicable', 'not-deleted', 'foreign']),
+  kind: z.enum([
+    'missing',
+    'outdated',
+    'corrupt',
+    'unlisted',
+    'not-replicable',
+    'not-deleted',
+    'foreign',
+    'damaged',
+    'unreadable',
+  ]),
 });
 export type ReplicationDifferenceJson = InferJson<typeof replicationDifferenceSchema>;
+
+/** The report in a destination bucket about the objects that a restore would miss. */
+export const gapReportSchema = z.object({ count: int.min(0), named: z.array(replicationDifferenceSchema).max(2_000) });
 
 export const replicationPageSchema = z.object({
   objects: int.describe('The number of source objects that this page compared.'),
@@ -154,6 +167,10 @@ export type ReplicationPageJson = InferJson<typeof replicationPageSchema>;
 export const restorePageSchema = z.object({
   missing: z.array(z.object({ key: string, size: int })).describe('The copies whose keys the bucket lacks.'),
   kept: int.describe('The number of copies whose keys have an object or a delete marker in the bucket.'),
+  reports: z
+    .array(z.object({ key: string, gaps: z.array(replicationDifferenceSchema), unnamed: int }))
+    .optional()
+    .describe('The reports in this page that show the copy to be incomplete, with the objects that they name.'),
   cursor: nextCursor,
 });
 export type RestorePageJson = InferJson<typeof restorePageSchema>;
@@ -478,6 +495,19 @@ export const ringSchema = z.object({
   recoveries: z.array(
     z.object({ epoch: int, fromEpoch: int, atMs: number, by: string, lost: strings, lostShare: number.optional() }),
   ),
+  offsiteCopies: z
+    .array(
+      z.object({
+        bucket: string.nullable().describe('Null if the caller may not see bucket names.'),
+        verifiedAt: string.nullable().describe('When the last scheduled verification finished. Null before the first.'),
+        objects: int.describe('The number of objects that it compared.'),
+        pending: int.describe('Recent changes that had not reached the copy yet.'),
+        gaps: int.describe('Objects that a restore would miss or get outdated.'),
+        examples: z.array(replicationDifferenceSchema).describe('Some of the gaps, if the caller is an administrator.'),
+      }),
+    )
+    .optional()
+    .describe('Up to 100 replicated buckets, those with gaps first. Only GetCluster returns it.'),
   warnings: strings,
 });
 export type RingJson = InferJson<typeof ringSchema>;

@@ -14,6 +14,7 @@ interface Components extends Pick<NodeCore, 'member' | 'clockMonitor' | 'lostIte
   readonly store: LocalStore;
   readonly systemRecords: SystemRecords;
   readonly configuration: ConfigurationCheck;
+  readonly countStuckDeliveries?: (() => number) | undefined;
 }
 
 /** Returns the stored results of `dht fsck`, or null until it has read them. */
@@ -87,6 +88,7 @@ export class LocalReporter {
         isClockAhead: this.#components.clockMonitor.skewMs > 0,
         lostCount: this.#components.lostItems.count,
         lostSample: sampleLostItems(this.#components.lostItems),
+        stuckDeliveries: this.#components.countStuckDeliveries?.() ?? 0,
       },
     };
   }

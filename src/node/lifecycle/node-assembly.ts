@@ -131,7 +131,13 @@ export async function assembleNode(
     core.repair.corruptions.onAccepted(key);
   });
   const configuration = createConfigurationCheck(deps, options, names.name, { ...peers, member: core.member });
-  const reporter = new LocalReporter(deps.clock, { ...core, store, systemRecords, configuration });
+  const reporter = new LocalReporter(deps.clock, {
+    ...core,
+    store,
+    systemRecords,
+    configuration,
+    countStuckDeliveries: deps.countStuckDeliveries,
+  });
   const collector = new ReportCollector({ clock: deps.clock, caller, views: core.member.driver });
   const scrub = new Scrub(
     {

@@ -34,6 +34,7 @@ export interface NodeDeps {
   readonly onBootstrapAlone?: (() => void) | undefined;
   /** Reports on the layers above the node. Absent if there are none. */
   readonly getActivity?: () => NodeActivity;
+  readonly countStuckDeliveries?: () => number;
   readonly readChanges?: ChangeReader;
   /** Always `ALL_RULES`, except in tests. */
   readonly rules: Rules;

@@ -78,6 +78,7 @@ export function buildRingReport({
       ...listReplicationWarnings(layout),
       ...listFailureDomainWarnings(layout),
       ...listWeightWarnings(layout, reports),
+      ...listDeliveryWarnings([...reports.values()]),
       ...listRecoveryWarnings(layout, fork),
       ...listOverloadWarnings(layout, overload),
       ...(storageProblem === null
@@ -216,4 +217,13 @@ function listOverloadWarnings(layout: Layout, overload: Overload): string[] {
     );
   if (slow !== '') messages.push(`Slow disks: ${slow}. Reads prefer other replicas. Check these volumes.`);
   return messages;
+}
+
+function listDeliveryWarnings(reports: readonly MemberReport[]): string[] {
+  const count = reports.reduce((sum, { extension }) => sum + (extension?.stuckDeliveries ?? 0), 0);
+  if (count === 0) return [];
+  return [
+    `Changes to ${count} ${count === 1 ? 'key' : 'keys'} are rejected by a replication target or webhook, or are ` +
+      'damaged. Other keys are not affected. The logs name them in "A change cannot be delivered".',
+  ];
 }

@@ -63,6 +63,8 @@ const extension = field.struct({
   lostCount: field.u32,
   /** Identifies some of them, so that an item is not counted once per replica. */
   lostSample: field.list(field.u32, MAX_LOST_SAMPLE_SIZE, 4),
+  /** Keys in this node's own ranges that a replication target or webhook rejects, or that are damaged. */
+  stuckDeliveries: field.u32,
 });
 export type ReportExtension = field.ValueOf<typeof extension>;
 

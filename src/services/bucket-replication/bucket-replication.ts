@@ -22,7 +22,7 @@ import type { Uploads } from '../../model/uploads/uploads.ts';
 import { comparePage, type ComparisonDeps } from './comparison.ts';
 import { isAmbiguousKey } from './object-copy.ts';
 import { ReplicationMetrics } from './replication-metrics.ts';
-import { isReplicated, Replicator, type ReplicatedBucket } from './replicator.ts';
+import { hasEnabledRule, isReplicated, Replicator, type ReplicatedBucket } from './replicator.ts';
 import { Restore } from './restore.ts';
 import { Resync } from './resync.ts';
 import { TargetClient, type TargetConnection } from './target-client.ts';
@@ -78,7 +78,9 @@ export class BucketReplication {
     this.#deps = deps;
     this.#comparison = { listings, targets, replicator };
     jobs.registerConsumer(REPLICATION_SUBSCRIPTION, async ({ bucket, key }) => {
-      if (isReplicated(bucket)) await replicator.replicate(bucket, key);
+      if (!isReplicated(bucket)) return;
+      await replicator.replicate(bucket, key);
+      await this.resync.checkDelivery(bucket, key);
     });
   }
 
@@ -259,10 +261,6 @@ export class BucketReplication {
 function rethrowReadError(error: unknown): never {
   if (!(error instanceof S3Error)) throw error;
   throw new DhtError('DHT_ERR_CONFLICT', `The target cannot be read: ${error.message}`);
-}
-
-function hasEnabledRule({ rules }: ReplicationConfig): boolean {
-  return rules.some(({ isEnabled }) => isEnabled);
 }
 
 function toSettings(bucket: Pick<Bucket, 'subscriptions'>, config: ReplicationConfig | null): Partial<BucketSettings> {

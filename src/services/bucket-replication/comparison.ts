@@ -1,12 +1,16 @@
 /** Compares a bucket with its destination, one page at a time: first the source's keys, then the target's. */
+import { LRUCache } from 'lru-cache';
 import pMap from 'p-map';
 import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
+import type { Clock } from '../../common/ports/clock.ts';
 import { S3Error } from '../../common/s3-client/s3-error.ts';
 import { findReplicationRule } from '../../model/buckets/replication-rules.ts';
+import { isItemFailure } from '../../model/jobs/item-error.ts';
 import type { ListedKey, Listings } from '../../model/objects/listings.ts';
+import { isGapReportKey } from './gap-report.ts';
 import { findObstacle, isAmbiguousKey, isCurrentCopy, isOwnCopy } from './object-copy.ts';
 import { authorizeRead, type ReplicatedBucket, type Replicator } from './replicator.ts';
 import { MAX_RANGE_BYTES, type TargetClient } from './target-client.ts';
@@ -30,13 +34,16 @@ export interface ComparisonPage {
 interface Comparison extends ComparisonDeps {
   readonly client: TargetClient;
   readonly bucket: ReplicatedBucket;
-  readonly isListed: ((key: string) => Promise<boolean>) | null;
+  readonly isListed: (key: string) => Promise<boolean>;
 }
 
 type Finding = ReplicationDifferenceJson | null;
 
 const PAGE_SIZE = 200;
 const CONCURRENCY = 16;
+/** Of the keys that one new copy hides. The next comparison finds the rest. */
+const MAX_HIDDEN_KEYS = 50;
+const LISTED_PREFIX_MAX_AGE_MS = 60_000;
 /** Bounds the duration and the memory of a page that compares bytes. */
 const DEEP_PAGE_BYTES = 32 * 2 ** 20;
 /** `source@SEQ+OFFSET:KEY` continues within the object that follows KEY, if it still has that sequence number. */
@@ -44,28 +51,64 @@ const CURSOR = /^(source|target)(?:@([\da-f]+)\+(\d{1,15}))?:(.*)$/s;
 
 /**
  * @param cursor - Null for the first page.
- * @param depth - "listing" also checks that a restore would find each copy, and "bytes" compares its bytes too.
+ * @param depth - "listing" compares metadata and checks that a restore would find each copy. "bytes" also compares data.
  * @throws S3Error, or DhtError if the cursor is invalid or the source cannot be read.
  */
 export async function comparePage(
   deps: ComparisonDeps,
   bucket: ReplicatedBucket,
   cursor: string | null,
-  depth: 'metadata' | 'listing' | 'bytes' = 'metadata',
+  depth: 'listing' | 'bytes' = 'listing',
 ): Promise<ComparisonPage> {
   const [, side, seq = '', offset = '0', position = ''] = CURSOR.exec(cursor ?? 'source:') ?? [];
   if (side === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', 'Expected the cursor of a previous page.');
   const client = await deps.targets.connect(bucket.replication.destination);
   if (side === 'target') return await compareTargetPage(deps, client, bucket, position || null);
   const { objects, next } = await listSourcePage(deps, bucket, position);
-  const isListed = depth === 'metadata' ? null : createListingCheck(client, position);
-  const comparison = { ...deps, client, bucket, isListed };
+  const comparison = { ...deps, client, bucket, isListed: createListingCheck(client, position) };
   if (depth !== 'bytes') {
     const differences = await collect(objects, (object) => compareObject(comparison, object, null));
     return { objects: objects.length, differences, cursor: next };
   }
   const start = objects[0]?.version.seq === seq ? Number(offset) : 0;
   return await compareDeepPage(comparison, objects, { position, start, next });
+}
+
+/** Finds the gaps that one delivery can cause, so that a restore need not rely on the next comparison. */
+export class DeliveryCheck {
+  readonly #deps: ComparisonDeps & { readonly clock: Clock };
+  /** When a listing last showed something under each prefix, in monotonic milliseconds, by URL. */
+  readonly #listedAt = new LRUCache<string, number>({ maxSize: 2 ** 20, sizeCalculation: (_, url) => 64 + url.length });
+
+  constructor(deps: ComparisonDeps & { readonly clock: Clock }) {
+    this.#deps = deps;
+  }
+
+  /** Checks whether the key cannot be replicated, is hidden, or hides others. @throws S3Error or DhtError. */
+  async findGaps(bucket: ReplicatedBucket, key: string): Promise<ReplicationDifferenceJson[]> {
+    const { replicator, listings, targets } = this.#deps;
+    const version = findReplicationRule(bucket.replication, key) && (await replicator.findCurrent(bucket, key));
+    if (version === null) return [];
+    if (findObstacle(key, version) !== null) return [{ key, kind: 'not-replicable' }];
+    const client = await targets.connect(bucket.replication.destination);
+    const findHidden = (keys: readonly string[]): Promise<ReplicationDifferenceJson[]> =>
+      collect(keys, async (key) => (await client.headObject(key)) && { key, kind: 'unlisted' });
+    if (!(await isUnderListedPrefixes(key, (prefix) => this.#isListed(client, prefix)))) return await findHidden([key]);
+    const request = { prefix: `${key}/`, delimiter: null, limit: MAX_HIDDEN_KEYS, after: null };
+    const { objects } = await listings.listKeys(authorizeRead(bucket, null), request);
+    if (objects.length === 0) return [];
+    this.#listedAt.clear();
+    if (await hasListedKeys(client, request.prefix)) return [];
+    return await findHidden(objects.map(({ key }) => key).filter((key) => !isAmbiguousKey(key)));
+  }
+
+  async #isListed(client: TargetClient, prefix: string): Promise<boolean> {
+    const [url, now] = [`${client.bucketUrl}/${prefix}`, this.#deps.clock.monotonicNow()];
+    if (now - (this.#listedAt.get(url) ?? -Infinity) < LISTED_PREFIX_MAX_AGE_MS) return true;
+    if (!(await hasListedKeys(client, prefix))) return false;
+    this.#listedAt.set(url, now);
+    return true;
+  }
 }
 
 /** Returns the replicated objects in the page that follows `afterKey`, and the cursor of the next page. */
@@ -112,13 +155,30 @@ async function compareDeepPage(
 }
 
 /** @param range - The bytes to compare, or null for none. */
-async function compareObject(comparison: Comparison, object: ListedKey, range: ByteRange | null): Promise<Finding> {
+function compareObject(comparison: Comparison, object: ListedKey, range: ByteRange | null): Promise<Finding> {
+  return compareCopy(comparison, object, range).catch(reportFailure(comparison.client, object.key));
+}
+
+/** Returns a rejection handler that keeps one key's failure from ending the comparison of the others. */
+function reportFailure(client: TargetClient, key: string): (error: unknown) => Promise<Finding> {
+  return async (error) => {
+    if (isItemFailure(error)) return { key, kind: 'damaged' };
+    const isResponse = error instanceof S3Error && error.status !== null;
+    if (isResponse && (await client.isObjectError(error))) return { key, kind: 'unreadable' };
+    throw error;
+  };
+}
+
+async function compareCopy(comparison: Comparison, object: ListedKey, range: ByteRange | null): Promise<Finding> {
   const { key, version } = object;
   if (findObstacle(key, version) !== null) return { key, kind: 'not-replicable' };
   const copy = await comparison.client.headObject(key);
-  if (copy === null) return { key, kind: 'missing' };
-  if (!isCurrentCopy(copy, comparison.bucket, version)) return { key, kind: 'outdated' };
-  if ((await comparison.isListed?.(key)) === false) return { key, kind: 'unlisted' };
+  if (copy === null || !isCurrentCopy(copy, comparison.bucket, version)) {
+    // A listing shows a stand-in for a lost record, but a read fails.
+    await comparison.replicator.findCurrent(comparison.bucket, key);
+    return { key, kind: copy === null ? 'missing' : 'outdated' };
+  }
+  if (!(await comparison.isListed(key))) return { key, kind: 'unlisted' };
   if (range === null) return null;
   return await compareBytes(comparison, object, copy.get('etag') ?? '', range).catch((error: unknown): Finding => {
     if (error instanceof ModelError && error.code === 'KmsKeyDisabled') return { key, kind: 'not-replicable' };
@@ -134,20 +194,31 @@ async function compareObject(comparison: Comparison, object: ListedKey, range: B
  */
 function createListingCheck(client: TargetClient, afterKey: string): (key: string) => Promise<boolean> {
   let page: ReturnType<TargetClient['listObjects']> | undefined;
-  const byPrefix = new Map<string, ReturnType<TargetClient['listObjects']>>();
+  const byPrefix = new Map<string, Promise<boolean>>();
   return async (key) => {
     if (!key.includes('/')) return true;
     page ??= client.listObjects(null, 2 * PAGE_SIZE, afterKey === '' ? {} : { 'start-after': afterKey });
     if ((await page).objects.some((object) => object.key === key)) return true;
-    for (const { index } of key.matchAll(/\//g)) {
-      const prefix = key.slice(0, index + 1);
-      const listing = byPrefix.get(prefix) ?? client.listObjects(null, 1, { prefix });
-      byPrefix.set(prefix, listing);
-      const { objects, next } = await listing;
-      if (objects.length === 0 && next === null) return false;
-    }
-    return true;
+    return await isUnderListedPrefixes(key, (prefix) => {
+      const isListed = byPrefix.get(prefix) ?? hasListedKeys(client, prefix);
+      byPrefix.set(prefix, isListed);
+      return isListed;
+    });
   };
+}
+
+/** Whether a listing of the whole bucket can reach the key, given that its copy exists. */
+export async function isUnderListedPrefixes(
+  key: string,
+  isListed: (prefix: string) => Promise<boolean>,
+): Promise<boolean> {
+  for (const { index } of key.matchAll(/\//g)) if (!(await isListed(key.slice(0, index + 1)))) return false;
+  return true;
+}
+
+export async function hasListedKeys(client: TargetClient, prefix: string): Promise<boolean> {
+  const { objects, next } = await client.listObjects(null, 1, { prefix });
+  return objects.length > 0 || next !== null;
 }
 
 async function compareBytes(
@@ -173,7 +244,7 @@ async function compareTargetPage(
   token: string | null,
 ): Promise<ComparisonPage> {
   const { objects, next } = await client.listObjects(token, PAGE_SIZE);
-  const keys = objects.map(({ key }) => key);
+  const keys = objects.map(({ key }) => key).filter((key) => !isGapReportKey(key));
   const compare = async (key: string): Promise<Finding> => {
     if (findReplicationRule(bucket.replication, key)?.replicatesDeletes !== true) return null;
     if ((await replicator.findCurrent(bucket, key)) !== null) return null;
@@ -181,7 +252,8 @@ async function compareTargetPage(
     const copy = await client.headObject(key);
     return copy && { key, kind: isOwnCopy(copy, bucket) ? 'not-deleted' : 'foreign' };
   };
-  return { objects: 0, differences: await collect(keys, compare), cursor: next === null ? null : `target:${next}` };
+  const differences = await collect(keys, (key) => compare(key).catch(reportFailure(client, key)));
+  return { objects: 0, differences, cursor: next === null ? null : `target:${next}` };
 }
 
 async function collect<T>(

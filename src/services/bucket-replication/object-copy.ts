@@ -11,6 +11,7 @@ import { wasRestored, type Bucket } from '../../model/buckets/bucket.ts';
 import type { ManagedKey } from '../../model/encryption/object-cipher.ts';
 import type { ObjectMetadata, ObjectVersion, Tags } from '../../model/records/object-version.ts';
 import { parseSeq, toSeq } from '../../model/records/seq.ts';
+import { isGapReportKey } from './gap-report.ts';
 
 export const SSE_HEADER = 'x-amz-server-side-encryption';
 /** ETags cannot identify a copy, because they depend on part sizes and on encryption. */
@@ -105,6 +106,7 @@ export function isAmbiguousKey(key: string): boolean {
 /** Returns why an object cannot be replicated to any target, or null. */
 export function findObstacle(key: string, { content }: ObjectVersion): string | null {
   if (content.encryption?.kind === 'sse-c') return 'it is encrypted with SSE-C';
+  if (isGapReportKey(key)) return 'its key is reserved for the report of gaps';
   return isAmbiguousKey(key) ? 'its key starts with a slash or has a "." or ".." segment' : null;
 }
 

@@ -8,10 +8,17 @@ const WARNINGS = {
 };
 const WARNING_INTERVAL_MS = 60_000;
 
+interface VerificationSummary {
+  readonly gaps: number;
+  /** When the last comparison finished or, before the first, when it last made progress. Unix milliseconds. */
+  readonly verifiedMs: number;
+}
+
 export class ReplicationMetrics {
   readonly #log: Log;
   readonly #clock: Clock;
   readonly #results: Counter;
+  readonly #verifications = new Map<string, VerificationSummary>();
   /** Monotonic milliseconds. */
   readonly #warnedAt = { skipped: -Infinity, failed: -Infinity };
 
@@ -23,6 +30,30 @@ export class ReplicationMetrics {
       help: 'Objects that bucket replication copied, deleted or skipped as not replicable, and attempts that failed.',
       ...declareLabels({ result: ['copied', 'deleted', 'skipped', 'failed'] }),
     });
+    const gaps = meter.gauge({
+      name: 'dht_jobs_replication_gaps',
+      help: 'Objects of all replicated buckets that a restore would miss or get outdated, as of their last verification.',
+    });
+    const age = meter.gauge({
+      name: 'dht_jobs_replication_verification_age_seconds',
+      help: 'The longest time since a replicated bucket was last verified; 0 if there is none.',
+    });
+    meter.onScrape(() => {
+      const all = [...this.#verifications.values()];
+      gaps.set(all.reduce((sum, summary) => sum + summary.gaps, 0));
+      age.set(all.reduce((max, { verifiedMs }) => Math.max(max, clock.wallNow() - verifiedMs), 0) / 1000);
+    });
+  }
+
+  /** @param summary - Null if the bucket is not replicated. */
+  setVerification(bucket: string, summary: VerificationSummary | null): void {
+    if (summary === null) this.#verifications.delete(bucket);
+    else this.#verifications.set(bucket, summary);
+  }
+
+  retainVerifications(buckets: readonly string[]): void {
+    for (const bucket of new Set(this.#verifications.keys()).difference(new Set(buckets)))
+      this.#verifications.delete(bucket);
   }
 
   recordSuccess(result: 'copied' | 'deleted'): void {

@@ -1,4 +1,5 @@
 /** Brings one key at the target to its current state. Source: protocol#outbox. */
+import { getBallotWallMs, parseBallot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
@@ -98,6 +99,13 @@ export class Replicator {
     return (await this.#find(bucket, key))?.version ?? null;
   }
 
+  /** Returns when the key's current object last changed, in Unix milliseconds, or null if it has none. */
+  async findChangedMs(bucket: Bucket, key: string): Promise<number | null> {
+    const found = await this.#find(bucket, key);
+    const ballot = found && parseBallot(found.revision);
+    return found && (ballot === null ? 0 : getBallotWallMs(ballot));
+  }
+
   /** Returns null if the version is no longer current. @throws ModelError KmsKeyDisabled */
   async open(bucket: Bucket, key: string, { seq }: ObjectVersion): Promise<FoundObject | null> {
     const source = await this.#deps.reader.get(authorizeRead(bucket, key), READ_CURRENT);
@@ -174,9 +182,9 @@ export class Replicator {
     const copy = await client.headObject(key);
     if (copy !== null && isCurrentCopy(copy, bucket, version)) return false;
     if (copy !== null && this.#isAhead(copy, bucket, revision)) return await this.#keepCopy(bucket, key, version);
-    if (copy !== null && isCopyOfLaterVersion(copy, bucket, version))
-      if (await this.#deps.reader.isAfterDiscard(authorizeRead(bucket, key)))
-        return await this.#keepCopy(bucket, key, version);
+    const isRollback = copy !== null && isCopyOfLaterVersion(copy, bucket, version);
+    if (isRollback && (await this.#deps.reader.isAfterDiscard(authorizeRead(bucket, key))))
+      return await this.#keepCopy(bucket, key, version);
     try {
       const source = await this.open(bucket, key, version);
       if (source === null) return true;
@@ -216,6 +224,10 @@ export class Replicator {
 
 export function isReplicated(bucket: Bucket | null): bucket is ReplicatedBucket {
   return (bucket?.replication ?? null) !== null;
+}
+
+export function hasEnabledRule({ rules }: ReplicationConfig): boolean {
+  return rules.some(({ isEnabled }) => isEnabled);
 }
 
 export function createHeldError({ name }: Bucket): DhtError {

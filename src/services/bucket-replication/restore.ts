@@ -4,7 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import pMap from 'p-map';
-import type { RestorePageJson, RestoreStepJson } from '../../common/domain/api-types.ts';
+import type { ReplicationDifferenceJson, RestorePageJson, RestoreStepJson } from '../../common/domain/api-types.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
@@ -13,6 +13,7 @@ import type { Authorization } from '../../iam/access/decision.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { Documents } from '../../documents/documents.ts';
 import { RESTORE_PREFIX } from '../../documents/reserved-names.ts';
+import { isItemFailure } from '../../model/jobs/item-error.ts';
 import type { ObjectReader } from '../../model/objects/object-reader.ts';
 import type { NewObject, Objects } from '../../model/objects/objects.ts';
 import { NO_PROTECTION } from '../../model/records/object-version.ts';
@@ -20,6 +21,8 @@ import type { BodyInput } from '../../model/transaction/body-pipeline.ts';
 import type { Precondition } from '../../model/transaction/guards.ts';
 import type { Upload } from '../../model/uploads/upload-records.ts';
 import type { Uploads } from '../../model/uploads/uploads.ts';
+import { hasListedKeys, isUnderListedPrefixes } from './comparison.ts';
+import { isGapReportKey, readGapReport } from './gap-report.ts';
 import { isAmbiguousKey, mayHaveTags, parseCopyHeaders } from './object-copy.ts';
 import { authorizeAsAdmin, authorizeRead } from './replicator.ts';
 import { MAX_RANGE_BYTES, type TargetClient } from './target-client.ts';
@@ -47,6 +50,8 @@ interface Copy {
   readonly headers: ReadonlyMap<string, string>;
 }
 
+type GapReport = NonNullable<RestorePageJson['reports']>[number];
+
 const PAGE_SIZE = 200;
 const CONCURRENCY = 16;
 /** Checked at the commit, so that a client's concurrent write always wins. */
@@ -65,14 +70,23 @@ export class Restore {
     this.#client = client;
   }
 
-  /** Returns the copies in one page of the target's listing whose keys the bucket lacks. Changes nothing. */
+  /**
+   * Returns the copies in one page of the target's listing whose keys the bucket lacks. A report of gaps in that page
+   * adds the copies that the listing hides, and the reasons why the restore cannot be complete. Changes nothing.
+   */
   async listMissing(cursor: string | null): Promise<RestorePageJson> {
-    const { objects, next } = await this.#client.listObjects(cursor, PAGE_SIZE);
-    const isMissing = async ({ key }: { key: string }): Promise<boolean> =>
-      !isRestorable(key) || !(await this.#isTaken(key));
+    const { objects: listed, next } = await this.#client.listObjects(cursor, PAGE_SIZE);
+    const objects = listed.filter(({ key }) => !isGapReportKey(key));
+    const reports: GapReport[] = [];
+    for (const { key } of listed.filter(({ key }) => isGapReportKey(key))) {
+      const { report, hidden } = await this.#checkReport(key);
+      if (report.gaps.length + report.unnamed > 0) reports.push(report);
+      for (const copy of hidden) if (!objects.some((other) => other.key === copy.key)) objects.push(copy);
+    }
+    const isMissing = async ({ key }: { key: string }): Promise<boolean> => !(await this.#isIntact(key));
     const flags = await pMap(objects, isMissing, { concurrency: CONCURRENCY });
     const missing = objects.filter((_, index) => flags[index]);
-    return { missing, kept: objects.length - missing.length, cursor: next };
+    return { missing, kept: objects.length - missing.length, reports, cursor: next };
   }
 
   /** Restores a small object, or the next part of a large one. Safe to repeat. */
@@ -88,6 +102,41 @@ export class Restore {
     } catch (error) {
       if (!(error instanceof ModelError) || error.code !== 'PreconditionFailed') throw error;
       return await this.#giveUp(key);
+    }
+  }
+
+  /** Drops the gaps that were closed after the report was written. */
+  async #checkReport(name: string): Promise<{ report: GapReport; hidden: RestorePageJson['missing'][number][] }> {
+    const client = this.#client;
+    const hidden: RestorePageJson['missing'][number][] = [];
+    const isOpen = async ({ key, kind }: ReplicationDifferenceJson): Promise<boolean> => {
+      const copy = isRestorable(key) ? await client.headObject(key) : null;
+      if (copy === null) return kind !== 'unlisted' && !(await this.#isIntact(key));
+      if (await isUnderListedPrefixes(key, (prefix) => hasListedKeys(client, prefix)))
+        return kind !== 'missing' && kind !== 'unlisted';
+      hidden.push({ key, size: Number(copy.get('content-length')) || 0 });
+      // The report may name only some of the copies that are hidden with it.
+      return true;
+    };
+    const ifUnreadable =
+      <T>(fallback: T) =>
+      async (error: unknown): Promise<T> => {
+        if (await client.isObjectError(error)) return fallback;
+        throw error;
+      };
+    const { count, named } = (await readGapReport(client, name).catch(ifUnreadable(null))) ?? { count: 1, named: [] };
+    const flags = await pMap(named, (gap) => isOpen(gap).catch(ifUnreadable(true)), { concurrency: CONCURRENCY });
+    const gaps = named.filter((_, index) => flags[index]);
+    return { report: { key: name, gaps, unnamed: Math.max(0, count - named.length) }, hidden };
+  }
+
+  /** A key whose record is lost counts as missing, so that its step fails and names it. */
+  async #isIntact(key: string): Promise<boolean> {
+    try {
+      return isRestorable(key) && (await this.#isTaken(key));
+    } catch (error) {
+      if (isItemFailure(error)) return false;
+      throw error;
     }
   }
 

@@ -1,16 +1,24 @@
 /**
  * Compares each replicated bucket with its destination after a change of its configuration, which is the backfill, and
- * daily from then on. Any node may do it. The cursor is a system record, so that another node can resume.
+ * at least daily from then on. Any node may do it. The cursor and the result are a system record, so that another node
+ * can resume, and every node can report the result.
  */
 import { hash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
+import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
+import { elapsedMs } from '../../common/domain/instant.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import type { Documents } from '../../documents/documents.ts';
+import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
 import { REPLICATION_LEASE_PREFIX, RESYNC_PREFIX } from '../../documents/reserved-names.ts';
-import { comparePage, type ComparisonDeps } from './comparison.ts';
+import { isItemFailure } from '../../model/jobs/item-error.ts';
+import { comparePage, DeliveryCheck, type ComparisonDeps } from './comparison.ts';
+import { addGaps, NO_GAPS, publishGaps, type Gaps } from './gap-report.ts';
 import { BusyError, Lease, toCondition, type LeaseDeps } from './lease.ts';
 import type { ReplicationMetrics } from './replication-metrics.ts';
-import { createHeldError, isReplicated, type ReplicatedBucket } from './replicator.ts';
+import { createHeldError, hasEnabledRule, isReplicated, type ReplicatedBucket } from './replicator.ts';
 
 export interface ResyncDeps extends ComparisonDeps, LeaseDeps {
   readonly buckets: Pick<Buckets, 'findUncached' | 'isReplicationHeld'>;
@@ -28,19 +36,52 @@ interface Progress {
   readonly cursor: string | null;
   /** Unix milliseconds. */
   readonly savedMs: number;
+  /** Of the comparison in progress. */
+  readonly current?: Findings;
+  readonly last?: Result;
+  /** Those that the last comparison found, and those that deliveries have found since. */
+  readonly gaps?: Gaps;
+}
+
+interface Findings {
+  readonly objects: number;
+  /** Differences that a recent change explains. */
+  readonly pending: number;
+  readonly gaps: Gaps;
+  readonly busyMs: number;
+}
+
+interface Result extends Pick<Findings, 'objects' | 'pending'> {
+  /** Unix milliseconds. */
+  readonly finishedMs: number;
+  /** Until the next comparison. */
+  readonly pauseMs: number;
+}
+
+export interface Verification {
+  /** Null until a comparison under the present configuration has finished. */
+  readonly last: Result | null;
+  readonly gaps: Gaps;
 }
 
 const POLL_INTERVAL_MS = 60_000;
 /** A record is written before the configuration that it belongs to, so a recent one may not be removed. */
 const ORPHAN_AGE_MS = 60 * 60_000;
 const MAX_CONCURRENT_BUCKETS = 4;
+const MAX_PENDING_MS = 4 * 60_000;
+/** The shortest pause after a comparison, as a multiple of its duration. */
+const PAUSE_FACTOR = 20;
+const MAX_PUBLISH_ROUNDS = 4;
+const NO_FINDINGS: Findings = { objects: 0, pending: 0, gaps: NO_GAPS, busyMs: 0 };
 
 export class Resync {
   readonly #deps: ResyncDeps;
   readonly #running = new Map<string, Promise<void>>();
+  readonly #deliveryCheck: DeliveryCheck;
 
   constructor(deps: ResyncDeps) {
     this.#deps = deps;
+    this.#deliveryCheck = new DeliveryCheck(deps);
   }
 
   /** Returns the names of all replicated buckets, and of some that no longer are. */
@@ -57,11 +98,39 @@ export class Resync {
   /** Polls until the scope stops. */
   start(): void {
     this.#deps.scope.every(POLL_INTERVAL_MS, 'replication-resync', async () => {
-      for (const name of await this.listBucketNames()) {
+      const names = await this.listBucketNames();
+      this.#deps.metrics.retainVerifications(names);
+      for (const name of names) {
         if (this.#running.size >= MAX_CONCURRENT_BUCKETS) await Promise.race(this.#running.values());
         void this.runIfDue(name);
       }
     });
+  }
+
+  /**
+   * Records and publishes the gaps that a delivery has left. Call it before the key's flag is cleared, so that a crash
+   * repeats it.
+   *
+   * @throws S3Error or DhtError if gaps were found but not published.
+   */
+  async checkDelivery(bucket: ReplicatedBucket, key: string): Promise<void> {
+    // The check lists the whole cluster, which must not stop replication. The next comparison makes up for it.
+    const found = await this.#deliveryCheck.findGaps(bucket, key).catch(() => []);
+    if (found.length === 0) return;
+    const { documents } = this.#deps;
+    await documents.update(RESYNC_PREFIX + bucket.name, ({ value }) => {
+      const { gaps = NO_GAPS, current } = value as Progress;
+      const findings = current && { current: { ...current, gaps: addGaps(current.gaps, found, false) } };
+      const next = { ...(value as Progress), gaps: addGaps(gaps, found, false), ...findings };
+      return isDeepStrictEqual(next, value) ? null : next;
+    });
+    // A concurrent delivery's newer report may have arrived first.
+    for (let round = 0, published = NO_GAPS; round < MAX_PUBLISH_ROUNDS; round++) {
+      const gaps = (await readVerification(documents, bucket.name))?.gaps ?? NO_GAPS;
+      if (isDeepStrictEqual(gaps, published)) return;
+      await this.#publish(bucket, gaps);
+      published = gaps;
+    }
   }
 
   /** Runs or resumes the bucket's comparison, unless another node does. Never rejects; the next poll retries. */
@@ -78,7 +147,7 @@ export class Resync {
   }
 
   async #comparePages(name: string): Promise<void> {
-    const { documents, buckets, clock, scope } = this.#deps;
+    const { documents, buckets, clock, scope, metrics } = this.#deps;
     const lease = new Lease(this.#deps, `${REPLICATION_LEASE_PREFIX}resync/${name}`);
     try {
       while (!scope.isStopped) {
@@ -87,20 +156,30 @@ export class Resync {
         const progress = document.value as Progress;
         const ageMs = Math.abs(clock.wallNow() - progress.savedMs);
         const bucket = await buckets.findUncached(name);
+        const isActive = isReplicated(bucket) && hasEnabledRule(bucket.replication);
+        const verifiedMs = progress.last?.finishedMs ?? progress.savedMs;
+        metrics.setVerification(name, isActive ? { gaps: progress.gaps?.count ?? 0, verifiedMs } : null);
         // Every poll counts as a failure, so that a forgotten hold raises an alert even if the bucket is idle.
         if (bucket !== null && buckets.isReplicationHeld(bucket)) throw createHeldError(bucket);
         if (!isReplicated(bucket)) {
           if (ageMs > ORPHAN_AGE_MS) await documents.remove(RESYNC_PREFIX + name, toCondition(document.version));
           return;
         }
+        if (!isActive) return;
         const configId = hash('sha256', JSON.stringify([bucket.id, bucket.replication]), 'hex');
         const isNew = progress.configId !== configId;
-        if (!isNew && progress.cursor === null && ageMs < DAY_MS) return;
+        // Release 0.3.0 stores neither results nor the findings of a comparison in progress.
+        const { last, current } = progress;
+        if (!isNew && progress.cursor === null && last !== undefined && ageMs < last.pauseMs) return;
         await lease.hold();
         // A write under the previous settings sets no flag, so it must be visible before the listing starts.
         if (isNew) await scope.wait(this.#deps.getSettleMs());
-        const cursor = await this.#repairPage(bucket, isNew ? null : progress.cursor);
-        const next: Progress = { configId, cursor, savedMs: clock.wallNow() };
+        const isResumed = !isNew && current !== undefined;
+        const next = await this.#advance(bucket, {
+          ...progress,
+          configId,
+          ...(!isResumed && { cursor: null, current: NO_FINDINGS }),
+        });
         await documents.write(RESYNC_PREFIX + name, next, toCondition(document.version));
       }
     } finally {
@@ -108,16 +187,79 @@ export class Resync {
     }
   }
 
-  /** Returns the next cursor. */
-  async #repairPage(bucket: ReplicatedBucket, cursor: string | null): Promise<string | null> {
-    const { replicator, scope } = this.#deps;
+  /** Compares and repairs one page. After the last one, it publishes the result. */
+  async #advance(bucket: ReplicatedBucket, progress: Progress): Promise<Progress> {
+    const { scope, clock } = this.#deps;
     if (scope.isStopped) throw new BusyError('The node is stopping.');
-    const page = await comparePage(this.#deps, bucket, cursor);
-    for (const { key, kind } of page.differences) {
-      if (kind === 'foreign') continue;
+    const startedAt = clock.monotonicNow();
+    const page = await comparePage(this.#deps, bucket, progress.cursor);
+    const gaps: ReplicationDifferenceJson[] = [];
+    let pending = 0;
+    for (const difference of page.differences) {
+      // The target's side of the comparison finds only extra copies, which a restore does not miss.
+      if (page.objects > 0 && (await this.#isPending(bucket, difference))) pending++;
+      else if (page.objects > 0) gaps.push(difference);
+      await this.#repair(bucket, difference);
+    }
+    const { current: before = NO_FINDINGS, ...rest } = progress;
+    const current: Findings = {
+      objects: before.objects + page.objects,
+      pending: before.pending + pending,
+      gaps: addGaps(before.gaps, gaps, true),
+      busyMs: before.busyMs + elapsedMs(startedAt, clock.monotonicNow()),
+    };
+    // A restore must not take an unfinished backfill for the whole bucket.
+    if (page.cursor === null || (gaps.length > 0 && progress.last === undefined))
+      await this.#publish(bucket, current.gaps);
+    if (page.cursor !== null) return { ...rest, cursor: page.cursor, savedMs: clock.wallNow(), current };
+    const { objects, gaps: allGaps } = current;
+    const last = {
+      objects,
+      pending: current.pending,
+      pauseMs: getPauseMs(current, progress.last),
+      finishedMs: clock.wallNow(),
+    };
+    return { ...rest, cursor: null, savedMs: clock.wallNow(), last, gaps: allGaps };
+  }
+
+  /** Whether the difference is probably only a change on its way. */
+  async #isPending(bucket: Bucket, { key, kind }: ReplicationDifferenceJson): Promise<boolean> {
+    if (kind !== 'missing' && kind !== 'outdated') return false;
+    const changedMs = await this.#deps.replicator.findChangedMs(bucket, key);
+    return changedMs === null || Math.abs(this.#deps.clock.wallNow() - changedMs) < MAX_PENDING_MS;
+  }
+
+  async #repair(bucket: ReplicatedBucket, { key, kind }: ReplicationDifferenceJson): Promise<void> {
+    const { replicator } = this.#deps;
+    if (kind === 'foreign' || kind === 'unlisted' || kind === 'damaged') return;
+    try {
       if (kind === 'not-replicable' || !(await replicator.enqueue(bucket, key)))
         await replicator.replicate(bucket, key);
+    } catch (error) {
+      if (!isItemFailure(error)) throw error;
     }
-    return page.cursor;
   }
+
+  /** A target that rejects the report must not keep the result from being stored. */
+  async #publish(bucket: ReplicatedBucket, gaps: Gaps): Promise<void> {
+    const client = await this.#deps.targets.connect(bucket.replication.destination);
+    await publishGaps(client, bucket, gaps).catch(async (error: unknown) => {
+      if (!(await client.isObjectError(error))) throw error;
+      this.#deps.metrics.recordProblem('failed', bucket.name, `The report of gaps was rejected: ${String(error)}`);
+    });
+  }
+}
+
+/** Reads the last result of a bucket's comparison. Returns null if it has no record. @throws DhtError */
+export async function readVerification(documents: Documents, name: string): Promise<Verification | null> {
+  const progress = (await documents.read(RESYNC_PREFIX + name))?.value as Progress | undefined;
+  return progress === undefined ? null : { last: progress.last ?? null, gaps: progress.gaps ?? NO_GAPS };
+}
+
+/** A comparison that found something is repeated soon, to confirm its repairs, and then ever more rarely. */
+function getPauseMs({ gaps, pending, busyMs }: Findings, previous: Result | undefined): number {
+  if (gaps.count + pending === 0) return DAY_MS;
+  // A pause of exactly one day follows only a clean result, so the longest other pause is just below it.
+  const backoffMs = previous === undefined || previous.pauseMs === DAY_MS ? POLL_INTERVAL_MS : 4 * previous.pauseMs;
+  return Math.min(DAY_MS - 1, Math.max(backoffMs, PAUSE_FACTOR * busyMs));
 }

@@ -323,6 +323,24 @@ tests:
       - { series: 'dht_jobs_bucket_replication_total{namespace="s",job="dht",instance="a",result="failed"}', values: '0+1x10 10x110' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtBucketReplicationIncomplete",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtOffsiteCopyUnverified fires on gaps
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_replication_gaps{namespace="s",job="dht",instance="a"}', values: '1x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtOffsiteCopyUnverified",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtOffsiteCopyUnverified fires without a recent result
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_replication_verification_age_seconds{namespace="s",job="dht",instance="a"}', values: '172800+60x120' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtOffsiteCopyUnverified",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtOffsiteCopyUnverified does not fire
+    interval: 1m
+    input_series:
+      - { series: 'dht_jobs_replication_gaps{namespace="s",job="dht",instance="a"}', values: '5x40 0x80' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtOffsiteCopyUnverified",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtDeclarationNotApplied fires
     interval: 1m
     input_series:

@@ -34,6 +34,7 @@ export function buildReportExtension(overrides: Partial<ReportExtension> = {}): 
     isClockAhead: false,
     lostCount: 0,
     lostSample: [],
+    stuckDeliveries: 0,
     ...overrides,
   };
 }

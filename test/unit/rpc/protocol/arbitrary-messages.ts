@@ -75,6 +75,7 @@ const reportExtension = fc.record({
   isClockAhead: fc.boolean(),
   lostCount: count,
   lostSample: list(count),
+  stuckDeliveries: count,
 });
 const extendedReport = fc.tuple(report, reportExtension).map(([base, extension]) => ({ ...base, extension }));
 const gossip = list(

@@ -1,0 +1,110 @@
+/** What the status says about off-site copies: their last verification, and the buckets whose replication is held. */
+import pMap from 'p-map';
+import type { RingJson } from '../../common/domain/api-types.ts';
+import { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { RESYNC_PREFIX } from '../../documents/reserved-names.ts';
+import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
+import type { ObjectModel } from '../../model/object-model.ts';
+import { hasEnabledRule, isReplicated } from '../../services/bucket-replication/replicator.ts';
+import { readVerification } from '../../services/bucket-replication/resync.ts';
+
+type Copy = NonNullable<RingJson['offsiteCopies']>[number] & { readonly bucket: string };
+
+interface Snapshot {
+  readonly held: readonly string[];
+  readonly copies: readonly Copy[];
+}
+
+/** The status must also be available without a quorum. */
+const MAX_WAIT_MS = 1_000;
+const MAX_LISTED_NAMES = 10;
+const MAX_LISTED_COPIES = 100;
+const MAX_AGE_MS = 2 * DAY_MS;
+const READ_CONCURRENCY = 16;
+
+/** Returns a function that reads the status. It returns the previous one if the buckets cannot be read in time. */
+export function createReplicationStatus(
+  store: ObjectModel,
+  clock: Clock,
+): (options: { showsNames: boolean; showsKeys?: boolean }) => Promise<Pick<RingJson, 'offsiteCopies' | 'warnings'>> {
+  const sleeper = new Sleeper(clock);
+  let snapshot: Snapshot = { held: [], copies: [] };
+  let pending: Promise<unknown> | null = null;
+  const refresh = async (): Promise<void> => {
+    snapshot = await readSnapshot(store).catch(() => snapshot);
+    pending = null;
+  };
+  return async ({ showsNames, showsKeys = false }) => {
+    await (pending ??= sleeper.withTimeout(refresh(), MAX_WAIT_MS));
+    const { held, copies } = snapshot;
+    const offsiteCopies = copies.slice(0, MAX_LISTED_COPIES).map((copy) => ({
+      ...copy,
+      bucket: showsNames ? copy.bucket : null,
+      examples: showsKeys ? copy.examples : [],
+    }));
+    const warnings = [
+      ...formatHoldWarnings(held, showsNames),
+      ...formatCopyWarnings(copies, clock.wallNow(), showsNames),
+    ];
+    return { offsiteCopies, warnings };
+  };
+}
+
+async function readSnapshot({ documents, buckets }: ObjectModel): Promise<Snapshot> {
+  const [held, active]: [string[], string[]] = [[], []];
+  // Every replicated or held bucket has a resync record, so the others need not be read.
+  await buckets.scan(await documents.listNames(RESYNC_PREFIX), (bucket) => {
+    if (buckets.isReplicationHeld(bucket)) held.push(bucket.name);
+    else if (isReplicated(bucket) && hasEnabledRule(bucket.replication)) active.push(bucket.name);
+  });
+  const describe = async (bucket: string): Promise<Copy> => {
+    const { last = null, gaps } = (await readVerification(documents, bucket)) ?? {};
+    return {
+      bucket,
+      verifiedAt: last && new Date(last.finishedMs).toISOString(),
+      objects: last?.objects ?? 0,
+      pending: last?.pending ?? 0,
+      gaps: gaps?.count ?? 0,
+      examples: gaps?.named.slice(0, MAX_LISTED_NAMES) ?? [],
+    };
+  };
+  const copies = await pMap(active.sort(), describe, { concurrency: READ_CONCURRENCY });
+  return { held, copies: copies.sort((a, b) => b.gaps - a.gaps) };
+}
+
+function formatCopyWarnings(copies: readonly Copy[], nowMs: number, showsNames: boolean): string[] {
+  const warn = (affected: readonly Copy[], problem: string): string[] => {
+    const buckets = formatBuckets(
+      affected.map(({ bucket }) => bucket),
+      problem,
+      showsNames,
+    );
+    return affected.length === 0 ? [] : [`The off-site copy of ${buckets}. Run "dht replication verify BUCKET".`];
+  };
+  const count = copies.reduce((sum, { gaps }) => sum + gaps, 0);
+  const stale = copies.filter(({ verifiedAt }) => verifiedAt !== null && nowMs - Date.parse(verifiedAt) > MAX_AGE_MS);
+  return [
+    ...warn(
+      copies.filter(({ gaps }) => gaps > 0),
+      `is incomplete, with ${count} missing, outdated or unlisted ${count === 1 ? 'object' : 'objects'}`,
+    ),
+    ...warn(stale, 'has not been verified for two days'),
+  ];
+}
+
+function formatBuckets(names: readonly string[], state: string, showsNames: boolean): string {
+  const listed = names.slice(0, MAX_LISTED_NAMES).join(', ') + (names.length > MAX_LISTED_NAMES ? ', ...' : '');
+  return `${names.length} ${names.length === 1 ? 'bucket' : 'buckets'} ${state}${showsNames ? ` (${listed})` : ''}`;
+}
+
+function formatHoldWarnings(names: readonly string[], showsNames: boolean): string[] {
+  if (names.length === 0) return [];
+  return [
+    `Replication of ${formatBuckets(names, 'is held', showsNames)}: changes are ` +
+      'not backed up, and lifecycle rules do not apply. Unless this is a rehearsal, copy back what was lost. ' +
+      'Check "dht replication restore BUCKET" with --dry-run first, because it can bring back deleted objects. ' +
+      'Then run "dht replication verify BUCKET" and "dht replication resume BUCKET". ' +
+      'See docs/operations/replication.md.',
+  ];
+}

@@ -1,0 +1,66 @@
+/**
+ * The gaps of an off-site copy: the objects that a restore would miss or get outdated. While there are any, a report
+ * in the destination bucket names them, because a restore must know of them when the source no longer exists.
+ * Source: protocol#outbox.
+ */
+import { gapReportSchema, type ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
+import { ignoreCode, isResponse } from '../../common/s3-client/s3-error.ts';
+import type { Bucket } from '../../model/buckets/bucket.ts';
+import type { TargetClient } from './target-client.ts';
+
+/** The property names are part of the report's format, and of a stored record. */
+export interface Gaps {
+  readonly count: number;
+  /** The first of them. */
+  readonly named: readonly ReplicationDifferenceJson[];
+}
+
+export const NO_GAPS: Gaps = { count: 0, named: [] };
+
+/** Bytes of JSON. Two such lists fit one document. */
+const MAX_NAMED_BYTES = 32 * 1024;
+/** It has no slash, so no other object can hide it. Its bucket ID keeps a successor from removing it. */
+const REPORT_KEY = /^\.dht-gaps-[\da-f]+\.json$/;
+
+export function isGapReportKey(key: string): boolean {
+  return REPORT_KEY.test(key);
+}
+
+/** @param countsUnnamed - False if the gaps may already have been counted, so that only a new name is evidence. */
+export function addGaps(gaps: Gaps, found: readonly ReplicationDifferenceJson[], countsUnnamed: boolean): Gaps {
+  const named = [...gaps.named];
+  let { count } = gaps;
+  let bytes = Buffer.byteLength(JSON.stringify(named));
+  for (const gap of found) {
+    const index = named.findIndex(({ key }) => key === gap.key);
+    if (index >= 0) named[index] = gap;
+    else if ((bytes += Buffer.byteLength(JSON.stringify(gap)) + 1) <= MAX_NAMED_BYTES && named.push(gap) > 0) count++;
+    else if (countsUnnamed || count === named.length) count++;
+  }
+  return { count, named };
+}
+
+/** Writes the bucket's report, or removes it if there are no gaps. @throws S3Error */
+export async function publishGaps(client: TargetClient, { id }: Bucket, gaps: Gaps): Promise<void> {
+  const key = `.dht-gaps-${id}.json`;
+  const write = (): Promise<unknown> =>
+    client.putObject(key, { 'content-type': 'application/json' }, Buffer.from(JSON.stringify(gaps)));
+  if (gaps.count > 0) return void (await write());
+  // A key that is limited to some prefixes can neither have written a report nor see one.
+  const report = await client.headObject(key).catch((error: unknown) => {
+    if (isResponse(error, 403)) return null;
+    throw error;
+  });
+  // The target's key need not be allowed to delete.
+  if (report !== null && (await client.deleteObject(key).catch(ignoreCode('AccessDenied'))) === null) await write();
+}
+
+/** Returns null if the report is malformed. @throws S3Error */
+export async function readGapReport(client: TargetClient, key: string): Promise<Gaps | null> {
+  const { body } = await client.getObject({ path: key });
+  try {
+    return gapReportSchema.parse(JSON.parse(body.toString('utf8')));
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,20 @@
+/** The invariants of replication, restores and quotas hold, and fail without their fixes. See also offsite.mutants.ts. */
+import { expect, test } from '@jest/globals';
+import { runOffsiteSimulation } from '../harness/s3/offsite-run.ts';
+
+const SEEDS = [1, 2, 3, 4, 5, 6];
+
+test.each(SEEDS)('the invariants hold for seed %i', async (seed) => {
+  expect((await runOffsiteSimulation(seed)).violation).toBeNull();
+});
+
+test.each([
+  ['rejection-is-outage', /was not replicated within/],
+  ['no-gap-report', /a restore silently misses/],
+  ['no-count-after-restart', /quota: .* was admitted/],
+  ['abort-frees-nothing', /quota: .* was rejected/],
+] as const)('the bug %s is found', async (bug, expected) => {
+  let violation: string | null = null;
+  for (const seed of SEEDS) violation ??= (await runOffsiteSimulation(seed, bug)).violation;
+  expect(violation).toMatch(expected);
+});
