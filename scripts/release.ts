@@ -74,6 +74,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ['test/simulation/harness/swarm-main.ts', '--part', 'damage', '--seeds', '300', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 'restore', '--seeds', '100', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 'notifications', '--seeds', '2000', '--jobs', '2'],
+      ['test/simulation/harness/swarm-main.ts', '--part', 'offsite', '--seeds', '500', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 'sessions', '--seeds', '200', '--jobs', '2'],
       [...JEST, 'must-fail/shrinking'],
     ],

@@ -8,6 +8,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(`${DIRECTORY}/replicator.ts`, TESTS, [
     ['deletes are always replicated', 'replicatesDeletes && (await', '(await'],
     ['a foreign object is deleted', '|| !isOwnCopy(copy, bucket)', ''],
+    ['a discard rolls the copy back', 'if (isRollback &&', 'if (false &&'],
     ['an ambiguous key is deleted', 'isAmbiguousKey(key) ? null :', ''],
     ['the copy of a lost object is deleted', 'if (this.#isAhead(copy, bucket, revision))', 'if (false)'],
     ['the copy of a lost write is overwritten', 'copy !== null && this.#isAhead(copy, bucket, revision)', 'false'],
@@ -22,6 +23,9 @@ export const MUTANTS: readonly Mutant[] = [
       'etags',
     ],
     ['a superseded upload is completed', 'if (!(await transfer.isWanted())) return;', ''],
+  ]),
+  ...createMutants('src/model/objects/object-reader.ts', TESTS, [
+    ['a discard deletes the copy', '&& !head.isAfterDiscard', ''],
   ]),
   ...createMutants(`${DIRECTORY}/object-copy.ts`, TESTS, [
     ['a client replaces the report of gaps', 'if (isGapReportKey(key))', 'if (false)'],

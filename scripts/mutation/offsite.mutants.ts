@@ -2,8 +2,19 @@
 import { createMutants, createPermissionMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/offsite-restore.slow.test.ts'];
+const SIMULATION = ['test/simulation/must-fail/offsite-rules.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/model/jobs/work-sweeper.ts', SIMULATION, [
+    ['a rejected key pauses its bucket', 'schedule.isStuck = isItemFailure(error);', ''],
+  ]),
+  ...createMutants('src/services/bucket-replication/bucket-replication.ts', SIMULATION, [
+    ['a delivery leaves a hidden copy unreported', 'await this.resync.checkDelivery(bucket, key);', ''],
+  ]),
+  ...createMutants('src/model/buckets/quotas.ts', SIMULATION, [
+    ['a restart forgets usage', 'new Ledger(this.#isCreatedSinceStart(bucket))', 'new Ledger(true)'],
+    ['a part in flight keeps its quota after an abort', 'upload ? ledger.track(upload) : null', 'null'],
+  ]),
   ...createPermissionMutants('configuration', [
     ['anyone may export', 'ExportConfig', 'none'],
     ['anyone may import', 'ImportConfig', 'none'],

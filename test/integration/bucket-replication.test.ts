@@ -8,6 +8,8 @@ import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
 import { RESYNC_PREFIX, toCollectionPrefix } from '../../src/documents/reserved-names.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
 import { readVerification } from '../../src/services/bucket-replication/resync.ts';
+import { planDeleteVersion } from '../../src/model/transaction/plans.ts';
+import { Transactions } from '../../src/model/transaction/transaction.ts';
 import { createTestObjectStore } from '../support/object-model-factory.ts';
 import { putWithoutBucket } from '../support/object-model-factory.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
@@ -425,6 +427,44 @@ describe('comparison', () => {
     await runDailyComparison();
     expect([await readCopy('a'), await readCopy('b'), await verify()]).toEqual(['a', 'b', ['damaged a']]);
   });
+
+  test.each(['no version', 'an older version', 'a delete marker'])(
+    'a discard that leaves %s keeps the copy',
+    async (rest) => {
+      if (rest !== 'no version') await enableVersioning();
+      await configure();
+      await put('key', 'old');
+      if (rest === 'a delete marker') await source.send('DELETE', '/data/key');
+      const { headers } = await source.send('PUT', '/data/key', { body: 'lost' });
+      await deliver();
+      const bucket = await source.store.buckets.get('data');
+      await source.store.jobs.markChanged(bucket, 'key', REPLICATION_SUBSCRIPTION);
+      const { buckets, ciphers, clusterTime } = source.store;
+      const deps = { registers: source.registers.connect(), buckets, ciphers, clusterTime };
+      const transactions = new Transactions({ ...deps, checkBacklog: () => Promise.resolve() });
+      const versionId = String(headers['x-amz-version-id'] ?? 'null');
+      await transactions.run({
+        name: 'data/key',
+        bucket,
+        plan: (context) =>
+          planDeleteVersion(
+            context,
+            versionId,
+            function* () {
+              yield* [];
+            },
+            'none',
+          ),
+        event: null,
+      });
+      await deliver();
+      await runDailyComparison();
+      expect(await readCopy('key')).toBe('lost');
+      await put('key', 'later');
+      await deliver();
+      expect(await readCopy('key')).toBe('later');
+    },
+  );
 
   test("a client's object cannot replace the report of gaps", async () => {
     await configure();

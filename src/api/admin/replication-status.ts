@@ -1,6 +1,7 @@
 /** What the status says about off-site copies: their last verification, and the buckets whose replication is held. */
 import pMap from 'p-map';
 import type { RingJson } from '../../common/domain/api-types.ts';
+import { ignoreLost } from '../../common/domain/lost-record.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { RESYNC_PREFIX } from '../../documents/reserved-names.ts';
@@ -54,12 +55,16 @@ export function createReplicationStatus(
 async function readSnapshot({ documents, buckets }: ObjectModel): Promise<Snapshot> {
   const [held, active]: [string[], string[]] = [[], []];
   // Every replicated or held bucket has a resync record, so the others need not be read.
-  await buckets.scan(await documents.listNames(RESYNC_PREFIX), (bucket) => {
-    if (buckets.isReplicationHeld(bucket)) held.push(bucket.name);
-    else if (isReplicated(bucket) && hasEnabledRule(bucket.replication)) active.push(bucket.name);
-  });
+  await buckets.scan(
+    await documents.listNames(RESYNC_PREFIX),
+    (bucket) => {
+      if (buckets.isReplicationHeld(bucket)) held.push(bucket.name);
+      else if (isReplicated(bucket) && hasEnabledRule(bucket.replication)) active.push(bucket.name);
+    },
+    { onLost: () => undefined },
+  );
   const describe = async (bucket: string): Promise<Copy> => {
-    const { last = null, gaps } = (await readVerification(documents, bucket)) ?? {};
+    const { last = null, gaps } = (await readVerification(documents, bucket).catch(ignoreLost)) ?? {};
     return {
       bucket,
       verifiedAt: last && new Date(last.finishedMs).toISOString(),

@@ -43,7 +43,7 @@ export function implementStatus({ node, store, clock, listDriveWarnings }: Statu
     implement(operations.GetNode, (input, context) => (input.files ? listKeys(node(), input, context) : node().view())),
     implement(operations.GetCluster, async (_input, context) => {
       const showsNames = maySeeBucketNames(context);
-      const showsKeys = showsNames && maySeeObjectNames(context);
+      const showsKeys = maySeeObjectNames(context) && showsNames;
       const { offsiteCopies, warnings } = await readReplication({ showsNames, showsKeys });
       await node().refreshReports();
       const ring = node().ring();

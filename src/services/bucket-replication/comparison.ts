@@ -3,6 +3,7 @@ import { LRUCache } from 'lru-cache';
 import pMap from 'p-map';
 import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ignoreLost } from '../../common/domain/lost-record.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -51,7 +52,7 @@ const CURSOR = /^(source|target)(?:@([\da-f]+)\+(\d{1,15}))?:(.*)$/s;
 
 /**
  * @param cursor - Null for the first page.
- * @param depth - "listing" compares metadata and checks that a restore would find each copy. "bytes" also compares data.
+ * @param depth - "listing" checks metadata, and that a restore would find each copy. "bytes" also compares data.
  * @throws S3Error, or DhtError if the cursor is invalid or the source cannot be read.
  */
 export async function comparePage(
@@ -252,7 +253,8 @@ async function compareTargetPage(
     const copy = await client.headObject(key);
     return copy && { key, kind: isOwnCopy(copy, bucket) ? 'not-deleted' : 'foreign' };
   };
-  const differences = await collect(keys, (key) => compare(key).catch(reportFailure(client, key)));
+  // The source's side has already reported the keys that are lost there.
+  const differences = await collect(keys, (key) => compare(key).catch(ignoreLost).catch(reportFailure(client, key)));
   return { objects: 0, differences, cursor: next === null ? null : `target:${next}` };
 }
 

@@ -32,7 +32,7 @@ export class ReplicationMetrics {
     });
     const gaps = meter.gauge({
       name: 'dht_jobs_replication_gaps',
-      help: 'Objects of all replicated buckets that a restore would miss or get outdated, as of their last verification.',
+      help: 'Replicated objects that a restore would miss or get outdated, as of their last verification.',
     });
     const age = meter.gauge({
       name: 'dht_jobs_replication_verification_age_seconds',

@@ -13,6 +13,7 @@ import { runRegisters } from './memory/register-run.ts';
 import { runRestoreSimulation } from './s3/restore-run.ts';
 import { runS3Cluster } from './s3/s3-cluster-run.ts';
 import { runNotificationSimulation } from './s3/notification-run.ts';
+import { runOffsiteSimulation } from './s3/offsite-run.ts';
 import { runS3Simulation } from './s3/s3-run.ts';
 import { runSessionSimulation } from './s3/session-run.ts';
 
@@ -25,6 +26,7 @@ export const COMPONENTS = [
   'damage',
   'restore',
   'notifications',
+  'offsite',
   'sessions',
 ] as const;
 export type Component = (typeof COMPONENTS)[number];
@@ -45,6 +47,8 @@ export async function runComponent(component: Component, seed: number): Promise<
       return runS3Simulation(seed);
     case 'notifications':
       return runNotificationSimulation(seed);
+    case 'offsite':
+      return runOffsiteSimulation(seed);
     case 'sessions':
       return runSessionSimulation(seed);
     case 'damage':

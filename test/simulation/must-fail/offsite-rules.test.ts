@@ -1,4 +1,4 @@
-/** The invariants of replication, restores and quotas hold, and fail without their fixes. See also offsite.mutants.ts. */
+/** The invariants of replication, restores and quotas hold, and fail without their fixes. */
 import { expect, test } from '@jest/globals';
 import { runOffsiteSimulation } from '../harness/s3/offsite-run.ts';
 

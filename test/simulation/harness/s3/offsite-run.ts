@@ -6,12 +6,13 @@
 import { ModelError } from '../../../../src/common/domain/model-error.ts';
 import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import type { HttpClient } from '../../../../src/common/ports/http-client.ts';
+import type { Authorization } from '../../../../src/iam/access/decision.ts';
 import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';
 import { ObjectModel } from '../../../../src/model/object-model.ts';
 import { BucketReplication } from '../../../../src/services/bucket-replication/bucket-replication.ts';
 import { isGapReportKey } from '../../../../src/services/bucket-replication/gap-report.ts';
+import { authorizeAsAdmin } from '../../../../src/services/bucket-replication/replicator.ts';
 import { MemoryReplica } from '../../../support/memory-replica.ts';
-import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
 import { createTestScope } from '../../../support/test-scope.ts';
 import type { SeedReport } from '../memory/register-run.ts';
@@ -80,7 +81,7 @@ class OffsiteRun {
     for (let i = 0; i < this.counts['rejected keys']; i++) await this.#put('data', `rejected/${i}`, 'x');
     for (let step = 0; step < STEPS; step++) {
       await this.#changeReplicatedKey(String(step));
-      await this.#useQuota(`key-${between(this.#random, 0, 5)}`);
+      await this.#useQuota(pick(this.#random, KEYS));
     }
     this.#process.gate.kill();
     await this.#checkRestore();
@@ -112,8 +113,17 @@ class OffsiteRun {
     const deps = { ...ports, ...environment, ciphers, clusterTime: trustLocalClock(clock) };
     const model = new ObjectModel(deps, createJobsOptions());
     const delay = (): Promise<void> => gate.guard('timer', () => this.#sim.clock.sleep(between(this.#random, 0, 40)));
-    const send: HttpClient['send'] = (request) => delay().then(() => this.#target.handle(request)).finally(delay);
-    const replication = new BucketReplication({ ...ports, store: model, keyring, http: { send }, isSingleNode: () => true });
+    const send: HttpClient['send'] = (request) =>
+      delay()
+        .then(() => this.#target.handle(request))
+        .finally(delay);
+    const replication = new BucketReplication({
+      ...ports,
+      store: model,
+      keyring,
+      http: { send },
+      isSingleNode: () => true,
+    });
     if (this.#bug === 'no-count-after-restart') model.jobs.recountUsage = () => Promise.resolve(true);
     if (this.#bug === 'abort-frees-nothing') model.uploads.abort = () => Promise.resolve();
     model.start();
@@ -129,15 +139,19 @@ class OffsiteRun {
     this.#process = this.#startProcess();
   }
 
+  async #authorize(bucket: string, key: string): Promise<Authorization> {
+    return authorizeAsAdmin(await this.#process.model.buckets.get(bucket), 's3:PutObject', key);
+  }
+
   async #put(bucket: string, key: string, text: string): Promise<void> {
     const body = { data: Buffer.from(text), checksumAlgorithm: null };
-    await this.#process.model.objects.put(authorizeOwner(bucket, key), { ...NEW_OBJECT, body });
+    await this.#process.model.objects.put(await this.#authorize(bucket, key), { ...NEW_OBJECT, body });
   }
 
   async #changeReplicatedKey(text: string): Promise<void> {
     const key = pick(this.#random, KEYS);
     if (chance(this.#random, 0.3)) {
-      await this.#process.model.objects.delete(authorizeOwner('data', key), {});
+      await this.#process.model.objects.delete(await this.#authorize('data', key), {});
       this.#objects.delete(key);
     } else {
       await this.#put('data', key, text);
@@ -158,7 +172,7 @@ class OffsiteRun {
     await this.#crashSometimes();
     const used = this.#sizes.values().reduce((sum, size) => sum + size, 0);
     if (used < QUOTA_BYTES && chance(this.#random, 0.3)) await this.#abortUpload(QUOTA_BYTES - used);
-    const size = between(this.#random, 1, 60);
+    const size = Math.ceil(between(this.#random, 1, 60));
     const growth = size - (this.#sizes.get(key) ?? 0);
     const isStored = await this.#put('limited', key, 'x'.repeat(size)).then(() => true, ignoreCode('QuotaExceeded'));
     if (isStored) this.#sizes.set(key, size);
@@ -171,7 +185,7 @@ class OffsiteRun {
   async #abortUpload(size: number): Promise<void> {
     const { uploads } = this.#process.model;
     const parameters = { ...NEW_OBJECT, owner: 'owner', checksum: null };
-    const upload = await uploads.create(authorizeOwner('limited', 'upload'), parameters);
+    const upload = await uploads.create(await this.#authorize('limited', 'upload'), parameters);
     const chunks = [Buffer.alloc(size)];
     const pause = (): Promise<void> => this.#sim.clock.sleep(pick(this.#random, [0, 20, 300]));
     const body = { data: { size, next: () => pause().then(() => chunks.pop() ?? null) }, checksumAlgorithm: null };

@@ -1,4 +1,4 @@
-/** An S3 bucket in memory, with the requests that replication sends. Like MinIO, it omits `a/b` from listings if `a` exists. */
+/** An S3 bucket in memory, for replication. Like MinIO, it omits `a/b` from listings if `a` exists. */
 import { hash } from 'node:crypto';
 import type { HttpRequest, HttpResponse } from '../../../../src/common/ports/http-client.ts';
 
