@@ -5,7 +5,7 @@
 import { expect, test } from '@jest/globals';
 import { runDamageSimulation } from '../harness/damage-run.ts';
 
-const SEEDS = [1, 2, 3, 11];
+const SEEDS = [1, 3, 11, 26];
 
 test.each(SEEDS)(
   'an object survives while each chunk is intact somewhere, for seed %i',

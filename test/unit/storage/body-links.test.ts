@@ -138,8 +138,8 @@ describe('linkBody', () => {
 describe('linkIdenticalBody', () => {
   const BODY = { bodyId: LINK, size: DATA.length, sha256: SHA256 };
 
-  test('durably stores a body as a link to the file of another version', async () => {
-    const disk = createTestDisk('1');
+  test.each(['1', '2', '3', '4', '5', '6'])('durably links the file of another version (crash %s)', async (seed) => {
+    const disk = createTestDisk(seed);
     await createStore(disk);
     let store = await openStoreOrThrow(disk.boot(), OPTIONS);
     expect(await store.linkIdenticalBody(ROW, BODY)).toBe(true);
