@@ -17,6 +17,8 @@ import { Replica } from '../../src/kv/replication/replica.ts';
 import { NO_OVERLOAD } from '../../src/cluster/ring/cluster-view.ts';
 import type { ClusterView, ViewSource } from '../../src/cluster/ring/cluster-view.ts';
 import { BodyDownloads } from '../../src/kv/bodies/download.ts';
+import { LostBodies } from '../../src/kv/bodies/lost-bodies.ts';
+import { LostItems } from '../../src/common/domain/lost-items.ts';
 import { Sleeper } from '../../src/common/pacing/sleeper.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import { StoreOperationMetrics } from '../../src/storage/store-operations.ts';
@@ -167,6 +169,8 @@ export interface ReplicaNode {
   readonly listSource: ListSource;
   readonly staging: UploadSessions;
   readonly downloads: BodyDownloads;
+  readonly lostBodies: LostBodies;
+  readonly lostItems: LostItems;
   readonly sleeper: Sleeper;
   /** Keys that were queued for repair. */
   readonly queuedRepairs: string[];
@@ -224,8 +228,10 @@ export class ReplicaCluster {
         },
         { ...streams, downloadsMax: 2, maxQueuedDownloads: 10 },
       );
+      const lostItems = new LostItems();
+      const lostBodies = new LostBodies({ caller, clock: this.clock, store, views, downloads, lostItems });
       const staging = new UploadSessions(
-        { store, views, sleeper },
+        { store, views, sleeper, lostBodies },
         {
           chunkBytes: bodies.chunkBytes,
           sessionsMax: 4,
@@ -242,6 +248,7 @@ export class ReplicaCluster {
           sleeper,
           uploadSessions: staging,
           downloads,
+          lostBodies,
           operations: new StoreOperationMetrics(SIM_METER, this.clock),
           onMissingBody: (name) => {
             queuedRepairs.push(name);
@@ -291,6 +298,8 @@ export class ReplicaCluster {
         listSource,
         staging,
         downloads,
+        lostBodies,
+        lostItems,
         sleeper,
         queuedRepairs,
         coordinator,
@@ -348,6 +357,8 @@ async function dispatch(node: ReplicaNode, request: PeerRequest): Promise<PeerRe
       return node.replica.readBallots(request, 2_000);
     case 'body-fetch':
       return node.replica.readBody(request);
+    case 'body-states':
+      return node.lostBodies.handle(request);
     case 'inspect':
       return node.replica.inspect(request, 2_000);
     case 'stage':

@@ -257,6 +257,8 @@ export class BodyDownloads {
     const { all } = findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits));
     for (const nodeId of new Set([...holders, ...all])) {
       const member = findMember(view.layout, nodeId);
+      // A member that was removed while down would never reply, so no download could end as `lost`.
+      if (member?.state === 'lost' && view.unreachable.has(nodeId)) continue;
       if (member !== undefined && nodeId !== view.self) targets.push({ nodeId, advertise: member.advertise });
     }
     return targets;

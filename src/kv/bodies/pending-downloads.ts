@@ -15,6 +15,7 @@ import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { AcceptRequest } from '../../rpc/protocol/message.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import type { BodyDownloads } from './download.ts';
+import type { LostBodies } from './lost-bodies.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { UploadSessions } from './upload-sessions.ts';
 
@@ -22,6 +23,7 @@ export interface PendingDownloadsDeps {
   readonly store: RegisterStore;
   readonly uploadSessions: UploadSessions;
   readonly downloads: BodyDownloads;
+  readonly lostBodies: LostBodies;
   readonly sleeper: Sleeper;
   /** Re-evaluates the ACCEPT. The reply is discarded. */
   readonly retryAccept: (request: AcceptRequest) => Promise<unknown>;
@@ -82,7 +84,7 @@ export class PendingDownloads {
     body: RecordBody,
     sourceNodes: readonly NodeId[],
   ): Promise<boolean> {
-    const { store, uploadSessions, downloads } = this.#deps;
+    const { store, uploadSessions, lostBodies } = this.#deps;
     for (
       let upload = uploadSessions.waitForClose(body.bodyId);
       upload !== null;
@@ -91,14 +93,14 @@ export class PendingDownloads {
       await upload;
     if (store.hasBody(key, body.bodyId)) return true;
     const task = { key, name, body, holders: sourceNodes, isBackground: false, freesSpace };
-    return (await downloads.download(task)) === 'stored';
+    return (await lostBodies.download(task)) !== 'failed';
   }
 
   async #finish(bodyId: BodyId, task: Task): Promise<void> {
     try {
-      const isStored = await task.completion;
+      const canAccept = await task.completion;
       this.#tasks.delete(bodyId);
-      if (isStored) await this.#deps.retryAccept(task.request);
+      if (canAccept) await this.#deps.retryAccept(task.request);
       else if (!this.#deps.sleeper.isStopped) this.#deps.onMissingBody(task.request.name);
     } catch (error) {
       // A store failure terminates the node, so there is nothing more to do here.

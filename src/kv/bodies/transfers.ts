@@ -1,6 +1,7 @@
 /** State shared by all background transfers between replicas: downloads, rate limiter, byte counters and timers. */
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
+import type { LostItems } from '../../common/domain/lost-items.ts';
 import { BackgroundThrottle, type BackgroundRateOptions } from '../../common/pacing/background-throttle.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
@@ -10,6 +11,7 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import type { RemoteBodyReaderOptions } from './body-reader.ts';
 import { BodyDownloads, type BodyDownloadOptions } from './download.ts';
+import { LostBodies } from './lost-bodies.ts';
 
 export interface TransfersDeps {
   readonly clock: Clock;
@@ -17,6 +19,7 @@ export interface TransfersDeps {
   readonly caller: PeerCaller;
   readonly store: RegisterStore;
   readonly views: ViewSource;
+  readonly lostItems: LostItems;
 }
 
 export interface TransfersOptions extends BackgroundRateOptions {
@@ -46,10 +49,11 @@ export class Transfers {
   readonly sleeper: Sleeper;
   readonly rate: BackgroundThrottle;
   readonly downloads: BodyDownloads;
+  readonly lostBodies: LostBodies;
   /** Options for streaming large bodies from other nodes. */
   readonly readerOptions: RemoteBodyReaderOptions;
 
-  constructor({ clock, meter, caller, store, views }: TransfersDeps, options: TransfersOptions) {
+  constructor({ clock, meter, caller, store, views, lostItems }: TransfersDeps, options: TransfersOptions) {
     this.#transferredBytes = meter.counter({
       name: 'dht_rebalance_transferred_bytes_total',
       help:
@@ -71,6 +75,7 @@ export class Transfers {
       },
       getDownloadOptions(options),
     );
+    this.lostBodies = new LostBodies({ caller, clock, store, views, lostItems, downloads: this.downloads });
   }
 
   readonly recordReceived = (bytes: number): void => {

@@ -28,12 +28,14 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import type { BodyWriter, RegisterStore } from '../../storage/register-store.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { LostBodies } from './lost-bodies.ts';
 import { toFaultReply } from './rejection.ts';
 
 export interface UploadSessionsDeps {
   readonly store: RegisterStore;
   readonly views: ViewSource;
   readonly sleeper: Sleeper;
+  readonly lostBodies: LostBodies;
 }
 
 export interface UploadSessionsOptions {
@@ -133,9 +135,12 @@ export class UploadSessions {
     return { kind: 'stage-abort-reply' };
   }
 
-  /** Stages a body as a hard link to another one. Replies once the link is durable (R1). */
+  /**
+   * Stages a body as a hard link to another one. Replies once the link is durable (R1). A damaged source also counts as
+   * linked: the ACCEPT then downloads the body or establishes that it is lost.
+   */
   async link({ name, bodyId, sourceName, sourceBodyId, freesSpace }: LinkRequest): Promise<LinkReply | FaultReply> {
-    const { store, views, sleeper } = this.#deps;
+    const { store, views, sleeper, lostBodies } = this.#deps;
     const keyBits = views.current()?.layout.keyBits;
     const isValid = getLinkPrefix(bodyId) === getLinkPrefix(sourceBodyId) && !this.#links.has(bodyId);
     if (keyBits === undefined || sleeper.isStopped || !isValid) return { kind: 'link-reply', isStored: false };
@@ -143,10 +148,15 @@ export class UploadSessions {
     const origin = freesSpace ? 'frees-space' : 'client';
     const rejection = store.checkCapacity(key, origin);
     if (rejection !== null) return toFaultReply(rejection);
-    const outcome = store.linkBody(key, objectKey(sourceName, keyBits), sourceBodyId, bodyId, origin);
+    const source = { key: objectKey(sourceName, keyBits), bodyId: sourceBodyId };
+    const outcome = store.linkBody(key, source.key, sourceBodyId, bodyId, origin).then((result) => {
+      if (result === 'stored' || (result === 'missing' && !store.hasBody(source.key, sourceBodyId)))
+        lostBodies.addLink(bodyId, source);
+      return result;
+    });
     const forget = (): void => void this.#links.delete(bodyId);
     this.#links.set(bodyId, outcome.then(forget, forget));
-    return { kind: 'link-reply', isStored: (await outcome) === 'stored' };
+    return { kind: 'link-reply', isStored: (await outcome) === 'stored' || lostBodies.isDamaged(source) };
   }
 
   /** Returns the bytes received so far, or null if the body has no session. */

@@ -88,15 +88,7 @@ export class CatchUp {
         this.#recordProgress(bytes);
         deps.onBytes(bytes);
       },
-      downloads: {
-        download: (task) => {
-          const download = deps.downloads.download(task);
-          void download.then((result) => {
-            if (result === 'stored') this.#recordProgress(task.body.size);
-          });
-          return download;
-        },
-      },
+      onDownloaded: (bytes) => this.#recordProgress(bytes),
     };
     this.#options = options;
   }

@@ -123,7 +123,8 @@ export class CorruptionRepair {
         return false;
       }
       if (isLost === false) this.#clearLoss(key);
-      await writeBack(name);
+      // The write-back has restored the record. A lost body leaves the queue, which it would otherwise fill.
+      if ((await writeBack(name)) && lostItems.get(key)?.part === 'body') return true;
       if (this.#isStopped || !(await isIntact(key))) return false;
       log.info('Repaired corrupt object', { key });
       onRepaired();

@@ -14,6 +14,7 @@ import type { Ballot } from '../../common/domain/ballot.ts';
 import { compareBallots, ZERO_BALLOT } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { LostItems } from '../../common/domain/lost-items.ts';
 import {
   getKeyPosition,
   getRingSize,
@@ -39,6 +40,7 @@ export interface KeyRepairDeps extends RangeSyncDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly sleeper: Sleeper;
+  readonly lostItems: LostItems;
   /** Returns false while the disk is too full to store repaired data. Keys then stay queued. */
   readonly hasSpaceForRepair: () => boolean;
   /** Called after each attempt. Failed attempts are retried. */
@@ -100,6 +102,11 @@ export class KeyRepair {
     if (layout !== undefined) this.#add(objectKey(name, layout.keyBits), 'body', this.#options.delayMinMs);
   }
 
+  /** Queues a key whose body is no longer known to be lost. */
+  addRecoverable(key: ObjectKey): void {
+    this.#add(key, 'body', 0);
+  }
+
   /** Queues the keys of a hinted handoff until the queue is full. Replies with the number of hints consumed. */
   handleHints({ cause, entries }: HintsRequest): HintsReply {
     let consumedCount = 0;
@@ -110,15 +117,16 @@ export class KeyRepair {
     return { kind: 'missed-reply', queued: consumedCount };
   }
 
-  /** Queues every accepted record whose body is missing locally. */
+  /** Queues every accepted record whose body is missing locally, and not known to be lost. */
   async scanBodies(): Promise<void> {
-    const { store, sleeper } = this.#deps;
+    const { store, sleeper, lostItems } = this.#deps;
     if (this.#isScanning) return;
     this.#isScanning = true;
     for (let after: ObjectKey | null = null, isLast = false; !isLast && !this.#isStopped;) {
       const page = store.scan(WHOLE_RING, after, this.#options.scanEntries);
       for (const { key, kind, bodyId } of page.entries) {
-        if (kind === 'object' && bodyId !== null && !store.hasBody(key, bodyId)) this.#add(key, 'body', 0);
+        if (kind !== 'object' || bodyId === null || store.hasBody(key, bodyId)) continue;
+        if (lostItems.get(key) === null) this.#add(key, 'body', 0);
       }
       after = page.entries.at(-1)?.key ?? after;
       isLast = page.isLast;
@@ -242,27 +250,16 @@ export class KeyRepair {
 
   /** Downloads the locally accepted record's body from any replica, if the body is missing. */
   async #downloadBody(key: ObjectKey): Promise<SyncOutcome> {
-    const { store, downloads, views } = this.#deps;
+    const { store, lostBodies, views } = this.#deps;
     const summary = store.getSummary(key);
     const layout = views.current()?.layout;
-    if (
-      summary?.kind !== 'object' ||
-      summary.bodyId === null ||
-      layout === undefined ||
-      store.hasBody(key, summary.bodyId)
-    )
-      return 'done';
+    if (summary?.kind !== 'object' || summary.bodyId === null || layout === undefined) return 'done';
+    if (store.hasBody(key, summary.bodyId)) return 'done';
     const loaded = await store.load(key, summary);
     if (loaded?.record.kind !== 'object') return 'failed';
-    const replicaIds = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all;
-    return (await downloads.download({
-      key,
-      name: loaded.name,
-      body: loaded.record.body,
-      holders: replicaIds,
-      isBackground: true,
-    })) === 'stored'
-      ? 'done'
-      : 'failed';
+    const holders = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all;
+    const task = { key, name: loaded.name, body: loaded.record.body, holders, isBackground: true };
+    // A lost body leaves the queue, which it would otherwise fill. LostBodyRecheck takes over.
+    return (await lostBodies.download(task)) === 'failed' ? 'failed' : 'done';
   }
 }

@@ -5,8 +5,8 @@
  * pages cover. A record newer than the local one is copied with its body (R10). If copying would violate a Paxos
  * promise, a write-back re-proposes the current value in a full round instead (register/copy-decision.ts).
  *
- * Up-to-date keys are only compared, so an interrupted sync resumes cheaply without a stored cursor. If the index is
- * full, new keys are skipped, existing keys are still updated, and the sync is reported as partial.
+ * Up-to-date keys are only compared, so an interrupted sync resumes cheaply without a stored cursor. A key that cannot
+ * be copied, or does not fit in the index, is skipped, and the sync is reported as partial.
  *
  * A crash can lose recent promises. `store.recoveredPromiseCeiling` is an upper bound on the lost ballots, so it is
  * treated as a promise for every key. A record stored on a majority is copied despite that bound, because any later
@@ -16,7 +16,6 @@
  *
  * Source: protocol#catch-up, L8, R10, R11.
  */
-import { hash } from 'node:crypto';
 import {
   compareBallots,
   equalBallots,
@@ -39,7 +38,8 @@ import { majoritySize } from '../register/joint-quorum.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import { isBodyStored, type RegisterStore } from '../../storage/register-store.ts';
-import type { BodyDownloads } from '../bodies/download.ts';
+import type { LostBodies } from '../bodies/lost-bodies.ts';
+import { matchesBody } from '../bodies/small-body-source.ts';
 
 export interface RangeSyncDeps {
   readonly caller: PeerCaller;
@@ -50,11 +50,13 @@ export interface RangeSyncDeps {
    * Re-proposes the key's highest value with a ballot higher than `above`. Resolves to true if the value was chosen.
    */
   readonly writeBack: (name: string, above: Ballot) => Promise<boolean>;
-  readonly downloads: Pick<BodyDownloads, 'download'>;
+  readonly lostBodies: LostBodies;
+  /** Reports the size of a downloaded body, for progress. */
+  readonly onDownloaded?: (bytes: number) => void;
   /** Charges transferred bytes to the background rate limit. Resolves when the transfer may continue. */
   readonly throttle: (bytes: number) => Promise<void>;
   readonly onRecordsStreamed: (count: number) => void;
-  /** Reports received inline body bytes, for metrics. `downloads` counts large bodies itself. */
+  /** Reports received inline body bytes, for metrics. `BodyDownloads` counts large bodies itself. */
   readonly onBytes: (bytes: number) => void;
 }
 
@@ -80,7 +82,7 @@ export interface RangeSyncTask {
 }
 
 /**
- * `done`: a quorum was merged. `partial`: keys were skipped because the index is full; retry later. `failed`: the sync
+ * `done`: a quorum was merged. `partial`: some keys were skipped; retry later. `failed`: the sync
  * was interrupted; retry later. `superseded`: the local epoch advanced.
  */
 export type SyncOutcome = 'done' | 'partial' | 'failed' | 'superseded';
@@ -290,7 +292,7 @@ export class RangeSync {
         local.splice(0, this.#options.recordKeysMax).map((entry) => this.#writeBackLocal(entry)),
       );
       if (!this.#isEpochCurrent()) return 'superseded';
-      if (results.includes('failed')) return 'failed';
+      if (results.includes('partial')) this.#isPartial = true;
     }
     // Fetch the next batch while the previous one is being written.
     let pendingWrite: Promise<SyncOutcome> = Promise.resolve('done');
@@ -340,7 +342,7 @@ export class RangeSync {
     const name = await store.findName(merged.key);
     if (name === null || summary === null || summary.kind === 'none') return 'done';
     const decision = this.#decideAction(merged, merged.accepted, summary.kind);
-    return decision.kind !== 'write-back' || (await writeBack(name, decision.above)) ? 'done' : 'failed';
+    return decision.kind !== 'write-back' || (await writeBack(name, decision.above)) ? 'done' : 'partial';
   }
 
   async #fetchRecords(source: PeerTarget, keys: readonly ObjectKey[]): Promise<RecordsReply | null> {
@@ -356,8 +358,8 @@ export class RangeSync {
   }
 
   /**
-   * Stores one record and its body (R10). A large body is downloaded first, so that no await separates the ballot
-   * checks from the accept.
+   * Stores one record and its body, unless that is lost (R10). A body that is not in the frame is downloaded first, so
+   * that no await separates the ballot checks from the accept.
    */
   async #copyRecord(
     transferredRecord: TransferredRecord,
@@ -365,42 +367,29 @@ export class RangeSync {
     frameBody: Buffer | null,
     source: PeerTarget,
   ): Promise<SyncOutcome> {
-    const { store, rules } = this.#deps;
-    const { key, name, ballot, record } = transferredRecord;
-    if (isCorruptCopy(record)) {
-      // A write-back takes the value from another replica or, during a rebalance, moves it as a lost record. Otherwise
-      // the source repairs its own copy, so a failure need not hold up the range.
-      const isResolved = await this.#deps.writeBack(name, merged.promised);
-      return isResolved || !this.#task.isRebalancing ? 'done' : 'failed';
-    }
-    const largeBody = record.kind === 'object' && record.body.where === 'file' ? record.body : null;
+    const { store, rules, lostBodies } = this.#deps;
+    const { key, name, ballot, record, bodyOffset, bodyLength } = transferredRecord;
+    const body = record.kind === 'object' ? record.body : null;
+    const bytes = (frameBody ?? Buffer.alloc(0)).subarray(bodyOffset, bodyOffset + bodyLength);
+    const isInFrame = body?.where === 'inline' && matchesBody(body, bytes);
     for (;;) {
       const decision = this.#decideAction(merged, ballot, record.kind);
-      if (decision.kind === 'write-back') return (await this.#deps.writeBack(name, decision.above)) ? 'done' : 'failed';
+      if (decision.kind === 'write-back') return (await this.#deps.writeBack(name, decision.above)) ? 'done' : 'partial';
       if (decision.kind !== 'copy') return 'done';
-      if (largeBody === null || !rules.repairRespectsPromise || isBodyStored(store, key, largeBody)) break;
-      if (
-        (await this.#deps.downloads.download({
-          key,
-          name,
-          body: largeBody,
-          holders: this.#listHolders(source),
-          isBackground: true,
-        })) !== 'stored'
-      )
-        return 'failed';
+      if (body === null || isInFrame || !rules.repairRespectsPromise) break;
+      if (isBodyStored(store, key, body) || lostBodies.isLost(key, body.bodyId)) break;
+      const task = { key, name, body, holders: this.#listHolders(source), isBackground: true };
+      const result = await lostBodies.download(task);
+      // A full disk would fail every other key too.
+      if (result === 'failed') return store.checkCapacity(key, 'replica') === null ? 'partial' : 'failed';
+      this.#deps.onDownloaded?.(body.size);
       // The epoch and the key's Paxos state may have changed during the download.
       if (!this.#isEpochCurrent()) return 'superseded';
     }
     const bodyWrites: Promise<void>[] = [];
-    if (largeBody === null && record.kind === 'object' && !isBodyStored(store, key, record.body)) {
-      const bytes = (frameBody ?? Buffer.alloc(0)).subarray(
-        transferredRecord.bodyOffset,
-        transferredRecord.bodyOffset + transferredRecord.bodyLength,
-      );
-      if (bytes.length !== record.body.size || hash('sha256', bytes, 'hex') !== record.body.sha256) return 'failed';
+    if (isInFrame && !isBodyStored(store, key, body)) {
       this.#deps.onBytes(bytes.length);
-      bodyWrites.push(store.stage(key, record.body.bodyId, bytes));
+      bodyWrites.push(store.stage(key, body.bodyId, bytes));
     }
     // A nearly full volume rejects the body but would accept the record, which would leave a record without a body
     // (R6). `stage` updates `hasBody` synchronously, so the rejection can be detected here.
@@ -414,6 +403,7 @@ export class RangeSync {
       if (code === 'DHT_ERR_DISK_FULL' || code === 'DHT_ERR_OVERLOADED') return 'failed';
       throw error;
     }
+    lostBodies.refresh(key, name);
     return this.#isEpochCurrent() ? 'done' : 'superseded';
   }
 

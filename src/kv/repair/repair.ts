@@ -34,6 +34,7 @@ import { CorruptionRepair, type CorruptionRepairOptions } from './corruption-rep
 import { HintStore, type HintStoreOptions, type HintCause } from './hint-store.ts';
 import { HintSender, type HintSenderOptions } from './hint-sender.ts';
 import { KeyRepair, type KeyRepairOptions } from './key-repair.ts';
+import { LostBodyRecheck } from './lost-body-recheck.ts';
 import type { WriteBackKeyFn } from './minority-record.ts';
 import { ReplicaCleanup } from './replica-cleanup.ts';
 import { RepairMetrics } from './repair-metrics.ts';
@@ -108,6 +109,7 @@ export class Repair {
   readonly #hintSender: HintSender;
   readonly #tombstoneGc: TombstoneGc;
   readonly #source: RepairSource;
+  readonly #lostBodyRecheck: LostBodyRecheck;
   #hintLostAt: MonotonicMs | null = null;
 
   constructor(deps: RepairDeps, options: RepairOptions) {
@@ -133,9 +135,10 @@ export class Repair {
       { intervalMs: options.hints.intervalMs, callTimeoutMs },
     );
     this.keys = new KeyRepair(
-      { ...syncDeps, hasSpaceForRepair, random: random.fork('key repair'), onAttempt: metrics.recordKeyRepair },
+      { ...syncDeps, lostItems: deps.lostItems, hasSpaceForRepair, random: random.fork('key repair'), onAttempt: metrics.recordKeyRepair },
       { ...pageOptions, ...options.keyRepair },
     );
+    this.#lostBodyRecheck = new LostBodyRecheck({ ...syncDeps, log, lostItems: deps.lostItems, keys: this.keys });
     this.catchUp = new CatchUp(
       { ...syncDeps, log, state: store, onTransfer: metrics.recordTransfer, onCaughtUp, isRestorePending },
       { ...pageOptions, retryMs, rangeConcurrency },
@@ -186,6 +189,7 @@ export class Repair {
 
   start(): void {
     this.#tombstoneGc.start();
+    void this.#lostBodyRecheck.run();
   }
 
   /** Resumes after a restart. The node may have missed writes and may hold ranges that it no longer replicates. */
@@ -252,7 +256,7 @@ function buildSyncDeps({
     store,
     views,
     rules,
-    downloads: transfers.downloads,
+    lostBodies: transfers.lostBodies,
     sleeper: transfers.sleeper,
     throttle: transfers.rate.throttleReceive,
     onBytes: transfers.recordReceived,

@@ -7,11 +7,14 @@
  * counts as an acknowledgment. For a live object, all replicas must report the purge, because purges are tracked per
  * hash bucket and a single report may refer to another key.
  *
+ * No replica acknowledges a lost body. This node keeps whatever it has of one, which does not block cleanup.
+ *
  * A record that no majority holds even though all replicas replied is a "minority record"; minority-record.ts resolves
  * it. A leaving node exits once cleanup is complete. Source: protocol#cleanup, R15, I19.
  */
-import { isZeroBallot } from '../../common/domain/ballot.ts';
+import { compareBallots, isZeroBallot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ID_HEX_LENGTH, type BodyId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { ObjectKey, TokenRange } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -22,6 +25,7 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
 import { getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
+import type { LostBodies } from '../bodies/lost-bodies.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 import { resolveMinorityRecord, type WriteBackKeyFn } from './minority-record.ts';
 
@@ -32,6 +36,7 @@ export interface ReplicaCleanupDeps {
   readonly store: RegisterStore;
   readonly views: ViewSource;
   readonly rules: Rules;
+  readonly lostBodies: Pick<LostBodies, 'query'>;
   readonly writeBackKey: WriteBackKeyFn;
   readonly onDone: () => void;
 }
@@ -47,9 +52,14 @@ export interface ReplicaCleanupOptions {
 
 /**
  * `all`: every replica acknowledged the record. `minority`: all replied, but no majority holds it. `pending`: some
- * replicas did not reply or are still catching up.
+ * replicas did not reply or are still catching up. `kept`: all store the record, but its body is lost.
  */
-type AckStatus = 'all' | 'minority' | 'pending';
+type AckStatus = 'all' | 'minority' | 'pending' | 'kept';
+
+/** How often kept chunks are checked for whether their body has been repaired or replaced. */
+const KEPT_RETRY_MS = 60_000;
+/** Stands for the body of a tombstone, which every replica reports as absent. */
+const NO_BODY_ID = '0'.repeat(ID_HEX_LENGTH) as BodyId;
 
 export class ReplicaCleanup {
   readonly #deps: ReplicaCleanupDeps;
@@ -57,6 +67,9 @@ export class ReplicaCleanup {
   #passId = 0;
   #retryTimer: Timer | null = null;
   #writeBacksLeft = 0;
+  /** Keys whose write-back failed. They wait until the other keys have had their turn. */
+  readonly #failedKeys = new Set<ObjectKey>();
+  #hasKeptChunks = false;
   #keysLeft = 0;
   #bytesLeft = 0;
   #isDone = false;
@@ -97,8 +110,8 @@ export class ReplicaCleanup {
     });
   }
 
-  #scheduleRetry(passId: number, layout: Layout): void {
-    this.#retryTimer = this.#deps.clock.after(this.#options.retryMs, () => {
+  #scheduleRetry(passId: number, layout: Layout, delayMs = this.#options.retryMs): void {
+    this.#retryTimer = this.#deps.clock.after(delayMs, () => {
       this.#startPass(passId, layout);
     });
   }
@@ -107,6 +120,7 @@ export class ReplicaCleanup {
     const self = this.#deps.views.current()?.self;
     let keysLeft = 0;
     this.#writeBacksLeft = this.#options.maxWriteBacksPerPass;
+    this.#hasKeptChunks = false;
     let bytesLeft = 0;
     let released = 0;
     for (const range of getAllReplicaSets(layout)) {
@@ -120,6 +134,7 @@ export class ReplicaCleanup {
       }
     }
     if (passId !== this.#passId) return;
+    if (this.#writeBacksLeft > 0) this.#failedKeys.clear();
     this.#keysLeft = keysLeft;
     this.#bytesLeft = bytesLeft;
     if (released > 0)
@@ -129,8 +144,9 @@ export class ReplicaCleanup {
         epoch: layout.epoch,
       });
     this.#isDone = keysLeft === 0;
-    if (this.#isDone) this.#deps.onDone();
-    else this.#scheduleRetry(passId, layout);
+    if (!this.#isDone) return this.#scheduleRetry(passId, layout);
+    if (this.#hasKeptChunks) this.#scheduleRetry(passId, layout, KEPT_RETRY_MS);
+    this.#deps.onDone();
   }
 
   /** Resolves to null if a newer layout superseded the pass. */
@@ -147,7 +163,7 @@ export class ReplicaCleanup {
       if (passId !== this.#passId) return null;
       const { entries, isLast } = store.scan(subrange, after, this.#options.pageEntriesMax);
       if (entries.length > 0) {
-        const ackStatuses = await this.#collectAcks(layout, range, entries);
+        const ackStatuses = await this.#resolveLostBodies(range, entries, await this.#collectAcks(layout, range, entries));
         const isDeletable = ackStatuses.map((status) => status === 'all' || !this.#deps.rules.cleanupRequiresAllAcks);
         const isKept = await this.#resolveMinorityRecords(layout, entries, ackStatuses, isDeletable);
         // A newer layout may have made this node a replica of these keys again.
@@ -166,6 +182,33 @@ export class ReplicaCleanup {
     }
   }
 
+  /** Updates the status of the records that every replica stores or has superseded, but without a body. */
+  async #resolveLostBodies(
+    range: ReplicaSets,
+    entries: readonly ScanEntry[],
+    ackStatuses: readonly AckStatus[],
+  ): Promise<readonly AckStatus[]> {
+    const { store, lostBodies } = this.#deps;
+    const suspects = entries.flatMap((entry, index) =>
+      ackStatuses[index] === 'minority' ? [{ ...entry, bodyId: entry.bodyId ?? NO_BODY_ID, index }] : [],
+    );
+    if (suspects.length === 0) return ackStatuses;
+    const refs = suspects.map(({ key, bodyId }) => ({ key, bodyId }));
+    const replies = await Promise.all(range.new.map((nodeId) => lostBodies.query(nodeId, refs)));
+    const statuses = [...ackStatuses];
+    for (const [i, { key, bodyId, accepted, index }] of suspects.entries()) {
+      const reports = replies.map((reply) => reply?.[i]);
+      if (!reports.every((report) => report !== undefined && compareBallots(report.accepted, accepted) >= 0)) continue;
+      const states = reports.map((report) => report?.state);
+      if (states.every((state) => state === 'absent')) statuses[index] = 'all';
+      // The replicas have yet to establish the loss, or to download this node's intact copy.
+      else if (!states.every((state) => state === 'lost') || store.hasBody(key, bodyId)) statuses[index] = 'pending';
+      else statuses[index] = 'kept';
+    }
+    this.#hasKeptChunks ||= statuses.includes('kept');
+    return statuses;
+  }
+
   /**
    * Resolves minority records and sets `isDeletable` for those that can be dropped.
    *
@@ -177,15 +220,16 @@ export class ReplicaCleanup {
     ackStatuses: readonly AckStatus[],
     isDeletable: boolean[],
   ): Promise<readonly boolean[]> {
-    const isKept = entries.map(() => false);
+    const isKept = ackStatuses.map((status) => status === 'kept');
     await Promise.all(
       entries.map(async (entry, i) => {
-        if (ackStatuses[i] !== 'minority' || this.#writeBacksLeft === 0) return;
+        if (ackStatuses[i] !== 'minority' || this.#writeBacksLeft === 0 || this.#failedKeys.has(entry.key)) return;
         this.#writeBacksLeft -= 1;
         const result = await resolveMinorityRecord(this.#deps.store, this.#deps.writeBackKey, layout, entry);
         if (result === 'droppable') isDeletable[i] = true;
         if (result === 'kept') isKept[i] = true;
-        if (result !== 'failed')
+        if (result === 'failed') this.#failedKeys.add(entry.key);
+        else
           this.#deps.log.warn('Resolved a record that no majority of replicas held', {
             key: entry.key,
             end: result,

@@ -165,7 +165,8 @@ export class SyncSource {
     if (indexEntry === null || loaded === null) return null;
     const { name, record } = loaded;
     const isInline = record.kind === 'object' && record.body.where === 'inline';
-    const stored = isInline ? await store.readBody(key, record.body.bodyId, 0, record.body.size) : null;
+    // The receiver downloads a body that is left out.
+    const stored = isInline ? await store.readBody(key, record.body.bodyId, 0, record.body.size).catch(() => null) : null;
     return { key, name, ballot: indexEntry.accepted, record, bytes: stored?.bytes ?? NO_BYTES };
   }
 }

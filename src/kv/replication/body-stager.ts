@@ -82,11 +82,14 @@ export class BodyStager {
     if (view === null) return NOT_READY;
     const sets = findSets(view, sourceName);
     if (body.where === 'file') return await this.#link(request, view, sets);
-    const deps = getBodySourceDeps(this.#context);
+    let missCount = 0;
+    const deps = { ...getBodySourceDeps(this.#context), onMissing: () => missCount++ };
     const { callTimeoutMs } = this.#context.options;
     const bytes =
       request.bytes ?? (await fetchBody(deps, view.layout, sourceName, body, rankReplicas(view, sets), callTimeoutMs));
     if (bytes !== null) return this.#stageInline(name, bytes, body.sha256);
+    // The replicas accept a link without data only once they have established that its source is lost.
+    if (missCount > 0) return await this.#link(request, view, sets);
     return { kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: 'no replica returned the data to be copied' };
   }
 

@@ -59,6 +59,7 @@ import {
 import { isUnreadable, readWithRetry } from '../../storage/unreadable.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { BodyDownloads } from '../bodies/download.ts';
+import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
 import type { UploadSessions } from '../bodies/upload-sessions.ts';
@@ -76,6 +77,7 @@ export interface ReplicaDeps {
   readonly sleeper: Sleeper;
   readonly uploadSessions: UploadSessions;
   readonly downloads: BodyDownloads;
+  readonly lostBodies: LostBodies;
   readonly operations: StoreOperationMetrics;
   /** Called when a record could not be accepted because its body could not be downloaded. */
   readonly onMissingBody: (name: string) => void;
@@ -92,10 +94,10 @@ export interface ReplicaOptions {
   readonly hotKeys: HotKeyHistoryOptions;
 }
 
-const NO_NODES: readonly NodeId[] = [];
 /** For an ACCEPT that is re-evaluated in the background, with no caller waiting. */
 const NO_DEADLINE = 0;
 
+const NO_BODY_REPLY: BodyFetchReply = { kind: 'body-fetch-reply', hasBody: false, size: 0, body: null };
 const ADMITTED = { kind: 'admitted' } as const;
 
 /** The local state of the requested key's Paxos register, after the request has passed the epoch check. */
@@ -169,9 +171,9 @@ export class Replica {
     };
   }
 
-  /** Paxos phase 2. Fetches the body first if it is missing (R6). */
+  /** Paxos phase 2. Fetches the body first if it is missing, unless it is known to be lost (R6). */
   async accept(request: AcceptRequest, remainingMs: number): Promise<AcceptReply | StaleEpochReply | FaultReply> {
-    const { store, views, rules } = this.#deps;
+    const { store, views, rules, lostBodies } = this.#deps;
     const body = request.record.kind === 'object' ? request.record.body : null;
     const origin = getAcceptOrigin(request);
     let wasFetched = false;
@@ -180,7 +182,7 @@ export class Replica {
       const register = this.#resolveRegister(request.epoch, request.name);
       if (register.kind !== 'admitted') return register;
       const { key, layout, state } = register;
-      const hasBody = body === null || !rules.acceptNeedsBody || isBodyStored(store, key, body);
+      const hasBody = body === null || !rules.acceptNeedsBody || isBodyStored(store, key, body) || lostBodies.isLost(key, body.bodyId);
       const decision = decideAccept(state, request.ballot, hasBody, rules);
       switch (decision) {
         case 'reject':
@@ -214,13 +216,11 @@ export class Replica {
             break;
           }
           const bytes =
-            body === null || wasFetched
-              ? null
-              : await this.#fetchInlineBody(layout, request.name, body, request.holders, remainingMs);
+            body === null || wasFetched ? null : await this.#fetchInlineBody(register, request, body, remainingMs);
           if (body === null || bytes === null) return buildAcceptReply(request.epoch, 'body-missing', state.promised);
           wasFetched = true;
           // The log is ordered, so the body becomes durable before the record that references it.
-          await store.stage(key, body.bodyId, bytes, origin);
+          if (bytes !== 'lost') await store.stage(key, body.bodyId, bytes, origin);
           break;
         }
         default:
@@ -304,11 +304,13 @@ export class Replica {
    * is a fault, because callers conclude from `hasBody: false` that the data is lost.
    */
   async readBody(request: BodyFetchRequest): Promise<BodyFetchReply | FaultReply> {
-    const { store, views, sleeper } = this.#deps;
+    const { store, views, sleeper, lostBodies } = this.#deps;
     const layout = views.current()?.layout;
-    if (layout === undefined) return { kind: 'body-fetch-reply', hasBody: false, size: 0, body: null };
+    if (layout === undefined) return NO_BODY_REPLY;
     // Do not check `hasBody`: a body that was just replaced must remain readable until its readers finish.
     const key = objectKey(request.name, layout.keyBits);
+    // An empty read is a client's probe, which must fail before the response starts. Repair still gets intact chunks.
+    if (request.length === 0 && lostBodies.isLost(key, request.bodyId)) return NO_BODY_REPLY;
     try {
       const stored = await readWithRetry(
         () => store.readBody(key, request.bodyId, request.offset, Math.min(request.length, MAX_FRAME_BODY_BYTES)),
@@ -446,6 +448,7 @@ export class Replica {
     try {
       await this.#waitDurable(store.accept(key, name, ballot, record, getAcceptOrigin(request)));
       this.#hotKeyHistory.add(name, record.ops);
+      this.#deps.lostBodies.refresh(key, name);
       isOk = true;
     } finally {
       operations.end(record.kind === 'object' ? 'write' : 'delete', startedAt, isOk);
@@ -459,26 +462,19 @@ export class Replica {
     return Promise.resolve();
   }
 
-  #fetchInlineBody(
-    layout: Layout,
-    name: string,
+  async #fetchInlineBody(
+    { layout, key }: LocalRegister,
+    { name, holders }: AcceptRequest,
     body: RecordBody,
-    holders: readonly NodeId[],
     remainingMs: number,
-  ): Promise<Buffer | null> {
+  ): Promise<Buffer | 'lost' | null> {
     const timeoutMs = Math.min(this.#options.bodyFetchTimeoutMs, remainingMs);
-    const {
-      caller,
-      sleeper: { clock },
-    } = this.#deps;
-    return fetchBody(
-      { caller, clock, hedgeDelayMs: this.#options.bodyHedgeDelayMs },
-      layout,
-      name,
-      body,
-      this.#listPeers(holders, NO_NODES),
-      timeoutMs,
-    );
+    const { caller, sleeper, lostBodies } = this.#deps;
+    const peers = this.#listPeers(holders, findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all);
+    const deps = { caller, clock: sleeper.clock, hedgeDelayMs: this.#options.bodyHedgeDelayMs };
+    const bytes = await fetchBody(deps, layout, name, body, peers, timeoutMs);
+    // An inline body is a single chunk, so the replicas' reports alone show whether it is missing everywhere.
+    return bytes ?? ((await lostBodies.confirm(key, name, body.bodyId, true)) ? 'lost' : null);
   }
 
   /** Lists the nodes known to hold the body, then the remaining replicas, excluding this node. */

@@ -3,6 +3,7 @@
  * RPCs.
  */
 import type { Transfers } from '../bodies/transfers.ts';
+import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
 import { UploadSessions, type UploadSessionsOptions } from '../bodies/upload-sessions.ts';
 import { assertNever } from '../../common/domain/assert.ts';
@@ -58,6 +59,7 @@ export type ReplicationRequest = RequestOf<
   | 'ballots'
   | 'history'
   | 'body-fetch'
+  | 'body-states'
   | 'stage'
   | 'stage-end'
   | 'stage-abort'
@@ -74,6 +76,7 @@ export class Replication {
   readonly #replica: Replica;
   readonly #uploadSessions: UploadSessions;
   readonly #listSource: ListSource;
+  readonly #lostBodies: LostBodies;
 
   constructor(deps: ReplicationDeps, options: ReplicationOptions) {
     const { clock, random, meter, rules, caller, store, views, operations, transfers, getRepairListener } = deps;
@@ -90,8 +93,9 @@ export class Replication {
         'unknown.',
       ...declareLabels({ result: WRITE_RESULT_LABELS }),
     });
+    this.#lostBodies = transfers.lostBodies;
     this.#uploadSessions = new UploadSessions(
-      { store, views, sleeper: transfers.sleeper },
+      { store, views, sleeper: transfers.sleeper, lostBodies: transfers.lostBodies },
       { ...options.staging, chunkBytes: bodies.chunkBytes, progressTimeoutMs: bodies.progressTimeoutMs },
     );
     this.#replica = new Replica(
@@ -103,6 +107,7 @@ export class Replication {
         sleeper: transfers.sleeper,
         uploadSessions: this.#uploadSessions,
         downloads: transfers.downloads,
+        lostBodies: transfers.lostBodies,
         operations,
         onMissingBody: (name) => {
           getRepairListener().onMissingBody(name);
@@ -157,6 +162,8 @@ export class Replication {
         return this.#replica.readHistory(request);
       case 'body-fetch':
         return this.#replica.readBody(request);
+      case 'body-states':
+        return this.#lostBodies.handle(request);
       case 'inspect':
         return this.#replica.inspect(request, remainingMs);
       case 'stage':

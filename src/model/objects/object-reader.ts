@@ -160,7 +160,8 @@ export class ObjectReader {
   ): Promise<StoredVersion | null> {
     const key = new KeyRegisters(this.#deps.registers, name);
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const snapshot = await key.readHead(wantBody, consistency).catch(getLostRecord);
+      const reading = wantBody && id !== null ? key.readHeadPastLoss(consistency) : key.readHead(wantBody, consistency);
+      const snapshot = await reading.catch(getLostRecord);
       if ('kind' in snapshot) return await this.#readBehindLostHead(key, snapshot, bucketId, id, wantBody);
       const { head, found } = snapshot;
       // It may be the only surviving copy of the object (decodeHead), so it must not pass for a missing key.
@@ -170,6 +171,7 @@ export class ObjectReader {
         if (!isInBucket(head, bucketId)) return await this.#hideForeignKey(name, head);
         if (head.bucket.id !== bucketId)
           await this.#deps.buckets.checkNotDeleted({ name: splitName(name)?.bucket ?? '', id: bucketId });
+        if (id === current.id && snapshot.bodyLoss) throw snapshot.bodyLoss;
         if (id === null || id === current.id) return { version: current, revision, register: found };
         const noncurrent = await readNoncurrent(key, head, id, wantBody);
         if (noncurrent !== null) return noncurrent;

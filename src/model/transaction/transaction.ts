@@ -249,7 +249,7 @@ class Transaction {
 
   async #retry(onConflict: () => Promise<void>): Promise<Commit | null> {
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const snapshot = await this.#key.readHead(this.#request.body !== undefined);
+      const snapshot = await (this.#request.body === undefined ? this.#key.readHead() : this.#key.readHeadPastLoss());
       const bucketState = await this.#checkBucket(snapshot.head);
       if (bucketState === 'purge') {
         await purgeCurrent(this.#deps, this.#key, snapshot);
@@ -447,7 +447,7 @@ function needsRows(change: Change | null): boolean {
 async function linkBody(key: KeyRegisters, { body }: Change): Promise<StagedBody | null> {
   if (typeof body === 'string') return null;
   const row = toVersionRow(body.seq);
-  const found = await key.readRow(row, true);
+  const found = await key.readRow(row);
   if (found === null) throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The record of a noncurrent version is missing.');
   return await key.copyBody(formatRowName(key.name, row), found, key.name);
 }

@@ -136,6 +136,7 @@ export class RequestRouter implements RequestHandler {
       case 'ballots':
       case 'history':
       case 'body-fetch':
+      case 'body-states':
       case 'stage':
       case 'stage-end':
       case 'stage-abort':

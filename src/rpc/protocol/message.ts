@@ -14,6 +14,7 @@ import { HEALTH_MESSAGES } from './health-messages.ts';
 import { HISTORY_MESSAGES } from './history-messages.ts';
 import { LAYOUT_MESSAGES } from './layout-messages.ts';
 import { LIST_MESSAGES } from './list-messages.ts';
+import { LOST_BODY_MESSAGES } from './lost-body-messages.ts';
 import type { Channel, MessageEntry, RequestOptions } from './message-entry.ts';
 import { REGISTER_MESSAGES } from './register-messages.ts';
 import { REPAIR_MESSAGES } from './repair-messages.ts';
@@ -39,6 +40,7 @@ export const MESSAGES = {
   ...REGISTER_MESSAGES,
   ...TRANSFER_MESSAGES,
   ...STAGE_MESSAGES,
+  ...LOST_BODY_MESSAGES,
   ...LIST_MESSAGES,
   ...REPAIR_MESSAGES,
   ...RESTORE_MESSAGES,
@@ -117,6 +119,8 @@ export type PurgeRequest = MessageByKind['erase'];
 export type PurgeReply = MessageByKind['erase-reply'];
 export type BodyFetchRequest = MessageByKind['body-fetch'];
 export type BodyFetchReply = MessageByKind['body-fetch-reply'];
+export type BodyStatesRequest = MessageByKind['body-states'];
+export type BodyStatesReply = MessageByKind['body-states-reply'];
 export type PageRequest = MessageByKind['page'];
 export type PageReply = MessageByKind['page-reply'];
 export type RecordsRequest = MessageByKind['records'];

@@ -11,14 +11,15 @@ export function createSyncSource({ store, views }: ReplicaNode, pageEntriesMax: 
 }
 
 /** Returns the dependencies that every kind of repair on this node needs. `call` stubs the peer RPC. */
-export function buildSyncDeps({ store, views, downloads }: ReplicaNode, call: unknown) {
+export function buildSyncDeps({ store, views, lostBodies, lostItems }: ReplicaNode, call: unknown) {
   const caller = { call: call as PeerCaller['call'] };
   return {
     ...UNTHROTTLED,
     caller,
     store,
     views,
-    downloads,
+    lostBodies,
+    lostItems,
     onBytes: () => undefined,
     onRecordsStreamed: () => undefined,
   };

@@ -60,6 +60,7 @@ class Fixture {
         store: previousReplica.store,
         views: previousReplica.views,
         rules: ALL_RULES,
+        lostBodies: previousReplica.lostBodies,
         writeBackKey: () => Promise.resolve(this.writeBackResult),
         onDone: () => {
           this.doneCount++;

@@ -458,6 +458,20 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     freesSpace: fc.boolean(),
   }),
   'link-reply': fc.record({ kind: literal('link-reply'), isStored: fc.boolean() }),
+  'body-states': fc.record({
+    kind: literal('body-states'),
+    entries: fc.array(fc.record({ key, bodyId }), { maxLength: 3 }),
+  }),
+  'body-states-reply': fc.record({
+    kind: literal('body-states-reply'),
+    reports: fc.array(
+      fc.record({
+        state: fc.constantFrom('absent', 'intact', 'damaged', 'lost', 'linked', 'linked-to-damaged'),
+        accepted: ballot,
+      }),
+      { maxLength: 3 },
+    ),
+  }),
   turn: fc.record({ kind: literal('turn'), name, nodeId }),
   'turn-reply': fc.record({ kind: literal('turn-reply'), isGranted: fc.boolean(), promised: ballot }),
   'turn-release': fc.record({ kind: literal('turn-release'), name, nodeId }),

@@ -1,0 +1,34 @@
+/** Messages with which replicas establish that a body is lost. Source: protocol#lost-bodies. */
+import { defineMessages } from './message-entry.ts';
+import * as field from './message-fields.ts';
+import { MAX_PAGE_ENTRIES } from './transfer-messages.ts';
+
+const bodyReport = field.struct({
+  /**
+   * `intact`: stored, with no known damage. `damaged`: the accepted record references the body, but it is corrupt or
+   * missing. `lost`: damaged, and the receiver has established the loss. `linked`: a link that holds whatever the
+   * receiver has of its source. `linked-to-damaged`: such a link, whose source is `damaged`. `absent`: none of these.
+   */
+  state: field.oneOf(['absent', 'intact', 'damaged', 'lost', 'linked', 'linked-to-damaged']),
+  /** The key's accepted ballot, which is durable. */
+  accepted: field.ballot,
+});
+export type BodyReport = field.ValueOf<typeof bodyReport>;
+
+const bodyRef = field.struct({ key: field.key, bodyId: field.bodyId });
+
+export const LOST_BODY_MESSAGES = defineMessages({
+  'body-states': {
+    type: 0xf2,
+    minVersion: 8,
+    channel: 'data',
+    replies: ['body-states-reply'],
+    fields: { entries: field.bodyList(bodyRef, MAX_PAGE_ENTRIES, field.KEY_BYTES + 16) },
+  },
+  'body-states-reply': {
+    type: 0xf3,
+    minVersion: 8,
+    /** One report per entry, in order. */
+    fields: { reports: field.bodyList(bodyReport, MAX_PAGE_ENTRIES, 1 + field.BALLOT_BYTES) },
+  },
+});
