@@ -62,6 +62,7 @@ export async function openVersion(request: S3Request, authz: Authorization, want
     wantBody,
     versionId,
     customerKey,
+    isPartial: request.header('range') !== null,
   });
   if (found.kind === 'absent') throw notFoundError(request, found.marker, versionId);
   return found;

@@ -32,6 +32,8 @@ export interface ReadOptions extends Omit<GetRequest, 'name'> {
   readonly versionId: string | null;
   /** Required for an SSE-C object. */
   readonly customerKey: CustomerKey | null;
+  /** The caller reads only a range, which may be intact although the body is lost. */
+  readonly isPartial?: boolean;
 }
 
 export interface FoundMetadata {
@@ -84,6 +86,16 @@ export class ObjectReader {
 
   /** Opens a version. @throws ModelError InvalidRequest for a wrong SSE-C key, KmsKeyDisabled, or InvalidArgument. */
   async get(authz: Authorization, options: ReadOptions): Promise<FoundObject | Absent> {
+    try {
+      return await this.#open(authz, options);
+    } catch (error) {
+      if (options.isPartial !== true || !(error instanceof DhtError) || error.code !== 'DHT_ERR_DATA_LOST') throw error;
+      const found = await this.#open(authz, { ...options, wantBody: false });
+      return found.kind === 'absent' ? found : { ...found, open: (range) => openVerified(found.open, range) };
+    }
+  }
+
+  async #open(authz: Authorization, options: ReadOptions): Promise<FoundObject | Absent> {
     const { name } = authz;
     const stored = await this.#readAuthorized(authz, options.versionId, options);
     if (stored?.version.kind !== 'object') return toAbsent(stored);
@@ -241,6 +253,27 @@ async function readNoncurrent(
   const register = await key.readRow(row, wantBody);
   const version = register && overlayPending(head, row, decodeVersionRow(register.record).version);
   return register !== null && version?.id === id ? { version, revision: head.revision, register } : null;
+}
+
+/** Reads the range twice, so that a lost chunk fails the first `next`, before a response has started. */
+function openVerified(open: FoundObject['open'], range: ByteRange): BodyReader {
+  const [probe, reader] = [open(range), open(range)];
+  let isVerified = false;
+  return {
+    next: async () => {
+      while (!isVerified) {
+        const chunk = await probe.next();
+        if (chunk === null) isVerified = true;
+        else probe.free?.(chunk);
+      }
+      return await reader.next();
+    },
+    free: (chunk) => reader.free?.(chunk),
+    cancel: () => {
+      probe.cancel();
+      reader.cancel();
+    },
+  };
 }
 
 /** Rechecks access, because the object may have been overwritten since authorization. */

@@ -60,12 +60,14 @@ import {
 } from '../transaction/plans.ts';
 import type { Commit, TransactionRequest, Transactions } from '../transaction/transaction.ts';
 import type { FoundObject } from './object-reader.ts';
+import type { UploadData } from '../uploads/upload-data.ts';
 
 export interface ObjectsDeps extends BodyPipelineDeps {
   readonly transactions: Transactions;
   readonly buckets: Buckets;
   readonly quotas: Quotas;
   readonly ciphers: Ciphers;
+  readonly uploadData: Pick<UploadData, 'checkParts'>;
 }
 
 export interface WriteOptions {
@@ -326,6 +328,8 @@ export class Objects {
     checkMetadataSize(request);
     const { metadata, protection } = request;
     const { content } = source.version;
+    // Opening the source has checked only its own body, and a copy must not share lost parts.
+    if (content.data.kind === 'upload') await this.#deps.uploadData.checkParts(authz.name, content.data);
     const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
     const guard = createGuard(authz, request.precondition ?? null, 'key');
     const draft: ObjectDraft = { kind: 'object', content, metadata, protection };

@@ -1,5 +1,6 @@
 /** Reads multipart objects. A version names the manifest of its upload, which lists parts that never change. */
 import { LRUCache } from 'lru-cache';
+import pMap from 'p-map';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
@@ -39,6 +40,7 @@ const MAX_CACHED_BYTES = 20 * 2 ** 20;
 const MAX_LOADING_BYTES = 16 * 2 ** 20;
 /** Parts that a download looks up in the manifest at a time. */
 const WINDOW_PARTS = 64;
+const PART_CHECK_CONCURRENCY = 16;
 
 export class UploadData {
   readonly #deps: UploadDataDeps;
@@ -75,6 +77,17 @@ export class UploadData {
     const manifest = await this.readManifest({ name, id: uploadId }, manifestId);
     if (manifest === null) throw createDeletedError();
     return manifest.parts;
+  }
+
+  /** @throws DhtError DHT_ERR_DATA_LOST if a part is known to be lost, or another code if that cannot be checked. */
+  async checkParts(name: string, data: MultipartData): Promise<void> {
+    const upload = { name, id: data.uploadId };
+    // A missing part means that the version was deleted, which the caller's commit detects.
+    const manifest = await this.readManifest(upload, data.manifestId);
+    const check = async (part: ManifestPart): Promise<void> => {
+      await this.#read(part.register ?? formatPartName(upload, part));
+    };
+    await pMap(manifest?.parts ?? [], check, { concurrency: PART_CHECK_CONCURRENCY });
   }
 
   /** Returns null if the manifest does not exist. @throws DhtError */

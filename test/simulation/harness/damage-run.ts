@@ -6,7 +6,7 @@
  * - An object whose chunks are each intact somewhere is readable before it is repaired, and then becomes intact on
  *   every replica.
  * - If a chunk is intact nowhere, the other chunks stay readable, and the object recovers when the chunk returns.
- * - Undamaged objects are unaffected.
+ * - Undamaged objects are unaffected, and joins, leaves and disk replacements complete with lost bodies present.
  * - After repair, a join or a disk replacement, the copies of an object share one file on each node.
  *
  * Source: protocol#corruption.
@@ -88,7 +88,8 @@ class DamageRun {
     for (let i = 0; i < OBJECTS; i++) this.#objects.push(await this.#store(`object ${i}`));
     await this.#waitForRepair();
     for (let round = 0; round < ROUNDS && !this.#sim.hasFailed(); round++) await this.#runRound();
-    if (this.#cluster.nodes().length >= 3 && !this.#sim.hasFailed()) await this.#replaceDisk();
+    if (this.#cluster.nodes().length >= 3 && !this.#sim.hasFailed()) await this.#changeMembers(() => this.#replaceDisk());
+    if (this.#cluster.nodes().length === 4 && !this.#sim.hasFailed()) await this.#changeMembers(() => this.#leave());
     this.#cluster.stopChecks();
   }
 
@@ -96,15 +97,11 @@ class DamageRun {
     const random = this.#random;
     const hasJoin = this.#cluster.nodes().length < 4 && chance(random, 0.3);
     for (const object of this.#objects.slice(1)) {
-      if (hasJoin || chance(random, 0.7)) {
+      if (chance(random, 0.7)) {
         const replicas = this.#findReplicas(object);
         // A node rebuilds a file without checksums only while it is a replica.
         object.needsRebuild = damageRecoverably(random, replicas, object, !hasJoin, (kind) => this.#count(kind));
-      } else {
-        this.#count('lost chunk');
-        object.lostAt = random.intBelow(object.size);
-        flipEverywhere(this.#cluster.nodes(), object.bodyId, object.lostAt);
-      }
+      } else this.#loseChunk(object);
     }
     if (chance(random, 0.7)) await this.#checkReads();
     if (hasJoin) this.#join();
@@ -113,8 +110,21 @@ class DamageRun {
     if (this.#objects.some(({ lostAt }) => lostAt !== null)) await this.#sim.clock.sleep(LOST_FOR_MS);
     await this.#checkReads();
     await this.#waitForRepair();
+    await this.#restoreLostChunks();
+  }
+
+  #loseChunk(object: StoredObject): void {
+    this.#count('lost chunk');
+    object.lostAt = this.#random.intBelow(object.size);
+    flipEverywhere(this.#cluster.nodes(), object.bodyId, object.lostAt);
+    for (const node of this.#cluster.nodes()) node.expectLostBodies();
+  }
+
+  async #restoreLostChunks(): Promise<void> {
     for (const object of this.#objects) {
-      if (object.lostAt !== null) restoreBit(pick(random, this.#findReplicas(object)), object.bodyId, object.lostAt);
+      // A new replica has no file of a lost body, and a previous replica keeps its file.
+      const holders = this.#cluster.nodes().filter((node) => findBodyPaths(node, object.bodyId).length > 0);
+      if (object.lostAt !== null) restoreBit(pick(this.#random, holders), object.bodyId, object.lostAt);
       object.lostAt = null;
       object.needsRebuild = false;
     }
@@ -122,10 +132,30 @@ class DamageRun {
     await this.#checkReads();
   }
 
+  /** Rebalancing with a lost body must complete, and leave the other objects fully replicated. */
+  async #changeMembers(change: () => Promise<void> | void): Promise<void> {
+    if (chance(this.#random, 0.5)) this.#loseChunk(assertDefined(this.#objects[1], 'an object'));
+    await change();
+    await this.#waitForQuiescence();
+    await this.#waitForRepair();
+    await this.#checkReads();
+    await this.#restoreLostChunks();
+  }
+
+  async #leave(): Promise<void> {
+    this.#count('leave');
+    const node = pick(this.#random, this.#cluster.nodes());
+    await node.instance()?.service.leave();
+    if (!(await this.#sim.waitUntil(() => node.instance()?.status().state === 'left', TIMEOUT_MS, 50)))
+      throw new Error(`${node.name} has not left.`);
+    await node.stopIfLeft();
+  }
+
   #join(): void {
     this.#count('join');
     const seeds = this.#cluster.nodes().map(({ name }) => name);
-    this.#cluster.add({ host: 'node', port: seeds.length + 1, seeds, bootstrapExpect: 1 });
+    const node = this.#cluster.add({ host: 'node', port: seeds.length + 1, seeds, bootstrapExpect: 1 });
+    if (this.#objects.some(({ lostAt }) => lostAt !== null)) node.expectLostBodies();
   }
 
   async #interruptRepair(): Promise<void> {
@@ -144,15 +174,12 @@ class DamageRun {
     for (const other of nodes) other.start();
   }
 
-  async #replaceDisk(): Promise<void> {
+  #replaceDisk(): void {
     this.#count('wipe');
     const nodes = this.#cluster.nodes();
     const node = pick(this.#random, nodes);
     node.wipe(nodes.filter((other) => other !== node).map(({ name }) => name));
     node.start();
-    await this.#waitForQuiescence();
-    await this.#waitForRepair();
-    await this.#checkReads();
   }
 
   async #store(name: string): Promise<StoredObject> {
@@ -199,14 +226,14 @@ class DamageRun {
       }
       if (failure !== 'DHT_ERR_DATA_LOST') this.#sim.fail(`reading the lost "${name}" gave ${failure ?? 'no error'}`);
       const offset = lostAt < chunkBytes ? chunkBytes : 0;
-      const rangeFailure = await this.#read(object, name, { offset, length: Math.min(chunkBytes, size - offset) });
+      const rangeFailure = await this.#read(object, name, { offset, length: Math.min(chunkBytes, size - offset) }, false);
       if (rangeFailure !== null) this.#sim.fail(`an intact chunk of "${name}" can't be read: ${rangeFailure}`);
     }
   }
 
   /** Returns the error code, or null if the read succeeds. Fails the run on wrong bytes. */
-  async #read({ bytes }: StoredObject, name: string, range: ByteRange): Promise<string | null> {
-    const found = await this.#pickRegisters().get({ name, consistency: 'linearizable', wantBody: true });
+  async #read({ bytes }: StoredObject, name: string, range: ByteRange, wantBody = true): Promise<string | null> {
+    const found = await this.#pickRegisters().get({ name, consistency: 'linearizable', wantBody });
     if (found.kind !== 'found') return found.kind === 'absent' ? found.kind : found.code;
     const reader = found.open(range);
     let { offset } = range;

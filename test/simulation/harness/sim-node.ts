@@ -141,6 +141,7 @@ export class SimNode {
   /** Durable log position when the last process ended. */
   #previousLogPosition = 0;
   #mayExit = false;
+  #expectsLostBodies = false;
 
   constructor(deps: SimNodeDeps, nodeConfig: SimNodeConfig) {
     this.#deps = deps;
@@ -402,9 +403,14 @@ export class SimNode {
     await this.stop();
   }
 
+  /** Allows records without their body, which a node copies if the body is lost on the other replicas. */
+  expectLostBodies(): void {
+    this.#expectsLostBodies = true;
+  }
+
   /** Whether injected corruption may have destroyed this body, in its own file or inline in the log. */
   mayHaveLostBody(bodyId: BodyId): boolean {
-    return this.disk.isCorrupt(bodyId) || this.disk.hasCorruptFile(SEGMENT_SUFFIX);
+    return this.#expectsLostBodies || this.disk.isCorrupt(bodyId) || this.disk.hasCorruptFile(SEGMENT_SUFFIX);
   }
 
   async #checkBodies(process: NodeProcess, { store }: NodeInstance): Promise<void> {

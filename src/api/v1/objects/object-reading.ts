@@ -33,7 +33,7 @@ export async function readObject(
   if (consistency !== 'linearizable' && consistency !== 'one')
     return context.reject('DHT_ERR_REQUEST_INVALID', `Invalid consistency "${consistency}". Use linearizable or one.`);
   const options = { consistency, wantBody: method === 'GET', versionId: null, customerKey: null } as const;
-  const object = await store.reader.get(authz, options);
+  const object = await store.reader.get(authz, { ...options, isPartial: context.req.headers.range !== undefined });
   if (object.kind === 'found') return await sendObject(context, object, method, store.clusterTime.getTimestamp());
   context.sendProblem(
     'DHT_ERR_NOT_FOUND',

@@ -185,7 +185,9 @@ describe('bodies', () => {
     await store.stage(KEY, BODY_ID, BODY);
     await replica.accept(buildAccept(cluster, 5), 1_000);
     store.corruptBody(BODY_ID, null);
+    cluster.injectFault = () => 'lose-request';
     expect(await replica.accept(buildAccept(cluster, 5), 1_000)).toMatchObject({ state: 'body-missing' });
+    cluster.injectFault = () => undefined;
     await cluster.node(1).store.stage(KEY, BODY_ID, BODY);
     expect(await replica.accept(buildAccept(cluster, 5), 1_000)).toMatchObject({ state: 'accepted' });
     expect(store.hasBody(KEY, BODY_ID)).toBe(true);

@@ -1,0 +1,270 @@
+/** A body that is damaged on every replica affects only reads of itself. Source: protocol#lost-bodies. */
+import { describe, expect, test } from '@jest/globals';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { DhtError } from '../../../src/common/domain/error-catalog.ts';
+import { objectKey } from '../../../src/common/domain/hasher.ts';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import type { ObjectModel } from '../../../src/model/object-model.ts';
+import type { FoundObject } from '../../../src/model/objects/object-reader.ts';
+import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
+import { MemoryObjects } from '../../support/memory-objects.ts';
+import { authorizeOwner, createTestObjectStore } from '../../support/object-model-factory.ts';
+import { KEY_BITS, Scenario } from '../../support/scenario.ts';
+import { BUCKET, buildPut, LEGAL_HOLD, PLAIN_OBJECT } from '../../support/store-fixture.ts';
+import { createTestEncryption } from '../../support/test-encryption.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+import { runOnNodes } from './run-scenario.ts';
+
+type Damage = 'corrupt file' | 'missing file' | 'corrupt inline body';
+
+const MARKER = 'the bytes that get damaged';
+/** The marker is in the second chunk, so that the first one stays intact. */
+const LARGE = 'x'.repeat(270 * 1024) + MARKER;
+const SMALL = MARKER + 'y'.repeat(500);
+const DAMAGES: readonly Damage[] = ['corrupt file', 'missing file', 'corrupt inline body'];
+const DATA_LOST = 'DHT_ERR_DATA_LOST';
+const DETECTION_MS = 12_000;
+
+const getBody = (damage: Damage): string => (damage === 'corrupt inline body' ? SMALL : LARGE);
+
+/** Damages every copy of the marker on these nodes. */
+async function damageBodies(scenario: Scenario, nodes: readonly SimNode[], damage: Damage): Promise<void> {
+  await scenario.sleep(500);
+  const flips: (() => void)[] = [];
+  for (const node of nodes) {
+    node.expectLostBodies();
+    for (const [path, bytes] of node.disk.snapshot()) {
+      for (let at = bytes.indexOf(MARKER); at >= 0; at = bytes.indexOf(MARKER, at + 1)) {
+        const position = at;
+        if (damage === 'missing file') node.disk.remove(path);
+        else flips.push(() => node.disk.flipBit(path, position, 0));
+      }
+    }
+  }
+  for (const flip of flips) flip();
+  // The caches would repair it.
+  if (damage === 'corrupt inline body') await scenario.restartAll(nodes);
+}
+
+class Fixture {
+  readonly #scenario: Scenario;
+  readonly #node: SimNode;
+  readonly #models = new Map<unknown, ObjectModel>();
+
+  constructor(scenario: Scenario, node: SimNode | undefined) {
+    this.#scenario = scenario;
+    this.#node = assertDefined(node, 'a node');
+  }
+
+  /** The model on the node's current process. */
+  get model(): ObjectModel {
+    const { sim } = this.#scenario;
+    const registers = this.#scenario.getInstance(this.#node).service.objects;
+    const { ciphers } = createTestEncryption(registers, { clock: sim.clock, random: sim.random.fork('model') });
+    const model = this.#models.get(registers) ?? createTestObjectStore(new MemoryObjects(), 'node', sim.clock, { registers, ciphers });
+    this.#models.set(registers, model);
+    return model;
+  }
+
+  async createBucket(versioning: 'off' | 'enabled'): Promise<this> {
+    await this.model.buckets.create(BUCKET, { owner: 'anna', versioning }, true);
+    return this;
+  }
+
+  async put(key: string, body: string): Promise<string> {
+    return (await this.model.objects.put(authorizeOwner(BUCKET, key), buildPut(body))).version.id;
+  }
+
+  async open(key: string, versionId: string | null = null, wantBody = true, isPartial = false): Promise<FoundObject> {
+    const authz = Object.assign(authorizeOwner(BUCKET, key), { bucketId: (await this.model.buckets.get(BUCKET)).id });
+    const found = await this.model.reader.get(authz, { consistency: 'linearizable', wantBody, isPartial, versionId, customerKey: null });
+    if (found.kind === 'absent') throw new Error(`${key} is absent`);
+    return found;
+  }
+
+  /** Returns the body, or the error code. */
+  read(key: string, versionId: string | null = null): Promise<string> {
+    const readBody = async (found: FoundObject): Promise<string> =>
+      String(await readAllBytes(found.open({ offset: 0, length: found.version.content.size })));
+    return this.open(key, versionId).then(readBody).catch(toCode);
+  }
+
+  /** Returns the number of lost items on each running node. */
+  countLost(): number[] {
+    return this.#scenario.cluster.nodes().flatMap((node) => node.instance()?.lostItems.count ?? []);
+  }
+
+  async waitForLost(counts: readonly number[]): Promise<void> {
+    for (let i = 0; i < 200 && String(this.countLost()) !== String(counts); i++) await this.#scenario.sleep(500);
+    expect(this.countLost()).toEqual(counts);
+  }
+}
+
+function toCode(error: unknown): string {
+  if (error instanceof DhtError) return error.code;
+  throw error;
+}
+
+describe.each([1, 3])('on %d nodes', (count) => {
+  test.each(DAMAGES)('every change to a versioned key succeeds over a %s', async (damage) => {
+    await runOnNodes(count, async (scenario, nodes) => {
+      const fixture = await new Fixture(scenario, nodes[0]).createBucket('enabled');
+      const authz = authorizeOwner(BUCKET, 'a');
+      const older = await fixture.put('a', 'older');
+      const lost = await fixture.put('a', getBody(damage));
+      await damageBodies(scenario, nodes, damage);
+      await fixture.waitForLost(nodes.map(() => 1));
+      expect(await fixture.open('a').catch(toCode)).toBe(DATA_LOST);
+      expect((await fixture.open('a', null, false)).version.id).toBe(lost);
+      expect([await fixture.read('a', lost), await fixture.read('a', older)]).toEqual([DATA_LOST, 'older']);
+
+      const { objects } = fixture.model;
+      await objects.updateProtection(authz, null, { event: 'ObjectTagging:Put', change: () => ({ tags: [['k', 'v']] }) });
+      const newer = await fixture.put('a', 'newer');
+      expect([await fixture.read('a'), await fixture.read('a', lost)]).toEqual(['newer', DATA_LOST]);
+      await fixture.waitForLost(nodes.map(() => 1));
+      await objects.deleteVersion(authz, newer, { bypassesGovernance: false });
+      expect(await fixture.read('a')).toBe(DATA_LOST);
+      const { marker } = await objects.delete(authz, {});
+      expect(marker).not.toBeNull();
+      for (const set of [LEGAL_HOLD, { legalHold: 'OFF' } as const])
+        expect(await objects.updateProtection(authz, lost, { event: 'ObjectTagging:Put', change: () => set })).toBe(lost);
+      await objects.deleteVersion(authz, lost, { bypassesGovernance: false });
+      await fixture.waitForLost(nodes.map(() => 0));
+      expect(await fixture.read('a', older)).toBe('older');
+    });
+  });
+
+  test('the state survives a restart and a new version, and clears when the bytes return', async () => {
+    await runOnNodes(count, async (scenario, nodes) => {
+      const fixture = await new Fixture(scenario, nodes[0]).createBucket('enabled');
+      const lost = await fixture.put('a', LARGE);
+      await damageBodies(scenario, nodes, 'corrupt file');
+      await fixture.waitForLost(nodes.map(() => 1));
+      await fixture.put('a', 'newer');
+      await scenario.sleep(500);
+      await scenario.restartAll(nodes);
+      await fixture.waitForLost(nodes.map(() => 1));
+      const { disk } = assertDefined(nodes.at(-1), 'a node');
+      for (const [path, bytes] of disk.snapshot()) {
+        const at = bytes.indexOf(MARKER.slice(1));
+        if (at > 0) disk.flipBit(path, at - 1, 0);
+      }
+      await fixture.waitForLost(nodes.map(() => 0));
+      expect((await fixture.read('a', lost)) === LARGE).toBe(true);
+    });
+  });
+});
+
+test('a range of a lost body is served if it is intact, and otherwise fails before its first byte', async () => {
+  await runOnNodes(3, async (scenario, nodes) => {
+    const fixture = await new Fixture(scenario, nodes[0]).createBucket('off');
+    await fixture.put('a', LARGE);
+    await damageBodies(scenario, nodes, 'corrupt file');
+    await fixture.waitForLost([1, 1, 1]);
+    const { open } = await fixture.open('a', null, true, true);
+    expect(String(await readAllBytes(open({ offset: 5, length: 3 })))).toBe('xxx');
+    expect(await open({ offset: 5, length: LARGE.length - 5 }).next().catch(toCode)).toBe(DATA_LOST);
+  });
+});
+
+test.each(['down', 'on protocol 7'])('a replica that is %s is no evidence', async (condition) => {
+  const scenario = new Scenario(ALL_RULES);
+  if (condition !== 'down') scenario.protocolMax.set('node:3', 7);
+  await runOnNodes(
+    3,
+    async (_, nodes) => {
+      const fixture = await new Fixture(scenario, nodes[0]).createBucket('off');
+      await fixture.put('a', LARGE);
+      await scenario.sleep(500);
+      if (condition === 'down') nodes[2]?.crash();
+      await damageBodies(scenario, nodes, 'corrupt file');
+      await scenario.sleep(3 * DETECTION_MS);
+      expect(fixture.countLost()).not.toContain(1);
+      await fixture.put('a', 'replaced');
+      expect(await fixture.read('a')).toBe('replaced');
+    },
+    scenario,
+  );
+});
+
+test('a multipart object with a lost part cannot be copied, but can be replaced', async () => {
+  await runOnNodes(3, async (scenario, nodes) => {
+    const fixture = await new Fixture(scenario, nodes[0]).createBucket('enabled');
+    const { objects, uploads } = fixture.model;
+    const authz = authorizeOwner(BUCKET, 'a');
+    const upload = await uploads.create(authz, { ...PLAIN_OBJECT, owner: 'anna', checksum: null });
+    for (const [i, text] of ['first', LARGE].entries())
+      await uploads.putPart(upload, i + 1, { body: buildPut(text).body, customerKey: null });
+    const parts = [1, 2].map((number) => ({ number, etag: null, checksum: null }));
+    // An import has no minimum part size.
+    await uploads.complete(authz, upload.id, { parts, imported: { versionId: 'v', modifiedMs: 0, etag: 'etag-2' } });
+    await damageBodies(scenario, nodes, 'corrupt file');
+    await fixture.waitForLost([1, 1, 1]);
+    expect(await fixture.read('a')).toBe(DATA_LOST);
+    const source = await fixture.open('a');
+    expect(String(await readAllBytes(source.open({ offset: 0, length: 5 })))).toBe('first');
+    for (const key of ['a', 'b']) {
+      const copy = objects.copy(authorizeOwner(BUCKET, key), source, { ...PLAIN_OBJECT, checksumAlgorithm: null });
+      expect(await copy.catch(toCode)).toBe(DATA_LOST);
+    }
+    await fixture.put('a', 'newer');
+    expect(await fixture.read('a')).toBe('newer');
+  });
+});
+
+describe.each(DAMAGES)('with a %s on every replica', (damage) => {
+  const KEYS = Array.from({ length: 12 }, (_, i) => `key${i}`);
+  const isLost = (key: string): boolean => KEYS.indexOf(key) % 3 === 0;
+
+  /** Runs a change of membership, and checks that every replica then has every record and every intact body. */
+  async function checkChange(count: number, change: (scenario: Scenario, nodes: readonly SimNode[]) => Promise<void> | void): Promise<void> {
+    await runOnNodes(count, async (scenario, nodes) => {
+      const first = assertDefined(nodes[0], 'a node');
+      const fixture = await new Fixture(scenario, first).createBucket('off');
+      for (const key of KEYS) await fixture.put(key, isLost(key) ? getBody(damage) : key);
+      await damageBodies(scenario, nodes, damage);
+      await scenario.sleep(DETECTION_MS);
+      const epoch = scenario.getInstance(first).status().epoch;
+      await change(scenario, nodes);
+      await scenario.waitUntil(() => scenario.getInstance(first).status().epoch > epoch, 'the rebalance starts');
+      await scenario.waitUntilQuiescent();
+      await scenario.sleep(DETECTION_MS);
+      for (const key of KEYS) {
+        const registerKey = objectKey(`${BUCKET}/${key}`, KEY_BITS);
+        for (const name of scenario.findReplicas(`${BUCKET}/${key}`, first)) {
+          const { store, lostItems } = scenario.getInstance(scenario.getNode(name));
+          const bodyId = assertDefined(store.getSummary(registerKey)?.bodyId, `${key} on ${name}`);
+          expect([store.hasBody(registerKey, bodyId), lostItems.get(registerKey) === null]).toEqual([!isLost(key), !isLost(key)]);
+        }
+        expect(await fixture.read(key)).toBe(isLost(key) ? DATA_LOST : key);
+      }
+    });
+  }
+
+  test('a replaced disk is refilled', () =>
+    checkChange(3, (_, [, , node]) => {
+      node?.wipe(['node:1']);
+      node?.start();
+    }));
+
+  test('a node leaves', () =>
+    checkChange(4, async (scenario, nodes) => {
+      const node = assertDefined(nodes[3], 'a node');
+      await scenario.getInstance(node).service.leave();
+      await scenario.waitUntil(() => node.instance()?.status().state === 'left', 'the node has left');
+      await node.stopIfLeft();
+    }));
+
+  test('three nodes join, and no remaining chunk is deleted', async () => {
+    const countFiles = (nodes: readonly SimNode[]): number =>
+      nodes.flatMap(({ disk }) => disk.files()).filter(([path]) => path.includes('/bodies/')).length;
+    let countDeletedFiles = (): number => NaN;
+    await checkChange(3, (scenario, nodes) => {
+      const before = countFiles(nodes);
+      countDeletedFiles = () => before - countFiles(nodes);
+      for (const name of ['node:4', 'node:5', 'node:6']) scenario.addNode(name, ['node:1'], 1).expectLostBodies();
+    });
+    expect(countDeletedFiles()).toBe(0);
+  });
+});
