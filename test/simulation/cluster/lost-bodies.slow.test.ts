@@ -112,6 +112,7 @@ describe.each([1, 3])('on %d nodes', (count) => {
       const authz = authorizeOwner(BUCKET, 'a');
       const older = await fixture.put('a', 'older');
       const lost = await fixture.put('a', getBody(damage));
+      await fixture.put('b', 'so that the damage is not in the last batch of the log');
       await damageBodies(scenario, nodes, damage);
       await fixture.waitForLost(nodes.map(() => 1));
       expect(await fixture.open('a').catch(toCode)).toBe(DATA_LOST);
@@ -224,7 +225,7 @@ describe.each(DAMAGES)('with a %s on every replica', (damage) => {
       const fixture = await new Fixture(scenario, first).createBucket('off');
       for (const key of KEYS) await fixture.put(key, isLost(key) ? getBody(damage) : key);
       await damageBodies(scenario, nodes, damage);
-      await scenario.sleep(DETECTION_MS);
+      for (const key of KEYS.filter(isLost)) expect(await fixture.read(key)).toBe(DATA_LOST);
       const epoch = scenario.getInstance(first).status().epoch;
       await change(scenario, nodes);
       await scenario.waitUntil(() => scenario.getInstance(first).status().epoch > epoch, 'the rebalance starts');

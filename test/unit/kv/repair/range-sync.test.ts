@@ -9,6 +9,7 @@ import {
 } from '../../../../src/kv/repair/range-sync.ts';
 import { ballot, createTombstone } from '../../../support/register-replica.ts';
 import type { ReplicaCluster, ReplicaNode } from '../../../support/replica-cluster.ts';
+import { bodyId, buildLiveRecord } from '../../storage/store-fixture.ts';
 import { buildSyncDeps, createRebalancingRing, createSyncSource } from './repair-fixture.ts';
 
 const KEY = 'ab'.repeat(20) as ObjectKey;
@@ -79,6 +80,22 @@ test('copies a record if no source promised a higher ballot', async () => {
   });
   expect([outcome, writeBacks]).toEqual(['done', []]);
   expect(cluster.node(3).store.getSummary(KEY)?.accepted).toEqual(ballot(5));
+});
+
+test('continues past a key whose body is unavailable', async () => {
+  const keys = Array.from({ length: 25 }, (_, i) => (KEY.slice(0, -3) + String(100 + i)) as ObjectKey);
+  const { cluster, outcome } = await syncNewReplica(async ({ nodes: [a, b, , d] }) => {
+    // Every download fails at once.
+    d?.sleeper.stop();
+    for (const node of [a, b])
+      for (const [i, key] of keys.entries()) {
+        const record = i === 0 ? buildLiveRecord(ballot(5), bodyId(1), 3) : createTombstone(ballot(5));
+        if (i === 0) await node?.store.stage(key, bodyId(1), Buffer.from('bad'));
+        await node?.store.accept(key, key, ballot(5), record);
+      }
+  });
+  expect(outcome).toBe('partial');
+  expect(keys.filter((key) => cluster.node(3).store.getSummary(key) === null)).toEqual([keys[0]]);
 });
 
 test('syncs one key without paging through the other keys at its position', async () => {

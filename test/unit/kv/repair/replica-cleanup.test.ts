@@ -130,6 +130,12 @@ describe('cleanup on a previous replica', () => {
     expect(fixture.previousReplica.store.getSummary(KEY)).toBeNull();
   });
 
+  test('keeps a tombstone that every current replica lacks', async () => {
+    fixture = new Fixture('tombstone');
+    for (const { store } of fixture.replicas) await store.dropRegisters([{ key: KEY }]);
+    expect(await fixture.runPass()).toBe('kept');
+  });
+
   test('keeps a record while a replica has an older version', async () => {
     const older = { ...fixture.ballot, hlc: fixture.ballot.hlc - 1 };
     await fixture.replicas[1]?.store.accept(KEY, NAME, older, buildLiveRecord(older, bodyId(1), BODY.length));

@@ -1,0 +1,44 @@
+/** Mutants for lost bodies. Each entry is [the injected bug, the original code, its replacement]. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const SCENARIOS = 'test/simulation/cluster/lost-bodies.slow.test.ts';
+const SEEDED_RUNS = 'test/simulation/swarm/damage.slow.test.ts';
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(
+    'src/kv/bodies/lost-bodies.ts',
+    ['test/unit/kv/bodies/lost-bodies.test.ts'],
+    [
+      ['an intact copy does not end a loss', "if (states.includes('intact')) return false;", ''],
+      ['a silent replica is evidence', '|| states.includes(null)', ''],
+      ['damage in different chunks is a loss', '!isChunkMissing ||', ''],
+      ['a body that no record references is lost', "return states.includes('damaged') ||", 'return true ||'],
+      ['a link that a replica missed is lost', "&& !states.includes('absent')", ''],
+    ],
+  ),
+  ...createMutants(
+    'src/kv/bodies/lost-bodies.ts',
+    [SEEDED_RUNS],
+    [['a lost body stops rebalancing', 'if (isLossProven(states, isChunkMissing))', 'if (false)']],
+  ),
+  ...createMutants(
+    'src/kv/repair/range-sync.ts',
+    ['test/unit/kv/repair/range-sync.test.ts'],
+    [['one unavailable body stops a range', "=== null ? 'partial' : 'failed';", "=== null ? 'failed' : 'failed';"]],
+  ),
+  ...createMutants(
+    'src/kv/repair/replica-cleanup.ts',
+    [SCENARIOS],
+    [['cleanup deletes the chunks of a lost body', "else statuses[index] = 'kept';", "else statuses[index] = 'all';"]],
+  ),
+  ...createMutants(
+    'src/kv/repair/replica-cleanup.ts',
+    ['test/unit/kv/repair/replica-cleanup.test.ts'],
+    [['a record that a replica lacks counts as superseded', 'compareBallots(report.accepted, accepted) >= 0', 'true']],
+  ),
+  ...createMutants(
+    'src/model/objects/objects.ts',
+    [SCENARIOS],
+    [['a copy shares a lost part', 'await this.#deps.uploadData.checkParts(authz.name, content.data);', 'void 0;']],
+  ),
+];
