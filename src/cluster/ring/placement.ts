@@ -70,6 +70,16 @@ export function findMember(layout: Layout, nodeId: NodeId): LayoutMember | undef
 }
 
 /**
+ * Whether the node's data is gone: it was removed while down, or a node with an empty disk is replacing it. It stays in
+ * the old replica sets until the rebalance ends.
+ */
+export function isRemoved(layout: Layout, nodeId: NodeId): boolean {
+  const member = findMember(layout, nodeId);
+  if (member?.state !== 'leaving') return member?.state === 'lost';
+  return layout.members.some(({ name, state }) => state === 'joining' && name === member.name);
+}
+
+/**
  * Returns the replication factor, capped at the number of members that have finished joining. A raised factor counts
  * only once its rebalance is complete.
  */

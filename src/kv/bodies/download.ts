@@ -18,7 +18,7 @@ import type { ByteRange } from '../../common/domain/object-operation.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
 import type { BodyIdentity, BodyWriter, RegisterStore } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
 import { ReadAheadBudget, RemoteBodyReader, type RemoteBodyReaderOptions } from './body-reader.ts';
@@ -218,7 +218,9 @@ export class BodyDownloads {
     const view = this.#deps.views.current();
     if (view === null) return targets;
     const excluded = new Set([view.self, ...targets.map(({ nodeId }) => nodeId)]);
-    const others = view.layout.members.filter(({ nodeId }) => !excluded.has(nodeId) && !view.unreachable.has(nodeId));
+    const others = view.layout.members.filter(
+      ({ nodeId }) => !isRemoved(view.layout, nodeId) && !excluded.has(nodeId) && !view.unreachable.has(nodeId),
+    );
     return [...targets, ...others.map(({ nodeId, advertise }) => ({ nodeId, advertise }))];
   }
 
@@ -257,8 +259,8 @@ export class BodyDownloads {
     const { all } = findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits));
     for (const nodeId of new Set([...holders, ...all])) {
       const member = findMember(view.layout, nodeId);
-      // A member that was removed while down would never reply, so no download could end as `lost`.
-      if (member?.state === 'lost' && view.unreachable.has(nodeId)) continue;
+      // A removed member would never reply, so no download could end as `lost`. The first holder has just replied.
+      if (isRemoved(view.layout, nodeId) && nodeId !== holders[0]) continue;
       if (member !== undefined && nodeId !== view.self) targets.push({ nodeId, advertise: member.advertise });
     }
     return targets;

@@ -15,7 +15,7 @@ import type { LostItems } from '../../common/domain/lost-items.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { BodyReport } from '../../rpc/protocol/lost-body-messages.ts';
 import type { BodyStatesReply, BodyStatesRequest } from '../../rpc/protocol/message.ts';
@@ -101,12 +101,15 @@ export class LostBodies {
     const view = this.#deps.views.current();
     if (view === null) return false;
     const { layout, self, unreachable } = view;
-    // A member that was removed while down stays in `old` until the rebalance ends, which may depend on this result.
-    const peers = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.filter(
-      (id) => id !== self && !(findMember(layout, id)?.state === 'lost' && unreachable.has(id)),
-    );
-    const replies = await Promise.all(peers.map((id) => this.query(id, [{ key, bodyId }])));
-    const states = [this.#getState({ key, bodyId }), ...replies.map((reports) => reports?.[0]?.state ?? null)];
+    const peers = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.filter((id) => id !== self);
+    const ask = async (id: NodeId): Promise<(BodyState | null)[]> => {
+      // A removed member stays in `old` until the rebalance ends, which may depend on this result.
+      const isOptional = isRemoved(layout, id);
+      const reports = isOptional && unreachable.has(id) ? null : await this.query(id, [{ key, bodyId }]);
+      return isOptional && reports === null ? [] : [reports?.[0]?.state ?? null];
+    };
+    const replies = await Promise.all(peers.map(ask));
+    const states = [this.#getState({ key, bodyId }), ...replies.flat()];
     if (isLossProven(states, isChunkMissing)) this.#lost.set(bodyId, true);
     else this.#lost.delete(bodyId);
     this.refresh(key, name);

@@ -18,7 +18,7 @@ export interface BodySourceDeps {
   /** Delay before a hedged request goes to the next replica. */
   readonly hedgeDelayMs: number;
   /** Called for each replica that replies that it lacks the body. */
-  readonly onMissing?: () => void;
+  readonly onMissing?: (nodeId: NodeId) => void;
 }
 
 /** Returns whether the bytes match the record's size and SHA-256. */
@@ -46,7 +46,7 @@ export function fetchBody(
     );
     if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply') return null;
     if (!outcome.reply.hasBody) {
-      onMissing?.();
+      onMissing?.(nodeId);
       return null;
     }
     const bytes = outcome.reply.body ?? Buffer.alloc(0);

@@ -250,15 +250,12 @@ export class KeyRepair {
 
   /** Downloads the locally accepted record's body from any replica, if the body is missing. */
   async #downloadBody(key: ObjectKey): Promise<SyncOutcome> {
-    const { store, lostBodies, views } = this.#deps;
+    const { store, lostBodies } = this.#deps;
     const summary = store.getSummary(key);
-    const layout = views.current()?.layout;
-    if (summary?.kind !== 'object' || summary.bodyId === null || layout === undefined) return 'done';
-    if (store.hasBody(key, summary.bodyId)) return 'done';
+    if (summary?.kind !== 'object' || summary.bodyId === null || store.hasBody(key, summary.bodyId)) return 'done';
     const loaded = await store.load(key, summary);
     if (loaded?.record.kind !== 'object') return 'failed';
-    const holders = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all;
-    const task = { key, name: loaded.name, body: loaded.record.body, holders, isBackground: true };
+    const task = { key, name: loaded.name, body: loaded.record.body, holders: [], isBackground: true };
     // A lost body leaves the queue, which it would otherwise fill. LostBodyRecheck takes over.
     return (await lostBodies.download(task)) === 'failed' ? 'failed' : 'done';
   }

@@ -53,14 +53,13 @@ export class LostBodyRecheck {
     const { store, views, lostBodies, lostItems, keys, log } = this.#deps;
     const view = views.current();
     if (view === null) return;
-    const { layout, self, unreachable } = view;
+    const { layout, self } = view;
     if (!findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.includes(self))
       return lostItems.clear(key, 'body');
     const summary = store.getSummary(key);
     const record = summary && (await store.load(key, summary))?.record;
     if (record?.kind !== 'object') return lostItems.clear(key, 'body');
-    const holders = layout.members.map(({ nodeId }) => nodeId).filter((id) => !unreachable.has(id));
-    const result = await lostBodies.download({ key, name, body: record.body, holders, isBackground: true });
+    const result = await lostBodies.download({ key, name, body: record.body, holders: [], isBackground: true });
     if (result === 'stored') log.info('A lost body is available again', { key });
     if (result === 'failed') keys.addRecoverable(key);
   }

@@ -374,7 +374,8 @@ export class RangeSync {
     const isInFrame = body?.where === 'inline' && matchesBody(body, bytes);
     for (;;) {
       const decision = this.#decideAction(merged, ballot, record.kind);
-      if (decision.kind === 'write-back') return (await this.#deps.writeBack(name, decision.above)) ? 'done' : 'partial';
+      if (decision.kind === 'write-back')
+        return (await this.#deps.writeBack(name, decision.above)) ? 'done' : 'partial';
       if (decision.kind !== 'copy') return 'done';
       if (body === null || isInFrame || !rules.repairRespectsPromise) break;
       if (isBodyStored(store, key, body) || lostBodies.isLost(key, body.bodyId)) break;

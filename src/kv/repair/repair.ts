@@ -135,7 +135,13 @@ export class Repair {
       { intervalMs: options.hints.intervalMs, callTimeoutMs },
     );
     this.keys = new KeyRepair(
-      { ...syncDeps, lostItems: deps.lostItems, hasSpaceForRepair, random: random.fork('key repair'), onAttempt: metrics.recordKeyRepair },
+      {
+        ...syncDeps,
+        lostItems: deps.lostItems,
+        hasSpaceForRepair,
+        random: random.fork('key repair'),
+        onAttempt: metrics.recordKeyRepair,
+      },
       { ...pageOptions, ...options.keyRepair },
     );
     this.#lostBodyRecheck = new LostBodyRecheck({ ...syncDeps, log, lostItems: deps.lostItems, keys: this.keys });

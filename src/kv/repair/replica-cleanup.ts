@@ -163,7 +163,11 @@ export class ReplicaCleanup {
       if (passId !== this.#passId) return null;
       const { entries, isLast } = store.scan(subrange, after, this.#options.pageEntriesMax);
       if (entries.length > 0) {
-        const ackStatuses = await this.#resolveLostBodies(range, entries, await this.#collectAcks(layout, range, entries));
+        const ackStatuses = await this.#resolveLostBodies(
+          range,
+          entries,
+          await this.#collectAcks(layout, range, entries),
+        );
         const isDeletable = ackStatuses.map((status) => status === 'all' || !this.#deps.rules.cleanupRequiresAllAcks);
         const isKept = await this.#resolveMinorityRecords(layout, entries, ackStatuses, isDeletable);
         // A newer layout may have made this node a replica of these keys again.

@@ -166,7 +166,9 @@ export class SyncSource {
     const { name, record } = loaded;
     const isInline = record.kind === 'object' && record.body.where === 'inline';
     // The receiver downloads a body that is left out.
-    const stored = isInline ? await store.readBody(key, record.body.bodyId, 0, record.body.size).catch(() => null) : null;
+    const stored = isInline
+      ? await store.readBody(key, record.body.bodyId, 0, record.body.size).catch(() => null)
+      : null;
     return { key, name, ballot: indexEntry.accepted, record, bytes: stored?.bytes ?? NO_BYTES };
   }
 }

@@ -11,7 +11,7 @@ import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
-import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
 import { RemoteBodyReader } from '../bodies/body-reader.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
 import type { OperationContext } from './operation-context.ts';
@@ -71,7 +71,7 @@ export function locateBody(
   record: LiveRecord,
   holders: readonly NodeId[],
   callTimeoutMs: number,
-  onMissing?: () => void,
+  onMissing?: (nodeId: NodeId) => void,
 ): Promise<readonly NodeId[] | null> {
   const { body } = record;
   const { timers, options } = context;
@@ -80,7 +80,7 @@ export function locateBody(
     const outcome = await context.caller.call<'body-fetch'>(target, request, callTimeoutMs);
     if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply' || target.nodeId === null) return null;
     if (outcome.reply.hasBody) return [target.nodeId, ...holders.filter((id) => id !== target.nodeId)];
-    onMissing?.();
+    onMissing?.(target.nodeId);
     return null;
   });
 }
@@ -91,7 +91,7 @@ function rankTargets(context: OperationContext, name: string, holders: readonly 
   if (view === null) return [];
   const { layout } = view;
   const { all } = findReplicaSets(layout, getNamePosition(name, layout.keyBits));
-  const candidates = [...holders, ...all.filter((id) => !holders.includes(id))];
+  const candidates = [...holders, ...all.filter((id) => !holders.includes(id) && !isRemoved(layout, id))];
   const getRank = (id: NodeId): number =>
     view.unreachable.has(id) ? 4 : view.overload.slow.has(id) ? 3 : id === view.self ? 0 : holders.includes(id) ? 1 : 2;
   return candidates.toSorted((a, b) => getRank(a) - getRank(b)).flatMap((nodeId) => resolveTarget(view, nodeId));

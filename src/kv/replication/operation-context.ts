@@ -7,7 +7,6 @@ import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
-import type { Layout } from '../../common/domain/layout.ts';
 import type { NotApplied } from '../../common/domain/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
@@ -104,11 +103,6 @@ export function rankReplicas(view: ClusterView, sets: ReplicaSets): readonly Nod
   if (unreachable.size + overload.slow.size === 0) return sets.all;
   const getRank = (id: NodeId): number => (unreachable.has(id) ? 2 : overload.slow.has(id) ? 1 : 0);
   return sets.all.toSorted((a, b) => getRank(a) - getRank(b));
-}
-
-/** Whether the node was removed while it was down. It stays in the old replica sets until the rebalance ends. */
-export function isRemoved(layout: Layout, nodeId: NodeId): boolean {
-  return findMember(layout, nodeId)?.state === 'lost';
 }
 
 /** Returns whether the replicas that still have space for client uploads are too few to form a quorum. */

@@ -27,12 +27,11 @@ import { ReadTally, type AcceptedValue } from '../register/read-decision.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { objectKey, getNamePosition } from '../../common/domain/hasher.ts';
 import { isLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
-import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
 import { locateBody, createMemoryBodyOpener, createReplicaBodyOpener, type BodyOpener } from './large-body.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import {
-  isRemoved,
   rankReplicas,
   takeBackoffDelayMs,
   getBodySourceDeps,
@@ -65,7 +64,7 @@ interface Round {
   /** Set when the hedge delay expires, so the read proceeds with the replies that it has. */
   isHedgeDelayExpired: boolean;
   /** Replicas that replied that they lack the body. */
-  bodyMissCount: number;
+  readonly bodyMisses: NodeId[];
 }
 
 /** One such round may have raced with an overwrite. More allow for a transient disk error. */
@@ -138,7 +137,7 @@ export class QuorumRead {
       unreachableReplicas: null,
       hedgeTimer: null,
       isHedgeDelayExpired: false,
-      bodyMissCount: 0,
+      bodyMisses: [],
     };
     this.#round = round;
     this.#attempt++;
@@ -380,7 +379,7 @@ export class QuorumRead {
     const others = round.sets.all.filter((id) => !holders.includes(id));
     const timeoutMs = Math.max(1, Math.min(options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)));
     void fetchBody(
-      { ...getBodySourceDeps(this.#context), onMissing: () => round.bodyMissCount++ },
+      { ...getBodySourceDeps(this.#context), onMissing: (id) => round.bodyMisses.push(id) },
       round.view.layout,
       this.#name,
       record.body,
@@ -398,7 +397,7 @@ export class QuorumRead {
       1,
       Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)),
     );
-    const onMissing = (): number => round.bodyMissCount++;
+    const onMissing = (id: NodeId): number => round.bodyMisses.push(id);
     void locateBody(this.#context, this.#name, record, holders, timeoutMs, onMissing).then((rankedHolders) => {
       if (rankedHolders !== null)
         this.#completeStreamed(record, createReplicaBodyOpener(this.#context, this.#name, record.body, rankedHolders));
@@ -407,7 +406,8 @@ export class QuorumRead {
   }
 
   #retryUnlessBodyLost(round: Round, { body: { bodyId } }: LiveRecord): void {
-    if (round.bodyMissCount < round.sets.all.length) return this.#retry(round);
+    const lacksBody = (id: NodeId): boolean => round.bodyMisses.includes(id) || isRemoved(round.view.layout, id);
+    if (!round.sets.all.every(lacksBody)) return this.#retry(round);
     const rounds = this.#missingBody?.bodyId === bodyId ? this.#missingBody.rounds + 1 : 1;
     this.#missingBody = { bodyId, rounds };
     if (rounds < MAX_ROUNDS_WITHOUT_BODY) return this.#retry(round);

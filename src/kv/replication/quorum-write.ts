@@ -19,7 +19,7 @@ import type { Position } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/stored-object.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import { NO_OVERLOAD, type ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { AcceptRequest, PrepareRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { WriteOrigin } from '../../storage/register-store.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
@@ -33,7 +33,6 @@ import {
 import { DownloadProgress } from '../bodies/download-progress.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import {
-  isRemoved,
   rankReplicas,
   takeBackoffDelayMs,
   shortenDeadlineIfUnreachable,

@@ -181,8 +181,12 @@ export class Replica {
       while (views.layoutBarrier() !== null) if (!(await this.#waitForBarrier(remainingMs))) return buildExpiredFault();
       const register = this.#resolveRegister(request.epoch, request.name);
       if (register.kind !== 'admitted') return register;
-      const { key, layout, state } = register;
-      const hasBody = body === null || !rules.acceptNeedsBody || isBodyStored(store, key, body) || lostBodies.isLost(key, body.bodyId);
+      const { key, state } = register;
+      const hasBody =
+        body === null ||
+        !rules.acceptNeedsBody ||
+        isBodyStored(store, key, body) ||
+        lostBodies.isLost(key, body.bodyId);
       const decision = decideAccept(state, request.ballot, hasBody, rules);
       switch (decision) {
         case 'reject':
@@ -205,10 +209,7 @@ export class Replica {
           if (rejection !== null) return toFaultReply(rejection);
           if (body?.where === 'file') {
             if (wasFetched) return buildAcceptReply(request.epoch, 'body-missing', state.promised);
-            const holders = this.#listPeers(
-              request.holders,
-              findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all,
-            );
+            const { holders } = request;
             const downloadedBytes = await this.#pendingDownloads.waitForBody(key, request, body, holders, remainingMs);
             if (downloadedBytes !== null)
               return { ...buildAcceptReply(request.epoch, 'body-downloading', state.promised), downloadedBytes };

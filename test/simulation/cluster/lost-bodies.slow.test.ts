@@ -61,7 +61,9 @@ class Fixture {
     const { sim } = this.#scenario;
     const registers = this.#scenario.getInstance(this.#node).service.objects;
     const { ciphers } = createTestEncryption(registers, { clock: sim.clock, random: sim.random.fork('model') });
-    const model = this.#models.get(registers) ?? createTestObjectStore(new MemoryObjects(), 'node', sim.clock, { registers, ciphers });
+    const model =
+      this.#models.get(registers) ??
+      createTestObjectStore(new MemoryObjects(), 'node', sim.clock, { registers, ciphers });
     this.#models.set(registers, model);
     return model;
   }
@@ -77,7 +79,13 @@ class Fixture {
 
   async open(key: string, versionId: string | null = null, wantBody = true, isPartial = false): Promise<FoundObject> {
     const authz = Object.assign(authorizeOwner(BUCKET, key), { bucketId: (await this.model.buckets.get(BUCKET)).id });
-    const found = await this.model.reader.get(authz, { consistency: 'linearizable', wantBody, isPartial, versionId, customerKey: null });
+    const found = await this.model.reader.get(authz, {
+      consistency: 'linearizable',
+      wantBody,
+      isPartial,
+      versionId,
+      customerKey: null,
+    });
     if (found.kind === 'absent') throw new Error(`${key} is absent`);
     return found;
   }
@@ -120,7 +128,10 @@ describe.each([1, 3])('on %d nodes', (count) => {
       expect([await fixture.read('a', lost), await fixture.read('a', older)]).toEqual([DATA_LOST, 'older']);
 
       const { objects } = fixture.model;
-      await objects.updateProtection(authz, null, { event: 'ObjectTagging:Put', change: () => ({ tags: [['k', 'v']] }) });
+      await objects.updateProtection(authz, null, {
+        event: 'ObjectTagging:Put',
+        change: () => ({ tags: [['k', 'v']] }),
+      });
       const newer = await fixture.put('a', 'newer');
       expect([await fixture.read('a'), await fixture.read('a', lost)]).toEqual(['newer', DATA_LOST]);
       await fixture.waitForLost(nodes.map(() => 1));
@@ -129,7 +140,9 @@ describe.each([1, 3])('on %d nodes', (count) => {
       const { marker } = await objects.delete(authz, {});
       expect(marker).not.toBeNull();
       for (const set of [LEGAL_HOLD, { legalHold: 'OFF' } as const])
-        expect(await objects.updateProtection(authz, lost, { event: 'ObjectTagging:Put', change: () => set })).toBe(lost);
+        expect(await objects.updateProtection(authz, lost, { event: 'ObjectTagging:Put', change: () => set })).toBe(
+          lost,
+        );
       await objects.deleteVersion(authz, lost, { bypassesGovernance: false });
       await fixture.waitForLost(nodes.map(() => 0));
       expect(await fixture.read('a', older)).toBe('older');
@@ -165,7 +178,11 @@ test('a range of a lost body is served if it is intact, and otherwise fails befo
     await fixture.waitForLost([1, 1, 1]);
     const { open } = await fixture.open('a', null, true, true);
     expect(String(await readAllBytes(open({ offset: 5, length: 3 })))).toBe('xxx');
-    expect(await open({ offset: 5, length: LARGE.length - 5 }).next().catch(toCode)).toBe(DATA_LOST);
+    expect(
+      await open({ offset: 5, length: LARGE.length - 5 })
+        .next()
+        .catch(toCode),
+    ).toBe(DATA_LOST);
   });
 });
 
@@ -219,7 +236,10 @@ describe.each(DAMAGES)('with a %s on every replica', (damage) => {
   const isLost = (key: string): boolean => KEYS.indexOf(key) % 3 === 0;
 
   /** Runs a change of membership, and checks that every replica then has every record and every intact body. */
-  async function checkChange(count: number, change: (scenario: Scenario, nodes: readonly SimNode[]) => Promise<void> | void): Promise<void> {
+  async function checkChange(
+    count: number,
+    change: (scenario: Scenario, nodes: readonly SimNode[]) => Promise<void> | void,
+  ): Promise<void> {
     await runOnNodes(count, async (scenario, nodes) => {
       const first = assertDefined(nodes[0], 'a node');
       const fixture = await new Fixture(scenario, first).createBucket('off');
@@ -236,7 +256,10 @@ describe.each(DAMAGES)('with a %s on every replica', (damage) => {
         for (const name of scenario.findReplicas(`${BUCKET}/${key}`, first)) {
           const { store, lostItems } = scenario.getInstance(scenario.getNode(name));
           const bodyId = assertDefined(store.getSummary(registerKey)?.bodyId, `${key} on ${name}`);
-          expect([store.hasBody(registerKey, bodyId), lostItems.get(registerKey) === null]).toEqual([!isLost(key), !isLost(key)]);
+          expect([store.hasBody(registerKey, bodyId), lostItems.get(registerKey) === null]).toEqual([
+            !isLost(key),
+            !isLost(key),
+          ]);
         }
         expect(await fixture.read(key)).toBe(isLost(key) ? DATA_LOST : key);
       }

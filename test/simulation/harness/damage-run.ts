@@ -88,7 +88,8 @@ class DamageRun {
     for (let i = 0; i < OBJECTS; i++) this.#objects.push(await this.#store(`object ${i}`));
     await this.#waitForRepair();
     for (let round = 0; round < ROUNDS && !this.#sim.hasFailed(); round++) await this.#runRound();
-    if (this.#cluster.nodes().length >= 3 && !this.#sim.hasFailed()) await this.#changeMembers(() => this.#replaceDisk());
+    if (this.#cluster.nodes().length >= 3 && !this.#sim.hasFailed())
+      await this.#changeMembers(() => this.#replaceDisk());
     if (this.#cluster.nodes().length === 4 && !this.#sim.hasFailed()) await this.#changeMembers(() => this.#leave());
     this.#cluster.stopChecks();
   }
@@ -226,7 +227,12 @@ class DamageRun {
       }
       if (failure !== 'DHT_ERR_DATA_LOST') this.#sim.fail(`reading the lost "${name}" gave ${failure ?? 'no error'}`);
       const offset = lostAt < chunkBytes ? chunkBytes : 0;
-      const rangeFailure = await this.#read(object, name, { offset, length: Math.min(chunkBytes, size - offset) }, false);
+      const rangeFailure = await this.#read(
+        object,
+        name,
+        { offset, length: Math.min(chunkBytes, size - offset) },
+        false,
+      );
       if (rangeFailure !== null) this.#sim.fail(`an intact chunk of "${name}" can't be read: ${rangeFailure}`);
     }
   }
