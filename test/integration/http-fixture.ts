@@ -41,6 +41,7 @@ import { MemoryReplica } from '../support/memory-replica.ts';
 import type { NodeService } from '../../src/node/status/node-service.ts';
 import type { Clock } from '../../src/common/ports/clock.ts';
 import { trustLocalClock } from '../../src/common/ports/cluster-time.ts';
+import type { WallMs } from '../../src/common/domain/instant.ts';
 import { HttpServer } from '../../src/platform/runtime/http-server.ts';
 import type { TlsIdentity } from '../../src/platform/runtime/tls-identity.ts';
 import { createLogger } from '../../src/platform/runtime/logger.ts';
@@ -99,6 +100,8 @@ const DOCUMENTED_STATUSES = new Map(
 );
 
 export class HttpFixture {
+  /** If set, the date of every write, in Unix milliseconds. */
+  timestampMs: number | null = null;
   readonly node = new FakeNode();
   readonly logLines: string[] = [];
   isStarted = true;
@@ -166,7 +169,10 @@ export class HttpFixture {
     const { keyring, kmsKeys, ciphers } = createTestEncryption(registers, { clock });
     const store = new ObjectModel(
       {
-        clusterTime: trustLocalClock(clock),
+        clusterTime: {
+          ...trustLocalClock(clock),
+          getTimestamp: () => (fixture.timestampMs ?? clock.wallNow()) as WallMs,
+        },
         registers,
         scope: createTestScope(clock),
         clock,

@@ -33,6 +33,7 @@ let bucketCount = 0;
 
 beforeAll(async () => {
   source = await S3Gateway.start();
+  source.freezeDates();
   target = await S3Gateway.start(undefined, undefined, (line) => audit.push(line));
 });
 afterAll(() => Promise.all([source.stop(), target.stop()]));

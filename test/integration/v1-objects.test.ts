@@ -50,6 +50,7 @@ describe('object operations', () => {
   });
 
   test('GET returns the body and headers', async () => {
+    fixture.timestampMs = Date.UTC(2023, 10, 14, 22, 13, 20);
     const { etag } = (await (
       await put('x', 'hello', { 'content-type': 'text/plain', 'x-dht-meta-color': 'blue' })
     ).json()) as { etag: string };

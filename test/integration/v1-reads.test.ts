@@ -16,6 +16,7 @@ const SMALL_BODY = Buffer.from('0123456789');
 const LARGE_BODY = Buffer.from(Array.from({ length: 3 * CHUNK_BYTES + 77 }, (_, i) => (i * 7 + (i >> 8)) & 0xff));
 
 beforeEach(async () => {
+  fixture.timestampMs = Date.parse(LAST_MODIFIED);
   etag = (await fixture.fetchObject('small', { method: 'PUT', body: SMALL_BODY })).headers.get('etag') ?? '';
   await fixture.fetchObject('large', { method: 'PUT', body: LARGE_BODY });
 });

@@ -36,6 +36,7 @@ import { ObjectModel } from '../../src/model/object-model.ts';
 import { createJobsOptions } from '../../src/model/jobs/jobs.ts';
 import type { HttpClient } from '../../src/common/ports/http-client.ts';
 import { trustLocalClock } from '../../src/common/ports/cluster-time.ts';
+import type { WallMs } from '../../src/common/domain/instant.ts';
 import type { Notifications } from '../../src/services/notifications/notifications.ts';
 import { createTestNotifications } from './test-notifications.ts';
 import { MemoryObjects } from './memory-objects.ts';
@@ -107,6 +108,11 @@ export class S3Gateway {
     this.memoryBudget = parts.memoryBudget;
   }
 
+  /** Dates writes by `registers.nowMs`, which only the test advances. */
+  freezeDates(): void {
+    this.store.clusterTime.getTimestamp = () => this.registers.nowMs as WallMs;
+  }
+
   /**
    * @param http - The client through which replication reaches its targets.
    * @param secret - The cluster secret. By default, the keyring is that of `createTestEncryption`.
@@ -125,9 +131,10 @@ export class S3Gateway {
     const { keyring, kmsKeys, ciphers } = createEncryptionServices({ documents, clock, random, wrappingKeys });
     const identities = new Identities({ documents, keyring, clock, random, log, rootKey: () => ROOT_KEY });
     const scope = createTestScope(clock);
+    const clusterTime = trustLocalClock(clock);
     const store = new ObjectModel(
       {
-        clusterTime: trustLocalClock(clock),
+        clusterTime,
         registers,
         scope,
         clock,
