@@ -13,6 +13,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import type { Quotas } from '../../model/buckets/quotas.ts';
+import { describeLostHead } from '../../model/records/lost-versions.ts';
 import type { Version } from '../../model/records/object-version.ts';
 import { decodeVersionRow, encodeHead } from '../../model/records/record-codec.ts';
 import { EMPTY_HEAD, type Head } from '../../model/records/records.ts';
@@ -161,7 +162,10 @@ class Discard {
    * version may have been a delete marker itself.
    */
   async #discardHead(lost: LiveRecord): Promise<Outcome> {
-    if (this.#request.versionId !== null)
+    const { versionId } = this.#request;
+    // Listings show the lost version under this ID.
+    const listedId = describeLostHead(lost, this.#bucket.versioning !== 'off').current?.id;
+    if (versionId !== null && versionId !== listedId)
       throw new DhtError(
         'DHT_ERR_CONFLICT',
         "The current version's metadata is lost. Discard it first, without an ID.",

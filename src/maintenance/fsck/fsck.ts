@@ -7,16 +7,19 @@ import type { FsckFindingJson, FsckPageJson } from '../../common/domain/api-type
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { parseCursor } from '../../common/domain/list-cursor.ts';
+import { getLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
 import type { ListedObject } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { splitName } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import { FIRST_CLIENT_NAME } from '../../documents/reserved-names.ts';
 import { VersionRowScanner } from '../../model/objects/noncurrent-versions.ts';
+import { describeLostVersion } from '../../model/records/lost-versions.ts';
 import type { Version } from '../../model/records/object-version.ts';
 import { createLegacyRecordError, decodeHead } from '../../model/records/record-codec.ts';
 import type { Head } from '../../model/records/records.ts';
 import { readPage } from '../../model/records/scan.ts';
+import type { Seq } from '../../model/records/seq.ts';
 import { KeyRegisters } from '../../model/transaction/key-registers.ts';
 import { encodePosition, parsePosition, toPositionAfterKey, type Position } from './cursor.ts';
 import { getStatus, pickWorse, toProblem, type Problem } from './problems.ts';
@@ -134,8 +137,7 @@ class PageChecker {
     const key = new KeyRegisters(this.#deps.registers, name);
     const start = this.#start?.name === name ? this.#start : null;
     try {
-      if (record === undefined)
-        throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The record is corrupt on most of its replicas.');
+      if (record === undefined) throw new DhtError(RECORD_LOST.code, RECORD_LOST.detail);
       if (record.value === undefined) throw createLegacyRecordError();
       const head = decodeHead(record);
       const bucketState = await this.#getBucketState(name, head);
@@ -161,10 +163,10 @@ class PageChecker {
   /** Yields the versions that remain after `start`, newest first. */
   async *#listVersions(key: KeyRegisters, head: Head, start: Position | null): AsyncGenerator<Version> {
     const below = start?.seq ?? null;
-    const unfinished = below === null || start?.checksDone === null ? null : await locateVersion(key, below);
-    if (unfinished !== null) yield unfinished.version;
+    const unfinished = below === null || start?.checksDone === null ? null : await findVersion(key, head, below);
+    if (unfinished !== null) yield unfinished;
     if (head.current !== null && (below === null || head.current.seq < below)) yield head.current;
-    const options = { below, getLimit: () => VERSION_PAGE_SIZE, readAhead: null };
+    const options = { below, getLimit: () => VERSION_PAGE_SIZE, readAhead: null, includesLost: true };
     yield* new VersionRowScanner(this.#deps.registers).scan(key.name, head, options);
   }
 
@@ -182,6 +184,14 @@ class PageChecker {
         yield { ...check, versionId: version.id, position: { ...position, checksDone } };
     yield createLastStep(position, version.id, problem);
   }
+}
+
+/** Returns a stand-in if the version's record is lost. */
+function findVersion(key: KeyRegisters, { nullSeq }: Head, seq: Seq): Promise<Version | null> {
+  return locateVersion(key, seq).then(
+    (holder) => holder?.version ?? null,
+    (error: unknown) => describeLostVersion(getLostRecord(error), seq, seq === nullSeq),
+  );
 }
 
 function createLastStep(position: Position, versionId: string | null, problem: Problem | null): Step {

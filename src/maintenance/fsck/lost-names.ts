@@ -50,7 +50,7 @@ async function findSubject(registers: Registers, name: string): Promise<Subject>
     version?.kind === 'object' && version.content.data.kind === 'upload' && version.content.data.uploadId === upload.id;
   const findVersion = async (): Promise<Version | null> => {
     if (head === null || usesUpload(head.current)) return head?.current ?? null;
-    const options = { below: null, getLimit: () => 100, readAhead: null };
+    const options = { below: null, getLimit: () => 100, readAhead: null, includesLost: true };
     let count = 0;
     for await (const version of new VersionRowScanner(registers).scan(key.name, head, options)) {
       if (usesUpload(version)) return version;

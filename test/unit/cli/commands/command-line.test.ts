@@ -731,7 +731,7 @@ describe('dht completion', () => {
 
   test('completes commands and their flags in bash', async () => {
     expect(await run(['completion', 'bash'])).toBe(EXIT.OK);
-    expect(getCompletions(adapters.stdout, ['dht', 'l'])).toEqual(['leave', 'ls']);
+    expect(getCompletions(adapters.stdout, ['dht', 'l'])).toEqual(['leave', 'lost', 'ls']);
     expect(getCompletions(adapters.stdout, ['dht', 'ls', '--d'])).toEqual(['--delimiter']);
     expect(getCompletions(adapters.stdout, ['dht', 'get', '--d'])).toEqual([]);
     expect(getCompletions(adapters.stdout, ['dht', 'get', '--re'])).toEqual(['--recursive']);

@@ -7,7 +7,7 @@ import type { ReplicaChecker, ReplicaReport } from '../../../../src/common/ports
 import { BUCKET_PREFIX, KEYRING_NAME } from '../../../../src/documents/reserved-names.ts';
 import { checkPage, FSCK_LIMITS, type FsckLimits } from '../../../../src/maintenance/fsck/fsck.ts';
 import { judgeReplicas } from '../../../../src/maintenance/fsck/problems.ts';
-import { parseRowName, type Table } from '../../../../src/model/records/row-names.ts';
+import { formatRowName, parseRowName, toVersionRow, type Table } from '../../../../src/model/records/row-names.ts';
 import { BUCKET, buildPut, forEachInterleaving, StoreFixture } from '../../../support/store-fixture.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
 import {
@@ -119,6 +119,23 @@ describe.each([
     expect((await fsck(fixture, options)).findings).toMatchObject([
       { bucket: BUCKET, key: 'a', versionId: 'null', status: 'damaged', cause },
     ]);
+  });
+
+  test('names a lost head and a lost row, and checks the versions behind the row', async () => {
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    await fixture.put('oldest');
+    const versionId = await fixture.put('lost');
+    await fixture.put('newest');
+    await fixture.put('lost', {}, 'b');
+    for (const name of [formatRowName(`${BUCKET}/a`, toVersionRow(versionId)), `${BUCKET}/b`])
+      fixture.registers.loseRecord(name);
+    expect(await fsck(fixture, options)).toMatchObject({
+      versions: 4,
+      findings: [
+        { key: 'a', versionId, cause: 'data-lost' },
+        { key: 'b', versionId: null, cause: 'data-lost' },
+      ],
+    });
   });
 
   test('reports a part without a quorum as unavailable, and continues', async () => {
@@ -256,6 +273,6 @@ test('names a key whose head is corrupt, and checks the other keys', async () =>
     const isListed = page.kind === 'page' && request.includesCorrupt === true;
     return isListed ? { ...page, objects: [corruptHead, ...page.objects] } : page;
   };
-  const findings = [{ key: '0', status: 'damaged', cause: 'record-invalid' }];
+  const findings = [{ key: '0', status: 'damaged', cause: 'data-lost' }];
   expect(await fsck(fixture)).toMatchObject({ versions: 2, findings });
 });
