@@ -35,6 +35,7 @@ import type { Log } from '../common/ports/log.ts';
 import type { Random } from '../common/ports/random.ts';
 import { scanBodyFiles, type BodyInventory } from './bodies/body-inventory.ts';
 import { isOutOfSpace, toBodyWriteError } from './bodies/disk-errors.ts';
+import { getBodyPath, getStagedPath } from './bodies/body-format.ts';
 import { findReferences, type BodyReference } from './bodies/body-references.ts';
 import { LogCache } from './log/log-cache.ts';
 import { LocalBodies } from './bodies/local-bodies.ts';
@@ -59,6 +60,7 @@ import type {
   UnreferencedBody,
 } from './register-store.ts';
 import { PromiseCeiling } from './promise-ceiling.ts';
+import { listSetAsideDirectories, sumFileSizes } from './volume/file-sizes.ts';
 import { OwnershipMonitor } from './volume/ownership-monitor.ts';
 import { SpaceGuard, type SpaceTuning, type SpaceView } from './volume/space-guard.ts';
 import type { VerifyResult } from './scrub.ts';
@@ -603,6 +605,17 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       .filter(({ bodyId }) => bodyIds.has(bodyId))
       .map(({ bodyId, key }) => this.#commitChange({ kind: 'discard-body', key: key ?? NO_KEY, bodyId }, null, 'none'));
     await Promise.all([...discards, this.#bodies.removeOrphans([...bodyIds], minAgeMs)]);
+  }
+
+  /** Returns the size of the staged bodies and orphans, and of the damaged files that are kept for the operator. */
+  async measureUnusedSpace(): Promise<{ readonly unreferencedBytes: number; readonly setAsideBytes: number }> {
+    const { disk } = this.#deps;
+    const { directory } = this.#options;
+    const orphans = this.#bodies.listOrphans(0).flatMap((id) => [getBodyPath(directory, id), getStagedPath(directory, id)]);
+    return {
+      unreferencedBytes: this.#state.sumStagedBytes() + (await sumFileSizes(disk, orphans)),
+      setAsideBytes: await sumFileSizes(disk, await listSetAsideDirectories(disk, directory, this.#identity.logName)),
+    };
   }
 
   /** Returns the accepted records, readable or not, that reference these bodies. */

@@ -196,6 +196,13 @@ export class StoreState {
     return this.#stagedBodies.listOlderThan(minAgeMs, now);
   }
 
+  /** Includes inline bodies, and counts every hard link. */
+  sumStagedBytes(): number {
+    let bytes = 0;
+    for (const [, { size }] of this.#stagedBodies.entries()) bytes += size;
+    return bytes;
+  }
+
   loadStaged(bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
     this.#stagedBodies.add(null, bodyId, location, now);
   }

@@ -54,6 +54,7 @@ describe('admin API', () => {
     await fixture.fetchObject('plain', { method: 'PUT', body: 'abc' });
     const page = { versions: 1, bytes: 3, findings: [], lastKey: null, cursor: null };
     expect(await (await fixture.fetchAdmin('/v1/fsck?prefix=pl&deep=true')).json()).toEqual(page);
+    expect(await (await fixture.fetchAdmin('/v1/fsck')).json()).toMatchObject({ space: { unreferencedBytes: 7 } });
     expect((await fixture.fetchAdmin('/v1/fsck?prefix=typo/')).status).toBe(404);
     fixture.maintenanceReason = 'restoring';
     expect((await fixture.fetchAdmin('/v1/fsck')).status).toBe(503);

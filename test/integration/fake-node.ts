@@ -273,6 +273,10 @@ export class FakeNode implements NodeService {
     return Promise.resolve({ requests: [], backlogs, webhookBacklogs, missingNodes: [] });
   }
 
+  fetchUnusedSpace(): ReturnType<NodeService['fetchUnusedSpace']> {
+    return Promise.resolve({ unreferencedBytes: 7, setAsideBytes: 0, missingNodes: [] });
+  }
+
   capacity(): Promise<CapacityView> {
     return Promise.resolve({ history: [], firstFull: null, members: [{ name: 'localhost:7400', capacity: null }] });
   }

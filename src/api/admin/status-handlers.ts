@@ -79,7 +79,8 @@ export function implementChecks(services: StatusServices): Implementation[] {
       );
       const recoveries = cursor === null ? node().ring().recoveries : [];
       const losses = recoveries.flatMap(({ atMs, lostShare: share }) => (share === undefined ? [] : [{ atMs, share }]));
-      return losses.length === 0 ? page : { ...page, losses };
+      const space = prefix === '' && page.cursor === null ? await node().fetchUnusedSpace() : null;
+      return { ...page, ...(losses.length > 0 && { losses }), ...(space && { space }) };
     }),
     implement(operations.GetCheckResults, () => fsckResults.read()),
     implement(operations.RecordCheckResults, ({ body }) => fsckResults.record(body)),

@@ -8,6 +8,7 @@ import {
   type FsckReportJson,
   type FsckResultsJson,
   type FsckRunJson,
+  type UnusedSpaceJson,
 } from '../../common/domain/api-types.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { SkippedRange } from '../../common/domain/object-operation.ts';
@@ -161,6 +162,7 @@ class Report {
   #inconclusive = 0;
   readonly #skippedRanges = new Map<number, SkippedRange>();
   #losses: NonNullable<FsckPageJson['losses']> = [];
+  #space: UnusedSpaceJson | undefined;
   #versions = 0;
   #bytes = 0;
   #lastKey: string | null = null;
@@ -173,10 +175,11 @@ class Report {
     this.#findings = new ResultWriter(context.deps.terminal, context.flags.json, true);
   }
 
-  add({ versions, bytes, findings, lastKey, skippedRanges = [], losses }: FsckPageJson): void {
+  add({ versions, bytes, findings, lastKey, skippedRanges = [], losses, space }: FsckPageJson): void {
     this.#start();
     for (const range of skippedRanges) this.#skippedRanges.set(range.to, range);
     this.#losses = losses ?? this.#losses;
+    this.#space = space;
     this.#versions += versions;
     this.#bytes += bytes;
     this.#lastKey = lastKey;
@@ -261,12 +264,14 @@ class Report {
         isComplete: failure === null,
         ...totals,
         ...gaps,
+        space: this.#space,
         ...(error && { error }),
       });
       return deps.terminal.print(`,${rest.slice(1)}${parent === undefined ? '' : '}'}\n`);
     }
     const omitted = totals.underReplicated - MAX_UNDER_REPLICATED_LINES;
     if (omitted > 0) deps.terminal.print(`... and ${omitted} more under-replicated; --json lists all.\n`);
+    if (this.#space !== undefined) deps.terminal.print(`${describeSpace(this.#space)}\n`);
     for (const loss of this.#losses) deps.terminal.print(`${describeLoss(loss)}\n`);
     deps.terminal.print(`${failure === null ? '' : 'Incomplete. '}${formatTotals(totals)}\n`);
   }
@@ -308,6 +313,11 @@ function describeSkipped(ranges: readonly SkippedRange[]): string {
   const nodes = [...new Set(ranges.flatMap(({ unreachable }) => unreachable))].sort().join(', ');
   const count = `${ranges.length} token ${ranges.length === 1 ? 'range' : 'ranges'}`;
   return `skipped ${share} of the key space (${count} without a quorum); restart ${nodes} and check again`;
+}
+
+function describeSpace({ unreferencedBytes, setAsideBytes, missingNodes }: UnusedSpaceJson): string {
+  const omitted = missingNodes.length === 0 ? '' : ` Not counted: ${missingNodes.join(', ')}.`;
+  return `Unreferenced data: ${formatBytes(unreferencedBytes)}. Set aside: ${formatBytes(setAsideBytes)}.${omitted}`;
 }
 
 function describeLoss({ atMs, share }: NonNullable<FsckPageJson['losses']>[number]): string {

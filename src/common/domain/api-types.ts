@@ -588,6 +588,13 @@ const fsckFindingSchema = z.object({
 });
 export type FsckFindingJson = InferJson<typeof fsckFindingSchema>;
 
+const unusedSpaceSchema = z.object({
+  unreferencedBytes: int.describe('Data that no record on its node references, including writes in flight.'),
+  setAsideBytes: int.describe('Damaged files that are kept until an operator deletes them.'),
+  missingNodes: strings.describe('The members that did not reply, which the totals omit.'),
+});
+export type UnusedSpaceJson = InferJson<typeof unusedSpaceSchema>;
+
 export const fsckPageSchema = z.object({
   versions: int.describe('Versions, including delete markers, whose check ended in this page.'),
   bytes: int.describe('Object bytes that this page covers, not counting replicas.'),
@@ -600,6 +607,7 @@ export const fsckPageSchema = z.object({
     .array(z.object({ atMs: number, share: number }))
     .optional()
     .describe('On the first page: the recoveries that lost every replica of a share of the key space.'),
+  space: unusedSpaceSchema.optional().describe('On the last page of a check of all objects: totals of all members.'),
   lastKey: string.nullable().describe('The full name at which the page ends, or null for the last page.'),
   cursor: nextCursor,
 });

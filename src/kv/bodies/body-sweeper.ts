@@ -18,14 +18,16 @@ import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
-import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
+import type { PeerReply, ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import { MAX_CLAIM_BODIES } from '../../rpc/protocol/stage-messages.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import type { UnreferencedBody } from '../../storage/register-store.ts';
 import type { BodyHolds } from './body-holds.ts';
 
+export type SweeperRequest = RequestOf<'claims' | 'unused-space'>;
+
 export interface BodySweeperDeps {
-  readonly store: Pick<LocalStore, 'listUnreferenced' | 'dropUnreferenced' | 'findReferences' | 'hasBody'>;
+  readonly store: Pick<LocalStore, 'listUnreferenced' | 'dropUnreferenced' | 'findReferences' | 'hasBody' | 'measureUnusedSpace'>;
   readonly holds: BodyHolds;
   readonly caller: PeerCaller;
   readonly views: ViewSource;
@@ -77,8 +79,13 @@ export class BodySweeper {
     }
   }
 
+  async handle(request: SweeperRequest): Promise<PeerReply> {
+    if (request.kind === 'claims') return await this.#listClaims(request);
+    return { kind: 'unused-space-reply', ...(await this.#deps.store.measureUnusedSpace()) };
+  }
+
   /** @throws DhtError DHT_ERR_NOT_READY if this node's index may lack records, or its layout is not the sender's. */
-  async listClaims({ epoch, body: bodies }: RequestOf<'claims'>): Promise<ReplyOf<'claims'>> {
+  async #listClaims({ epoch, body: bodies }: RequestOf<'claims'>): Promise<ReplyOf<'claims'>> {
     const { store, holds } = this.#deps;
     const layout = this.#getSettledView()?.layout;
     if (layout?.epoch !== epoch) throw new DhtError('DHT_ERR_NOT_READY', 'this node is not settled in that epoch');

@@ -10,6 +10,7 @@
  * - A disk failure terminates the node as `failed`.
  * - If its log has lost acknowledged writes, the node terminates as `identity-lost` and needs a new node ID.
  */
+import type { UnusedSpaceJson } from '../../common/domain/api-types.ts';
 import { assertDefined } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout, RecoveryRecord } from '../../common/domain/layout.ts';
@@ -50,6 +51,7 @@ import { fetchChanges } from '../status/changes.ts';
 import type { ChangeFetcher } from '../../common/domain/change-feed.ts';
 import type { LostItems } from '../../common/domain/lost-items.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
+import { fetchUnusedSpace } from '../status/unused-space.ts';
 import { fetchActivity, type ClusterActivity } from '../status/activity.ts';
 import { fetchLostItems, type LostItemPage } from '../status/lost-item-pages.ts';
 import { assembleNode, type NodeComponents } from './node-assembly.ts';
@@ -365,6 +367,13 @@ export class DhtNode implements NodeService {
     const view = member.driver.current();
     if (view === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node has not joined a cluster.');
     return await fetchLostItems(caller, view, after, limit);
+  }
+
+  async fetchUnusedSpace(): Promise<UnusedSpaceJson> {
+    const { member, caller } = this.#components;
+    const view = member.driver.current();
+    if (view === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node has not joined a cluster.');
+    return await fetchUnusedSpace(caller, view);
   }
 
   readonly fetchChanges: ChangeFetcher = async (feed, cursors) => {

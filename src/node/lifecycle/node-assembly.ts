@@ -111,7 +111,7 @@ export async function assembleNode(
       capacity: getCapacity,
       health,
       listPeers,
-      listClaims: (request) => sweeper.listClaims(request),
+      getSweeper: () => sweeper,
       isRestoring,
     },
     { ...options, weight: options.weight === 'auto' ? getVolumeWeight(store.spaceView().totalBytes) : options.weight },

@@ -5,6 +5,7 @@
 import type { NodeActivity } from '../../common/domain/activity.ts';
 import type { ChangeReader } from '../../common/domain/change-feed.ts';
 import { LostItems } from '../../common/domain/lost-items.ts';
+import type { BodySweeper } from '../../kv/bodies/body-sweeper.ts';
 import { Transfers } from '../../kv/bodies/transfers.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import { replaceWallTime } from '../../common/ports/cluster-time.ts';
@@ -20,7 +21,7 @@ import type { CapacityReply, PeersReply } from '../../rpc/protocol/message.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import { ClockMonitor } from './clock-monitor.ts';
 import type { NodeTuning } from './node-tuning.ts';
-import { RequestRouter, type ClaimsHandler, type HealthService } from './request-router.ts';
+import { RequestRouter, type HealthService } from './request-router.ts';
 
 export interface NodeCoreDeps extends RingMemberDeps {
   readonly store: RepairStore;
@@ -33,7 +34,7 @@ export interface NodeCoreDeps extends RingMemberDeps {
   readonly getActivity?: () => NodeActivity;
   readonly readChanges?: ChangeReader;
   /** Absent if the store has no body sweeper. */
-  readonly listClaims?: ClaimsHandler;
+  readonly getSweeper?: () => BodySweeper;
   /** Returns this node's reply to a `capacity` request. */
   readonly capacity: () => Promise<CapacityReply>;
   readonly health: HealthService;
@@ -120,7 +121,7 @@ export function buildCore(
     capacity,
     health,
     isRestoring,
-    listClaims: deps.listClaims,
+    getSweeper: deps.getSweeper,
     listPeers: deps.listPeers,
   });
   const halt = (): void => {

@@ -24,6 +24,7 @@ import type {
   RequestOf,
 } from '../../rpc/protocol/message.ts';
 import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
+import type { BodySweeper } from '../../kv/bodies/body-sweeper.ts';
 import type { Repair } from '../../kv/repair/repair.ts';
 import type { SystemRecordService } from '../../kv/repair/system/system-records.ts';
 import { createRestorePendingError } from '../../kv/repair/system/system-source.ts';
@@ -38,8 +39,6 @@ export interface HealthService {
   listLost(after: string, limit: number): readonly LostItem[];
 }
 
-export type ClaimsHandler = (request: RequestOf<'claims'>) => Promise<ReplyOf<'claims'>>;
-
 export interface RequestRouterDeps {
   readonly clock: Clock;
   readonly member: RingMember;
@@ -48,7 +47,7 @@ export interface RequestRouterDeps {
   readonly getSystemRecords: () => SystemRecordService;
   readonly capacity: () => Promise<CapacityReply>;
   readonly health: HealthService;
-  readonly listClaims: ClaimsHandler | undefined;
+  readonly getSweeper: (() => BodySweeper) | undefined;
   readonly listPeers: (from: PeerIdentity) => PeersReply;
   readonly getActivity: (() => NodeActivity) | undefined;
   readonly readChanges: ChangeReader | undefined;
@@ -164,7 +163,8 @@ export class RequestRouter implements RequestHandler {
       case 'time':
         return { kind: 'time-reply', wallMs: Math.max(0, Math.floor(this.#deps.clock.wallNow())) };
       case 'claims':
-        return this.#deps.listClaims?.(request) ?? { kind: 'fault', code: 'DHT_ERR_NOT_READY', detail: 'no sweeper' };
+      case 'unused-space':
+        return this.#deps.getSweeper?.().handle(request) ?? { kind: 'fault', code: 'DHT_ERR_NOT_READY', detail: 'no sweeper' };
       case 'peers':
         return this.#deps.listPeers(from);
       case 'activity': {

@@ -11,7 +11,7 @@ import type {
   NodeJson,
   PreviewJson,
   RingJson,
-  TopologyChangeJson,
+  TopologyChangeJson, UnusedSpaceJson,
 } from '../../common/domain/api-types.ts';
 import type { WeightSetting } from '../../common/domain/topology.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
@@ -144,6 +144,8 @@ export interface NodeService extends ReplicaChecker {
   fetchActivity(): Promise<ClusterActivity>;
   /** Gathers a page of the items that any member knows to be lost. `after` is the previous cursor, or "". */
   fetchLostItems(after: string, limit: number): Promise<LostItemPage>;
+  /** Needs no quorum. */
+  fetchUnusedSpace(): Promise<UnusedSpaceJson>;
   previewChange(change: ChangeRequest): Promise<ChangePreview>;
   /**
    * Resolves once the voters have decided the change. The rebalance follows, until `ring().isSettled`.

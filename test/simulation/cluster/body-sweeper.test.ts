@@ -106,6 +106,28 @@ describe('the body sweeper', () => {
     });
   });
 
+  test('reports unreferenced bytes until it deletes them, and never deletes what was set aside', async () => {
+    await runOnNodes(1, async (scenario) => {
+      const node = scenario.getNode('node:1');
+      await stage(scenario, node);
+      node.kill();
+      const disk = node.disk.boot();
+      for (const path of ['salvaged/bodies', 'staging']) {
+        await disk.makeDirectory(`/data/node_1/${path}`);
+        const file = await disk.open(`/data/node_1/${path}/${'a'.repeat(32)}`, 'create');
+        await file.write(0, [Buffer.alloc(100)]).finally(() => file.close());
+      }
+      node.disk.kill();
+      node.start();
+      await scenario.waitUntilQuiescent();
+      const { service } = scenario.getInstance(node);
+      const space = { unreferencedBytes: BYTES.length + 100, setAsideBytes: 100, missingNodes: [] };
+      expect(await service.fetchUnusedSpace()).toEqual(space);
+      await scenario.sleep(SWEEP_MS);
+      expect(await service.fetchUnusedSpace()).toEqual({ ...space, unreferencedBytes: 0 });
+    });
+  });
+
   test('deletes the partial files of an upload whose coordinator crashed', async () => {
     await runOnThreeNodes(async (scenario, nodes) => {
       const chunks = [Buffer.alloc(600_000)];

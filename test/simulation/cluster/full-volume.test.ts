@@ -2,7 +2,7 @@
 import { describe, expect, test } from '@jest/globals';
 import type { SimNode } from '../harness/sim-node.ts';
 import type { Scenario } from '../../support/scenario.ts';
-import { runOnThreeNodes } from './run-scenario.ts';
+import { runOnNodes, runOnThreeNodes } from './run-scenario.ts';
 import { buildStreamingPut } from '../../support/builders.ts';
 import type { PutOutcome } from '../../support/conditional-writes.ts';
 
@@ -75,6 +75,21 @@ describe('a cluster with nearly full volumes', () => {
       await scenario.sleep(PROPAGATION_MS + 10_000);
       expect(await scenario.put(a, 'file 2', 'content')).toBe('stored');
       expect(await scenario.get(b, 'file 2')).toBe('content');
+    });
+  });
+
+  test.each([1, 3])('accepts writes again after a fifth of the small objects is deleted (%d nodes)', async (count) => {
+    await runOnNodes(count, async (scenario, nodes) => {
+      const node = scenario.getNode('node:1');
+      for (const { disk } of nodes) disk.setCapacity(8 * 2 ** 20);
+      await scenario.restartAll(nodes);
+      const put = (name: string): Promise<string> => scenario.put(node, name, 'x'.repeat(40_000));
+      let objects = 0;
+      for (; (await put(`file ${objects}`)) === 'stored'; objects++) await scenario.sleep(objects > 170 ? 500 : 0);
+      for (let i = 0; i < objects; i += 5) expect(await scenario.remove(node, `file ${i}`)).toBe('deleted');
+      await scenario.sleep(20_000);
+      for (let i = 0; i < objects / 10; i++) expect(await put(`new ${i}`)).toBe('stored');
+      for (const each of nodes) await scenario.checkBodies(each);
     });
   });
 

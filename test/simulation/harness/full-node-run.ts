@@ -21,7 +21,7 @@ import { checkBodies } from './checkers/bodies.ts';
 import { checkConvergence } from './checkers/convergence.ts';
 import { checkMajorityVersion } from './checkers/majority-version.ts';
 import { checkDurability } from './checkers/durability.ts';
-import { checkOrphanedFiles } from './checkers/orphaned-files.ts';
+import { findGarbage } from './checkers/orphaned-files.ts';
 import { checkLinearizability } from './checkers/linearizability.ts';
 import { checkListing } from './checkers/listings.ts';
 import { OBJECT_MODEL } from './checkers/object-model.ts';
@@ -73,12 +73,10 @@ export interface FullNodeRunResult extends SimulationResult {
 
 const UPGRADE_DOWNTIME_MS = 300;
 const MAX_SEARCH_STEPS = 1_000_000;
-/** The orphaned file check is skipped if the TTL of staged uploads exceeds this value. */
-const MAX_SHORT_TTL_MS = 5_000;
 /**
  * A partitioned sender can delay the deletion of a partial file by up to 15 s (a 10 s stall timeout and a 5 s retry).
  */
-const ORPHAN_GRACE_MS = 25_000;
+const ORPHAN_GRACE_MS = 30_000;
 /** Reading a body can reveal corruption that is repaired only a second later, so the body check is retried. */
 const MAX_BODY_CHECK_ATTEMPTS = 5;
 const REPAIR_WAIT_MS = 5_000;
@@ -396,20 +394,8 @@ export class FullNodeRun {
 
   /** Checks that unreferenced files are deleted (I20). */
   async #checkOrphanedFiles(): Promise<void> {
-    const { stagingTtlMs, lingerMs } = this.#options.workload.bodies;
-    if (stagingTtlMs > MAX_SHORT_TTL_MS) return;
-    const findOrphans = (): readonly string[] =>
-      this.#cluster.nodes().flatMap((node) => {
-        const instance = node.instance();
-        return instance === null
-          ? []
-          : checkOrphanedFiles(
-              node.name,
-              node.disk.files().map(([path]) => path),
-              instance.store,
-            );
-      });
-    await this.#sim.waitUntil(() => findOrphans().length === 0, 4 * stagingTtlMs + 2 * lingerMs + ORPHAN_GRACE_MS, 100);
+    const findOrphans = (): readonly string[] => findGarbage(this.#cluster.nodes());
+    await this.#sim.waitUntil(() => findOrphans().length === 0, ORPHAN_GRACE_MS, 100);
     for (const violation of findOrphans()) this.#sim.fail(violation);
   }
 

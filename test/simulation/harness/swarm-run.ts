@@ -103,6 +103,8 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
         maintenance: { checkpointBytes: 2 ** 14, minLiveFraction: 0.5, bytesPerSecond: 2 ** 24 },
         space: SIM_SPACE,
       },
+      // Sweeps race with writes and faults.
+      bodySweeper: { intervalMs: 500, intervalMaxMs: 2_000, callTimeoutMs: 3_000 },
       pageEntriesMax: 3,
       recordKeysMax: 2,
       listing: { entriesMax: 3, scanLimit: 5 },

@@ -1,13 +1,26 @@
 /**
- * Checks that no object data is orphaned on disk (invariant I20). After uncommitted uploads have expired, `staging/`
- * must be empty and every file in `bodies/` must be referenced by an object record.
+ * Checks that no object data is orphaned on disk (invariant I20). Once the cluster is quiescent, `staging/` must become
+ * empty, and every file in `bodies/` and every body in the log must be referenced by an object record.
  */
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import type { Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';
 import type { RegisterStore } from '../../../../src/storage/register-store.ts';
+import type { LocalStore } from '../../../../src/storage/local-store.ts';
+import type { SimNode } from '../sim-node.ts';
 
 const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
-const MAX_KEYS = 1000;
+const MAX_KEYS = 1_000_000;
+
+/** Returns one violation per unreferenced file, and per unreferenced body in the log, on the running nodes. */
+export function findGarbage(nodes: readonly SimNode[]): readonly string[] {
+  return nodes.flatMap((node) => {
+    const store = node.instance()?.store;
+    if (store === undefined) return [];
+    const paths = node.disk.files().map(([path]) => path);
+    const staged = (store as Partial<LocalStore>).listUnreferenced?.(0) ?? [];
+    return [...checkOrphanedFiles(node.name, paths, store), ...staged.map(({ bodyId }) => `${node.name} has unreferenced body ${bodyId}`)];
+  });
+}
 
 /**
  * Returns one violation per orphaned file.
@@ -21,6 +34,7 @@ export function checkOrphanedFiles(
 ): readonly string[] {
   const referenced = new Set(store.scan(FULL_RING, null, MAX_KEYS).entries.flatMap(({ bodyId }) => bodyId ?? []));
   return paths.flatMap((path) => {
+    if (path.includes('/salvaged/')) return [];
     if (path.includes('/staging/')) return [`${nodeName} still has staged file ${path}`];
     const isReferenced = referenced.has((path.split('/').at(-1) ?? '') as BodyId);
     return path.includes('/bodies/') && !isReferenced ? [`${nodeName} has unreferenced body ${path}`] : [];

@@ -1,9 +1,10 @@
-/** Runs the S3 workload and the background jobs on full nodes, under node, network and clock faults. */
+/** Runs the S3 workload and the background jobs on full nodes, under node, network, disk and clock faults. */
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
+import { findGarbage } from '../checkers/orphaned-files.ts';
 import { createDhtInstance } from '../dht-program.ts';
 import type { SeedReport } from '../memory/register-run.ts';
 import { ProcessGate } from '../process-gate.ts';
@@ -22,6 +23,8 @@ const MAX_JOINS = 2;
 const QUIESCE_TIMEOUT_MS = 120_000;
 /** Lets the jobs in flight end. */
 const SETTLE_MS = 5_000;
+/** Covers the idle timeout of an upload whose coordinator crashed, and the sweep that follows. */
+const GARBAGE_TIMEOUT_MS = 120_000;
 
 export async function runS3Cluster(seed: number, profile: Partial<Profile> = {}): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: 5_000_000 });
@@ -33,7 +36,7 @@ export async function runS3Cluster(seed: number, profile: Partial<Profile> = {})
 
 class S3ClusterRun {
   readonly workload: S3Workload;
-  readonly faultCounts = { crashes: 0, partitions: 0, joins: 0, leaves: 0, 'clock jumps': 0 };
+  readonly faultCounts = { crashes: 0, partitions: 0, joins: 0, leaves: 0, 'full disks': 0, 'clock jumps': 0 };
   readonly #sim: Simulation;
   readonly #random: SimRandom;
   readonly #network: SimNetwork;
@@ -62,6 +65,9 @@ class S3ClusterRun {
     await this.#waitForQuiescence();
     await this.#sim.clock.sleep(SETTLE_MS);
     await runFinalChecks(this.#sim, this.workload, this.#listEndpoints());
+    const listGarbage = (): readonly string[] => findGarbage(this.#cluster.nodes());
+    if (!(await this.#sim.waitUntil(() => listGarbage().length === 0, GARBAGE_TIMEOUT_MS, 1_000)))
+      this.#sim.fail(`I20: ${listGarbage().join(', ')}`);
     this.#cluster.stopChecks();
   }
 
@@ -94,7 +100,7 @@ class S3ClusterRun {
     for (await pause(); !this.#isWorkloadDone; await pause()) {
       const nodes = this.#cluster.nodes();
       const node = pick(this.#random, nodes);
-      const fault = pick(this.#random, ['crash', 'partition', 'membership']);
+      const fault = pick(this.#random, ['crash', 'partition', 'full-disk', 'membership']);
       if (fault === 'crash') {
         counts.crashes++;
         node.crash();
@@ -110,6 +116,13 @@ class S3ClusterRun {
           this.#network.heal(node.name, other);
           this.#network.heal(other, node.name);
         }
+      } else if (fault === 'full-disk') {
+        counts['full disks']++;
+        const victims = nodes.slice(this.#random.intBelow(nodes.length));
+        const usedFraction = pick(this.#random, [0.93, 0.98, 1]);
+        for (const victim of victims) victim.fillVolume(usedFraction);
+        await pause();
+        for (const victim of victims) victim.fillVolume(null);
       } else if (counts.leaves === 0 && this.#cluster.isQuiescent() && this.#random.intBelow(2) === 0) {
         counts.leaves++;
         void node.instance()?.service.leave();
@@ -145,6 +158,7 @@ export function createCluster(sim: Simulation, network: SimNetwork): SimCluster 
     tuning: {
       ...NODE_TUNING,
       bodies: BODY_LIMITS,
+      bodySweeper: { ...NODE_TUNING.bodySweeper, intervalMs: 1_000, intervalMaxMs: 4_000 },
       store: {
         ...NODE_TUNING.store,
         segmentBytes: 2 ** 20,

@@ -47,6 +47,14 @@ describe('dht fsck', () => {
     expect(JSON.parse(adapters.stdout)).toMatchObject({ findings, isComplete: true, versions: 30 });
   });
 
+  test('reports unreferenced and set-aside bytes', async () => {
+    const space = { unreferencedBytes: 7, setAsideBytes: 9, missingNodes: ['b:1'] };
+    const page = { versions: 0, bytes: 0, findings: [], lastKey: null, cursor: null, space };
+    adapters.responses = [jsonResponse(200, page)];
+    expect(await run('fsck')).toBe(EXIT.OK);
+    expect(adapters.stdout).toContain('Unreferenced data: 7 B. Set aside: 9 B. Not counted: b:1.\n');
+  });
+
   test('says where it stopped if the keys cannot be listed', async () => {
     adapters.responses = [buildPage([], 'next'), NO_QUORUM];
     expect(await run('fsck', '--json')).toBe(EXIT.UNAVAILABLE);

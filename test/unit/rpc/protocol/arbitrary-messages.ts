@@ -412,6 +412,8 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     kind: literal('claims-reply'),
     body: fc.array(fc.record({ bodyId, key, isStored: fc.boolean() })),
   }),
+  'unused-space': fc.record({ kind: literal('unused-space') }),
+  'unused-space-reply': fc.record({ kind: literal('unused-space-reply'), unreferencedBytes: count, setAsideBytes: count }),
   'stage-abort-reply': fc.record({ kind: literal('stage-abort-reply') }),
   list: fc.record({
     kind: literal('list'),
