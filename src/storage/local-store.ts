@@ -611,7 +611,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   async measureUnusedSpace(): Promise<{ readonly unreferencedBytes: number; readonly setAsideBytes: number }> {
     const { disk } = this.#deps;
     const { directory } = this.#options;
-    const orphans = this.#bodies.listOrphans(0).flatMap((id) => [getBodyPath(directory, id), getStagedPath(directory, id)]);
+    const orphans = this.#bodies
+      .listOrphans(0)
+      .flatMap((id) => [getBodyPath(directory, id), getStagedPath(directory, id)]);
     return {
       unreferencedBytes: this.#state.sumStagedBytes() + (await sumFileSizes(disk, orphans)),
       setAsideBytes: await sumFileSizes(disk, await listSetAsideDirectories(disk, directory, this.#identity.logName)),

@@ -27,7 +27,10 @@ import type { BodyHolds } from './body-holds.ts';
 export type SweeperRequest = RequestOf<'claims' | 'unused-space'>;
 
 export interface BodySweeperDeps {
-  readonly store: Pick<LocalStore, 'listUnreferenced' | 'dropUnreferenced' | 'findReferences' | 'hasBody' | 'measureUnusedSpace'>;
+  readonly store: Pick<
+    LocalStore,
+    'listUnreferenced' | 'dropUnreferenced' | 'findReferences' | 'hasBody' | 'measureUnusedSpace'
+  >;
   readonly holds: BodyHolds;
   readonly caller: PeerCaller;
   readonly views: ViewSource;
@@ -117,6 +120,8 @@ export class BodySweeper {
     const candidates = store
       .listUnreferenced(intervalMs)
       .map(({ bodyId, key }) => ({ bodyId, key: key ?? previous.get(bodyId)?.key ?? null }));
+    // An empty request spares the members their scans while one of them cannot reply, as during an upgrade.
+    if (candidates.some(({ key }) => key === null) && (await this.#fetchClaims(view, [])) === null) return false;
     for (let start = 0; start < candidates.length; start += MAX_CLAIM_BODIES) {
       const batch = candidates.slice(start, start + MAX_CLAIM_BODIES);
       const claims = await this.#fetchClaims(view, batch);

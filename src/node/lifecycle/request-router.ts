@@ -164,7 +164,13 @@ export class RequestRouter implements RequestHandler {
         return { kind: 'time-reply', wallMs: Math.max(0, Math.floor(this.#deps.clock.wallNow())) };
       case 'claims':
       case 'unused-space':
-        return this.#deps.getSweeper?.().handle(request) ?? { kind: 'fault', code: 'DHT_ERR_NOT_READY', detail: 'no sweeper' };
+        return (
+          this.#deps.getSweeper?.().handle(request) ?? {
+            kind: 'fault',
+            code: 'DHT_ERR_NOT_READY',
+            detail: 'no sweeper',
+          }
+        );
       case 'peers':
         return this.#deps.listPeers(from);
       case 'activity': {

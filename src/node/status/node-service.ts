@@ -11,7 +11,8 @@ import type {
   NodeJson,
   PreviewJson,
   RingJson,
-  TopologyChangeJson, UnusedSpaceJson,
+  TopologyChangeJson,
+  UnusedSpaceJson,
 } from '../../common/domain/api-types.ts';
 import type { WeightSetting } from '../../common/domain/topology.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';

@@ -6,7 +6,10 @@ import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 const TIMEOUT_MS = 5_000;
 
 /** Needs no quorum and never rejects. */
-export async function fetchUnusedSpace(caller: PeerCaller, { layout, unreachable }: ClusterView): Promise<UnusedSpaceJson> {
+export async function fetchUnusedSpace(
+  caller: PeerCaller,
+  { layout, unreachable }: ClusterView,
+): Promise<UnusedSpaceJson> {
   const replies = await Promise.all(
     layout.members.map(async (member) => {
       if (unreachable.has(member.nodeId)) return null;

@@ -76,7 +76,11 @@ export const STAGE_MESSAGES = defineMessages({
     },
   },
   'unused-space': { type: 0xe8, minVersion: 8, channel: 'data', replies: ['unused-space-reply'], fields: {} },
-  'unused-space-reply': { type: 0xe9, minVersion: 8, fields: { unreferencedBytes: field.u64, setAsideBytes: field.u64 } },
+  'unused-space-reply': {
+    type: 0xe9,
+    minVersion: 8,
+    fields: { unreferencedBytes: field.u64, setAsideBytes: field.u64 },
+  },
   /** A body can be both held and referenced. `isStored` is true for a record whose body the member stores. */
   'claims-reply': {
     type: 0xe7,

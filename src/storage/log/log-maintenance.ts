@@ -60,7 +60,10 @@ export interface LogMaintenanceDeps {
   readonly syncUnlinks: () => Promise<void>;
   /** Waits for `work`, but rejects with DHT_ERR_DISK_FULL if log writes are blocked on disk space. */
   readonly waitUnlessStalled: (work: Promise<void>) => Promise<void>;
-  readonly space: Pick<SpaceGuard, 'freeBytes' | 'ballastBytes' | 'measureFreeBytes' | 'releaseBallast'>;
+  readonly space: Pick<
+    SpaceGuard,
+    'isUnderPressure' | 'freeBytes' | 'ballastBytes' | 'measureFreeBytes' | 'releaseBallast'
+  >;
   readonly onFailure: (error: unknown) => void;
   /** `key` identifies the affected object, or is null if there is none or it is unknown. */
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
@@ -288,7 +291,7 @@ export class LogMaintenance {
     return hasGrown || this.#planReclaim(space.freeBytes + space.ballastBytes).length > 0;
   }
 
-  /** Alternates checkpoints and compaction for as long as the log shrinks. */
+  /** Alternates checkpoints and compaction for as long as the log shrinks and the pressure lasts. */
   async #reclaimSpace(): Promise<void> {
     const { log, space } = this.#deps;
     if (!this.#canCheckpoint(space.freeBytes)) await space.releaseBallast();
@@ -299,7 +302,7 @@ export class LogMaintenance {
       log.append(NO_OP, null, 'none');
     }
     let previousBytes = Infinity;
-    while ((await this.#checkpoint()) && log.bytes < previousBytes) {
+    while ((await this.#checkpoint()) && log.bytes < previousBytes && space.isUnderPressure) {
       previousBytes = log.bytes;
       if (!(await this.#compactUnderPressure())) return;
     }

@@ -85,6 +85,8 @@ const SEGMENTS_PER_BALLAST = 4;
 const MIN_SEGMENT_BYTES = 256 * 1024;
 /** Smallest block size that file systems deduplicate. */
 const PAGE_BYTES = 4096;
+/** The deletes that relieved the pressure may still be running, and their space should come back too. */
+const PRESSURE_LINGER_MS = 60_000;
 const REJECTION_REPORT_TTL_MS = 600_000;
 
 /** Describes how much of the volume's scarcest resource is free. */
@@ -118,8 +120,8 @@ export class SpaceGuard {
   #blockedWrites = 0;
   readonly #stallListeners = new Set<() => void>();
   #onPressure: (() => void) | null = null;
-  /** Set when the volume is too full for a write, and cleared once it has ample space again. */
-  #isUnderPressure = false;
+  /** The last time at which space was short since the volume was too full for a write, or null without pressure. */
+  #pressureAt: MonotonicMs | null = null;
   readonly #timers = new Set<Timer>();
   #ballastWrite: Promise<void> | null = null;
   #isClosed = false;
@@ -160,6 +162,11 @@ export class SpaceGuard {
     return this.#space.totalBytes === 0 ? Infinity : this.#space.freeBytes;
   }
 
+  /** True from when the volume is too full for a write until it has had ample space for a while. */
+  get isUnderPressure(): boolean {
+    return this.#pressureAt !== null;
+  }
+
   get ballastBytes(): number {
     return this.#ballastBytes;
   }
@@ -177,7 +184,7 @@ export class SpaceGuard {
     return totalBytes === 0 ? maxBytes : Math.min(maxBytes, fittingBytes);
   }
 
-  /** Sets the function that is called after each sample, from when the volume is too full until it is ample again. */
+  /** Sets the function that is called after each sample while the volume is under pressure. */
   setPressureListener(listener: () => void): void {
     this.#onPressure = listener;
   }
@@ -207,7 +214,7 @@ export class SpaceGuard {
   }
 
   recordRejection(detail: string): void {
-    this.#isUnderPressure = true;
+    this.#pressureAt = this.#deps.clock.monotonicNow();
     const isRepeat = this.#lastRejection?.detail === detail;
     this.#lastRejection = { detail, at: this.#deps.clock.monotonicNow() };
     if (!isRepeat)
@@ -329,14 +336,19 @@ export class SpaceGuard {
     };
     this.#isLogOutOfSpace = this.isStalled;
     const { level } = this;
-    if (isAtLeast(level, 'full')) this.#isUnderPressure = true;
-    if (this.#isUnderPressure) this.#onPressure?.();
-    if (level === 'ample') this.#isUnderPressure = false;
+    this.#updatePressure(level);
+    if (this.isUnderPressure) this.#onPressure?.();
     if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };
     if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${formatFreeSpace(this.view())}`, fields);
     else if (level === 'low') log.warn(`The volume is low on space: ${formatFreeSpace(this.view())}`, fields);
     else log.info('The volume has enough free space again', fields);
+  }
+
+  #updatePressure(level: SpaceLevel): void {
+    const now = this.#deps.clock.monotonicNow();
+    if (isAtLeast(level, this.isUnderPressure ? 'low' : 'full')) this.#pressureAt = now;
+    else if (elapsedMs(this.#pressureAt ?? now, now) >= PRESSURE_LINGER_MS) this.#pressureAt = null;
   }
 
   #getBallastTarget(): number {

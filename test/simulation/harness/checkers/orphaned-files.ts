@@ -18,7 +18,10 @@ export function findGarbage(nodes: readonly SimNode[]): readonly string[] {
     if (store === undefined) return [];
     const paths = node.disk.files().map(([path]) => path);
     const staged = (store as Partial<LocalStore>).listUnreferenced?.(0) ?? [];
-    return [...checkOrphanedFiles(node.name, paths, store), ...staged.map(({ bodyId }) => `${node.name} has unreferenced body ${bodyId}`)];
+    return [
+      ...checkOrphanedFiles(node.name, paths, store),
+      ...staged.map(({ bodyId }) => `${node.name} has unreferenced body ${bodyId}`),
+    ];
   });
 }
 

@@ -413,7 +413,11 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     body: fc.array(fc.record({ bodyId, key, isStored: fc.boolean() })),
   }),
   'unused-space': fc.record({ kind: literal('unused-space') }),
-  'unused-space-reply': fc.record({ kind: literal('unused-space-reply'), unreferencedBytes: count, setAsideBytes: count }),
+  'unused-space-reply': fc.record({
+    kind: literal('unused-space-reply'),
+    unreferencedBytes: count,
+    setAsideBytes: count,
+  }),
   'stage-abort-reply': fc.record({ kind: literal('stage-abort-reply') }),
   list: fc.record({
     kind: literal('list'),

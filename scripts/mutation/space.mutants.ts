@@ -1,0 +1,58 @@
+/** Mutants that leak space, or that reclaim it too early. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const SIMULATION = 'test/simulation/cluster/body-sweeper.test.ts';
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(
+    'src/node/lifecycle/node-assembly.ts',
+    ['test/simulation/swarm/full-node.slow.test.ts'],
+    [['unreferenced bodies are never swept', 'void sweeper.run();', '']],
+  ),
+  ...createMutants(
+    'src/kv/bodies/body-sweeper.ts',
+    ['test/unit/kv/bodies/body-sweeper.test.ts', SIMULATION],
+    [
+      ['one pass suffices', '&& previous.get(bodyId)?.isGarbage === true', ''],
+      ['a silent member has no claims', "!== 'claims-reply') return null;", "!== 'claims-reply') continue;"],
+      ['holds are not claims', '[...held, ...referenced]', 'referenced'],
+      ['references are not claims', '[...held, ...referenced]', 'held'],
+      ['a spare copy of a damaged body is swept', 'nodeId === self || !isStored', 'nodeId === self'],
+      ["this node's own record is ignored", 'nodeId === self || !isStored', '!isStored'],
+      ['one replica makes a copy redundant', 'replicas.every(', 'replicas.some('],
+      ['sweeps during a rebalance', "view?.layout.phase !== 'stable'", 'view === null'],
+      ['sweeps with an unconfirmed log', '|| views.layoutBarrier() !== null', ''],
+      ['sweeps during a restore', 'isRestoring() || sleeper.isStopped', 'sleeper.isStopped'],
+      ['a removed node sweeps', 'members.some(({ nodeId }) => nodeId === self) &&', ''],
+      ['claims ignore the epoch', 'layout?.epoch !== epoch)', 'layout === undefined)'],
+    ],
+  ),
+  ...createMutants(
+    'src/kv/replication/coordinator.ts',
+    [SIMULATION],
+    [
+      ['the body of a lost race stays held', "isIdempotent === true || kind === 'written'", "kind === 'written'"],
+      ['a conflict ends the hold', 'update, isFinal)', 'update, () => true)'],
+    ],
+  ),
+  ...createMutants(
+    'src/storage/bodies/body-references.ts',
+    [SIMULATION],
+    [['a body without a key has no references', 'keyless.add(bodyId);', 'continue;']],
+  ),
+  ...createMutants(
+    'src/storage/log/log-maintenance.ts',
+    ['test/simulation/cluster/full-volume.test.ts'],
+    [['pressure compacts only sparse segments', 'RECLAIM_LIVE_FRACTION = 0.97', 'RECLAIM_LIVE_FRACTION = 0.5']],
+  ),
+  ...createMutants(
+    'src/storage/local-store.ts',
+    ['test/unit/storage/full-volume.test.ts'],
+    [['segments do not fit the volume', 'space.fitSegmentBytes(options.segmentBytes)', 'options.segmentBytes']],
+  ),
+  ...createMutants(
+    'src/storage/log/segment-usage.ts',
+    ['test/unit/storage/full-volume.test.ts'],
+    [['compaction counts its own overhead as a gain', 'MOVE_RECORD_BYTES = 64', 'MOVE_RECORD_BYTES = 0']],
+  ),
+];

@@ -1,0 +1,112 @@
+import { describe, expect, test } from '@jest/globals';
+import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Position } from '../../../../src/common/domain/ring-position.ts';
+import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
+import { BodyHolds } from '../../../../src/kv/bodies/body-holds.ts';
+import { BodySweeper } from '../../../../src/kv/bodies/body-sweeper.ts';
+import type { PeerCaller, PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
+import { buildLayout, buildMember } from '../../../support/builders.ts';
+import { bodyId, buildKeyAt, node } from '../../storage/store-fixture.ts';
+import { createTestClock, tick } from '../../storage/test-disk.ts';
+
+const INTERVAL_MS = 1_000;
+const BODY = { bodyId: bodyId(1), key: buildKeyAt(5) };
+const MEMBERS = [1, 2, 3].map((n) => buildMember(node(n), `node:${n}`, [n]));
+/** Nodes 2 and 3 replicate every key. The sweeper runs on node 1. */
+const RANGE = { end: 1 as Position, old: [node(2), node(3)], new: [node(2), node(3)], replicaStartEpochs: new Map() };
+
+type Reply = 'none' | 'stored' | 'damaged' | 'silent';
+
+interface Conditions {
+  readonly layout?: Partial<Layout>;
+  readonly isRestoring?: boolean;
+  readonly isUnconfirmed?: boolean;
+}
+
+function createSweeper(getReply: (member: number) => Reply, conditions: Conditions = {}) {
+  const clock = createTestClock();
+  const layout = buildLayout(MEMBERS, [node(1)], [RANGE], conditions.layout);
+  const dropped: unknown[] = [];
+  const call = ({ nodeId }: PeerTarget): Promise<unknown> => {
+    const reply = getReply(Number(nodeId));
+    if (reply === 'silent') return Promise.resolve({ kind: 'no-reply' });
+    const body = reply === 'none' ? [] : [{ ...BODY, isStored: reply === 'stored' }];
+    return Promise.resolve({ kind: 'reply', from: nodeId, reply: { kind: 'claims-reply', body } });
+  };
+  const sweeper = new BodySweeper(
+    {
+      store: {
+        listUnreferenced: () => [BODY],
+        dropUnreferenced: (bodies) => Promise.resolve(void dropped.push(...bodies)),
+        findReferences: () => Promise.resolve([]),
+        hasBody: () => true,
+        measureUnusedSpace: () => Promise.resolve({ unreferencedBytes: 0, setAsideBytes: 0 }),
+      },
+      holds: new BodyHolds(clock),
+      caller: { call } as PeerCaller,
+      views: {
+        current: () => ({ self: node(1), layout, unreachable: new Set(), overload: NO_OVERLOAD }),
+        layoutBarrier: () => (conditions.isUnconfirmed === true ? Promise.resolve() : null),
+        adopt: () => Promise.resolve(),
+      },
+      sleeper: new Sleeper(clock),
+      isRestoring: () => conditions.isRestoring === true,
+    },
+    { intervalMs: INTERVAL_MS, intervalMaxMs: INTERVAL_MS, callTimeoutMs: INTERVAL_MS },
+  );
+  void sweeper.run();
+  /** Resolves to whether the body has been deleted. */
+  const runPasses = async (count: number): Promise<boolean> => {
+    for (let i = 0; i < count; i++) {
+      clock.advance(INTERVAL_MS);
+      await tick();
+    }
+    return dropped.length > 0;
+  };
+  return { sweeper, runPasses };
+}
+
+describe('BodySweeper', () => {
+  test('deletes a body only after two consecutive passes without a claim', async () => {
+    let reply: Reply = 'none';
+    const { runPasses } = createSweeper(() => reply);
+    expect(await runPasses(1)).toBe(false);
+    reply = 'damaged';
+    expect(await runPasses(1)).toBe(false);
+    reply = 'none';
+    expect(await runPasses(1)).toBe(false);
+    expect(await runPasses(1)).toBe(true);
+  });
+
+  test.each<[Reply[], boolean]>([
+    [['none', 'none', 'silent'], false],
+    [['none', 'stored', 'none'], false],
+    [['none', 'stored', 'damaged'], false],
+    [['stored', 'stored', 'stored'], false],
+    [['none', 'stored', 'stored'], true],
+  ])('with the replies %j, deletes the copy of a node that is not a replica: %s', async (replies, isDeleted) => {
+    const { runPasses } = createSweeper((member) => replies[member - 1] ?? 'silent');
+    expect(await runPasses(4)).toBe(isDeleted);
+  });
+
+  test.each<[string, Conditions]>([
+    ['during a rebalance', { layout: { phase: 'moving' } }],
+    ['during a restore', { isRestoring: true }],
+    ['before its log is confirmed', { isUnconfirmed: true }],
+  ])('neither deletes nor reports claims %s', async (_, conditions) => {
+    const { sweeper, runPasses } = createSweeper(() => 'none', conditions);
+    expect(await runPasses(4)).toBe(false);
+    await expect(sweeper.handle({ kind: 'claims', epoch: 1, body: [BODY] })).rejects.toThrow('not settled');
+  });
+
+  test('reports no claims for another epoch', async () => {
+    const { sweeper } = createSweeper(() => 'none');
+    await expect(sweeper.handle({ kind: 'claims', epoch: 2, body: [BODY] })).rejects.toThrow('not settled');
+  });
+
+  test('deletes nothing on a node that was removed from the cluster', async () => {
+    const { runPasses } = createSweeper(() => 'none', { layout: { members: MEMBERS.slice(1) } });
+    expect(await runPasses(4)).toBe(false);
+  });
+});
