@@ -46,6 +46,11 @@ export const MUTANTS: readonly Mutant[] = [
     [['pressure compacts only sparse segments', 'RECLAIM_LIVE_FRACTION = 0.97', 'RECLAIM_LIVE_FRACTION = 0.5']],
   ),
   ...createMutants(
+    'src/storage/volume/space-guard.ts',
+    ['test/unit/storage/full-volume.test.ts'],
+    [['no room is kept for checkpoints', 'this.#reclaimer?.estimateHeadroomBytes() ?? 0', '0']],
+  ),
+  ...createMutants(
     'src/storage/local-store.ts',
     ['test/unit/storage/full-volume.test.ts'],
     [['segments do not fit the volume', 'space.fitSegmentBytes(options.segmentBytes)', 'options.segmentBytes']],

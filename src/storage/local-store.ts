@@ -267,7 +267,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       { directory: options.directory, bodies: options.bodies, cacheBytes: options.bodyCacheBytes },
     );
     this.#bodies.reconcile(inventory);
-    space.setPressureListener(() => this.#maintenance.onSpacePressure());
+    space.setReclaimer(this.#maintenance);
     const { lostBodies } = recovered;
     if (lostBodies > 0) this.#reportCorruption(`corrupt or missing bodies in the log: ${lostBodies}`, null);
     // The newest checkpoint is corrupt, so write another to restore a fallback for recovery.

@@ -107,8 +107,12 @@ const RECLAIM_PAUSE_FACTOR = 10;
 const RECLAIM_GROWTH_FRACTION = 1 / 4;
 /** Compaction frees nothing until the next checkpoint, so its copies may take only this fraction of the free space. */
 const MAX_COPY_FRACTION = 1 / 2;
-/** The same for a single segment under pressure, if no other fits. Earlier releases wrote large ones on any volume. */
-const MAX_SINGLE_COPY_FRACTION = 7 / 8;
+/** Under pressure, the copies and the checkpoint together may take this fraction. The rest is left for deletes. */
+const MAX_RECLAIM_FRACTION = 7 / 8;
+/** An upper estimate of a register's size in a checkpoint, without its name. */
+const CHECKPOINT_ENTRY_BYTES = 110;
+/** Two checkpoints are kept while a third is written. */
+const MAX_CHECKPOINT_FILES = 3;
 /** Under pressure, segments with at most this live fraction are compacted. */
 const RECLAIM_LIVE_FRACTION = 0.97;
 /** Under pressure, a checkpoint frees the compacted segments once the copies are this many times its own size. */
@@ -126,6 +130,8 @@ export class LogMaintenance {
   readonly #deps: LogMaintenanceDeps;
   readonly #options: LogMaintenanceOptions;
   #newestCheckpoint: Checkpoint | null;
+  /** Assumed to equal the size of the newest one after a restart. */
+  #olderCheckpointBytes: number;
   /** Log position at which the next checkpoint is due. */
   #nextCheckpointPosition: number;
   #task: Promise<void> | null = null;
@@ -152,6 +158,7 @@ export class LogMaintenance {
     this.#deps = deps;
     this.#options = options;
     this.#newestCheckpoint = initial.checkpoint;
+    this.#olderCheckpointBytes = this.#checkpointBytes;
     this.#usage = initial.usage;
     this.#nextCheckpointPosition = this.#computeDuePosition(initial.checkpoint);
   }
@@ -167,6 +174,13 @@ export class LogMaintenance {
       copiedBytes: this.#copiedBytes,
       removedSegments: this.#removedSegments,
     };
+  }
+
+  /** Returns the free bytes that checkpoints of the current state need before compaction can free anything. */
+  estimateHeadroomBytes(): number {
+    const { index, names } = this.#deps.state;
+    const stateBytes = index.registers * CHECKPOINT_ENTRY_BYTES + names.bytes;
+    return MAX_CHECKPOINT_FILES * stateBytes - this.#checkpointBytes - this.#olderCheckpointBytes;
   }
 
   /** Starts a round if a checkpoint is due. Called after each durable batch. */
@@ -275,7 +289,7 @@ export class LogMaintenance {
 
   /** A checkpoint must not take the space that deletes need. */
   #canCheckpoint(freeBytes: number): boolean {
-    return freeBytes * MAX_COPY_FRACTION > this.#checkpointBytes;
+    return freeBytes * MAX_RECLAIM_FRACTION > this.#checkpointBytes;
   }
 
   #isReclaimDue(): boolean {
@@ -334,9 +348,10 @@ export class LogMaintenance {
   #planReclaim(freeBytes: number): readonly Segment[] {
     const segments = this.#listSparseSegments(RECLAIM_LIVE_FRACTION);
     const passBytes = Math.max(this.#options.checkpointBytes, RECLAIM_COPY_FACTOR * this.#checkpointBytes);
-    const fitting = this.#fitSegments(segments, Math.min(passBytes, freeBytes * MAX_COPY_FRACTION));
+    const maxBytes = freeBytes * MAX_RECLAIM_FRACTION - this.#checkpointBytes;
+    const fitting = this.#fitSegments(segments, Math.min(passBytes, maxBytes, freeBytes * MAX_COPY_FRACTION));
     if (fitting.length > 0) return fitting;
-    const maxBytes = freeBytes * MAX_SINGLE_COPY_FRACTION - this.#checkpointBytes;
+    // Earlier releases wrote large segments on any volume.
     return segments.filter(({ number }) => this.#usage.copyBytes(number) <= maxBytes).slice(0, 1);
   }
 
@@ -414,6 +429,7 @@ export class LogMaintenance {
     const { disk, log } = this.#deps;
     const { directory } = this.#options;
     const previousCheckpoint = this.#newestCheckpoint;
+    this.#olderCheckpointBytes = this.#checkpointBytes;
     this.#newestCheckpoint = checkpoint;
     this.#usage = usage;
     this.#nextCheckpointPosition = this.#computeDuePosition(checkpoint);

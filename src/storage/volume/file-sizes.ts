@@ -17,7 +17,7 @@ export async function sumFileSizes(disk: Disk, paths: readonly string[]): Promis
   return bytes;
 }
 
-/** Returns the directories in which damaged files were kept for the operator, including logs that are no longer used. */
+/** Returns the directories of damaged files that were kept for the operator, including replaced logs. */
 export async function listSetAsideDirectories(disk: Disk, directory: string, logName: string): Promise<string[]> {
   return (await disk.list(directory).catch(() => []))
     .filter((name) => name !== logName && /^(?:salvaged|quarantine|log|log-.*)$/.test(name))

@@ -21,6 +21,7 @@ import {
   maxSpaceLevel,
   isAtLeast,
   computeSpaceLevel,
+  getFullThresholdBytes,
   acceptsRepairs,
   type SpaceLevel,
   type VolumeResource,
@@ -46,6 +47,13 @@ export interface SpaceGuardDeps {
   readonly random: Random;
   /** Called when the data directory has disappeared. The process must exit. */
   readonly onFailure: (error: unknown) => void;
+}
+
+export interface SpaceReclaimer {
+  /** Called after each sample while the volume is under pressure. */
+  onSpacePressure(): void;
+  /** Returns the free bytes that it needs in order to free any. */
+  estimateHeadroomBytes(): number;
 }
 
 export interface SpaceTuning {
@@ -119,7 +127,7 @@ export class SpaceGuard {
   /** Number of blocked log writes. */
   #blockedWrites = 0;
   readonly #stallListeners = new Set<() => void>();
-  #onPressure: (() => void) | null = null;
+  #reclaimer: SpaceReclaimer | null = null;
   /** The last time at which space was short since the volume was too full for a write, or null without pressure. */
   #pressureAt: MonotonicMs | null = null;
   readonly #timers = new Set<Timer>();
@@ -184,9 +192,8 @@ export class SpaceGuard {
     return totalBytes === 0 ? maxBytes : Math.min(maxBytes, fittingBytes);
   }
 
-  /** Sets the function that is called after each sample while the volume is under pressure. */
-  setPressureListener(listener: () => void): void {
-    this.#onPressure = listener;
+  setReclaimer(reclaimer: SpaceReclaimer): void {
+    this.#reclaimer = reclaimer;
   }
 
   view(): SpaceView {
@@ -326,10 +333,14 @@ export class SpaceGuard {
     this.#space = space;
     const previousLevel = this.level;
     const missingBallastBytes = Math.max(0, this.#getBallastTarget() - this.#ballastBytes);
+    // With tiny objects, checkpoints outgrow what a full volume has left, so the excess counts as used.
+    const headroomBytes = this.#reclaimer?.estimateHeadroomBytes() ?? 0;
+    const reservedBytes =
+      missingBallastBytes + Math.max(0, headroomBytes - getFullThresholdBytes(space.totalBytes) / 2);
     this.#levels = {
       bytes: computeSpaceLevel(
         'bytes',
-        { total: space.totalBytes, free: Math.max(0, space.freeBytes - missingBallastBytes) },
+        { total: space.totalBytes, free: Math.max(0, space.freeBytes - reservedBytes) },
         this.#levels.bytes,
       ),
       inodes: computeSpaceLevel('inodes', { total: space.totalInodes, free: space.freeInodes }, this.#levels.inodes),
@@ -337,7 +348,7 @@ export class SpaceGuard {
     this.#isLogOutOfSpace = this.isStalled;
     const { level } = this;
     this.#updatePressure(level);
-    if (this.isUnderPressure) this.#onPressure?.();
+    if (this.isUnderPressure) this.#reclaimer?.onSpacePressure();
     if (level === previousLevel) return;
     const fields = { volumeLevel: level, ...space };
     if (isAtLeast(level, 'full')) log.error(`The volume is nearly full: ${formatFreeSpace(this.view())}`, fields);

@@ -377,6 +377,16 @@ describe('a volume that is full of small objects', () => {
     await store.close();
   });
 
+  test('keeps room for the checkpoints of tiny objects', async () => {
+    const { store, count, pass } = await createFullStore(64 * 1024, 1000);
+    for (let n = 2; n <= count; n += 2) {
+      await store.accept(buildKeyAt(n * 1000), `file ${n}`, ballot(9000), tombstone(ballot(9000)));
+      if (n % 200 === 0) await pass(1);
+    }
+    await pass(60);
+    expect(store.spaceView()).toMatchObject({ level: 'ample', lastRejection: null });
+  });
+
   test('does not copy tiny objects again and again', async () => {
     const { store, pass } = await createFullStore(64 * 1024, 500);
     await pass(60);
