@@ -19,7 +19,7 @@ describe('the full-node simulation finds a violation with a tombstone GC or iden
     [
       'R13, a replica purges a key without rechecking that it is still a tombstone',
       'purgeRechecksTombstone',
-      /regressed on|of its 3 replicas don't hold/,
+      /regressed on|of its \d replicas don't hold/,
     ],
     ['R16, a wiped node keeps its node ID', 'emptyDiskGetsNewId', /regressed on|data directory was probably cloned/],
     ['R13, divergent tombstones are not reconciled', 'purgeReconcilesReplicas', /never purged/],
