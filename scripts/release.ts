@@ -125,6 +125,15 @@ const SUITES: Readonly<Record<string, Suite>> = {
     checkPrerequisites: () => (['aws', 'mc', 'minio'] as const).forEach(requireProgram),
     commands: [['test/e2e/drill/main.ts']],
   },
+  'bit-flips': {
+    description: 'flips one bit at a time in the data directory of a single node, 300 times',
+    commands: [['test/e2e/bit-flips/main.ts']],
+  },
+  salvage: {
+    description: 'simulated log damage on any number of replicas, followed by dht salvage',
+    commands: [[...JEST, 'cluster/salvage.slow']],
+    environment: { SALVAGE_SEEDS: '40' },
+  },
   kube: {
     description:
       'long chart tests and the Helm upgrade; needs Helm, kubectl, a cluster, DHT_TEST_IMAGE and DHT_TEST_OLD_IMAGE',

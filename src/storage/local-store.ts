@@ -322,6 +322,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     await this.#maintenance.close();
     if (this.#log.failure === null) this.#appendPromiseCeiling(this.#promiseCeiling.close());
     await this.#log.close();
+    // Without it, the loss of the log's end would only look like a crash, so a failure is tolerable.
+    const logEnd = this.#log.durablePosition;
+    if (logEnd > (this.#identity.logEnd ?? 0)) await this.#updateIdentity({ logEnd }).catch(() => undefined);
     await this.#identityUpdate;
     await this.#ownership.stop();
     await this.#lock.release();

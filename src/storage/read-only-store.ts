@@ -1,6 +1,7 @@
 /**
  * Reads the data directory of a stopped node without modifying it. It recovers the index as a node does at startup, but
  * takes no lock, leaves a torn log tail in place and repairs nothing, so it works on a read-only volume.
+ * Where a node would fail to start, it corrects what it can in memory and skips the rest (protocol#salvage).
  */
 import { BODY_LIMITS } from '../common/domain/body-limits.ts';
 import { DhtError } from '../common/domain/error-catalog.ts';
@@ -9,6 +10,7 @@ import type { ObjectRecord, RecordBody } from '../common/domain/stored-object.ts
 import type { Clock } from '../common/ports/clock.ts';
 import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
+import type { SkippedRange } from '../common/ports/offline-salvage.ts';
 import {
   getBodyPath,
   getQuarantinePath,
@@ -22,10 +24,13 @@ import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log/log-format.ts';
 import type { LogSegments } from './log/log-segments.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
 import { verifyInlineBody } from './log/write-ahead-log.ts';
-import { recoverStore, type RecoveredStore } from './store-recovery.ts';
+import { findIdentityCorrection, findLogCorrections, toReadOnlyDisk, type Corrections } from './salvage/corrections.ts';
+import { replayLossily, type SalvagedLog } from './salvage/lossy-replay.ts';
+import { recoverStore } from './store-recovery.ts';
 import { StoreState } from './store-state.ts';
 import { SystemCopyFile } from './system-copy-file.ts';
-import { readIdentity, type Identity } from './volume/identity-file.ts';
+import { catchUnreadable } from './unreadable.ts';
+import { hasIdentityFile, readIdentity, type Identity } from './volume/identity-file.ts';
 
 export interface ReadOnlyStoreDeps {
   readonly disk: Disk;
@@ -54,58 +59,106 @@ const MAX_STAGED_BODIES = 100_000;
 export class ReadOnlyStore {
   readonly directory: string;
   readonly identity: Identity;
-  readonly state: Pick<StoreState, 'node' | 'getSummary' | 'getWatermark' | 'scanNames'>;
+  readonly state: StoreState;
   readonly systemCopy: Pick<SystemCopyFile, 'readSlice'>;
+  /** The damaged bytes that every read corrects. */
+  readonly corrections: Corrections;
+  /** Whether the log is unusable even with the corrections. */
+  readonly isLossy: boolean;
+  readonly skipped: readonly SkippedRange[];
+  /** The log position up to which a record may have been superseded in a gap. 0 if there is no gap. */
+  readonly gapEnd: number;
+  /** Rejects every write. */
+  readonly disk: Disk;
   readonly #deps: ReadOnlyStoreDeps;
-  readonly #state: StoreState;
   readonly #segments: LogSegments;
 
-  /** The caller must check that no node uses the directory. Rejects only on a disk error. */
-  static async open(writableDeps: ReadOnlyStoreDeps, directory: string): Promise<ReadOnlyOutcome> {
-    const deps = { ...writableDeps, disk: toReadOnlyDisk(writableDeps.disk) };
+  /**
+   * The caller must check that no node uses the directory. Rejects only on a disk error.
+   *
+   * @param scope - With `whole-log`, looks for corrections even if the node could start.
+   */
+  static async open(
+    writableDeps: ReadOnlyStoreDeps,
+    directory: string,
+    scope: 'startup' | 'whole-log' = 'startup',
+  ): Promise<ReadOnlyOutcome> {
+    const corrections: Corrections = new Map();
+    const deps = { ...writableDeps, disk: toReadOnlyDisk(writableDeps.disk, corrections) };
+    if (await hasIdentityFile(deps.disk, directory)) await findIdentityCorrection(deps.disk, directory, corrections);
     const found = await readIdentity(deps.disk, directory);
     if (found.kind === 'missing') return { kind: 'corrupt', file: directory, detail: 'the identity file is missing' };
     if (found.kind !== 'identity') return found;
     const { identity } = found;
-    const { keyBits, logName, logSalt } = identity;
+    const { keyBits, logName, logSalt, logEnd: minEnd = 0 } = identity;
     const stateOptions = { keyBits, stagedBodiesMax: MAX_STAGED_BODIES, bodies: BODY_LIMITS };
-    const recovered = await recoverStore(
-      { ...deps, newState: () => new StoreState(stateOptions) },
-      { directory: `${directory}/${logName}`, keyBits, salt: Buffer.from(logSalt, 'hex') },
-    );
-    if (recovered.kind !== 'recovered') return recovered;
-    if (identity.hasLog && recovered.segments.last() === null)
-      return { kind: 'corrupt', file: `${directory}/${logName}`, detail: 'the log is missing' };
-    return { kind: 'opened', store: new ReadOnlyStore(deps, directory, identity, recovered) };
+    const recoveryDeps = { ...deps, newState: () => new StoreState(stateOptions) };
+    const log = { directory: `${directory}/${logName}`, keyBits, salt: Buffer.from(logSalt, 'hex'), minEnd };
+    let recovered = scope === 'startup' ? await recoverStore(recoveryDeps, log) : null;
+    if (recovered === null || recovered.kind === 'corrupt') {
+      await findLogCorrections(deps.disk, log, corrections, (file) => {
+        deps.log.info('Scanning the log', { file });
+      });
+      recovered = await recoverStore(recoveryDeps, log);
+    }
+    if (recovered.kind === 'unsupported-version') return recovered;
+    const replayed =
+      recovered.kind === 'recovered' && (!identity.hasLog || recovered.segments.last() !== null)
+        ? { ...recovered, skipped: [], isLossy: false }
+        : { ...(await replayLossily(recoveryDeps, log)), isLossy: true };
+    return { kind: 'opened', store: new ReadOnlyStore(deps, directory, identity, { ...replayed, corrections }) };
   }
 
-  private constructor(deps: ReadOnlyStoreDeps, directory: string, identity: Identity, recovered: RecoveredStore) {
+  private constructor(
+    deps: ReadOnlyStoreDeps,
+    directory: string,
+    identity: Identity,
+    log: SalvagedLog & Pick<ReadOnlyStore, 'corrections' | 'isLossy'>,
+  ) {
     this.#deps = deps;
+    this.disk = deps.disk;
     this.directory = directory;
     this.identity = identity;
-    this.state = this.#state = recovered.state;
-    this.#segments = recovered.segments;
+    this.state = log.state;
+    this.#segments = log.segments;
     this.systemCopy = new SystemCopyFile(deps, directory);
+    this.corrections = log.corrections;
+    this.isLossy = log.isLossy;
+    this.skipped = log.skipped;
+    const gap = log.skipped.findLast(({ isGap }) => isGap);
+    this.gapEnd = gap === undefined ? 0 : gap.position + (gap.bytes ?? Infinity);
+  }
+
+  /** Whether a gap in the log may have held a later change of the key. */
+  mayBeOutdated(key: ObjectKey): boolean {
+    return (this.state.index.find(key)?.recordAt ?? 0) < this.gapEnd;
+  }
+
+  /** Returns the body of the key's accepted record, or null unless it is intact and stored in the log. */
+  async readInlineBody(key: ObjectKey): Promise<Buffer | null> {
+    const { bodyAt = 0, size = 0 } = this.state.index.find(key) ?? {};
+    return bodyAt > BODY_IN_FILE ? verifyInlineBody(await this.#readLog(bodyAt, BODY_PREFIX_BYTES + size), size) : null;
   }
 
   /** Returns the accepted record. Rejects if there is none, or if it is corrupt or unreadable. */
   async load(key: ObjectKey): Promise<ObjectRecord> {
-    const { recordAt = 0, recordBytes = 0 } = this.#state.index.find(key) ?? {};
-    const loaded = parseAcceptedRecord(await this.#segments.read(recordAt, recordBytes), recordBytes);
+    const { recordAt = 0, recordBytes = 0 } = this.state.index.find(key) ?? {};
+    const loaded =
+      recordBytes === 0 ? null : parseAcceptedRecord(await this.#readLog(recordAt, recordBytes), recordBytes);
     if (loaded === null) throw createDamageError(`checksum mismatch in the record at log position ${recordAt}`);
     return loaded.record;
   }
 
   /** Returns null if this node does not store the body. Rejects if it is corrupt, or its file cannot be opened. */
   async openBody(key: ObjectKey, body: RecordBody): Promise<BodyCopy | null> {
-    const location = this.#state.locateBody(key, body.bodyId, this.#deps.clock.monotonicNow());
+    const location = this.state.locateBody(key, body.bodyId, this.#deps.clock.monotonicNow());
     if (location === null) return body.where === 'file' ? await this.#openBodyFile(body) : null;
     if (location.at === BODY_IN_FILE) {
       const copy = await this.#openBodyFile(body);
       if (copy === null) throw createDamageError(`${getBodyPath(this.directory, body.bodyId)} is missing`);
       return copy;
     }
-    const bytes = verifyInlineBody(await this.#segments.read(location.at, BODY_PREFIX_BYTES + body.size), body.size);
+    const bytes = verifyInlineBody(await this.#readLog(location.at, BODY_PREFIX_BYTES + body.size), body.size);
     if (bytes === null) throw createDamageError(`checksum mismatch in the body at log position ${location.at}`);
     return { read: (offset) => Promise.resolve(bytes.subarray(offset)), close: () => Promise.resolve() };
   }
@@ -121,6 +174,12 @@ export class ReadOnlyStore {
   }
 
   /** Returns null if there is no file. */
+  /** Returns no bytes if the segment is missing or the sector is unreadable. */
+  async #readLog(position: number, length: number): Promise<Buffer> {
+    if (this.#segments.find(position) === null) return Buffer.alloc(0);
+    return (await catchUnreadable(this.#segments.read(position, length))) ?? Buffer.alloc(0);
+  }
+
   async #openBodyFile({ bodyId, size, sha256 }: RecordBody): Promise<BodyCopy | null> {
     const { disk } = this.#deps;
     const inPlace = await openIfExists(disk, getBodyPath(this.directory, bodyId), 'read');
@@ -150,23 +209,6 @@ export class ReadOnlyStore {
       close: () => file.close(),
     };
   }
-}
-
-/** Recovery opens log segments for update, because a node later appends to them. */
-function toReadOnlyDisk(disk: Disk): Disk {
-  const reject = (): Promise<never> => Promise.reject(new Error('the data directory is opened read-only'));
-  return {
-    list: (path) => disk.list(path),
-    open: (path, mode) => (mode === 'create' ? reject() : disk.open(path, 'read')),
-    getFileId: (path) => disk.getFileId(path),
-    getSpace: (path) => disk.getSpace(path),
-    makeDirectory: reject,
-    rename: reject,
-    link: reject,
-    remove: reject,
-    syncDirectory: reject,
-    lock: reject,
-  };
 }
 
 function createDamageError(detail: string): DhtError {

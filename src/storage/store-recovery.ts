@@ -38,6 +38,8 @@ export interface StoreRecoveryOptions {
   readonly directory: string;
   readonly keyBits: number;
   readonly salt: Buffer;
+  /** The log is known to have been durable up to this position. */
+  readonly minEnd: number;
 }
 
 export interface RecoveredStore {
@@ -147,6 +149,11 @@ async function replayLog(
   const { end, truncateTo, lastBatch, corruptBodies } = recovered;
   state.finishLoading();
   const segments = new LogSegments(recovered.segments);
+  if (end.position < options.minEnd && segments.last() !== null) {
+    await segments.close();
+    const detail = `the log ends at position ${end.position}, but had reached ${options.minEnd} at the last shutdown`;
+    return { kind: 'corrupt', file: options.directory, offset: end.position, detail };
+  }
   let usage = computeSegmentUsage(state, segments);
   let lostBodies = 0;
   if (corruptBodies.size > 0 || (mayHaveLostBodies && usage.danglingPosition !== null)) {

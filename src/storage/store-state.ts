@@ -128,6 +128,7 @@ export class StoreState {
         return;
       }
       case 'accept':
+      case 'lost-record':
         this.#accept(record, at);
         return;
       case 'move-record':
@@ -467,7 +468,7 @@ export class StoreState {
     return objects;
   }
 
-  #accept(record: LogRecord & { kind: 'accept' }, at: AppendResult): void {
+  #accept(record: LogRecord & { kind: 'accept' | 'lost-record' }, at: AppendResult): void {
     const { key, ballot: accepted, bodyAt, record: value } = record;
     const body = value.kind === 'object' ? value.body : null;
     const hasWork = value.kind === 'object' && value.hasWork === true;

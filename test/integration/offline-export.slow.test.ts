@@ -340,7 +340,7 @@ test('reads a corrupt record from another replica, but never an older one in its
   await replicate([1]);
   await fixture.put('new', { tags: [['tag', 'on one node']] }, 'outdated');
   await replicate([0]);
-  // Without a checkpoint, the log replay would reject the whole directory.
+  // Without a checkpoint, the log replay would fail, and the bits would be corrected.
   stores[0]?.requestCheckpoint();
   const logDirectory = path.join(getDirectory(0), 'log');
   while (!(await fs.readdir(logDirectory)).some((name) => name.endsWith('.ckpt'))) await sleep(10);
@@ -349,6 +349,25 @@ test('reads a corrupt record from another replica, but never an older one in its
   const { code, failures } = await runExport([0, 1]);
   expect([code, failures]).toEqual([1, { 'photos/outdated': 'its record is corrupt in every directory that has it' }]);
   expect(await hashFiles(path.join(root, 'out', BUCKET))).toEqual({ shared: hash('sha256', 'data') });
+});
+
+test('exports past a gap in a log, and names the keys that no other directory confirms', async () => {
+  await fixture.put('data', {}, 'before');
+  await replicate([0, 1, 2]);
+  await fixture.put('data', {}, 'inside');
+  await replicate([0, 1, 2], (name) => name === 'photos/inside');
+  await fixture.put('data', {}, 'later');
+  await replicate([0, 1, 2], (name) => name === 'photos/later');
+  await stopNodes();
+  const file = path.join(getDirectory(0), 'log', '000001.seg');
+  const log = await fs.readFile(file);
+  const at = log.indexOf('photos/inside');
+  await fs.writeFile(file, log.fill(0, at - 20, at + 20));
+  const alone = await runExport([0], ['--dry-run']);
+  expect(alone).toMatchObject({ code: 1, summary: { exported: 2, skipped: [{ file, isGap: true }] } });
+  expect(alone.stderr.match(/\S+(?=: may have lost its latest change)/g)).toEqual(['photos/before']);
+  expect(await runExport([0, 1], ['--dry-run'])).toMatchObject({ code: 1, summary: { exported: 3 } });
+  expect(await runExport([0, 1, 2])).toMatchObject({ code: 0, summary: { exported: 3 } });
 });
 
 test('without a quorum, exports what it finds and reports the share of the ring', async () => {

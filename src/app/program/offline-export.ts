@@ -1,12 +1,14 @@
-/** Assembles the object model's read path on the data directories of stopped nodes, for `dht export`. */
+/** Assembles the access to the data directories of stopped nodes, for `dht export` and `dht salvage`. */
 import { resolve } from 'node:path';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { OfflineCluster, OfflineClusterOptions, OfflineExport } from '../../common/ports/offline-export.ts';
+import type { SalvageOptions, SalvageResult } from '../../common/ports/offline-salvage.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { createOfflineRegisters } from '../../kv/offline/offline-registers.ts';
-import { StoppedNodes } from '../../kv/offline/stopped-nodes.ts';
+import { salvageNode } from '../../kv/offline/salvage.ts';
+import { createRunningError, findDirectories, StoppedNodes } from '../../kv/offline/stopped-nodes.ts';
 import { Documents } from '../../documents/documents.ts';
 import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
 import { ObjectExport } from '../../maintenance/export/object-export.ts';
@@ -26,7 +28,15 @@ export function createOfflineExport(deps: OfflineExportDeps): OfflineExport {
     openCluster: (options) => openCluster(deps, options),
     checkOutput: checkExportDirectory,
     createOutput: (path) => NodeExportDirectory.create(path),
+    salvage: (path, options) => salvage(deps, path, options),
   };
+}
+
+async function* salvage(deps: OfflineExportDeps, path: string, options: SalvageOptions): AsyncGenerator<SalvageResult> {
+  const disk = new NodeDisk();
+  const directories = await findDirectories(disk, resolve(path));
+  for (const directory of directories) if (await isDirectoryLocked(directory)) throw createRunningError(directory);
+  for (const directory of directories) yield await salvageNode({ ...deps, disk }, directory, options);
 }
 
 async function openCluster(deps: OfflineExportDeps, options: OfflineClusterOptions): Promise<OfflineCluster> {
@@ -52,6 +62,8 @@ async function openCluster(deps: OfflineExportDeps, options: OfflineClusterOptio
     objects: new ObjectExport({ ...deps, registers, ciphers }),
     nodes: nodes.stores.map(({ identity }) => identity.name),
     coverage: nodes.measureCoverage(),
+    skipped: nodes.stores.flatMap(({ skipped }) => skipped),
+    mayBeOutdated: (name) => nodes.mayBeOutdated(name),
     checkStillStopped: () => nodes.checkStillStopped(),
     close: () => nodes.close(),
   };

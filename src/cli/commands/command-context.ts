@@ -14,7 +14,7 @@ export interface CommandDeps {
   /** Opens stdin. */
   readonly input: () => AsyncIterable<Uint8Array>;
   readonly http: HttpClient;
-  /** Loads the storage engine and the object model, which only `dht export` needs. */
+  /** Loads the storage engine and the object model, which only `dht export` and `dht salvage` need. */
   readonly loadOfflineExport: () => Promise<OfflineExport>;
   readonly processes: ChildProcesses;
   readonly ports: LocalPorts;

@@ -27,6 +27,7 @@ import { registerPutCommand } from './put-command.ts';
 import { registerReplicationCommands } from './replication-commands.ts';
 import { registerWebhookCommand } from './webhook-command.ts';
 import { registerRmCommand } from './rm-command.ts';
+import { registerSalvageCommand } from './salvage-command.ts';
 import { registerStsCommands } from './sts-command.ts';
 
 const EXIT_CODE_HELP = `
@@ -126,6 +127,7 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
     });
   registerDevCommand(program, context);
   registerExportCommand(program, context);
+  registerSalvageCommand(program, context);
   program.commandsGroup('Objects:');
   for (const register of [registerPutCommand, registerGetCommand, registerLsCommand, registerRmCommand])
     register(program, context);

@@ -2,13 +2,7 @@
 import type { Command } from 'commander';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type {
-  ExportDirectory,
-  ExportEntry,
-  ExportSource,
-  OfflineCluster,
-  RingCoverage,
-} from '../../common/ports/offline-export.ts';
+import type { ExportDirectory, ExportEntry, OfflineCluster, RingCoverage } from '../../common/ports/offline-export.ts';
 import { runBatch } from './batch.ts';
 import type { CommandContext } from './command-context.ts';
 import { resolveClusterSecret } from './connection-settings.ts';
@@ -16,6 +10,7 @@ import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 import { DISCARDING_OUTPUT, saveObject } from './export-files.ts';
 import { parseNonEmpty } from './option-parsers.ts';
 import { formatBytes, formatObjectCount, formatShare, printNotice, printResult } from './output.ts';
+import { describeSkippedRange, throwConflictIfRunning } from './salvage-command.ts';
 import { TransferProgress } from './transfer-progress.ts';
 
 interface ExportFlags {
@@ -61,6 +56,7 @@ async function runExport(context: CommandContext, prefix: string, flags: ExportF
     .openCluster({ directories: flags.dataDir, clusterSecret, rootSecretKey })
     .catch(throwConflictIfRunning);
   try {
+    for (const range of cluster.skipped) printNotice(context.deps.terminal, describeSkippedRange(range));
     const gap = describeGap(cluster.coverage);
     if (gap !== null) printNotice(context.deps.terminal, gap);
     const scan = (): AsyncIterable<ExportEntry> => cluster.objects.scan(prefix, flags.versions === true);
@@ -68,11 +64,11 @@ async function runExport(context: CommandContext, prefix: string, flags: ExportF
     if (expected === null)
       throw new CommandFailure(gap === null ? EXIT.ABSENT : EXIT.ERROR, `no objects found with prefix "${prefix}"`);
     const output = flags.dryRun ? DISCARDING_OUTPUT : await offline.createOutput(flags.output);
-    const run = new ExportRun(context, cluster.objects, output, expected);
+    const run = new ExportRun(context, cluster, output, expected);
     try {
       await run.exportAll(scan());
       await cluster.checkStillStopped().catch(throwConflictIfRunning);
-      run.finish(cluster, flags);
+      run.finish(flags);
     } finally {
       await output.close();
     }
@@ -95,7 +91,7 @@ async function measure(entries: AsyncIterable<ExportEntry>): Promise<Totals | nu
 
 class ExportRun {
   readonly #context: CommandContext;
-  readonly #source: ExportSource;
+  readonly #cluster: OfflineCluster;
   readonly #output: ExportDirectory;
   readonly #expected: Totals;
   readonly #progress: TransferProgress;
@@ -103,9 +99,9 @@ class ExportRun {
   #bytesRead = 0;
   #reportedAt: MonotonicMs;
 
-  constructor(context: CommandContext, source: ExportSource, output: ExportDirectory, expected: Totals) {
+  constructor(context: CommandContext, cluster: OfflineCluster, output: ExportDirectory, expected: Totals) {
     this.#context = context;
-    this.#source = source;
+    this.#cluster = cluster;
     this.#output = output;
     this.#expected = expected;
     this.#progress = new TransferProgress(context.deps);
@@ -123,13 +119,21 @@ class ExportRun {
   }
 
   /** Prints the summary. @throws CommandFailure if the export is incomplete. */
-  finish({ nodes, coverage }: OfflineCluster, { output, dryRun = false }: ExportFlags): void {
+  finish({ output, dryRun = false }: ExportFlags): void {
+    const { nodes, coverage, skipped } = this.#cluster;
     const { exported, bytes, renamed, failed } = this.#counts;
     const problems = [
       ...(failed > 0 ? [`${formatObjectCount(failed)} could not be read`] : []),
       ...(coverage.noQuorumShare > 0 ? [`${formatShare(coverage.noQuorumShare)} of the ring has no quorum`] : []),
     ];
-    const summary = { isComplete: problems.length === 0, isDryRun: dryRun, ...this.#counts, nodes, ...coverage };
+    const summary = {
+      isComplete: problems.length === 0,
+      isDryRun: dryRun,
+      ...this.#counts,
+      nodes,
+      ...coverage,
+      skipped,
+    };
     this.#output.appendToManifest(JSON.stringify({ summary }));
     printResult(this.#context, { summary }, [
       `${dryRun ? 'Would export' : 'Exported'} ${formatTotals({ objects: exported, bytes })} to ${output}: ` +
@@ -141,11 +145,14 @@ class ExportRun {
   async #exportEntry(entry: ExportEntry): Promise<void> {
     if (entry.kind === 'unreadable') return this.#recordFailure({ name: entry.name }, entry.reason);
     const { name, versionId, isLatest } = entry;
-    const version = { name, versionId, isLatest, modified: new Date(entry.modifiedMs).toISOString() };
+    const mayBeOutdated = this.#cluster.mayBeOutdated(name);
+    if (mayBeOutdated && isLatest) printNotice(this.#context.deps.terminal, `${name}: may have lost its latest change`);
+    const modified = new Date(entry.modifiedMs).toISOString();
+    const version = { name, versionId, isLatest, modified, ...(mayBeOutdated && { mayBeOutdated }) };
     if (entry.kind === 'delete-marker') return this.#record({ status: 'delete-marker', ...version });
     const { size, contentType } = entry;
     const onBytes = (bytes: number): void => this.#advance(bytes, name);
-    const saved = await saveObject({ source: this.#source, output: this.#output, onBytes }, entry).catch(
+    const saved = await saveObject({ source: this.#cluster.objects, output: this.#output, onBytes }, entry).catch(
       (error: unknown) => {
         if (!(error instanceof DhtError)) throw error;
         return this.#recordFailure(version, error.message);
@@ -198,10 +205,4 @@ function describeGap({ noQuorumShare, noReplicaShare, missingNodes }: RingCovera
 
 function formatTotals({ objects, bytes }: Totals): string {
   return `${formatObjectCount(objects)} (${formatBytes(bytes)})`;
-}
-
-function throwConflictIfRunning(error: unknown): never {
-  if (error instanceof DhtError && error.code === 'DHT_ERR_DATA_DIR_IN_USE')
-    throw new CommandFailure(EXIT.CONFLICT, error.message, error.code);
-  throw error;
 }

@@ -273,8 +273,8 @@ export const ERRORS = {
     title: 'Stored data is corrupt',
     remedy:
       'Start the other members, then restart this node. The node rejoins automatically once the cluster no ' +
-      'longer needs its data. If the other members are permanently lost, keep the data directory: it may hold ' +
-      'the only remaining data.',
+      'longer needs its data. If there are no other members, or they are lost or damaged too, keep the data ' +
+      'directory and run "dht salvage".',
   },
   DHT_ERR_DISK_FAILED: {
     status: 500,

@@ -1,5 +1,6 @@
 /** Interfaces of `dht export`: the data directories of stopped nodes, and the directory that receives the files. */
 import type { BodyReader, Meta } from '../domain/object-operation.ts';
+import type { Salvage, SkippedRange } from './offline-salvage.ts';
 
 export interface OfflineClusterOptions {
   /** Each is the directory of one node, or contains such directories. */
@@ -56,6 +57,9 @@ export interface OfflineCluster {
   /** The names of the nodes whose directories are read. */
   readonly nodes: readonly string[];
   readonly coverage: RingCoverage;
+  readonly skipped: readonly SkippedRange[];
+  /** Whether a skipped part of a log may have held a later change of the key. */
+  mayBeOutdated(name: string): boolean;
   /** Rejects if a node has been started since its directory was opened. */
   checkStillStopped(): Promise<void>;
   close(): Promise<void>;
@@ -89,4 +93,5 @@ export interface OfflineExport {
   /** Checks that the path is missing or an empty directory, and lies outside the data directories. */
   checkOutput(path: string, dataDirectories: readonly string[]): Promise<void>;
   createOutput(path: string): Promise<ExportDirectory>;
+  readonly salvage: Salvage;
 }

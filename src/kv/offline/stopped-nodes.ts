@@ -3,6 +3,7 @@ import { compareLineage, isRecoveryLayout } from '../../cluster/layout/lineage.t
 import { findReplicaSets, getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { getRangeShare } from '../../cluster/ring/shares.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { Disk } from '../../common/ports/disk.ts';
@@ -11,6 +12,7 @@ import { formatDiskError, getDiskErrorCode } from '../../storage/bodies/disk-err
 import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
 import { describeUnmigrated, hasIdentityFile } from '../../storage/volume/identity-file.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
+import { findSoleLayout } from './salvaged-layout.ts';
 
 export interface StoppedNodesDeps extends ReadOnlyStoreDeps {
   /** Whether a process holds the directory's lock. Must not modify the directory. */
@@ -33,7 +35,7 @@ export class StoppedNodes {
   readonly #replicas: ReadonlyMap<ReplicaSets, RangeReplicas>;
 
   /**
-   * Skips a corrupt directory with a warning, because the others may hold all of its data.
+   * Skips an unusable directory with a warning, because the others may hold all of its data.
    *
    * @param paths - Absolute. Each is the directory of one node, or contains such directories.
    * @throws DhtError DHT_ERR_DATA_DIR_IN_USE if a node is running, or DHT_ERR_SETTING_INVALID if the directories have
@@ -71,6 +73,13 @@ export class StoppedNodes {
     return this.#replicas.get(findReplicaSets(this.layout, position)) as RangeReplicas;
   }
 
+  /** Whether a gap in a log may have held a later change of the register, which no other store rules out. */
+  mayBeOutdated(name: string): boolean {
+    const { keyBits } = this.layout;
+    const { current, hasQuorum } = this.getReplicas(getNamePosition(name, keyBits));
+    return !hasQuorum && current.some((store) => store.mayBeOutdated(objectKey(name, keyBits)));
+  }
+
   measureCoverage(): RingCoverage {
     const sumShares = (matches: (replicas: RangeReplicas) => boolean): number =>
       [...this.#replicas]
@@ -96,21 +105,31 @@ export class StoppedNodes {
   #classify({ old, all }: ReplicaSets, rangeIndex: number): RangeReplicas {
     const startEpochs = this.layout.ranges[rangeIndex]?.replicaStartEpochs;
     // A node that stopped before it regained the range still has the registers of its earlier membership (L10).
-    const current = this.stores.filter(
+    const replicas = this.stores.filter(
       ({ identity: { nodeId }, state }) =>
         all.includes(nodeId) && (state.node.layout?.epoch ?? 0) >= (startEpochs?.get(nodeId) ?? 0),
     );
     // Every write reaches a majority of `old` (R4). During a recovery, any survivor may hold the only copy (L12).
     const needed = isRecoveryLayout(this.layout) ? old.length : old.length - majoritySize(old.length) + 1;
+    const isQuorum = (stores: readonly ReadOnlyStore[]): boolean =>
+      stores.filter((store) => isComplete(store) && old.includes(store.identity.nodeId)).length >= Math.max(needed, 1);
+    // A lost record may claim a ballot that was never accepted, so it counts only where its store is needed.
+    const intact = replicas.filter(({ isLossy }) => !isLossy);
+    const current = isQuorum(intact) ? intact : replicas;
     return {
       current,
       previous: this.stores.filter((store) => !current.includes(store)),
-      hasQuorum: current.filter(({ identity }) => old.includes(identity.nodeId)).length >= Math.max(needed, 1),
+      hasQuorum: isQuorum(current),
     };
   }
 }
 
-async function findDirectories(disk: Disk, path: string): Promise<readonly string[]> {
+/** Whether the store knows of every change that it has acknowledged. */
+function isComplete({ gapEnd, identity }: ReadOnlyStore): boolean {
+  return gapEnd === 0 && identity.rolledBackAfter === undefined;
+}
+
+export async function findDirectories(disk: Disk, path: string): Promise<readonly string[]> {
   const isNodeDirectory = (directory: string): Promise<boolean> =>
     hasIdentityFile(disk, directory).catch((error: unknown) => {
       // The root of a volume has a lost+found that only root may read.
@@ -138,8 +157,13 @@ async function openStore(deps: StoppedNodesDeps, directory: string): Promise<Rea
     deps.log.warn('Skipping an unreadable data directory', { file: outcome.file, detail: outcome.detail });
     return null;
   }
+  for (const file of outcome.store.corrections.keys())
+    deps.log.warn('Reading a corrupt file with corrections', { file });
+  outcome.store.state.node.layout ??= findSoleLayout(outcome.store);
   if (outcome.store.state.node.layout !== null) return outcome.store;
-  deps.log.warn('Skipping the data directory of a node that has not joined a cluster', { directory });
+  deps.log.warn('Skipping the data directory of a node that has not joined a cluster, or has lost its layout', {
+    directory,
+  });
   await outcome.store.close();
   return null;
 }
@@ -174,7 +198,7 @@ function findNewestLayout(stores: readonly ReadOnlyStore[]): Layout {
   return newest.layout;
 }
 
-function createRunningError(directory: string): DhtError {
+export function createRunningError(directory: string): DhtError {
   return new DhtError('DHT_ERR_DATA_DIR_IN_USE', `${directory} is in use by a running node; stop the node first`);
 }
 

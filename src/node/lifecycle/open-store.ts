@@ -79,7 +79,8 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
     throw new DhtError(
       'DHT_ERR_DATA_DAMAGED',
       `${corruption}. The data directory was left unchanged because the cluster may still need it: ` +
-        `${decision.detail}. Start the other members, then restart this node`,
+        `${decision.detail}. Start the other members, then restart this node. If there are none, or they are ` +
+        `damaged too, run "dht salvage --data-dir ${directory} --dry-run"; see docs/operations/salvage.md`,
     );
   }
   log.error('Other replicas hold all acknowledged data; rejoining as a new member and keeping the old log', {
@@ -99,7 +100,8 @@ async function replaceRolledBackStore(context: OpenStoreContext, store: LocalSto
     throw new DhtError(
       'DHT_ERR_ROLLED_BACK',
       `${directory} was rolled back, and was left unchanged because the cluster may still need it: ` +
-        `${decision.detail}. To restore snapshots of all nodes, start every node with --restore and a new ID`,
+        `${decision.detail}. To restore snapshots of all nodes, or after "dht salvage", start every node with ` +
+        '--restore and a new ID',
     );
   deps.log.warn('The log was rolled back; rejoining as a new member and keeping the old log', { directory });
   await renewIdentity({ disk, random: deps.random.fork('renewal') }, directory, decision.rejoinSeeds);

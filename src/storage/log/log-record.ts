@@ -40,6 +40,18 @@ export type LogRecord =
       readonly bodyAt: number;
       readonly record: ObjectRecord;
     }
+  /**
+   * Written by `dht salvage` for a register whose record is unreadable. `record` has only the fields of the index, and
+   * loading it fails like loading a corrupt record.
+   */
+  | {
+      readonly kind: 'lost-record';
+      readonly key: ObjectKey;
+      readonly name: string;
+      readonly ballot: Ballot;
+      readonly bodyAt: number;
+      readonly record: ObjectRecord;
+    }
   /** An uncommitted (staged) object body follows this record. */
   | { readonly kind: 'stage'; readonly key: ObjectKey; readonly bodyId: BodyId }
   /** Drops a staged body, unless the key's accepted record references it. */
@@ -140,6 +152,7 @@ const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<Reco
   ceiling: [15, struct({ ballot })],
   purge: [25, struct({ entries: list(struct({ key, ballot }), MAX_LIST_LENGTH, 20) })],
   'discard-body': [26, struct({ key, bodyId })],
+  'lost-record': [40, accept],
 };
 
 const KINDS = new Map(Object.entries(FORMATS).map(([kind, [type]]) => [type, kind as Kind]));

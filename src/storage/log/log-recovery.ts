@@ -5,8 +5,8 @@
  * A batch is written only after the previous batch is durable, and its header records that durable position. After a
  * crash, the last valid batch is therefore followed by zeros or by one torn, unacknowledged batch, which is truncated.
  * If a later batch or segment proves that the invalid data was once durable, acknowledged data is corrupt: recovery
- * fails and leaves the disk unmodified. Corruption of the final batch is indistinguishable from a torn write. Peers
- * detect that case because they track this node's log position (R16).
+ * fails and leaves the disk unmodified. It also fails if the final batch is damaged in a way that no torn write
+ * explains (damaged-batch.ts). Peers detect the remaining cases because they track this node's log position (R16).
  *
  * A corrupt object body in a durable batch is reported but does not fail recovery, which needs only the metadata.
  *
@@ -25,6 +25,7 @@ import { assertDefined } from '../../common/domain/assert.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { SegmentExtent } from '../checkpoint/checkpoint-reader.ts';
+import { hasDamagedLength, isTornWrite, isZeros } from './damaged-batch.ts';
 import { WindowedReader, WINDOW_BYTES } from './windowed-reader.ts';
 import type { AppendResult, LogBoundary, LogEnd } from './write-ahead-log.ts';
 import {
@@ -220,6 +221,8 @@ class LogRecovery {
       const tail = await classifyTail(source, offset, salt, position);
       if (tail === 'corrupt') return toCorruption(offset, 'acknowledged data is corrupt (a later batch exists)');
       if (isLast && source.isUnreadableFrom(offset)) return toCorruption(offset, 'the end of the log cannot be read');
+      if (tail === 'torn' && isLast && !(await isTornWrite(source, offset, salt)))
+        return toCorruption(offset, 'the last batch is complete but corrupt, and may have been acknowledged');
       truncateTo = tail === 'torn' ? offset : null;
       end = { position, sequence, fileBytes: truncateTo ?? source.size };
       lastBatch =
@@ -305,8 +308,9 @@ async function replayBatches(
     };
     // Each batch is durable before the next is written, so only the last can be torn.
     const isCorrupt = records.some(({ isBodyCorrupt }) => isBodyCorrupt);
-    const isTorn = isCorrupt && task.isLast && (await readBatchHeader(source, task, next)) === null;
-    if (isTorn) return { kind: 'replayed', lastBatchOffset, end: at };
+    const mayBeTorn = isCorrupt && task.isLast && (await readBatchHeader(source, task, next)) === null;
+    if (mayBeTorn && (await isTornWrite(source, at.offset, task.salt)))
+      return { kind: 'replayed', lastBatchOffset, end: at };
     for (const slice of records) {
       let record: LogRecord;
       try {
@@ -367,6 +371,8 @@ function splitRecords(payload: Buffer, header: BatchHeader): readonly RecordSlic
       next = end + BODY_PREFIX_BYTES + bodyBytes;
       if (next > payload.length) return null;
       isBodyCorrupt = crc32(payload.subarray(end + 4, next)) !== payload.readUInt32BE(end);
+      // A wrong length could lead into the body, whose bytes must never be parsed as records.
+      if (isBodyCorrupt && hasDamagedLength(payload, end)) return null;
     }
     records.push({ type: payload[at + 4] ?? 0, start: at, end, bodyBytes, isBodyCorrupt });
     at = next;
@@ -392,8 +398,4 @@ async function classifyTail(
     }
   }
   return tail;
-}
-
-function isZeros(bytes: Buffer): boolean {
-  return bytes.length === 0 || (bytes[0] === 0 && bytes.compare(bytes, 1, bytes.length, 0, bytes.length - 1) === 0);
 }

@@ -45,6 +45,8 @@ export interface Identity {
   readonly hasLog: boolean;
   /** Addresses of the members to contact after the node has taken a new ID. Otherwise empty. */
   readonly rejoinSeeds: readonly string[];
+  /** The log position at the last clean shutdown. A shorter log is corrupt. */
+  readonly logEnd?: number | undefined;
   /** Set while a restore from snapshots is unfinished. */
   readonly restore?: RestoreProgress | undefined;
   /** Set once the log is known to be rolled back (R16), to the value that --restore had then, or ''. */
@@ -71,14 +73,17 @@ export async function hasIdentityFile(disk: Disk, directory: string): Promise<bo
 
 export async function readIdentity(disk: Disk, directory: string): Promise<IdentityOutcome> {
   if (!(await hasIdentityFile(disk, directory))) return { kind: 'missing' };
-  const path = `${directory}/${FILE_NAME}`;
-  const file = await disk.open(path, 'read');
-  try {
-    const outcome = parseIdentity((await file.read(0, MAX_FILE_BYTES)).toString('utf8'));
-    return outcome.kind === 'corrupt' ? { ...outcome, file: path } : outcome;
-  } finally {
-    await file.close();
-  }
+  const outcome = parseIdentity((await readIdentityBytes(disk, directory)).toString('utf8'));
+  return outcome.kind === 'corrupt' ? { ...outcome, file: getIdentityPath(directory) } : outcome;
+}
+
+export function getIdentityPath(directory: string): string {
+  return `${directory}/${FILE_NAME}`;
+}
+
+export async function readIdentityBytes(disk: Disk, directory: string): Promise<Buffer> {
+  const file = await disk.open(getIdentityPath(directory), 'read');
+  return await file.read(0, MAX_FILE_BYTES).finally(() => file.close());
 }
 
 export async function writeIdentity(disk: Disk, directory: string, identity: Identity): Promise<void> {
@@ -116,6 +121,7 @@ export function formatIdentity(identity: Identity): string {
     boot: bootCount,
     logSalt,
     ...(hasLog && { hasLog }),
+    logEnd: identity.logEnd,
     restore: identity.restore,
     rolledBackAfter: identity.rolledBackAfter,
     ...(logName === INITIAL_LOG_NAME ? {} : { logName, rejoin: rejoinSeeds }),
@@ -127,7 +133,7 @@ function computeChecksum(line: string): string {
   return crc32(line).toString(16).padStart(8, '0');
 }
 
-function parseIdentity(text: string): IdentityOutcome {
+export function parseIdentity(text: string): IdentityOutcome {
   const toCorruption = (detail: string): IdentityOutcome => ({ kind: 'corrupt', file: FILE_NAME, detail });
   const [line = '', crcLine] = text.split('\n');
   let value: unknown;
@@ -148,6 +154,7 @@ function parseIdentity(text: string): IdentityOutcome {
     hasLog = false,
     rejoin: rejoinSeeds = [],
     legacyFormat,
+    logEnd,
     restore,
     rolledBackAfter,
   } = value as Record<string, unknown>;
@@ -169,6 +176,7 @@ function parseIdentity(text: string): IdentityOutcome {
     typeof logName !== 'string' ||
     !/^log(-[0-9a-f]{32})?$/.test(logName) ||
     typeof hasLog !== 'boolean' ||
+    (logEnd !== undefined && typeof logEnd !== 'number') ||
     (restore !== undefined && !isRestoreProgress(restore)) ||
     (rolledBackAfter !== undefined && typeof rolledBackAfter !== 'string') ||
     !Array.isArray(rejoinSeeds) ||
@@ -187,6 +195,7 @@ function parseIdentity(text: string): IdentityOutcome {
       logName,
       hasLog,
       rejoinSeeds,
+      ...(logEnd !== undefined && { logEnd }),
       ...(restore !== undefined && { restore }),
       ...(rolledBackAfter !== undefined && { rolledBackAfter }),
     },

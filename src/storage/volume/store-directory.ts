@@ -10,6 +10,7 @@
  *   auth-state       revoked root keys (see iam/identity/auth-requirement.ts)
  *   auth-mode        the cluster that the node has seen to be open (see iam/identity/auth-mode.ts)
  *   token-state      the gateway tokens of release 0.3.0; read, but no longer written
+ *   salvaged/        the files that `dht salvage` has set aside; never deleted
  *   lock             held while a process uses the directory
  *
  * Unrecoverable data fails startup. The store never starts empty in a directory that had data.
@@ -144,6 +145,7 @@ async function openLocked(
     directory: logDirectory,
     keyBits,
     salt: Buffer.from(previousIdentity.logSalt, 'hex'),
+    minEnd: previousIdentity.logEnd ?? 0,
   });
   if (recovered.kind === 'corrupt')
     return { ...recovered, nodeId: previousIdentity.nodeId, rejoinSeeds: previousIdentity.rejoinSeeds };

@@ -236,7 +236,7 @@ export class SimNode {
       (instance) => {
         if (this.#process !== process) return;
         process.instance = instance;
-        // Recovery truncates a corrupt final log batch as if it were a torn write, so only peers can detect the loss.
+        // Recovery truncates a corrupt final batch that looks like a torn write, so only peers can detect the loss.
         const { nodeId } = instance.status();
         const isLogTruncated = nodeId === this.#lastNodeId && instance.logPosition() < this.#previousLogPosition;
         if (isLogTruncated && this.disk.hasCorruptFile(SEGMENT_SUFFIX)) this.#rolledBackId = nodeId;
@@ -348,6 +348,11 @@ export class SimNode {
     this.#deps.sim.note(this.name, 'log is corrupted');
     this.disk.flipBit(segment, LOG_CORRUPTION_OFFSET, 3);
     return true;
+  }
+
+  /** Declares that the stopped node has lost acknowledged state under its last ID. */
+  expectStateLoss(): void {
+    this.#rolledBackId = this.#lastNodeId;
   }
 
   /** Sets whether the process is allowed to exit or fail to start. */

@@ -74,6 +74,6 @@ describe('body file format version 1', () => {
         ]),
     );
     // `convertToCurrentVersion` updates only the data directory's version number in `node.json`.
-    expect(written).toEqual(convertToCurrentVersion(loadGolden()));
+    expect(written).toEqual(convertToCurrentVersion(loadGolden(), { logEnd: store.durablePosition() }));
   });
 });

@@ -151,7 +151,8 @@ describe('checkpoint format', () => {
           file.endsWith('.seg') ? bytes.toString('hex').replace(/(00)+$/, '') : bytes.toString('hex'),
         ]),
     );
-    expect(files).toEqual(loadGolden(VERSION).files);
+    const logEnd = (await openStoreOrThrow(disk.boot(), OPTIONS)).recoveredPosition;
+    expect(files).toEqual(convertToCurrentVersion(loadGolden(VERSION).files, { logEnd }));
     expect(Object.keys(files).some((name) => name.endsWith('.ckpt'))).toBe(true);
   });
 

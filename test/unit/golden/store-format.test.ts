@@ -138,7 +138,9 @@ describe('storage format version 1', () => {
     );
     expect(written).toEqual(
       Object.fromEntries(
-        Object.entries(convertToCurrentVersion(loadGolden())).map(([name, hex]) => [name, hex.replace(/(00)+$/, '')]),
+        Object.entries(convertToCurrentVersion(loadGolden(), { logEnd: store.durablePosition() })).map(
+          ([name, hex]) => [name, hex.replace(/(00)+$/, '')],
+        ),
       ),
     );
   });

@@ -3,25 +3,21 @@
  * operator accepts the loss, which is recorded by replacing one survivor's copy with what is left of it.
  * Source: protocol#system-records.
  */
-import { hash } from 'node:crypto';
-import { ZERO_BALLOT, type Ballot } from '../../../common/domain/ballot.ts';
+import { ZERO_BALLOT } from '../../../common/domain/ballot.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { objectKey } from '../../../common/domain/hasher.ts';
 import type { Layout } from '../../../common/domain/layout.ts';
 import { AUTH_REQUIRED_NAME } from '../../../common/domain/partition.ts';
-import { describeEmptyBody } from '../../../common/domain/stored-object.ts';
-import { getSlice, type SystemRecord } from '../../../common/encoding/system-record-encoding.ts';
+import { getSlice } from '../../../common/encoding/system-record-encoding.ts';
 import type { ClusterView } from '../../../cluster/ring/cluster-view.ts';
 import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';
+import { buildAuthRequiredRecord } from '../../../common/encoding/auth-fallback.ts';
 import { SystemHolder, type HolderContext } from './system-holder.ts';
 
 export const SYSTEM_LOSS_DETAIL =
   'No survivor has an intact copy of the buckets, users and keyring. Bring back another node, or run dht recover ' +
   '--accept-data-loss --accept-system-record-loss to continue without the unreadable records. Authentication may ' +
   'then be required even if it was not before. See docs/operations/recovery.md.';
-
-/** Below every real write, so that the real record wins if a survivor has it. */
-const FALLBACK_BALLOT: Ballot = { ...ZERO_BALLOT, hlc: 1 };
 
 /** Returns the slice of the record that requires authentication. It must be checked even if it appears to be empty. */
 export function getAuthSlice({ keyBits }: Layout): number {
@@ -73,24 +69,4 @@ export async function salvageCopy(layout: Layout, file: SystemCopyFile): Promise
     changedSlices: new Set(await file.listDamagedSlices(clusterId)),
     buildSlice: (slice) => Promise.resolve(slice === getAuthSlice(layout) ? [buildAuthRequiredRecord(layout)] : []),
   });
-}
-
-function buildAuthRequiredRecord({ keyBits }: Layout): SystemRecord {
-  const body = Buffer.from('{}');
-  return {
-    key: objectKey(AUTH_REQUIRED_NAME, keyBits),
-    name: AUTH_REQUIRED_NAME,
-    accepted: FALLBACK_BALLOT,
-    record: {
-      kind: 'object',
-      version: FALLBACK_BALLOT,
-      ops: [],
-      historyWatermark: ZERO_BALLOT,
-      body: { ...describeEmptyBody(FALLBACK_BALLOT), size: body.length, sha256: hash('sha256', body, 'hex') },
-      contentType: 'application/json',
-      meta: [],
-      createdMs: 0,
-    },
-    body,
-  };
 }

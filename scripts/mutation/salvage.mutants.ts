@@ -1,0 +1,38 @@
+/** Mutants for `dht salvage` and the detection of log damage. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const TESTS = ['test/unit/storage/salvage.slow.test.ts'];
+const SIMULATION = ['test/simulation/cluster/salvage.slow.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/storage/log/log-recovery.ts', TESTS, [
+    ['a corrupt last batch is truncated', '!(await isTornWrite(source, offset, salt))', 'false'],
+  ]),
+  ...createMutants('src/storage/store-recovery.ts', TESTS, [
+    ['a shortened log is accepted', 'end.position < options.minEnd', 'false'],
+  ]),
+  ...createMutants('src/storage/log/damaged-batch.ts', TESTS, [
+    ['the length of a damaged body is trusted', 'return fallback ?? ', 'return '],
+  ]),
+  ...createMutants('src/storage/salvage/segment-scan.ts', TESTS, [
+    ['a copy of a batch is replayed', ' && header.position === this.#toPosition(offset)', ''],
+  ]),
+  ...createMutants('src/storage/salvage/lossy-replay.ts', TESTS, [
+    ['an older value passes for the current one', 'if (!isCopy) this.#markLost(key, name);', ''],
+  ]),
+  ...createMutants('src/kv/offline/salvage.ts', TESTS, [
+    ['unexplained body files are left to be collected', 'await setBodiesAside(disk, directory, bodyIds);', ''],
+    ['authentication falls open', 'isAuthUnknown && store.gapEnd > 0', 'false'],
+    ['a lost revocation stays lost', 'if (order !== 0) return order > 0;', 'if (order !== 0) return false;'],
+  ]),
+  ...createMutants('src/kv/offline/salvage.ts', SIMULATION, [
+    ['a salvaged node votes', "rolledBackAfter: store.identity.rolledBackAfter ?? '', ", ''],
+  ]),
+  ...createMutants('src/storage/read-only-store.ts', SIMULATION, [
+    [
+      'one flipped bit loses data',
+      "recovered === null || recovered.kind === 'corrupt') {",
+      'recovered === null) recovered = await recoverStore(recoveryDeps, log); else if (false) {',
+    ],
+  ]),
+];

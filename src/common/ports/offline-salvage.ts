@@ -1,0 +1,47 @@
+/** Interface of `dht salvage`, which repairs the data directory of a stopped node. */
+
+/** `name` is that of a register: an object key, one of its rows, or a system record. */
+export type SalvageFinding =
+  /** The original byte was restored, so nothing was lost. */
+  | { readonly status: 'corrected'; readonly file: string; readonly offset: number }
+  | ({ readonly status: 'skipped' } & SkippedRange)
+  /**
+   * `lost`: the latest change is unreadable, and reads will fail. `body-lost`: only its data is. `may-be-outdated`: it
+   * was last written before a gap. `restored`: it was taken from the copy of the system records.
+   */
+  | { readonly status: 'lost' | 'body-lost' | 'may-be-outdated' | 'restored'; readonly name: string }
+  | { readonly status: 'set-aside'; readonly bodyId: string };
+
+/** A range of log positions that cannot be read. */
+export interface SkippedRange {
+  /** The segment in or before which the range lies. */
+  readonly file: string;
+  readonly position: number;
+  /** Null if the range is the end of the log. */
+  readonly bytes: number | null;
+  /** Whether it is unknown which keys the range changed. */
+  readonly isGap: boolean;
+}
+
+export interface SalvageResult {
+  readonly directory: string;
+  /** `corrected`: nothing was lost. `rewritten`: the log was replaced with what could be verified. */
+  readonly outcome: 'intact' | 'corrected' | 'rewritten';
+  /** Whether the node must not vote again until it has been rebuilt from its peers or restored with them. */
+  readonly needsPeers: boolean;
+  /** Null if nothing was written. */
+  readonly reportFile: string | null;
+}
+
+export interface SalvageOptions {
+  readonly isDryRun: boolean;
+  readonly onFinding: (finding: SalvageFinding) => void;
+}
+
+/**
+ * Salvages each node directory at or directly below the path.
+ *
+ * @throws DhtError DHT_ERR_DATA_DIR_IN_USE if a node is running, DHT_ERR_SETTING_INVALID if the path is not a data
+ *   directory of this release, or DHT_ERR_DATA_DAMAGED if the node cannot be identified.
+ */
+export type Salvage = (path: string, options: SalvageOptions) => AsyncIterable<SalvageResult>;

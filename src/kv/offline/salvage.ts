@@ -1,0 +1,267 @@
+/**
+ * Repairs the data directory of a stopped node, for `dht salvage`.
+ *
+ * If correcting single bytes is enough, the node has lost nothing and continues as before. Otherwise every register
+ * that can be verified is copied to a new log, and one replacement of the identity file switches to it. A node with
+ * peers is then marked as rolled back, so that it never votes as if it had lost nothing (R16).
+ *
+ * Source: protocol#salvage.
+ */
+import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { objectKey } from '../../common/domain/hasher.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { AUTH_REQUIRED_NAME, SYSTEM_PREFIX, USAGE_PREFIX } from '../../common/domain/partition.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { ObjectRecord } from '../../common/domain/stored-object.ts';
+import { getSlice, SLICE_COUNT, type SystemRecord } from '../../common/encoding/system-record-encoding.ts';
+import type { DiskFile } from '../../common/ports/disk.ts';
+import type { SalvageFinding, SalvageOptions, SalvageResult } from '../../common/ports/offline-salvage.ts';
+import type { Random } from '../../common/ports/random.ts';
+import { BODY_IN_FILE, SALT_BYTES } from '../../storage/log/log-format.ts';
+import type { LogRecord } from '../../storage/log/log-record.ts';
+import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
+import type { NamedEntry } from '../../storage/register-store.ts';
+import { buildLostRecord } from '../../storage/salvage/lossy-replay.ts';
+import {
+  correctFile,
+  findUnexplainedBodies,
+  getSalvagedDirectory,
+  LogRewriter,
+  setBodiesAside,
+} from '../../storage/salvage/salvage-writer.ts';
+import { describeUnmigrated, writeIdentity, type Identity } from '../../storage/volume/identity-file.ts';
+import { buildAuthRequiredRecord } from '../../common/encoding/auth-fallback.ts';
+import { addRecovery, findSoleLayout } from './salvaged-layout.ts';
+
+export interface SalvageDeps extends ReadOnlyStoreDeps {
+  readonly random: Random;
+}
+
+type Output = Pick<LogRewriter, 'append' | 'appendWatermarks' | 'commit' | 'close'>;
+
+const DISCARDING_OUTPUT: Output = {
+  append: () => Promise.resolve(0),
+  appendWatermarks: () => Promise.resolve(),
+  commit: () => Promise.resolve(0),
+  close: () => Promise.resolve(),
+};
+const PAGE_SIZE = 1000;
+const PAGES_PER_PROGRESS_LINE = 100;
+
+/** The caller must check that no node uses the directory. A dry run neither locks nor modifies it. */
+export async function salvageNode(
+  deps: SalvageDeps,
+  directory: string,
+  options: SalvageOptions,
+): Promise<SalvageResult> {
+  const lock = options.isDryRun ? null : await deps.disk.lock(directory);
+  try {
+    const store = await openStore(deps, directory);
+    return await new NodeSalvage(deps, store, options).run().finally(() => store.close());
+  } finally {
+    await lock?.release();
+  }
+}
+
+async function openStore(deps: SalvageDeps, directory: string): Promise<ReadOnlyStore> {
+  const outcome = await ReadOnlyStore.open(deps, directory, 'whole-log');
+  switch (outcome.kind) {
+    case 'opened':
+      return outcome.store;
+    case 'unmigrated':
+      throw new DhtError('DHT_ERR_SETTING_INVALID', describeUnmigrated(directory));
+    case 'unsupported-version':
+      throw new DhtError('DHT_ERR_SETTING_INVALID', `${directory} has format ${outcome.version}`);
+    case 'corrupt':
+      throw new DhtError('DHT_ERR_DATA_DAMAGED', `${outcome.file}: ${outcome.detail}; nothing was changed`);
+  }
+}
+
+class NodeSalvage {
+  readonly #deps: SalvageDeps;
+  readonly #store: ReadOnlyStore;
+  readonly #options: SalvageOptions;
+  readonly #id: string;
+  #output = DISCARDING_OUTPUT;
+  #reportFile: DiskFile | null = null;
+  #reportBytes = 0;
+  readonly #unwrittenLines: string[] = [];
+
+  constructor(deps: SalvageDeps, store: ReadOnlyStore, options: SalvageOptions) {
+    this.#deps = deps;
+    this.#store = store;
+    this.#options = options;
+    this.#id = deps.random.hex(16);
+  }
+
+  async run(): Promise<SalvageResult> {
+    const { disk } = this.#deps;
+    const { directory, corrections, isLossy } = this.#store;
+    if (!isLossy && corrections.size === 0)
+      return { directory, outcome: 'intact', needsPeers: false, reportFile: null };
+    const keepDirectory = `${getSalvagedDirectory(directory)}/${this.#id}`;
+    const reportFile = this.#options.isDryRun ? null : `${keepDirectory}/report.jsonl`;
+    if (reportFile !== null) {
+      await disk.makeDirectory(keepDirectory);
+      this.#reportFile = await disk.open(reportFile, 'create');
+      await disk.syncDirectory(keepDirectory);
+    }
+    try {
+      for (const [file, list] of corrections)
+        for (const { offset } of list) this.#report({ status: 'corrected', file, offset });
+      if (isLossy) return { directory, outcome: 'rewritten', needsPeers: await this.#rewrite(), reportFile };
+      await this.#flushReport();
+      if (reportFile !== null)
+        for (const [file, list] of corrections) await correctFile(disk, file, list, keepDirectory);
+      return { directory, outcome: 'corrected', needsPeers: false, reportFile };
+    } finally {
+      await this.#output.close();
+      await this.#reportFile?.close();
+    }
+  }
+
+  /** Returns whether the node has peers. */
+  async #rewrite(): Promise<boolean> {
+    const { disk, clock, random } = this.#deps;
+    const store = this.#store;
+    const { directory, state } = store;
+    const soleLayout = findSoleLayout(store);
+    const identity: Identity = {
+      ...store.identity,
+      logName: `log-${this.#id}`,
+      logSalt: random.hex(SALT_BYTES),
+      hasLog: true,
+      ...(soleLayout === null && { rolledBackAfter: store.identity.rolledBackAfter ?? '', restore: undefined }),
+    };
+    for (const range of store.skipped) this.#report({ status: 'skipped', ...range });
+    if (!this.#options.isDryRun) this.#output = await LogRewriter.create(disk, directory, identity);
+    if (soleLayout !== null && store.gapEnd > 0) state.node.adoptLayout(addRecovery(soleLayout, clock.wallNow()));
+    for (const record of state.node.toLogRecords()) await this.#output.append(record);
+    await this.#output.appendWatermarks(state.watermarks);
+    await this.#copyRegisters(soleLayout === null ? new Set() : await this.#restoreSystemRecords(soleLayout));
+    const logEnd = await this.#output.commit();
+    const bodyIds = await findUnexplainedBodies(store.disk, directory, (visit) => {
+      state.visitBodyFiles((bodyId, key) => {
+        if (key !== null) visit(bodyId, key);
+      });
+    });
+    for (const bodyId of bodyIds) this.#report({ status: 'set-aside', bodyId });
+    await this.#flushReport();
+    if (!this.#options.isDryRun) {
+      await setBodiesAside(disk, directory, bodyIds);
+      await writeIdentity(disk, directory, { ...identity, logEnd });
+    }
+    return soleLayout === null;
+  }
+
+  async #copyRegisters(restored: ReadonlySet<ObjectKey>): Promise<void> {
+    const { state } = this.#store;
+    let from: { name: string; isInclusive: boolean } | null = null;
+    for (let pages = 0; ; pages++) {
+      if (pages % PAGES_PER_PROGRESS_LINE === 0)
+        this.#deps.log.info('Verifying the records', { done: pages * PAGE_SIZE, total: state.index.registers });
+      const { entries, isLast } = state.scanNames('', from, PAGE_SIZE);
+      for (const entry of entries) if (!restored.has(entry.key)) await this.#copyRegister(entry);
+      await this.#flushReport();
+      if (isLast) return;
+      from = { name: entries.at(-1)?.name ?? '', isInclusive: false };
+    }
+  }
+
+  async #copyRegister(entry: NamedEntry): Promise<void> {
+    const { key, name, accepted: ballot } = entry;
+    const store = this.#store;
+    const { bodyId = null, bodyAt: storedAt = 0 } = store.state.index.find(key) ?? {};
+    const record = entry.kind === 'tombstone' ? await this.#loadTombstone(entry) : await this.#load(key);
+    let bodyAt = storedAt === BODY_IN_FILE ? BODY_IN_FILE : 0;
+    const bytes = await store.readInlineBody(key);
+    if (bodyId !== null && bytes !== null) bodyAt = await this.#output.append({ kind: 'stage', key, bodyId }, bytes);
+    const copy: LogRecord =
+      record === null
+        ? { ...buildLostRecord(key, name, { ...entry, bodyId }), bodyAt }
+        : { kind: 'accept', key, name, ballot, bodyAt, record };
+    await this.#output.append(copy);
+    if (record === null) this.#report({ status: 'lost', name });
+    else if (entry.size > 0 && bytes === null && bodyAt === 0) this.#report({ status: 'body-lost', name });
+    else if (store.mayBeOutdated(key)) this.#report({ status: 'may-be-outdated', name });
+  }
+
+  /** The index has all of a tombstone but its operation history. */
+  async #loadTombstone({ key, version }: NamedEntry): Promise<ObjectRecord> {
+    return (await this.#load(key)) ?? buildTombstone(version);
+  }
+
+  /** Returns null if the record is corrupt. Any other failure must not pass for a loss. */
+  #load(key: ObjectKey): Promise<ObjectRecord | null> {
+    return this.#store.load(key).catch((error: unknown) => {
+      if (error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED') return null;
+      throw error;
+    });
+  }
+
+  /**
+   * Applies what the copy of the system records knows and the log does not, so that a lost revocation or bucket setting
+   * returns. Returns the keys that it has written.
+   */
+  async #restoreSystemRecords(layout: Layout): Promise<ReadonlySet<ObjectKey>> {
+    const store = this.#store;
+    const restored = new Set<ObjectKey>();
+    const restore = async ({ key, name, accepted: ballot, record, body }: SystemRecord): Promise<void> => {
+      const bodyId = record.kind === 'object' && body.length > 0 ? record.body.bodyId : null;
+      const bodyAt = bodyId === null ? 0 : await this.#output.append({ kind: 'stage', key, bodyId }, body);
+      await this.#output.append({ kind: 'accept', key, name, ballot, bodyAt, record });
+      this.#report({ status: 'restored', name });
+      restored.add(key);
+    };
+    const authKey = objectKey(AUTH_REQUIRED_NAME, layout.keyBits);
+    const stored = Map.groupBy(listSystemEntries(store), ({ key }) => getSlice(key));
+    for (let slice = 0; slice < SLICE_COUNT; slice++) {
+      const { state, watermark, records } = await store.systemCopy.readSlice(layout.clusterId, slice);
+      for (const record of records) if (await this.#isCopyBetter(record, watermark)) await restore(record);
+      const keys = new Set(records.map(({ key }) => key));
+      for (const { key, name, kind, accepted } of stored.get(slice) ?? []) {
+        const wasDeleted = kind === 'object' && !keys.has(key) && compareBallots(accepted, watermark) <= 0;
+        if (wasDeleted && state === 'intact' && accepted.epoch > ZERO_BALLOT.epoch)
+          await restore({ key, name, accepted: watermark, record: buildTombstone(watermark), body: Buffer.alloc(0) });
+      }
+      const isAuthUnknown = slice === getSlice(authKey) && state !== 'intact' && !store.state.index.isAccepted(authKey);
+      if (isAuthUnknown && store.gapEnd > 0) await restore(buildAuthRequiredRecord(layout));
+    }
+    return restored;
+  }
+
+  async #isCopyBetter({ key, accepted }: SystemRecord, copyWatermark: Ballot): Promise<boolean> {
+    const store = this.#store;
+    const summary = store.state.getSummary(key);
+    if (summary === null || summary.kind === 'none') {
+      // An old copy may have missed a deletion whose tombstone has been purged (R12).
+      const watermark = store.state.getWatermark(key);
+      return compareBallots(accepted, watermark) > 0 || compareBallots(copyWatermark, watermark) >= 0;
+    }
+    const order = compareBallots(accepted, summary.accepted);
+    if (order !== 0) return order > 0;
+    const isBodyIntact = summary.size === 0 || (await store.readInlineBody(key)) !== null;
+    return !isBodyIntact || (await this.#load(key)) === null;
+  }
+
+  #report(finding: SalvageFinding): void {
+    this.#options.onFinding(finding);
+    this.#unwrittenLines.push(`${JSON.stringify(finding)}\n`);
+  }
+
+  async #flushReport(): Promise<void> {
+    const bytes = Buffer.from(this.#unwrittenLines.splice(0).join(''));
+    if (bytes.length > 0) await this.#reportFile?.writeDurably(this.#reportBytes, [bytes]);
+    this.#reportBytes += bytes.length;
+  }
+}
+
+/** Omits the records that have no copy. */
+function listSystemEntries({ state }: ReadOnlyStore): readonly NamedEntry[] {
+  return state.scanNames(SYSTEM_PREFIX, null, Infinity).entries.filter(({ name }) => !name.startsWith(USAGE_PREFIX));
+}
+
+function buildTombstone(version: Ballot): ObjectRecord {
+  return { kind: 'tombstone', version, historyWatermark: version, ops: [] };
+}

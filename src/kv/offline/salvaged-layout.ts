@@ -1,0 +1,47 @@
+/** Decides which layout a node has after it has lost part of its log. Source: protocol#salvage. */
+import { createInitialLayout } from '../../cluster/layout/initial-layout.ts';
+import type { ClusterId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { TokenRange } from '../../common/domain/ring-position.ts';
+import type { ReadOnlyStore } from '../../storage/read-only-store.ts';
+
+/** The default settings. They have no effect until a second node joins. */
+const DEFAULT_RING = { replicas: 3, tokensPerNode: 16, candidatesPerToken: 8 };
+/** Far above the number of layouts that a single node can have chosen in a gap. */
+const EPOCH_JUMP = 100;
+/** Node names contain no spaces, so this cannot be the coordinator of a forced recovery. */
+const AUTHOR = 'dht salvage';
+
+/**
+ * Returns the layout of a node that is certainly the only member of its cluster, or else null. A gap may have held a
+ * layout with more members, or the only layout.
+ */
+export function findSoleLayout({ identity, state, gapEnd }: ReadOnlyStore): Layout | null {
+  const { nodeId, name, keyBits } = identity;
+  const { layout } = state.node;
+  if (layout !== null && (layout.members.length > 1 || layout.members[0]?.nodeId !== nodeId)) return null;
+  if (gapEnd === 0) return layout;
+  if (state.node.toLogRecords().some(({ kind }) => kind === 'peer-position')) return null;
+  let epoch = 0;
+  const scan = state.visitRange({ from: 0, to: 0 } as TokenRange, null, (_key, { promised }) => {
+    epoch = Math.max(epoch, promised.epoch);
+    const isExplained = promised.nodeId === nodeId || promised.epoch <= (layout?.epoch ?? 0);
+    return isExplained ? 'continue' : 'stop';
+  });
+  if (scan === 'stopped') return null;
+  if (layout !== null) return { ...layout, epoch: Math.max(epoch, layout.epoch) };
+  if (epoch === 0) return null;
+  const members = [{ nodeId, name, advertise: name, zone: '', machine: '', weight: 1 }];
+  const clusterId = nodeId as string as ClusterId;
+  return { ...createInitialLayout({ ...DEFAULT_RING, keyBits, clusterId, members }), epoch };
+}
+
+/**
+ * Records the loss as a recovery. The new epoch is above every lost ballot, so no version ID is used twice. A recovery
+ * also holds bucket replication, so that an outdated key cannot overwrite its off-site copy.
+ */
+export function addRecovery(layout: Layout, atMs: number): Layout {
+  const epoch = layout.epoch + EPOCH_JUMP;
+  const record = { epoch, fromEpoch: layout.epoch, atMs, by: AUTHOR, lost: [] };
+  return { ...layout, epoch, recoveries: [...layout.recoveries, record] };
+}

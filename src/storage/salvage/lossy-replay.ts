@@ -1,0 +1,195 @@
+/**
+ * Rebuilds the state of a store from the newest valid checkpoint and whatever can be verified of the log after it.
+ *
+ * A key whose latest change is known to be damaged becomes a lost record, so that its older value is never served. A
+ * *gap* is a part of the log that could have held any change: every key last written before it may be outdated.
+ *
+ * Source: protocol#salvage.
+ */
+import { compareBallots, equalBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
+import { computeObjectKey } from '../../common/domain/hasher.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import type { SkippedRange } from '../../common/ports/offline-salvage.ts';
+import { formatCheckpointName, parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
+import { readCheckpoint } from '../checkpoint/checkpoint-reader.ts';
+import type { ParsedRecord } from '../log/damaged-batch.ts';
+import { BATCH_HEADER_BYTES } from '../log/log-format.ts';
+import type { LogRecord } from '../log/log-record.ts';
+import { LogSegments, type Segment } from '../log/log-segments.ts';
+import type { RegisterSummary } from '../register-store.ts';
+import type { StoreRecoveryDeps, StoreRecoveryOptions } from '../store-recovery.ts';
+import type { StoreState } from '../store-state.ts';
+import { openSegments, type ScannedBatch } from './segment-scan.ts';
+
+export interface SalvagedLog {
+  readonly state: StoreState;
+  readonly segments: LogSegments;
+  readonly skipped: readonly SkippedRange[];
+}
+
+type PromiseRecord = Extract<LogRecord, { kind: 'promise' }>;
+
+/** The location of a record that is not in the log. Loading it fails. */
+const NOWHERE = { recordAt: 0, recordBytes: 0, bodyAt: 0 };
+
+/** Leaves the segments open. Rejects only on a disk error. */
+export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecoveryOptions): Promise<SalvagedLog> {
+  const { state, position } = await loadCheckpoint(deps, options);
+  const replay = new LossyReplay(deps, options.keyBits, state, position);
+  const segments: Segment[] = [];
+  let lastPath = options.directory;
+  let hasDamagedTail = false;
+  for await (const scan of openSegments(deps.disk, options)) {
+    lastPath = scan.path;
+    for await (const batch of scan.readBatches(position)) replay.applyBatch(scan.path, batch);
+    // A later batch shows by its position whether anything is missing before it.
+    hasDamagedTail = scan.hasDamagedTail;
+    if (scan.position === null) {
+      await scan.file.close();
+      continue;
+    }
+    replay.skipTo(scan.path, scan.position);
+    const previous = segments.pop();
+    if (previous !== undefined) segments.push({ ...previous, end: Math.min(previous.end ?? Infinity, scan.position) });
+    segments.push({ ...scan, position: scan.position, end: scan.position + scan.dataBytes });
+  }
+  if (hasDamagedTail || segments.length === 0 || replay.position < options.minEnd) replay.skipTail(lastPath);
+  state.finishLoading();
+  return { state, segments: new LogSegments(segments), skipped: replay.skipped };
+}
+
+/** Builds the log record that stands in for a register whose record is unreadable. */
+export function buildLostRecord(
+  key: ObjectKey,
+  name: string,
+  known: Pick<RegisterSummary, 'accepted' | 'version' | 'bodyId' | 'size' | 'isHidden'>,
+): Extract<LogRecord, { kind: 'lost-record' }> {
+  const { accepted, version, size, isHidden } = known;
+  const bodyId = known.bodyId ?? ('0'.repeat(32) as BodyId);
+  const record: LiveRecord = {
+    kind: 'object',
+    version,
+    historyWatermark: ZERO_BALLOT,
+    ops: [],
+    body: { bodyId, size, sha256: '0'.repeat(64), where: 'inline', chunkCrcs: [] },
+    contentType: '',
+    meta: [],
+    createdMs: 0,
+    isHidden,
+  };
+  return { kind: 'lost-record', key, name, ballot: accepted, bodyAt: 0, record };
+}
+
+async function loadCheckpoint(
+  { disk, clock, newState }: StoreRecoveryDeps,
+  options: StoreRecoveryOptions,
+): Promise<{ state: StoreState; position: number }> {
+  const positions = (await disk.list(options.directory)).flatMap((name) => parseCheckpointName(name) ?? []);
+  for (const position of positions.sort((a, b) => b - a)) {
+    const state = newState();
+    const path = `${options.directory}/${formatCheckpointName(position)}`;
+    const deps = { disk, delay: () => Promise.resolve() };
+    if ((await readCheckpoint(deps, path, options, state, clock.monotonicNow())).kind === 'valid')
+      return { state, position };
+  }
+  return { state: newState(), position: 0 };
+}
+
+class LossyReplay {
+  readonly skipped: SkippedRange[] = [];
+  /** The end of the last batch. */
+  position: number;
+  readonly #deps: StoreRecoveryDeps;
+  readonly #keyBits: number;
+  readonly #state: StoreState;
+  /** The promises of the previous and the current batch. A write normally logs its accept right after its promise. */
+  #promises: [PromiseRecord[], PromiseRecord[]] = [[], []];
+
+  constructor(deps: StoreRecoveryDeps, keyBits: number, state: StoreState, position: number) {
+    this.#deps = deps;
+    this.#keyBits = keyBits;
+    this.#state = state;
+    this.position = position;
+  }
+
+  applyBatch(file: string, batch: ScannedBatch): void {
+    this.skipTo(file, batch.position);
+    this.#promises = [this.#promises[1], []];
+    const base = batch.position + BATCH_HEADER_BYTES;
+    for (const parsed of batch.records) {
+      if (parsed.isIntact) this.#applyRecord(parsed, base);
+      else {
+        const range = { file, position: base + parsed.start, bytes: parsed.end - parsed.start };
+        this.#skip({ ...range, isGap: !this.#attributeDamage(parsed.record) });
+      }
+    }
+    this.position = batch.unparsedFrom === null ? batch.end : base + batch.unparsedFrom;
+    this.skipTo(file, batch.end);
+  }
+
+  skipTo(file: string, position: number): void {
+    if (position <= this.position) return;
+    this.#skip({ file, position: this.position, bytes: position - this.position, isGap: true });
+    this.position = position;
+  }
+
+  skipTail(file: string): void {
+    this.#skip({ file, position: this.position, bytes: null, isGap: true });
+  }
+
+  #skip(range: SkippedRange): void {
+    this.skipped.push(range);
+    if (!range.isGap) return;
+    for (const { key, name, ballot } of this.#promises.flat()) {
+      const accepted = this.#state.getSummary(key)?.accepted;
+      if (accepted !== undefined && compareBallots(ballot, accepted) > 0) this.#markLost(key, name);
+    }
+  }
+
+  #applyRecord({ record, start, end, bodyBytes }: ParsedRecord, base: number): void {
+    const at = { recordAt: base + start, recordBytes: end - start, bodyAt: bodyBytes === null ? 0 : base + end };
+    if (record.kind === 'promise') this.#promises[1].push(record);
+    const now = this.#deps.clock.monotonicNow();
+    this.#state.apply(this.skipped.length === 0 ? record : this.#adaptMove(record), at, bodyBytes ?? 0, now);
+  }
+
+  /** Compaction moves only live data, so a move is valid even if the record that it follows was skipped. */
+  #adaptMove(record: LogRecord): LogRecord {
+    if (record.kind === 'move-body' && record.key !== null) {
+      const entry = this.#state.index.find(record.key);
+      if (entry?.bodyId === record.bodyId) return { ...record, from: entry.bodyAt };
+      return { kind: 'stage', key: record.key, bodyId: record.bodyId };
+    }
+    if (record.kind !== 'move-record') return record;
+    const { key, record: value } = record;
+    const body = value.kind === 'object' ? value.body : null;
+    const location = body && this.#state.locateBody(key, body.bodyId, this.#deps.clock.monotonicNow());
+    return { ...record, kind: 'accept', bodyAt: location?.at ?? 0 };
+  }
+
+  /** Marks the key of a damaged record as lost. Returns false if the record may have changed an unknown key. */
+  #attributeDamage(record: LogRecord): boolean {
+    if (record.kind === 'adopt-layout') return false;
+    if (record.kind !== 'accept' && record.kind !== 'move-record' && record.kind !== 'lost-record') return true;
+    const nameKey = computeObjectKey(record.name, this.#keyBits);
+    const { key, name } =
+      nameKey === record.key
+        ? record
+        : (this.#promises.flat().findLast((promise) => promise.key === record.key || promise.key === nameKey) ?? {});
+    if (key === undefined || name === undefined) return false;
+    const entry = this.#state.index.find(key);
+    const isCopy = entry !== null && equalBallots(entry.accepted, record.ballot);
+    if (!isCopy) this.#markLost(key, name);
+    return true;
+  }
+
+  #markLost(key: ObjectKey, name: string): void {
+    const { promised = ZERO_BALLOT, accepted = ZERO_BALLOT } = this.#state.getSummary(key) ?? {};
+    // The version must differ from the previous one, or a copy of that would pass for the lost record.
+    const ballot = maxBallot(promised, { ...accepted, hlc: accepted.hlc + 1 });
+    const known = { accepted: ballot, version: ballot, bodyId: null, size: 0, isHidden: false };
+    this.#state.apply(buildLostRecord(key, name, known), NOWHERE, 0, this.#deps.clock.monotonicNow());
+  }
+}

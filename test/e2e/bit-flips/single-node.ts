@@ -1,0 +1,64 @@
+/** A real node with a root key and a generated cluster secret, and the commands that work on its directory. */
+import { spawn, type ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
+import path from 'node:path';
+import { text } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { S3Client } from '@aws-sdk/client-s3';
+import { reservePorts } from '../../support/real-cluster.ts';
+
+const PROGRAM = path.resolve(import.meta.dirname, '../../../bin/dht.js');
+const CREDENTIALS = { accessKeyId: 'root', secretAccessKey: 'root-secret-0123456789abcdef' };
+const START_TIMEOUT_MS = 60_000;
+
+export class SingleNode {
+  readonly dataDirectory: string;
+  readonly url: string;
+  readonly s3: S3Client;
+  /** The output of the latest process. */
+  log = '';
+  readonly #ports: readonly number[];
+  #process: { readonly child: ChildProcess; readonly closed: Promise<unknown> } | null = null;
+
+  static async create(dataDirectory: string): Promise<SingleNode> {
+    return new SingleNode(dataDirectory, await reservePorts(4));
+  }
+
+  private constructor(dataDirectory: string, ports: readonly number[]) {
+    this.dataDirectory = dataDirectory;
+    this.#ports = ports;
+    this.url = `http://localhost:${ports[1]}`;
+    const options = { region: 'us-east-1', forcePathStyle: true, maxAttempts: 1, credentials: CREDENTIALS };
+    this.s3 = new S3Client({ ...options, endpoint: this.url });
+  }
+
+  /** Returns false if the process exits. Throws if it neither exits nor becomes ready. */
+  async start(): Promise<boolean> {
+    const flags = ['port', 'http-port', 'admin-port', 'console-port'].map((flag, i) => `--${flag}=${this.#ports[i]}`);
+    const { accessKeyId, secretAccessKey } = CREDENTIALS;
+    const env = { ...process.env, DHT_ROOT_ACCESS_KEY: accessKeyId, DHT_ROOT_SECRET_KEY: secretAccessKey };
+    const child = spawn(process.execPath, [PROGRAM, 'node', '--data-dir', this.dataDirectory, ...flags], { env });
+    this.#process = { child, closed: once(child, 'close') };
+    this.log = '';
+    for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (this.log += String(chunk)));
+    const deadline = performance.now() + START_TIMEOUT_MS;
+    while (child.exitCode === null) {
+      if ((await fetch(`http://localhost:${this.#ports[2]}/readyz`).catch(() => null))?.ok === true) return true;
+      if (performance.now() > deadline) throw new Error(`The node did not become ready:\n${this.log}`);
+      await sleep(50);
+    }
+    await this.#process.closed;
+    return false;
+  }
+
+  async stop(signal: NodeJS.Signals): Promise<void> {
+    this.#process?.child.kill(signal);
+    await this.#process?.closed;
+  }
+
+  async run(...args: readonly string[]): Promise<{ code: number | null; stdout: string; stderr: string }> {
+    const child = spawn(process.execPath, [PROGRAM, ...args]);
+    const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
+    return { code: child.exitCode, stdout, stderr };
+  }
+}
