@@ -8,7 +8,7 @@ import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets } from '../../cluster/ring/placement.ts';
-import { getKeyPosition } from '../../common/domain/ring-position.ts';
+import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { KeyRepair } from './key-repair.ts';
@@ -16,7 +16,7 @@ import type { KeyRepair } from './key-repair.ts';
 export interface LostBodyRecheckDeps {
   readonly log: Log;
   readonly sleeper: Sleeper;
-  readonly store: RegisterStore;
+  readonly store: RegisterStore & { verify(key: ObjectKey, pause: () => Promise<void>): Promise<unknown> };
   readonly views: ViewSource;
   readonly lostBodies: LostBodies;
   readonly lostItems: LostItems;
@@ -56,6 +56,8 @@ export class LostBodyRecheck {
     const { layout, self } = view;
     if (!findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.includes(self))
       return lostItems.clear(key, 'body');
+    // A file that was restored in place needs no rebuild.
+    await store.verify(key, () => Promise.resolve());
     const summary = store.getSummary(key);
     const record = summary && (await store.load(key, summary))?.record;
     if (record?.kind !== 'object') return lostItems.clear(key, 'body');

@@ -15,6 +15,7 @@ import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { DhtError } from '../../../src/common/domain/error-catalog.ts';
 import { getNamePosition, objectKey } from '../../../src/common/domain/hasher.ts';
+import { getLinkPrefix } from '../../../src/common/domain/ids.ts';
 import type { ByteRange } from '../../../src/common/domain/object-operation.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { PARTITION_KEY_END, ROW_PREFIX } from '../../../src/common/domain/partition.ts';
@@ -118,13 +119,18 @@ class DamageRun {
     this.#count('lost chunk');
     object.lostAt = this.#random.intBelow(object.size);
     flipEverywhere(this.#cluster.nodes(), object.bodyId, object.lostAt);
-    for (const node of this.#cluster.nodes()) node.expectLostBodies();
+    for (const node of this.#cluster.nodes()) {
+      node.expectLostBodies();
+      // The partial file of an earlier rebuild would still have the chunk.
+      for (const [path] of node.disk.files())
+        if (path.includes(`/staging/${getLinkPrefix(object.bodyId)}`)) node.disk.loseFile(path);
+    }
   }
 
   async #restoreLostChunks(): Promise<void> {
     for (const object of this.#objects) {
-      // A new replica has no file of a lost body, and a previous replica keeps its file.
-      const holders = this.#cluster.nodes().filter((node) => findBodyPaths(node, object.bodyId).length > 0);
+      // A new replica has no file of a lost body.
+      const holders = this.#findReplicas(object).filter((node) => findBodyPaths(node, object.bodyId).length > 0);
       if (object.lostAt !== null) restoreBit(pick(this.#random, holders), object.bodyId, object.lostAt);
       object.lostAt = null;
       object.needsRebuild = false;
