@@ -144,7 +144,13 @@ export class Repair {
       },
       { ...pageOptions, ...options.keyRepair },
     );
-    this.#lostBodyRecheck = new LostBodyRecheck({ ...syncDeps, store, log, lostItems: deps.lostItems, keys: this.keys });
+    this.#lostBodyRecheck = new LostBodyRecheck({
+      ...syncDeps,
+      store,
+      log,
+      lostItems: deps.lostItems,
+      keys: this.keys,
+    });
     this.catchUp = new CatchUp(
       { ...syncDeps, log, state: store, onTransfer: metrics.recordTransfer, onCaughtUp, isRestorePending },
       { ...pageOptions, retryMs, rangeConcurrency },

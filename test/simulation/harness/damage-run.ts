@@ -55,6 +55,8 @@ interface StoredObject extends DamageTarget {
   /** The offset of a byte that is corrupt on every replica. */
   lostAt: number | null;
   needsRebuild: boolean;
+  /** A file that is restored while one of its links is being rebuilt ends up as two files. */
+  readonly restoredNodes: Set<SimNode>;
 }
 
 export async function runDamageSimulation(seed: number): Promise<SeedReport> {
@@ -131,7 +133,11 @@ class DamageRun {
     for (const object of this.#objects) {
       // A new replica has no file of a lost body.
       const holders = this.#findReplicas(object).filter((node) => findBodyPaths(node, object.bodyId).length > 0);
-      if (object.lostAt !== null) restoreBit(pick(this.#random, holders), object.bodyId, object.lostAt);
+      if (object.lostAt !== null) {
+        const node = pick(this.#random, holders);
+        restoreBit(node, object.bodyId, object.lostAt);
+        object.restoredNodes.add(node);
+      }
       object.lostAt = null;
       object.needsRebuild = false;
     }
@@ -153,7 +159,7 @@ class DamageRun {
     this.#count('leave');
     const node = pick(this.#random, this.#cluster.nodes());
     await node.instance()?.service.leave();
-    if (!(await this.#sim.waitUntil(() => node.instance()?.status().state === 'left', TIMEOUT_MS, 50)))
+    if (!(await this.#sim.waitUntil(() => node.isGone() || node.instance()?.status().state === 'left', TIMEOUT_MS, 50)))
       throw new Error(`${node.name} has not left.`);
     await node.stopIfLeft();
   }
@@ -218,7 +224,16 @@ class DamageRun {
     );
     for (const copy of copies) await commit(copy, await registers.copyBody({ ...source, name: copy }));
     const { bodyId } = found.record.body;
-    return { names: [name, ...copies], bytes, bodyId, size, chunkBytes, lostAt: null, needsRebuild: false };
+    return {
+      names: [name, ...copies],
+      bytes,
+      bodyId,
+      size,
+      chunkBytes,
+      lostAt: null,
+      needsRebuild: false,
+      restoredNodes: new Set(),
+    };
   }
 
   async #checkReads(): Promise<void> {
@@ -292,7 +307,7 @@ class DamageRun {
   }
 }
 
-function describeProblem(node: SimNode, { names, bodyId }: StoredObject): string | null {
+function describeProblem(node: SimNode, { names, bodyId, restoredNodes }: StoredObject): string | null {
   const store = node.instance()?.store;
   const missingName = names.find((name) => {
     const key = objectKey(name, KEY_BITS);
@@ -303,6 +318,7 @@ function describeProblem(node: SimNode, { names, bodyId }: StoredObject): string
   const subject = `"${names[0] ?? ''}" on ${node.name}`;
   if (missingName !== undefined || paths.length < names.length) return `${subject} is incomplete`;
   if (!paths.every((path) => node.disk.isIntact(path))) return `${subject} is corrupt`;
+  if (restoredNodes.has(node)) return null;
   return findBodyFiles(node, bodyId).length > 1 ? `the copies of ${subject} do not share a file` : null;
 }
 
@@ -312,7 +328,8 @@ function createCluster(sim: Simulation, chunkBytes: number): SimCluster {
     ring: { keyBits: KEY_BITS, replicas: 3, tokensPerNode: 2, candidatesPerToken: 2 },
     tuning: {
       ...NODE_TUNING,
-      bodies: { ...BODY_LIMITS, inlineBytesMax: 1024, chunkBytes },
+      // A previous replica's unlinked file would still have a chunk that the run has destroyed everywhere else.
+      bodies: { ...BODY_LIMITS, inlineBytesMax: 1024, chunkBytes, lingerMs: 50 },
       store: {
         ...store,
         segmentBytes: 2 ** 16,
