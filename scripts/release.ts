@@ -71,6 +71,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ]),
       ['test/simulation/harness/swarm-main.ts', '--part', 's3', '--seeds', '10000', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 's3-ring', '--seeds', '200', '--jobs', '2'],
+      ['test/simulation/harness/swarm-main.ts', '--part', 'record-damage', '--seeds', '300', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 'damage', '--seeds', '300', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 'restore', '--seeds', '100', '--jobs', '2'],
       ['test/simulation/harness/swarm-main.ts', '--part', 'notifications', '--seeds', '2000', '--jobs', '2'],

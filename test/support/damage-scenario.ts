@@ -7,7 +7,8 @@ import { Scenario } from './scenario.ts';
 /** Has no record cache, so that damage takes effect at once. */
 export function createDamageScenario(rules: Rules = ALL_RULES): Scenario {
   const space = { ...NODE_TUNING.store.space, ballastBytes: 4096, ballastChunkBytes: 1024 };
-  return new Scenario(rules, { store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20, recordCacheBytes: 0, space } });
+  const maintenance = { ...NODE_TUNING.store.maintenance, checkpointBytes: 2 ** 20 };
+  return new Scenario(rules, { store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20, recordCacheBytes: 0, space, maintenance } });
 }
 
 /** Returns the body as text, "absent", or the error code. */

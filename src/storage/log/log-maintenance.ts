@@ -207,6 +207,8 @@ export class LogMaintenance {
 
   /** Requests a checkpoint as soon as possible, so that recovery will not need to replay the current log. */
   requestCheckpoint(): void {
+    // Repair requests one after it has replaced corrupt records, whose segments can then be compacted.
+    this.#corruptSegments.clear();
     // A checkpoint in progress may predate the request.
     if (this.#task !== null)
       void this.#task.then(() => {
