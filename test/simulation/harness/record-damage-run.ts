@@ -2,7 +2,7 @@
  * Corrupts records on any number of replicas in a cluster of one to four full nodes, while replicas miss writes, the
  * log is compacted, and nodes restart, join and leave. The invariants:
  *
- * - A record that is intact on any replica is readable, so undamaged keys are unaffected.
+ * - A record that is intact on any replica is readable and is repaired. Undamaged keys are unaffected.
  * - Any other record is lost until it is replaced. It is never absent or older.
  * - A listing shows exactly the keys that exist, including the lost ones.
  *
@@ -12,12 +12,13 @@ import type { RegisterChange, Registers } from '../../../src/common/domain/regis
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import { encodeRow } from '../../../src/model/records/record-codec.ts';
 import { createDamageScenario, readOrFail } from '../../support/damage-scenario.ts';
-import type { Scenario } from '../../support/scenario.ts';
+import { KEY_BITS, type Scenario } from '../../support/scenario.ts';
 import type { SeedReport } from './memory/register-run.ts';
 import { corruptRecord } from './record-damage.ts';
 import type { SimNode } from './sim-node.ts';
 import { chance, pick, type SimRandom } from './sim-random.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
+import { objectKey } from '../../../src/common/domain/hasher.ts';
 
 const NAMES = Array.from({ length: 6 }, (_, i) => `k${i}`);
 const ROUNDS = 3;
@@ -73,7 +74,10 @@ class RecordDamageRun {
     await scenario.sleep(1_000);
     await scenario.waitUntilQuiescent();
     await this.#check();
+    // The first search does the scrub's work.
+    await this.#findCorruptCopies();
     await scenario.sleep(REPAIR_MS);
+    for (const copy of await this.#findCorruptCopies()) scenario.sim.fail(`${copy} is not repaired`);
     // Replaying a corrupt log is a different fault, and a node never sees damage that is overwritten first.
     for (const node of this.#nodes) (scenario.getInstance(node).store as LocalStore).requestCheckpoint();
     await scenario.sleep(1_000);
@@ -92,6 +96,19 @@ class RecordDamageRun {
     for (const node of victims) corruptRecord(node, name);
     this.#count(`${victims.length} of ${holders.length} corrupt`);
     if (victims.length === holders.length && expected !== ABSENT) this.#expected.set(name, LOST);
+  }
+
+  /** Omits the copies of lost records. */
+  async #findCorruptCopies(): Promise<readonly string[]> {
+    const copies: string[] = [];
+    for (const node of this.#nodes)
+      for (const name of NAMES.filter((candidate) => this.#expected.get(candidate) !== LOST)) {
+        const { store } = this.#scenario.getInstance(node);
+        const key = objectKey(name, KEY_BITS);
+        const summary = store.getSummary(key);
+        if (summary !== null) await store.load(key, summary).catch(() => copies.push(`"${name}" on ${node.name}`));
+      }
+    return copies;
   }
 
   async #leave(): Promise<void> {
