@@ -17,6 +17,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['any update replaces a lost record', 'isLost && intent.replacesLost !== true', 'false'],
     ['a rebalance does not move a lost record', 'hasFoundLoss && !this.#replicaSets.isMoving', 'hasFoundLoss'],
   ]),
+  ...createMutants('src/kv/repair/range-sync.ts', CLUSTER, [
+    ['a corrupt copy is stored as a value', 'if (isCorruptCopy(record)) {', 'if (false) {'],
+  ]),
   ...createMutants('src/rpc/protocol/message.ts', CLUSTER, [
     ['an older peer receives a corrupt copy', 'version >= CORRUPT_COPY_MIN_VERSION', 'true'],
   ]),

@@ -8,7 +8,9 @@ import { Scenario } from './scenario.ts';
 export function createDamageScenario(rules: Rules = ALL_RULES): Scenario {
   const space = { ...NODE_TUNING.store.space, ballastBytes: 4096, ballastChunkBytes: 1024 };
   const maintenance = { ...NODE_TUNING.store.maintenance, checkpointBytes: 2 ** 20 };
-  return new Scenario(rules, { store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20, recordCacheBytes: 0, space, maintenance } });
+  return new Scenario(rules, {
+    store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20, recordCacheBytes: 0, space, maintenance },
+  });
 }
 
 /** Returns the body as text, "absent", or the error code. */

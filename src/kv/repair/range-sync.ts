@@ -369,6 +369,12 @@ export class RangeSync {
   ): Promise<SyncOutcome> {
     const { store, rules, lostBodies } = this.#deps;
     const { key, name, ballot, record, bodyOffset, bodyLength } = transferredRecord;
+    if (isCorruptCopy(record)) {
+      // A write-back takes the value from another replica or, during a rebalance, moves it as a lost record. Otherwise
+      // the source repairs its own copy, so a failure need not hold up the range.
+      const isResolved = await this.#deps.writeBack(name, merged.promised);
+      return isResolved || !this.#task.isRebalancing ? 'done' : 'partial';
+    }
     const body = record.kind === 'object' ? record.body : null;
     const bytes = (frameBody ?? Buffer.alloc(0)).subarray(bodyOffset, bodyOffset + bodyLength);
     const isInFrame = body?.where === 'inline' && matchesBody(body, bytes);

@@ -133,16 +133,20 @@ test('a lost record stays lost, and keeps its body, when its only node is replac
 });
 
 test('a node joins although both the record and the body of a key are corrupt', async () => {
-  await runOnNodes(1, async (scenario, nodes) => {
-    const first = assertDefined(nodes[0], 'a node');
-    const large = Buffer.alloc(300 * 1024, 'x');
-    await scenario.getInstance(first).objects.putStream(buildStreamingPut('k', new TestSource(large, large.length)));
-    corruptRecord(first, 'k');
-    for (const path of first.disk.snapshot().keys()) if (path.includes('/bodies/')) first.disk.flipBit(path, 5, 1);
-    const second = scenario.addNode('node:2', [first.name], 1);
-    await scenario.waitUntilQuiescent();
-    expect(await readOrFail(scenario, second, 'k')).toBe(LOST);
-  }, createDamageScenario());
+  await runOnNodes(
+    1,
+    async (scenario, nodes) => {
+      const first = assertDefined(nodes[0], 'a node');
+      const large = Buffer.alloc(300 * 1024, 'x');
+      await scenario.getInstance(first).objects.putStream(buildStreamingPut('k', new TestSource(large, large.length)));
+      corruptRecord(first, 'k');
+      for (const path of first.disk.snapshot().keys()) if (path.includes('/bodies/')) first.disk.flipBit(path, 5, 1);
+      const second = scenario.addNode('node:2', [first.name], 1);
+      await scenario.waitUntilQuiescent();
+      expect(await readOrFail(scenario, second, 'k')).toBe(LOST);
+    },
+    createDamageScenario(),
+  );
 });
 
 test('a dead node can be removed although a record is corrupt on all the others', async () => {
