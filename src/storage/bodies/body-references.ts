@@ -38,7 +38,9 @@ export async function findReferences(
     });
     if (scanned < SCAN_BATCH_SIZE) continue;
     scanned = 0;
-    await new Promise<void>((resolve) => void clock.after(0, resolve));
+    await new Promise<void>((resolve) => {
+      clock.after(0, resolve);
+    });
   }
   return references;
 }
