@@ -26,6 +26,7 @@ import { parseAcceptedRecord } from './log/stored-record.ts';
 import { verifyInlineBody } from './log/write-ahead-log.ts';
 import { findIdentityCorrection, findLogCorrections, toReadOnlyDisk, type Corrections } from './salvage/corrections.ts';
 import { replayLossily, type SalvagedLog } from './salvage/lossy-replay.ts';
+import { reconstructIdentity } from './salvage/lost-identity.ts';
 import { recoverStore } from './store-recovery.ts';
 import { StoreState } from './store-state.ts';
 import { SystemCopyFile } from './system-copy-file.ts';
@@ -63,7 +64,7 @@ export class ReadOnlyStore {
   readonly systemCopy: Pick<SystemCopyFile, 'readSlice'>;
   /** The damaged bytes that every read corrects. */
   readonly corrections: Corrections;
-  /** Whether the log is unusable even with the corrections. */
+  /** Whether the log or the identity file is unusable even with the corrections. */
   readonly isLossy: boolean;
   readonly skipped: readonly SkippedRange[];
   /** The log position up to which a record may have been superseded in a gap. 0 if there is no gap. */
@@ -88,8 +89,9 @@ export class ReadOnlyStore {
     if (await hasIdentityFile(deps.disk, directory)) await findIdentityCorrection(deps.disk, directory, corrections);
     const found = await readIdentity(deps.disk, directory);
     if (found.kind === 'missing') return { kind: 'corrupt', file: directory, detail: 'the identity file is missing' };
-    if (found.kind !== 'identity') return found;
-    const { identity } = found;
+    if (found.kind !== 'identity' && found.kind !== 'corrupt') return found;
+    const identity = found.kind === 'identity' ? found.identity : await reconstructIdentity(deps.disk, directory);
+    if (identity === null) return { kind: 'corrupt', file: directory, detail: 'the identity file is unreadable' };
     const { keyBits, logName, logSalt, logEnd: minEnd = 0 } = identity;
     const stateOptions = { keyBits, stagedBodiesMax: MAX_STAGED_BODIES, bodies: BODY_LIMITS };
     const recoveryDeps = { ...deps, newState: () => new StoreState(stateOptions) };
@@ -104,9 +106,11 @@ export class ReadOnlyStore {
     if (recovered.kind === 'unsupported-version') return recovered;
     const replayed =
       recovered.kind === 'recovered' && (!identity.hasLog || recovered.segments.last() !== null)
-        ? { ...recovered, skipped: [], isLossy: false }
+        ? { ...recovered, skipped: [], isLossy: found.kind === 'corrupt' }
         : { ...(await replayLossily(recoveryDeps, log)), isLossy: true };
-    return { kind: 'opened', store: new ReadOnlyStore(deps, directory, identity, { ...replayed, corrections }) };
+    const member = replayed.state.node.layout?.members.find(({ nodeId }) => nodeId === identity.nodeId);
+    const named = { ...identity, name: identity.name || (member?.name ?? '') };
+    return { kind: 'opened', store: new ReadOnlyStore(deps, directory, named, { ...replayed, corrections }) };
   }
 
   private constructor(
@@ -166,6 +170,7 @@ export class ReadOnlyStore {
   /** Whether a node has opened the directory since this store did, even on another machine. */
   async hasRestarted(): Promise<boolean> {
     const found = await readIdentity(this.#deps.disk, this.directory);
+    if (found.kind === 'corrupt') return false;
     return found.kind !== 'identity' || found.identity.bootCount !== this.identity.bootCount;
   }
 

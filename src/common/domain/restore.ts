@@ -28,6 +28,8 @@ export const SALVAGE_PREFIX = `${ROW_PREFIX}s`;
 const CUT_MARGIN_MS = 5 * MAX_HLC_SKEW_MS;
 /** Node names contain no spaces, so this cannot be the coordinator of a forced recovery. */
 const AUTHOR_PREFIX = 'restore ';
+/** The `by` field of the recovery record that `dht salvage` adds to the layout. */
+export const SALVAGE_AUTHOR = 'dht salvage';
 
 export function formatSalvageName(partitionKey: string, id: string): string {
   return SALVAGE_PREFIX + partitionKey + PARTITION_KEY_END + id;

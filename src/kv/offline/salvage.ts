@@ -30,7 +30,12 @@ import {
   LogRewriter,
   setBodiesAside,
 } from '../../storage/salvage/salvage-writer.ts';
-import { describeUnmigrated, writeIdentity, type Identity } from '../../storage/volume/identity-file.ts';
+import {
+  describeUnmigrated,
+  getIdentityPath,
+  writeIdentity,
+  type Identity,
+} from '../../storage/volume/identity-file.ts';
 import { buildAuthRequiredRecord } from '../../common/encoding/auth-fallback.ts';
 import { addRecovery, findSoleLayout } from './salvaged-layout.ts';
 
@@ -110,7 +115,8 @@ class NodeSalvage {
     try {
       for (const [file, list] of corrections)
         for (const { offset } of list) this.#report({ status: 'corrected', file, offset });
-      if (isLossy) return { directory, outcome: 'rewritten', needsPeers: await this.#rewrite(), reportFile };
+      if (isLossy)
+        return { directory, outcome: 'rewritten', needsPeers: await this.#rewrite(keepDirectory), reportFile };
       await this.#flushReport();
       if (reportFile !== null)
         for (const [file, list] of corrections) await correctFile(disk, file, list, keepDirectory);
@@ -122,10 +128,11 @@ class NodeSalvage {
   }
 
   /** Returns whether the node has peers. */
-  async #rewrite(): Promise<boolean> {
+  async #rewrite(keepDirectory: string): Promise<boolean> {
     const { disk, clock, random } = this.#deps;
     const store = this.#store;
     const { directory, state } = store;
+    if (store.identity.name === '') throw new DhtError('DHT_ERR_DATA_DAMAGED', `${directory}: the node's name is lost`);
     const soleLayout = findSoleLayout(store);
     const identity: Identity = {
       ...store.identity,
@@ -150,6 +157,7 @@ class NodeSalvage {
     await this.#flushReport();
     if (!this.#options.isDryRun) {
       await setBodiesAside(disk, directory, bodyIds);
+      await correctFile(disk, getIdentityPath(directory), [], keepDirectory);
       await writeIdentity(disk, directory, { ...identity, logEnd });
     }
     return soleLayout === null;

@@ -2,6 +2,7 @@
 import { createInitialLayout } from '../../cluster/layout/initial-layout.ts';
 import type { ClusterId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
+import { SALVAGE_AUTHOR } from '../../common/domain/restore.ts';
 import type { TokenRange } from '../../common/domain/ring-position.ts';
 import type { ReadOnlyStore } from '../../storage/read-only-store.ts';
 
@@ -9,8 +10,6 @@ import type { ReadOnlyStore } from '../../storage/read-only-store.ts';
 const DEFAULT_RING = { replicas: 3, tokensPerNode: 16, candidatesPerToken: 8 };
 /** Far above the number of layouts that a single node can have chosen in a gap. */
 const EPOCH_JUMP = 100;
-/** Node names contain no spaces, so this cannot be the coordinator of a forced recovery. */
-const AUTHOR = 'dht salvage';
 
 /**
  * Returns the layout of a node that is certainly the only member of its cluster, or else null. A gap may have held a
@@ -42,6 +41,6 @@ export function findSoleLayout({ identity, state, gapEnd }: ReadOnlyStore): Layo
  */
 export function addRecovery(layout: Layout, atMs: number): Layout {
   const epoch = layout.epoch + EPOCH_JUMP;
-  const record = { epoch, fromEpoch: layout.epoch, atMs, by: AUTHOR, lost: [] };
+  const record = { epoch, fromEpoch: layout.epoch, atMs, by: SALVAGE_AUTHOR, lost: [] };
   return { ...layout, epoch, recoveries: [...layout.recoveries, record] };
 }

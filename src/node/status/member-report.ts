@@ -1,6 +1,6 @@
 /** User-facing status messages about down members, node removal and disaster recovery. */
 import type { NodeId } from '../../common/domain/ids.ts';
-import { getRestoreId } from '../../common/domain/restore.ts';
+import { getRestoreId, SALVAGE_AUTHOR } from '../../common/domain/restore.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { describeRemovalGuard, type DownMember, type RemovalDecision } from '../../cluster/layout/automatic-removal.ts';
 import { isMajority } from '../../cluster/layout/next-layout.ts';
@@ -82,9 +82,10 @@ export function listRecoveryWarnings(layout: Layout, fork: ClusterFork | null): 
     const loss =
       lostShare === undefined ? '' : ` No replica survived for ${(lostShare * 100).toFixed(2)}% of the key space.`;
     const removed = recovery.lost.filter((address) => address !== '').join(', ') || 'the lost members';
+    const removal = recovery.by === SALVAGE_AUTHOR ? '' : `, which removed ${removed}`;
     warnings.push(
       `This cluster was recovered with possible data loss at ${new Date(recovery.atMs).toISOString()} by ` +
-        `${recovery.by}, which removed ${removed} (epoch ${recovery.fromEpoch} to ${recovery.epoch}).${loss}`,
+        `${recovery.by}${removal} (epoch ${recovery.fromEpoch} to ${recovery.epoch}).${loss}`,
     );
   }
   if (fork !== null) {

@@ -54,7 +54,7 @@ export interface ParsedBatch {
 /** Records and bodies both start with a CRC of their other bytes, and have a header that ends with a length. */
 const CRC_BYTES = 4;
 const LENGTH_BYTES = 4;
-const CRC32_POLYNOMIAL = 0xedb88320;
+export const CRC32_POLYNOMIAL = 0xedb88320;
 /** The smallest unit that a disk writes atomically. */
 const SECTOR_BYTES = 512;
 

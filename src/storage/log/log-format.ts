@@ -35,7 +35,7 @@ export const MAX_LOG_BATCH_BYTES = 64 * 1024 * 1024;
 
 const SEGMENT_MAGIC = Buffer.from('dhtlog\r\n', 'latin1');
 export const BATCH_MAGIC = Buffer.from([0xd4, 0x17, 0xba, 0x7c]);
-const SEGMENT_CRC_DATA_OFFSET = 12;
+export const SEGMENT_CRC_DATA_OFFSET = 12;
 const BATCH_CRC_DATA_OFFSET = 8;
 
 export interface SegmentHeader {

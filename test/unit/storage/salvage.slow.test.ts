@@ -51,7 +51,10 @@ async function put(store: LocalStore, hlc: number, name: string, value: string |
 async function createFiles(write: (store: LocalStore) => Promise<void>, hasPeer = false): Promise<Files> {
   const disk = createTestDisk('salvage');
   const store = await openStoreOrThrow(disk.boot(), { segmentBytes: 4096 });
-  const members = [buildMember(store.nodeId, 'a:1', [1]), ...(hasPeer ? [buildMember(node(2), 'b:1', [2])] : [])];
+  const members = [
+    buildMember(store.nodeId, '127.0.0.1:7001', [1]),
+    ...(hasPeer ? [buildMember(node(2), 'b:1', [2])] : []),
+  ];
   members.sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
   const ids = members.map(({ nodeId }) => nodeId);
   const range = { end: members[0]?.tokens[0] as never, old: ids, new: ids, replicaStartEpochs: new Map() };
@@ -227,6 +230,12 @@ describe('damage that cannot be corrected', () => {
     expect(await salvage(disk)).toMatchObject({ needsPeers: false });
     expect(await readAll(disk, ['kept'])).toEqual({ kept: 'first' });
     expect((await openStoreOrThrow(disk.boot())).layout()?.members).toHaveLength(1);
+  });
+
+  test('in the identity file loses no object', async () => {
+    const disk = mount(await createFiles(writeHistory), (copies) => copies.set(IDENTITY, Buffer.alloc(0)));
+    expect(await salvage(disk)).toMatchObject({ outcome: 'rewritten', findings: [] });
+    expect(await readAll(disk)).toEqual(EXPECTED);
   });
 
   test('keeps a node with peers from voting', async () => {

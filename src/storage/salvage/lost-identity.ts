@@ -1,0 +1,46 @@
+/** Reconstructs an unreadable identity file from the headers of the log (protocol#salvage). */
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import { CRC32_POLYNOMIAL } from '../log/damaged-batch.ts';
+import {
+  BATCH_HEADER_BYTES,
+  SALT_BYTES,
+  SEGMENT_CRC_DATA_OFFSET,
+  SEGMENT_HEADER_BYTES,
+  parseBatchHeader,
+  parseSegmentHeader,
+  parseSegmentName,
+} from '../log/log-format.ts';
+import type { Identity } from '../volume/identity-file.ts';
+
+/** The name is left empty. Returns null if there are several logs, because any of them may be the current one. */
+export async function reconstructIdentity(disk: Disk, directory: string): Promise<Identity | null> {
+  const [logName, other] = (await disk.list(directory)).filter((name) => /^log(-[0-9a-f]{32})?$/.test(name));
+  if (logName === undefined || other !== undefined) return null;
+  for (const name of await disk.list(`${directory}/${logName}`)) {
+    if (parseSegmentName(name) === null) continue;
+    const file = await disk.open(`${directory}/${logName}/${name}`, 'read');
+    const bytes = await file.read(0, SEGMENT_HEADER_BYTES + BATCH_HEADER_BYTES).finally(() => file.close());
+    if (bytes.length < SEGMENT_HEADER_BYTES) continue;
+    const salt = deriveSalt(bytes);
+    const parsed = parseSegmentHeader(bytes, salt);
+    // Only the batch header confirms the salt, and with it the segment header.
+    if (parsed.kind !== 'header' || parseBatchHeader(bytes, SEGMENT_HEADER_BYTES, salt) === null) continue;
+    const { keyBits, nodeId } = parsed.header;
+    const log = { logName, logSalt: salt.toString('hex'), hasLog: true };
+    return { name: '', keyBits, nodeId: nodeId as NodeId, bootCount: 0, rejoinSeeds: [], ...log };
+  }
+  return null;
+}
+
+/** Runs the header's CRC backwards. The result differs from the original salt, but yields the same checksums. */
+function deriveSalt(header: Buffer): Buffer {
+  const salt = Buffer.alloc(SALT_BYTES);
+  let state = ~header.readUInt32BE(SEGMENT_CRC_DATA_OFFSET - 4);
+  for (const byte of Buffer.concat([salt, header.subarray(SEGMENT_CRC_DATA_OFFSET, SEGMENT_HEADER_BYTES)]).reverse()) {
+    for (let bit = 0; bit < 8; bit++) state = state < 0 ? ((state ^ CRC32_POLYNOMIAL) << 1) | 1 : state << 1;
+    state ^= byte;
+  }
+  salt.writeInt32LE(~state);
+  return salt;
+}
