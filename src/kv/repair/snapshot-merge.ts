@@ -130,7 +130,7 @@ export class SnapshotMerge {
     return replicas.includes(self) && (isOnReplica || compareBallots(accepted, store.watermark(key)) > 0);
   }
 
-  /** A write-back cannot repair a record that is corrupt on a majority. A copy with the same ballot is identical. */
+  /** No write-back runs during the merge. A copy with the same ballot is identical. */
   async #isCorruptCopy({ key, accepted }: Candidate): Promise<boolean> {
     const { store, verifiesRecords } = this.#deps;
     const summary = store.getSummary(key);
