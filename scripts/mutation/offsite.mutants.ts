@@ -9,7 +9,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a rejected key pauses its bucket', 'schedule.isStuck = isItemFailure(error);', ''],
   ]),
   ...createMutants('src/services/bucket-replication/bucket-replication.ts', SIMULATION, [
-    ['a delivery leaves a hidden copy unreported', 'await this.resync.checkDelivery(bucket, key);', ''],
+    ['a delivery leaves a hidden copy unreported', 'await this.resync.checkDelivery(bucket, key);', ';'],
   ]),
   ...createMutants('src/model/buckets/quotas.ts', SIMULATION, [
     ['a restart forgets usage', 'new Ledger(this.#isCreatedSinceStart(bucket))', 'new Ledger(true)'],

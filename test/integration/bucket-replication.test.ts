@@ -418,6 +418,21 @@ describe('comparison', () => {
     });
   });
 
+  test('a key that is rejected repeatedly is reported at the target until a comparison finds its copy', async () => {
+    await configure();
+    await put('a', 'a');
+    const report = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
+    const rejection = { status: 413, headers: new Map(), body: Buffer.alloc(0) };
+    intercept = (request, forward) =>
+      request.method === 'PUT' && request.url.endsWith('/a') ? Promise.resolve(rejection) : forward();
+    expect([await deliver(), await deliver(), await readCopy(report), await deliver()]).toEqual([1, 1, null, 1]);
+    expect(JSON.parse((await readCopy(report)) ?? '')).toEqual({ count: 1, named: [{ key: 'a', kind: 'missing' }] });
+    intercept = PASS;
+    await deliver();
+    await runDailyComparison();
+    expect([await readCopy('a'), await readCopy(report)]).toEqual(['a', null]);
+  });
+
   test('a lost record is reported, and its copy is kept', async () => {
     await configure();
     for (const key of ['a', 'b']) await put(key, key);

@@ -79,7 +79,10 @@ export class BucketReplication {
     this.#comparison = { listings, targets, replicator };
     jobs.registerConsumer(REPLICATION_SUBSCRIPTION, async ({ bucket, key }) => {
       if (!isReplicated(bucket)) return;
-      await replicator.replicate(bucket, key);
+      await replicator.replicate(bucket, key).catch(async (error: unknown) => {
+        if (replicator.isFailing(bucket, key)) await this.resync.checkDelivery(bucket, key).catch(() => undefined);
+        throw error;
+      });
       await this.resync.checkDelivery(bucket, key);
     });
   }

@@ -92,6 +92,10 @@ export class DeliveryCheck {
     if (version === null) return [];
     if (findObstacle(key, version) !== null) return [{ key, kind: 'not-replicable' }];
     const client = await targets.connect(bucket.replication.destination);
+    if (replicator.isFailing(bucket, key)) {
+      const comparison = { ...this.#deps, client, bucket, isListed: () => Promise.resolve(true) };
+      return await collect([{ key, version, revision: '' }], (object) => compareObject(comparison, object, null));
+    }
     const findHidden = (keys: readonly string[]): Promise<ReplicationDifferenceJson[]> =>
       collect(keys, async (key) => (await client.headObject(key)) && { key, kind: 'unlisted' });
     if (!(await isUnderListedPrefixes(key, (prefix) => this.#isListed(client, prefix)))) return await findHidden([key]);

@@ -1,4 +1,5 @@
 /** Brings one key at the target to its current state. Source: protocol#outbox. */
+import { LRUCache } from 'lru-cache';
 import { getBallotWallMs, parseBallot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
@@ -14,7 +15,7 @@ import {
   REPLICATION_SUBSCRIPTION,
   type ReplicationConfig,
 } from '../../model/buckets/replication-rules.ts';
-import { ItemError } from '../../model/jobs/item-error.ts';
+import { isItemFailure, ItemError } from '../../model/jobs/item-error.ts';
 import type { Jobs } from '../../model/jobs/jobs.ts';
 import type { FoundMetadata, FoundObject, ObjectReader } from '../../model/objects/object-reader.ts';
 import type { ObjectVersion } from '../../model/records/object-version.ts';
@@ -51,6 +52,8 @@ const MAX_RUNNING_PER_BUCKET = 16;
 const MAX_RUNNING = 128;
 const BUSY_WAIT_MS = 5_000;
 const MAX_ROUNDS = 4;
+/** Fewer failures in a row may be transient. */
+const PERSISTENT_FAILURES = 3;
 /** Errors that concern one object and would recur. Only the next comparison retries them. */
 const OBJECT_REJECTIONS = new Set([
   ...['EntityTooLarge', 'InvalidArgument', 'InvalidTag', 'InvalidURI', 'KeyTooLongError', 'MetadataTooLarge'],
@@ -62,6 +65,11 @@ export class Replicator {
   readonly #deps: ReplicatorDeps;
   /** By "bucket/key". The promises never reject. */
   readonly #running = new Map<string, Promise<unknown>>();
+  /** Consecutive failures that were caused by the key itself, by "bucket/key". */
+  readonly #failures = new LRUCache<string, number>({
+    maxSize: 2 ** 20,
+    sizeCalculation: (_, name) => 64 + name.length,
+  });
 
   constructor(deps: ReplicatorDeps) {
     this.#deps = deps;
@@ -81,12 +89,20 @@ export class Replicator {
     const previous = this.#running.get(name);
     if (previous !== undefined) await this.#deps.scope.withTimeout(previous, BUSY_WAIT_MS);
     if (this.#running.has(name) || !this.#hasRoom(bucket)) throw new BusyError('Earlier transfers are still running.');
+    const failures = this.#failures.get(name) ?? 0;
+    this.#failures.delete(name);
     const work = this.#deliver(bucket, key, rule.replicatesDeletes).finally(() => this.#running.delete(name));
     const recordFailure = (error: unknown): void => {
+      if (isItemFailure(error)) this.#failures.set(name, failures + 1);
       if (!(error instanceof BusyError)) this.#deps.metrics.recordProblem('failed', bucket.name, String(error));
     };
     this.#running.set(name, work.catch(recordFailure));
     await work;
+  }
+
+  /** Whether this node's last deliveries of the key were rejected, or the last one was skipped. */
+  isFailing({ name }: Bucket, key: string): boolean {
+    return (this.#failures.get(`${name}/${key}`) ?? 0) >= PERSISTENT_FAILURES;
   }
 
   /** Has the outbox replicate the key. Returns false if the key has no head that could carry the flag. */
@@ -200,6 +216,7 @@ export class Replicator {
       });
     } catch (error) {
       if (!isObjectRejection(error)) throw error;
+      this.#failures.set(`${bucket.name}/${key}`, PERSISTENT_FAILURES);
       return this.#skip(bucket, error.message);
     }
     metrics.recordSuccess('copied');

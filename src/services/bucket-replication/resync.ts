@@ -5,6 +5,7 @@
  */
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
+import { LRUCache } from 'lru-cache';
 import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
@@ -51,7 +52,7 @@ interface Findings {
   readonly busyMs: number;
 }
 
-interface Result extends Pick<Findings, 'objects' | 'pending'> {
+interface Result extends Pick<Findings, 'objects' | 'pending' | 'busyMs'> {
   /** Unix milliseconds. */
   readonly finishedMs: number;
   /** Until the next comparison. */
@@ -78,6 +79,8 @@ export class Resync {
   readonly #deps: ResyncDeps;
   readonly #running = new Map<string, Promise<void>>();
   readonly #deliveryCheck: DeliveryCheck;
+  /** Identifies what this node's deliveries last published, by bucket ID, so that retries do not repeat it. */
+  readonly #published = new LRUCache<string, string>({ max: 1024 });
 
   constructor(deps: ResyncDeps) {
     this.#deps = deps;
@@ -119,17 +122,21 @@ export class Resync {
     if (found.length === 0) return;
     const { documents } = this.#deps;
     await documents.update(RESYNC_PREFIX + bucket.name, ({ value }) => {
-      const { gaps = NO_GAPS, current } = value as Progress;
+      const { gaps = NO_GAPS, current, last } = value as Progress;
+      // A comparison should soon find out whether the gaps have been closed.
+      const isClean = last?.pauseMs === DAY_MS;
+      const result = isClean && { last: { ...last, pauseMs: Math.min(DAY_MS - 1, getMinPauseMs(last)) } };
       const findings = current && { current: { ...current, gaps: addGaps(current.gaps, found, false) } };
-      const next = { ...(value as Progress), gaps: addGaps(gaps, found, false), ...findings };
+      const next = { ...(value as Progress), gaps: addGaps(gaps, found, false), ...findings, ...result };
       return isDeepStrictEqual(next, value) ? null : next;
     });
     // A concurrent delivery's newer report may have arrived first.
-    for (let round = 0, published = NO_GAPS; round < MAX_PUBLISH_ROUNDS; round++) {
-      const gaps = (await readVerification(documents, bucket.name))?.gaps ?? NO_GAPS;
-      if (isDeepStrictEqual(gaps, published)) return;
-      await this.#publish(bucket, gaps);
-      published = gaps;
+    for (let round = 0; round < MAX_PUBLISH_ROUNDS; round++) {
+      const verification = await readVerification(documents, bucket.name);
+      const digest = hash('sha256', JSON.stringify([bucket.replication, verification]), 'hex');
+      if (verification === null || verification.gaps.count === 0 || this.#published.get(bucket.id) === digest) return;
+      await this.#publish(bucket, verification.gaps);
+      this.#published.set(bucket.id, digest);
     }
   }
 
@@ -197,7 +204,8 @@ export class Resync {
     let pending = 0;
     for (const difference of page.differences) {
       // The target's side of the comparison finds only extra copies, which a restore does not miss.
-      if (page.objects > 0 && (await this.#isPending(bucket, difference))) pending++;
+      const isKnown = progress.gaps?.named.some(({ key }) => key === difference.key) === true;
+      if (page.objects > 0 && !isKnown && (await this.#isPending(bucket, difference))) pending++;
       else if (page.objects > 0) gaps.push(difference);
       await this.#repair(bucket, difference);
     }
@@ -216,6 +224,7 @@ export class Resync {
     const last = {
       objects,
       pending: current.pending,
+      busyMs: current.busyMs,
       pauseMs: getPauseMs(current, progress.last),
       finishedMs: clock.wallNow(),
     };
@@ -260,6 +269,10 @@ export async function readVerification(documents: Documents, name: string): Prom
 function getPauseMs({ gaps, pending, busyMs }: Findings, previous: Result | undefined): number {
   if (gaps.count + pending === 0) return DAY_MS;
   // A pause of exactly one day follows only a clean result, so the longest other pause is just below it.
-  const backoffMs = previous === undefined || previous.pauseMs === DAY_MS ? POLL_INTERVAL_MS : 4 * previous.pauseMs;
-  return Math.min(DAY_MS - 1, Math.max(backoffMs, PAUSE_FACTOR * busyMs));
+  const backoffMs = previous === undefined || previous.pauseMs === DAY_MS ? 0 : 4 * previous.pauseMs;
+  return Math.min(DAY_MS - 1, Math.max(backoffMs, getMinPauseMs({ busyMs })));
+}
+
+function getMinPauseMs({ busyMs }: Pick<Findings, 'busyMs'>): number {
+  return Math.max(POLL_INTERVAL_MS, PAUSE_FACTOR * busyMs);
 }

@@ -197,7 +197,7 @@ class OffsiteRun {
     await this.#sim.clock.sleep(1_000);
   }
 
-  /** Rejected keys are left out, because only a verification reports them. */
+  /** Rejected keys are left out, because they are reported only after several attempts. */
   async #checkRestore(): Promise<void> {
     this.#process = this.#startProcess(new FaultyRegisters(this.#sim.clock, this.#random, () => undefined));
     const { model, replication, gate } = this.#process;
