@@ -220,7 +220,9 @@ export class LocalBodies {
   /** Returns false after any failure, such as a deleted source or the link limit of the file system. */
   async #linkTo(key: ObjectKey, body: BodyIdentity, sourceId: BodyId, isVerified: boolean): Promise<boolean> {
     const { bodyId, size, sha256 } = body;
-    if (this.#marks.get(sourceId) !== undefined) return false;
+    const mark = this.#marks.get(sourceId);
+    // A crash just after a rebuild leaves a stale mark, so check a file that has not failed since the restart.
+    if (mark !== undefined && (isVerified || mark.kind === 'mismatch' || mark.offset > 0)) return false;
     const isUsable = async (path: string): Promise<boolean> =>
       this.#files.isSettled(sourceId) &&
       (await withFile(this.#deps.disk, path, async (file) => {

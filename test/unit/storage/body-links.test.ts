@@ -158,6 +158,17 @@ describe('linkIdenticalBody', () => {
     expect(disk.files().filter(([path]) => path.includes(LINK))).toEqual([]);
   });
 
+  test('links an intact file whose mark survived a restart', async () => {
+    const disk = createTestDisk('1');
+    let store = await createStore(disk);
+    disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
+    expect(await canRead(store, HEAD, SOURCE)).toBe(false);
+    await store.close();
+    disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
+    store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    expect([await store.linkIdenticalBody(ROW, BODY), isShared(disk)]).toEqual([true, true]);
+  });
+
   test('replaces a corrupt file', async () => {
     const disk = createTestDisk('1');
     const store = await createStore(disk);
