@@ -50,6 +50,13 @@ describe('admin API', () => {
     }
   });
 
+  test('audits a refused discard', async () => {
+    await fixture.fetchObject('plain', { method: 'PUT', body: 'abc' });
+    await post('/v1/lost/discard?name=plain&dryRun=true', {});
+    const entry = { operation: 'DiscardLostObject', key: 'plain', dryRun: true };
+    expect(JSON.parse(fixture.auditLines.at(-1) ?? '')).toMatchObject(entry);
+  });
+
   test('checks objects, but not while their records are being restored', async () => {
     await fixture.fetchObject('plain', { method: 'PUT', body: 'abc' });
     const page = { versions: 1, bytes: 3, findings: [], lastKey: null, cursor: null };

@@ -45,7 +45,10 @@ async function adopt(context: CommandContext, name: string, path: string, flags:
       throw new CommandFailure(EXIT.ERROR, getErrorMessage(error));
     });
   const upload = { contentType: 'application/octet-stream', open, onBytes: () => undefined };
-  const result = await new NodeClient(context).callWithFile(AdoptLostObject, { name, ...flags }, upload);
+  const client = new NodeClient(context);
+  // A wrong file must not reach the replicas: encrypted with the version's key and nonces, it would weaken the cipher.
+  const check = await client.callWithFile(AdoptLostObject, { name, ...flags, dryRun: true }, upload);
+  const result = flags.dryRun === true ? check : await client.callWithFile(AdoptLostObject, { name, ...flags }, upload);
   const action = `${result.isDryRun ? 'Would restore' : 'Restored'} ${formatBytes(result.restoredBytes)}`;
   printResult(context, result, [`The copy matches. ${action} of ${name} version ${result.versionId}.`]);
 }

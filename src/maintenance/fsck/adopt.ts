@@ -9,7 +9,6 @@ import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import { KEEP, type Registers, type StagedBody, type UpdateRequest } from '../../common/domain/register-update.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
-import { crc32 } from '../../common/encoding/crc32.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import type { Ciphers, ObjectCipher } from '../../model/encryption/object-cipher.ts';
 import type { ObjectVersion } from '../../model/records/object-version.ts';
@@ -99,14 +98,16 @@ class Adoption {
   async restoreBody(holder: string, row: string, plaintext: Plaintext, expected: RecordBody): Promise<void> {
     const { registers } = this.#deps;
     await this.#restore(holder, plaintext, expected);
-    if (holder === row || this.#request.isDryRun) return;
+    if (holder === row) return;
     const spare = await probeRegister(registers, row, this.#request.assumesLost);
     if (spare.kind !== 'body-lost') return;
+    this.restoredBytes ??= plaintext.size;
+    if (this.#request.isDryRun) return;
     const source = await registers.get({ name: holder, consistency: 'linearizable', wantBody: true });
-    if (source.kind !== 'found' || source.record.body.sha256 !== spare.found.record.body.sha256) return;
+    if (source.kind !== 'found' || source.record.body.sha256 !== spare.found.record.body.sha256)
+      throw createChangedError();
     const staged = await new KeyRegisters(registers, this.#request.name).copyBody(holder, source, row);
     await replaceBody(registers, spare.found.record.body, staged);
-    this.restoredBytes ??= plaintext.size;
   }
 
   /** Consumes the register's share of the copy. */
@@ -165,10 +166,7 @@ async function replaceBody(registers: Registers, lost: RecordBody, staged: Stage
   if (!isUsed) throw createChangedError();
 }
 
-/**
- * Checks each chunk before it leaves this node: other data, encrypted with the same key and nonce, would weaken the
- * encryption. The end of the body is signaled only if its SHA-256 matches, so nothing else can be staged.
- */
+/** Withholds the last chunk unless the SHA-256 matches, so that no other body can be staged. */
 class VerifiedSource implements BodySource {
   readonly size: number;
   /** Why `next` rejected. */
@@ -194,8 +192,6 @@ class VerifiedSource implements BodySource {
   async #readChunk(): Promise<Buffer | null> {
     if (this.#offset === this.size) return null;
     const chunk = await this.#stored.read(Math.min(CHUNK_BYTES, this.size - this.#offset));
-    const expectedCrc = this.#body.chunkCrcs[this.#offset / CHUNK_BYTES];
-    if (expectedCrc !== undefined && crc32(chunk) !== expectedCrc) throw createMismatchError('a checksum differs');
     this.#digest.update(chunk);
     this.#offset += chunk.length;
     if (this.#offset === this.size && this.#digest.digest('hex') !== this.#body.sha256)

@@ -30,7 +30,9 @@ test.each([
     const read = async (key: string): Promise<Buffer | null> => {
       const found = await registers.get({ name: `${BUCKET}/${key}`, consistency: 'linearizable', wantBody: true });
       if (found.kind === 'unavailable') throw new Error(found.code);
-      return found.kind === 'found' ? await readAllBytes(found.open({ offset: 0, length: size + MARKER.length })) : null;
+      return found.kind === 'found'
+        ? await readAllBytes(found.open({ offset: 0, length: size + MARKER.length }))
+        : null;
     };
     const getStatus = async (): Promise<unknown> => {
       await clock.sleep(DETECTION_MS);
@@ -44,14 +46,17 @@ test.each([
     for (const node of nodes) {
       node.expectLostBodies();
       for (const [path, bytes] of node.disk.snapshot())
-        for (let at = bytes.indexOf(MARKER); at >= 0; at = bytes.indexOf(MARKER, at + 1)) node.disk.flipBit(path, at, 0);
+        for (let at = bytes.indexOf(MARKER); at >= 0; at = bytes.indexOf(MARKER, at + 1))
+          node.disk.flipBit(path, at, 0);
     }
     for (const key of KEYS) await expect(read(key)).rejects.toThrow();
 
     expect(await getStatus()).toEqual([2, expect.arrayContaining(['data-lost'])]);
     const first = await service.fetchLostItems('', 1);
     const rest = await service.fetchLostItems(first.cursor ?? '', 5);
-    expect([...first.items, ...rest.items].map(({ name }) => name).sort()).toEqual(KEYS.map((key) => `${BUCKET}/${key}`));
+    expect([...first.items, ...rest.items].map(({ name }) => name).sort()).toEqual(
+      KEYS.map((key) => `${BUCKET}/${key}`),
+    );
 
     const request = { versionId: null, assumesLost: false, isDryRun: false };
     const chunks = [toBody('adopted')];

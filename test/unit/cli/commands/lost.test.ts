@@ -29,3 +29,13 @@ test('dht lost discard --dry-run warns that an older version would become curren
   expect(requests[0]?.url).toBe('http://localhost:9464/v1/lost/discard?name=b%2Fa&versionId=v2&dryRun=true');
   expect(stdout).toMatch(/^Would discard b\/a version v2.*\n.*would return the OLDER version v1/);
 });
+
+test('dht lost adopt sends a dry run first', async () => {
+  const adapters = new FakeAdapters();
+  const result = { name: 'b/a', versionId: 'null', restoredBytes: 3 };
+  adapters.responses = [true, false].map((isDryRun) => jsonResponse(200, { ...result, isDryRun }));
+  adapters.inputFiles.set('copy', Buffer.from('abc'));
+  expect(await runCommandLine(['lost', 'adopt', 'b/a', 'copy'], adapters.createDeps(), PROGRAM_OPTIONS)).toBe(EXIT.OK);
+  expect(adapters.requests.map(({ url }) => new URL(url).search)).toEqual(['?name=b%2Fa&dryRun=true', '?name=b%2Fa']);
+  expect(adapters.stdout).toContain('Restored 3 B of b/a');
+});
