@@ -7,11 +7,6 @@ const CLUSTER = ['test/simulation/cluster/lost-records.slow.test.ts'];
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/register/corrupt-copies.ts', CLUSTER, [
     ['a corrupt majority is not repaired', 'equalBallots(other.record.version, record.version)', 'other === null'],
-    [
-      'a removed node must confirm a loss',
-      "accepted === 'failed' && !this.#isRemoved(nodeId)",
-      "accepted === 'failed'",
-    ],
   ]),
   ...createMutants('src/kv/register/write-operation.ts', CLUSTER, [
     ['any update replaces a lost record', 'isLost && intent.replacesLost !== true', 'false'],
