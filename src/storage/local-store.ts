@@ -512,9 +512,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     key: ObjectKey,
     name: string,
     ballot: Ballot,
-    staged: { readonly bodyId: BodyId; readonly bytes: Buffer } | null,
+    body: { readonly bodyId: BodyId; readonly bytes: Buffer } | null,
     origin: WriteOrigin = 'replica',
   ): Promise<void> {
+    const staged = body !== null && this.#state.hasAcceptedBody(key, body.bodyId) ? null : body;
     const record = { kind: 'promise', key, name, ballot, staged: staged?.bodyId ?? null } as const;
     if (!this.#promiseCeiling.covers(ballot)) return this.#commitChange(record, staged?.bytes ?? null, key, origin);
     // This promise needs no fsync: after a crash, every ballot up to the durable ceiling counts as promised (R1).
@@ -547,6 +548,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer, origin: WriteOrigin = 'replica'): Promise<void> {
+    // A PREPARE can arrive after repair has copied its record. The sweeper could not remove a second copy.
+    if (this.#state.hasAcceptedBody(key, bodyId)) return this.whenDurable(key);
     return this.#commitChange({ kind: 'stage', key, bodyId }, bytes, key, origin);
   }
 

@@ -177,7 +177,10 @@ export interface RegisterStore {
   ): Promise<void>;
   /** Accepts the record, setting `promised` and `accepted` to the ballot. Requires `isBodyStored` (R6). */
   accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord, origin?: WriteOrigin): Promise<void>;
-  /** Stores an unreferenced body until STAGING_TTL_MS expires. The store takes ownership of the buffer. */
+  /**
+   * Stores an unreferenced body until STAGING_TTL_MS expires, unless the key's accepted record already has a copy. The
+   * store takes ownership of the buffer.
+   */
   stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer, origin?: WriteOrigin): Promise<void>;
   /**
    * Stages a large body of `sourceKey` for `key` as a hard link, and resolves once that is durable. The two bodies are

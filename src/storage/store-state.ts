@@ -224,6 +224,12 @@ export class StoreState {
     return isNamed || this.#forgottenBodyFiles.has(hashBodyId(bodyId));
   }
 
+  /** Returns whether the key's accepted record references a stored copy of this body. */
+  hasAcceptedBody(key: ObjectKey, bodyId: BodyId): boolean {
+    const entry = this.index.find(key);
+    return entry?.bodyId === bodyId && entry.bodyAt !== 0;
+  }
+
   /** Returns whether the key's accepted record has this body and it is empty, which counts as stored. */
   hasEmptyBody(key: ObjectKey, bodyId: BodyId): boolean {
     const entry = this.index.find(key);

@@ -139,6 +139,16 @@ describe('registers', () => {
     expect(store.getSummary(key)?.promised).toEqual(ballot(5));
   });
 
+  test('does not stage a second copy of the accepted body', async () => {
+    const store = await openStoreOrThrow(disk.boot());
+    await put(store);
+    await store.stage(key, bodyId(1), body);
+    await store.promise(key, 'name 1', ballot(2), { bodyId: bodyId(1), bytes: body });
+    expect(store.listUnreferenced(0)).toEqual([]);
+    expect(store.getSummary(key)?.promised).toEqual(ballot(2));
+    expect((await store.readBody(key, bodyId(1), 0, 100))?.bytes).toEqual(body);
+  });
+
   test('staged (uncommitted) bodies survive a restart and expire after their TTL', async () => {
     const clock = createTestClock();
     let store = await openStoreOrThrow(disk.boot());
