@@ -18,6 +18,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/bodies/body-files.ts', STORE, [
     ['a link is logged before it is durable', 'await this.#syncDirectory(getRepairDirectory(directory));', ''],
   ]),
+  ...createMutants(
+    'src/storage/bodies/body-files.ts',
+    ['test/unit/storage/body-files.test.ts'],
+    [['a file that was put back is collected', 'this.#orphans.get(bodyId)?.isNeeded?.() === true', 'false']],
+  ),
   ...createMutants('src/kv/bodies/body-reader.ts', SIMULATION, [
     ['a fetch needs all of its chunks on one replica', 'if (isMissingSomewhere &&', 'if (false &&'],
     ['a rebuild ignores the local file', 'if (local?.length === length) return local;', ''],

@@ -321,6 +321,21 @@ export class StoreState {
     }
   }
 
+  /** Returns those of the bodies that an accepted record references but that are not stored. Scans the index. */
+  findMissingBodies(bodyIds: ReadonlySet<BodyId>): readonly { readonly key: ObjectKey; readonly bodyId: BodyId }[] {
+    const missing: { readonly key: ObjectKey; readonly bodyId: BodyId }[] = [];
+    if (bodyIds.size === 0) return missing;
+    for (let bucket = this.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = this.index.nextBucket(bucket + 1)) {
+      const entries = this.index.readBucket(bucket);
+      visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, bodyBytes, at) => {
+        if (bodyAt !== 0 || bodyBytes === 0) return;
+        const ids = readEntryIds(bucket, entries, at);
+        if (bodyIds.has(ids.bodyId)) missing.push(ids);
+      });
+    }
+    return missing;
+  }
+
   getSummary(key: ObjectKey): RegisterSummary | null {
     const entry = this.index.find(key);
     return entry === null ? null : toRegisterSummary(entry);

@@ -9,7 +9,8 @@
  *
  * Orphans are unreferenced files, left for example by an interrupted transfer or by a crash before the log record was
  * written. They do not count as stored. They are kept so that a transfer can resume, until they are swept, the
- * staging TTL expires or space runs low.
+ * staging TTL expires or space runs low. The files of a missing body are kept for as long as its record is, because an
+ * operator may have put back the last copy.
  *
  * Source: protocol#body-files, R6, R7.
  */
@@ -68,6 +69,8 @@ export interface BodyWriteRequest {
   readonly onCommit: (size: number, sha256: string) => Promise<void>;
   /** Returns whether the state currently references the body. */
   readonly isReferenced: () => boolean;
+  /** Returns whether an accepted record needs the body, even if it is missing. */
+  readonly isNeeded: () => boolean;
   /** Returns whether a restart or a link in flight could count any file at the body's final path as stored. */
   readonly mayBeLogged: () => boolean;
 }
@@ -79,6 +82,11 @@ export interface BodyRelinkRequest {
   readonly onCommit: (() => Promise<void>) | null;
   /** Returns whether the state currently references the body. */
   readonly isReferenced: () => boolean;
+}
+
+interface Orphan {
+  readonly detectedAt: MonotonicMs;
+  readonly isNeeded: (() => boolean) | undefined;
 }
 
 /** Maximum concurrent writers, each using two file descriptors. Additional writers get `busy`. */
@@ -108,8 +116,8 @@ export class BodyFiles {
   readonly #directories: BodyDirectories;
   /** How many more uploads fit in the free space that was last measured. */
   #spaceCredit: { uploads: number; readonly measuredAt: MonotonicMs } | null = null;
-  /** The time at which each orphan (an abandoned staging file or an unreferenced body file) was detected. */
-  readonly #orphans = new Map<BodyId, MonotonicMs>();
+  /** Abandoned staging files and unreferenced body files. */
+  readonly #orphans = new Map<BodyId, Orphan>();
   readonly #backgroundTasks = new Set<Promise<unknown>>();
   #gcTimer: Timer;
   #isClosed = false;
@@ -139,7 +147,7 @@ export class BodyFiles {
 
   async #openWriter(
     bodyId: BodyId,
-    { check, onCommit, isReferenced, mayBeLogged }: BodyWriteRequest,
+    { check, onCommit, isReferenced, isNeeded, mayBeLogged }: BodyWriteRequest,
   ): Promise<BodyWriter> {
     let writer: BodyFileWriter | null = null;
     // An orphan may exist at the final path as well as at the staging path. Both files must be garbage collected.
@@ -166,7 +174,7 @@ export class BodyFiles {
             if (isReferenced()) {
               if (hasLeftoverFile) this.removeStaged([bodyId]);
             } else if (hasLeftoverFile || wasOrphan) {
-              this.addOrphan(bodyId);
+              this.addOrphan(bodyId, isNeeded);
             }
           },
         },
@@ -367,8 +375,11 @@ export class BodyFiles {
     );
   }
 
-  addOrphan(bodyId: BodyId): void {
-    if (!this.#orphans.has(bodyId)) this.#orphans.set(bodyId, this.#deps.clock.monotonicNow());
+  /** @param isNeeded - The orphan is not removed while this returns true. */
+  addOrphan(bodyId: BodyId, isNeeded?: () => boolean): void {
+    const previous = this.#orphans.get(bodyId);
+    const detectedAt = previous?.detectedAt ?? this.#deps.clock.monotonicNow();
+    this.#orphans.set(bodyId, { detectedAt, isNeeded: isNeeded ?? previous?.isNeeded });
   }
 
   /** Removes leftover staged files of committed bodies. The body files are kept. */
@@ -429,7 +440,7 @@ export class BodyFiles {
   }
 
   #isIdleOrphan(bodyId: BodyId, minAgeMs: number): boolean {
-    const orphanedAt = this.#orphans.get(bodyId);
+    const orphanedAt = this.#orphans.get(bodyId)?.detectedAt;
     if (orphanedAt === undefined || this.#isInUse(bodyId)) return false;
     return elapsedMs(orphanedAt, this.#deps.clock.monotonicNow()) >= minAgeMs;
   }
@@ -439,6 +450,7 @@ export class BodyFiles {
     for (const bodyId of bodyIds) {
       // A link or a resumed transfer may have committed the body while earlier orphans were being removed.
       if (this.#isClosed || !this.#isIdleOrphan(bodyId, minAgeMs)) continue;
+      if (this.#orphans.get(bodyId)?.isNeeded?.() === true) continue;
       this.#orphans.delete(bodyId);
       this.#unlinksInFlight.add(bodyId);
       try {

@@ -176,6 +176,7 @@ export class LocalBodies {
         await this.#replaceLinks(corruptLinks, bodyId, size);
       },
       isReferenced: () => this.locate(key, bodyId) !== null,
+      isNeeded: () => !this.#deps.state.isReplaced(key, bodyId),
       mayBeLogged: () => this.#deps.state.mayLogNameBodyFile(key, bodyId) || this.#mayBeLinkSource(bodyId),
     });
   }
@@ -335,6 +336,8 @@ export class LocalBodies {
     );
     // A replaced body may also have a staged file, if a delayed sender restarted the transfer.
     for (const bodyId of unreferenced) this.#files.addOrphan(bodyId);
+    for (const { bodyId, key } of this.#deps.state.findMissingBodies(new Set(unreferenced)))
+      this.#files.addOrphan(bodyId, () => !this.#deps.state.isReplaced(key, bodyId));
     this.#files.removeStaged(redundantStaged);
     for (const { sourceId, bodyId, key } of links)
       this.#sharedFiles.add(sourceId, bodyId, this.#deps.state.getBodySize(key, bodyId));

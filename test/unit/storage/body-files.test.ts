@@ -738,6 +738,42 @@ describe('orphaned and missing body files', () => {
     expect(corruptions).toEqual([]);
     expect(last.hasBody(key, bodyId(1))).toBe(true);
   });
+
+  test.each([
+    ['a restart', 'the staging TTL'],
+    ['a restart', 'a full disk'],
+    ['an interrupted rebuild', 'the staging TTL'],
+    ['an interrupted rebuild', 'a full disk'],
+  ] as const)('keeps a missing file that was put back until its record is replaced: %s, %s', async (cause, trigger) => {
+    const { disk, clock, store: first } = await createStore();
+    const [path, backupPath] = [getBodyPath(bodyId(1)), `${DIRECTORY}/backup`];
+    await putFile(first, 1, bytes);
+    await first.close();
+    const diskIo = disk.boot();
+    await diskIo.rename(path, backupPath);
+    let store = await openStoreOrThrow(diskIo, OPTIONS, { clock });
+    // An accept, like a checkpoint, logs that the body has no file.
+    await store.accept(key, 'name 1', ballot(2), buildLargeRecord(1, bytes));
+    await diskIo.rename(backupPath, path);
+    if (cause === 'a restart') {
+      await store.close();
+      store = await openStoreOrThrow(diskIo, OPTIONS, { clock });
+    } else await (await openWriter(store, 1)).abort('keep');
+    const collectOrphans = async (): Promise<void> => {
+      if (trigger === 'the staging TTL') clock.advance(bodyLimits.stagingTtlMs);
+      else {
+        disk.setUsedFraction(1);
+        await expect(openWriter(store, 9)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+        disk.setUsedFraction(0);
+      }
+      await waitForBackgroundWork();
+    };
+    await collectOrphans();
+    expect((await store.readBody(key, bodyId(1), 0, 5000))?.bytes).toEqual(bytes);
+    await store.accept(key, 'name 1', ballot(3), tombstone(ballot(3)));
+    await collectOrphans();
+    expect([...listFiles(disk, 'bodies'), ...listFiles(disk, 'staging')]).toEqual([]);
+  });
 });
 
 describe('closing a store while the log is blocked on disk space', () => {

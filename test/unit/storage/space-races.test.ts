@@ -47,6 +47,7 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
     check: 'size',
     onCommit: succeed,
     isReferenced: () => false,
+    isNeeded: () => false,
     mayBeLogged: () => false,
   });
   await expect(opening).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
