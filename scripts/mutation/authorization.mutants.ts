@@ -136,7 +136,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['authorizer: any tag key matches', 'EXISTING_TAG + tag === name', 'true'],
       [
         'authorizer: conditions on existing tags are deferred',
-        'version !== undefined && query.isProvisional',
+        'areTagsKnown && query.isProvisional',
         'query.isProvisional',
       ],
       ['authorizer: the version ID is ignored', 'query.versionId ?? null', 'null'],
@@ -145,6 +145,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/objects/authorizer.ts', ROUTE_TESTS, [
     ['authorizer: /v1 lists denied buckets', 'return hidden;', 'return new Set();'],
   ]),
+  ...createMutants(
+    'src/model/objects/object-reader.ts',
+    ['test/unit/model/objects/lost-records.test.ts'],
+    [['a policy trusts the tags behind a lost head', ', hasUnverifiedTags: true', '']],
+  ),
   ...createMutants('src/model/objects/object-reader.ts', API_TESTS, [
     ['recheck: skipped for reads', 'isStillAuthorized(authz, stored.version)', 'true'],
   ]),

@@ -189,11 +189,12 @@ function toAccessRequest(
   version: ObjectVersion | null | undefined,
 ): AccessRequest {
   const { versionId = null } = query;
+  const areTagsKnown = version !== undefined && version?.hasUnverifiedTags !== true;
   const conditionValues: ConditionValues = (name) => {
     if (name === 's3:VersionId') return versionId === null ? [] : [versionId];
     if (!name.startsWith(EXISTING_TAG)) return query.conditionValues(name);
-    const tags = version === null ? [] : version?.protection.tags;
-    return tags?.flatMap(([tag, value]) => (EXISTING_TAG + tag === name ? [value] : []));
+    if (!areTagsKnown) return undefined;
+    return (version?.protection.tags ?? []).flatMap(([tag, value]) => (EXISTING_TAG + tag === name ? [value] : []));
   };
   // Every request passes through here, and a literal with a fixed shape is much cheaper than spreading the query.
   return {
@@ -203,7 +204,7 @@ function toAccessRequest(
     mode: query.mode,
     sharedBudget: query.sharedBudget,
     // Unknown object tags never count in the client's favor, because the handler would not authorize again.
-    isProvisional: version !== undefined && query.isProvisional === true,
+    isProvisional: areTagsKnown && query.isProvisional === true,
     bucket: bucket?.name ?? null,
     key,
     settings: bucket?.access ?? null,

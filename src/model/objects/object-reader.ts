@@ -210,9 +210,10 @@ export class ObjectReader {
     // Only the head names the bucket. A version that is older than this bucket may belong to an earlier one.
     if (stored === null || parseSeq(stored.version.seq).hlc < parseSeq(bucketId).hlc) throw new RecordLostError(lost);
     await this.#deps.buckets.checkNotDeleted({ name: splitName(key.name)?.bucket ?? '', id: bucketId });
-    // The head may have revoked the grants in the row.
+    // The head may have revoked the grants in the row, or changed its tags.
     const { version } = stored;
-    return version.kind === 'object' ? { ...stored, version: withProtection(version, { acl: null }) } : stored;
+    if (version.kind !== 'object') return stored;
+    return { ...stored, version: { ...withProtection(version, { acl: null }), hasUnverifiedTags: true } };
   }
 
   /** Handles a key that was written to a bucket other than the one for which the request was authorized. */

@@ -103,7 +103,11 @@ export interface MarkerDraft {
   readonly origin?: 'imported';
 }
 
-export type ObjectVersion = ObjectDraft & VersionIdentity;
+export type ObjectVersion = ObjectDraft &
+  VersionIdentity & {
+    /** Never stored. The key's head is lost, and may have had other tags. */
+    readonly hasUnverifiedTags?: true;
+  };
 export type DeleteMarker = MarkerDraft & VersionIdentity;
 export type Version = ObjectVersion | DeleteMarker;
 

@@ -2,7 +2,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
-import { createAdminUser } from '../../../../src/iam/access/principal.ts';
+import { ANONYMOUS, createAdminUser } from '../../../../src/iam/access/principal.ts';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import type { VersionMarker } from '../../../../src/model/objects/listings.ts';
 import { formatRowName, toVersionRow, type Table } from '../../../../src/model/records/row-names.ts';
@@ -113,6 +113,24 @@ describe('in a versioned bucket', () => {
     fixture.registers.loseRecord(HEAD);
     const bucket = await fixture.peer.buckets.get(BUCKET);
     expect((await fixture.peer.reader.findForAuthorization(HEAD, bucket.id, id))?.protection.acl).toBeNull();
+  });
+
+  test('a version behind a lost head does not escape a Deny through its outdated tags', async () => {
+    const allow = { Effect: 'Allow', Principal: '*', Action: 's3:GetObjectVersion', Resource: `arn:aws:s3:::${HEAD}` };
+    const deny = { ...allow, Effect: 'Deny', Condition: { StringEquals: { 's3:ExistingObjectTag/secret': 'yes' } } };
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    const versionId = await fixture.put('1');
+    await fixture.deleteVersion(await fixture.put('2'));
+    await fixture.update(null, { tags: [['secret', 'yes']] });
+    fixture.registers.loseRecord(HEAD);
+    const isAllowed = async (...Statement: object[]): Promise<boolean> => {
+      await fixture.configure({ policy: JSON.stringify({ Statement }) });
+      const { authorizer, buckets } = fixture.node;
+      const bucket = assertDefined(await buckets.findUncached(BUCKET), 'the bucket');
+      const query = { principal: ANONYMOUS, action: 's3:GetObjectVersion', conditionValues: () => [] } as const;
+      return (await authorizer.authorize({ ...query, versionId }, bucket, 'a')) !== null;
+    };
+    expect([await isAllowed(allow), await isAllowed(allow, deny)]).toEqual([true, false]);
   });
 
   test('a lost row is listed, and an older version never becomes current in its place', async () => {
