@@ -24,6 +24,7 @@ export const MUTANTS: readonly Mutant[] = [
       'plan, event: null',
       "plan, event: { type: 'ObjectRemoved:Delete', principal: null } as const",
     ],
+    ['a discard ignores nodes of release 0.3.0', "outdated !== ''", 'false'],
     ['a dry run discards a version', 'isDryRun ? null : change', 'change'],
     ['a dry run discards a record', 'if (this.#request.isDryRun) return;', ''],
     ['discarding a head drops the older versions', 'if (prev === null) return { kind', 'return { kind'],
@@ -32,6 +33,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['unavailable data counts as lost', '(assumesLost && failure.code', '(failure.code'],
   ]),
   ...createMutants('src/maintenance/fsck/adopt.ts', LOST_TESTS, [
+    ['a wrong encrypted chunk is staged', 'this.#checkedDigests !== null &&', 'false &&'],
     ['any small copy is adopted', "hash('sha256', bytes, 'hex') !== sha256", 'false'],
     ['any large copy is adopted', "this.#digest.digest('hex') !== this.#body.sha256", 'false'],
   ]),

@@ -191,6 +191,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
     'buckets',
     'uploads',
     'jobs',
+    'fsck',
     'api',
     'bucketReplication',
     'notifications',

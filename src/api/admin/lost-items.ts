@@ -6,7 +6,7 @@ import { AdoptLostObject, DiscardLostObject, ListLostItems } from '../../common/
 import type { ValidInput } from '../../common/operations/operation.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { adoptCopy } from '../../maintenance/fsck/adopt.ts';
+import { adoptCopy, createCheckedCopies } from '../../maintenance/fsck/adopt.ts';
 import { discardLost } from '../../maintenance/fsck/discard.ts';
 import { describeLostItems } from '../../maintenance/fsck/lost-names.ts';
 import type { LostVersionRequest } from '../../maintenance/fsck/lost-version.ts';
@@ -32,6 +32,7 @@ const MAX_STATUS_ITEMS = 5;
 export function implementLostItems(services: LostItemServices): Implementation[] {
   const { node, store, clock } = services;
   const { buckets, ciphers, quotas, transactions, uploadData } = store;
+  const checkedCopies = createCheckedCopies();
   return [
     implement(ListLostItems, async ({ cursor = '', limit }) => {
       const page = await node().fetchLostItems(cursor, limit);
@@ -43,7 +44,7 @@ export function implementLostItems(services: LostItemServices): Implementation[]
       if (size === null) throw new DhtError('DHT_ERR_LENGTH_REQUIRED', 'Content-Length is required.');
       // The stored checksums authenticate the copy, so the signature's payload hash adds nothing.
       const body = new RequestBody(context.req, context.res, { maxBytes: MAX_OBJECT_BYTES, onBytes: () => undefined });
-      const deps = { registers: node().objects, buckets, ciphers, uploadData };
+      const deps = { registers: node().objects, buckets, ciphers, uploadData, checkedCopies };
       const result = await adoptCopy(deps, request, { size, next: () => body.next() }).finally(() => body.detach());
       context.audit?.set({ versionId: result.versionId });
       return result;
@@ -51,7 +52,12 @@ export function implementLostItems(services: LostItemServices): Implementation[]
     implement(DiscardLostObject, async (input, context) => {
       const request = beginRequest(services, input, context);
       const deps = { registers: node().objects, buckets, quotas, transactions, uploadData, clock };
-      const result = await discardLost({ ...deps, lostNames: await fetchLostNames(node()) }, request);
+      const { items, missingNodes } = await node().fetchLostItems('', Infinity);
+      const { members } = node().ring();
+      const downNodes = members.flatMap(({ name, liveness }) => (liveness === 'alive' ? [] : name));
+      const outdatedNodes = missingNodes.filter((name) => !downNodes.includes(name));
+      const lostNames = new Set(items.map(({ name }) => name));
+      const result = await discardLost({ ...deps, lostNames, outdatedNodes }, request);
       context.audit?.set({ versionId: result.versionId });
       return result;
     }),

@@ -46,7 +46,7 @@ async function adopt(context: CommandContext, name: string, path: string, flags:
     });
   const upload = { contentType: 'application/octet-stream', open, onBytes: () => undefined };
   const client = new NodeClient(context);
-  // A wrong file must not reach the replicas: encrypted with the version's key and nonces, it would weaken the cipher.
+  // The node accepts the copy of an encrypted version only after a dry run.
   const check = await client.callWithFile(AdoptLostObject, { name, ...flags, dryRun: true }, upload);
   const result = flags.dryRun === true ? check : await client.callWithFile(AdoptLostObject, { name, ...flags }, upload);
   const action = `${result.isDryRun ? 'Would restore' : 'Restored'} ${formatBytes(result.restoredBytes)}`;

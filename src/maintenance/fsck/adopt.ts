@@ -3,6 +3,7 @@
  * with it the version ID, metadata and lock. Source: protocol#adopt-and-discard.
  */
 import { createHash, hash } from 'node:crypto';
+import { LRUCache } from 'lru-cache';
 import type { AdoptionJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
@@ -34,6 +35,18 @@ export interface AdoptionDeps {
   readonly buckets: Pick<Buckets, 'findUncached'>;
   readonly ciphers: Ciphers;
   readonly uploadData: Pick<UploadData, 'readParts'>;
+  readonly checkedCopies: CheckedCopies;
+}
+
+/** Maps the SHA-256 of a body that a dry run has reproduced to the truncated SHA-256 up to the end of each chunk. */
+type CheckedCopies = LRUCache<string, readonly number[]>;
+
+/** Covers 1 TiB in 32 MiB of memory. */
+const MAX_CHECKED_CHUNKS = 2 ** 22;
+const PREFIX_DIGEST_BYTES = 6;
+
+export function createCheckedCopies(): CheckedCopies {
+  return new LRUCache({ maxSize: MAX_CHECKED_CHUNKS, sizeCalculation: ({ length }) => length + 32 });
 }
 
 /** The plaintext of a single-part object or of one part. */
@@ -46,7 +59,8 @@ interface Plaintext {
  * Each part of a multipart object is verified and replaced on its own, so a failure can leave some of them restored.
  *
  * @param copy - The plaintext of the whole object, with its size.
- * @throws DhtError DHT_ERR_CONFLICT if the copy does not match, cannot be verified, or nothing is lost.
+ * @throws DhtError DHT_ERR_CONFLICT if the copy does not match, cannot be verified, or nothing is lost, or
+ *   if a large encrypted copy has not passed a dry run on this node.
  */
 export async function adoptCopy(
   deps: AdoptionDeps,
@@ -122,10 +136,27 @@ class Adoption {
     if (expected !== null && body.bodyId !== expected.bodyId) throw createChangedError();
     // The same key and salt reproduce the stored ciphertext.
     const stored = new ByteReader(this.#cipher?.encryptSource(plaintext, salt) ?? plaintext);
-    const verified = body.where === 'inline' ? await readInline(stored, body) : new VerifiedSource(stored, body);
+    const verified =
+      body.where === 'inline'
+        ? await readInline(stored, body)
+        : new VerifiedSource(stored, body, this.#getCheckedDigests(body));
     if (!this.#request.isDryRun) await replaceBody(registers, body, await stage(registers, name, verified));
-    else if (!Buffer.isBuffer(verified)) await skip(verified);
+    else if (!Buffer.isBuffer(verified)) {
+      await skip(verified);
+      if (this.#cipher !== null) this.#deps.checkedCopies.set(body.sha256, verified.prefixDigests);
+    }
     this.restoredBytes = (this.restoredBytes ?? 0) + size;
+  }
+
+  /**
+   * A wrong chunk that is encrypted with the version's nonces must never leave this node: with the stored chunk, it
+   * would reveal the plaintext and the authentication key. Returns null if the final SHA-256 is check enough.
+   */
+  #getCheckedDigests({ sha256, size }: RecordBody): readonly number[] | null {
+    if (this.#cipher === null || this.#request.isDryRun || size <= CHUNK_BYTES) return null;
+    const digests = this.#deps.checkedCopies.get(sha256);
+    if (digests !== undefined) return digests;
+    throw new DhtError('DHT_ERR_CONFLICT', 'The version is encrypted. Send the copy to this node as a dry run first.');
   }
 }
 
@@ -171,12 +202,16 @@ class VerifiedSource implements BodySource {
   readonly size: number;
   /** Why `next` rejected. */
   error: Error | null = null;
+  readonly prefixDigests: number[] = [];
   readonly #stored: ByteReader;
   readonly #body: RecordBody;
+  readonly #checkedDigests: readonly number[] | null;
   readonly #digest = createHash('sha256');
   #offset = 0;
 
-  constructor(stored: ByteReader, body: RecordBody) {
+  /** @param checkedDigests - The `prefixDigests` of a matching copy. Any chunk that differs is withheld too. */
+  constructor(stored: ByteReader, body: RecordBody, checkedDigests: readonly number[] | null) {
+    this.#checkedDigests = checkedDigests;
     this.size = body.size;
     this.#stored = stored;
     this.#body = body;
@@ -194,6 +229,10 @@ class VerifiedSource implements BodySource {
     const chunk = await this.#stored.read(Math.min(CHUNK_BYTES, this.size - this.#offset));
     this.#digest.update(chunk);
     this.#offset += chunk.length;
+    const prefixDigest = this.#digest.copy().digest().readUIntBE(0, PREFIX_DIGEST_BYTES);
+    if (this.#checkedDigests !== null && this.#checkedDigests[this.prefixDigests.length] !== prefixDigest)
+      throw createMismatchError('it differs from the copy of the dry run');
+    this.prefixDigests.push(prefixDigest);
     if (this.#offset === this.size && this.#digest.digest('hex') !== this.#body.sha256)
       throw createMismatchError('its SHA-256 differs');
     return chunk;

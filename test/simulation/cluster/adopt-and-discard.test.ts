@@ -1,7 +1,7 @@
 /** What an operator sees of lost bodies on real nodes, and that adopting or discarding them restores health. */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { adoptCopy } from '../../../src/maintenance/fsck/adopt.ts';
+import { adoptCopy, createCheckedCopies } from '../../../src/maintenance/fsck/adopt.ts';
 import { discardLost } from '../../../src/maintenance/fsck/discard.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
 import { MemoryObjects } from '../../support/memory-objects.ts';
@@ -25,7 +25,8 @@ test.each([
     const { ciphers } = createTestEncryption(registers, { clock, random: random.fork('model') });
     const model = createTestObjectStore(new MemoryObjects(), 'node', clock, { registers, ciphers });
     const { buckets, quotas, transactions, uploadData } = model;
-    const deps = { registers, ciphers, clock, buckets, quotas, transactions, uploadData, lostNames: new Set<string>() };
+    const state = { lostNames: new Set<string>(), outdatedNodes: [], checkedCopies: createCheckedCopies() };
+    const deps = { registers, ciphers, clock, buckets, quotas, transactions, uploadData, ...state };
     const toBody = (key: string): Buffer => Buffer.from(key.padEnd(size, 'x') + MARKER);
     const read = async (key: string): Promise<Buffer | null> => {
       const found = await registers.get({ name: `${BUCKET}/${key}`, consistency: 'linearizable', wantBody: true });

@@ -5,7 +5,7 @@ import { DhtError, type ErrorCode } from '../../../../src/common/domain/error-ca
 import { objectKey } from '../../../../src/common/domain/hasher.ts';
 import { formatLostItem } from '../../../../src/common/domain/lost-item-text.ts';
 import type { LiveRecord } from '../../../../src/common/domain/stored-object.ts';
-import { adoptCopy } from '../../../../src/maintenance/fsck/adopt.ts';
+import { adoptCopy, createCheckedCopies } from '../../../../src/maintenance/fsck/adopt.ts';
 import { discardLost } from '../../../../src/maintenance/fsck/discard.ts';
 import { describeLostItems } from '../../../../src/maintenance/fsck/lost-names.ts';
 import type { LostVersionRequest } from '../../../../src/maintenance/fsck/lost-version.ts';
@@ -35,12 +35,15 @@ async function setUp(settings: Partial<BucketSettings> = {}) {
     return { ...found, body: null, open: () => reader };
   };
   const { buckets, ciphers, quotas, transactions, uploadData } = peer;
-  const deps = { registers, clock, buckets, ciphers, quotas, transactions, uploadData, lostNames: new Set<string>() };
+  const outdatedNodes: string[] = [];
+  const state = { lostNames: new Set<string>(), outdatedNodes, checkedCopies: createCheckedCopies() };
+  const deps = { registers, clock, buckets, ciphers, quotas, transactions, uploadData, ...state };
   const defaults = { name: NAME, versionId: null, assumesLost: false, isDryRun: false };
   const getRecord = (name = NAME): LiveRecord => assertDefined(registers.entries.get(name), name).record as LiveRecord;
   return {
     fixture,
     getRecord,
+    outdatedNodes,
     loseBody: (name = NAME, code: ErrorCode = 'DHT_ERR_DATA_LOST') => failures.set(getRecord(name).body.bodyId, code),
     discard: (request: Partial<LostVersionRequest> = {}) => discardLost(deps, { ...defaults, ...request }),
     adopt: (text: string, request: Partial<LostVersionRequest> = {}) => {
@@ -81,6 +84,29 @@ describe('adopt', () => {
     await expect(fixture.read()).rejects.toMatchObject(DATA_LOST);
     await adopt(text);
     expect([await fixture.read(), getRecord().value]).toEqual([text, value]);
+  });
+
+  test('never stages a wrong chunk under the nonces of an encrypted version', async () => {
+    const { fixture, loseBody, adopt } = await setUp();
+    await fixture.peer.objects.put(AUTHZ, { ...buildPut(LARGE), encryption: { kind: 'sse-s3' } });
+    loseBody();
+    const stage = fixture.registers.stage.bind(fixture.registers);
+    let stagedChunks = 0;
+    fixture.registers.stage = (name, data) => {
+      if (Buffer.isBuffer(data)) return stage(name, data);
+      const next = async (): Promise<Buffer | null> => {
+        const chunk = await data.next();
+        stagedChunks++;
+        return chunk;
+      };
+      return stage(name, { size: data.size ?? null, next });
+    };
+    const wrong = `!${LARGE.slice(1)}`;
+    for (const checked of [wrong, LARGE]) {
+      await adopt(checked, { isDryRun: true }).catch(() => null);
+      await expect(adopt(wrong)).rejects.toMatchObject(CONFLICT);
+      expect(stagedChunks).toBe(0);
+    }
   });
 
   test('replaces only the lost part of a noncurrent version', async () => {
@@ -143,6 +169,19 @@ describe('discard', () => {
     await expect(discard()).rejects.toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
     expect(await discard({ assumesLost: true })).toMatchObject({ current: { kind: 'absent' } });
     expect(await fixture.read()).toBeNull();
+  });
+
+  test('refuses in a replicated bucket while a member would delete the off-site copy', async () => {
+    const { fixture, loseBody, discard, outdatedNodes } = await setUp();
+    await fixture.put('small');
+    loseBody();
+    outdatedNodes.push('old:4000');
+    await discard({ isDryRun: true });
+    const destination = { target: 'remote', bucket: 'copy' };
+    await fixture.configure({ replication: { role: '', destination, rules: [], configuredMs: 0 } });
+    await expect(discard({ assumesLost: true })).rejects.toThrow('old:4000');
+    outdatedNodes.pop();
+    expect(await discard()).toMatchObject({ discarded: 'version' });
   });
 
   test('announces that an older version becomes current', async () => {
