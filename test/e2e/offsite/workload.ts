@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { hash, randomBytes, randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as s3 from '@aws-sdk/client-s3';
+import { isGapReportKey } from '../../../src/services/bucket-replication/gap-report.ts';
 
 type Attributes = Omit<s3.CreateMultipartUploadRequest, 'Bucket' | 'Key'>;
 
@@ -81,7 +82,9 @@ export class Workload {
   /** Compares keys and bytes. For a restored bucket, also compares everything else that a restore promises. */
   async check(client: s3.S3Client, Bucket: string, kind: 'copy' | 'restored', Prefix = ''): Promise<void> {
     const { Contents = [] } = await client.send(new s3.ListObjectsV2Command({ Bucket, Prefix }));
-    assert.deepEqual(Contents.map(({ Key = '' }) => Key).sort(), [...this.#expected.keys()].sort());
+    // A report of gaps stays until the next scheduled comparison, even if they have been closed.
+    const keys = Contents.map(({ Key = '' }) => Key).filter((key) => kind !== 'copy' || !isGapReportKey(key));
+    assert.deepEqual(keys.sort(), [...this.#expected.keys()].sort());
     for (const [Key, { sha256, attributes }] of this.#expected) {
       const object = await client.send(new s3.GetObjectCommand({ Bucket, Key }));
       assert.equal(hash('sha256', (await object.Body?.transformToByteArray()) ?? ''), sha256, Key);
