@@ -10,6 +10,7 @@ import type {
   RestorePageJson,
   RestoreStepJson,
 } from '../../src/common/domain/api-types.ts';
+import type { WallMs } from '../../src/common/domain/instant.ts';
 import type { HttpRequest, HttpResponse } from '../../src/common/ports/http-client.ts';
 import { ReplicationMetrics } from '../../src/services/bucket-replication/replication-metrics.ts';
 import { MAX_RANGE_BYTES } from '../../src/services/bucket-replication/target-client.ts';
@@ -385,6 +386,19 @@ describe('restore', () => {
     await replicate(fresh);
     expect((await target.send('GET', '/copy/a')).text).toBe('newer');
     expect(await verifyDeep(fresh)).toEqual(['outdated a']);
+  });
+
+  test("a node with a slow clock keeps the old cluster's newer copy", async () => {
+    await put(old, '/data/a', 'restored');
+    await replicateAndImport();
+    await restoreAll();
+    old.registers.nowMs = Date.now() + 3_600_000;
+    await put(old, '/data/a', 'newer');
+    await replicate(old);
+    fresh.store.clusterTime.getTimestamp = () => old.registers.nowMs as WallMs;
+    await fresh.replication.resume('data');
+    await replicate(fresh);
+    expect((await target.send('GET', '/copy/a')).text).toBe('newer');
   });
 
   test('an old cluster that comes back keeps the copies that its replacement wrote', async () => {

@@ -3,6 +3,7 @@ import type { ReplicationPageJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -33,6 +34,7 @@ import type { Registers } from '../../common/domain/register-update.ts';
 export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
   readonly store: {
     readonly scope: TaskScope;
+    readonly clusterTime: ClusterTime;
     readonly documents: Documents;
     readonly buckets: Buckets;
     readonly reader: ObjectReader;
@@ -59,7 +61,7 @@ export class BucketReplication {
   readonly #comparison: ComparisonDeps;
 
   constructor(deps: BucketReplicationDeps) {
-    const { documents, buckets, reader, listings, jobs, scope } = deps.store;
+    const { documents, buckets, reader, listings, jobs, scope, clusterTime } = deps.store;
     const base = {
       ...deps,
       documents,
@@ -71,7 +73,7 @@ export class BucketReplication {
       metrics: new ReplicationMetrics(deps),
     };
     const targets = new Targets(base);
-    const replicator = new Replicator({ ...base, targets, transfers: new Transfers(base) });
+    const replicator = new Replicator({ ...base, clusterTime, targets, transfers: new Transfers(base) });
     const getSettleMs = (): number => (deps.isSingleNode() ? 0 : SETTINGS_CACHE.maxAgeMs);
     this.targets = targets;
     this.resync = new Resync({ ...base, targets, replicator, getSettleMs });

@@ -4,6 +4,7 @@ import { getBallotWallMs, parseBallot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import { S3Error } from '../../common/s3-client/s3-error.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import { decide, type Authorization } from '../../iam/access/decision.ts';
@@ -45,6 +46,7 @@ export interface ReplicatorDeps {
   readonly transfers: Transfers;
   readonly metrics: ReplicationMetrics;
   readonly scope: TaskScope;
+  readonly clusterTime: ClusterTime;
 }
 
 /** The outbox stops waiting for a delivery after 30 seconds, so its own limits do not cover long transfers. */
@@ -224,7 +226,7 @@ export class Replicator {
   }
 
   #isAhead(copy: ReadonlyMap<string, string>, bucket: Bucket, revision: string): boolean {
-    return isAheadOfSource(copy, bucket, revision, this.#deps.scope.clock.wallNow());
+    return isAheadOfSource(copy, bucket, revision, this.#deps.clusterTime.getTimestamp());
   }
 
   /** Returns true if the key has changed since `version` was read, which explains a newer copy without any loss. */
