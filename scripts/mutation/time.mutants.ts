@@ -28,7 +28,12 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/node/lifecycle/node-core.ts',
     ['test/simulation/cluster/tombstone-gc.test.ts'],
-    [['a slow clock backdates tombstones', 'clockMonitor.getBallotTime()', 'clock.wallNow()']],
+    [['a slow clock backdates tombstones', 'clockMonitor.getEstimate()', 'clock.wallNow()']],
+  ),
+  ...createMutants(
+    'src/services/bucket-replication/replicator.ts',
+    ['test/integration/offsite-restore.slow.test.ts'],
+    [['a slow clock overwrites a newer copy', 'this.#deps.clusterTime.getTimestamp()', 'Date.now()']],
   ),
   ...createMutants('src/model/jobs/lifecycle.ts', CLUSTER, [
     ['lifecycle rules need no confirmed time', 'clusterTime.getConfirmed()', 'clusterTime.getTimestamp()'],

@@ -1,6 +1,7 @@
 /** Object Lock and other protections through the S3 API. Source: S3 User Guide, "Locking objects with Object Lock". */
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import { afterAll, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { createHash } from 'node:crypto';
+import type { WallMs } from '../../src/common/domain/instant.ts';
 import { BUCKET_PREFIX } from '../../src/documents/reserved-names.ts';
 import type { Credential } from '../../src/iam/identity/identities.ts';
 import type { ObjectProtection } from '../../src/model/records/object-version.ts';
@@ -223,4 +224,15 @@ test.each([
   };
   expect((await send(method, query, { body })).code).toBe('NoSuchBucket');
   expect(await store.buckets.findUncached(bucket)).toMatchObject({ owner: 'anna', tags: [], objectLock: null });
+});
+
+test("a peer's fast clock rejects no retention date while the clocks are split", async () => {
+  const timestamp = jest.spyOn(gateway.store.clusterTime, 'getTimestamp');
+  timestamp.mockReturnValue((NOW + 730 * DAY_MS) as WallMs);
+  try {
+    await put(retentionHeaders('GOVERNANCE'));
+    await expectOk('PUT', '/a?retention', { body: retentionXml('GOVERNANCE', 3) });
+  } finally {
+    timestamp.mockRestore();
+  }
 });

@@ -137,7 +137,7 @@ export function parseLockHeaders(
     );
   if (legalHold !== null && legalHold !== 'ON' && legalHold !== 'OFF')
     throw new S3Error('InvalidArgument', 'Legal Hold must be either of "ON" or "OFF"');
-  const earliestMs = isImport ? 0 : request.store.clusterTime.getTimestamp();
+  const earliestMs = isImport ? 0 : request.store.clusterTime.getEstimate();
   const retention = mode === null ? null : parseRetention(mode, retainUntil ?? '', earliestMs);
   return { retention, legalHold };
 }

@@ -208,7 +208,7 @@ export class S3Request {
 
   /** The request's values for policy condition keys. */
   readonly conditionValues: ConditionValues = (name) => {
-    this.#s3ConditionValues ??= createS3ConditionValues(this, () => this.store.clusterTime.getTimestamp());
+    this.#s3ConditionValues ??= createS3ConditionValues(this, () => this.store.clusterTime.getEstimate());
     return createConditionValues(this.context, this.#s3ConditionValues)(name);
   };
 

@@ -89,9 +89,10 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
   const clusterTime: ClusterTime = {
     getConfirmed: () => startedNode()?.clusterTime.getConfirmed() ?? NO_CONFIRMED_TIME,
     getTimestamp: () => startedNode()?.clusterTime.getTimestamp() ?? deps.clock.wallNow(),
+    getEstimate: () => startedNode()?.clusterTime.getEstimate() ?? deps.clock.wallNow(),
     waitForSample: () => startedNode()?.clusterTime.waitForSample() ?? null,
   };
-  const clock = replaceWallTime(deps.clock, () => clusterTime.getTimestamp());
+  const clock = replaceWallTime(deps.clock, () => clusterTime.getEstimate());
   const node = (): DhtNode | null => (isInMaintenance() ? null : startedNode());
   const registers = createLazyRegisters(node);
   const { rootAccessKey, rootSecretKey } = settings;

@@ -13,6 +13,11 @@ export interface ClusterTime {
    * If the clocks are split, it errs on the late side, so that no period ends early.
    */
   getTimestamp(): WallMs;
+  /**
+   * Like `getTimestamp`, but only a majority overrules the local clock. For ballots, which can never be lowered, and
+   * for judging a request, which one peer's clock must not be able to fail.
+   */
+  getEstimate(): WallMs;
   /** Returns a brief wait if `getTimestamp` is about to improve, as after a start or a jump. A write must await it. */
   waitForSample(): Promise<void> | null;
 }
@@ -25,6 +30,7 @@ export function trustLocalClock(clock: Pick<Clock, 'wallNow'>): ClusterTime {
   return {
     getConfirmed: () => clock.wallNow() as number as ConfirmedMs,
     getTimestamp: () => clock.wallNow(),
+    getEstimate: () => clock.wallNow(),
     waitForSample: () => null,
   };
 }

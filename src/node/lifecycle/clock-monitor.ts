@@ -77,13 +77,12 @@ export class ClockMonitor implements ClusterTime {
   }
 
   getTimestamp(): WallMs {
-    if (this.#agreed !== null) return this.getBallotTime();
+    if (this.#agreed !== null) return this.getEstimate();
     const latest = this.#peers.reduce((a, b) => (b.low > a.low ? b : a), this.#readLocal());
     return this.#correct(latest);
   }
 
-  /** Like `getTimestamp`, but follows only a majority, because a ballot that is too high can never be lowered. */
-  getBallotTime(): WallMs {
+  getEstimate(): WallMs {
     return this.#agreed === null ? this.#deps.clock.wallNow() : this.#correct(this.#agreed);
   }
 

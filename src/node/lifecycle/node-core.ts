@@ -76,7 +76,7 @@ export function buildCore(
   const lostItems = new LostItems();
   const sharedDeps = { clock, meter, rules, caller, store, views: member.driver, lostItems };
   const clockMonitor = new ClockMonitor(sharedDeps);
-  const ballotClock = replaceWallTime(clock, () => clockMonitor.getBallotTime());
+  const ballotClock = replaceWallTime(clock, () => clockMonitor.getEstimate());
   const transfers = new Transfers(sharedDeps, tuning);
   const replication = new Replication(
     {

@@ -27,7 +27,7 @@ export const putBucketReplication: ResourceHandler = async (request, _authz, buc
   const root = await readConfiguration(request, 'ReplicationConfiguration');
   const elements = root.childrenNamed('Rule');
   const destination = parseDestination(elements);
-  const configuredMs = request.store.clusterTime.getTimestamp();
+  const configuredMs = request.store.clusterTime.getEstimate();
   // Writing the same rule again must not leave out the objects that were written since it was first set.
   const getSinceMs = (prefix: string): number =>
     bucket.replication?.rules.find((rule) => rule.isEnabled && rule.prefix === prefix)?.sinceMs ?? configuredMs;

@@ -36,7 +36,7 @@ export async function putObjectRetention(request: S3Request, authz: Authorizatio
   const retainUntilDate = root.childText('RetainUntilDate');
   const isEmpty = mode === null && retainUntilDate === null;
   if (!isEmpty) root.childEnum('Mode', ['GOVERNANCE', 'COMPLIANCE']);
-  const retention = isEmpty ? null : parseRetention(mode ?? '', retainUntilDate ?? '', clusterTime.getTimestamp());
+  const retention = isEmpty ? null : parseRetention(mode ?? '', retainUntilDate ?? '', clusterTime.getEstimate());
   const bypassesGovernance = request.parseFlag('x-amz-bypass-governance-retention');
   const requestWithRetention = request
     .withHeader('x-amz-object-lock-mode', mode ?? '')

@@ -5,6 +5,8 @@ import {
   type GatewayServices,
   type GatewayServicesDeps,
 } from '../../../../src/app/program/gateway-services.ts';
+import type { WallMs } from '../../../../src/common/domain/instant.ts';
+import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { PromMeter } from '../../../../src/platform/metrics/prom-meter.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
@@ -17,7 +19,8 @@ import { createTestScope } from '../../../support/test-scope.ts';
 
 function createNode(isSingleNode = false): DhtNode {
   const objects = new MemoryObjects();
-  return { objects, localReplica: new MemoryReplica(objects), isSingleNode } as unknown as DhtNode;
+  const clusterTime = trustLocalClock(new ManualClock());
+  return { objects, localReplica: new MemoryReplica(objects), isSingleNode, clusterTime } as unknown as DhtNode;
 }
 
 function createServices(node: DhtNode, secret: string, deps: Partial<GatewayServicesDeps>): GatewayServices {
@@ -67,3 +70,13 @@ test.each([
     expect([await start('a'), await start('b'), await start('a')]).toEqual([false, false, isRevoked]);
   },
 );
+
+test("a peer's fast clock expires no credential while the clocks are split", async () => {
+  const node = createNode(true);
+  const { identities, findAccessKey } = createServices(node, 'secret', {});
+  const expiresMs = node.clusterTime.getTimestamp() + 60_000;
+  await identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: false, roles: [] }, 'create');
+  const { id } = await identities.createKey('anna', { credential: null, expiresMs });
+  node.clusterTime.getTimestamp = () => (expiresMs + 1) as WallMs;
+  expect(await findAccessKey(id)).toMatchObject({ id });
+});

@@ -38,7 +38,7 @@ function startMonitor(skews: (number | null)[]) {
       event?.run?.();
     }
     const [confirmed, timestamp] = [toHours(monitor.getConfirmed()), toHours(monitor.getTimestamp())];
-    return { confirmed, timestamp, ballot: toHours(monitor.getBallotTime()), skew: monitor.skewMs / HOUR_MS };
+    return { confirmed, timestamp, ballot: toHours(monitor.getEstimate()), skew: monitor.skewMs / HOUR_MS };
   };
   return { advance, calls };
 }
