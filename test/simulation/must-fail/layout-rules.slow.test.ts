@@ -7,7 +7,7 @@ const MAX_SEEDS = 1000;
 const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = {
   adoptHighest: 743,
   catchUpResetsOnNewEpoch: 83,
-  leavingNodeAwaitsQuorum: 419,
+  leavingNodeAwaitsQuorum: 74,
 };
 
 describe('the cluster layout simulation detects the injected bug:', () => {

@@ -20,7 +20,7 @@ test('a file at the position of the system records has one owner and two backups
       entries: isInTokenRange(SYSTEM_POSITION, from, to) ? [entry] : [],
       isLast: true,
     }),
-    load: () => Promise.resolve({ name }),
+    findName: () => Promise.resolve(name),
   } as unknown as RegisterStore;
   const members = Array.from({ length: 6 }, (_, i) => buildJoiningNode(`n${i}:1`));
   const layout = buildInitialLayout(members, { keyBits: KEY_BITS });
