@@ -47,7 +47,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['console sessions never expire', 'expiresMs > nowMs', 'true'],
     ['signing out does not revoke', 'id !== target.id', 'true'],
     ['cookie signatures are ignored', 'return isValid ?', 'return true ?'],
-    ['live sessions are deleted', '|| this.#listLive(document.value).length > 0', ''],
+    ['live sessions are deleted', '|| listLive(document.value, clusterTime.getConfirmed()).length > 0', ''],
   ]),
   ...createMutants('src/api/console/single-sign-on.ts', HTTP, [
     ['a console session is permanent', 'restrictUser(user, { expiresMs: session.expiresMs })', 'user'],

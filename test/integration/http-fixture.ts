@@ -197,7 +197,11 @@ export class HttpFixture {
     const findKey = (id: string): ReturnType<Identities['findKey']> => identities.findKey(id);
     const sessions = new Sessions({ ...common, identities, findKey, trust: federation, meter }, 43_200);
     fixture.identities = identities;
-    fixture.singleSignOn = { federation, sessions, ssoSessions: new SsoSessions({ ...common, documents }) };
+    fixture.singleSignOn = {
+      federation,
+      sessions,
+      ssoSessions: new SsoSessions({ ...common, documents, clusterTime: store.clusterTime }),
+    };
     const http = new NodeHttpClient({ bytesMax: 2 ** 20 });
     const objects = {
       store,

@@ -108,13 +108,13 @@ export class ConsoleSessions {
       this.#auditInvalidCookie(req);
       return null;
     }
-    const { documents, clock } = this.#deps;
+    const { documents, clusterTime } = this.#deps;
     const { key, session } = cookie;
     const name = REVOKED_SESSIONS_PREFIX + key.id;
     const initialList: RevocationList = { revokedThroughMs: 0, sessions: [session] };
     for (;;) {
       const updated = await documents.update(name, ({ value }) =>
-        addRevocation(value as RevocationList, session, clock.wallNow()),
+        addRevocation(value as RevocationList, session, clusterTime.getConfirmed()),
       );
       if (updated !== null) return key;
       if (await documents.write(name, initialList, { kind: 'absent' }, { freesSpace: true })) return key;

@@ -69,6 +69,8 @@ const HEADER_ENCODINGS = ['latin1', 'utf8'] as const;
 const ALGORITHM = 'AWS4-HMAC-SHA256';
 export const UNSIGNED = 'UNSIGNED-PAYLOAD';
 const STREAMING = /^STREAMING-(?:AWS4-HMAC-SHA256-PAYLOAD|UNSIGNED-PAYLOAD)(?:-TRAILER)?$/;
+type ServerTimes = readonly [nowMs: number, localMs: number];
+
 const MAX_SKEW_MS = 15 * 60_000;
 const MAX_PRESIGNED_SECONDS = 7 * 24 * 3600;
 const TIMESTAMP = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/;
@@ -89,10 +91,11 @@ export function isPossiblySigned({ headers, url = '' }: Pick<IncomingMessage, 'h
 /**
  * Parses the signature of a request.
  *
+ * @param localMs - A second time that the date of a signed header may match. It never extends a presigned URL.
  * @returns Null if the request is unsigned.
  * @throws S3Error if the request is invalid regardless of the secret: malformed, expired, or with unsigned inputs.
  */
-export function parseSignature(request: SignedRequest, nowMs: number): Signature | null {
+export function parseSignature(request: SignedRequest, nowMs: number, localMs = nowMs): Signature | null {
   const { authorization = '' } = request.headers;
   const parameters = parseParameters(request.query);
   const has = (parameterName: string): boolean => parameters.some(({ name }) => name === parameterName);
@@ -104,8 +107,8 @@ export function parseSignature(request: SignedRequest, nowMs: number): Signature
   if (request.stsBodyHash !== undefined && (isPresignedV2 || authorization.startsWith('AWS ')))
     throw new S3Error('AuthorizationHeaderMalformed', 'STS requires Signature Version 4.');
   if (isPresignedV2) return parseV2Query(request, parameters, nowMs);
-  if (authorization.startsWith(ALGORITHM)) return parseV4Header(request, parameters, authorization, nowMs);
-  if (authorization.startsWith('AWS ')) return parseV2Header(request, parameters, authorization, nowMs);
+  if (authorization.startsWith(ALGORITHM)) return parseV4Header(request, parameters, authorization, [nowMs, localMs]);
+  if (authorization.startsWith('AWS ')) return parseV2Header(request, parameters, authorization, [nowMs, localMs]);
   if (authorization.startsWith('AWS')) throw new S3Error('InvalidArgument', 'Unsupported authorization type.');
   return null;
 }
@@ -161,7 +164,7 @@ function parseV4Header(
   request: SignedRequest,
   parameters: readonly Parameter[],
   authorization: string,
-  nowMs: number,
+  times: ServerTimes,
 ): Signature {
   const fields = parseAuthorizationFields(authorization);
   const scope = parseScopeMemoized(fields?.get('Credential') ?? '');
@@ -179,7 +182,7 @@ function parseV4Header(
   const requestTimeMs = parseTimestampMemoized(timestamp);
   if (requestTimeMs === null)
     throw new S3Error('AccessDenied', 'Authentication requires a valid Date or x-amz-date header.');
-  checkSkew(requestTimeMs, nowMs);
+  checkSkew(requestTimeMs, times);
   checkScopeDate(scope, timestamp);
   const hasBody = headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0';
   const payloadHash =
@@ -450,7 +453,7 @@ function parseV2Header(
   request: SignedRequest,
   parameters: readonly Parameter[],
   authorization: string,
-  nowMs: number,
+  times: ServerTimes,
 ): Signature {
   const [keyId = '', signature, extra] = authorization.slice('AWS '.length).split(':');
   if (signature === undefined || extra !== undefined)
@@ -462,7 +465,7 @@ function parseV2Header(
   const requestTimeMs = parseHttpDate(effectiveDate) ?? parseTimestamp(effectiveDate);
   if (requestTimeMs === null)
     throw new S3Error('AccessDenied', 'Authentication requires a valid Date or x-amz-date header.');
-  checkSkew(requestTimeMs, nowMs);
+  checkSkew(requestTimeMs, times);
   const fields = { keyId, signature, date: amzDate === null ? date : '', isPresigned: false };
   return createV2Signature(request, parameters, fields);
 }
@@ -672,8 +675,8 @@ function parseTimestamp(text: string): number | null {
   return Number.isNaN(ms) ? null : ms;
 }
 
-function checkSkew(requestTimeMs: number, nowMs: number): void {
-  if (Math.abs(requestTimeMs - nowMs) <= MAX_SKEW_MS) return;
+function checkSkew(requestTimeMs: number, [nowMs, localMs]: ServerTimes): void {
+  if (Math.abs(requestTimeMs - nowMs) <= MAX_SKEW_MS || Math.abs(requestTimeMs - localMs) <= MAX_SKEW_MS) return;
   throw new S3Error(
     'RequestTimeTooSkewed',
     "The difference between the request's time and the server's is too large.",

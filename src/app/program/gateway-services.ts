@@ -231,7 +231,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     keyring,
     kmsKeys,
     federation,
-    ssoSessions: new SsoSessions({ documents, keyring, clock, random: random.fork('single sign-on') }),
+    ssoSessions: new SsoSessions({ documents, keyring, clusterTime, random: random.fork('single sign-on') }),
     wrappingKeys,
     formerKeys,
     fsckResults: new FsckResultStore({ registers, clock, meter }),

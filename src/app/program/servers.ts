@@ -34,6 +34,7 @@ import { needsClusterKey } from '../../iam/identity/auth-mode.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import { replaceWallTime } from '../../common/ports/cluster-time.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { capConcurrentRequests, type ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
@@ -111,6 +112,8 @@ export interface Servers {
 
 /** Dependencies shared by the apps of all ports. */
 interface AppContext extends ServersDeps {
+  /** `clock` is corrected by the other nodes; this one is not. */
+  readonly localClock: Clock;
   readonly settings: NodeSettings;
   readonly state: ServerState;
   readonly requestIds: RequestIds;
@@ -192,6 +195,8 @@ function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerS
   const parseHostBucket = deps.minio === null ? resolver : reserveMinioHost(resolver);
   return {
     ...deps,
+    clock: replaceWallTime(deps.clock, () => deps.services.store.clusterTime.getEstimate()),
+    localClock: deps.clock,
     settings,
     state,
     requestIds: new RequestIds(deps.random),
@@ -209,6 +214,7 @@ function createAuthenticator({
   state,
   services,
   clock,
+  localClock,
   log,
   hostBucket,
   throttle,
@@ -221,6 +227,7 @@ function createAuthenticator({
     findKey: (id, freshness) => services.findAccessKey(id, freshness),
     sessions: services.sessions,
     wallNow: () => clock.wallNow(),
+    localWallNow: () => localClock.wallNow(),
     hostBucket,
     throttle,
     operatorToken: () => state.operatorToken,

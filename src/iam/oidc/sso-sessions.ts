@@ -5,7 +5,7 @@
 import { createHmac, hash, timingSafeEqual } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ignoreLost } from '../../common/domain/lost-record.ts';
-import type { Clock } from '../../common/ports/clock.ts';
+import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { Documents } from '../../documents/documents.ts';
 import { SSO_SESSIONS_PREFIX } from '../../documents/reserved-names.ts';
@@ -15,7 +15,7 @@ import type { FederatedParent } from '../sts/session-token.ts';
 export interface SsoSessionsDeps {
   readonly documents: Documents;
   readonly keyring: Pick<Keyring, 'derive'>;
-  readonly clock: Clock;
+  readonly clusterTime: ClusterTime;
   readonly random: Random;
 }
 
@@ -48,7 +48,7 @@ export class SsoSessions {
 
   /** Returns the token of a new session. */
   async create({ parent, expiresMs }: SsoSession): Promise<string> {
-    const { documents, random } = this.#deps;
+    const { documents, random, clusterTime } = this.#deps;
     const subjectHash = hash('sha256', JSON.stringify([parent.provider, parent.subject]));
     const session = { id: random.hex(SESSION_ID_BYTES), expiresMs };
     const token = [subjectHash, session.id, await this.#sign(subjectHash, session.id, 'encrypt')].join('.');
@@ -58,7 +58,8 @@ export class SsoSessions {
     });
     const name = SSO_SESSIONS_PREFIX + subjectHash;
     for (;;) {
-      if ((await documents.update(name, ({ value }) => add(this.#listLive(value)))) !== null) return token;
+      const updated = await documents.update(name, ({ value }) => add(listLive(value, clusterTime.getConfirmed())));
+      if (updated !== null) return token;
       if (await documents.write(name, add([]), { kind: 'absent' })) return token;
     }
   }
@@ -68,7 +69,7 @@ export class SsoSessions {
     const target = await this.#verify(token);
     const document = target && (await this.#deps.documents.read(target.name));
     if (target === null || document === null) return null;
-    const session = this.#listLive(document.value).find(({ id }) => id === target.id);
+    const session = listLive(document.value, this.#deps.clusterTime.getEstimate()).find(({ id }) => id === target.id);
     const { parent } = document.value as SubjectRecord;
     return session === undefined ? null : { parent, expiresMs: session.expiresMs };
   }
@@ -86,18 +87,13 @@ export class SsoSessions {
 
   /** Deletes the records without a live session. Safe to run on several nodes at once. */
   async deleteExpired(): Promise<void> {
-    const { documents } = this.#deps;
+    const { documents, clusterTime } = this.#deps;
     for (const subjectHash of await documents.listNames(SSO_SESSIONS_PREFIX)) {
       const name = SSO_SESSIONS_PREFIX + subjectHash;
       const document = await documents.read(name).catch(ignoreLost);
-      if (document === null || this.#listLive(document.value).length > 0) continue;
+      if (document === null || listLive(document.value, clusterTime.getConfirmed()).length > 0) continue;
       await documents.remove(name, { kind: 'version', versions: [document.version] });
     }
-  }
-
-  #listLive(record: unknown): SubjectRecord['sessions'] {
-    const nowMs = this.#deps.clock.wallNow();
-    return (record as SubjectRecord).sessions.filter(({ expiresMs }) => expiresMs > nowMs);
   }
 
   async #verify(token: string): Promise<{ readonly name: string; readonly id: string } | null> {
@@ -118,4 +114,8 @@ export class SsoSessions {
     const key = await this.#deps.keyring.derive(use, 'single sign-on session');
     return createHmac('sha256', key).update(`${subjectHash}.${id}`).digest('base64url');
   }
+}
+
+function listLive(record: unknown, nowMs: number): SubjectRecord['sessions'] {
+  return (record as SubjectRecord).sessions.filter(({ expiresMs }) => expiresMs > nowMs);
 }

@@ -10,6 +10,7 @@ import type { LayoutMember } from '../../common/domain/layout.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { TimeReply } from '../../rpc/protocol/message.ts';
 
 export interface ClockMonitorDeps {
   readonly clock: Clock;
@@ -22,8 +23,14 @@ interface RoundStart {
   readonly at: number;
   readonly epoch: number;
   readonly local: ClockOffset;
-  /** Whether the local clock had jumped since the round before. */
-  readonly hasJumped: boolean;
+  /** Whether writes wait for this round, because no other clock was known or the local one had jumped. */
+  readonly isAwaited: boolean;
+}
+
+interface Reading {
+  readonly offset: ClockOffset;
+  /** The last agreement that the witness knows. */
+  readonly agreed: ClockOffset | null;
 }
 
 const TICK_MS = 1_000;
@@ -36,7 +43,7 @@ const CALL_TIMEOUT_MS = 2_000;
 const MAX_WRITE_WAIT_MS = 500;
 /** How long a confirmation outlasts the majority that gave it. */
 const CONFIRMATION_TTL_MS = 60_000;
-/** With only one clock, a forward jump above MAX_UNHELD_JUMP_MS is confirmed once it has lasted this long. */
+/** With only one clock, a jump above MAX_UNHELD_JUMP_MS is trusted once it has lasted this long. */
 export const JUMP_HOLD_MS = 15 * 60_000;
 const MAX_UNHELD_JUMP_MS = 60_000;
 
@@ -44,7 +51,7 @@ export class ClockMonitor implements ClusterTime {
   readonly #deps: ClockMonitorDeps;
   #timer: Timer | null = null;
   #isSampling = false;
-  /** Resolves when the current round finds an agreement, ends, or has taken MAX_WRITE_WAIT_MS. */
+  /** Resolves when the current round finds an agreement, has heard the reachable peers, or takes too long. */
   #firstResult: Promise<void> | null = null;
   #roundCount = 0;
   #last: RoundStart | null = null;
@@ -54,8 +61,9 @@ export class ClockMonitor implements ClusterTime {
   #agreed: ClockOffset | null = null;
   /** The peers' clocks that replied in the last round. */
   #peers: readonly ClockOffset[] = [];
-  /** The highest offset that was confirmed, and since when a higher one has been held back. */
-  #trusted: { readonly offset: number; heldSince: number | null } | null = null;
+  /** With only one clock, its offset before the jump that is being held back, if there is one. */
+  #trustedOffset: number | null = null;
+  #heldJump: { readonly at: number; readonly offset: number } | null = null;
 
   constructor(deps: ClockMonitorDeps) {
     this.#deps = deps;
@@ -87,10 +95,16 @@ export class ClockMonitor implements ClusterTime {
   }
 
   waitForSample(): Promise<void> | null {
-    const isBlind = this.#agreed === null && this.#peers.length === 0;
-    if (isBlind && this.#deps.views.current()?.layout.members.length === 1) return null;
+    const isBlind = this.#isBlind();
     if (isBlind || this.#hasJumped()) this.#sampleIfDue(BLIND_INTERVAL_MS);
-    return isBlind || this.#last?.hasJumped === true ? this.#firstResult : null;
+    return isBlind || this.#last?.isAwaited === true ? this.#firstResult : null;
+  }
+
+  /** Serves a peer's round. */
+  buildReply(): TimeReply {
+    const wallMs = Math.max(0, Math.floor(this.#deps.clock.wallNow()));
+    const agreedMs = this.#agreed === null ? 0 : Math.max(0, Math.floor(this.getEstimate()));
+    return { kind: 'time-reply', wallMs, agreedMs };
   }
 
   /**
@@ -99,8 +113,8 @@ export class ClockMonitor implements ClusterTime {
    */
   get skewMs(): number {
     const local = this.#readLocal();
-    const trusted = this.#trusted;
-    if (trusted !== null && trusted.heldSince !== null) return Math.round(local.low - trusted.offset);
+    if (this.#trustedOffset !== null && this.#heldJump !== null)
+      return Math.round(this.#heldJump.offset - this.#trustedOffset);
     const skews = (this.#agreed === null ? this.#peers : [this.#agreed]).map((offset) => getSkewMs(local, offset));
     return Math.round(skews.reduce((a, b) => (Math.abs(b) > Math.abs(a) ? b : a), 0));
   }
@@ -119,6 +133,10 @@ export class ClockMonitor implements ClusterTime {
     return { low: wallMs - clock.monotonicNow(), high: wallMs - before };
   }
 
+  #isBlind(): boolean {
+    return this.#agreed === null && this.#peers.length === 0 && this.#deps.views.current()?.layout.members.length !== 1;
+  }
+
   #hasJumped(): boolean {
     return this.#last !== null && getSkewMs(this.#readLocal(), this.#last.local) !== 0;
   }
@@ -132,7 +150,7 @@ export class ClockMonitor implements ClusterTime {
     // A small cluster's majority changes with every member.
     const isResized = epoch !== last?.epoch && this.#peers.length < 2;
     if (last !== null && at - last.at < intervalMs && !hasJumped && !isResized) return;
-    this.#last = { at, epoch, hasJumped, local: this.#readLocal() };
+    this.#last = { at, epoch, isAwaited: hasJumped || this.#isBlind(), local: this.#readLocal() };
     const { promise, resolve } = Promise.withResolvers<void>();
     const release = (): void => {
       timer.cancel();
@@ -144,22 +162,27 @@ export class ClockMonitor implements ClusterTime {
     void this.#sample(view, release).then(release);
   }
 
-  async #sample(view: ClusterView, onAgreed: () => void): Promise<void> {
+  async #sample(view: ClusterView, release: () => void): Promise<void> {
     const witnesses = selectWitnesses(view, this.#roundCount++);
     const offsets: ClockOffset[] = [];
     const local = this.#readLocal();
     const listPeers = (): ClockOffset[] => offsets.filter((offset) => offset !== local);
+    const pending = new Set(witnesses.filter(({ nodeId }) => nodeId !== view.self && !view.unreachable.has(nodeId)));
+    const record = ({ offset, agreed }: Reading): void => {
+      offsets.push(offset);
+      if (offset !== local) this.#peers = listPeers();
+      // After a restart, only a peer knows which of two clocks has left the agreement.
+      if (agreed !== null && offsets.some((other) => getSkewMs(other, agreed) === 0)) this.#agreed ??= agreed;
+      this.#isAgreed = this.#applyVerdict(view, offsets, witnesses.length);
+    };
     this.#isSampling = true;
     this.#isAgreed = false;
     await Promise.all(
       witnesses.map(async (witness) => {
-        const offset = witness.nodeId === view.self ? local : await this.#readPeer(witness);
-        if (offset === null) return;
-        offsets.push(offset);
-        if (offset !== local) this.#peers = listPeers();
-        // A peer that does not reply must not delay what the others confirm.
-        this.#isAgreed = this.#applyVerdict(view, offsets, witnesses.length);
-        if (this.#isAgreed) onAgreed();
+        const reading = witness.nodeId === view.self ? { offset: local, agreed: null } : await this.#readPeer(witness);
+        if (reading !== null) record(reading);
+        // A peer that is down must not delay writes, even if the others run 0.3.0 or disagree.
+        if (this.#isAgreed || (pending.delete(witness) && pending.size === 0)) release();
       }),
     );
     const agreed = this.#agreed;
@@ -176,7 +199,7 @@ export class ClockMonitor implements ClusterTime {
     const at = this.#deps.clock.monotonicNow();
     const isAlone = members.length === 1;
     const hasOneClock = isAlone || members.every(({ machine }) => machine !== '' && machine === members[0]?.machine);
-    if (!hasOneClock) this.#trusted = null;
+    if (!hasOneClock) this.#trustedOffset = null;
     this.#confirmed = { at, offset: hasOneClock ? this.#holdJump(verdict.earliest, at) : verdict.earliest };
     if (verdict.agreed === null) return false;
     // A node's agreement with itself must not outweigh the first peer that joins.
@@ -184,23 +207,26 @@ export class ClockMonitor implements ClusterTime {
     return true;
   }
 
-  /** No other host can contradict a single clock, but the monotonic clock reveals a jump. */
+  /** No other host can contradict a single clock, but the monotonic clock reveals a jump. Returns the safer offset. */
   #holdJump(offset: number, now: number): number {
-    const trusted = this.#trusted;
-    if (trusted !== null && offset > trusted.offset + MAX_UNHELD_JUMP_MS) {
-      trusted.heldSince ??= now;
-      if (now - trusted.heldSince < JUMP_HOLD_MS) return trusted.offset;
+    const isNear = (other: number): boolean => Math.abs(offset - other) <= MAX_UNHELD_JUMP_MS;
+    if (this.#trustedOffset !== null && !isNear(this.#trustedOffset)) {
+      if (this.#heldJump === null || !isNear(this.#heldJump.offset)) this.#heldJump = { at: now, offset };
+      if (now - this.#heldJump.at < JUMP_HOLD_MS) return Math.min(offset, this.#trustedOffset);
     }
-    this.#trusted = { offset: Math.max(offset, trusted?.offset ?? offset), heldSince: null };
+    this.#trustedOffset = offset;
+    this.#heldJump = null;
     return offset;
   }
 
   /** Returns null if the peer does not reply, or runs release 0.3.0. */
-  async #readPeer({ nodeId, advertise }: LayoutMember): Promise<ClockOffset | null> {
+  async #readPeer({ nodeId, advertise }: LayoutMember): Promise<Reading | null> {
     const { clock, caller } = this.#deps;
     const sentAt = clock.monotonicNow();
     const outcome = await caller.call<'time'>({ nodeId, advertise }, { kind: 'time' }, CALL_TIMEOUT_MS);
     if (outcome.kind !== 'reply' || outcome.reply.kind !== 'time-reply') return null;
-    return { low: outcome.reply.wallMs - clock.monotonicNow(), high: outcome.reply.wallMs - sentAt };
+    const { wallMs, agreedMs } = outcome.reply;
+    const toOffset = (ms: number): ClockOffset => ({ low: ms - clock.monotonicNow(), high: ms - sentAt });
+    return { offset: toOffset(wallMs), agreed: agreedMs === 0 ? null : toOffset(agreedMs) };
   }
 }

@@ -111,7 +111,7 @@ export function buildCore(
     tuning,
   );
   const router = new RequestRouter({
-    clock,
+    clockMonitor,
     member,
     getActivity: deps.getActivity,
     readChanges: deps.readChanges,

@@ -11,7 +11,6 @@ import type { LostItem } from '../../common/domain/lost-items.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 import { isSystemName, SYSTEM_PREFIX } from '../../common/domain/partition.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
-import type { Clock } from '../../common/ports/clock.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type {
   CapacityReply,
@@ -29,6 +28,7 @@ import type { Repair } from '../../kv/repair/repair.ts';
 import type { SystemRecordService } from '../../kv/repair/system/system-records.ts';
 import { createRestorePendingError } from '../../kv/repair/system/system-source.ts';
 import type { Replication, ReplicationRequest } from '../../kv/replication/replication.ts';
+import type { ClockMonitor } from './clock-monitor.ts';
 
 export interface HealthService {
   /** Returns this node's report, optionally after starting an anti-entropy pass. */
@@ -40,7 +40,7 @@ export interface HealthService {
 }
 
 export interface RequestRouterDeps {
-  readonly clock: Clock;
+  readonly clockMonitor: ClockMonitor;
   readonly member: RingMember;
   readonly replication: Replication;
   readonly repair: Repair;
@@ -161,7 +161,7 @@ export class RequestRouter implements RequestHandler {
       case 'system-records':
         return getSystemRecords().handle(request);
       case 'time':
-        return { kind: 'time-reply', wallMs: Math.max(0, Math.floor(this.#deps.clock.wallNow())) };
+        return this.#deps.clockMonitor.buildReply();
       case 'claims':
       case 'unused-space':
         return (

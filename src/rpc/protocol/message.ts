@@ -76,6 +76,7 @@ export type PeerReply = ReplyOf<RequestKind>;
 
 export type CapacityReply = MessageByKind['capacity-reply'];
 export type HistoryRequest = MessageByKind['history'];
+export type TimeReply = MessageByKind['time-reply'];
 export type HistoryReply = MessageByKind['history-reply'];
 export type LayoutPrepareRequest = MessageByKind['layout-prepare'];
 export type LayoutAcceptRequest = MessageByKind['layout-accept'];

@@ -239,7 +239,7 @@ export const FAULT_SCENARIOS: readonly Scenario[] = [
     description: 'skews two wall clocks by an hour in opposite directions; timeouts and ordering are unaffected',
     replicas: 3,
     requiredCapabilities: ['clock'],
-    // A node whose clock is more than 15 minutes off must reject signed requests (RequestTimeTooSkewed).
+    // Without a majority of clocks, a node that is over 15 minutes off rejects signed requests (RequestTimeTooSkewed).
     api: 'v1',
     steps: async (cluster, context) => {
       await context.measureAvailability('one hour of clock skew', async () => {

@@ -146,6 +146,22 @@ describe('a clock that is behind', () => {
   });
 });
 
+describe.each([2, 3])('with two of %i nodes running and one clock ahead', (count) => {
+  test.each(['wrong', 'right'])('the node with the %s clock dates writes correctly after a restart', async (which) => {
+    await runOnNodes(count, async (scenario, nodes) => {
+      const [node, peer] = [assertDefined(nodes[0], 'node'), assertDefined(nodes[1], 'peer')];
+      await createBucket(connect(scenario, node), LOCKED);
+      await scenario.sleep(3_000);
+      nodes[2]?.crash();
+      await node.stop();
+      (which === 'wrong' ? node : peer).skew.skewMs = YEARS_MS;
+      node.start();
+      await scenario.waitUntil(() => node.gateway() !== null, 'the node serves');
+      expect(await measureMisdating(scenario, node)).toBe(0);
+    });
+  });
+});
+
 test("every node's status names a wrong clock until it is corrected", async () => {
   await runOnThreeNodes(async (scenario, [observer, , wrong]) => {
     const listWarnings = async (skewMs: number): Promise<string[]> => {

@@ -140,6 +140,12 @@ describe('Signature Version 4', () => {
     }
   });
 
+  test("accepts the cluster's time and that of a wrong local clock", () => {
+    expect(parseSignature(GET, NOW, NOW + 60 * MINUTE_MS)).not.toBeNull();
+    expect(parseSignature(GET, NOW + 60 * MINUTE_MS, NOW)).not.toBeNull();
+    expect(() => parseSignature(GET, NOW + 60 * MINUTE_MS, NOW - 60 * MINUTE_MS)).toThrow('time');
+  });
+
   test('canonicalizes parameter order and percent-encoding', () => {
     expect(verifyRequest({ ...LIST, query: 'prefix=J&max-keys=2' }, NOW)).toBe('match');
     expect(verifyRequest({ ...LIST, query: 'prefix=%4A&max-keys=2' }, NOW)).toBe('match');

@@ -11,18 +11,22 @@ import { SimClock } from '../../../simulation/harness/sim-clock.ts';
 
 const HOUR_MS = 3_600_000;
 
-/** @param skews - In hours by node, starting with the one under test. Null for a peer that does not reply. */
-function startMonitor(skews: (number | null)[]) {
+/**
+ * @param skews - In hours by node, starting with the one under test. Null for a peer that does not reply.
+ * @param hanging - Peers that are known to be down, and whose calls never end.
+ */
+function startMonitor(skews: (number | null)[], hanging: readonly string[] = []) {
   const events = new EventQueue();
   const clock = new SimClock(events);
   const read = (node: number): WallMs => (clock.wallNow() + (skews[node] ?? 0) * HOUR_MS) as WallMs;
   const members = skews.map((_, i) => ({ nodeId: `${i}`, name: `host${i}:1`, zone: '', machine: '' }));
   const layout = { epoch: 1, members } as unknown as Layout;
-  const view = { self: '0' as NodeId, layout, unreachable: new Set<NodeId>(), overload: NO_OVERLOAD };
+  const view = { self: '0' as NodeId, layout, unreachable: new Set(hanging as NodeId[]), overload: NO_OVERLOAD };
   const calls: string[] = [];
   const call = ({ nodeId }: PeerTarget): Promise<unknown> => {
     calls.push(String(nodeId));
-    const reply = { kind: 'time-reply', wallMs: read(Number(nodeId)) };
+    if (hanging.includes(String(nodeId))) return new Promise(() => {});
+    const reply = { kind: 'time-reply', wallMs: read(Number(nodeId)), agreedMs: 0 };
     return Promise.resolve(skews[Number(nodeId)] === null ? { kind: 'no-reply' } : { kind: 'reply', reply });
   };
   const deps = { caller: { call } as PeerCaller, views: { current: () => view } };
@@ -40,7 +44,7 @@ function startMonitor(skews: (number | null)[]) {
     const [confirmed, timestamp] = [toHours(monitor.getConfirmed()), toHours(monitor.getTimestamp())];
     return { confirmed, timestamp, ballot: toHours(monitor.getEstimate()), skew: monitor.skewMs / HOUR_MS };
   };
-  return { advance, calls };
+  return { advance, calls, monitor };
 }
 
 test.each([
@@ -80,6 +84,33 @@ test('a single node confirms a forward jump only once it has lasted', async () =
   skews[0] = 5;
   expect(await advance(JUMP_HOLD_MS - 1_000)).toMatchObject({ confirmed: 0, timestamp: 5, skew: 5 });
   expect(await advance(20_000)).toMatchObject({ confirmed: 5, skew: 0 });
+});
+
+test('a second jump of a single clock restarts the hold', async () => {
+  const skews = [0];
+  const { advance } = startMonitor(skews);
+  await advance(1_000);
+  skews[0] = 1;
+  await advance(JUMP_HOLD_MS - 60_000);
+  skews[0] = 5;
+  expect(await advance(120_000)).toMatchObject({ confirmed: 0, skew: 5 });
+});
+
+test('a single node reports a backward jump, and then holds back a jump to its earlier time', async () => {
+  const skews = [5];
+  const { advance } = startMonitor(skews);
+  await advance(1_000);
+  skews[0] = 0;
+  expect(await advance(2_000)).toMatchObject({ confirmed: 0, timestamp: 0, skew: -5 });
+  expect(await advance(JUMP_HOLD_MS + 20_000)).toMatchObject({ skew: 0 });
+  skews[0] = 5;
+  expect(await advance(2_000)).toMatchObject({ confirmed: 0, skew: 5 });
+});
+
+test('writes do not wait for a peer that is down while the other one runs 0.3.0', async () => {
+  const { monitor } = startMonitor([0, null, 0], ['2']);
+  await new Promise(setImmediate);
+  expect(monitor.waitForSample()).toBeNull();
 });
 
 test('a node of a large cluster sends less than one request per second', async () => {

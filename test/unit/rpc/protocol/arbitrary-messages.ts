@@ -483,7 +483,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   'turn-release': fc.record({ kind: literal('turn-release'), name, nodeId }),
   'turn-release-reply': fc.record({ kind: literal('turn-release-reply') }),
   time: fc.record({ kind: literal('time') }),
-  'time-reply': fc.record({ kind: literal('time-reply'), wallMs: fc.maxSafeNat() }),
+  'time-reply': fc.record({ kind: literal('time-reply'), wallMs: fc.maxSafeNat(), agreedMs: fc.maxSafeNat() }),
   history: fc.record({ kind: literal('history'), name }),
   'history-reply': fc.record({ kind: literal('history-reply'), ops }),
   'system-digests': fc.record({ kind: literal('system-digests'), epoch, origin: systemOrigin, root: hex(8) }),
