@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { requireProgram } from '../test/e2e/clients/installed.ts';
 import { requireOldCommit } from '../test/e2e/upgrade/old-build.ts';
+import type { Component } from '../test/simulation/harness/component-swarm.ts';
 import { exitWithUsage, parseToolArguments } from '../test/support/tool-arguments.ts';
 
 interface Suite {
@@ -20,6 +21,19 @@ const s3TestsDir = resolveClone('S3_TESTS_DIR');
 const minioGoDir = resolveClone('MINIO_GO_DIR');
 
 const JEST = ['--experimental-vm-modules', '--disable-warning=ExperimentalWarning', 'node_modules/jest/bin/jest.js'];
+const SWARM = ['test/simulation/harness/swarm-main.ts', '--from', 'random', '--jobs', '2'];
+const COMPONENT_SEEDS: Readonly<Record<Component, number>> = {
+  registers: 1000,
+  layouts: 1000,
+  membership: 1000,
+  s3: 10_000,
+  's3-ring': 200,
+  damage: 1000,
+  restore: 100,
+  notifications: 2000,
+  offsite: 500,
+  sessions: 200,
+};
 
 const SUITES: Readonly<Record<string, Suite>> = {
   s3: {
@@ -57,28 +71,15 @@ const SUITES: Readonly<Record<string, Suite>> = {
     environment: { DIFFERENTIAL_SEEDS: '0-199' },
   },
   swarm: {
-    description: 'the deterministic simulations of full nodes and of the object model, with thousands of seeds',
+    description: 'every deterministic simulation, with thousands of new seeds; -- --from N fixes the first seed',
     commands: [
-      ['test/simulation/harness/swarm-main.ts', '--seeds', '1000', '--jobs', '2'],
-      ...['registers', 'layouts', 'membership'].map((part) => [
-        'test/simulation/harness/swarm-main.ts',
-        '--part',
-        part,
-        '--seeds',
-        '1000',
-        '--jobs',
-        '2',
-      ]),
-      ['test/simulation/harness/swarm-main.ts', '--part', 's3', '--seeds', '10000', '--jobs', '2'],
-      ['test/simulation/harness/swarm-main.ts', '--part', 's3-ring', '--seeds', '200', '--jobs', '2'],
-      ['test/simulation/harness/swarm-main.ts', '--part', 'record-damage', '--seeds', '300', '--jobs', '2'],
-      ['test/simulation/harness/swarm-main.ts', '--part', 'damage', '--seeds', '300', '--jobs', '2'],
-      ['test/simulation/harness/swarm-main.ts', '--part', 'restore', '--seeds', '100', '--jobs', '2'],
-      ['test/simulation/harness/swarm-main.ts', '--part', 'notifications', '--seeds', '2000', '--jobs', '2'],
-      ['test/simulation/harness/swarm-main.ts', '--part', 'offsite', '--seeds', '500', '--jobs', '2'],
-      ['test/simulation/harness/swarm-main.ts', '--part', 'sessions', '--seeds', '200', '--jobs', '2'],
-      [...JEST, 'must-fail/shrinking'],
+      [...SWARM, '--seeds', '1000'],
+      ...Object.entries(COMPONENT_SEEDS).map(([part, seeds]) => [...SWARM, '--part', part, '--seeds', String(seeds)]),
     ],
+  },
+  shrinking: {
+    description: 'the minimization of a failing simulation',
+    commands: [[...JEST, 'must-fail/shrinking']],
   },
   declarations: {
     description: 'concurrent reconciliation of declarations under pauses, crashes and late writes',

@@ -22,6 +22,16 @@ export function findBodyFiles(node: SimNode, bodyId: BodyId): readonly string[] 
   return [...new Map(findBodyPaths(node, bodyId).map((path) => [node.disk.getFileId(path), path])).values()];
 }
 
+/** Returns the indexes of the chunks that are intact in no file on any node, including files that were set aside. */
+export function findDestroyedChunks(nodes: readonly SimNode[], target: DamageTarget, bytes: Buffer): number[] {
+  const { bodyId, size, chunkBytes } = target;
+  const files = nodes.flatMap(({ disk }) => [...disk.snapshot(getLinkPrefix(bodyId)).values()]);
+  return Array.from({ length: countChunks(size, chunkBytes) }, (_, chunk) => chunk).filter((chunk) => {
+    const [start, end] = [chunk * chunkBytes, Math.min((chunk + 1) * chunkBytes, size)];
+    return !files.some((file) => file.subarray(start, end).equals(bytes.subarray(start, end)));
+  });
+}
+
 /** Flips the same bit on every node. */
 export function flipEverywhere(nodes: readonly SimNode[], bodyId: BodyId, position: number): void {
   for (const node of nodes) for (const path of findBodyFiles(node, bodyId)) node.disk.flipBit(path, position, 0);

@@ -3,15 +3,14 @@
  * wire protocol and the filesystem, so they run much faster than a full-node simulation.
  *
  * `registers` is per-key Paxos and `layouts` is cluster reconfiguration. `s3-ring` is the S3 layer on a simulated
- * cluster, and `restore` restores such a cluster from volume snapshots. `damage` corrupts body files on full nodes,
- * and `record-damage` their records.
+ * cluster, and `restore` restores such a cluster from volume snapshots. `damage` corrupts the bodies, records and
+ * logs of full nodes.
  */
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runDamageSimulation } from './damage-run.ts';
 import { runMembershipStress } from './membership/membership-stress.ts';
 import { runLayouts } from './memory/layout-run.ts';
 import { runRegisters } from './memory/register-run.ts';
-import { runRecordDamageSimulation } from './record-damage-run.ts';
 import { runRestoreSimulation } from './s3/restore-run.ts';
 import { runS3Cluster } from './s3/s3-cluster-run.ts';
 import { runNotificationSimulation } from './s3/notification-run.ts';
@@ -26,7 +25,6 @@ export const COMPONENTS = [
   's3',
   's3-ring',
   'damage',
-  'record-damage',
   'restore',
   'notifications',
   'offsite',
@@ -56,8 +54,6 @@ export async function runComponent(component: Component, seed: number): Promise<
       return runSessionSimulation(seed);
     case 'damage':
       return runDamageSimulation(seed);
-    case 'record-damage':
-      return runRecordDamageSimulation(seed);
     case 's3-ring':
       return runS3Cluster(seed);
     case 'restore':

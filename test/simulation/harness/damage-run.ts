@@ -1,15 +1,18 @@
 /**
- * Damages body files on any number of replicas in a cluster of one to four full nodes, while nodes crash, disks fill up
- * and a node joins. Each object has several copies, which share its file. The invariants:
+ * Damages body files, records and logs on any number of replicas in a cluster of one to four full nodes, while clocks
+ * jump, disks fill up, writers race, and nodes miss writes, crash, join and leave. Each large object has several
+ * copies, which share its file. The invariants:
  *
- * - Wrong bytes are never returned.
- * - An object whose chunks are each intact somewhere is readable before it is repaired, and then becomes intact on
- *   every replica.
- * - If a chunk is intact nowhere, the other chunks stay readable, and the object recovers when the chunk returns.
- * - Undamaged objects are unaffected, and joins, leaves and disk replacements complete with lost bodies present.
- * - After repair, a join or a disk replacement, the copies of an object share one file on each node.
+ * - Wrong bytes are never returned, and a damaged key is never older, absent or unlisted.
+ * - An object whose record and chunks are each intact somewhere is readable before it is repaired, and then becomes
+ *   intact on every replica, with one file for all its copies.
+ * - The last intact copy of a chunk is never destroyed. If a chunk is intact nowhere, the other chunks stay readable,
+ *   and the object recovers when the chunk returns.
+ * - Undamaged objects are unaffected, and joins, leaves and disk replacements complete with lost items present.
+ * - While a majority of the clocks is right, no node confirms a future time, and no tombstone is purged early.
+ * - No garbage remains after quiescence.
  *
- * Source: protocol#corruption.
+ * Source: protocol#corruption, protocol#salvage, protocol#time, protocol#sweeping.
  */
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
@@ -19,20 +22,27 @@ import { getLinkPrefix } from '../../../src/common/domain/ids.ts';
 import type { ByteRange } from '../../../src/common/domain/object-operation.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { PARTITION_KEY_END, ROW_PREFIX } from '../../../src/common/domain/partition.ts';
-import type { Registers, StageOutcome } from '../../../src/common/domain/register-update.ts';
+import type { RegisterChange, Registers, StageOutcome } from '../../../src/common/domain/register-update.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { findReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
+import type { SalvageFinding, SalvageResult } from '../../../src/common/ports/offline-salvage.ts';
 import { decidePut } from '../../support/conditional-writes.ts';
 import {
   damageRecoverably,
   findBodyFiles,
+  findDestroyedChunks,
   findBodyPaths,
   flipEverywhere,
   restoreBit,
   type DamageTarget,
 } from './body-damage.ts';
+import { findGarbage } from './checkers/orphaned-files.ts';
+import { damageLog, salvageOnFailure, type SalvageListener } from './log-damage.ts';
+import { corruptRecord } from './record-damage.ts';
+import { RecordOracle } from './record-oracle.ts';
 import { createDhtInstance } from './dht-program.ts';
 import type { SeedReport } from './memory/register-run.ts';
 import { SimCluster } from './sim-cluster.ts';
@@ -43,14 +53,21 @@ import { Simulation } from './simulation.ts';
 
 const KEY_BITS = 48;
 const OBJECTS = 4;
+const SMALL_KEYS = Array.from({ length: 5 }, (_, i) => `k${i}`);
 const ROUNDS = 2;
+const LOST = 'DHT_ERR_DATA_LOST';
+const ABSENT = 'absent';
+const CLOCK_JUMPS_MS = [5_000, 3_600_000, 730 * 86_400_000];
+const CLOCK_TOLERANCE_MS = 1_000;
+/** The length of log damage that no checksum can correct. */
+const BURST_BYTES = 6;
 const TIMEOUT_MS = 120_000;
 /** Long enough for the scrub to find all damage and for repair to give up on it several times. */
 const LOST_FOR_MS = 8_000;
 
 interface StoredObject extends DamageTarget {
   /** The object and its copies. */
-  readonly names: readonly string[];
+  readonly names: readonly [string, ...string[]];
   readonly bytes: Buffer;
   /** The offset of a byte that is corrupt on every replica. */
   lostAt: number | null;
@@ -59,10 +76,15 @@ interface StoredObject extends DamageTarget {
   readonly restoredNodes: Set<SimNode>;
 }
 
-export async function runDamageSimulation(seed: number): Promise<SeedReport> {
-  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: 5_000_000 });
+/** Ends a run whose logs lost so much that only a restore or the salvage report tells what remains. */
+class UnpredictableLoss extends Error {}
+
+/** @param linesMax - The number of transcript lines to print. */
+export async function runDamageSimulation(seed: number, linesMax = 0): Promise<SeedReport> {
+  const sim = new Simulation({ seed, linesMax, durationMsMax: 1_200_000, eventsMax: 5_000_000 });
   const run = new DamageRun(sim);
-  const { violations } = await sim.run(() => run.main());
+  const { violations, lines } = await sim.run(() => run.main());
+  if (linesMax > 0) console.log(lines.join('\n'));
   return { seed, violation: violations[0] ?? null, counts: run.counts };
 }
 
@@ -73,48 +95,157 @@ class DamageRun {
   readonly #cluster: SimCluster;
   readonly #chunkBytes: number;
   readonly #objects: StoredObject[] = [];
+  /** What a read of each small key must return, unless its record is lost. */
+  readonly #values = new Map<string, string>();
+  readonly #records = new RecordOracle();
+  /** Swarm testing: each seed omits some kinds of fault, so that the others get further. */
+  readonly #enabled: Readonly<Record<'records' | 'logs' | 'clocks', boolean>>;
+  /** The ID under which each node had the data that `#records` expects of it. */
+  readonly #nodeIds = new Map<SimNode, string>();
+  /** The nodes that were salvaged with a loss, since the last repair. */
+  readonly #lossyNodes = new Set<string>();
+  #isPredictable = true;
+  #isMajorityRight = true;
+  #storedCount = 0;
 
   constructor(sim: Simulation) {
     this.#sim = sim;
-    this.#random = sim.random.fork('damage');
+    const random = (this.#random = sim.random.fork('damage'));
     // Only the larger chunks have block checksums.
-    this.#chunkBytes = pick(this.#random, [4096, 32_768]);
-    this.#cluster = createCluster(sim, this.#chunkBytes);
+    this.#chunkBytes = pick(random, [4096, 32_768]);
+    this.#enabled = { records: chance(random, 0.6), logs: chance(random, 0.5), clocks: chance(random, 0.6) };
+    this.#cluster = createCluster(sim, this.#chunkBytes, pick(random, [2 ** 13, 2 ** 20]), (...args) =>
+      this.#onSalvaged(...args),
+    );
   }
 
   async main(): Promise<void> {
-    const seeds = Array.from({ length: pick(this.#random, [1, 2, 3, 3, 3, 4]) }, (_, i) => `node:${i + 1}`);
+    try {
+      await this.#runPhases();
+    } catch (error) {
+      if (!(error instanceof UnpredictableLoss)) throw error;
+      this.#count('unpredictable loss');
+      this.#checkChunks();
+    }
+    this.#cluster.stopChecks();
+  }
+
+  async #runPhases(): Promise<void> {
+    const seeds = Array.from({ length: pick(this.#random, [1, 1, 2, 3, 3, 3, 4]) }, (_, i) => `node:${i + 1}`);
     this.#count(`clusters of ${seeds.length}`);
     for (let port = 1; port <= seeds.length; port++)
-      this.#cluster.add({ host: 'node', port, seeds, bootstrapExpect: seeds.length });
+      this.#cluster.add({ host: 'node', port, seeds, bootstrapExpect: seeds.length }).expectLostBodies();
     await this.#waitForQuiescence();
-    for (let i = 0; i < OBJECTS; i++) this.#objects.push(await this.#store(`object ${i}`));
+    for (let i = 0; i < OBJECTS; i++) this.#objects.push(await this.#store());
+    for (const name of SMALL_KEYS) await this.#writeSmall(name);
     await this.#waitForRepair();
     for (let round = 0; round < ROUNDS && !this.#sim.hasFailed(); round++) await this.#runRound();
     if (this.#cluster.nodes().length >= 3 && !this.#sim.hasFailed())
       await this.#changeMembers(() => this.#replaceDisk());
     if (this.#cluster.nodes().length === 4 && !this.#sim.hasFailed()) await this.#changeMembers(() => this.#leave());
-    this.#cluster.stopChecks();
+    const listGarbage = (): readonly string[] => findGarbage(this.#cluster.nodes());
+    if (!(await this.#sim.waitUntil(() => this.#sim.hasFailed() || listGarbage().length === 0, TIMEOUT_MS, 500)))
+      this.#sim.fail(`garbage remains: ${listGarbage().join(', ')}`);
   }
 
   async #runRound(): Promise<void> {
     const random = this.#random;
-    const hasJoin = this.#cluster.nodes().length < 4 && chance(random, 0.3);
-    for (const object of this.#objects.slice(1)) {
-      if (chance(random, 0.7)) {
-        const replicas = this.#findReplicas(object);
-        // A node rebuilds a file without checksums only while it is a replica.
-        object.needsRebuild = damageRecoverably(random, replicas, object, !hasJoin, (kind) => this.#count(kind));
-      } else this.#loseChunk(object);
-    }
-    if (chance(random, 0.7)) await this.#checkReads();
+    const nodes = this.#cluster.nodes();
+    const hasJoin = nodes.length < 4 && chance(random, 0.3);
+    if (this.#enabled.clocks) this.#jumpClock();
+    const stale = nodes.length >= 3 && chance(random, 0.4) ? pick(random, nodes) : null;
+    stale?.crash();
+    // Replacing a lost record needs every replica.
+    for (const name of SMALL_KEYS.filter((key) => stale === null || !this.#records.mayBeLost(key)))
+      if (chance(random, 0.6)) await this.#writeSmall(name);
+    await this.#sim.clock.sleep(500);
+    if (this.#enabled.records) await this.#damageRecords();
+    stale?.start();
+    this.#damageBodies(hasJoin);
+    if (stale === null && chance(random, 0.7)) await this.#checkReads();
     if (hasJoin) this.#join();
     for (let faults = random.intBelow(4); faults > 0; faults--) await this.#interruptRepair();
+    if (this.#enabled.logs) this.#damageLogs();
     await this.#waitForQuiescence();
     if (this.#objects.some(({ lostAt }) => lostAt !== null)) await this.#sim.clock.sleep(LOST_FOR_MS);
     await this.#checkReads();
     await this.#waitForRepair();
+    for (const { skew } of nodes) skew.skewMs = 0;
+    await this.#replaceLostObjects();
     await this.#restoreLostChunks();
+  }
+
+  #jumpClock(): void {
+    const nodes = this.#cluster.nodes();
+    const skewMs = pick(this.#random, CLOCK_JUMPS_MS) * pick(this.#random, [1, -1]);
+    this.#count(skewMs > 0 ? 'fast clock' : 'slow clock');
+    pick(this.#random, nodes).skew.skewMs = skewMs;
+    this.#isMajorityRight &&= nodes.length >= 3;
+  }
+
+  #damageBodies(hasJoin: boolean): void {
+    for (const object of this.#objects.slice(1)) {
+      if (chance(this.#random, 0.7)) {
+        const replicas = this.#findReplicas(object.names[0]);
+        // A node rebuilds a file without checksums only while it is a replica.
+        object.needsRebuild = damageRecoverably(this.#random, replicas, object, !hasJoin, (kind) => this.#count(kind));
+      } else this.#loseChunk(object);
+    }
+  }
+
+  /** A checkpoint decides whether the next start finds one corrupt record or a corrupt log. */
+  async #damageRecords(): Promise<void> {
+    const random = this.#random;
+    const names = [...SMALL_KEYS, ...this.#objects.slice(1).flatMap((object) => object.names)];
+    for (const name of names.filter((key) => !this.#records.mayBeLost(key) && chance(random, 0.5))) {
+      for (const node of this.#findReplicas(name))
+        if (chance(random, 0.6) && corruptRecord(node, name) !== null) this.#records.damage(name, node);
+      this.#count(this.#records.mayBeLost(name) ? 'lost record' : 'corrupt record');
+    }
+    if (chance(random, 0.3)) return;
+    for (const { store } of this.#cluster.programs()) (store as LocalStore).requestCheckpoint();
+    await this.#sim.clock.sleep(300);
+  }
+
+  #damageLogs(): void {
+    const random = this.#random;
+    const nodes = this.#cluster.nodes();
+    const isBurst = chance(random, 0.4);
+    const victims = isBurst ? [pick(random, nodes)] : nodes.filter(() => chance(random, 0.5));
+    for (const node of victims) {
+      this.#count(isBurst ? 'burst in a log' : 'flipped bit in a log');
+      node.crash();
+      damageLog(random, node, isBurst ? BURST_BYTES : 1);
+      // Damage before the checkpoint does not stop the node, and can be in any record.
+      this.#records.damageAll(node);
+      node.start();
+    }
+  }
+
+  #onSalvaged(nodeName: string, { outcome, needsPeers }: SalvageResult, findings: readonly SalvageFinding[]): void {
+    this.#count(`salvage: ${outcome}`);
+    if (outcome !== 'rewritten') return;
+    const nodes = this.#cluster.nodes();
+    const node = assertDefined(
+      nodes.find(({ name }) => name === nodeName),
+      'the salvaged node',
+    );
+    node.expectStateLoss();
+    this.#records.damageAll(node);
+    this.#lossyNodes.add(nodeName);
+    const memberCount = this.#nodeIds.size;
+    this.#isPredictable &&= needsPeers
+      ? this.#lossyNodes.size < memberCount / 2
+      : !findings.some((finding) => finding.status === 'skipped' && finding.isGap);
+  }
+
+  /** Deletes the objects whose record may be lost, after which their files are garbage. */
+  async #replaceLostObjects(): Promise<void> {
+    for (const [index, object] of this.#objects.entries()) {
+      if (!this.#mayLackRecord(object)) continue;
+      for (const name of object.names) await this.#write(name, null);
+      this.#objects[index] = await this.#store();
+    }
   }
 
   #loseChunk(object: StoredObject): void {
@@ -122,7 +253,6 @@ class DamageRun {
     object.lostAt = this.#random.intBelow(object.size);
     flipEverywhere(this.#cluster.nodes(), object.bodyId, object.lostAt);
     for (const node of this.#cluster.nodes()) {
-      node.expectLostBodies();
       // The partial file of an earlier rebuild would still have the chunk.
       for (const [path] of node.disk.files())
         if (path.includes(`/staging/${getLinkPrefix(object.bodyId)}`)) node.disk.loseFile(path);
@@ -132,7 +262,9 @@ class DamageRun {
   async #restoreLostChunks(): Promise<void> {
     for (const object of this.#objects) {
       // A new replica has no file of a lost body.
-      const holders = this.#findReplicas(object).filter((node) => findBodyPaths(node, object.bodyId).length > 0);
+      const holders = this.#findReplicas(object.names[0]).filter(
+        (node) => findBodyPaths(node, object.bodyId).length > 0,
+      );
       if (object.lostAt !== null) {
         const node = pick(this.#random, holders);
         restoreBit(node, object.bodyId, object.lostAt);
@@ -167,54 +299,78 @@ class DamageRun {
   #join(): void {
     this.#count('join');
     const seeds = this.#cluster.nodes().map(({ name }) => name);
-    const node = this.#cluster.add({ host: 'node', port: seeds.length + 1, seeds, bootstrapExpect: 1 });
-    if (this.#objects.some(({ lostAt }) => lostAt !== null)) node.expectLostBodies();
+    this.#cluster.add({ host: 'node', port: seeds.length + 1, seeds, bootstrapExpect: 1 }).expectLostBodies();
   }
 
   async #interruptRepair(): Promise<void> {
     const random = this.#random;
     const nodes = this.#cluster.nodes();
     const node = pick(random, nodes);
-    const fault = pick(random, ['crash in a rebuild', 'crash in a rebuild', 'crash-all', 'disk-full']);
+    const fault = pick(random, ['crash in a rebuild', 'crash in a rebuild', 'crash-all', 'ENOSPC', 'full disks']);
     this.#count(fault);
     if (fault === 'crash in a rebuild')
       node.crashAfter(pick(random, ['write', 'sync', 'rename', 'sync-directory']), 'staging', 'crash');
-    if (fault === 'disk-full') node.failDisk('write', 'staging', 'ENOSPC', random.intBelow(3));
+    if (fault === 'ENOSPC') node.failDisk('write', 'staging', 'ENOSPC', random.intBelow(3));
+    if (fault === 'full disks')
+      for (const victim of nodes.slice(nodes.indexOf(node))) victim.fillVolume(pick(random, [0.93, 0.98, 1]));
+    this.#raceWriters();
     await this.#sim.clock.sleep(between(random, 200, 2_500));
-    node.disk.clearFaults();
+    for (const { disk } of nodes) disk.clearFaults();
     await this.#sim.clock.sleep(1);
     if (fault === 'crash-all') for (const other of nodes) other.crash();
     for (const other of nodes) other.start();
+    this.#checkChunks();
+  }
+
+  /** Starts writes that conflict with each other and with the fault. Their outcomes do not matter. */
+  #raceWriters(): void {
+    const name = 'contended';
+    for (const { service } of this.#cluster.programs()) {
+      const registers = (service as DhtNode).objects;
+      void registers.stage(name, Buffer.alloc(2 * this.#chunkBytes, this.#random.hex(8))).then(async (staged) => {
+        if (staged.kind === 'staged') await registers.update({ name, opId: null, body: staged.body, change: put });
+      });
+    }
   }
 
   #replaceDisk(): void {
     this.#count('wipe');
     const nodes = this.#cluster.nodes();
     const node = pick(this.#random, nodes);
+    this.#records.damageAll(node);
     node.wipe(nodes.filter((other) => other !== node).map(({ name }) => name));
     node.start();
   }
 
-  async #store(name: string): Promise<StoredObject> {
+  async #writeSmall(name: string): Promise<void> {
+    const value = chance(this.#random, 0.25) ? null : this.#random.hex(8);
+    const registers = this.#pickRegisters();
+    await this.#write(name, value === null ? null : await registers.stage(name, Buffer.from(value)), registers);
+    this.#values.set(name, value ?? ABSENT);
+  }
+
+  /** Deletes the key if `staged` is null. */
+  async #write(name: string, staged: StageOutcome | null, registers = this.#pickRegisters()): Promise<void> {
+    if (staged !== null && staged.kind !== 'staged') throw new Error(staged.detail);
+    const body = staged?.body ?? null;
+    const change = body === null ? (): RegisterChange => ({ kind: 'delete' }) : put;
+    const outcome = await registers.update({ name, opId: null, replacesLost: true, body, change });
+    if (outcome.kind !== 'written') throw new Error(`Writing "${name}" failed: ${JSON.stringify(outcome)}`);
+    // A slow replica would otherwise download each copy.
+    await this.#sim.clock.sleep(100);
+    this.#records.setCopies(
+      name,
+      this.#findReplicas(name).filter((node) => node.instance() !== null),
+    );
+  }
+
+  async #store(): Promise<StoredObject> {
+    const name = `object ${this.#storedCount++}`;
     const chunkBytes = this.#chunkBytes;
     const size = chunkBytes + 1 + this.#random.intBelow(5 * chunkBytes);
     const bytes = Buffer.alloc(size, this.#random.hex(61));
     const registers = this.#pickRegisters();
-    const commit = async (target: string, staged: StageOutcome): Promise<void> => {
-      if (staged.kind !== 'staged') throw new Error(staged.detail);
-      const change = () => decidePut({ condition: { kind: 'none' }, contentType: '', meta: [] }, null);
-      const { kind } = await registers.update({
-        name: target,
-        opId: null,
-        firstSentMs: null,
-        body: staged.body,
-        change,
-      });
-      if (kind !== 'written') throw new Error(`Writing "${target}" is ${kind}.`);
-      // A slow replica would otherwise download each copy.
-      await this.#sim.clock.sleep(100);
-    };
-    await commit(name, await registers.stage(name, Buffer.from(bytes)));
+    await this.#write(name, await registers.stage(name, Buffer.from(bytes)), registers);
     const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
     if (found.kind !== 'found') throw new Error(`"${name}" is ${found.kind}.`);
     const source = { sourceName: name, source: found.record, bytes: null, freesSpace: false };
@@ -222,7 +378,7 @@ class DamageRun {
       { length: this.#random.intBelow(4) },
       (_, i) => `${ROW_PREFIX}v${name}${PARTITION_KEY_END}${i}`,
     );
-    for (const copy of copies) await commit(copy, await registers.copyBody({ ...source, name: copy }));
+    for (const copy of copies) await this.#write(copy, await registers.copyBody({ ...source, name: copy }), registers);
     const { bodyId } = found.record.body;
     return {
       names: [name, ...copies],
@@ -236,17 +392,64 @@ class DamageRun {
     };
   }
 
+  #mayLackRecord({ names }: StoredObject): boolean {
+    return names.some((name) => this.#records.mayBeLost(name));
+  }
+
+  #checkChunks(): void {
+    for (const object of this.#objects) {
+      const lostChunk = object.lostAt === null ? null : Math.floor(object.lostAt / object.chunkBytes);
+      const chunks = findDestroyedChunks(this.#cluster.nodes(), object, object.bytes).filter((i) => i !== lostChunk);
+      if (chunks.length > 0) this.#sim.fail(`the last copy of chunk ${chunks.join()} of "${object.names[0]}" is gone`);
+    }
+  }
+
+  #checkTime(): void {
+    if (!this.#isMajorityRight) return;
+    for (const { service } of this.#cluster.programs()) {
+      const aheadMs = (service as DhtNode).clusterTime.getConfirmed() - this.#sim.clock.wallNow();
+      if (aheadMs > CLOCK_TOLERANCE_MS) this.#sim.fail(`a node confirmed a time that is ${aheadMs} ms ahead`);
+    }
+  }
+
+  async #checkSmallKeys(): Promise<void> {
+    const isCertain = (name: string): boolean => this.#values.get(name) !== ABSENT || !this.#records.mayBeLost(name);
+    for (const [name, expected] of this.#values) {
+      const read = await this.#pickRegisters().get({ name, consistency: 'linearizable', wantBody: true });
+      const actual = read.kind === 'found' ? String(read.body) : read.kind === 'absent' ? ABSENT : read.code;
+      if (actual !== expected && !(actual === LOST && this.#records.mayBeLost(name)))
+        this.#sim.fail(`reading "${name}" gave ${actual} instead of ${expected}`);
+      const hasRecord = this.#cluster.programs().some(({ store }) => store.getSummary(objectKey(name, KEY_BITS)));
+      if (!hasRecord && this.#isMajorityRight) this.#sim.fail(`the tombstone of "${name}" was purged early`);
+    }
+    const request = { prefix: 'k', delimiter: null, limit: 100, cursor: null };
+    const page = await this.#pickRegisters().list({ ...request, records: 'all', includesCorrupt: true });
+    const listed =
+      page.kind === 'page'
+        ? page.objects
+            .map(({ name }) => name)
+            .filter(isCertain)
+            .join()
+        : page.code;
+    const existing = SMALL_KEYS.filter((name) => this.#values.get(name) !== ABSENT).join();
+    if (listed !== existing) this.#sim.fail(`the listing gave ${listed} instead of ${existing}`);
+  }
+
   async #checkReads(): Promise<void> {
+    this.#checkChunks();
+    this.#checkTime();
+    await this.#checkSmallKeys();
     for (const object of this.#objects) {
       const { names, size, lostAt, chunkBytes } = object;
       const name = pick(this.#random, names);
       const failure = await this.#read(object, name, { offset: 0, length: size });
+      if (failure === LOST && this.#records.mayBeLost(name)) continue;
       if (lostAt === null) {
         if (failure !== null && !object.needsRebuild)
           this.#sim.fail(`"${name}" can't be read although each chunk is intact somewhere: ${failure}`);
         continue;
       }
-      if (failure !== 'DHT_ERR_DATA_LOST') this.#sim.fail(`reading the lost "${name}" gave ${failure ?? 'no error'}`);
+      if (failure !== LOST) this.#sim.fail(`reading the lost "${name}" gave ${failure ?? 'no error'}`);
       const offset = lostAt < chunkBytes ? chunkBytes : 0;
       const rangeFailure = await this.#read(
         object,
@@ -276,26 +479,64 @@ class DamageRun {
     return offset === range.offset + range.length ? null : 'too few bytes';
   }
 
-  /** Waits until every object that has no lost chunk is intact, in one shared file, on each of its replicas. */
+  /** Waits until everything that is not lost is intact on each of its replicas. */
   async #waitForRepair(): Promise<void> {
-    const findProblems = (): readonly string[] =>
-      this.#objects
-        .filter(({ lostAt }) => lostAt === null)
-        .flatMap((object) => this.#findReplicas(object).flatMap((node) => describeProblem(node, object) ?? []));
-    if (!(await this.#sim.waitUntil(() => this.#sim.hasFailed() || findProblems().length === 0, TIMEOUT_MS, 200)))
-      this.#sim.fail(`not repaired: ${findProblems().join('; ')}`);
+    const deadlineMs = this.#sim.clock.nowMs() + TIMEOUT_MS;
+    for (let problems = await this.#findProblems(); problems.length > 0; problems = await this.#findProblems()) {
+      if (this.#sim.clock.nowMs() > deadlineMs) this.#sim.fail(`not repaired: ${problems.join('; ')}`);
+      if (this.#sim.hasFailed()) return;
+      await this.#sim.clock.sleep(300);
+    }
+    this.#records.markRepaired((name) => this.#findReplicas(name));
+    this.#lossyNodes.clear();
+  }
+
+  /** Loading a record does the scrub's work. */
+  async #findProblems(): Promise<readonly string[]> {
+    const problems = this.#objects
+      .filter((object) => object.lostAt === null && !this.#mayLackRecord(object))
+      .flatMap((object) => this.#findReplicas(object.names[0]).flatMap((node) => describeProblem(node, object) ?? []));
+    const names = [...SMALL_KEYS, ...this.#objects.flatMap((object) => object.names)];
+    for (const name of names.filter((candidate) => !this.#records.mayBeLost(candidate))) {
+      const key = objectKey(name, KEY_BITS);
+      const versions = new Set<string>();
+      for (const node of this.#findReplicas(name)) {
+        const store = node.instance()?.store;
+        const summary = store?.getSummary(key) ?? null;
+        versions.add(summary?.bodyId ?? ABSENT);
+        if (summary !== null && summary.kind !== 'none')
+          await store?.load(key, summary).catch(() => problems.push(`the record of "${name}" on ${node.name}`));
+      }
+      if (versions.size > 1) problems.push(`the replicas of "${name}" differ`);
+    }
+    return problems;
   }
 
   async #waitForQuiescence(): Promise<void> {
     await this.#sim.clock.sleep(1_000);
-    if (!(await this.#sim.waitUntil(() => this.#cluster.isQuiescent(), TIMEOUT_MS, 50)))
+    const isSettled = (): boolean => {
+      this.#checkTime();
+      return !this.#isPredictable || this.#cluster.isQuiescent();
+    };
+    if (!(await this.#sim.waitUntil(isSettled, TIMEOUT_MS, 50)))
       throw new Error(`The cluster is not quiescent: ${this.#cluster.describeInstability() ?? ''}`);
+    if (!this.#isPredictable) throw new UnpredictableLoss();
+    for (const node of this.#cluster.nodes()) {
+      const nodeId = assertDefined(node.instance(), 'a running node').status().nodeId;
+      if (nodeId !== (this.#nodeIds.get(node) ?? nodeId)) {
+        this.#count('rebuilt node');
+        this.#records.damageAll(node);
+      }
+      this.#nodeIds.set(node, nodeId);
+    }
   }
 
-  #findReplicas({ names: [name = ''] }: StoredObject): readonly SimNode[] {
+  #findReplicas(name: string): readonly SimNode[] {
     const layout = assertDefined(this.#cluster.newestLayout(), 'a layout');
     const { all } = findReplicaSets(layout, getNamePosition(name, KEY_BITS));
-    return this.#cluster.nodes().filter((node) => all.some((nodeId) => nodeId === node.currentId()));
+    return this.#cluster
+      .nodes()
+      .filter((node) => all.some((nodeId) => nodeId === (node.instance()?.status().nodeId ?? this.#nodeIds.get(node))));
   }
 
   #pickRegisters(): Registers {
@@ -303,8 +544,13 @@ class DamageRun {
   }
 
   #count(event: string): void {
+    this.#sim.note('run', event);
     this.counts[event] = (this.counts[event] ?? 0) + 1;
   }
+}
+
+function put(): RegisterChange {
+  return decidePut({ condition: { kind: 'none' }, contentType: '', meta: [] }, null);
 }
 
 function describeProblem(node: SimNode, { names, bodyId, restoredNodes }: StoredObject): string | null {
@@ -315,16 +561,21 @@ function describeProblem(node: SimNode, { names, bodyId, restoredNodes }: Stored
     return storedId === null || store?.hasBody(key, storedId) !== true;
   });
   const paths = findBodyPaths(node, bodyId);
-  const subject = `"${names[0] ?? ''}" on ${node.name}`;
+  const subject = `"${names[0]}" on ${node.name}`;
   if (missingName !== undefined || paths.length < names.length) return `${subject} is incomplete`;
   if (!paths.every((path) => node.disk.isIntact(path))) return `${subject} is corrupt`;
   if (restoredNodes.has(node)) return null;
   return findBodyFiles(node, bodyId).length > 1 ? `the copies of ${subject} do not share a file` : null;
 }
 
-function createCluster(sim: Simulation, chunkBytes: number): SimCluster {
-  const { store, keyRepair, corruptions } = NODE_TUNING;
-  const startInstance = createDhtInstance({
+function createCluster(
+  sim: Simulation,
+  chunkBytes: number,
+  checkpointBytes: number,
+  onSalvaged: SalvageListener,
+): SimCluster {
+  const { store, keyRepair, corruptions, tombstoneGc } = NODE_TUNING;
+  const startNode = createDhtInstance({
     ring: { keyBits: KEY_BITS, replicas: 3, tokensPerNode: 2, candidatesPerToken: 2 },
     tuning: {
       ...NODE_TUNING,
@@ -332,9 +583,16 @@ function createCluster(sim: Simulation, chunkBytes: number): SimCluster {
       bodies: { ...BODY_LIMITS, inlineBytesMax: 1024, chunkBytes, lingerMs: 50 },
       store: {
         ...store,
-        segmentBytes: 2 ** 16,
+        segmentBytes: 2 ** 14,
+        // Damage takes effect at once.
+        recordCacheBytes: 0,
+        maintenance: { ...store.maintenance, checkpointBytes },
         space: { ...store.space, ballastBytes: 4096, ballastChunkBytes: 1024 },
       },
+      bodySweeper: { intervalMs: 1_000, intervalMaxMs: 4_000, callTimeoutMs: 3_000 },
+      corruptLogStartup: { waitMs: 2_000, retryMs: 500, callTimeoutMs: 500 },
+      // Only a wrong clock makes a tombstone old enough.
+      tombstoneGc: { ...tombstoneGc, minSinceAcceptMs: 100, staggerMs: 500, passDurationMs: 2_000 },
       scrub: { passDurationMs: 4_000, chunkDelayMs: 1, saveIntervalMs: 1_000 },
       corruptions: { ...corruptions, delayMaxMs: 4_000 },
       keyRepair: { ...keyRepair, delayMaxMs: 4_000 },
@@ -344,6 +602,7 @@ function createCluster(sim: Simulation, chunkBytes: number): SimCluster {
     getVersions: () => PROTOCOL_VERSIONS,
     rules: ALL_RULES,
   });
+  const startInstance = salvageOnFailure(startNode, onSalvaged);
   const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
   const diskLatencies = { syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0.5 } };
   return new SimCluster({ sim, network, startInstance }, { disk: { capacityBytes: 2 ** 30, ...diskLatencies } });

@@ -259,9 +259,9 @@ export class SimDisk {
     return [...this.#corruptPaths].some((path) => path.includes(pathPart));
   }
 
-  /** Returns the current contents synchronously, for tests. */
-  snapshot(): ReadonlyMap<string, Buffer> {
-    const paths = [...this.#entries.keys()].sort();
+  /** Returns the current contents of the files whose path contains `pathPart`. */
+  snapshot(pathPart = ''): ReadonlyMap<string, Buffer> {
+    const paths = [...this.#entries.keys()].filter((path) => path.includes(pathPart)).sort();
     return new Map(paths.map((path) => [path, this.#entries.get(path)?.read(0, Infinity) ?? Buffer.alloc(0)]));
   }
 

@@ -4,6 +4,7 @@
  * reruns every Nth full-node seed and compares the trace digests to detect nondeterminism.
  */
 import { spawn } from 'node:child_process';
+import { randomInt } from 'node:crypto';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import {
@@ -25,6 +26,9 @@ const SEEDS_PER_PROGRESS_LINE = 25;
 const MAX_FAILED_SEEDS = 10;
 /** Number of seeds between progress lines when a single component is simulated. */
 const COMPONENT_BATCH_SIZE = 1_000;
+/** Above the seeds that development and CI have already run. */
+const RANDOM_SEED_MIN = 1_000_000;
+const RANDOM_SEED_MAX = 1_000_000_000;
 
 /** Results for a range of seeds. */
 interface BatchResult {
@@ -75,7 +79,8 @@ async function runComponentBatch(component: Component, from: number, seeds: numb
       Math.min(COMPONENT_BATCH_SIZE, seeds - done),
       MAX_FAILED_SEEDS,
       (seed, violation) => {
-        console.log(`seed ${seed} of ${component} FAILED\n  ${violation}`);
+        const replay = `npm run sim:swarm -- --part ${component} --from ${seed} --seeds 1`;
+        console.log(`seed ${seed} of ${component} FAILED (replay: ${replay})\n  ${violation}`);
       },
     );
     totals = addComponentTotals(totals, chunk);
@@ -140,7 +145,7 @@ const USAGE = `Usage: npm run sim:swarm -- [--seeds 100] [OPTION...]
 
 Runs many seeds, each with its own fault mix, and prints the failures. Exits with code 1 if a seed fails.
   --seeds 100       number of seeds
-  --from 1          first seed
+  --from 1          first seed, or "random"
   --jobs 1          number of parallel processes
   --part NAME       simulate one component: ${COMPONENTS.join(', ')}
   --twice 0         rerun every Nth seed and compare digests (0 disables)
@@ -160,11 +165,13 @@ const component = values.part === undefined ? null : COMPONENTS.find((name) => n
 if (component === undefined)
   exitWithUsage(USAGE, `unknown component "${String(values.part)}"; expected one of: ${COMPONENTS.join(', ')}`);
 const [from, seeds, jobs, twice] = [
-  Number(values.from),
+  values.from === 'random' ? randomInt(RANDOM_SEED_MIN, RANDOM_SEED_MAX) : Number(values.from),
   Number(values.seeds),
   Number(values.jobs),
   Number(values.twice),
 ];
+if (![from, seeds, jobs, twice].every(Number.isSafeInteger)) exitWithUsage(USAGE, 'expected an integer');
+if (values.from === 'random') console.log(`first seed: ${from} (repeat with --from ${from})`);
 const startedSeconds = process.uptime();
 
 async function runAll(): Promise<BatchResult> {

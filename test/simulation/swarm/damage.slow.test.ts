@@ -5,10 +5,10 @@
 import { expect, test } from '@jest/globals';
 import { runDamageSimulation } from '../harness/damage-run.ts';
 
-const SEEDS = [1, 3, 11, 26];
+const SEEDS = [1, 3, 7, 11, 26];
 
 test.each(SEEDS)(
-  'an object survives while each chunk is intact somewhere, for seed %i',
+  'damage stays local, for seed %i',
   async (seed) => {
     expect((await runDamageSimulation(seed)).violation).toBeNull();
   },
