@@ -16,7 +16,7 @@ export const MUTANTS: readonly Mutant[] = [
     [['the status names lost objects to anyone', ' && maySeeObjectNames(context)', '']],
   ),
   ...createMutants('src/maintenance/fsck/discard.ts', LOST_TESTS, [
-    ['a discard bypasses GOVERNANCE retention', "guard, 'none')", "guard, 'governance')"],
+    ['a discard bypasses GOVERNANCE retention', "guard, 'lost')", "guard, 'governance')"],
     ['a discard ignores a pending lock', "change?.kind === 'protect' &&", 'false &&'],
     ['an intact version is discarded', "return kind === 'body-lost';", 'return true;'],
     [

@@ -9,7 +9,7 @@ export const MUTANTS: readonly Mutant[] = [
       ['an unversioned delete is rejected', 'run(guard, true)', 'run(guard, false)'],
       ['a delete marker is accepted', 'run(guard, false)', 'run(guard, true)'],
       ['a version delete is rejected', 'freesSpace: true', 'freesSpace: false'],
-      ['revoking access to an object is rejected', '{ plan, event, freesSpace,', '{ plan, event,'],
+      ['revoking access to an object is rejected', '{ plan, event, target, freesSpace,', '{ plan, event, target,'],
     ],
   ),
   ...createMutants(

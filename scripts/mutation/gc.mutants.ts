@@ -111,7 +111,7 @@ export const MUTANTS: readonly Mutant[] = [
         'upload.bucketId === (bucketId ?? (await this.#deps.buckets.find(bucket))?.id)',
         'true',
       ],
-      ['a full disk rejects an abort', 'freesSpace: true', 'freesSpace: false'],
+      ['a full disk rejects an abort', 'freesSpace: true, }); if (bucket.id', 'freesSpace: false, }); if (bucket.id'],
       ['the digests of a multipart object are stored in plaintext', '...protectDigests(digests, cipher)', ''],
     ],
   ),

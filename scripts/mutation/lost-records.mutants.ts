@@ -21,7 +21,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/transaction/transaction.ts', MODEL, [
     [
       'a write replaces a lost head that may be locked',
-      "if (this.#bucket.versioning !== 'off') throw new RecordLostError(lost);",
+      "if (this.#bucket.versioning !== 'off') return await this.#commitBehindLost(lost, onConflict);",
       '',
     ],
     [
@@ -29,7 +29,26 @@ export const MUTANTS: readonly Mutant[] = [
       "await this.#reloadBucket(); if (this.#bucket.versioning !== 'off')",
       "if (this.#bucket.versioning !== 'off')",
     ],
-    ['a conditional write replaces a lost head', '|| this.#request.replacesLost !== true', ''],
+    ['a conditional write replaces a lost head', 'if (this.#request.replacesLost !== true) throw error;', ''],
+    ['a row is deleted although the lost head may have locked it', '(bucket.objectLock !== null ||', '('],
+    ['lifecycle trusts tags that the lost head may have changed', '|| target.needsVerifiedRow === true', ''],
+    [
+      'a version that is promoted during its deletion stays',
+      'return (await this.#retry(onConflict)) ?? commit;',
+      'return commit;',
+    ],
+  ]),
+  ...createMutants('src/model/transaction/lost-head.ts', MODEL, [
+    ['the pending changes of a lost head are ignored', 'lost.hasWork !== true &&', ''],
+    ['the row of a promoted version is trusted', 'newest === null || newest.seq <= version.seq', 'newest === null'],
+    ['a row is deleted after a concurrent lock', '|| !equalBallots(record.version, register.record.version)', ''],
+  ]),
+  ...createMutants('src/model/transaction/plans.ts', MODEL, [
+    ['a client deletes a version whose lock is lost', "bucket.objectLock !== null && bypass !== 'lost'", 'false'],
+    ['a completed upload with a lost row is aborted', 'if (users > 0) throw createNoSuchUploadError();', ''],
+  ]),
+  ...createMutants('src/model/transaction/key-registers.ts', MODEL, [
+    ['parts are collected that a lost version may use', 'if (isLostVersion(version)) return null;', ''],
   ]),
   ...createMutants('src/model/objects/object-reader.ts', MODEL, [
     ['a stale ACL applies behind a lost head', 'withProtection(version, { acl: null })', 'version'],

@@ -72,7 +72,7 @@ export const MUTANTS: readonly Mutant[] = [
         "context.bucket.versioning !== 'off';",
         "context.bucket.versioning === 'enabled';",
       ],
-      ['a row is taken for a version with another ID', 'version?.id === id ? version : null', 'version'],
+      ['a row is taken for a version with another ID', 'version?.id === id ||', 'true ||'],
       [
         'a self-copy restores replaced tags or permissions',
         'JSON.stringify(found.protection) === JSON.stringify(source.version.protection)',

@@ -34,7 +34,7 @@ export async function loadUnlessCorrupt(
 export async function describeCorruptRecord(
   store: Pick<RegisterStore, 'describeBody'>,
   key: ObjectKey,
-  { kind, version, bodyId, isHidden }: RegisterSummary,
+  { kind, version, bodyId, isHidden, hasWork }: RegisterSummary,
 ): Promise<ObjectRecord> {
   const base = { version, ops: [], historyWatermark: version };
   if (kind === 'tombstone') return { kind, ...base };
@@ -48,5 +48,6 @@ export async function describeCorruptRecord(
     createdMs: getBallotWallMs(version),
     value: CORRUPT_COPY_VALUE,
     ...(isHidden && { isHidden }),
+    ...(hasWork && { hasWork }),
   };
 }

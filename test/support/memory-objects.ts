@@ -140,7 +140,7 @@ export class MemoryObjects implements Registers {
   loseRecord(name: string): void {
     const entry = this.entries.get(name);
     assert(entry?.record.kind === 'object', 'only a live record can be lost');
-    const rest = { ops: [], historyWatermark: entry.record.version, contentType: '', meta: [], hasWork: false };
+    const rest = { ops: [], historyWatermark: entry.record.version, contentType: '', meta: [] };
     this.entries.set(name, { ...entry, record: toLostRecord({ ...entry.record, ...rest }) });
   }
 

@@ -1,12 +1,13 @@
 /**
- * Placeholders for a record that cannot be read. They carry what the index knows about it: its version, whether it is
- * hidden, and its body if that is intact. Their values are not JSON, so no release can mistake them for an object.
+ * Placeholders for a record that cannot be read. They carry what the index knows about it: its version, its flags,
+ * and its body if that is intact. Their values are not JSON, so no release can mistake them for an object.
  *
  * A *corrupt copy* describes one replica, appears only in replies, and is never stored. A *lost record* means that no
  * replica can read the value. It is stored only when a rebalance must move it. Source: protocol#lost-records.
  */
+import { getBallotWallMs, type Ballot } from './ballot.ts';
 import { DhtError } from './error-catalog.ts';
-import type { LiveRecord, ObjectRecord } from './stored-object.ts';
+import { describeEmptyBody, type LiveRecord, type ObjectRecord } from './stored-object.ts';
 
 export const CORRUPT_COPY_VALUE = '\0corrupt';
 const LOST_RECORD_VALUE = '\0lost';
@@ -35,6 +36,19 @@ export function isLostRecord(record: ObjectRecord | null | undefined): boolean {
 
 export function toLostRecord(corruptCopy: LiveRecord): LiveRecord {
   return { ...corruptCopy, value: LOST_RECORD_VALUE };
+}
+
+/** Returns a lost record of which only the version is known. */
+export function describeUnreadableRecord(version: Ballot): LiveRecord {
+  const base = { version, ops: [], historyWatermark: version, createdMs: getBallotWallMs(version) };
+  return {
+    kind: 'object',
+    ...base,
+    body: describeEmptyBody(version),
+    contentType: '',
+    meta: [],
+    value: LOST_RECORD_VALUE,
+  };
 }
 
 export function isDataLost(error: unknown): boolean {

@@ -12,6 +12,7 @@ import { KEEP, type Registers, type StagedBody, type UpdateRequest } from '../..
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import type { Ciphers, ObjectCipher } from '../../model/encryption/object-cipher.ts';
+import { isLostVersion } from '../../model/records/lost-versions.ts';
 import type { ObjectVersion } from '../../model/records/object-version.ts';
 import { formatRowName, toVersionRow } from '../../model/records/row-names.ts';
 import { getLiveRecord, KeyRegisters } from '../../model/transaction/key-registers.ts';
@@ -73,7 +74,8 @@ export async function adoptCopy(
   const { head } = await key.readHead();
   const seq = await findSeq(key, head, await findBucket(deps.buckets, name), request.versionId);
   const row = formatRowName(name, toVersionRow(seq));
-  if (head.current?.seq !== seq) rejectLostRecord(await probeRecord(deps.registers, row));
+  if (head.current?.seq !== seq || isLostVersion(head.current))
+    rejectLostRecord(await probeRecord(deps.registers, row));
   const holder = await locateVersion(key, seq);
   if (holder === null) throw createNotFoundError();
   const { version } = holder;

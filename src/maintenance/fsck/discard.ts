@@ -13,7 +13,7 @@ import type { Clock } from '../../common/ports/clock.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import type { Quotas } from '../../model/buckets/quotas.ts';
-import { describeLostHead } from '../../model/records/lost-versions.ts';
+import { describeLostHead, isLostVersion } from '../../model/records/lost-versions.ts';
 import type { Version } from '../../model/records/object-version.ts';
 import { decodeVersionRow, encodeHead } from '../../model/records/record-codec.ts';
 import { EMPTY_HEAD, type Head } from '../../model/records/records.ts';
@@ -97,8 +97,10 @@ class Discard {
     const snapshot = await this.#key.readHead();
     const seq = await findSeq(this.#key, snapshot.head, this.#bucket, versionId);
     const row = formatRowName(name, toVersionRow(seq));
-    const isCurrent = snapshot.head.current?.seq === seq;
-    const rowHealth = isCurrent ? null : await probeRecord(registers, row);
+    const { current } = snapshot.head;
+    const isCurrent = current?.seq === seq;
+    const rowHealth = isCurrent && !isLostVersion(current) ? null : await probeRecord(registers, row);
+    if (isCurrent && rowHealth !== null && rowHealth.kind !== 'intact') return await this.#discardVersion(current);
     if (rowHealth?.kind === 'record-lost') return await this.#discardRow(snapshot.head, seq, rowHealth.record);
     const holder = await locateVersion(this.#key, seq);
     if (holder === null) throw createNotFoundError();
@@ -133,20 +135,23 @@ class Discard {
   }
 
   /** The plan of an ordinary deletion checks the lock, and no permission bypasses it here. */
-  async #discardVersion({ id, seq }: Version): Promise<Outcome> {
+  async #discardVersion(victim: Version): Promise<Outcome> {
+    const { id, seq } = victim;
+    const isLockLost = isLostVersion(victim);
     const { name, isDryRun } = this.#request;
     const guard: Guard = function* (version) {
-      if (version?.seq !== seq) throw createChangedError();
+      if (version?.seq !== seq || isLostVersion(version) !== isLockLost) throw createChangedError();
       yield* [];
     };
     let change = null as Change | null;
     const plan: TransactionRequest['plan'] = function* (context) {
-      change = yield* planDeleteVersion(context, id, guard, 'none');
+      change = yield* planDeleteVersion(context, id, guard, 'lost');
       return isDryRun ? null : change;
     };
     const request = { name, bucket: this.#bucket, plan, event: null, freesSpace: true };
     releaseDestroyed(this.#deps.quotas, name, await this.#deps.transactions.run(request));
-    return { versionId: id, discarded: 'version', current: describeCurrent(change), isLockUnknown: false };
+    const isLockUnknown = isLockLost && this.#bucket.objectLock !== null;
+    return { versionId: id, discarded: 'version', current: describeCurrent(change), isLockUnknown };
   }
 
   /** A lock that the head has committed, but that has not reached the row, is still known. */

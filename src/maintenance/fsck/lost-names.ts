@@ -10,7 +10,7 @@ import { VersionRowScanner } from '../../model/objects/noncurrent-versions.ts';
 import type { Version } from '../../model/records/object-version.ts';
 import { parseRowName } from '../../model/records/row-names.ts';
 import { formatVersionId, invertSeq, NULL_VERSION_ID, type Seq } from '../../model/records/seq.ts';
-import { KeyRegisters } from '../../model/transaction/key-registers.ts';
+import { KeyRegisters, usesUpload } from '../../model/transaction/key-registers.ts';
 import { findRowUpload, parsePartName } from '../../model/uploads/upload-records.ts';
 
 type Subject = Pick<LostItemJson, 'kind' | 'bucket' | 'key' | 'versionId' | 'uploadId' | 'partNumber'>;
@@ -46,14 +46,12 @@ async function findSubject(registers: Registers, name: string): Promise<Subject>
     return { ...subject, kind: 'object', versionId };
   }
   if (upload === null) return { ...subject, kind: row.table === 'events' ? 'events' : 'object' };
-  const usesUpload = (version: Version | null): boolean =>
-    version?.kind === 'object' && version.content.data.kind === 'upload' && version.content.data.uploadId === upload.id;
   const findVersion = async (): Promise<Version | null> => {
-    if (head === null || usesUpload(head.current)) return head?.current ?? null;
+    if (head === null || usesUpload(head.current, upload.id)) return head?.current ?? null;
     const options = { below: null, getLimit: () => 100, readAhead: null, includesLost: true };
     let count = 0;
     for await (const version of new VersionRowScanner(registers).scan(key.name, head, options)) {
-      if (usesUpload(version)) return version;
+      if (usesUpload(version, upload.id)) return version;
       if (++count === MAX_SCANNED_VERSIONS) break;
     }
     return null;

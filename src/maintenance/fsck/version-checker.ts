@@ -15,6 +15,7 @@ import { isLegacySalt } from '../../model/encryption/legacy-ctr.ts';
 import type { Ciphers } from '../../model/encryption/object-cipher.ts';
 import { verifyContent } from '../../model/records/content-mac.ts';
 import type { ObjectContent, Version } from '../../model/records/object-version.ts';
+import { isLostVersion } from '../../model/records/lost-versions.ts';
 import { decodeVersionRow } from '../../model/records/record-codec.ts';
 import { overlayPending } from '../../model/records/records.ts';
 import { formatRowName, toVersionRow } from '../../model/records/row-names.ts';
@@ -91,7 +92,8 @@ export class VersionChecker {
   /** Yields the checks, always in the same order. They may run concurrently. */
   async *listChecks(): AsyncGenerator<Check, void, void> {
     const version = this.#version;
-    if (version.kind !== 'object') return yield this.#createCheck(0, () => this.#checkRecord(this.#holder));
+    if (version.kind !== 'object' || isLostVersion(version))
+      return yield this.#createCheck(0, () => this.#checkRecord(this.#holder));
     const { content } = version;
     yield this.#createCheck(0, () => this.#checkKey(content));
     const { data, size } = content;
@@ -259,7 +261,7 @@ export async function locateVersion(
 ): Promise<(Register & { readonly version: Version }) | null> {
   const { head, found } = await key.readHead();
   if (found === null || head.current === null) return null;
-  if (head.current.seq === seq) return { name: key.name, found, version: head.current };
+  if (head.current.seq === seq && !isLostVersion(head.current)) return { name: key.name, found, version: head.current };
   const row = toVersionRow(seq);
   const stored = await key.readRow(row);
   const version = stored && overlayPending(head, row, decodeVersionRow(stored.record).version);

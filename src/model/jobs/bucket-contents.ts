@@ -1,7 +1,9 @@
 /** Reads a bucket's keys with their versions, and its open uploads, from this node's replicas or from the cluster. */
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { describeUnreadableRecord, isLostRecord } from '../../common/domain/lost-record.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
-import type { LocalReplica, Span } from '../../common/ports/local-replica.ts';
+import type { LocalEntry, LocalReplica, Span } from '../../common/ports/local-replica.ts';
+import { describeLostHead } from '../records/lost-versions.ts';
 import type { Version } from '../records/object-version.ts';
 import { decodeHead, decodeVersionRow } from '../records/record-codec.ts';
 import { overlayPending, type Head } from '../records/records.ts';
@@ -12,7 +14,7 @@ import type { JobMetrics } from './job-metrics.ts';
 import { NAME_COST, type Throttle } from './throttle.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 
-/** Yields the records under a prefix whose names follow `after`, in order, including hidden ones. */
+/** Yields the records under a prefix whose names follow `after`, in order, including hidden and lost ones. */
 export type RecordSource = (prefix: string, after: string | null) => AsyncGenerator<NamedRecord, void>;
 
 export interface KeyContents {
@@ -28,14 +30,17 @@ const LOAD_CONCURRENCY = 16;
 /** The cost of finding where a prefix starts. */
 const SEEK_COST = 1 / 8;
 
-/** Reads the local records in these spans, skipping any that are damaged. */
+/** Reads the local records in these spans. One that cannot be read is yielded as lost. */
 export function createLocalSource(
   { localReplica, metrics }: { readonly localReplica: LocalReplica; readonly metrics: JobMetrics },
   getSpans: () => readonly Span[],
   throttle: Throttle,
 ): RecordSource {
-  const load = async (name: string): Promise<NamedRecord | null> => {
-    const record = await localReplica.load(name).catch((error: unknown) => metrics.recordFailure('usage', null, error));
+  const load = async ({ name, version }: LocalEntry): Promise<NamedRecord | null> => {
+    const record = await localReplica.load(name).catch((error: unknown) => {
+      metrics.recordFailure('usage', null, error);
+      return describeUnreadableRecord(version);
+    });
     return record ? { name, record } : null;
   };
   return async function* (prefix, first) {
@@ -45,7 +50,7 @@ export function createLocalSource(
       const spans = getSpans();
       const owned = entries.filter(({ position }) => spans.some(([start, end]) => position >= start && position < end));
       for (let at = 0; at < owned.length; at += LOAD_CONCURRENCY)
-        for (const loaded of await Promise.all(owned.slice(at, at + LOAD_CONCURRENCY).map(({ name }) => load(name))))
+        for (const loaded of await Promise.all(owned.slice(at, at + LOAD_CONCURRENCY).map(load)))
           if (loaded !== null) yield loaded;
       metrics.recordScanned(owned.length);
       await throttle(
@@ -56,7 +61,7 @@ export function createLocalSource(
   };
 }
 
-/** Reads all chosen records, except lost ones. The source throws DhtError if a token range lacks a quorum. */
+/** Reads all chosen records. The source throws DhtError if a token range lacks a quorum. */
 export function createClusterSource(registers: Pick<Registers, 'list'>, throttle: Throttle): RecordSource {
   return async function* (prefix, after) {
     const from = after === null ? null : { name: after, isInclusive: false };
@@ -68,7 +73,7 @@ export function createClusterSource(registers: Pick<Registers, 'list'>, throttle
         limit: MAX_LIST_PAGE_SIZE,
         includesHidden: true,
       },
-      'skip',
+      'include',
     )) {
       yield record;
       await throttle(1);
@@ -86,7 +91,7 @@ export async function* readKeys(
   for await (const { name, record } of source(`${bucket}/`, after)) {
     // A record without a value was written directly to the registers, and is not an object of the model.
     if (record.value === undefined) continue;
-    const head = decodeHead(record);
+    const head = isLostRecord(record) ? describeLostHead({ ...record, isHidden: false }, true) : decodeHead(record);
     yield { name, head, versions: rows.readVersions(name, head) };
   }
 }
@@ -98,7 +103,7 @@ export async function* readUploads(
   after: string | null,
 ): AsyncGenerator<{ readonly name: string; readonly upload: Upload | null }> {
   for await (const { name, record } of source(`${getTablePrefix('upload')}${bucket}/`, after))
-    yield { name, upload: decodeOpenUpload(name, record) };
+    yield { name, upload: isLostRecord(record) ? null : decodeOpenUpload(name, record) };
 }
 
 /** One pass over a bucket's version rows. They are ordered like the heads, so this is a merge join. */
@@ -122,6 +127,7 @@ class VersionRows {
     if (this.#rows === null) await this.#advance(prefix);
     while (this.#next !== null && compareNames(this.#next.name, prefix) < 0) await this.#advance(prefix);
     for (; this.#next?.name.startsWith(prefix) === true; await this.#advance(prefix)) {
+      if (isLostRecord(this.#next.record)) continue;
       const stored = decodeVersionRow(this.#next.record).version;
       // The current version can also have a row.
       const version = stored.seq < current.seq ? overlayPending(head, toVersionRow(stored.seq), stored) : null;

@@ -19,6 +19,7 @@ import {
 } from '../buckets/lifecycle-rules.ts';
 import type { Quotas } from '../buckets/quotas.ts';
 import { getDeletionEvent } from '../objects/objects.ts';
+import { isLostVersion } from '../records/lost-versions.ts';
 import { isLocked, type Version } from '../records/object-version.ts';
 import { formatRowName, toVersionRow } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
@@ -88,11 +89,16 @@ export class CandidateFinder {
     const object = describeVersion(this.#name, version);
     if (successor === null) {
       this.#successor = version;
-      const isDue = version.kind === 'object' && isCurrentVersionDue(this.#rules, object, false, this.#time);
+      const isDue =
+        version.kind === 'object' &&
+        !isLostVersion(version) &&
+        isCurrentVersionDue(this.#rules, object, false, this.#time);
       return isDue ? { version, successor: null } : null;
     }
     this.#isOnlyVersion = false;
-    const required = newerVersionsRequired(this.#rules, object, successor.modifiedMs, this.#time);
+    const required = isLostVersion(successor)
+      ? Infinity
+      : newerVersionsRequired(this.#rules, object, successor.modifiedMs, this.#time);
     if (this.#newerNoncurrent >= required && !isLocked(version, this.#time.nowMs, false))
       return { version, successor: successor.seq };
     this.#successor = version;
@@ -145,6 +151,7 @@ export class Lifecycle {
         plan: (context) =>
           isExpiration ? planDelete(context, guard, null) : planDeleteVersion(context, version.id, guard, 'none'),
         event: { type: (change) => `LifecycleExpiration:${getDeletionEvent(change)}`, principal: null },
+        target: successor === null ? null : { versionId: version.id, needsVerifiedRow: true },
         freesSpace: !isExpiration || bucket.versioning !== 'enabled',
       }),
     );
@@ -197,6 +204,8 @@ export class Lifecycle {
     const { head, bucket: planned } = context;
     // The ID "null" may belong to a newer version by now.
     if (version?.seq !== candidate.version.seq || head.current === null || planned === null) throw createNotDueError();
+    // The tags and age of a lost version are unknown.
+    if (isLostVersion(version)) throw createNotDueError();
     const bucket = yield* read(() => this.#deps.buckets.findUncached(planned.name));
     // The versioning state decides whether an expiration destroys the object.
     if (bucket?.id !== planned.id || bucket.versioning !== planned.versioning) throw createNotDueError();
@@ -212,10 +221,12 @@ export class Lifecycle {
     }
     // While the successor exists, this version has been noncurrent ever since the successor was created.
     const successor = yield* findBySeq(head, candidate.successor);
-    if (successor === null) throw createNotDueError();
+    if (successor === null || isLostVersion(successor)) throw createNotDueError();
     const required = newerVersionsRequired(bucket.lifecycle, object, successor.modifiedMs, this.getTime());
+    // Behind a lost head, the newest row may be the current version.
+    const margin = isLostVersion(head.current) && required > 0 ? 1 : 0;
     const between = { name, above: version.seq, below: head.current.seq };
-    if (!(yield* read(() => this.#hasVersionsBetween(between, required)))) throw createNotDueError();
+    if (!(yield* read(() => this.#hasVersionsBetween(between, required + margin)))) throw createNotDueError();
   }
 
   async #hasVersionsBetween(range: { name: string; above: Seq; below: Seq }, required: number): Promise<boolean> {

@@ -7,12 +7,20 @@ import { LRUCache } from 'lru-cache';
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
+import { ignoreLost } from '../../common/domain/lost-record.ts';
 import { KEEP, type RegisterChange, type Registers, type RegisterState } from '../../common/domain/register-update.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { decodeHead, decodeRow, encodeHead, encodeRow } from '../records/record-codec.ts';
-import { isBuiltIn, isInBucket, type EventSegment, type Head, type OutboxEvent } from '../records/records.ts';
+import {
+  EMPTY_HEAD,
+  isBuiltIn,
+  isInBucket,
+  type EventSegment,
+  type Head,
+  type OutboxEvent,
+} from '../records/records.ts';
 import { formatRowName, getTablePrefix, parseRowName } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
 import { toSeq, type Seq } from '../records/seq.ts';
@@ -181,7 +189,8 @@ export class Outbox {
    * it began.
    */
   async #readBatch(key: KeyRegisters, from: SegmentBound): Promise<Batch> {
-    const snapshot = await key.readHead();
+    // A lost head does not hold back the segments.
+    const snapshot = (await key.readHead().catch(ignoreLost)) ?? { head: EMPTY_HEAD, found: null };
     const listed = await this.#listSegments(key.name, from);
     if (snapshot.found === null) {
       const lastId = listed.at(-1)?.id;

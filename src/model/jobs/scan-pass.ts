@@ -3,7 +3,7 @@
  * local records, bucket by bucket, and needs a quorum only to act. Source: protocol#objects.
  */
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { isDataLost } from '../../common/domain/lost-record.ts';
+import { ignoreLost, isDataLost } from '../../common/domain/lost-record.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -11,6 +11,7 @@ import type { LocalReplica, Span } from '../../common/ports/local-replica.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { StorageAmount } from '../buckets/bucket.ts';
 import { addAmounts, NO_STORAGE } from '../buckets/usage.ts';
+import { isLostVersion } from '../records/lost-versions.ts';
 import { measureStoredVersion } from '../transaction/commit-results.ts';
 import type { Transactions } from '../transaction/transaction.ts';
 import type { Upload } from '../uploads/upload-records.ts';
@@ -26,7 +27,7 @@ export interface ScanPassDeps {
   readonly localReplica: LocalReplica;
   readonly directory: BucketDirectory;
   readonly lifecycle: Lifecycle;
-  readonly transactions: Pick<Transactions, 'purge'>;
+  readonly transactions: Pick<Transactions, 'purge' | 'restore'>;
   readonly uploads: Pick<Uploads, 'abort' | 'measure'>;
   readonly clock: Clock;
   readonly scope: TaskScope;
@@ -135,6 +136,8 @@ export class ScanPass {
     const state = classifyBucketId(bucket, head.bucket.id);
     if (state === 'deleted' && head.current !== null) await this.#start('orphans', () => transactions.purge(name));
     if (state !== 'live') return;
+    if (isLostVersion(head.current))
+      await this.#start('orphans', async () => void (await transactions.restore(name).catch(ignoreLost)));
     const finder = bucket.rules.length > 0 ? new CandidateFinder(bucket.rules, name, lifecycle.getTime()) : null;
     for await (const version of versions) {
       if (scope.isStopped) return;

@@ -9,14 +9,15 @@ import { splitName } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { isProtectedEtag, type Ciphers, type CustomerKey, type ObjectCipher } from '../encryption/object-cipher.ts';
 import { verifyContent } from '../records/content-mac.ts';
-import { describeLostHead } from '../records/lost-versions.ts';
+import { isLostVersion, rejectLostVersion } from '../records/lost-versions.ts';
 import { withProtection, type DeleteMarker, type ObjectVersion, type Version } from '../records/object-version.ts';
 import { createLegacyRecordError, decodeVersionRow } from '../records/record-codec.ts';
-import { isBuiltIn, BUILT_IN_STAMP, isInBucket, overlayPending, type Head } from '../records/records.ts';
+import { BUILT_IN_STAMP, isInBucket, overlayPending, type Head } from '../records/records.ts';
 import { toVersionRow } from '../records/row-names.ts';
-import { parseSeq, NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
+import { NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
 import { createAccessChangedError, createBucketMismatchError, isStillAuthorized } from '../transaction/guards.ts';
 import { KeyRegisters, type FoundRegister } from '../transaction/key-registers.ts';
+import { readBehindLostHead } from '../transaction/lost-head.ts';
 import { checkMissingVersionId } from '../transaction/plans.ts';
 import type { UploadData } from '../uploads/upload-data.ts';
 
@@ -184,11 +185,16 @@ export class ObjectReader {
         if (head.bucket.id !== bucketId)
           await this.#deps.buckets.checkNotDeleted({ name: splitName(name)?.bucket ?? '', id: bucketId });
         if (id === current.id && snapshot.bodyLoss) throw snapshot.bodyLoss;
-        if (id === null || id === current.id) return { version: current, revision, register: found };
-        const noncurrent = await readNoncurrent(key, head, id, wantBody);
-        if (noncurrent !== null) return noncurrent;
+        const isCurrent = id === null || id === current.id;
+        if (isCurrent && !isLostVersion(current)) return { version: current, revision, register: found };
+        // The row of a stand-in may have become readable.
+        const stored = await (isCurrent
+          ? readVersionRow(key, head, current.seq, wantBody)
+          : readNoncurrent(key, head, id, wantBody));
+        if (stored !== null) return stored;
         // The row may be missing only because the version became current after the head was read.
         if (!(await key.isHeadUnchanged(snapshot))) continue;
+        if (isCurrent) rejectLostVersion(current);
       }
       if (id !== null && rejectsInvalidId) checkMissingVersionId(head, id);
       return null;
@@ -196,23 +202,21 @@ export class ObjectReader {
     throw new DhtError('DHT_ERR_OVERLOADED', 'Too many concurrent writes to the object.');
   }
 
-  /** A version's row does not need the head. Without a row, the version may be the lost one, so it is never absent. */
   async #readBehindLostHead(
     key: KeyRegisters,
     lost: LiveRecord,
     bucketId: Seq,
     id: string | null,
     wantBody: boolean,
-  ): Promise<StoredVersion> {
-    if (id === null || isBuiltIn({ id: bucketId })) throw new RecordLostError(lost);
-    const head = { ...describeLostHead(lost, true), nullSeq: id === NULL_VERSION_ID ? await key.findNullSeq() : null };
-    const stored = await readNoncurrent(key, head, id, wantBody);
-    // Only the head names the bucket. A version that is older than this bucket may belong to an earlier one.
-    if (stored === null || parseSeq(stored.version.seq).hlc < parseSeq(bucketId).hlc) throw new RecordLostError(lost);
+  ): Promise<StoredVersion | null> {
+    if (id === null) throw new RecordLostError(lost);
+    const row = await readBehindLostHead(key, lost, bucketId, id, wantBody);
+    if (row === null) return null;
     await this.#deps.buckets.checkNotDeleted({ name: splitName(key.name)?.bucket ?? '', id: bucketId });
+    const { head, version, register } = row;
+    const stored = { version, revision: head.revision, register };
+    if (row.isVerified || version.kind !== 'object') return stored;
     // The head may have revoked the grants in the row, or changed its tags.
-    const { version } = stored;
-    if (version.kind !== 'object') return stored;
     return { ...stored, version: { ...withProtection(version, { acl: null }), hasUnverifiedTags: true } };
   }
 
@@ -249,11 +253,20 @@ async function readNoncurrent(
 ): Promise<StoredVersion | null> {
   const alias = head.hasAliases && id !== NULL_VERSION_ID ? await key.readAlias(id) : null;
   const seq = alias ?? (id === NULL_VERSION_ID ? head.nullSeq : parseVersionId(id));
-  if (seq === null) return null;
+  const stored = seq === null ? null : await readVersionRow(key, head, seq, wantBody);
+  return stored?.version.id === id ? stored : null;
+}
+
+async function readVersionRow(
+  key: KeyRegisters,
+  head: Head,
+  seq: Seq,
+  wantBody: boolean,
+): Promise<StoredVersion | null> {
   const row = toVersionRow(seq);
   const register = await key.readRow(row, wantBody);
   const version = register && overlayPending(head, row, decodeVersionRow(register.record).version);
-  return register !== null && version?.id === id ? { version, revision: head.revision, register } : null;
+  return register !== null && version !== null ? { version, revision: head.revision, register } : null;
 }
 
 /** Reads the range twice, so that a lost chunk fails the first `next`, before a response has started. */

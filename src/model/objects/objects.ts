@@ -210,6 +210,8 @@ export class Objects {
       plan: (context) =>
         planDeleteVersion(context, versionId, guard, request.bypassesGovernance ? 'governance' : 'none'),
       event: 'ObjectRemoved:Delete',
+      target: { versionId },
+      replacesLost: versionId === NULL_VERSION_ID && isUnconditional(authz, request),
       freesSpace: true,
       isClientWaiting: request.isClientWaiting,
     });
@@ -244,7 +246,8 @@ export class Objects {
       };
       return runProtectionWrite(changeWithinQuota, queuesEvent, (planChange, obeysBacklogLimit) => {
         const plan: TransactionRequest['plan'] = (context) => planProtect(context, versionId, guard, planChange);
-        return this.#run(authz, bucket, { plan, event, freesSpace, obeysBacklogLimit });
+        const target = versionId === null ? null : { versionId };
+        return this.#run(authz, bucket, { plan, event, target, freesSpace, obeysBacklogLimit });
       });
     });
     if (commit !== null) quotas.release(bucket, { ...NO_STORAGE, metadataBytes: growth.reserved - growth.latest });

@@ -1,12 +1,28 @@
 /**
  * Stands in for versions whose record is lost, so that listings can show them and a write can replace them. Only the
- * size of a single-part object and the time of the last change are known. Source: protocol#lost-records.
+ * size of a single-part object and the time of the last change are known. A stand-in is stored only in a head, when a
+ * version whose row is lost becomes current. Source: protocol#lost-records.
  */
 import { formatBallot, getBallotWallMs } from '../../common/domain/ballot.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { RECORD_LOST } from '../../common/domain/lost-record.ts';
 import { NO_PROTECTION, type Version } from './object-version.ts';
 import { EMPTY_HEAD, type Head } from './records.ts';
 import { formatVersionId, NULL_VERSION_ID, toSeq, type Seq } from './seq.ts';
+
+/** Release 0.3.0 takes it for an upload without a manifest, so its reads fail too. */
+const LOST_DATA = { kind: 'upload', uploadId: '', manifestId: '', partCount: 0 } as const;
+
+export function isLostVersion(version: Version | null): boolean {
+  const data = version?.kind === 'object' ? version.content.data : null;
+  return data?.kind === LOST_DATA.kind && data.uploadId === LOST_DATA.uploadId;
+}
+
+/** @throws DhtError DHT_ERR_DATA_LOST for a stand-in. */
+export function rejectLostVersion(version: Version | null): void {
+  if (isLostVersion(version)) throw new DhtError(RECORD_LOST.code, RECORD_LOST.detail);
+}
 
 /** The version ID is exact only if the head has not changed since its current version was written. */
 export function describeLostHead(lost: LiveRecord, isVersioned: boolean): Head {
@@ -27,7 +43,7 @@ export function describeLostVersion(lost: LiveRecord, seq: Seq, isNull: boolean)
   return {
     kind: 'object',
     ...identity,
-    content: { size: lost.body.size, etag: '', checksum: null, encryption: null, data: { kind: 'body' } },
+    content: { size: lost.body.size, etag: '', checksum: null, encryption: null, data: LOST_DATA },
     metadata: { contentType: '', user: [], headers: {} },
     protection: NO_PROTECTION,
   };

@@ -4,6 +4,7 @@ import { isOutcomeUnknown } from '../../common/domain/register-update.ts';
 import type { Bucket, StorageAmount } from '../buckets/bucket.ts';
 import type { QuotaRequest, QuotaReservation, Quotas } from '../buckets/quotas.ts';
 import { NO_STORAGE } from '../buckets/usage.ts';
+import { isLostVersion } from '../records/lost-versions.ts';
 import type { MarkerDraft, ObjectDraft, Version } from '../records/object-version.ts';
 import { measureMetadata } from '../records/record-codec.ts';
 import { assignIdentity } from './next-head.ts';
@@ -34,8 +35,9 @@ export function measureVersion(
   return { bytes: size, objects: object === null ? 0 : 1, metadataBytes };
 }
 
-/** Returns what a version or delete marker counts toward usage. */
+/** Returns what a version or delete marker counts toward usage. A lost one counts nothing. */
 export function measureStoredVersion(name: string, version: Version): StorageAmount {
+  if (isLostVersion(version)) return NO_STORAGE;
   return version.kind === 'object'
     ? measureVersion(name, version.content.size, version)
     : measureVersion(name, 0, null);
@@ -87,7 +89,7 @@ export async function withReservation<T>(
  */
 export function releaseDestroyed(quotas: Quotas, name: string, commit: Commit | null, keptBytes = 0): void {
   const version = commit?.change?.destroyed;
-  if (!version || commit.bucket.quota === null) return;
+  if (!version || isLostVersion(version) || commit.bucket.quota === null) return;
   const object = version.kind === 'object' ? version : null;
   quotas.release(commit.bucket, measureVersion(name, (object?.content.size ?? 0) - keptBytes, object));
 }

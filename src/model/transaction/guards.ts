@@ -4,6 +4,7 @@ import { createNoSuchBucketError, ModelError } from '../../common/domain/model-e
 import type { Authorization } from '../../iam/access/decision.ts';
 import { BUILT_IN_BUCKET, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
+import { rejectLostVersion } from '../records/lost-versions.ts';
 import { snapshotAccess, type Version } from '../records/object-version.ts';
 import { revealEtag, type Guard } from './plans.ts';
 
@@ -57,6 +58,7 @@ function* checkVersion(
   version: Version | null,
   revision: string,
 ): ReturnType<Guard> {
+  if (!isUnconditional(authz, { precondition })) rejectLostVersion(version);
   const isExempt = scope === 'version' && version?.kind !== 'object';
   if (!isExempt && !isStillAuthorized(authz, version)) throw createAccessChangedError();
   if (precondition === null || (scope === 'version' && version === null)) return;

@@ -2,7 +2,13 @@
 import { equalBallots, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
-import { getLostRecord, isDataLost, isLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
+import {
+  getLostRecord,
+  ignoreLost,
+  isDataLost,
+  isLostRecord,
+  RecordLostError,
+} from '../../common/domain/lost-record.ts';
 import type { GetOutcome, GetRequest } from '../../common/domain/object-operation.ts';
 import {
   KEEP,
@@ -13,6 +19,7 @@ import {
   type UpdateRequest,
 } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { describeLostVersion, isLostVersion } from '../records/lost-versions.ts';
 import { withProtection, type Version } from '../records/object-version.ts';
 import {
   decodeHead,
@@ -32,9 +39,9 @@ import {
   type Stamped,
   type UploadRow,
 } from '../records/records.ts';
-import { formatRowName, toAliasRow, toVersionRow, type RowId } from '../records/row-names.ts';
+import { formatRowName, parseRowName, toAliasRow, toVersionRow, type RowId } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
-import { formatVersionId, NULL_VERSION_ID, toSeq, type Seq } from '../records/seq.ts';
+import { formatVersionId, invertSeq, NULL_VERSION_ID, toSeq, type Seq } from '../records/seq.ts';
 
 export type FoundRegister = Extract<GetOutcome, { kind: 'found' }>;
 
@@ -90,12 +97,31 @@ export class KeyRegisters {
     return found && decodeVersionRow(found.record).version;
   }
 
-  /** Returns the newest version row at or below `seq`. */
-  async readNewestVersion(seq: Seq): Promise<Version | null> {
+  /** Returns the newest version row at or below `seq`, or a stand-in if that row is lost. */
+  async readNewestVersion(seq: Seq, nullSeq: Seq | null = null): Promise<Version | null> {
+    return (await this.#scanVersions(seq, 1, nullSeq).next()).value ?? null;
+  }
+
+  /** Counts the versions that use an upload, without its row. Returns null if a lost version may be one of them. */
+  async countUploadUsers({ current }: Head, uploadId: string): Promise<number | null> {
+    if (current === null) return 0;
+    if (isLostVersion(current)) return null;
+    let count = Number(usesUpload(current, uploadId));
+    for await (const version of this.#scanVersions(current.prev, MAX_LIST_PAGE_SIZE, null)) {
+      if (isLostVersion(version)) return null;
+      if (usesUpload(version, uploadId)) count++;
+    }
+    return count;
+  }
+
+  async *#scanVersions(newest: Seq | null, limit: number, nullSeq: Seq | null): AsyncGenerator<Version, undefined> {
+    if (newest === null) return;
     const prefix = formatRowName(this.name, { table: 'version', id: '' });
-    const from = { name: formatRowName(this.name, toVersionRow(seq)), isInclusive: true };
-    const { value } = await scanRecords(this.#registers, { prefix, from, limit: 1 }).next();
-    return value === undefined ? null : decodeVersionRow(value.record).version;
+    const from = { name: formatRowName(this.name, toVersionRow(newest)), isInclusive: true };
+    for await (const { name, record } of scanRecords(this.#registers, { prefix, from, limit }, 'include')) {
+      const seq = invertSeq(parseRowName(name)?.id ?? '');
+      yield isLostRecord(record) ? describeLostVersion(record, seq, seq === nullSeq) : decodeVersionRow(record).version;
+    }
   }
 
   /** Finds the newest null version without the head, by scanning the rows. Skips lost rows. */
@@ -129,7 +155,8 @@ export class KeyRegisters {
     await Promise.all(
       pending.map((change) => {
         // A committed deletion needs nothing from its row. Any other change must wait until the row is readable.
-        const options = { above: headVersion, replacesLost: change.kind === 'delete' };
+        const replacesLost = change.kind === 'delete' || (change.kind === 'upload' && change.set.state === 'garbage');
+        const options = { above: headVersion, replacesLost };
         return this.updateRow(change.row, (state) => applyChange(change, stamp, state), options);
       }),
     );
@@ -140,6 +167,8 @@ export class KeyRegisters {
    * newer than the head. Creating the row regardless could resurrect a version that has since been deleted.
    */
   async archiveCurrent(snapshot: HeadSnapshot, current: Version, found: FoundRegister): Promise<boolean> {
+    // Its lost row is all that remains of the version.
+    if (isLostVersion(current)) return true;
     const stamp = toSeq(found.record.version);
     const row = toVersionRow(current.seq);
     const body = hasOwnBody(current) ? await this.copyBody(this.name, found, formatRowName(this.name, row)) : null;
@@ -153,8 +182,22 @@ export class KeyRegisters {
     return fence === null;
   }
 
+  /** Replaces a stand-in in the head with its version, if the row has become readable. Returns false otherwise. */
+  async restoreCurrent(snapshot: HeadSnapshot): Promise<boolean> {
+    const { head } = snapshot;
+    if (head.current === null || !isLostVersion(head.current)) return false;
+    const row = toVersionRow(head.current.seq);
+    const found = await this.readRow(row).catch(ignoreLost);
+    if (found === null) return false;
+    const current = decodeVersionRow(found.record).version;
+    const body = hasOwnBody(current) ? await this.copyBody(formatRowName(this.name, row), found, this.name) : null;
+    const write = encodeHead({ ...head, current }, body === null ? 'none' : 'staged');
+    await this.#update(this.name, (state) => (isUnchanged(getLiveRecord(state), snapshot) ? write : KEEP), { body });
+    return true;
+  }
+
   /** Copies the head's events to a segment row, so that the next commit can drop them from the head. */
-  async spillEvents({ head: { events } }: HeadSnapshot, headVersion: Ballot): Promise<void> {
+  async spillEvents({ events }: Head, headVersion: Ballot): Promise<void> {
     const segment = encodeRow({ events }, { hasWork: true });
     await this.updateRow({ table: 'events', id: toSeq(headVersion) }, ({ record }) => (record ? KEEP : segment));
   }
@@ -256,12 +299,20 @@ export function hasImportedId({ id, seq }: Version): boolean {
   return id !== NULL_VERSION_ID && id !== formatVersionId(seq);
 }
 
+export function usesUpload(version: Version | null, uploadId: string): boolean {
+  const data = version?.kind === 'object' ? version.content.data : null;
+  return data?.kind === 'upload' && data.uploadId === uploadId;
+}
+
 function getStamp(record: LiveRecord): Seq {
   return decodeRow<Partial<Stamped>>(record).stamp ?? '';
 }
 
 function applyChange(change: PendingChange, stamp: Seq, state: RegisterState): RegisterChange {
   const record = getLiveRecord(state);
+  // Without the row, the collector must search every partition that can hold a part.
+  if (isLostRecord(record) && change.kind === 'upload')
+    return encodeUploadRow({ ...change.set, stamp, parameters: null, isSpread: true, isSwept: false });
   // A version is never recreated, but an alias can be. If it is newer than the head, it may belong to a later commit.
   if (record !== null && isLostRecord(record))
     return change.row.table !== 'alias' || toSeq(record.version) <= stamp ? DELETE : KEEP;

@@ -4,11 +4,12 @@
  * runs plans. Source: protocol#objects.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
+import { getLostRecord, isDataLost } from '../../common/domain/lost-record.ts';
 import { createNoSuchUploadError, ModelError } from '../../common/domain/model-error.ts';
 import type { Bucket } from '../buckets/bucket.ts';
 import { DAY_MS } from '../buckets/lifecycle-rules.ts';
 import { isProtectedEtag, type Ciphers } from '../encryption/object-cipher.ts';
+import { describeLostVersion, isLostVersion, rejectLostVersion } from '../records/lost-versions.ts';
 import {
   getImportOrigin,
   isLocked,
@@ -87,6 +88,7 @@ export interface AddOperation {
 }
 
 const NO_CHANGE = { current: { kind: 'unchanged' }, body: 'current', archives: false, destroyed: null } as const;
+const ABORTED = { state: 'garbage', refs: 0, manifestId: null } as const;
 const YEAR_DAYS = 365;
 
 /** PutObject, CopyObject, CompleteMultipartUpload, or the creation of a delete marker. */
@@ -97,7 +99,7 @@ export function* planAdd(context: PlanContext, operation: AddOperation): Plan<Ch
   const original = source === undefined ? null : yield* findUnchangedSource(head, source);
   const shared = source?.isShared === true ? original : null;
   const draft = completeDraft(context, operation, shared);
-  const refs = new ReferenceChanges();
+  const refs = new ReferenceChanges(head);
   yield* refs.add(draft, shared === null);
   yield* guard(current, context);
 
@@ -154,14 +156,14 @@ export function* planDeleteVersion(
   const victim = yield* findRequestedVersion(head, versionId);
   yield* guard(victim, context);
   if (victim === null) return null;
-  const refs = new ReferenceChanges();
+  const refs = new ReferenceChanges(head);
   const pending = [...(yield* destroy(context, victim, refs, bypass)), ...refs.toPending()];
   const change = { ...NO_CHANGE, pending, destroyed: victim, subject: victim };
   if (victim !== head.current) return change;
   const { prev } = victim;
-  const version = prev === null ? null : yield* read((key) => key.readNewestVersion(prev));
+  const version = prev === null ? null : yield* read((key) => key.readNewestVersion(prev, head.nullSeq));
   if (version === null) return { ...change, current: { kind: 'none' }, body: 'none' };
-  return { ...change, current: { kind: 'promoted', version }, body: locateBody(head, version) };
+  return { ...change, current: { kind: 'promoted', version: toPromoted(version) }, body: locateBody(head, version) };
 }
 
 /** Changes the tags, ACL, retention or legal hold of a version. Changes nothing for a delete marker. */
@@ -172,6 +174,7 @@ export function* planProtect(
   change: (version: ObjectVersion) => Partial<ObjectProtection>,
 ): Plan<Change | null> {
   const target = yield* findRequestedVersion(context.head, versionId);
+  rejectLostVersion(target);
   yield* guard(target, context);
   if (target?.kind !== 'object') return null;
   // An import keeps the origin by setting it again.
@@ -186,12 +189,20 @@ export function* planProtect(
 /** AbortMultipartUpload. It commits through the head, so exactly one of Abort and Complete wins. */
 export function* planAbort(uploadId: string): Plan<Change> {
   yield* requireOpenUpload(uploadId);
-  const pending = closeUpload(uploadId, { state: 'garbage', refs: 0, manifestId: null });
-  return { ...NO_CHANGE, pending, subject: null };
+  return { ...NO_CHANGE, pending: closeUpload(uploadId, ABORTED), subject: null };
 }
 
-/** `all` is only for the leftovers of a deleted bucket. */
-export type LockBypass = 'none' | 'governance' | 'all';
+/** Aborts an upload whose row is lost. Its state is unknown, so it counts as open unless a version uses it. */
+export function* planAbortLost({ head }: PlanContext, uploadId: string): Plan<Change> {
+  const users = yield* read((key) => key.countUploadUsers(head, uploadId));
+  if (users === null)
+    throw new DhtError('DHT_ERR_DATA_LOST', 'A version whose metadata is lost may use the upload. Discard it first.');
+  if (users > 0) throw createNoSuchUploadError();
+  return { ...NO_CHANGE, pending: closeUpload(uploadId, ABORTED), subject: null };
+}
+
+/** `lost` is only for an operator's discard, and `all` only for the leftovers of a deleted bucket. */
+export type LockBypass = 'none' | 'governance' | 'lost' | 'all';
 
 /** The only function that may destroy a version. Returns the row deletions that must commit with it. */
 function* destroy(
@@ -200,7 +211,9 @@ function* destroy(
   refs: ReferenceChanges,
   bypass: LockBypass,
 ): Plan<PendingChange[]> {
-  const { head, confirmedMs } = context;
+  const { head, bucket, confirmedMs } = context;
+  // A lock may have been lost with the record.
+  if (bucket.objectLock !== null && bypass !== 'lost') rejectLostVersion(victim);
   if (bypass !== 'all' && isLocked(victim, confirmedMs, bypass === 'governance')) rejectLocked(victim, context);
   yield* refs.remove(victim);
   if (victim === head.current && !head.isArchivable) return [];
@@ -215,19 +228,20 @@ function rejectLocked(version: Version, time: WriteTime): never {
   throw new ModelError('ObjectLocked', 'Access Denied because object protected by object lock.');
 }
 
-/** Returns the version with this ID, or null. */
+/** Returns the version with this ID, a stand-in if its row is lost, or null. */
 export function* findVersion(head: Head, id: string): Plan<Version | null> {
   const { current } = head;
   if (current === null || current.id === id) return current;
   const alias = head.hasAliases && id !== NULL_VERSION_ID ? yield* read((key) => key.readAlias(id)) : null;
   const seq = alias ?? (id === NULL_VERSION_ID ? head.nullSeq : parseVersionId(id));
   const version = seq === null ? null : yield* findBySeq(head, seq);
-  return version?.id === id ? version : null;
+  return version?.id === id || (alias !== null && isLostVersion(version)) ? version : null;
 }
 
-export function* findBySeq({ current }: Head, seq: Seq): Plan<Version | null> {
+export function* findBySeq({ current, nullSeq }: Head, seq: Seq): Plan<Version | null> {
   if (current === null || current.seq === seq) return current;
-  return yield* read((key) => key.readVersion(seq));
+  const describe = (error: unknown): Version => describeLostVersion(getLostRecord(error), seq, seq === nullSeq);
+  return yield* read((key) => key.readVersion(seq).catch(describe));
 }
 
 /** Returns the version with its ETag decrypted, for comparison with a precondition. The result must not be stored. */
@@ -266,6 +280,7 @@ function* findRequestedVersion(head: Head, id: string | null): Plan<Version | nu
 /** Clients copy in place to change metadata. That must not restore data or tags that were concurrently replaced. */
 function* findUnchangedSource(head: Head, source: NonNullable<AddOperation['source']>): Plan<ObjectVersion> {
   const found = yield* findRequestedVersion(head, source.versionId);
+  rejectLostVersion(found);
   const isSame =
     found?.kind === 'object' &&
     found.seq === source.version.seq &&
@@ -304,6 +319,12 @@ function getDefaultRetention(bucket: Bucket, nowMs: number): Retention | null {
   return { mode: rule.mode, untilMs: nowMs + (rule.unit === 'Years' ? rule.count * YEAR_DAYS : rule.count) * DAY_MS };
 }
 
+/** Release 0.3.0 reads no manifest for an empty object, so it would serve and replicate an empty stand-in. */
+function toPromoted(version: Version): Version {
+  if (version.kind !== 'object' || !isLostVersion(version)) return version;
+  return { ...version, content: { ...version.content, size: Math.max(version.content.size, 1) } };
+}
+
 function locateBody({ current }: Head, version: Version): Change['body'] {
   if (!hasOwnBody(version)) return 'none';
   return version === current ? 'current' : { seq: version.seq };
@@ -324,6 +345,11 @@ function closeUpload(id: string, set: UploadState): PendingChange[] {
 class ReferenceChanges {
   readonly #completions: PendingChange[] = [];
   readonly #counts = new Map<string, { readonly manifestId: string; refs: number }>();
+  readonly #head: Head;
+
+  constructor(head: Head) {
+    this.#head = head;
+  }
 
   /** @param isCompletion - The version is the first to use its upload, which must be open. */
   *add(draft: ObjectDraft | MarkerDraft, isCompletion: boolean): Plan<void> {
@@ -335,7 +361,7 @@ class ReferenceChanges {
   }
 
   *remove(version: Version): Plan<void> {
-    if (version.kind !== 'object' || version.content.data.kind !== 'upload') return;
+    if (version.kind !== 'object' || version.content.data.kind !== 'upload' || isLostVersion(version)) return;
     yield* this.#adjust(version.content.data.uploadId, version.content.data.manifestId, -1);
   }
 
@@ -348,11 +374,18 @@ class ReferenceChanges {
   }
 
   *#adjust(uploadId: string, manifestId: string, delta: number): Plan<void> {
-    // A count that stays too high only keeps the parts, so a lost row need not prevent a deletion.
-    const readUpload = (key: KeyRegisters): ReturnType<KeyRegisters['readUpload']> =>
-      delta < 0 ? key.readUpload(uploadId).catch(ignoreLost) : key.readUpload(uploadId);
-    const refs = this.#counts.get(uploadId)?.refs ?? (yield* read(readUpload))?.refs;
+    const refs = this.#counts.get(uploadId)?.refs ?? (yield* read((key) => this.#readCount(key, uploadId, delta)));
     // Without its row, the upload's data is already lost. That must not prevent deleting the version.
     if (refs !== undefined) this.#counts.set(uploadId, { manifestId, refs: refs + delta });
+  }
+
+  /** A lost row can only become garbage. Until then its count stays too high, which keeps the parts. */
+  async #readCount(key: KeyRegisters, uploadId: string, delta: number): Promise<number | undefined> {
+    try {
+      return (await key.readUpload(uploadId))?.refs;
+    } catch (error) {
+      if (delta > 0 || !isDataLost(error)) throw error;
+      return (await key.countUploadUsers(this.#head, uploadId)) === 1 ? 1 : undefined;
+    }
   }
 }

@@ -14,13 +14,7 @@ import { hash } from 'node:crypto';
 import { equalBallots, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ID_HEX_LENGTH, type OpId } from '../../common/domain/ids.ts';
-import {
-  getLostRecord,
-  ignoreLost,
-  isDataLost,
-  isLostRecord,
-  RecordLostError,
-} from '../../common/domain/lost-record.ts';
+import { getLostRecord, ignoreLost, isDataLost, isLostRecord } from '../../common/domain/lost-record.ts';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
 import type { IsClientWaiting, WriteIdentity, WriteReceipt } from '../../common/domain/object-operation.ts';
 import {
@@ -35,7 +29,7 @@ import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-
 import { BUILT_IN_BUCKET, splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Ciphers } from '../encryption/object-cipher.ts';
-import { describeLostHead } from '../records/lost-versions.ts';
+import { describeLostHead, isLostVersion } from '../records/lost-versions.ts';
 import type { Version } from '../records/object-version.ts';
 import { decodeHead, encodeHead } from '../records/record-codec.ts';
 import { EMPTY_HEAD, isBuiltIn, isInBucket, type Head } from '../records/records.ts';
@@ -44,6 +38,7 @@ import { NULL_VERSION_ID } from '../records/seq.ts';
 import type { ChangeFeed } from './change-feed.ts';
 import { createBucketMismatchError } from './guards.ts';
 import { getLiveRecord, isUnchanged, KeyRegisters, type HeadSnapshot } from './key-registers.ts';
+import { changeRow, createLostHeadError, readBehindLostHead, type RowBehindLostHead } from './lost-head.ts';
 import { buildNextHead, describeChange, isOutboxFull, type CommitStamp, type EventSource } from './next-head.ts';
 import {
   findVersion,
@@ -84,6 +79,11 @@ export interface TransactionRequest {
   readonly obeysBacklogLimit?: boolean;
   /** The change does not depend on the current version, so it may replace a lost head in an unversioned bucket. */
   readonly replacesLost?: boolean;
+  /**
+   * The plan deletes or protects only this version, so it may run behind a lost head (lost-head.ts). With
+   * `needsVerifiedRow`, it does so only if the head cannot have had other tags for the version.
+   */
+  readonly target?: { readonly versionId: string; readonly needsVerifiedRow?: boolean } | null;
   readonly isClientWaiting?: IsClientWaiting | undefined;
 }
 
@@ -143,6 +143,12 @@ export class Transactions {
     return await runPlan(findVersion(head, NULL_VERSION_ID), key, this.#deps.ciphers);
   }
 
+  /** Makes a version current whose row was lost when it was promoted, if that row has become readable. */
+  async restore(name: string): Promise<void> {
+    const key = new KeyRegisters(this.#deps.registers, name);
+    await key.restoreCurrent(await key.readHead());
+  }
+
   /** Destroys the versions that a write left behind when it lost a race with DeleteBucket. Changes no other key. */
   async purge(name: string): Promise<void> {
     const key = new KeyRegisters(this.#deps.registers, name, true);
@@ -200,17 +206,74 @@ class Transaction {
       const inRound = this.#bucket.versioning === 'off' ? await this.#commitInRound() : RESTART;
       return inRound === RESTART ? await this.#retry(onConflict) : inRound;
     } catch (error) {
-      if (!isDataLost(error) || this.#request.replacesLost !== true) throw error;
-      const lost = await this.#key.readHead().then(() => null, getLostRecord);
-      return (lost && (await this.#replaceLost(lost))) ?? (await this.#retry(onConflict));
+      if (!isDataLost(error)) throw error;
+      const lost = await this.#findLostHead();
+      if (lost === null) return await this.#retry(onConflict);
+      // Versioning cannot be turned off again. If it is off after the head was read, that head has no lock or history.
+      await this.#reloadBucket();
+      if (this.#bucket.versioning !== 'off') return await this.#commitBehindLost(lost, onConflict);
+      if (this.#request.replacesLost !== true) throw error;
+      return (await this.#replaceLost(lost)) ?? (await this.#retry(onConflict));
     }
+  }
+
+  #findLostHead(): Promise<LiveRecord | null> {
+    return this.#key.readHead().then(() => null, getLostRecord);
+  }
+
+  async #commitBehindLost(lost: LiveRecord, onConflict: () => Promise<void>): Promise<Commit | null> {
+    const { name, target, freesSpace = false } = this.#request;
+    const bucket = this.#bucket;
+    if (!target) throw createLostHeadError(name);
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+      const row = await readBehindLostHead(this.#key, lost, bucket.id, target.versionId);
+      if (row === null) return null;
+      if (!row.isVerified && (bucket.objectLock !== null || target.needsVerifiedRow === true))
+        throw createLostHeadError(name);
+      const change = await runPlan(this.#plan(row.head), this.#key, this.#deps.ciphers);
+      if (change === null) return null;
+      if (change.current.kind !== 'unchanged') throw createLostHeadError(name);
+      const outcome = await this.#deps.registers.update({
+        name: formatRowName(name, toVersionRow(row.version.seq)),
+        change: (state) => changeRow(row, change, state),
+        opId: null,
+        above: lost.version,
+        freesSpace,
+      });
+      if (outcome.kind === 'kept') continue;
+      if (outcome.kind !== 'written') throw new DhtError(outcome.code, outcome.detail);
+      const { version: ballot, isCreated, receipt } = outcome;
+      const commit = { change, ballot, nowMs: this.#deps.clusterTime.getTimestamp(), bucket, isCreated, receipt };
+      return await this.#finishBehindLost(lost, row, commit, onConflict).catch((error: unknown) => {
+        throw error instanceof DhtError ? new DhtError('DHT_ERR_OUTCOME_UNKNOWN', error.message) : error;
+      });
+    }
+    throw createContentionError();
+  }
+
+  /** These steps are not atomic with the commit. A crash before them keeps an upload's parts, and loses the event. */
+  async #finishBehindLost(
+    lost: LiveRecord,
+    { head, isVerified }: RowBehindLostHead,
+    commit: Commit & { readonly change: Change },
+    onConflict: () => Promise<void>,
+  ): Promise<Commit> {
+    const { name, event } = this.#request;
+    const { change, ballot } = commit;
+    const next = buildNextHead(head, this.#bucket, change, event, commit, name);
+    if (next.events.length > 0) await this.#key.spillEvents(next, ballot);
+    const latest = await this.#findLostHead();
+    // A head that has returned or was discarded meanwhile may have promoted the version.
+    if (latest === null || !equalBallots(latest.version, lost.version))
+      return (await this.#retry(onConflict)) ?? commit;
+    // The reference count of an upload is exact only if the row is.
+    const rest = change.pending.filter(({ row }) => row.table === 'alias' || (row.table === 'upload' && isVerified));
+    await this.#key.applyChanges(rest, lost.version);
+    return commit;
   }
 
   /** Returns null if the head is no longer that lost record. Any rows and parts that it referenced stay. */
   async #replaceLost(lost: LiveRecord): Promise<Commit | null> {
-    // Versioning cannot be turned off again. If it is off after the head was read, that head has no lock or history.
-    await this.#reloadBucket();
-    if (this.#bucket.versioning !== 'off') throw new RecordLostError(lost);
     const head = describeLostHead(lost, false);
     const change = await runPlan(this.#plan(head), this.#key, this.#deps.ciphers);
     const replace: UpdateRequest['change'] = ({ record }, ballot) => {
@@ -260,12 +323,13 @@ class Transaction {
       if (result === CONFLICT) await onConflict();
       else if (result !== RESTART) return result;
     }
-    throw new DhtError('DHT_ERR_OVERLOADED', 'Too many concurrent writes to the object.');
+    throw createContentionError();
   }
 
   async #attempt(snapshot: HeadSnapshot): Promise<Commit | null | typeof RESTART | typeof CONFLICT> {
     const { head, found } = snapshot;
     await this.#key.applyPending(snapshot);
+    if (isLostVersion(head.current) && (await this.#key.restoreCurrent(snapshot))) return RESTART;
     // Rows can change while a key goes from no head to no head, so a compare-and-swap on absence would not cover them.
     if (found === null && needsReads(this.#plan(head))) {
       await this.#key.replaceHead(snapshot, head);
@@ -281,7 +345,7 @@ class Transaction {
     try {
       if (change.archives && head.current !== null && found !== null)
         if (!(await this.#key.archiveCurrent(snapshot, head.current, found))) return CONFLICT;
-      if (found !== null && isOutboxFull(head)) await this.#key.spillEvents(snapshot, found.record.version);
+      if (found !== null && isOutboxFull(head)) await this.#key.spillEvents(head, found.record.version);
       link = await linkBody(this.#key, change);
     } catch (failure) {
       // A concurrent commit may have dropped the body that was to be copied.
@@ -429,6 +493,10 @@ async function decide(plan: Plan<Change | null>, key: KeyRegisters, ciphers: Cip
   } catch (error) {
     return { change: null, error: error as Error };
   }
+}
+
+function createContentionError(): DhtError {
+  return new DhtError('DHT_ERR_OVERLOADED', 'Too many concurrent writes to the object.');
 }
 
 function needsReads(plan: Plan<unknown>): boolean {

@@ -48,8 +48,8 @@ import {
   mayContainMd5,
   type Precondition,
 } from '../transaction/guards.ts';
-import { planAbort, planAdd, type ImportedIdentity, type Plan } from '../transaction/plans.ts';
-import type { Transactions } from '../transaction/transaction.ts';
+import { planAbort, planAbortLost, planAdd, type ImportedIdentity, type Plan } from '../transaction/plans.ts';
+import type { TransactionRequest, Transactions } from '../transaction/transaction.ts';
 import { getModifiedMs } from '../transaction/write-time.ts';
 import {
   checkParts,
@@ -316,6 +316,16 @@ export class Uploads {
       freesSpace: true,
     });
     if (bucket.id === upload.bucketId && bucket.quota !== null) await quotas.releaseAborted(bucket, upload, stored);
+  }
+
+  /**
+   * Aborts an upload whose row is lost, unless a version uses it. The next usage scan frees its quota.
+   *
+   * @throws ModelError NoSuchUpload if it was completed.
+   */
+  async abortLost({ name, id }: UploadRef, bucket: Bucket): Promise<void> {
+    const plan: TransactionRequest['plan'] = (context) => planAbortLost(context, id);
+    await this.#deps.transactions.run({ name, bucket, plan, event: null, freesSpace: true });
   }
 
   /** @see S3 API Reference, ListMultipartUploads */

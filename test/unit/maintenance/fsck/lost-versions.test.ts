@@ -245,6 +245,19 @@ describe('discard', () => {
     expect(await fixture.listVersionBodies()).toEqual(['new', 'marker', 'held', 'null version']);
   });
 
+  test('removes lost versions from the newest down, although their locks are unknown', async () => {
+    const { fixture, loseBody, adopt, discard } = await setUp({ ...VERSIONED, objectLock: { default: null } });
+    await fixture.put('oldest');
+    const [versionId, newest] = [await fixture.put('lost row'), await fixture.put('lost body')];
+    fixture.registers.loseRecord(toRow(versionId));
+    loseBody();
+    expect((await discard({ versionId: newest })).current).toEqual({ kind: 'older-version', versionId });
+    await expect(fixture.read()).rejects.toMatchObject(DATA_LOST);
+    await expect(adopt('lost row', { versionId })).rejects.toThrow('metadata is lost');
+    expect(await discard({ versionId })).toMatchObject({ isLockUnknown: true });
+    expect(await fixture.listVersionBodies()).toEqual(['oldest']);
+  });
+
   test('keeps an intact current version whose row is lost', async () => {
     const { fixture, discard } = await setUp(VERSIONED);
     const versionId = await fixture.put('small');

@@ -12,6 +12,8 @@ import { collectAll, completeParts, listRows, putPart } from '../uploads/upload-
 
 const HEAD = `${BUCKET}/a`;
 const LOST = { code: 'DHT_ERR_DATA_LOST' };
+const LOCKED = { code: 'ObjectLocked' };
+const WITH_LOCK = { versioning: 'enabled', objectLock: { default: null } } as const;
 const PAGE = { prefix: '', delimiter: null, limit: 1000, after: null };
 
 async function listKeys(fixture: StoreFixture): Promise<string[]> {
@@ -35,8 +37,27 @@ function loseRow(fixture: StoreFixture, table: Table): void {
   fixture.registers.loseRecord(assertDefined(listRows(fixture, table)[0], 'a row'));
 }
 
+function toRow(id: string): string {
+  return formatRowName(HEAD, toVersionRow(id));
+}
+
 function loseVersion(fixture: StoreFixture, id: string): void {
-  fixture.registers.loseRecord(formatRowName(HEAD, toVersionRow(id)));
+  fixture.registers.loseRecord(toRow(id));
+}
+
+/** Returns a function that makes the record readable again. */
+function lose({ registers }: StoreFixture, name: string): () => void {
+  const entry = assertDefined(registers.entries.get(name), name);
+  registers.loseRecord(name);
+  return () => void registers.entries.set(name, entry);
+}
+
+/** Leaves the row changes of later commits pending. Returns a function that ends that. */
+function failRowWrites({ registers }: StoreFixture): () => void {
+  const { interceptUpdate } = registers;
+  registers.interceptUpdate = ({ name }, apply) =>
+    name === HEAD ? apply() : { kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM', detail: 'injected' };
+  return () => void Object.assign(registers, { interceptUpdate });
 }
 
 describe('a lost head in an unversioned bucket', () => {
@@ -63,6 +84,7 @@ describe('a lost head in an unversioned bucket', () => {
   test.each<[string, (fixture: StoreFixture) => Promise<unknown>, string | null]>([
     ['PutObject', (fixture) => fixture.put('new'), 'new'],
     ['DeleteObject', (fixture) => fixture.delete(), null],
+    ['DeleteObject of the null version', (fixture) => fixture.deleteVersion('null'), null],
     ['CompleteMultipartUpload', async (fixture) => fixture.complete(await fixture.startUpload('new')), 'new'],
   ])('is replaced by %s', async (_, write, body) => {
     const fixture = await setUp();
@@ -106,13 +128,109 @@ describe('in a versioned bucket', () => {
       await expect(attempt()).rejects.toMatchObject(LOST);
   });
 
-  test('a version behind a lost head grants nothing through its ACL', async () => {
+  test.each([false, true])('a row keeps its ACL unless the lost head may have revoked it (%s)', async (isPromoted) => {
     const fixture = await StoreFixture.create({ versioning: 'enabled' });
-    const id = await fixture.put('1', { acl: [{ grantee: { user: 'bob' }, permission: 'READ' }] });
-    await fixture.put('2');
+    const acl = [{ grantee: { user: 'bob' }, permission: 'READ' }] as const;
+    const [id, newer] = [await fixture.put('1', { acl }), await fixture.put('2')];
+    if (isPromoted) await fixture.deleteVersion(newer);
     fixture.registers.loseRecord(HEAD);
     const bucket = await fixture.peer.buckets.get(BUCKET);
-    expect((await fixture.peer.reader.findForAuthorization(HEAD, bucket.id, id))?.protection.acl).toBeNull();
+    const version = await fixture.peer.reader.findForAuthorization(HEAD, bucket.id, id);
+    expect(version?.protection.acl).toEqual(isPromoted ? null : acl);
+  });
+
+  test('the versions behind a lost head can be locked and deleted, and the head can still return', async () => {
+    const fixture = await StoreFixture.create(WITH_LOCK);
+    const multipart = (await fixture.complete(await fixture.startUpload('1'))).id;
+    const [second, third] = [await fixture.put('2'), await fixture.put('3', LEGAL_HOLD)];
+    await fixture.put('4');
+    const repair = lose(fixture, HEAD);
+    await expect(fixture.put('5')).rejects.toThrow('dht lost discard photos/a');
+    await fixture.update(second, LEGAL_HOLD);
+    for (const id of [second, third]) await expect(fixture.deleteVersion(id)).rejects.toMatchObject(LOCKED);
+    await fixture.update(third, { legalHold: 'OFF' });
+    for (const id of [third, third, multipart]) await fixture.deleteVersion(id);
+    await collectAll(fixture);
+    expect([await fixture.read(third), listRows(fixture, 'part')]).toEqual([null, []]);
+    repair();
+    expect(await fixture.listVersionBodies()).toEqual(['4', '2']);
+    await expect(fixture.deleteVersion(second)).rejects.toMatchObject(LOCKED);
+  });
+
+  test.each(['promoted', 'pending'])('a row whose lock only the lost head knew (%s) is not deleted', async (state) => {
+    const fixture = await StoreFixture.create(WITH_LOCK);
+    const [id, newer] = [await fixture.put('1'), await fixture.put('2')];
+    if (state === 'promoted') await fixture.deleteVersion(newer);
+    const allowRowWrites = failRowWrites(fixture);
+    await fixture.update(id, LEGAL_HOLD);
+    allowRowWrites();
+    fixture.registers.loseRecord(HEAD);
+    await expect(fixture.deleteVersion(id)).rejects.toMatchObject(LOST);
+    expect(await fixture.read(id)).toBe('1');
+  });
+
+  test('webhooks learn of a deletion behind a lost head', async () => {
+    const fixture = await StoreFixture.create({
+      versioning: 'enabled',
+      subscriptions: [{ id: 'hook', kind: 'events' }],
+    });
+    const delivered: string[] = [];
+    fixture.node.jobs.registerConsumer('hook', ({ events }) => {
+      delivered.push(...events.map(({ type, versionId }) => `${type} ${versionId}`));
+      return Promise.resolve();
+    });
+    const id = await fixture.put('1');
+    await fixture.put('2');
+    fixture.registers.loseRecord(HEAD);
+    await fixture.deleteVersion(id);
+    await fixture.node.jobs.runDueWork();
+    expect([delivered, listRows(fixture, 'events')]).toEqual([[`ObjectRemoved:Delete ${id}`], []]);
+  });
+
+  test('a deletion behind a lost head respects a concurrent lock', async () => {
+    const fixture = await StoreFixture.create(WITH_LOCK);
+    const id = await fixture.put('1');
+    await fixture.put('2');
+    fixture.registers.loseRecord(HEAD);
+    const update = { event: 'ObjectLegalHold:Put', change: () => LEGAL_HOLD } as const;
+    fixture.runBefore(
+      (operation, name) => operation === 'update' && name === toRow(id),
+      () => fixture.node.objects.updateProtection(authorizeOwner(BUCKET, 'a'), id, update),
+    );
+    await expect(fixture.deleteVersion(id)).rejects.toMatchObject(LOCKED);
+  });
+
+  test('a deletion behind a lost head also removes a version that is promoted meanwhile', async () => {
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    const [id, newer] = [await fixture.put('1'), await fixture.put('2')];
+    const repair = lose(fixture, HEAD);
+    fixture.runBefore(
+      (operation, name) => operation === 'update' && name === toRow(id),
+      () => {
+        repair();
+        return fixture.node.objects.deleteVersion(authorizeOwner(BUCKET, 'a'), newer, { bypassesGovernance: false });
+      },
+    );
+    await fixture.deleteVersion(id);
+    expect(await fixture.read()).toBeNull();
+  });
+
+  test.each([
+    [0, false, 2],
+    [1, false, 3],
+    [0, true, 5],
+  ])('behind a lost head, lifecycle with %i kept (pending changes: %s) leaves %i', async (kept, isPending, left) => {
+    const lifecycle = [buildLifecycleRule({ noncurrent: { days: 1, kept } })];
+    const fixture = await StoreFixture.create({ versioning: 'enabled', lifecycle });
+    const ids: string[] = [];
+    for (const body of '12345') ids.unshift(await fixture.put(body));
+    const allowRowWrites = failRowWrites(fixture);
+    if (isPending) await fixture.update(ids[3] ?? '', { tags: [['keep', 'yes']] });
+    allowRowWrites();
+    fixture.registers.loseRecord(HEAD);
+    await fixture.advance(3 * DAY_MS);
+    await fixture.node.jobs.runScan();
+    expect((await listVersionIds(fixture)).slice(1)).toEqual(ids.slice(1, left));
   });
 
   test('a version behind a lost head does not escape a Deny through its outdated tags', async () => {
@@ -139,9 +257,53 @@ describe('in a versioned bucket', () => {
     loseVersion(fixture, second);
     expect(await listVersionIds(fixture)).toEqual([third, second, first]);
     await expect(fixture.read(second)).rejects.toMatchObject(LOST);
-    await expect(fixture.deleteVersion(third)).rejects.toMatchObject(LOST);
-    await fixture.deleteVersion(first);
-    expect([await fixture.put('4'), third, second]).toEqual(await listVersionIds(fixture));
+    await fixture.deleteVersion(third);
+    for (const id of [null, second]) await expect(fixture.read(id)).rejects.toMatchObject(LOST);
+    await expect(fixture.update(null, LEGAL_HOLD)).rejects.toMatchObject(LOST);
+    const put = { ...buildPut('new'), precondition: { id: 'any', holds: () => true } };
+    await expect(fixture.peer.objects.put(authorizeOwner(BUCKET, 'a'), put)).rejects.toMatchObject(LOST);
+    expect([await listKeys(fixture), await listVersionIds(fixture)]).toEqual([['a'], [second, first]]);
+    const fourth = await fixture.put('4');
+    expect(await listVersionIds(fixture)).toEqual([fourth, second, first]);
+    for (const id of [fourth, second]) await fixture.deleteVersion(id);
+    expect(await fixture.listVersionBodies()).toEqual(['1']);
+  });
+
+  test.each(['write', 'scan'])('a promoted lost row keeps its lock, and a %s restores it to the head', async (by) => {
+    const fixture = await StoreFixture.create(WITH_LOCK);
+    const [id, newer] = [await fixture.put('1', LEGAL_HOLD), await fixture.put('2')];
+    const repair = lose(fixture, toRow(id));
+    await expect(fixture.deleteVersion(id)).rejects.toMatchObject(LOST);
+    await fixture.deleteVersion(newer);
+    await expect(fixture.deleteVersion(id)).rejects.toMatchObject(LOST);
+    repair();
+    expect(await fixture.read()).toBe('1');
+    if (by === 'scan') await fixture.node.jobs.runScan();
+    else await expect(fixture.deleteVersion(id)).rejects.toMatchObject(LOCKED);
+    const { objects } = await fixture.peer.listings.listKeys(await fixture.authorize(null), PAGE);
+    expect([objects[0]?.version.protection.legalHold, await fixture.read()]).toEqual(['ON', '1']);
+  });
+
+  test('lifecycle does not expire a promoted lost row, whose tags are unknown', async () => {
+    const lifecycle = [buildLifecycleRule({ expiration: { days: 1 } })];
+    const fixture = await StoreFixture.create({ versioning: 'enabled', lifecycle });
+    const [id, newer] = [await fixture.put('1'), await fixture.put('2')];
+    loseVersion(fixture, id);
+    await fixture.deleteVersion(newer);
+    await fixture.advance(3 * DAY_MS);
+    await fixture.node.jobs.runScan();
+    expect(await listVersionIds(fixture)).toEqual([id]);
+  });
+
+  test('a write while versioning is suspended replaces a lost null version', async () => {
+    const fixture = await StoreFixture.create();
+    await fixture.put('0');
+    await fixture.run(fixture.configure({ versioning: 'enabled' }));
+    await fixture.put('1');
+    await fixture.run(fixture.configure({ versioning: 'suspended' }));
+    loseRow(fixture, 'version');
+    await fixture.put('2');
+    expect([await fixture.listVersionBodies(), listRows(fixture, 'version').length]).toEqual([['2', '1'], 1]);
   });
 
   test('the lost row of a version that is current again is rewritten from the head', async () => {
@@ -192,11 +354,38 @@ describe('multipart uploads', () => {
     expect(listRows(fixture)).toEqual([]);
   });
 
-  test.each([
-    ['manifest', 0],
-    ['part', 0],
-    ['upload', 1],
-  ] as const)('a lost %s row keeps the parts, and a delete then leaves %i', async (table, partsLeft) => {
+  test('an upload with a lost row can be aborted, unless a version uses it or may use it', async () => {
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    const [completed, open] = [await fixture.startUpload('completed'), await fixture.startUpload('open')];
+    const { id } = await fixture.complete(completed);
+    await fixture.put('newer');
+    for (const name of listRows(fixture, 'upload')) fixture.registers.loseRecord(name);
+    const { uploads, buckets } = fixture.peer;
+    const bucket = await buckets.get(BUCKET);
+    await expect(uploads.abortLost(completed, bucket)).rejects.toMatchObject({ code: 'NoSuchUpload' });
+    const repair = lose(fixture, toRow(id));
+    await expect(uploads.abortLost(completed, bucket)).rejects.toMatchObject(LOST);
+    repair();
+    await uploads.abortLost(open, bucket);
+    await collectAll(fixture);
+    expect((['upload', 'upload-entry', 'part'] as const).map((table) => listRows(fixture, table).length)).toEqual([
+      1, 0, 1,
+    ]);
+    expect(await fixture.read(id)).toBe('completed');
+  });
+
+  test('the parts of a lost upload row stay while a lost version may use them', async () => {
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    const older = await fixture.put('older');
+    const { id } = await fixture.complete(await fixture.startUpload('data'));
+    loseVersion(fixture, older);
+    loseRow(fixture, 'upload');
+    await fixture.deleteVersion(id);
+    await collectAll(fixture);
+    expect(listRows(fixture, 'part')).toHaveLength(1);
+  });
+
+  test.each(['manifest', 'part', 'upload'] as const)('a lost %s row keeps the parts until a delete', async (table) => {
     const fixture = await StoreFixture.create();
     await fixture.complete(await fixture.startUpload('data'));
     loseRow(fixture, table);
@@ -204,7 +393,7 @@ describe('multipart uploads', () => {
     expect(listRows(fixture, 'part')).toHaveLength(1);
     await fixture.delete();
     await collectAll(fixture);
-    expect([await fixture.read(), listRows(fixture, 'part').length]).toEqual([null, partsLeft]);
+    expect([await fixture.read(), listRows(fixture)]).toEqual([null, []]);
   });
 });
 
