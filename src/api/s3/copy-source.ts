@@ -68,6 +68,7 @@ export async function openCopySource(request: S3Request): Promise<CopySource> {
     wantBody: true,
     versionId,
     customerKey,
+    isPartial: request.req.headers['x-amz-copy-source-range'] !== undefined,
   });
   if (found.kind === 'absent') {
     if (versionId === null)

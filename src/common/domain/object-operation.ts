@@ -154,6 +154,8 @@ export type GetOutcome =
       /** Returns a reader for a byte range of a large body. Never throws, and does no I/O until the first `next`. */
       readonly open: (range: ByteRange) => BodyReader;
       readonly isStalePossible: boolean;
+      /** Every copy of the requested large body that was found has a corrupt chunk, so reading it may fail. */
+      readonly isDamaged?: boolean;
     }
   | { readonly kind: 'absent' }
   | {

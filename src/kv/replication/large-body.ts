@@ -59,30 +59,42 @@ export function createReplicaBodyOpener(
     );
 }
 
+export interface LocatedBody {
+  readonly open: BodyOpener;
+  readonly isDamaged: boolean;
+}
+
 /**
- * Finds a replica that has the body and returns `holders` with that replica first, or null if none is found. The
- * probe is an empty read: it opens the file without reading data, and keeps it readable if the object is overwritten.
+ * Finds a replica that has the body, preferably without known damage. Returns null if none is found. The probe is an
+ * empty read: it opens the file without reading data, and keeps it readable if the object is overwritten.
  *
  * @param onMissing - Called for each replica that replies that it lacks the body.
  */
-export function locateBody(
+export async function locateBody(
   context: OperationContext,
   name: string,
   record: LiveRecord,
   holders: readonly NodeId[],
   callTimeoutMs: number,
   onMissing?: (nodeId: NodeId) => void,
-): Promise<readonly NodeId[] | null> {
+): Promise<LocatedBody | null> {
   const { body } = record;
   const { timers, options } = context;
-  return requestHedged(timers, rankTargets(context, name, holders), options.readHedgeDelayMs, async (target) => {
+  const damaged: NodeId[] = [];
+  const targets = rankTargets(context, name, holders);
+  const intact = await requestHedged(timers, targets, options.readHedgeDelayMs, async (target) => {
     const request = { kind: 'body-fetch', bodyId: body.bodyId, name, offset: 0, length: 0 } as const;
     const outcome = await context.caller.call<'body-fetch'>(target, request, callTimeoutMs);
     if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply' || target.nodeId === null) return null;
-    if (outcome.reply.hasBody) return [target.nodeId, ...holders.filter((id) => id !== target.nodeId)];
-    onMissing?.(target.nodeId);
+    if (!outcome.reply.hasBody) onMissing?.(target.nodeId);
+    else if (outcome.reply.size < body.size) damaged.push(target.nodeId);
+    else return target.nodeId;
     return null;
   });
+  const first = intact ?? damaged[0];
+  if (first === undefined) return null;
+  const ranked = [first, ...holders.filter((id) => id !== first)];
+  return { open: createReplicaBodyOpener(context, name, body, ranked), isDamaged: intact === null };
 }
 
 /** Ranks the replicas: this node, known holders, other replicas, slow nodes, and finally unreachable nodes. */

@@ -59,15 +59,9 @@ export async function readNearest(
       const open = createReplicaBodyOpener(context, name, record.body, [nodeId]);
       if (!wantBody) return { kind: 'found', record, body: null, open, isStalePossible: true };
       if (record.body.where === 'file') {
-        const replicasWithBody = await locateBody(context, name, record, [nodeId], timeoutMs);
-        if (replicasWithBody === null) continue;
-        return {
-          kind: 'found',
-          record,
-          body: null,
-          open: createReplicaBodyOpener(context, name, record.body, replicasWithBody),
-          isStalePossible: true,
-        };
+        const located = await locateBody(context, name, record, [nodeId], timeoutMs);
+        if (located === null) continue;
+        return { kind: 'found', record, body: null, ...located, isStalePossible: true };
       }
       const inlineBytes = reply.body ?? Buffer.alloc(0);
       const body = matchesBody(record.body, inlineBytes)

@@ -398,9 +398,8 @@ export class QuorumRead {
       Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)),
     );
     const onMissing = (id: NodeId): number => round.bodyMisses.push(id);
-    void locateBody(this.#context, this.#name, record, holders, timeoutMs, onMissing).then((rankedHolders) => {
-      if (rankedHolders !== null)
-        this.#completeStreamed(record, createReplicaBodyOpener(this.#context, this.#name, record.body, rankedHolders));
+    void locateBody(this.#context, this.#name, record, holders, timeoutMs, onMissing).then((located) => {
+      if (located !== null) this.#completeStreamed(record, located.open, located.isDamaged);
       else this.#retryUnlessBodyLost(round, record);
     });
   }
@@ -415,9 +414,9 @@ export class QuorumRead {
     this.#onComplete({ kind: 'unavailable', code: 'DHT_ERR_DATA_LOST', detail });
   }
 
-  #completeStreamed(record: LiveRecord, open: BodyOpener): void {
+  #completeStreamed(record: LiveRecord, open: BodyOpener, isDamaged = false): void {
     this.#context.retries.recordSuccess();
-    this.#onComplete({ kind: 'found', record, body: null, open, isStalePossible: false });
+    this.#onComplete({ kind: 'found', record, body: null, open, isStalePossible: false, isDamaged });
   }
 
   #completeInline(record: LiveRecord, body: Buffer): void {

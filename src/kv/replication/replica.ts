@@ -317,10 +317,11 @@ export class Replica {
         () => store.readBody(key, request.bodyId, request.offset, Math.min(request.length, MAX_FRAME_BODY_BYTES)),
         () => sleeper.wait(READ_RETRY_DELAY_MS),
       );
+      const isDamaged = request.length === 0 && lostBodies.isDamaged({ key, bodyId: request.bodyId });
       return {
         kind: 'body-fetch-reply',
         hasBody: stored !== null,
-        size: stored?.size ?? 0,
+        size: isDamaged ? 0 : (stored?.size ?? 0),
         body: stored?.bytes ?? null,
       };
     } catch {

@@ -8,6 +8,7 @@ import type { Authorization } from '../../iam/access/decision.ts';
 import { splitName } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { isProtectedEtag, type Ciphers, type CustomerKey, type ObjectCipher } from '../encryption/object-cipher.ts';
+import { openVerified } from '../records/checked-reader.ts';
 import { verifyContent } from '../records/content-mac.ts';
 import { isLostVersion, rejectLostVersion } from '../records/lost-versions.ts';
 import { withProtection, type DeleteMarker, type ObjectVersion, type Version } from '../records/object-version.ts';
@@ -107,7 +108,8 @@ export class ObjectReader {
     if (cipher !== null) await verifyContent(this.#deps.ciphers, name, stored.version.content, cipher);
     const version =
       cipher === null ? stored.version : await revealDigests(this.#deps.ciphers, name, stored.version, cipher);
-    const { sha256, body, open } = this.#openData(name, stored.version, register, cipher);
+    const { sha256, body, open: openData } = this.#openData(name, stored.version, register, cipher);
+    const open: FoundObject['open'] = register.isDamaged === true ? (range) => openVerified(openData, range) : openData;
     const { isStalePossible } = register;
     const requestedVersionId = options.versionId;
     return { kind: 'found', name, version, revision, isStalePossible, requestedVersionId, cipher, sha256, body, open };
@@ -267,27 +269,6 @@ async function readVersionRow(
   const register = await key.readRow(row, wantBody);
   const version = register && overlayPending(head, row, decodeVersionRow(register.record).version);
   return register !== null && version !== null ? { version, revision: head.revision, register } : null;
-}
-
-/** Reads the range twice, so that a lost chunk fails the first `next`, before a response has started. */
-function openVerified(open: FoundObject['open'], range: ByteRange): BodyReader {
-  const [probe, reader] = [open(range), open(range)];
-  let isVerified = false;
-  return {
-    next: async () => {
-      while (!isVerified) {
-        const chunk = await probe.next();
-        if (chunk === null) isVerified = true;
-        else probe.free?.(chunk);
-      }
-      return await reader.next();
-    },
-    free: (chunk) => reader.free?.(chunk),
-    cancel: () => {
-      probe.cancel();
-      reader.cancel();
-    },
-  };
 }
 
 /** Rechecks access, because the object may have been overwritten since authorization. */

@@ -1,4 +1,5 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { isDataLost } from '../../common/domain/lost-record.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { ManifestPart } from './upload-records.ts';
 
@@ -12,6 +13,7 @@ export interface PartSource {
   /** Returns the first few slices of a range of the object. */
   readonly locate: (range: ByteRange) => Promise<PartSlice[]>;
   readonly open: (slice: PartSlice) => Promise<BodyReader>;
+  readonly onLost: (part: ManifestPart) => void;
   /** Called whenever the consumer asks for a chunk. */
   readonly onRead: () => void;
 }
@@ -80,6 +82,15 @@ export class PartsReader implements BodyReader {
     if (slice === undefined) throw new DhtError('DHT_ERR_DATA_DAMAGED', 'The parts are shorter than the object.');
     const { length } = slice.range;
     this.#unopened = { offset: this.#unopened.offset + length, length: this.#unopened.length - length };
-    return await this.#source.open(slice);
+    const report = (error: unknown): never => {
+      if (isDataLost(error)) this.#source.onLost(slice.part);
+      throw error;
+    };
+    const reader = await this.#source.open(slice).catch(report);
+    return {
+      next: () => reader.next().catch(report),
+      free: (chunk) => reader.free?.(chunk),
+      cancel: () => reader.cancel(),
+    };
   }
 }

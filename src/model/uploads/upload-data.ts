@@ -3,12 +3,14 @@ import { LRUCache } from 'lru-cache';
 import pMap from 'p-map';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
+import { isDataLost } from '../../common/domain/lost-record.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import { FairSemaphore } from '../../common/pacing/fair-semaphore.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ObjectCipher } from '../encryption/object-cipher.ts';
+import { checkFirst, openVerified, verifyRange } from '../records/checked-reader.ts';
 import type { ObjectData } from '../records/object-version.ts';
 import type { FoundRegister } from '../transaction/key-registers.ts';
 import { PartsReader, type PartSlice } from './parts-reader.ts';
@@ -41,6 +43,9 @@ const MAX_LOADING_BYTES = 16 * 2 ** 20;
 /** Parts that a download looks up in the manifest at a time. */
 const WINDOW_PARTS = 64;
 const PART_CHECK_CONCURRENCY = 16;
+/** Parts that a download checks before its first byte. Each costs a quorum read. */
+export const CHECKED_PARTS = 256;
+const MAX_FAILED_PARTS = 1_000;
 
 export class UploadData {
   readonly #deps: UploadDataDeps;
@@ -48,6 +53,8 @@ export class UploadData {
   readonly #cache = new LRUCache<string, Manifest>({ max: MAX_CACHED_MANIFESTS, maxSize: MAX_CACHED_BYTES });
   readonly #loading = new Map<string, Promise<Manifest>>();
   readonly #loadingBytes: FairSemaphore;
+  /** The names of parts at which a download has failed. Later downloads check them wherever they are. */
+  readonly #failedParts = new LRUCache<string, true>({ max: MAX_FAILED_PARTS });
 
   constructor(deps: UploadDataDeps) {
     this.#deps = deps;
@@ -57,6 +64,7 @@ export class UploadData {
   /**
    * Reads a range of a multipart object. If the version is deleted meanwhile, its parts stay while `next` is called.
    * The reader does no I/O until the first `next`, and does not retain the manifest, which can take several MB.
+   * The first `next` fails if a part in the range is known to be lost.
    *
    * @param name - The key's full name, "bucket/key".
    * @param cipher - Null if the parts are not encrypted.
@@ -64,12 +72,54 @@ export class UploadData {
   open(name: string, data: MultipartData, range: ByteRange, cipher: ObjectCipher | null): BodyReader {
     const upload = { name, id: data.uploadId };
     const locate = async (rest: ByteRange): Promise<PartSlice[]> => sliceParts(await this.readParts(name, data), rest);
-    const open = async ({ part, range: inPart }: PartSlice): Promise<BodyReader> => {
-      const found = await this.#read(part.register ?? formatPartName(upload, part));
-      if (found === null) throw createDeletedError();
-      return cipher?.decryptRange(found.open, part.size, part.salt ?? '', inPart) ?? found.open(inPart);
+    const open = async (slice: PartSlice): Promise<BodyReader> => {
+      const { open: openPart, isDamaged } = await this.#findPart(upload, slice, cipher);
+      return isDamaged ? openVerified(openPart, slice.range) : openPart(slice.range);
     };
-    return new PartsReader({ locate, open, onRead: this.#createRenewer(upload) }, range);
+    const onLost = (part: ManifestPart): void => void this.#failedParts.set(getPartName(upload, part), true);
+    const reader = new PartsReader({ locate, open, onLost, onRead: this.#createRenewer(upload) }, range);
+    return checkFirst(reader, async (isCanceled) => {
+      if (range.length === 0) return;
+      // The first part is opened before the first byte anyway.
+      const slices = sliceParts(await this.readParts(name, data), range, Infinity).filter(
+        ({ part }, i) => i > 0 && (i < CHECKED_PARTS || this.#failedParts.has(getPartName(upload, part))),
+      );
+      await this.#checkSlices(upload, slices, cipher, isCanceled);
+    });
+  }
+
+  /** Rejects only for lost data. Any other failure may be over by the time the download reaches the part. */
+  async #checkSlices(
+    upload: UploadRef,
+    slices: readonly PartSlice[],
+    cipher: ObjectCipher | null,
+    isCanceled: () => boolean,
+  ): Promise<void> {
+    const check = async (slice: PartSlice): Promise<void> => {
+      const found = isCanceled() ? null : await this.#findPart(upload, slice, cipher);
+      if (found?.isDamaged === true) await verifyRange(found.open(slice.range), isCanceled);
+    };
+    await pMap(slices, check, { concurrency: PART_CHECK_CONCURRENCY }).catch((error: unknown) => {
+      if (!(error instanceof DhtError) || isDataLost(error)) throw error;
+    });
+  }
+
+  async #findPart(
+    upload: UploadRef,
+    { part, range }: PartSlice,
+    cipher: ObjectCipher | null,
+  ): Promise<{ readonly open: FoundRegister['open']; readonly isDamaged: boolean }> {
+    const name = getPartName(upload, part);
+    const found = await this.#read(name).catch(async (error: unknown) => {
+      // The range may avoid the lost chunks.
+      if (!isDataLost(error) || range.length === part.size) throw error;
+      const record = await this.#read(name, false);
+      return record && { ...record, isDamaged: true };
+    });
+    if (found === null) throw createDeletedError();
+    const open = (inPart: ByteRange): BodyReader =>
+      cipher?.decryptRange(found.open, part.size, part.salt ?? '', inPart) ?? found.open(inPart);
+    return { open, isDamaged: found.isDamaged === true };
   }
 
   /** Returns the parts of a multipart object in order, with their digests in the stored form. @throws DhtError */
@@ -85,7 +135,7 @@ export class UploadData {
     // A missing part means that the version was deleted, which the caller's commit detects.
     const manifest = await this.readManifest(upload, data.manifestId);
     const check = async (part: ManifestPart): Promise<void> => {
-      await this.#read(part.register ?? formatPartName(upload, part));
+      await this.#read(getPartName(upload, part));
     };
     await pMap(manifest?.parts ?? [], check, { concurrency: PART_CHECK_CONCURRENCY });
   }
@@ -113,8 +163,8 @@ export class UploadData {
     return manifest;
   }
 
-  async #read(name: string): Promise<FoundRegister | null> {
-    const found = await this.#deps.registers.get({ name, consistency: 'linearizable', wantBody: true });
+  async #read(name: string, wantBody = true): Promise<FoundRegister | null> {
+    const found = await this.#deps.registers.get({ name, consistency: 'linearizable', wantBody });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     return found.kind === 'found' ? found : null;
   }
@@ -149,15 +199,19 @@ export async function readAllBytes(reader: Pick<BodyReader, 'next' | 'free'>): P
   return Buffer.concat(chunks);
 }
 
-/** Returns the first WINDOW_PARTS parts of a range. */
-function sliceParts(parts: readonly ManifestPart[], { offset, length }: ByteRange): PartSlice[] {
+function getPartName(upload: UploadRef, part: ManifestPart): string {
+  return part.register ?? formatPartName(upload, part);
+}
+
+/** Returns the first `limit` parts of a range. */
+function sliceParts(parts: readonly ManifestPart[], { offset, length }: ByteRange, limit = WINDOW_PARTS): PartSlice[] {
   const slices: PartSlice[] = [];
   let partOffset = 0;
   for (const part of parts) {
     const from = Math.max(offset, partOffset);
     const to = Math.min(offset + length, partOffset + part.size);
     if (from < to) slices.push({ part, range: { offset: from - partOffset, length: to - from } });
-    if (slices.length === WINDOW_PARTS) break;
+    if (slices.length === limit) break;
     partOffset += part.size;
   }
   return slices;

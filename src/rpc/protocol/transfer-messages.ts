@@ -64,7 +64,7 @@ export const TRANSFER_MESSAGES = defineMessages({
     freesBody: true,
     fields: {
       hasBody: field.bool,
-      /** Size of the entire body. */
+      /** Size of the entire body. In reply to an empty read, 0 means that the copy has a corrupt chunk. */
       size: field.u64,
       body: field.optionalBody,
     },

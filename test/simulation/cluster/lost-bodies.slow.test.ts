@@ -186,6 +186,21 @@ test('a range of a lost body is served if it is intact, and otherwise fails befo
   });
 });
 
+test.each([1, 3])(
+  'on %d nodes, the retry of a download that found damage fails before its first byte',
+  async (count) => {
+    await runOnNodes(count, async (scenario, nodes) => {
+      const fixture = await new Fixture(scenario, nodes[0]).createBucket('off');
+      await fixture.put('a', LARGE);
+      await damageBodies(scenario, nodes, 'corrupt file');
+      expect(await fixture.read('a')).toBe(DATA_LOST);
+      const retry = new Fixture(scenario, nodes.at(-1)).open('a');
+      const first = retry.then(({ open }) => open({ offset: 0, length: LARGE.length }).next());
+      expect(await first.then(() => 'a chunk', toCode)).toBe(DATA_LOST);
+    });
+  },
+);
+
 test.each(['down', 'on protocol 7'])('a replica that is %s is no evidence', async (condition) => {
   const scenario = new Scenario(ALL_RULES);
   if (condition !== 'down') scenario.protocolMax.set('node:3', 7);
@@ -221,7 +236,11 @@ test('a multipart object with a lost part cannot be copied, but can be replaced'
     await fixture.waitForLost([1, 1, 1]);
     expect(await fixture.read('a')).toBe(DATA_LOST);
     const source = await fixture.open('a');
-    expect(String(await readAllBytes(source.open({ offset: 0, length: 5 })))).toBe('first');
+    expect(String(await readAllBytes(source.open({ offset: 0, length: 7 })))).toBe('firstxx');
+    for (const offset of [0, 1000]) {
+      const reader = source.open({ offset, length: source.version.content.size - offset });
+      expect(await reader.next().then(() => 'a chunk', toCode)).toBe(DATA_LOST);
+    }
     for (const key of ['a', 'b']) {
       const copy = objects.copy(authorizeOwner(BUCKET, key), source, { ...PLAIN_OBJECT, checksumAlgorithm: null });
       expect(await copy.catch(toCode)).toBe(DATA_LOST);

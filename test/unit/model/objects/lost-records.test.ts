@@ -6,6 +6,7 @@ import { ANONYMOUS, createAdminUser } from '../../../../src/iam/access/principal
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import type { VersionMarker } from '../../../../src/model/objects/listings.ts';
 import { formatRowName, toVersionRow, type Table } from '../../../../src/model/records/row-names.ts';
+import { CHECKED_PARTS } from '../../../../src/model/uploads/upload-data.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildLifecycleRule, buildPut, LEGAL_HOLD, StoreFixture } from '../../../support/store-fixture.ts';
 import { collectAll, completeParts, listRows, putPart } from '../uploads/upload-fixture.ts';
@@ -341,6 +342,27 @@ describe('multipart uploads', () => {
     await collectAll(fixture);
     expect([await fixture.read(), listRows(fixture, 'part').length]).toEqual(['new', 1]);
   });
+
+  test.each([3, CHECKED_PARTS + 1])(
+    'a download fails before its first byte once part %i is known lost',
+    async (count) => {
+      const fixture = await StoreFixture.create();
+      const upload = await fixture.startUpload('x');
+      const numbers = Array.from({ length: count }, (_, i) => i + 1);
+      for (const number of numbers.slice(1)) await putPart(fixture, upload, number, 'x');
+      await completeParts(fixture, upload, numbers);
+      const repair = lose(fixture, listRows(fixture, 'part').find((name) => name.includes(`0${count}/`)) ?? '');
+      const options = { consistency: 'linearizable', wantBody: true, versionId: null, customerKey: null } as const;
+      const found = await fixture.peer.reader.get(await fixture.authorize(), options);
+      const readFirst = async (length: number): Promise<string> =>
+        found.kind === 'found' ? String(await found.open({ offset: 0, length }).next()) : '';
+      if (count > CHECKED_PARTS) await expect(fixture.read()).rejects.toMatchObject(LOST);
+      await expect(readFirst(count)).rejects.toMatchObject(LOST);
+      expect(await readFirst(count - 1)).toBe('x');
+      repair();
+      expect(await readFirst(count)).toBe('x');
+    },
+  );
 
   test('an upload with a lost entry is listed and can be aborted', async () => {
     const fixture = await StoreFixture.create();

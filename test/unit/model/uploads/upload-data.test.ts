@@ -72,7 +72,8 @@ describe('memory', () => {
     );
     const read = jest.spyOn(fixture.node.uploadData, 'readManifest');
     expect(await readAllBytes(open(3, 394))).toEqual(body.subarray(3, 397));
-    expect(read).toHaveBeenCalledTimes(4);
+    // Four windows, and the check for lost parts.
+    expect(read).toHaveBeenCalledTimes(5);
   });
 });
 
