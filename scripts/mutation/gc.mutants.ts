@@ -131,4 +131,17 @@ export const MUTANTS: readonly Mutant[] = [
       ],
     ],
   ),
+  ...createMutants(
+    'src/node/lifecycle/download-probe.ts',
+    ['test/unit/node/lifecycle/download-probe.test.ts'],
+    [['one member without a download suffices', 'outcomes.every(', 'outcomes.some(']],
+  ),
+  ...createMutants(
+    'src/model/uploads/download-leases.ts',
+    ['test/unit/model/uploads/download-leases.test.ts'],
+    [
+      ['a stalled download loses its lease', 'readers > 0 ?', 'false ?'],
+      ['a lookup in flight has no lease', 'key === name ?', 'false ?'],
+    ],
+  ),
 ];

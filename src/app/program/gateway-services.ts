@@ -141,6 +141,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
       localReplica,
       isSingleNode,
       getRecoveryEpoch: () => startedNode()?.recoveryEpoch ?? 0,
+      confirmNoDownloads: async (upload) => (await node()?.confirmNoDownloads(upload)) ?? false,
       bucketDefaults: deps.bucketDefaults,
       ciphers,
       digestWorkers: new DigestWorkerPool(log, { threadsMax: settings.hashThreads }),

@@ -323,6 +323,7 @@ async function startNode(
     }),
     countStuckDeliveries: () => services.store.jobs.countStuckDeliveries(),
     readChanges: (feed: string, cursor: number) => services.store.changeFeed.read(feed, cursor),
+    isDownloading: (name: string, uploadId: string) => services.store.uploadData.leases.isLeased(name, uploadId),
     rules: ALL_RULES,
     authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),
     ...refusal,

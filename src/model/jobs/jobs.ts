@@ -15,6 +15,7 @@ import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
+import type { DownloadProbe } from '../../common/ports/download-probe.ts';
 import type { Bucket, Usage } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
@@ -46,6 +47,8 @@ export interface JobsEnvironment {
   readonly scope: TaskScope;
   readonly localReplica: LocalReplica;
   readonly meter: Meter;
+  /** If absent, the parts of a deleted version always stay for GARBAGE_RETENTION_MS. */
+  readonly confirmNoDownloads?: DownloadProbe;
   readonly onLifecycleAction?: ((action: LifecycleAction) => void) | undefined;
 }
 

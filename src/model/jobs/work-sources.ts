@@ -13,7 +13,8 @@ import { getTablePrefix, parseRowName, type Table } from '../records/row-names.t
 import type { Seq } from '../records/seq.ts';
 import { KeyRegisters } from '../transaction/key-registers.ts';
 import type { Transactions } from '../transaction/transaction.ts';
-import { GARBAGE_RETENTION_MS, type UploadCollector } from '../uploads/upload-collector.ts';
+import { GARBAGE_RETENTION_MS } from '../uploads/download-leases.ts';
+import type { UploadCollector } from '../uploads/upload-collector.ts';
 import { findRowUpload, UPLOAD_TABLES } from '../uploads/upload-records.ts';
 import type { JobMetrics } from './job-metrics.ts';
 import type { OutboxBacklog } from './outbox-backlog.ts';

@@ -26,7 +26,7 @@ export interface ObjectReaderDeps {
   readonly registers: Registers;
   readonly buckets: Pick<Buckets, 'getIdState' | 'checkNotDeleted'>;
   readonly ciphers: Ciphers;
-  readonly uploadData: Pick<UploadData, 'open'>;
+  readonly uploadData: Pick<UploadData, 'open' | 'leases'>;
 }
 
 export interface ReadOptions extends Omit<GetRequest, 'name'> {
@@ -87,7 +87,11 @@ export class ObjectReader {
   }
 
   /** Opens a version. @throws ModelError InvalidRequest for a wrong SSE-C key, KmsKeyDisabled, or InvalidArgument. */
-  async get(authz: Authorization, options: ReadOptions): Promise<FoundObject | Absent> {
+  get(authz: Authorization, options: ReadOptions): Promise<FoundObject | Absent> {
+    return this.#deps.uploadData.leases.trackLookup(authz.name, this.#openPastLoss(authz, options));
+  }
+
+  async #openPastLoss(authz: Authorization, options: ReadOptions): Promise<FoundObject | Absent> {
     try {
       return await this.#open(authz, options);
     } catch (error) {
@@ -121,8 +125,10 @@ export class ObjectReader {
     register: FoundRegister,
     cipher: ObjectCipher | null,
   ): Pick<FoundObject, 'sha256' | 'body' | 'open'> {
-    if (data.kind === 'upload')
+    if (data.kind === 'upload') {
+      this.#deps.uploadData.leases.renew(data.uploadId);
       return { sha256: null, body: null, open: (range) => this.#deps.uploadData.open(name, data, range, cipher) };
+    }
     if (cipher === null) return { sha256: register.record.body.sha256, body: register.body, open: register.open };
     const { salt = '' } = data;
     const body = register.body && cipher.decryptBytes(register.body, salt);

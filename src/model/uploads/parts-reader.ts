@@ -16,6 +16,8 @@ export interface PartSource {
   readonly onLost: (part: ManifestPart) => void;
   /** Called whenever the consumer asks for a chunk. */
   readonly onRead: () => void;
+  /** Called once, after the last chunk or on cancellation. */
+  readonly onEnd: () => void;
 }
 
 /** Reads a byte range part by part, opening the next part while the current one is read. */
@@ -28,6 +30,7 @@ export class PartsReader implements BodyReader {
   #current: BodyReader | null = null;
   #next: Promise<BodyReader> | null = null;
   #isCancelled = false;
+  #isEnded = false;
 
   constructor(source: PartSource, range: ByteRange) {
     this.#source = source;
@@ -39,7 +42,10 @@ export class PartsReader implements BodyReader {
     for (;;) {
       if (this.#current === null) {
         const next = this.#next ?? this.#openNext();
-        if (next === null) return null;
+        if (next === null) {
+          this.#end();
+          return null;
+        }
         this.#current = await next;
         this.#next = this.#openNext();
         // A rejection is handled when this part is awaited.
@@ -65,11 +71,17 @@ export class PartsReader implements BodyReader {
 
   cancel(): void {
     this.#isCancelled = true;
+    this.#end();
     this.#current?.cancel();
     void this.#next?.then(
       (reader) => reader.cancel(),
       () => undefined,
     );
+  }
+
+  #end(): void {
+    if (!this.#isEnded) this.#source.onEnd();
+    this.#isEnded = true;
   }
 
   #openNext(): Promise<BodyReader> | null {

@@ -14,9 +14,11 @@ import { ignoreLost } from '../../common/domain/lost-record.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
+import type { DownloadProbe } from '../../common/ports/download-probe.ts';
 import { decodeRow } from '../records/record-codec.ts';
 import type { Table } from '../records/row-names.ts';
 import type { NamedRecord } from '../records/scan.ts';
+import { GARBAGE_RETENTION_MS } from './download-leases.ts';
 import type { UploadData } from './upload-data.ts';
 import {
   encodeUploadEntry,
@@ -34,6 +36,7 @@ export interface UploadCollectorDeps {
   readonly registers: Registers;
   readonly uploadData: Pick<UploadData, 'readManifest'>;
   readonly clusterTime: ClusterTime;
+  readonly confirmNoDownloads?: DownloadProbe | undefined;
 }
 
 export interface CollectionResult {
@@ -43,9 +46,7 @@ export interface CollectionResult {
   readonly freedBytes: number;
 }
 
-/** How long the data of a deleted version stays, so that downloads in flight can renew it (upload-data.ts). */
-export const GARBAGE_RETENTION_MS = 8 * 60_000;
-
+const PROBE_INTERVAL_MS = 10_000;
 const DELETE_CONCURRENCY = 16;
 const DONE: CollectionResult = { dueInMs: null, freedBytes: 0 };
 
@@ -94,7 +95,13 @@ export class UploadCollector {
     if (row.state === 'attached') return { ...DONE, freedBytes: await this.#deleteUnused(rows, row) };
     // No download can be reading an upload that was aborted.
     const dueInMs = row.manifestId === null ? 0 : await this.#getRetentionLeftMs(rows, row, record);
-    return dueInMs > 0 ? { ...DONE, dueInMs } : { ...DONE, freedBytes: await this.#deleteGarbage(rows, row) };
+    if (dueInMs <= 0) return { ...DONE, freedBytes: await this.#deleteGarbage(rows, row) };
+    const { confirmNoDownloads } = this.#deps;
+    if (confirmNoDownloads === undefined) return { ...DONE, dueInMs };
+    if (!(await confirmNoDownloads({ ...rows.upload, isSpread: row.isSpread })))
+      return { ...DONE, dueInMs: Math.min(dueInMs, PROBE_INTERVAL_MS) };
+    // The row and its manifest stay, so that a repeated CompleteMultipartUpload still gets its result.
+    return { dueInMs, freedBytes: await deleteAll(rows, selectNames(rows.scanParts(row.isSpread))) };
   }
 
   async #getRetentionLeftMs(rows: UploadRegisters, row: StoredUpload, record: LiveRecord): Promise<number> {

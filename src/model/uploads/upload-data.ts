@@ -13,6 +13,7 @@ import type { ObjectCipher } from '../encryption/object-cipher.ts';
 import { checkFirst, openVerified, verifyRange } from '../records/checked-reader.ts';
 import type { ObjectData } from '../records/object-version.ts';
 import type { FoundRegister } from '../transaction/key-registers.ts';
+import { DownloadLeases } from './download-leases.ts';
 import { PartsReader, type PartSlice } from './parts-reader.ts';
 import {
   decodeManifest,
@@ -48,6 +49,7 @@ export const CHECKED_PARTS = 256;
 const MAX_FAILED_PARTS = 1_000;
 
 export class UploadData {
+  readonly leases: DownloadLeases;
   readonly #deps: UploadDataDeps;
   /** By register name. A manifest is immutable, so an entry is never stale, though its upload may be gone. */
   readonly #cache = new LRUCache<string, Manifest>({ max: MAX_CACHED_MANIFESTS, maxSize: MAX_CACHED_BYTES });
@@ -58,6 +60,7 @@ export class UploadData {
 
   constructor(deps: UploadDataDeps) {
     this.#deps = deps;
+    this.leases = new DownloadLeases(deps.clock);
     this.#loadingBytes = new FairSemaphore(deps.clock, MAX_LOADING_BYTES);
   }
 
@@ -77,7 +80,9 @@ export class UploadData {
       return isDamaged ? openVerified(openPart, slice.range) : openPart(slice.range);
     };
     const onLost = (part: ManifestPart): void => void this.#failedParts.set(getPartName(upload, part), true);
-    const reader = new PartsReader({ locate, open, onLost, onRead: this.#createRenewer(upload) }, range);
+    this.leases.renew(upload.id, 1);
+    const onEnd = (): void => this.leases.renew(upload.id, -1);
+    const reader = new PartsReader({ locate, open, onLost, onEnd, onRead: this.#createRenewer(upload) }, range);
     return checkFirst(reader, async (isCanceled) => {
       if (range.length === 0) return;
       // The first part is opened before the first byte anyway.
@@ -174,6 +179,7 @@ export class UploadData {
     const { clock, log } = this.#deps;
     let checkedAt = clock.monotonicNow();
     return () => {
+      this.leases.renew(upload.id);
       if (elapsedMs(checkedAt, clock.monotonicNow()) < RENEWAL_INTERVAL_MS) return;
       checkedAt = clock.monotonicNow();
       this.#renew(upload).catch((error: unknown) => {

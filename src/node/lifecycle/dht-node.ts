@@ -51,9 +51,11 @@ import { fetchChanges } from '../status/changes.ts';
 import type { ChangeFetcher } from '../../common/domain/change-feed.ts';
 import type { LostItems } from '../../common/domain/lost-items.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
+import type { DownloadProbe } from '../../common/ports/download-probe.ts';
 import { fetchUnusedSpace } from '../status/unused-space.ts';
 import { fetchActivity, type ClusterActivity } from '../status/activity.ts';
 import { fetchLostItems, type LostItemPage } from '../status/lost-item-pages.ts';
+import { confirmNoDownloads } from './download-probe.ts';
 import { assembleNode, type NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import { registerNodeCounters, type NodeCounters } from './node-counters.ts';
@@ -375,6 +377,12 @@ export class DhtNode implements NodeService {
     if (view === null) throw new DhtError('DHT_ERR_NOT_READY', 'The node has not joined a cluster.');
     return await fetchUnusedSpace(caller, view);
   }
+
+  readonly confirmNoDownloads: DownloadProbe = async (upload) => {
+    const { member, caller } = this.#components;
+    const view = member.driver.current();
+    return view !== null && (await confirmNoDownloads(caller, view, upload));
+  };
 
   readonly fetchChanges: ChangeFetcher = async (feed, cursors) => {
     const { member, caller } = this.#components;

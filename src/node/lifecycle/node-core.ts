@@ -4,6 +4,7 @@
  */
 import type { NodeActivity } from '../../common/domain/activity.ts';
 import type { ChangeReader } from '../../common/domain/change-feed.ts';
+import type { DownloadCheck } from '../../common/ports/download-probe.ts';
 import { LostItems } from '../../common/domain/lost-items.ts';
 import type { BodySweeper } from '../../kv/bodies/body-sweeper.ts';
 import { Transfers } from '../../kv/bodies/transfers.ts';
@@ -33,6 +34,7 @@ export interface NodeCoreDeps extends RingMemberDeps {
   /** Reports on the layers above the node. Absent if there are none. */
   readonly getActivity?: () => NodeActivity;
   readonly readChanges?: ChangeReader;
+  readonly isDownloading?: DownloadCheck;
   /** Absent if the store has no body sweeper. */
   readonly getSweeper?: () => BodySweeper;
   /** Returns this node's reply to a `capacity` request. */
@@ -115,6 +117,7 @@ export function buildCore(
     member,
     getActivity: deps.getActivity,
     readChanges: deps.readChanges,
+    isDownloading: deps.isDownloading,
     replication,
     repair,
     getSystemRecords,

@@ -4,6 +4,7 @@
  */
 import type { NodeActivity } from '../../common/domain/activity.ts';
 import type { ChangeReader } from '../../common/domain/change-feed.ts';
+import type { DownloadCheck } from '../../common/ports/download-probe.ts';
 import type { WeightSetting } from '../../common/domain/topology.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { NodeAddress } from '../../common/domain/node-address.ts';
@@ -36,6 +37,7 @@ export interface NodeDeps {
   readonly getActivity?: () => NodeActivity;
   readonly countStuckDeliveries?: () => number;
   readonly readChanges?: ChangeReader;
+  readonly isDownloading?: DownloadCheck;
   /** Always `ALL_RULES`, except in tests. */
   readonly rules: Rules;
 }

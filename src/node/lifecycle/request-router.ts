@@ -5,6 +5,7 @@
  */
 import type { NodeActivity } from '../../common/domain/activity.ts';
 import type { ChangeReader } from '../../common/domain/change-feed.ts';
+import type { DownloadCheck } from '../../common/ports/download-probe.ts';
 import { assertNever } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { LostItem } from '../../common/domain/lost-items.ts';
@@ -51,6 +52,7 @@ export interface RequestRouterDeps {
   readonly listPeers: (from: PeerIdentity) => PeersReply;
   readonly getActivity: (() => NodeActivity) | undefined;
   readonly readChanges: ChangeReader | undefined;
+  readonly isDownloading: DownloadCheck | undefined;
   /** Whether the data awaits reconciliation after a restore. */
   readonly isRestoring: () => boolean;
 }
@@ -170,6 +172,10 @@ export class RequestRouter implements RequestHandler {
             code: 'DHT_ERR_NOT_READY',
             detail: 'no sweeper',
           }
+        );
+      case 'download-lease':
+        return Promise.resolve(this.#deps.isDownloading?.(request.name, request.uploadId) ?? false).then(
+          (isLeased) => ({ kind: 'download-lease-reply', isLeased }),
         );
       case 'peers':
         return this.#deps.listPeers(from);

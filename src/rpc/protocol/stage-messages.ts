@@ -75,6 +75,15 @@ export const STAGE_MESSAGES = defineMessages({
       ),
     },
   },
+  /** Asks whether the member may be reading the parts of a multipart upload. */
+  'download-lease': {
+    type: 0xd8,
+    minVersion: 8,
+    channel: 'data',
+    replies: ['download-lease-reply'],
+    fields: { name: field.name, uploadId: field.name },
+  },
+  'download-lease-reply': { type: 0xd9, minVersion: 8, fields: { isLeased: field.bool } },
   'unused-space': { type: 0xe8, minVersion: 8, channel: 'data', replies: ['unused-space-reply'], fields: {} },
   'unused-space-reply': {
     type: 0xe9,

@@ -8,7 +8,7 @@ import type { Version } from '../../../../src/model/records/object-version.ts';
 import { decodeHead, decodeVersionRow } from '../../../../src/model/records/record-codec.ts';
 import { parseRowName } from '../../../../src/model/records/row-names.ts';
 import { scanRecords, type NamedRecord } from '../../../../src/model/records/scan.ts';
-import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/upload-collector.ts';
+import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/download-leases.ts';
 import { findRowUpload } from '../../../../src/model/uploads/upload-records.ts';
 import type { Simulation } from '../simulation.ts';
 import { BUCKET, type History } from './history.ts';

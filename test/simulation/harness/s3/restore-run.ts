@@ -6,7 +6,7 @@ import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';
 import { ObjectModel } from '../../../../src/model/object-model.ts';
 import { scanRecords } from '../../../../src/model/records/scan.ts';
 import { reconcileSnapshots } from '../../../../src/maintenance/restore/reconciliation.ts';
-import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/upload-collector.ts';
+import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/download-leases.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
 import { createTestScope } from '../../../support/test-scope.ts';

@@ -3,7 +3,7 @@ import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { encodeRow } from '../../../../src/model/records/record-codec.ts';
 import { getTablePrefix } from '../../../../src/model/records/row-names.ts';
-import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/upload-collector.ts';
+import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/download-leases.ts';
 import { findRowUpload, formatUploadName, type Upload } from '../../../../src/model/uploads/upload-records.ts';
 import { BUCKET, forEachInterleaving, PLAIN_OBJECT, StoreFixture } from '../../../support/store-fixture.ts';
 import {

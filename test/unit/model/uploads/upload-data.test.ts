@@ -3,7 +3,7 @@ import { describe, expect, jest, test } from '@jest/globals';
 import type { BodyReader } from '../../../../src/common/domain/object-operation.ts';
 import { encodeUploadRow } from '../../../../src/model/records/record-codec.ts';
 import { getTablePrefix } from '../../../../src/model/records/row-names.ts';
-import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/upload-collector.ts';
+import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/download-leases.ts';
 import { readAllBytes, RENEWAL_INTERVAL_MS, type MultipartData } from '../../../../src/model/uploads/upload-data.ts';
 import { formatUploadName, type ManifestPart } from '../../../../src/model/uploads/upload-records.ts';
 import type { NewUpload } from '../../../../src/model/uploads/uploads.ts';

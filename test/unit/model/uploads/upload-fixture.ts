@@ -3,7 +3,8 @@ import type { CustomerKey } from '../../../../src/model/encryption/object-cipher
 import type { ChecksumAlgorithm } from '../../../../src/model/records/checksums.ts';
 import type { ObjectVersion } from '../../../../src/model/records/object-version.ts';
 import { parseRowName, type Table } from '../../../../src/model/records/row-names.ts';
-import { GARBAGE_RETENTION_MS, UploadCollector } from '../../../../src/model/uploads/upload-collector.ts';
+import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/download-leases.ts';
+import { UploadCollector } from '../../../../src/model/uploads/upload-collector.ts';
 import {
   encodeManifest,
   findRowUpload,

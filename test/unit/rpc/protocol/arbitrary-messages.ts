@@ -412,6 +412,8 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     kind: literal('claims-reply'),
     body: fc.array(fc.record({ bodyId, key, isStored: fc.boolean() })),
   }),
+  'download-lease': fc.record({ kind: literal('download-lease'), name, uploadId: name }),
+  'download-lease-reply': fc.record({ kind: literal('download-lease-reply'), isLeased: fc.boolean() }),
   'unused-space': fc.record({ kind: literal('unused-space') }),
   'unused-space-reply': fc.record({
     kind: literal('unused-space-reply'),
