@@ -5,9 +5,15 @@ const TESTS = ['test/integration/offsite-restore.slow.test.ts'];
 const SIMULATION = ['test/simulation/must-fail/offsite-rules.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/model/jobs/work-sweeper.ts', SIMULATION, [
-    ['a rejected key pauses its bucket', 'schedule.isStuck = isItemFailure(error);', ''],
-  ]),
+  ...createMutants(
+    'src/model/jobs/work-sweeper.ts',
+    ['test/unit/model/jobs/outbox.test.ts', ...SIMULATION],
+    [
+      ['a new change waits for the retries of other keys', 'attempts === 0 && isTracked', 'false'],
+      ['deliveries that hang keep their slots', 'maxOverdue: 96', 'maxOverdue: 0'],
+      ['a rejected key pauses its bucket', 'schedule.isStuck = isItemFailure(error);', ''],
+    ],
+  ),
   ...createMutants('src/services/bucket-replication/bucket-replication.ts', SIMULATION, [
     ['a delivery leaves a hidden copy unreported', 'await this.resync.checkDelivery(bucket, key);', ';'],
   ]),

@@ -404,19 +404,22 @@ describe('delivery', () => {
 });
 
 describe('comparison', () => {
-  test.each([403, 413, 500])('a key that gets status %d is stuck alone, and ends no comparison', async (status) => {
-    await configure();
-    for (const key of ['a', 'b']) await put(key, key);
-    intercept = (request, forward) =>
-      request.url.endsWith('/a') ? Promise.resolve({ status, headers: new Map(), body: Buffer.alloc(0) }) : forward();
-    expect([await deliver(), await verify()]).toEqual([1, ['unreadable a']]);
-    await source.replication.resync.register('data');
-    await source.replication.resync.runIfDue('data');
-    expect(await readVerification(source.store.documents, 'data')).toMatchObject({
-      last: { objects: 2 },
-      gaps: { count: 1, named: [{ key: 'a', kind: 'unreadable' }] },
-    });
-  });
+  test.each([403, 413, 500, 503])(
+    'a key that gets status %d is stuck alone, and ends no comparison',
+    async (status) => {
+      await configure();
+      for (const key of ['a', 'b']) await put(key, key);
+      intercept = (request, forward) =>
+        request.url.endsWith('/a') ? Promise.resolve({ status, headers: new Map(), body: Buffer.alloc(0) }) : forward();
+      expect([await deliver(), await verify()]).toEqual([1, ['unreadable a']]);
+      await source.replication.resync.register('data');
+      await source.replication.resync.runIfDue('data');
+      expect(await readVerification(source.store.documents, 'data')).toMatchObject({
+        last: { objects: 2 },
+        gaps: { count: 1, named: [{ key: 'a', kind: 'unreadable' }] },
+      });
+    },
+  );
 
   test('a key that is rejected repeatedly is reported at the target until a comparison finds its copy', async () => {
     await configure();
@@ -498,7 +501,10 @@ describe('comparison', () => {
     await source.send('PUT', '/data');
     for (let i = 0; i < 200; i++) await put(`filler${i}`, '');
     await put('z', 'b');
-    intercept = (request, forward) => (request.url.endsWith('/z') ? OUTAGE : PASS)(request, forward);
+    intercept = (request, forward) => {
+      if (request.url.endsWith('/z')) intercept = OUTAGE;
+      return (intercept === OUTAGE ? OUTAGE : PASS)(request, forward);
+    };
     await configure(rule('<Prefix>a</Prefix>') + rule('<Prefix>z</Prefix>'));
     const urls: string[] = [];
     intercept = (request, forward) => (urls.push(request.url), forward());

@@ -1,3 +1,4 @@
+import { LRUCache } from 'lru-cache';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 
 /** A task failed because of its own item, for example because a target that is up rejects it. */
@@ -9,4 +10,28 @@ export class ItemError extends Error {
 export function isItemFailure(error: unknown): boolean {
   if (error instanceof DhtError) return error.code === 'DHT_ERR_DATA_LOST' || error.code === 'DHT_ERR_DATA_DAMAGED';
   return error instanceof ItemError;
+}
+
+/** Tells an item that a destination rejects from an outage or throttling, which can have the same response. */
+export class DeliveryEvidence {
+  #successCount = 0;
+  /** The number of each destination's last success. */
+  readonly #lastSuccess = new LRUCache<string, number>({ max: 1024 });
+  /** The number of successes before each item began to fail, by "destination/item". */
+  readonly #failingSince = new LRUCache<string, number>({
+    maxSize: 2 ** 20,
+    sizeCalculation: (_, name) => 64 + name.length,
+  });
+
+  recordSuccess(destination: string, item: string): void {
+    this.#lastSuccess.set(destination, ++this.#successCount);
+    this.#failingSince.delete(`${destination}/${item}`);
+  }
+
+  /** Returns true if the item has failed before, and the destination has accepted another one since. */
+  recordFailure(destination: string, item: string): boolean {
+    const since = this.#failingSince.get(`${destination}/${item}`) ?? this.#successCount;
+    this.#failingSince.set(`${destination}/${item}`, since);
+    return (this.#lastSuccess.get(destination) ?? 0) > since;
+  }
 }

@@ -38,7 +38,7 @@ export interface Delivery {
  * Resolves once the changes are durable at their destination. After a rejection or 30 seconds, they are delivered
  * again. An event is first delivered after all earlier events of its key, but can be repeated at any later time, even
  * concurrently through another node. Its `seq` identifies it. An ItemError delays only this key, and any other error
- * the whole bucket.
+ * can also delay the retries of the bucket's other keys.
  */
 export type OutboxConsumer = (delivery: Delivery, subscription: string) => Promise<void>;
 

@@ -8,8 +8,17 @@
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 
+export interface LanePolicy {
+  /** After this many consecutive failures, the lane backs off. */
+  readonly failuresBeforePause: number;
+  /** How many tasks may keep running without a slot, so that tasks that hang do not block the waiting ones. */
+  readonly maxOverdue: number;
+}
+
 export interface QueuedTask {
   readonly lane: string;
+  /** The same for all tasks of a lane. */
+  readonly policy: LanePolicy;
   /** A task is refused while another with the same ID waits or runs in any lane. */
   readonly id: string;
   /** The register in which the sweep found the task. */
@@ -21,15 +30,20 @@ export interface QueuedTask {
 const LANE_CONCURRENCY = 8;
 const MAX_LANE_LENGTH = 1_000;
 const MAX_QUEUED_TASKS = 20_000;
-/** A few failures in a row are normal while some token ranges lack a quorum. */
-const FAILURES_BEFORE_PAUSE = 4;
+const MAX_OVERDUE_TASKS = 128;
+/** If no task of a lane starts or ends for this long, its running tasks are overdue. */
+const STALL_MS = 900;
 const MIN_PAUSE_MS = 1_000;
 const MAX_PAUSE_MS = 30_000;
 
 class Lane {
   waiting: QueuedTask[] = [];
-  running = 0;
-  /** Consecutive failures. */
+  /** The tasks that hold a slot. */
+  readonly running = new Set<QueuedTask>();
+  overdue = 0;
+  /** When a slot was last taken or returned, in monotonic milliseconds. */
+  activeAt = -Infinity;
+  /** Consecutive failures since the last pause. */
   failures = 0;
   pauseMs = 0;
   pausedUntil = -Infinity;
@@ -41,7 +55,7 @@ class Lane {
 
   /** A lane that has been failing runs one task at a time, so that timeouts do not use up the job's slots. */
   get hasFreeSlot(): boolean {
-    return this.running < (this.pauseMs > 0 ? 1 : LANE_CONCURRENCY);
+    return this.running.size < (this.pauseMs > 0 ? 1 : LANE_CONCURRENCY);
   }
 }
 
@@ -55,6 +69,7 @@ export class TaskQueue {
   /** The lanes that can start a task, in round-robin order. */
   readonly #ready = new Set<Lane>();
   #running = 0;
+  #overdue = 0;
   #queued = 0;
 
   /** @param getShare - The fraction of its concurrency and capacity that the queue may use now. */
@@ -87,7 +102,9 @@ export class TaskQueue {
   /** Call after each sweep. */
   endSweep(): void {
     for (const [key, lane] of this.#lanes) {
-      if (!lane.isOffered && lane.running + lane.waiting.length === 0 && !this.#isPaused(lane)) this.#lanes.delete(key);
+      this.#releaseOverdue(lane);
+      const isEmpty = lane.running.size + lane.overdue + lane.waiting.length === 0;
+      if (!lane.isOffered && isEmpty && !this.#isPaused(lane)) this.#lanes.delete(key);
       if (!lane.hasRefused) lane.resumeAfter = null;
       lane.hasRefused = false;
       lane.isOffered = false;
@@ -97,6 +114,18 @@ export class TaskQueue {
   /** Drops the tasks that have not started. */
   clear(): void {
     for (const lane of this.#lanes.values()) this.#dropWaiting(lane);
+  }
+
+  #releaseOverdue(lane: Lane): void {
+    if (lane.running.size === 0 || this.#clock.monotonicNow() - lane.activeAt < STALL_MS) return;
+    for (const task of lane.running) {
+      if (lane.overdue >= task.policy.maxOverdue || this.#overdue >= this.#scale(MAX_OVERDUE_TASKS)) break;
+      lane.running.delete(task);
+      lane.overdue++;
+      this.#running--;
+      this.#overdue++;
+    }
+    this.#startTasks(lane);
   }
 
   #startTasks(changed: Lane): void {
@@ -114,19 +143,26 @@ export class TaskQueue {
   async #run(lane: Lane, task: QueuedTask): Promise<void> {
     this.#queued--;
     this.#running++;
-    lane.running++;
+    lane.running.add(task);
+    lane.activeAt = this.#clock.monotonicNow();
     lane.lastStarted = task.name;
     const isOk = await task.run();
-    this.#running--;
-    lane.running--;
+    if (lane.running.delete(task)) {
+      this.#running--;
+      lane.activeAt = this.#clock.monotonicNow();
+    } else {
+      this.#overdue--;
+      lane.overdue--;
+    }
     this.#ids.delete(task.id);
     lane.failures = isOk ? 0 : lane.failures + 1;
     if (isOk) lane.pauseMs = 0;
-    else if (lane.failures >= FAILURES_BEFORE_PAUSE && !this.#isPaused(lane)) this.#pause(lane);
+    else if (lane.failures >= task.policy.failuresBeforePause && !this.#isPaused(lane)) this.#pause(lane);
     this.#startTasks(lane);
   }
 
   #pause(lane: Lane): void {
+    lane.failures = 0;
     lane.pauseMs = Math.min(MAX_PAUSE_MS, Math.max(MIN_PAUSE_MS, 2 * lane.pauseMs));
     lane.pausedUntil = this.#clock.monotonicNow() + lane.pauseMs;
     lane.resumeAfter = lane.lastStarted;

@@ -11,7 +11,7 @@ import type { LocalEntry, LocalReplica } from '../../common/ports/local-replica.
 import { isItemFailure } from './item-error.ts';
 import type { Backlog, JobMetrics, WorkJob } from './job-metrics.ts';
 import type { JobsOptions } from './jobs-options.ts';
-import { TaskQueue } from './task-queue.ts';
+import { TaskQueue, type LanePolicy } from './task-queue.ts';
 import { createThrottle, NAME_COST, UNTHROTTLED, type Throttle } from './throttle.ts';
 
 export interface Task {
@@ -85,6 +85,16 @@ const MAX_RETRY_DELAY_MS = 60_000;
 const MAX_ROUNDS = 32;
 /** Any more queues divide the limits of this many, which bounds a node's connections and memory. */
 const MAX_FULL_QUEUES = 4;
+/** Each bucket has its own lanes. Source: protocol#outbox, "Stuck deliveries". */
+const LANE_POLICIES = {
+  // A few failures in a row are normal while some token ranges lack a quorum.
+  internal: { failuresBeforePause: 4, maxOverdue: 0 },
+  // No number of failures proves that a consumer would reject the next key, so every change gets one attempt.
+  first: { failuresBeforePause: Infinity, maxOverdue: 96 },
+  // Each round continues with the next keys, so that those that still fail after an outage cannot block the rest.
+  retry: { failuresBeforePause: 16, maxOverdue: 16 },
+  stuck: { failuresBeforePause: Infinity, maxOverdue: 0 },
+} satisfies Record<string, LanePolicy>;
 
 export class WorkSweeper {
   readonly #deps: WorkSweeperDeps;
@@ -204,9 +214,9 @@ export class WorkSweeper {
       if (rank > 0) schedule.notBefore = clock.monotonicNow();
       const { bucket, id } = schedule.task;
       const run = async (): Promise<boolean> => (await this.#runTask(schedule, rank > 0)) || schedule.isStuck;
-      // Stuck items have their own lane, so that no other item waits for their retries.
-      const lane = schedule.isStuck ? `${bucket}/stuck` : bucket;
-      this.#getQueue(schedule.task).offer({ lane, id, name: entry.name, run });
+      const kind = selectLane(schedule, this.#items.has(entry.name));
+      const policy = LANE_POLICIES[kind];
+      this.#getQueue(schedule.task).offer({ lane: `${bucket}/${kind}`, policy, id, name: entry.name, run });
     }
   }
 
@@ -288,6 +298,13 @@ export class WorkSweeper {
     schedule.notBefore = clock.monotonicNow() + (dueInMs ?? retryDelayMs);
     return isOk;
   }
+}
+
+/** @param isTracked - False if earlier attempts would have been forgotten. */
+function selectLane({ task, attempts, isStuck }: Schedule, isTracked: boolean): keyof typeof LANE_POLICIES {
+  if (isStuck) return 'stuck';
+  if (task.subscription === undefined) return 'internal';
+  return attempts === 0 && isTracked ? 'first' : 'retry';
 }
 
 function addToBacklog<Key>(backlogs: Map<Key, Backlog>, key: Key, ageMs: number): void {

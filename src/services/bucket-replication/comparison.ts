@@ -161,17 +161,23 @@ async function compareDeepPage(
 
 /** @param range - The bytes to compare, or null for none. */
 function compareObject(comparison: Comparison, object: ListedKey, range: ByteRange | null): Promise<Finding> {
-  return compareCopy(comparison, object, range).catch(reportFailure(comparison.client, object.key));
+  return isolateFailure(comparison.client, object.key, () => compareCopy(comparison, object, range));
 }
 
-/** Returns a rejection handler that keeps one key's failure from ending the comparison of the others. */
-function reportFailure(client: TargetClient, key: string): (error: unknown) => Promise<Finding> {
-  return async (error) => {
-    if (isItemFailure(error)) return { key, kind: 'damaged' };
-    const isResponse = error instanceof S3Error && error.status !== null;
-    if (isResponse && (await client.isObjectError(error))) return { key, kind: 'unreadable' };
-    throw error;
-  };
+/**
+ * Keeps one key's failure from ending the comparison of the others. The failure is the key's own if it recurs, and the
+ * target serves the bucket after each attempt.
+ */
+async function isolateFailure(client: TargetClient, key: string, compare: () => Promise<Finding>): Promise<Finding> {
+  for (let attempt = 0; attempt < 2; attempt++) {
+    try {
+      return await compare();
+    } catch (error) {
+      if (isItemFailure(error)) return { key, kind: 'damaged' };
+      if (!(error instanceof S3Error) || !(await client.isServing())) throw error;
+    }
+  }
+  return { key, kind: 'unreadable' };
 }
 
 async function compareCopy(comparison: Comparison, object: ListedKey, range: ByteRange | null): Promise<Finding> {
@@ -258,7 +264,7 @@ async function compareTargetPage(
     return copy && { key, kind: isOwnCopy(copy, bucket) ? 'not-deleted' : 'foreign' };
   };
   // The source's side has already reported the keys that are lost there.
-  const differences = await collect(keys, (key) => compare(key).catch(ignoreLost).catch(reportFailure(client, key)));
+  const differences = await collect(keys, (key) => isolateFailure(client, key, () => compare(key).catch(ignoreLost)));
   return { objects: 0, differences, cursor: next === null ? null : `target:${next}` };
 }
 

@@ -16,7 +16,7 @@ import {
   REPLICATION_SUBSCRIPTION,
   type ReplicationConfig,
 } from '../../model/buckets/replication-rules.ts';
-import { isItemFailure, ItemError } from '../../model/jobs/item-error.ts';
+import { DeliveryEvidence, isItemFailure, ItemError } from '../../model/jobs/item-error.ts';
 import type { Jobs } from '../../model/jobs/jobs.ts';
 import type { FoundMetadata, FoundObject, ObjectReader } from '../../model/objects/object-reader.ts';
 import type { ObjectVersion } from '../../model/records/object-version.ts';
@@ -32,7 +32,7 @@ import {
   isOwnCopy,
 } from './object-copy.ts';
 import type { ReplicationMetrics } from './replication-metrics.ts';
-import type { TargetClient } from './target-client.ts';
+import { isThrottling, type TargetClient } from './target-client.ts';
 import type { Targets } from './targets.ts';
 import type { Transfers } from './transfer.ts';
 
@@ -49,9 +49,15 @@ export interface ReplicatorDeps {
   readonly clusterTime: ClusterTime;
 }
 
+interface Attempt {
+  readonly replicatesDeletes: boolean;
+  /** The target has rejected the key's last delivery. */
+  readonly isRetry: boolean;
+}
+
 /** The outbox stops waiting for a delivery after 30 seconds, so its own limits do not cover long transfers. */
-const MAX_RUNNING_PER_BUCKET = 16;
-const MAX_RUNNING = 128;
+const MAX_RUNNING_PER_BUCKET = 160;
+const MAX_RUNNING = 512;
 const BUSY_WAIT_MS = 5_000;
 const MAX_ROUNDS = 4;
 /** Fewer failures in a row may be transient. */
@@ -67,7 +73,8 @@ export class Replicator {
   readonly #deps: ReplicatorDeps;
   /** By "bucket/key". The promises never reject. */
   readonly #running = new Map<string, Promise<unknown>>();
-  /** Consecutive failures that were caused by the key itself, by "bucket/key". */
+  readonly #evidence = new DeliveryEvidence();
+  /** Consecutive failures other than outages, by "bucket/key". */
   readonly #failures = new LRUCache<string, number>({
     maxSize: 2 ** 20,
     sizeCalculation: (_, name) => 64 + name.length,
@@ -93,9 +100,10 @@ export class Replicator {
     if (this.#running.has(name) || !this.#hasRoom(bucket)) throw new BusyError('Earlier transfers are still running.');
     const failures = this.#failures.get(name) ?? 0;
     this.#failures.delete(name);
-    const work = this.#deliver(bucket, key, rule.replicatesDeletes).finally(() => this.#running.delete(name));
+    const attempt = { replicatesDeletes: rule.replicatesDeletes, isRetry: failures > 0 };
+    const work = this.#deliver(bucket, key, attempt).finally(() => this.#running.delete(name));
     const recordFailure = (error: unknown): void => {
-      if (isItemFailure(error)) this.#failures.set(name, failures + 1);
+      if (isItemFailure(error) || isThrottling(error)) this.#failures.set(name, failures + 1);
       if (!(error instanceof BusyError)) this.#deps.metrics.recordProblem('failed', bucket.name, String(error));
     };
     this.#running.set(name, work.catch(recordFailure));
@@ -144,11 +152,16 @@ export class Replicator {
     return this.#running.size < MAX_RUNNING && inBucket.length < MAX_RUNNING_PER_BUCKET;
   }
 
-  async #deliver(bucket: ReplicatedBucket, key: string, replicatesDeletes: boolean): Promise<void> {
+  async #deliver(bucket: ReplicatedBucket, key: string, attempt: Attempt): Promise<void> {
     const client = await this.#deps.targets.connect(bucket.replication.destination);
-    await this.#converge(client, bucket, key, replicatesDeletes).catch(async (error: unknown) => {
-      throw (await client.isObjectError(error)) ? new ItemError(`The target rejects it: ${String(error)}`) : error;
+    await this.#converge(client, bucket, key, attempt).catch(async (error: unknown) => {
+      // A target that throttles writes may still serve listings.
+      const isRejected = isThrottling(error)
+        ? this.#evidence.recordFailure(client.bucketUrl, key)
+        : await client.isObjectError(error);
+      throw isRejected ? new ItemError(`The target rejects it: ${String(error)}`) : error;
     });
+    this.#evidence.recordSuccess(client.bucketUrl, key);
   }
 
   /**
@@ -159,7 +172,7 @@ export class Replicator {
     client: TargetClient,
     bucket: ReplicatedBucket,
     key: string,
-    replicatesDeletes: boolean,
+    { replicatesDeletes, isRetry }: Attempt,
   ): Promise<void> {
     for (let round = 0; round < MAX_ROUNDS; round++) {
       const found = await this.#find(bucket, key);
@@ -169,7 +182,7 @@ export class Replicator {
       const isChanged =
         found === null
           ? replicatesDeletes && (await this.#delete(client, bucket, key))
-          : await this.#copy(client, bucket, key, found);
+          : await this.#copy(client, bucket, key, found, isRetry);
       if (!isChanged || (await this.#isCurrent(bucket, key, version)) || (await this.enqueue(bucket, key))) return;
     }
     throw new BusyError('The key keeps changing.');
@@ -192,7 +205,13 @@ export class Replicator {
   }
 
   /** Returns false if the target needed no change or cannot take the object. */
-  async #copy(client: TargetClient, bucket: ReplicatedBucket, key: string, found: FoundMetadata): Promise<boolean> {
+  async #copy(
+    client: TargetClient,
+    bucket: ReplicatedBucket,
+    key: string,
+    found: FoundMetadata,
+    isRetry: boolean,
+  ): Promise<boolean> {
     const { version, revision } = found;
     const { transfers, metrics } = this.#deps;
     const obstacle = findObstacle(key, version);
@@ -215,6 +234,7 @@ export class Replicator {
         source,
         headers,
         isWanted,
+        isRetry,
       });
     } catch (error) {
       if (!isObjectRejection(error)) throw error;

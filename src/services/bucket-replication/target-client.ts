@@ -54,8 +54,19 @@ export class TargetClient extends S3Client {
 
   /** Whether the error concerns only its object: the target is not throttling, and it still serves the bucket. */
   async isObjectError(error: unknown): Promise<boolean> {
-    if (!(error instanceof S3Error) || isResponse(error, 429, 503)) return false;
-    return await this.listObjects(null, 1).then(Boolean, () => false);
+    return error instanceof S3Error && !isThrottling(error) && (await this.isServing());
+  }
+
+  isServing(): Promise<boolean> {
+    return this.listObjects(null, 1).then(Boolean, () => false);
+  }
+
+  /**
+   * Whether the target stores keys as file paths, as MinIO does, so that an object `a` can hide `a/b` from every
+   * listing. Such a target rejects a prefix with an empty segment. Unlike a Server header, that survives a proxy.
+   */
+  async canHideKeys(): Promise<boolean> {
+    return (await this.listObjects(null, 1, { prefix: 'dht//' }).catch(ignoreStatus(400))) === null;
   }
 
   /** Returns the destination ARNs of the bucket's own replication rules, or none if the target discloses none. */
@@ -116,6 +127,10 @@ export class TargetClient extends S3Client {
     const token = getChildText(root, 'NextContinuationToken');
     return { objects, next: advanceCursor(position, objects.at(-1)?.key, token) };
   }
+}
+
+export function isThrottling(error: unknown): boolean {
+  return isResponse(error, 429, 503);
 }
 
 /** Returns `EMPTY_PAGES:KEY_LENGTH:KEYTOKEN`. @throws S3Error if the listing could go on forever. */

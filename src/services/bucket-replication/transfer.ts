@@ -23,32 +23,43 @@ export interface Transfer {
   readonly headers: Fields;
   /** Whether the version is still the one that the target should have. */
   readonly isWanted: () => Promise<boolean>;
+  /** The key's last transfer failed, so this one may hang. */
+  readonly isRetry: boolean;
 }
 
 export const PART_BYTES = 8 * 2 ** 20;
 const MAX_PARTS = 10_000;
-/** Per node. A target that hangs can hold only half of it. */
-const MEMORY_BYTES = 8 * PART_BYTES;
+const SMALL_OBJECT_BYTES = 256 * 2 ** 10;
+/** Per node. Other multipart uploads wait before they take a lease, which could expire while they wait for memory. */
+const MAX_UPLOADS = 128;
+const MAX_UPLOADS_PER_TARGET = 16;
 const PROBE_MAX_AGE_MS = 60_000;
 const PROBE_BODY = Buffer.from('dht-encryption-check');
 
 export class Transfers {
   readonly #deps: LeaseDeps & { readonly scope: TaskScope };
-  readonly #memory: FairSemaphore;
+  /** Separate, so that neither small objects nor first attempts wait for the transfers that are likeliest to hang. */
+  readonly #memory: Record<'small' | 'large' | 'retry', FairSemaphore>;
+  readonly #uploads: FairSemaphore;
   /** When each destination last passed the encryption probe, by bucket URL. */
   readonly #probedAt = new LRUCache<string, MonotonicMs>({ max: 1024 });
 
   constructor(deps: LeaseDeps & { readonly scope: TaskScope }) {
     this.#deps = deps;
-    this.#memory = new FairSemaphore(deps.clock, MEMORY_BYTES, MEMORY_BYTES / 2);
+    // A target that hangs can hold only half of a pool.
+    const createPool = (parts: number): FairSemaphore =>
+      new FairSemaphore(deps.clock, parts * PART_BYTES, (parts * PART_BYTES) / 2);
+    this.#memory = { small: createPool(2), large: createPool(8), retry: createPool(2) };
+    this.#uploads = new FairSemaphore(deps.clock, MAX_UPLOADS, MAX_UPLOADS_PER_TARGET);
   }
 
   /** @throws S3Error, BusyError, or DhtError if the source cannot be read. */
   async run(transfer: Transfer): Promise<void> {
-    const { client, key, source, headers } = transfer;
+    const { client, key, source, headers, targetName, isRetry } = transfer;
     const { size } = source.version.content;
     if (SSE_HEADER in headers) await this.#probeEncryption(transfer);
-    if (size > PART_BYTES) return await this.#runWithLease(transfer);
+    if (size > PART_BYTES)
+      return await this.#uploads.run(`${targetName}/${isRetry}`, 1, () => this.#runWithLease(transfer));
     const put = (body: Buffer): Promise<HttpResponse['headers']> => client.putObject(key, headers, body);
     const response = await this.#withBytes(transfer, { offset: 0, length: size }, put);
     if (this.#confirmEncryption(transfer, response)) return;
@@ -117,8 +128,13 @@ export class Transfers {
     return etags;
   }
 
-  #withBytes<T>({ targetName, source }: Transfer, range: ByteRange, send: (body: Buffer) => Promise<T>): Promise<T> {
-    return this.#memory.run(targetName, range.length, async () => {
+  #withBytes<T>(
+    { targetName, source, isRetry }: Transfer,
+    range: ByteRange,
+    send: (body: Buffer) => Promise<T>,
+  ): Promise<T> {
+    const size = source.version.content.size <= SMALL_OBJECT_BYTES ? 'small' : 'large';
+    return this.#memory[isRetry ? 'retry' : size].run(targetName, range.length, async () => {
       if (this.#deps.scope.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'The node is stopping.');
       return await send(await readRange(source, range));
     });

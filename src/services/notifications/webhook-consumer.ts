@@ -5,7 +5,7 @@ import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { declareLabels, type Counter, type Meter } from '../../common/ports/meter.ts';
 import { findNotificationRule, getWebhookName } from '../../model/buckets/notification-rules.ts';
-import { ItemError } from '../../model/jobs/item-error.ts';
+import { DeliveryEvidence, ItemError } from '../../model/jobs/item-error.ts';
 import { DELIVERY_TIMEOUT_MS, type Delivery } from '../../model/jobs/outbox.ts';
 import type { OutboxEvent } from '../../model/records/records.ts';
 import type { Seq } from '../../model/records/seq.ts';
@@ -26,12 +26,13 @@ const TIME_SLICE_MS = DELIVERY_TIMEOUT_MS - 2 * REQUEST_TIMEOUT_MS;
 const MAX_PROGRESS_BYTES = 4 * 2 ** 20;
 const WARNING_INTERVAL_MS = 60_000;
 const MAX_WARNED_WEBHOOKS = 256;
-/** These describe the receiver. Any other status may be its response to one event, even 500. */
+/** These usually describe the receiver, so they count against one event only if it accepts others. */
 const OUTAGE_STATUSES = [401, 408, 429, 502, 503, 504];
 
 export class WebhookConsumer {
   readonly #deps: WebhookConsumerDeps;
   readonly #requests: Counter;
+  readonly #evidence = new DeliveryEvidence();
   /**
    * The accepted events of unfinished deliveries. The outbox repeats a failed batch from its start, so a long one would
    * otherwise never get past a slow or flaky receiver.
@@ -76,18 +77,21 @@ export class WebhookConsumer {
 
   async #send(name: string, { bucket, key }: Delivery, event: OutboxEvent): Promise<void> {
     const { webhooks, client } = this.#deps;
+    const item = `${bucket.name}/${key}`;
     try {
       const webhook = await webhooks.find(name);
       // The webhook may be declared on other nodes only, so its absence is no reason to discard the event.
       if (webhook === null) throw new WebhookError('the webhook is not registered');
       const configurationId = findNotificationRule(bucket, name, key, event.type)?.id ?? '';
       const record = await buildEventRecord(this.#deps, { bucket, key, configurationId, encodesKey: true }, event);
-      await client.post(webhook, { EventName: `s3:${event.type}`, Key: `${bucket.name}/${key}`, Records: [record] });
+      await client.post(webhook, { EventName: `s3:${event.type}`, Key: item, Records: [record] });
       this.#requests.add(1, { result: 'delivered' });
+      this.#evidence.recordSuccess(name, item);
     } catch (error) {
       this.#recordFailure(name, bucket.name, error);
+      if (!(error instanceof WebhookError)) throw error;
       const isRejected =
-        error instanceof WebhookError && error.status !== null && !OUTAGE_STATUSES.includes(error.status);
+        this.#evidence.recordFailure(name, item) || (error.status !== null && !OUTAGE_STATUSES.includes(error.status));
       throw isRejected ? new ItemError(`Webhook ${name}: ${error.message}`) : error;
     }
   }

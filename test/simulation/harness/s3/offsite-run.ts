@@ -7,7 +7,7 @@ import { ModelError } from '../../../../src/common/domain/model-error.ts';
 import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import type { HttpClient } from '../../../../src/common/ports/http-client.ts';
 import type { Authorization } from '../../../../src/iam/access/decision.ts';
-import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';
+import { createJobsOptions, type Jobs } from '../../../../src/model/jobs/jobs.ts';
 import { ObjectModel } from '../../../../src/model/object-model.ts';
 import { BucketReplication } from '../../../../src/services/bucket-replication/bucket-replication.ts';
 import { isGapReportKey } from '../../../../src/services/bucket-replication/gap-report.ts';
@@ -70,7 +70,7 @@ class OffsiteRun {
     this.#random = sim.random.fork('offsite');
     this.#registers = new FaultyRegisters(sim.clock, this.#random, () => undefined);
     this.#process = this.#startProcess();
-    const status = bug === 'rejection-is-outage' ? 503 : pick(this.#random, [403, 413, 500]);
+    const status = pick(this.#random, [403, 413, 429, 500, 503]);
     this.#target.rejectWrite = (key) =>
       key.startsWith('rejected/') ? status : bug === 'no-gap-report' && isGapReportKey(key) ? 403 : null;
   }
@@ -117,6 +117,7 @@ class OffsiteRun {
       delay()
         .then(() => this.#target.handle(request))
         .finally(delay);
+    if (this.#bug === 'rejection-is-outage') pauseAfterFailures(model.jobs, clock);
     const replication = new BucketReplication({
       ...ports,
       store: model,
@@ -211,6 +212,20 @@ class OffsiteRun {
     if (missed.length > 0 && !isReported) this.#sim.fail(`offsite: a restore silently misses ${missed.join(', ')}`);
     gate.kill();
   }
+}
+
+/** Makes all keys share one backoff. */
+function pauseAfterFailures(jobs: Jobs, clock: ProcessClock): void {
+  const register = jobs.registerConsumer.bind(jobs);
+  let pausedUntil = -Infinity;
+  jobs.registerConsumer = (id, consumer) =>
+    register(id, async (delivery, subscription) => {
+      if (clock.monotonicNow() < pausedUntil) throw new Error('The bucket is paused.');
+      await consumer(delivery, subscription).catch((error: unknown) => {
+        pausedUntil = clock.monotonicNow() + 30_000;
+        throw error;
+      });
+    });
 }
 
 function ignoreCode(code: ModelError['code']): (error: unknown) => false {

@@ -234,12 +234,12 @@ describe('a consumer that is down', () => {
     for (const consumer of consumers) consumer.behave = hang;
     for (const bucket of range(8).map((i) => `down-${i}`)) {
       await fixture.node.buckets.create(bucket, { owner: 'owner', subscriptions }, true);
-      for (const key of range(8)) await fixture.node.objects.put(authorizeOwner(bucket, String(key)), buildPut(''));
+      for (const key of range(12)) await fixture.node.objects.put(authorizeOwner(bucket, String(key)), buildPut(''));
     }
-    await fixture.advance(1_500);
+    await fixture.advance(10_000);
     await write(fixture, 0, 1);
     await fixture.advance(1_500);
-    expect(consumers.reduce((sum, { attempts }) => sum + attempts, 0)).toBeLessThanOrEqual(256);
+    expect(consumers.reduce((sum, { attempts }) => sum + attempts, 0)).toBeLessThanOrEqual(768);
     expect(healthy.sizes).toEqual([0]);
   });
 
@@ -256,14 +256,48 @@ describe('a consumer that is down', () => {
     expect([healthy.sizes.length, fixture.registers.takeCosts()]).toMatchObject([701, { listings: 1, writes: 1 }]);
   });
 
+  test.each([
+    ['fail', fail, 300, 2_000],
+    ['hang', hang, 40, 12_000],
+  ])('delays no other key while some %s', async (_, misbehave, count, limitMs) => {
+    const fixture = await setUp([FIRST]);
+    const node = new JobNode(fixture).start();
+    const delivered: string[] = [];
+    node.jobs.registerConsumer(FIRST.id, async ({ key }) => {
+      if (key.startsWith('bad')) await misbehave();
+      delivered.push(key);
+    });
+    for (const key of [...range(count).map((i) => `bad-${i}`), 'first']) await write(fixture, 0, 1, key);
+    await fixture.advance(limitMs);
+    expect(delivered).toEqual(['first']);
+    await fixture.advance(2 * MINUTE_MS);
+    await write(fixture, 0, 1, 'second');
+    await fixture.advance(1_500);
+    expect(delivered).toEqual(['first', 'second']);
+  });
+
+  test('catches up after an outage although some keys keep failing', async () => {
+    const fixture = await setUp([FIRST]);
+    const node = new JobNode(fixture).start();
+    let isDown = true;
+    node.jobs.registerConsumer(FIRST.id, ({ key }) => (isDown || key.startsWith('bad') ? fail() : succeed()));
+    for (const key of [...range(40).map((i) => `bad-${i}`), 'good']) await write(fixture, 0, 1, key);
+    await fixture.advance(5 * MINUTE_MS);
+    isDown = false;
+    await fixture.advance(2 * MINUTE_MS);
+    expect(listWork(fixture)).toHaveLength(40);
+  });
+
   test('is retried with one backoff for the bucket, and shows in the metrics', async () => {
     const fixture = await setUp([FIRST]);
     const node = new JobNode(fixture).start();
     const consumer = new Consumer(FIRST, node);
     consumer.behave = fail;
     for (let key = 0; key < 200; key++) await write(fixture, 0, 2, String(key));
-    await fixture.advance(5 * MINUTE_MS);
-    expect(consumer.attempts).toBeLessThan(40);
+    await fixture.advance(3 * MINUTE_MS);
+    consumer.attempts = 0;
+    await fixture.advance(2 * MINUTE_MS);
+    expect(consumer.attempts).toBeLessThanOrEqual(64);
     expect(node.meter.value('dht_jobs_outbox_events')).toBe(400);
     expect(node.meter.value('dht_jobs_backlog_items', { kind: 'outbox' })).toBe(200);
     expect(node.meter.value('dht_jobs_backlog_age_seconds', { kind: 'outbox' })).toBeGreaterThan(290);
