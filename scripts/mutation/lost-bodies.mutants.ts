@@ -11,15 +11,16 @@ export const MUTANTS: readonly Mutant[] = [
     [
       ['an intact copy does not end a loss', "if (states.includes('intact')) return false;", ''],
       ['a silent replica is evidence', '|| states.includes(null)', ''],
-      ['damage in different chunks is a loss', '!isChunkMissing ||', ''],
+      ['damage in different chunks is a loss', "evidence !== 'lost' ||", ''],
       ['a body that no record references is lost', "return states.includes('damaged') ||", 'return true ||'],
+      ['an outdated conclusion is adopted', "if (evidence === 'failed') return states[0] === 'lost';", ''],
       ['a link that a replica missed is lost', "&& !states.includes('absent')", ''],
     ],
   ),
   ...createMutants(
     'src/kv/bodies/lost-bodies.ts',
     [SEEDED_RUNS],
-    [['a lost body stops rebalancing', 'if (isLossProven(states, isChunkMissing))', 'if (false)']],
+    [['a lost body stops rebalancing', 'if (isLossProven(states, evidence))', 'if (false)']],
   ),
   ...createMutants(
     'src/kv/repair/range-sync.ts',
@@ -29,7 +30,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/kv/repair/replica-cleanup.ts',
     [SCENARIOS],
-    [['cleanup deletes the chunks of a lost body', "else statuses[index] = 'kept';", "else statuses[index] = 'all';"]],
+    [['cleanup deletes the chunks of a lost body', 'isReplaced ||', 'true ||']],
   ),
   ...createMutants(
     'src/kv/repair/replica-cleanup.ts',

@@ -48,6 +48,7 @@ import type {
   BodyCheck,
   BodyIdentity,
   BodyWriter,
+  DamagedChunk,
   LayoutSlot,
   LinkOutcome,
   LoadedRecord,
@@ -266,10 +267,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       },
       { directory: options.directory, bodies: options.bodies, cacheBytes: options.bodyCacheBytes },
     );
-    this.#bodies.reconcile(inventory);
+    this.#bodies.reconcile(inventory, recovered.corruptBodies);
     space.setReclaimer(this.#maintenance);
     const { lostBodies } = recovered;
-    if (lostBodies > 0) this.#reportCorruption(`corrupt or missing bodies in the log: ${lostBodies}`, null);
+    if (lostBodies > 0) this.#reportCorruption(`missing bodies in the log: ${lostBodies}`, null);
     // The newest checkpoint is corrupt, so write another to restore a fallback for recovery.
     if (recovered.isNewestCheckpointCorrupt) this.#maintenance.requestCheckpoint();
   }
@@ -432,8 +433,12 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#bodies.read(key, bodyId, offset, length).catch(throwReadError);
   }
 
-  readUnverifiedBody(bodyId: BodyId, offset: number, length: number): Promise<Buffer | null> {
-    return this.#bodies.readUnverified(bodyId, offset, length).catch(throwReadError);
+  hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean {
+    return this.#bodies.hasPartial(key, bodyId);
+  }
+
+  readDamagedChunk(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null> {
+    return this.#bodies.readDamaged(key, bodyId, offset, length).catch(throwReadError);
   }
 
   scan(range: TokenRange, after: ObjectKey | null, limit: number): ReturnType<RegisterStore['scan']> {
@@ -549,7 +554,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer, origin: WriteOrigin = 'replica'): Promise<void> {
     // A PREPARE can arrive after repair has copied its record. The sweeper could not remove a second copy.
-    if (this.#state.hasAcceptedBody(key, bodyId)) return this.whenDurable(key);
+    if (this.#state.hasAcceptedBody(key, bodyId) && this.hasBody(key, bodyId)) return this.whenDurable(key);
     return this.#commitChange({ kind: 'stage', key, bodyId }, bytes, key, origin);
   }
 
@@ -577,6 +582,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   async linkIdenticalBody(key: ObjectKey, body: BodyIdentity, origin: WriteOrigin = 'replica'): Promise<boolean> {
     if ((this.#log.failure ?? this.#checkAdmission(key, true, origin)) !== null) return false;
     return this.#bodies.linkIdentical(key, body).catch(() => false);
+  }
+
+  async linkPartialBody(key: ObjectKey, body: BodyIdentity, origin: WriteOrigin = 'replica'): Promise<void> {
+    if ((this.#log.failure ?? this.#checkAdmission(key, true, origin)) === null)
+      await this.#bodies.linkPartial(key, body).catch(() => undefined);
   }
 
   /** Runs a file operation. If it is out of space but helps to free some, releases the ballast and runs it again. */
@@ -731,6 +741,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       return Promise.reject(error as Error);
     }
     const commitPromise = this.#log.commit();
+    this.#bodies.updateInlineMarks(record);
     this.#bodies.unlinkUnreferenced(this.#options.unlinkBeforeSync ? Promise.resolve() : commitPromise);
     return this.#options.resolveBeforeSync ? Promise.resolve() : commitPromise;
   }

@@ -51,9 +51,17 @@ export interface LoadedRecord {
 
 /**
  * How `finish` validates a body. Checking the size is enough if the sender has just hashed the body, because each chunk
- * has a checksum. Data read from another node's disk needs the full SHA-256 check.
+ * has a checksum. Data read from another node's disk needs the full SHA-256 check. A `partial` copy is stored as a
+ * corrupt file, and is never resumed.
  */
-export type BodyCheck = 'size' | 'sha256';
+export type BodyCheck = 'size' | 'sha256' | 'partial';
+
+/** The bytes that remain of a chunk that cannot be verified. They may be fewer than the chunk's length. */
+export interface DamagedChunk {
+  readonly bytes: Buffer;
+  /** The stored checksum. Null if it is lost, so that the bytes may be right and only the body's SHA-256 can tell. */
+  readonly checksum: number | null;
+}
 
 export type BodyIdentity = Pick<RecordBody, 'bodyId' | 'size' | 'sha256'>;
 
@@ -64,8 +72,10 @@ export interface BodyWriter {
   /**
    * Appends a chunk, which must be CHUNK_BYTES long unless it is the last. Resolves once it and all earlier chunks are
    * written, after which the buffer may be reused. Appends may be pipelined.
+   *
+   * @param damage - For a damaged chunk of a partial copy, which must never pass verification.
    */
-  append(bytes: Buffer): Promise<void>;
+  append(bytes: Buffer, damage?: Pick<DamagedChunk, 'checksum'>): Promise<void>;
   /**
    * Validates the body, fsyncs its file and logs it as staged (stored but not yet referenced by a record). Resolves to
    * `stored` on success. On `mismatch` the file is deleted.
@@ -203,6 +213,10 @@ export interface RegisterStore {
    * or it cannot be linked. Never rejects.
    */
   linkIdenticalBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<boolean>;
+  /** If this node has no file of a lost body, links to a corrupt file of the same data, if any. Never rejects. */
+  linkPartialBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<void>;
+  /** Returns whether the body is staged, or stored for the accepted record, but is known to be corrupt. */
+  hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean;
   /**
    * Drops a staged body without waiting for its TTL. Does nothing if the body is not staged or the key's accepted
    * record references it. Never rejected for lack of capacity.
@@ -231,11 +245,8 @@ export interface RegisterStore {
     offset: number,
     length: number,
   ): Promise<{ readonly bytes: Buffer; readonly size: number } | null>;
-  /**
-   * Reads exactly bytes [offset, offset + length) of a body file that has lost its checksums, for example by
-   * truncation. The caller must verify the SHA-256 of the whole body. Returns null for any other file.
-   */
-  readUnverifiedBody(bodyId: BodyId, offset: number, length: number): Promise<Buffer | null>;
+  /** Reads one chunk without verifying it. Returns null if this node has no copy of the body. */
+  readDamagedChunk(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null>;
 
   /** Returns up to `limit` registers of the token range after the cursor, clockwise from `range.from`. */
   scan(

@@ -7,9 +7,8 @@
  *   no valid checkpoint, log trimmed    fail as corrupt, rather than start with missing data
  *   checkpoint in a newer format        fail, even if an older checkpoint exists
  *
- * Every log record that the index references must exist. An object body may be lost, because it is corrupt or because
- * its segment was removed after a later checkpoint. A lost body is marked as not stored, and later repaired from
- * another replica. Recovery does not modify the disk.
+ * Every log record that the index references must exist. An object body may be corrupt, or missing because its segment
+ * was removed after a later checkpoint. It is later repaired from another replica. Recovery does not modify the disk.
  *
  * Source: protocol#checkpoints.
  */
@@ -53,8 +52,10 @@ export interface RecoveredStore {
   readonly checkpoint: Checkpoint | null;
   /** Whether a newer checkpoint exists but is corrupt. */
   readonly isNewestCheckpointCorrupt: boolean;
-  /** Number of inline bodies that accepted records reference but that are corrupt or missing. */
+  /** Number of inline bodies that accepted records reference but that are missing. */
   readonly lostBodies: number;
+  /** Log positions of the corrupt inline bodies that the replay has found. Accepted records keep theirs. */
+  readonly corruptBodies: ReadonlySet<number>;
   /** Length to truncate the last segment to, or null if its tail is not torn. */
   readonly truncateTo: number | null;
   /** The last log batch, which must be rewritten (see log-recovery.ts). Null if no batch follows the checkpoint. */
@@ -158,7 +159,8 @@ async function replayLog(
   let lostBodies = 0;
   if (corruptBodies.size > 0 || (mayHaveLostBodies && usage.danglingPosition !== null)) {
     lostBodies = state.markBodiesLost(
-      (logPosition) => corruptBodies.has(logPosition) || (mayHaveLostBodies && segments.find(logPosition) === null),
+      (logPosition, isStaged) =>
+        (isStaged && corruptBodies.has(logPosition)) || (mayHaveLostBodies && segments.find(logPosition) === null),
     );
     usage = computeSegmentUsage(state, segments);
   }
@@ -178,6 +180,7 @@ async function replayLog(
     checkpoint,
     isNewestCheckpointCorrupt,
     lostBodies,
+    corruptBodies,
     truncateTo,
     lastBatch,
     leftovers,

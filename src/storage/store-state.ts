@@ -274,16 +274,16 @@ export class StoreState {
   }
 
   /** Marks the inline bodies whose offsets satisfy `isLost` as not stored. Returns how many of them were committed. */
-  markBodiesLost(isLost: (at: number) => boolean): number {
+  markBodiesLost(isLost: (at: number, isStaged: boolean) => boolean): number {
     const lost: { readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly at: number }[] = [];
     for (const [bodyId, { at }] of this.#stagedBodies.entries()) {
-      if (at !== BODY_IN_FILE && isLost(at)) lost.push({ key: null, bodyId, at });
+      if (at !== BODY_IN_FILE && isLost(at, true)) lost.push({ key: null, bodyId, at });
     }
     const stagedCount = lost.length;
     for (let bucket = this.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = this.index.nextBucket(bucket + 1)) {
       const entries = this.index.readBucket(bucket);
       visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, _bodyBytes, entryAt) => {
-        if (bodyAt > BODY_IN_FILE && isLost(bodyAt))
+        if (bodyAt > BODY_IN_FILE && isLost(bodyAt, false))
           lost.push({ ...readEntryIds(bucket, entries, entryAt), at: bodyAt });
       });
     }
@@ -321,19 +321,24 @@ export class StoreState {
     }
   }
 
-  /** Returns those of the bodies that an accepted record references but that are not stored. Scans the index. */
-  findMissingBodies(bodyIds: ReadonlySet<BodyId>): readonly { readonly key: ObjectKey; readonly bodyId: BodyId }[] {
-    const missing: { readonly key: ObjectKey; readonly bodyId: BodyId }[] = [];
-    if (bodyIds.size === 0) return missing;
+  /**
+   * Returns the non-empty bodies of accepted records that match. Scans the index.
+   *
+   * @param isMatch - Gets each body that has no file, and its log position, which is 0 if it is not stored.
+   */
+  findBodiesWithoutFile(
+    isMatch: (bodyId: BodyId, at: number) => boolean,
+  ): readonly { readonly key: ObjectKey; readonly bodyId: BodyId }[] {
+    const bodies: { readonly key: ObjectKey; readonly bodyId: BodyId }[] = [];
     for (let bucket = this.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = this.index.nextBucket(bucket + 1)) {
       const entries = this.index.readBucket(bucket);
       visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, bodyBytes, at) => {
-        if (bodyAt !== 0 || bodyBytes === 0) return;
+        if (bodyAt === BODY_IN_FILE || bodyBytes === 0) return;
         const ids = readEntryIds(bucket, entries, at);
-        if (bodyIds.has(ids.bodyId)) missing.push(ids);
+        if (isMatch(ids.bodyId, bodyAt)) bodies.push(ids);
       });
     }
-    return missing;
+    return bodies;
   }
 
   getSummary(key: ObjectKey): RegisterSummary | null {
@@ -508,7 +513,8 @@ export class StoreState {
     if (!replaced.wasAccepted) this.names.add(record.name, key, objectKey(record.name, this.#keyBits));
     if (hasWork && !replaced.hadWork) this.work.names.add(record.name, key, objectKey(record.name, this.#keyBits));
     if (!hasWork && replaced.hadWork) this.work.onWorkCleared();
-    if (replaced.fileBodyId !== null && replaced.fileBodyId !== body?.bodyId)
+    // An intact inline body replaces the file of its partial copy.
+    if (replaced.fileBodyId !== null && (replaced.fileBodyId !== body?.bodyId || bodyAt > BODY_IN_FILE))
       this.#unreferencedBodyFiles.add(replaced.fileBodyId);
     if (body !== null && bodyAt !== 0) this.#stagedBodies.delete(body.bodyId);
   }

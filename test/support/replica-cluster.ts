@@ -18,6 +18,7 @@ import { NO_OVERLOAD } from '../../src/cluster/ring/cluster-view.ts';
 import type { ClusterView, ViewSource } from '../../src/cluster/ring/cluster-view.ts';
 import { BodyDownloads } from '../../src/kv/bodies/download.ts';
 import { LostBodies } from '../../src/kv/bodies/lost-bodies.ts';
+import { PartialCopies } from '../../src/kv/bodies/partial-copies.ts';
 import { LostItems } from '../../src/common/domain/lost-items.ts';
 import { Sleeper } from '../../src/common/pacing/sleeper.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
@@ -229,7 +230,16 @@ export class ReplicaCluster {
         { ...streams, downloadsMax: 2, maxQueuedDownloads: 10 },
       );
       const lostItems = new LostItems();
-      const lostBodies = new LostBodies({ caller, clock: this.clock, store, views, downloads, lostItems });
+      const partialCopies = new PartialCopies({ caller, store, sleeper, throttle: () => Promise.resolve() }, streams);
+      const lostBodies = new LostBodies({
+        caller,
+        clock: this.clock,
+        store,
+        views,
+        downloads,
+        partialCopies,
+        lostItems,
+      });
       const staging = new UploadSessions(
         { store, views, sleeper, lostBodies },
         {

@@ -55,10 +55,11 @@ export interface BodyDownloadTask {
 
 /**
  * `lost`: this node, the holders, the key's replicas and all reachable members replied, and some chunk is intact on
- * none of them. That is also the case after the body was replaced. `failed`: a source did not reply, the disk is full
- * or another writer has the body open. Retry later.
+ * none of them. That is also the case after the body was replaced. `unavailable`: the same, except that a source
+ * did not reply. `failed`: the disk is full or another writer has the body open. Retry later.
  */
-export type BodyDownloadResult = 'stored' | 'failed' | 'lost';
+export type BodyDownloadResult = 'stored' | DownloadFailure;
+type DownloadFailure = 'failed' | 'unavailable' | 'lost';
 
 interface Download {
   holders: readonly NodeId[];
@@ -170,16 +171,18 @@ export class BodyDownloads {
     const outcome = await this.#copy(stream, writer, download);
     if (outcome !== 'copied') {
       if (outcome === 'lost') this.#lostOffsets.set(body.bodyId, writer.length);
-      await writer.abort('keep');
+      // A resumed attempt would trust the unverified chunks.
+      await writer.abort(download.isLostOnMismatch === null ? 'keep' : 'drop');
       return outcome;
     }
     const result = await writer.finish({ size: body.size, sha256: body.sha256 }).catch(() => 'failed' as const);
     if (result !== 'mismatch') return result;
-    return download.isLostOnMismatch === true && offset === 0 ? 'lost' : 'failed';
+    if (download.isLostOnMismatch === null || offset > 0) return 'failed';
+    return download.isLostOnMismatch ? 'lost' : 'unavailable';
   }
 
   /** Returns null if no chunk was lost in the last attempt, or if that chunk is back. */
-  async #probeLostChunk(task: BodyDownloadTask, download: Download): Promise<'failed' | 'lost' | null> {
+  async #probeLostChunk(task: BodyDownloadTask, download: Download): Promise<DownloadFailure | null> {
     const offset = this.#lostOffsets.get(task.body.bodyId);
     if (offset === undefined) return null;
     try {
@@ -206,9 +209,10 @@ export class BodyDownloads {
         return (await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS)))?.bytes ?? null;
       },
       readUnverified: async (offset, length, isMissingEverywhere) => {
-        const bytes = await store.readUnverifiedBody(bodyId, offset, length);
-        if (bytes !== null) download.isLostOnMismatch = isMissingEverywhere && download.isLostOnMismatch !== false;
-        return bytes;
+        const chunk = await store.readDamagedChunk(key, bodyId, offset, length);
+        if (chunk?.checksum !== null || chunk.bytes.length !== length) return null;
+        download.isLostOnMismatch = isMissingEverywhere && download.isLostOnMismatch !== false;
+        return chunk.bytes;
       },
     });
   }
@@ -224,7 +228,7 @@ export class BodyDownloads {
     return [...targets, ...others.map(({ nodeId, advertise }) => ({ nodeId, advertise }))];
   }
 
-  async #copy(stream: RemoteBodyReader, writer: BodyWriter, download: Download): Promise<'copied' | 'failed' | 'lost'> {
+  async #copy(stream: RemoteBodyReader, writer: BodyWriter, download: Download): Promise<'copied' | DownloadFailure> {
     const writes: Promise<void>[] = [];
     try {
       for (let chunk = await stream.next(); chunk !== null; chunk = await stream.next()) {
@@ -267,6 +271,8 @@ export class BodyDownloads {
   }
 }
 
-function classifyFailure(error: unknown): 'failed' | 'lost' {
-  return error instanceof DhtError && error.code === 'DHT_ERR_BODY_GONE' ? 'lost' : 'failed';
+function classifyFailure(error: unknown): DownloadFailure {
+  const code = error instanceof DhtError ? error.code : null;
+  if (code === 'DHT_ERR_BODY_GONE') return 'lost';
+  return code === 'DHT_ERR_NO_QUORUM' ? 'unavailable' : 'failed';
 }

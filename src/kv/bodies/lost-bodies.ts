@@ -4,7 +4,7 @@
  *
  * A failed download is not enough, because a body is also gone after an overwrite or an aborted upload. Some replica
  * must have an accepted record whose body is damaged. That replica stored the body when it accepted the record, so the
- * first acceptance of new data always needs its bytes.
+ * first acceptance of new data always needs its bytes. Before a replica accepts a lost body, it copies what remains.
  *
  * Source: protocol#lost-bodies, R6.
  */
@@ -21,6 +21,7 @@ import type { BodyReport } from '../../rpc/protocol/lost-body-messages.ts';
 import type { BodyStatesReply, BodyStatesRequest } from '../../rpc/protocol/message.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import type { BodyDownloadResult, BodyDownloads, BodyDownloadTask } from './download.ts';
+import type { PartialCopies } from './partial-copies.ts';
 
 export interface LostBodiesDeps {
   readonly caller: PeerCaller;
@@ -28,6 +29,7 @@ export interface LostBodiesDeps {
   readonly store: RegisterStore;
   readonly views: ViewSource;
   readonly downloads: Pick<BodyDownloads, 'download'>;
+  readonly partialCopies: Pick<PartialCopies, 'merge'>;
   readonly lostItems: LostItems;
 }
 
@@ -37,6 +39,13 @@ export interface BodyRef {
 }
 
 type BodyState = BodyReport['state'];
+type Evidence = Exclude<BodyDownloadResult, 'stored'>;
+
+interface Link {
+  readonly source: BodyRef;
+  /** False if this node had nothing of the source. */
+  readonly hasFile: boolean;
+}
 
 /** Forgetting a loss only costs establishing it again. */
 const MAX_LOST_BODIES = 100_000;
@@ -47,21 +56,27 @@ const CALL_TIMEOUT_MS = 2_000;
 /**
  * Decides from the replicas' reports whether a body is lost.
  *
- * @param states - Null for a replica that did not reply.
- * @param isChunkMissing - Every replica has just failed to supply the same chunk.
+ * @param states - This node's first. Null for a replica that did not reply.
+ * @param evidence - How the attempt to fetch the body has just ended.
  */
-export function isLossProven(states: readonly (BodyState | null)[], isChunkMissing: boolean): boolean {
+export function isLossProven(states: readonly (BodyState | null)[], evidence: Evidence): boolean {
   if (states.includes('intact')) return false;
+  // A peer's conclusion may predate the return of a chunk, so it counts only if a chunk is missing now.
+  if (evidence === 'failed') return states[0] === 'lost';
   if (states.includes('lost')) return true;
-  if (!isChunkMissing || states.includes(null)) return false;
+  if (evidence !== 'lost' || states.includes(null)) return false;
   // A replica that missed the link may have the source's chunk, and would delete it with the source.
   return states.includes('damaged') || (states.includes('linked-to-damaged') && !states.includes('absent'));
 }
 
 export class LostBodies {
   readonly #deps: LostBodiesDeps;
-  readonly #lost = new LRUCache<BodyId, true>({ maxSize: MAX_LOST_BODIES, sizeCalculation: () => 1 });
-  readonly #linkSources = new LRUCache<BodyId, BodyRef>({ maxSize: MAX_LINKS, sizeCalculation: () => 1 });
+  /** For each lost body, how the copy of its remains has ended. */
+  readonly #lost = new LRUCache<BodyId, 'pending' | 'merged' | 'empty'>({
+    maxSize: MAX_LOST_BODIES,
+    sizeCalculation: () => 1,
+  });
+  readonly #links = new LRUCache<BodyId, Link>({ maxSize: MAX_LINKS, sizeCalculation: () => 1 });
 
   constructor(deps: LostBodiesDeps) {
     this.#deps = deps;
@@ -72,6 +87,13 @@ export class LostBodies {
     return this.#lost.has(bodyId) && !this.#deps.store.hasBody(key, bodyId);
   }
 
+  /** Whether a record may be accepted without this body: it is lost, and this node has its remains. */
+  canAcceptWithout(key: ObjectKey, bodyId: BodyId): boolean {
+    if (!this.isLost(key, bodyId)) return false;
+    const hasRemains = this.#deps.store.hasPartialBody(key, bodyId) || this.#lost.get(bodyId) === 'empty';
+    return hasRemains || this.isDamaged({ key, bodyId }) || this.#getState({ key, bodyId }) === 'linked-to-damaged';
+  }
+
   /** Whether the key's accepted record references this body, which is corrupt or missing on this node. */
   isDamaged({ key, bodyId }: BodyRef): boolean {
     const { store } = this.#deps;
@@ -79,25 +101,45 @@ export class LostBodies {
   }
 
   /** Records that the link holds whatever this node has of its source, which may be nothing. */
-  addLink(bodyId: BodyId, source: BodyRef): void {
-    this.#linkSources.set(bodyId, source);
+  addLink(bodyId: BodyId, link: Link): void {
+    this.#links.set(bodyId, link);
   }
 
-  /** Like `BodyDownloads.download`, except that a replaced or abandoned body is `failed`. Never rejects. */
-  async download(task: BodyDownloadTask): Promise<BodyDownloadResult> {
+  /** Like `BodyDownloads.download`, except that `lost` implies `canAcceptWithout`. Never rejects. */
+  async download(task: BodyDownloadTask): Promise<'stored' | 'failed' | 'lost'> {
     const { key, name, body } = task;
-    const source = this.#linkSources.get(body.bodyId);
+    const source = this.isDamaged({ key, bodyId: body.bodyId }) ? undefined : this.#links.get(body.bodyId)?.source;
     const isSourceLost = source !== undefined && this.isLost(source.key, source.bodyId);
-    if (isSourceLost && (await this.confirm(key, name, body.bodyId, true))) return 'lost';
+    if (isSourceLost && (await this.keepRemains(task, 'lost'))) return 'lost';
     const result = await this.#deps.downloads.download(task);
-    if (result !== 'stored') return (await this.confirm(key, name, body.bodyId, result === 'lost')) ? 'lost' : 'failed';
+    if (result !== 'stored') return (await this.keepRemains(task, result)) ? 'lost' : 'failed';
     this.#lost.delete(body.bodyId);
     this.refresh(key, name);
     return result;
   }
 
+  /** Copies the remains of a body that could not be fetched, if it is lost. Returns `canAcceptWithout`. */
+  async keepRemains(task: BodyDownloadTask, evidence: Evidence): Promise<boolean> {
+    const { key, name, body } = task;
+    const { bodyId } = body;
+    if (!(await this.confirm(key, name, bodyId, evidence))) return false;
+    const view = this.#deps.views.current();
+    const isDue = task.isBackground && this.#lost.get(bodyId) === 'pending';
+    if (view !== null && (isDue || !this.canAcceptWithout(key, bodyId))) {
+      const { layout, self, unreachable } = view;
+      // A replica that is down hands its copy over before it deletes it.
+      const { all } = findReplicaSets(layout, getKeyPosition(key, layout.keyBits));
+      const sources = layout.members
+        .filter(({ nodeId }) => all.includes(nodeId) && nodeId !== self && !unreachable.has(nodeId))
+        .map(({ nodeId, advertise }) => ({ nodeId, advertise }));
+      const result = await this.#deps.partialCopies.merge({ ...task, sources });
+      if (result !== 'failed' && this.#lost.has(bodyId)) this.#lost.set(bodyId, result);
+    }
+    return this.canAcceptWithout(key, bodyId);
+  }
+
   /** Asks every replica about a body that could not be fetched, and returns whether it is lost. Never rejects. */
-  async confirm(key: ObjectKey, name: string, bodyId: BodyId, isChunkMissing: boolean): Promise<boolean> {
+  async confirm(key: ObjectKey, name: string, bodyId: BodyId, evidence: Evidence): Promise<boolean> {
     const view = this.#deps.views.current();
     if (view === null) return false;
     const { layout, self, unreachable } = view;
@@ -110,7 +152,7 @@ export class LostBodies {
     };
     const replies = await Promise.all(peers.map(ask));
     const states = [this.#getState({ key, bodyId }), ...replies.flat()];
-    if (isLossProven(states, isChunkMissing)) this.#lost.set(bodyId, true);
+    if (isLossProven(states, evidence)) this.#lost.set(bodyId, this.#lost.get(bodyId) ?? 'pending');
     else this.#lost.delete(bodyId);
     this.refresh(key, name);
     return this.isLost(key, bodyId);
@@ -147,8 +189,10 @@ export class LostBodies {
   #getState(body: BodyRef): BodyState {
     if (this.#deps.store.hasBody(body.key, body.bodyId)) return 'intact';
     if (this.isDamaged(body)) return this.#lost.has(body.bodyId) ? 'lost' : 'damaged';
-    const source = this.#linkSources.get(body.bodyId);
-    if (source === undefined) return 'absent';
-    return this.isDamaged(source) ? 'linked-to-damaged' : 'linked';
+    const link = this.#links.get(body.bodyId);
+    // The file of a link may have been discarded or swept.
+    if (link === undefined || (link.hasFile && !this.#deps.store.hasPartialBody(body.key, body.bodyId)))
+      return 'absent';
+    return this.isDamaged(link.source) ? 'linked-to-damaged' : 'linked';
   }
 }

@@ -12,6 +12,7 @@ import type { RegisterStore } from '../../storage/register-store.ts';
 import type { RemoteBodyReaderOptions } from './body-reader.ts';
 import { BodyDownloads, type BodyDownloadOptions } from './download.ts';
 import { LostBodies } from './lost-bodies.ts';
+import { PartialCopies } from './partial-copies.ts';
 
 export interface TransfersDeps {
   readonly clock: Clock;
@@ -49,6 +50,7 @@ export class Transfers {
   readonly sleeper: Sleeper;
   readonly rate: BackgroundThrottle;
   readonly downloads: BodyDownloads;
+  readonly partialCopies: PartialCopies;
   readonly lostBodies: LostBodies;
   /** Options for streaming large bodies from other nodes. */
   readonly readerOptions: RemoteBodyReaderOptions;
@@ -75,7 +77,12 @@ export class Transfers {
       },
       getDownloadOptions(options),
     );
-    this.lostBodies = new LostBodies({ caller, clock, store, views, lostItems, downloads: this.downloads });
+    this.partialCopies = new PartialCopies(
+      { caller, store, sleeper: this.sleeper, throttle: this.rate.throttleReceive },
+      this.readerOptions,
+    );
+    const { downloads, partialCopies } = this;
+    this.lostBodies = new LostBodies({ caller, clock, store, views, lostItems, downloads, partialCopies });
   }
 
   readonly recordReceived = (bytes: number): void => {

@@ -151,7 +151,7 @@ export class UploadSessions {
     const source = { key: objectKey(sourceName, keyBits), bodyId: sourceBodyId };
     const outcome = store.linkBody(key, source.key, sourceBodyId, bodyId, origin).then((result) => {
       if (result === 'stored' || (result === 'missing' && !store.hasBody(source.key, sourceBodyId)))
-        lostBodies.addLink(bodyId, source);
+        lostBodies.addLink(bodyId, { source, hasFile: result === 'stored' });
       return result;
     });
     const forget = (): void => void this.#links.delete(bodyId);

@@ -384,7 +384,7 @@ export class RangeSync {
         return (await this.#deps.writeBack(name, decision.above)) ? 'done' : 'partial';
       if (decision.kind !== 'copy') return 'done';
       if (body === null || isInFrame || !rules.repairRespectsPromise) break;
-      if (isBodyStored(store, key, body) || lostBodies.isLost(key, body.bodyId)) break;
+      if (isBodyStored(store, key, body) || lostBodies.canAcceptWithout(key, body.bodyId)) break;
       const task = { key, name, body, holders: this.#listHolders(source), isBackground: true };
       const result = await lostBodies.download(task);
       // A full disk would fail every other key too.

@@ -29,6 +29,7 @@ import type { NodeStateStore, RegisterStore } from '../../storage/register-store
 import type { VerifyResult } from '../../storage/scrub.ts';
 import { AntiEntropy, type AntiEntropyOptions } from './anti-entropy.ts';
 import type { RangeSyncDeps, RangeSyncOptions } from './range-sync.ts';
+import { BodyHandover } from './body-handover.ts';
 import { CatchUp } from './catch-up.ts';
 import { CorruptionRepair, type CorruptionRepairOptions } from './corruption-repair.ts';
 import { HintStore, type HintStoreOptions, type HintCause } from './hint-store.ts';
@@ -104,6 +105,7 @@ export class Repair {
   readonly catchUp: CatchUp;
   readonly antiEntropy: AntiEntropy;
   readonly cleanup: ReplicaCleanup;
+  readonly handover: BodyHandover;
   readonly corruptions: CorruptionRepair;
   readonly #metrics: RepairMetrics;
   readonly #hintSender: HintSender;
@@ -177,6 +179,7 @@ export class Repair {
       },
       { ...pageOptions, retryMs, maxWriteBacksPerPass: options.maxWriteBacksPerPass },
     );
+    this.handover = new BodyHandover({ store, sleeper: transfers.sleeper, partialCopies: transfers.partialCopies });
     this.corruptions = createCorruptionRepair(deps, options.corruptions, metrics.recordCorruptionRepaired);
     this.#tombstoneGc = new TombstoneGc(
       { ...syncDeps, isRestoring, clusterTime: deps.clusterTime },

@@ -7,7 +7,7 @@
  * counts as an acknowledgment. For a live object, all replicas must report the purge, because purges are tracked per
  * hash bucket and a single report may refer to another key.
  *
- * No replica acknowledges a lost body. This node keeps whatever it has of one, which does not block cleanup.
+ * No replica acknowledges a lost body. Instead, each must confirm that it has copied whatever this node has of it.
  *
  * A record that no majority holds even though all replicas replied is a "minority record"; minority-record.ts resolves
  * it. A leaving node exits once cleanup is complete. Source: protocol#cleanup, R15, I19.
@@ -23,9 +23,9 @@ import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
-import { getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
-import type { LostBodies } from '../bodies/lost-bodies.ts';
+import type { BodyRef, LostBodies } from '../bodies/lost-bodies.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 import { resolveMinorityRecord, type WriteBackKeyFn } from './minority-record.ts';
 
@@ -52,12 +52,10 @@ export interface ReplicaCleanupOptions {
 
 /**
  * `all`: every replica acknowledged the record. `minority`: all replied, but no majority holds it. `pending`: some
- * replicas did not reply or are still catching up. `kept`: all store the record, but its body is lost.
+ * replicas did not reply or are still catching up.
  */
-type AckStatus = 'all' | 'minority' | 'pending' | 'kept';
+type AckStatus = 'all' | 'minority' | 'pending';
 
-/** How often kept chunks are checked for whether their body has been repaired or replaced. */
-const KEPT_RETRY_MS = 60_000;
 /** Stands for the body of a tombstone, which every replica reports as absent. */
 const NO_BODY_ID = '0'.repeat(ID_HEX_LENGTH) as BodyId;
 
@@ -69,7 +67,6 @@ export class ReplicaCleanup {
   #writeBacksLeft = 0;
   /** Keys whose write-back failed. They wait until the other keys have had their turn. */
   readonly #failedKeys = new Set<ObjectKey>();
-  #hasKeptChunks = false;
   #keysLeft = 0;
   #bytesLeft = 0;
   #isDone = false;
@@ -110,8 +107,8 @@ export class ReplicaCleanup {
     });
   }
 
-  #scheduleRetry(passId: number, layout: Layout, delayMs = this.#options.retryMs): void {
-    this.#retryTimer = this.#deps.clock.after(delayMs, () => {
+  #scheduleRetry(passId: number, layout: Layout): void {
+    this.#retryTimer = this.#deps.clock.after(this.#options.retryMs, () => {
       this.#startPass(passId, layout);
     });
   }
@@ -120,7 +117,6 @@ export class ReplicaCleanup {
     const self = this.#deps.views.current()?.self;
     let keysLeft = 0;
     this.#writeBacksLeft = this.#options.maxWriteBacksPerPass;
-    this.#hasKeptChunks = false;
     let bytesLeft = 0;
     let released = 0;
     for (const range of getAllReplicaSets(layout)) {
@@ -145,7 +141,6 @@ export class ReplicaCleanup {
       });
     this.#isDone = keysLeft === 0;
     if (!this.#isDone) return this.#scheduleRetry(passId, layout);
-    if (this.#hasKeptChunks) this.#scheduleRetry(passId, layout, KEPT_RETRY_MS);
     this.#deps.onDone();
   }
 
@@ -164,6 +159,7 @@ export class ReplicaCleanup {
       const { entries, isLast } = store.scan(subrange, after, this.#options.pageEntriesMax);
       if (entries.length > 0) {
         const ackStatuses = await this.#resolveLostBodies(
+          layout,
           range,
           entries,
           await this.#collectAcks(layout, range, entries),
@@ -188,11 +184,12 @@ export class ReplicaCleanup {
 
   /** Updates the status of the records that every replica stores or has superseded, but without a body. */
   async #resolveLostBodies(
+    layout: Layout,
     range: ReplicaSets,
     entries: readonly ScanEntry[],
     ackStatuses: readonly AckStatus[],
   ): Promise<readonly AckStatus[]> {
-    const { store, lostBodies } = this.#deps;
+    const { lostBodies } = this.#deps;
     const suspects = entries.flatMap((entry, index) =>
       ackStatuses[index] === 'minority' ? [{ ...entry, bodyId: entry.bodyId ?? NO_BODY_ID, index }] : [],
     );
@@ -200,17 +197,29 @@ export class ReplicaCleanup {
     const refs = suspects.map(({ key, bodyId }) => ({ key, bodyId }));
     const replies = await Promise.all(range.new.map((nodeId) => lostBodies.query(nodeId, refs)));
     const statuses = [...ackStatuses];
-    for (const [i, { key, bodyId, accepted, index }] of suspects.entries()) {
-      const reports = replies.map((reply) => reply?.[i]);
-      if (!reports.every((report) => report !== undefined && compareBallots(report.accepted, accepted) >= 0)) continue;
-      const states = reports.map((report) => report?.state);
-      if (states.every((state) => state === 'absent')) statuses[index] = 'all';
-      // The replicas have yet to establish the loss, or to download this node's intact copy.
-      else if (!states.every((state) => state === 'lost') || store.hasBody(key, bodyId)) statuses[index] = 'pending';
-      else statuses[index] = 'kept';
-    }
-    this.#hasKeptChunks ||= statuses.includes('kept');
+    await Promise.all(
+      suspects.map(async ({ key, bodyId, accepted, index }, i) => {
+        const reports = replies.map((reply) => reply?.[i]);
+        if (!reports.every((report) => report !== undefined && compareBallots(report.accepted, accepted) >= 0)) return;
+        const isReplaced = reports.every((report) => report?.state === 'absent');
+        statuses[index] = isReplaced || (await this.#handOver(layout, range, { key, bodyId })) ? 'all' : 'pending';
+      }),
+    );
     return statuses;
+  }
+
+  /** Returns whether every replica has copied whatever this node has of the body. */
+  async #handOver(layout: Layout, range: ReplicaSets, body: BodyRef): Promise<boolean> {
+    const request = { kind: 'body-handover', epoch: layout.epoch, ...body } as const;
+    const outcomes = await Promise.all(
+      range.new.map((nodeId) => {
+        const target = { nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' };
+        return this.#deps.caller.call<'body-handover'>(target, request, this.#options.callTimeoutMs);
+      }),
+    );
+    return outcomes.every(
+      (outcome) => outcome.kind === 'reply' && outcome.reply.kind === 'body-handover-reply' && outcome.reply.isDone,
+    );
   }
 
   /**
@@ -224,7 +233,7 @@ export class ReplicaCleanup {
     ackStatuses: readonly AckStatus[],
     isDeletable: boolean[],
   ): Promise<readonly boolean[]> {
-    const isKept = ackStatuses.map((status) => status === 'kept');
+    const isKept = entries.map(() => false);
     await Promise.all(
       entries.map(async (entry, i) => {
         if (ackStatuses[i] !== 'minority' || this.#writeBacksLeft === 0 || this.#failedKeys.has(entry.key)) return;

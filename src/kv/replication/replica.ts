@@ -186,7 +186,7 @@ export class Replica {
         body === null ||
         !rules.acceptNeedsBody ||
         isBodyStored(store, key, body) ||
-        lostBodies.isLost(key, body.bodyId);
+        lostBodies.canAcceptWithout(key, body.bodyId);
       const decision = decideAccept(state, request.ballot, hasBody, rules);
       switch (decision) {
         case 'reject':
@@ -466,7 +466,7 @@ export class Replica {
 
   async #fetchInlineBody(
     { layout, key }: LocalRegister,
-    { name, holders }: AcceptRequest,
+    { name, holders, freesSpace }: AcceptRequest,
     body: RecordBody,
     remainingMs: number,
   ): Promise<Buffer | 'lost' | null> {
@@ -476,7 +476,8 @@ export class Replica {
     const deps = { caller, clock: sleeper.clock, hedgeDelayMs: this.#options.bodyHedgeDelayMs };
     const bytes = await fetchBody(deps, layout, name, body, peers, timeoutMs);
     // An inline body is a single chunk, so the replicas' reports alone show whether it is missing everywhere.
-    return bytes ?? ((await lostBodies.confirm(key, name, body.bodyId, true)) ? 'lost' : null);
+    const task = { key, name, body, holders, isBackground: false, freesSpace };
+    return bytes ?? ((await lostBodies.keepRemains(task, 'lost')) ? 'lost' : null);
   }
 
   /** Lists the nodes known to hold the body, then the remaining replicas, excluding this node. */

@@ -4,6 +4,7 @@
  */
 import type { Transfers } from '../bodies/transfers.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
+import type { PartialCopies } from '../bodies/partial-copies.ts';
 import type { PendingDownloadsOptions } from '../bodies/pending-downloads.ts';
 import { UploadSessions, type UploadSessionsOptions } from '../bodies/upload-sessions.ts';
 import { assertNever } from '../../common/domain/assert.ts';
@@ -60,6 +61,7 @@ export type ReplicationRequest = RequestOf<
   | 'history'
   | 'body-fetch'
   | 'body-states'
+  | 'body-chunk'
   | 'stage'
   | 'stage-end'
   | 'stage-abort'
@@ -77,6 +79,7 @@ export class Replication {
   readonly #uploadSessions: UploadSessions;
   readonly #listSource: ListSource;
   readonly #lostBodies: LostBodies;
+  readonly #partialCopies: PartialCopies;
 
   constructor(deps: ReplicationDeps, options: ReplicationOptions) {
     const { clock, random, meter, rules, caller, store, views, operations, transfers, getRepairListener } = deps;
@@ -94,6 +97,7 @@ export class Replication {
       ...declareLabels({ result: WRITE_RESULT_LABELS }),
     });
     this.#lostBodies = transfers.lostBodies;
+    this.#partialCopies = transfers.partialCopies;
     this.#uploadSessions = new UploadSessions(
       { store, views, sleeper: transfers.sleeper, lostBodies: transfers.lostBodies },
       { ...options.staging, chunkBytes: bodies.chunkBytes, progressTimeoutMs: bodies.progressTimeoutMs },
@@ -162,6 +166,8 @@ export class Replication {
         return this.#replica.readHistory(request);
       case 'body-fetch':
         return this.#replica.readBody(request);
+      case 'body-chunk':
+        return this.#partialCopies.readChunk(request);
       case 'body-states':
         return this.#lostBodies.handle(request);
       case 'inspect':

@@ -138,6 +138,7 @@ export class RequestRouter implements RequestHandler {
       case 'history':
       case 'body-fetch':
       case 'body-states':
+      case 'body-chunk':
       case 'stage':
       case 'stage-end':
       case 'stage-abort':
@@ -158,6 +159,8 @@ export class RequestRouter implements RequestHandler {
       case 'tombstones':
       case 'erase':
         return repair.handle(from.nodeId, request);
+      case 'body-handover':
+        return repair.handover.handle(from, request);
       case 'system-digests':
       case 'system-slice':
       case 'system-records':

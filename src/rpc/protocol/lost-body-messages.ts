@@ -1,4 +1,4 @@
-/** Messages with which replicas establish that a body is lost. Source: protocol#lost-bodies. */
+/** Messages with which replicas establish that a body is lost, and copy its remains. Source: protocol#lost-bodies. */
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 import { MAX_PAGE_ENTRIES } from './transfer-messages.ts';
@@ -31,4 +31,32 @@ export const LOST_BODY_MESSAGES = defineMessages({
     /** One report per entry, in order. */
     fields: { reports: field.bodyList(bodyReport, MAX_PAGE_ENTRIES, 1 + field.BALLOT_BYTES) },
   },
+  /** Like `body-fetch` for one chunk, but also returns damaged bytes. */
+  'body-chunk': {
+    type: 0xec,
+    minVersion: 8,
+    channel: 'body',
+    replies: ['body-chunk-reply'],
+    fields: { key: field.key, bodyId: field.bodyId, offset: field.u64, length: field.u32 },
+  },
+  'body-chunk-reply': {
+    type: 0xed,
+    minVersion: 8,
+    fields: {
+      /** `absent`: the receiver has no copy of the body at all. */
+      state: field.oneOf(['absent', 'damaged', 'intact']),
+      /** See `DamagedChunk`. */
+      checksum: field.optional(field.u32),
+      body: field.rawBody,
+    },
+  },
+  /** Asks a replica to copy whatever the sender, a previous replica, has of a body. Repeated until it is done. */
+  'body-handover': {
+    type: 0xee,
+    minVersion: 8,
+    channel: 'data',
+    replies: ['body-handover-reply'],
+    fields: { epoch: field.u64, key: field.key, bodyId: field.bodyId },
+  },
+  'body-handover-reply': { type: 0xef, minVersion: 8, fields: { isDone: field.bool } },
 });

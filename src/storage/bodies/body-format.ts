@@ -14,6 +14,8 @@
  * generated (see `createFileBodyId`), so paths never contain client input. Integers are big-endian and CRCs are CRC32
  * (IEEE).
  *
+ * In a partial copy, a damaged chunk has inverted block checksums and a table entry that it does not match.
+ *
  * A committed file is never modified, so several bodies can be hard links to it. The footer has the ID of the
  * first, and the others share its first half (see `deriveLinkId`), which also places them in the same directory.
  *
@@ -94,6 +96,11 @@ export function getQuarantinePath(directory: string, bodyId: BodyId): string {
 export function parseBodyFileName(name: string): BodyId | null {
   const id = name.endsWith(CHECKSUMS_SUFFIX) ? name.slice(0, -CHECKSUMS_SUFFIX.length) : name;
   return isValidId(id) ? (id as BodyId) : null;
+}
+
+/** Stands in for the lost checksum of a chunk in a partial copy. It never matches, but shows that the chunk might. */
+export function computeUnverifiedChecksum(chunk: Buffer): number {
+  return ~crc32(chunk) >>> 0;
 }
 
 export function countChunks(size: number, chunkBytes: number): number {

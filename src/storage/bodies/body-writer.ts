@@ -35,6 +35,7 @@ import {
   removeIfExists,
 } from './disk-errors.ts';
 import {
+  computeUnverifiedChecksum,
   getBodyDirectory,
   getBodyPath,
   getBlockBytes,
@@ -44,7 +45,7 @@ import {
   CHUNK_CHECKSUM_BYTES,
   getChecksumsPath,
 } from './body-format.ts';
-import type { BodyCheck, BodyWriter } from '../register-store.ts';
+import type { BodyCheck, BodyWriter, DamagedChunk } from '../register-store.ts';
 
 export interface BodyFileWriterDeps {
   readonly disk: Disk;
@@ -157,12 +158,12 @@ export class BodyFileWriter implements BodyWriter {
     return this.#length;
   }
 
-  async append(bytes: Buffer): Promise<void> {
+  async append(bytes: Buffer, damage?: Pick<DamagedChunk, 'checksum'>): Promise<void> {
     this.#throwIfFailed();
     this.#assertOpen();
     const { chunks, done } = (this.#nextBatch ??= this.#scheduleBatch(this.#length));
     chunks.push(bytes);
-    this.#trackChunk(bytes);
+    this.#trackChunk(bytes, damage);
     try {
       await done;
       this.#throwIfFailed();
@@ -228,7 +229,9 @@ export class BodyFileWriter implements BodyWriter {
 
   async #resume(): Promise<void> {
     const { disk } = this.#deps;
-    const { directory, bodyId, chunkBytes } = this.#options;
+    const { directory, bodyId, chunkBytes, check } = this.#options;
+    // Only a download that checks the SHA-256 can trust the chunks of an interrupted one.
+    if (check === 'partial') await removeIfExists(disk, getChecksumsPath(directory, bodyId));
     const checksumsFile = await openIfExists(disk, getChecksumsPath(directory, bodyId), 'read');
     let checksums: Buffer = Buffer.alloc(0);
     if (checksumsFile !== null) {
@@ -248,12 +251,15 @@ export class BodyFileWriter implements BodyWriter {
     await this.#file.truncate(this.#length);
   }
 
-  #trackChunk(chunk: Buffer): void {
+  #trackChunk(chunk: Buffer, damage?: Pick<DamagedChunk, 'checksum'>): void {
     this.#length += chunk.length;
     this.#hash?.update(chunk);
-    this.#checksums.u32(checksum(chunk));
+    const actual = checksum(chunk);
+    const stored = damage === undefined ? actual : (damage.checksum ?? computeUnverifiedChecksum(chunk));
+    // The chunks of a file with a wrong SHA-256 are damaged although they match their checksums.
+    this.#checksums.u32(damage !== undefined && stored === actual ? (actual ^ 1) >>> 0 : stored);
     if (getBlockBytes(this.#options.chunkBytes) > 0)
-      for (const sum of getRunningChecksums(chunk)) this.#blockChecksums.u32(sum);
+      for (const sum of getRunningChecksums(chunk)) this.#blockChecksums.u32(damage === undefined ? sum : ~sum >>> 0);
   }
 
   /** Starts a background fsync after the previous one completes, so at most two intervals are ever unsynced. */

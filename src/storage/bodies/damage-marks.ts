@@ -1,6 +1,6 @@
 /**
- * Tracks which body files are known to be corrupt. Such a file stays in place and keeps serving its intact chunks until
- * a rebuilt file replaces it, but it does not count as a stored replica.
+ * Tracks which bodies are known to be corrupt. Such a body stays in place and keeps serving its intact chunks until
+ * a rebuilt one replaces it, but it does not count as a stored replica.
  *
  * Each mark is also an empty file, `repair/<body ID>.<kind>`, so that a restart resumes the repair. Writing it is best
  * effort: the next read or scrub restores a lost mark, and verification clears a stale one.

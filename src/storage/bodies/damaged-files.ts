@@ -8,7 +8,15 @@ import { freeBody } from '../../common/domain/body-memory.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { catchUnreadable } from '../unreadable.ts';
-import { getBodyPath, getQuarantinePath, readBodyMetadata, recoverBodyChecksums } from './body-format.ts';
+import type { DamagedChunk } from '../register-store.ts';
+import {
+  CHUNK_CHECKSUM_BYTES,
+  computeUnverifiedChecksum,
+  getBodyPath,
+  getQuarantinePath,
+  readBodyMetadata,
+  recoverBodyChecksums,
+} from './body-format.ts';
 import { readVerified } from './body-range.ts';
 import { openIfExists } from './disk-errors.ts';
 
@@ -69,17 +77,19 @@ export class DamagedFiles {
     );
   }
 
-  /** See `RegisterStore.readUnverifiedBody`. */
-  async readUnverified(bodyId: BodyId, offset: number, length: number): Promise<Buffer | null> {
-    for (const getPath of [getBodyPath, getQuarantinePath]) {
-      const bytes = await withFile(this.#disk, getPath(this.#directory, bodyId), async (file) =>
-        (await catchUnreadable(readBodyMetadata(file, bodyId))) === null
-          ? await catchUnreadable(file.read(offset, length))
-          : null,
-      );
-      if (bytes?.length === length) return bytes;
-    }
-    return null;
+  /** See `RegisterStore.readDamagedChunk`. */
+  async readChunk(bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null> {
+    const read = async (file: DiskFile): Promise<DamagedChunk> => {
+      const bytes = (await catchUnreadable(file.read(offset, length))) ?? Buffer.alloc(0);
+      const metadata = await catchUnreadable(readBodyMetadata(file, bodyId));
+      const at = metadata === null ? 0 : Math.floor(offset / metadata.chunkBytes) * CHUNK_CHECKSUM_BYTES;
+      const stored = metadata !== null && at < metadata.table.length ? metadata.table.readUInt32BE(at) : null;
+      return { bytes, checksum: stored === computeUnverifiedChecksum(bytes) ? null : stored };
+    };
+    return (
+      (await withFile(this.#disk, getBodyPath(this.#directory, bodyId), read)) ??
+      (await withFile(this.#disk, getQuarantinePath(this.#directory, bodyId), read))
+    );
   }
 
   /** A file that was quarantined for its SHA-256 has valid chunk checksums, and would serve wrong bytes. */

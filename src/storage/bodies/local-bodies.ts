@@ -3,8 +3,8 @@
  * large bodies have their own files. StoreState alone determines whether a body is stored.
  *
  * Damage is reported to `onCorruption`, and the body no longer counts as stored. The object's metadata is kept and the
- * node keeps running. A corrupt file stays in place and serves its intact chunks, which may be the last ones, until a
- * rebuilt file replaces it or its record is replaced. The rebuilt file also replaces the corrupt file's other links.
+ * node keeps running. A corrupt body stays in place and serves its intact chunks, which may be the last ones, until a
+ * rebuilt one replaces it or its record is replaced. The rebuilt file also replaces the corrupt file's other links.
  *
  * Source: protocol#reads, protocol#body-files, R6, R7.
  */
@@ -12,6 +12,7 @@ import { createHash, hash } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import { assert } from '../../common/domain/assert.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
@@ -27,11 +28,12 @@ import { DamageMarks, type DamageMark } from './damage-marks.ts';
 import { checkBodyFile, DamagedFiles, withFile } from './damaged-files.ts';
 import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
-import type { BodyCheck, BodyIdentity, BodyWriter, LinkOutcome } from '../register-store.ts';
+import type { LogRecord } from '../log/log-record.ts';
+import type { BodyCheck, BodyIdentity, BodyWriter, DamagedChunk, LinkOutcome } from '../register-store.ts';
 import { SharedFiles } from './shared-files.ts';
 import type { BodyLocation } from './staged-bodies.ts';
 import type { StoreState } from '../store-state.ts';
-import { isUnreadable, readWithRetry } from '../unreadable.ts';
+import { catchUnreadable, isUnreadable, readWithRetry } from '../unreadable.ts';
 
 export interface LocalBodiesDeps {
   readonly disk: Disk;
@@ -67,8 +69,10 @@ const EMPTY_BODY: BodyBytes = { bytes: Buffer.alloc(0), size: 0 };
 const VERIFY_CHUNK_BYTES = 1024 * 1024;
 /** Forgetting a verified file only costs another read of it. */
 const MAX_VERIFIED_FILES = 4096;
+/** A link counts as a verified replica, so it must not rely on a check that later damage may have outdated. */
+const VERIFICATION_MAX_AGE_MS = 60_000;
 const MAX_READ_ERRORS = 256;
-const CORRUPT_TRAILER: DamageMark = { kind: 'corrupt', offset: 0 };
+const CORRUPT: DamageMark = { kind: 'corrupt', offset: 0 };
 /** Logged for a link to a file whose footer is damaged. Recovery does not use the value. */
 const UNKNOWN_SHA256 = '0'.repeat(64);
 
@@ -82,7 +86,9 @@ export class LocalBodies {
   readonly #marks: DamageMarks;
   readonly #damagedFiles: DamagedFiles;
   /** By link prefix, a body whose SHA-256 was verified recently, so that its many versions do not each reread it. */
-  readonly #verifiedFiles = new LRUCache<string, BodyId>({ max: MAX_VERIFIED_FILES });
+  readonly #verifiedFiles = new LRUCache<string, { bodyId: BodyId; at: MonotonicMs }>({ max: MAX_VERIFIED_FILES });
+  /** The marked inline bodies. */
+  readonly #corruptInline = new Map<ObjectKey, BodyId>();
   /** The body ID and offset of each read whose last attempt failed with EIO. */
   readonly #readErrors = new LRUCache<string, true>({ max: MAX_READ_ERRORS });
 
@@ -103,6 +109,10 @@ export class LocalBodies {
   /** Returns whether the body is stored and not known to be corrupt. */
   has(key: ObjectKey, bodyId: BodyId): boolean {
     return this.locate(key, bodyId) !== null && this.#marks.get(bodyId) === undefined;
+  }
+
+  hasPartial(key: ObjectKey, bodyId: BodyId): boolean {
+    return this.#marks.get(bodyId) !== undefined && this.locate(key, bodyId) !== null;
   }
 
   /** Returns null if the body is not on this node. A corrupt file still has a location. */
@@ -142,8 +152,8 @@ export class LocalBodies {
     if (cached !== null) return { bytes: cached, size };
     const body = verifyInlineBody(await this.#deps.readLog(at, BODY_PREFIX_BYTES + size), size);
     if (body === null) {
-      this.#deps.state.markBodyLost(key, bodyId, at);
-      this.#deps.onCorruption(`checksum mismatch in the body at log position ${at}`, key);
+      if (this.#markInline(key, bodyId, at, CORRUPT))
+        this.#deps.onCorruption(`checksum mismatch in the body at log position ${at}`, key);
       return null;
     }
     this.#cache.put(at, body);
@@ -159,9 +169,13 @@ export class LocalBodies {
     return bytes === null ? null : { bytes, size };
   }
 
-  /** See `RegisterStore.readUnverifiedBody`. */
-  readUnverified(bodyId: BodyId, offset: number, length: number): Promise<Buffer | null> {
-    return this.#damagedFiles.readUnverified(bodyId, offset, length);
+  /** See `RegisterStore.readDamagedChunk`. */
+  async readDamaged(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null> {
+    const location = this.locate(key, bodyId);
+    if (location === null || location.at === BODY_IN_FILE) return this.#damagedFiles.readChunk(bodyId, offset, length);
+    const stored = await catchUnreadable(this.#deps.readLog(location.at + BODY_PREFIX_BYTES, location.size));
+    // The checksum also covers the length field, so the data may be right.
+    return { bytes: stored?.subarray(offset, offset + length) ?? Buffer.alloc(0), checksum: null };
   }
 
   async openWriter(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'> {
@@ -170,8 +184,10 @@ export class LocalBodies {
       check,
       onCommit: async (size, sha256) => {
         this.#sharedFiles.remove(bodyId);
-        this.#marks.delete(bodyId);
-        if (check === 'sha256') this.#verifiedFiles.set(getLinkPrefix(bodyId), bodyId);
+        this.#resetMark(bodyId, check === 'partial');
+        if (check === 'sha256') this.#setVerified(bodyId);
+        // After a crash, a partial copy without its mark would count as a replica.
+        if (check === 'partial') await this.#marks.flush();
         await this.#deps.logBodyFile(key, bodyId, size, sha256);
         await this.#replaceLinks(corruptLinks, bodyId, size);
       },
@@ -179,6 +195,16 @@ export class LocalBodies {
       isNeeded: () => !this.#deps.state.isReplaced(key, bodyId),
       mayBeLogged: () => this.#deps.state.mayLogNameBodyFile(key, bodyId) || this.#mayBeLinkSource(bodyId),
     });
+  }
+
+  /** Replaces the mark of a body that has a new file. */
+  #resetMark(bodyId: BodyId, isPartial: boolean): void {
+    if (!isPartial || this.#marks.get(bodyId)?.kind !== 'corrupt') this.#marks.delete(bodyId);
+    if (isPartial) this.#marks.add(bodyId, CORRUPT);
+  }
+
+  #setVerified(bodyId: BodyId): void {
+    this.#verifiedFiles.set(getLinkPrefix(bodyId), { bodyId, at: this.#deps.clock.monotonicNow() });
   }
 
   /** Returns the other bodies that share the body's file. Never rejects. */
@@ -197,7 +223,7 @@ export class LocalBodies {
       const isUsable = async (): Promise<boolean> => (await this.#files.getFileId(bodyId)) !== null;
       const request = { isUsable, onCommit: null, isReferenced: () => true };
       if (!(await this.#files.relink(sourceId, bodyId, request).catch(() => false))) continue;
-      this.#marks.delete(bodyId);
+      this.#resetMark(bodyId, this.#marks.get(sourceId) !== undefined);
       this.#sharedFiles.add(sourceId, bodyId, size);
     }
   }
@@ -205,7 +231,9 @@ export class LocalBodies {
   /** See `RegisterStore.linkIdenticalBody`. Disk errors propagate. */
   async linkIdentical(key: ObjectKey, body: BodyIdentity): Promise<boolean> {
     const { bodyId } = body;
-    const verifiedId = this.#verifiedFiles.get(getLinkPrefix(bodyId)) ?? bodyId;
+    const verified = this.#verifiedFiles.get(getLinkPrefix(bodyId));
+    const isRecent = verified && elapsedMs(verified.at, this.#deps.clock.monotonicNow()) < VERIFICATION_MAX_AGE_MS;
+    const verifiedId = isRecent === true ? verified.bodyId : bodyId;
     const isCorrupt = this.#marks.get(bodyId) !== undefined;
     if (verifiedId !== bodyId && !isCorrupt && (await this.#linkTo(key, body, verifiedId, true))) return true;
     const triedFiles = new Set([null, isCorrupt ? await this.#files.getFileId(bodyId) : null]);
@@ -233,12 +261,33 @@ export class LocalBodies {
       })) === true;
     const onCommit = (): Promise<void> => {
       this.#marks.delete(bodyId);
-      this.#verifiedFiles.set(getLinkPrefix(bodyId), bodyId);
+      if (!isVerified) this.#setVerified(bodyId);
       if (this.#files.isSettled(sourceId)) this.#sharedFiles.add(sourceId, bodyId, size);
       return this.#deps.logBodyFile(key, bodyId, size, sha256);
     };
     const isReferenced = (): boolean => this.locate(key, bodyId) !== null || !this.#deps.state.isReplaced(key, bodyId);
     return this.#files.relink(sourceId, bodyId, { isUsable, onCommit, isReferenced }).catch(() => false);
+  }
+
+  /** See `RegisterStore.linkPartialBody`. Disk errors propagate. */
+  async linkPartial(key: ObjectKey, { bodyId, size, sha256 }: BodyIdentity): Promise<void> {
+    if (this.locate(key, bodyId) !== null) return;
+    const siblings = await this.#files.listSiblings(bodyId);
+    const sourceId = siblings.find((id) => this.#marks.get(id)?.kind === 'corrupt');
+    if (sourceId === undefined) return;
+    await this.#files.relink(sourceId, bodyId, {
+      isUsable: async (path) => {
+        const metadata = await withFile(this.#deps.disk, path, (file) => readBodyMetadata(file, bodyId));
+        return metadata?.size === size && metadata.sha256 === sha256 && (await this.#files.getFileId(bodyId)) === null;
+      },
+      onCommit: async () => {
+        this.#resetMark(bodyId, true);
+        if (this.#files.isSettled(sourceId)) this.#sharedFiles.add(sourceId, bodyId, size);
+        await this.#marks.flush();
+        await this.#deps.logBodyFile(key, bodyId, size, sha256);
+      },
+      isReferenced: () => !this.#deps.state.isReplaced(key, bodyId),
+    });
   }
 
   /** A link in flight takes whatever file is at its source's path, even if the source has been deleted meanwhile. */
@@ -268,7 +317,9 @@ export class LocalBodies {
     assert(getLinkPrefix(bodyId) === getLinkPrefix(sourceId), 'the ID of a link must be derived from its source');
     const isSourceStored = (): boolean => this.locate(sourceKey, sourceId)?.at === BODY_IN_FILE;
     const location = this.locate(sourceKey, sourceId);
-    if (location?.at !== BODY_IN_FILE) return 'missing';
+    if (location === null) return 'missing';
+    if (location.at !== BODY_IN_FILE)
+      return this.#copyCorruptInline(key, sourceKey, { bodyId: sourceId, size: location.size }, bodyId);
     const { size } = location;
     const sourceMark = this.#marks.get(sourceId);
     const sha256 = (await this.#files.readMetadata(sourceId))?.sha256;
@@ -277,13 +328,32 @@ export class LocalBodies {
     const outcome = await this.#files.link(sourceId, bodyId, () => {
       if (isSourceStored()) this.#sharedFiles.add(sourceId, bodyId, size);
       // A corrupt file is linked too, because its intact chunks must outlive the source.
-      const mark = this.#marks.get(sourceId) ?? sourceMark ?? (sha256 === undefined ? CORRUPT_TRAILER : null);
+      const mark = this.#marks.get(sourceId) ?? sourceMark ?? (sha256 === undefined ? CORRUPT : null);
       if (mark === null) this.#marks.delete(bodyId);
       else this.#marks.add(bodyId, mark);
       return this.#deps.logBodyFile(key, bodyId, size, sha256 ?? UNKNOWN_SHA256);
     });
     if (outcome !== 'unsupported') return outcome;
     return sha256 === undefined ? 'missing' : this.#copy(key, sourceKey, { bodyId: sourceId, size, sha256 }, bodyId);
+  }
+
+  /** The bytes of a corrupt inline body must outlive its record too. An intact one is copied by the coordinator. */
+  async #copyCorruptInline(
+    key: ObjectKey,
+    sourceKey: ObjectKey,
+    { bodyId: sourceId, size }: Omit<BodyIdentity, 'sha256'>,
+    bodyId: BodyId,
+  ): Promise<LinkOutcome> {
+    const chunk = this.hasPartial(sourceKey, sourceId) ? await this.readDamaged(sourceKey, sourceId, 0, size) : null;
+    if (chunk?.bytes.length !== size || size > this.#chunkBytes) return 'missing';
+    const writer = await this.openWriter(key, bodyId, 'partial');
+    if (writer === 'busy') return writer;
+    try {
+      await writer.append(chunk.bytes, chunk);
+      return (await writer.finish({ size, sha256: UNKNOWN_SHA256 })) === 'stored' ? 'stored' : 'missing';
+    } finally {
+      await writer.abort('drop');
+    }
   }
 
   /** Every replica reaches the link limit at the same time, so downloading the body instead is not an option. */
@@ -322,13 +392,14 @@ export class LocalBodies {
   }
 
   /** Applies the result of the startup scan: drops bodies with missing files and schedules orphans for removal. */
-  reconcile({ missing, unreferenced, redundantStaged, links, marks }: BodyInventory): void {
+  reconcile(inventory: BodyInventory, corruptPositions: ReadonlySet<number>): void {
+    const { missing, unreferenced, redundantStaged, links, marks } = inventory;
     for (const [bodyId, key] of missing) {
       this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
       // A null key denotes a staged (uploaded but uncommitted) body. No record references it, so its loss is harmless.
       if (key !== null) this.#deps.onCorruption(`the file of body ${bodyId} is missing`, key);
     }
-    if (marks.size > 0) this.#restoreMarks(marks);
+    if (marks.size > 0 || corruptPositions.size > 0) this.#restoreMarks(marks, corruptPositions);
     const replaced = new Set(this.#deps.state.takeUnreferenced());
     this.#files.unlink(
       unreferenced.filter((bodyId) => replaced.has(bodyId)),
@@ -336,19 +407,29 @@ export class LocalBodies {
     );
     // A replaced body may also have a staged file, if a delayed sender restarted the transfer.
     for (const bodyId of unreferenced) this.#files.addOrphan(bodyId);
-    for (const { bodyId, key } of this.#deps.state.findMissingBodies(new Set(unreferenced)))
+    const orphans = new Set(unreferenced);
+    const isMissing = (bodyId: BodyId, at: number): boolean => at === 0 && orphans.has(bodyId);
+    for (const { bodyId, key } of orphans.size === 0 ? [] : this.#deps.state.findBodiesWithoutFile(isMissing))
       this.#files.addOrphan(bodyId, () => !this.#deps.state.isReplaced(key, bodyId));
     this.#files.removeStaged(redundantStaged);
     for (const { sourceId, bodyId, key } of links)
       this.#sharedFiles.add(sourceId, bodyId, this.#deps.state.getBodySize(key, bodyId));
   }
 
-  #restoreMarks(marks: BodyInventory['marks']): void {
+  #restoreMarks(marks: BodyInventory['marks'], corruptPositions: ReadonlySet<number>): void {
     for (const [bodyId, mark] of marks) this.#marks.restore(bodyId, mark);
     const stale = new Set(marks.keys());
     this.#deps.state.visitBodyFiles((bodyId, key) => {
       if (stale.delete(bodyId) && key !== null) this.#deps.onCorruption(`the file of body ${bodyId} is corrupt`, key);
     });
+    const isCorrupt = (bodyId: BodyId, at: number): boolean =>
+      at !== 0 && (marks.has(bodyId) || corruptPositions.has(at));
+    for (const { key, bodyId } of this.#deps.state.findBodiesWithoutFile(isCorrupt)) {
+      stale.delete(bodyId);
+      this.#marks.add(bodyId, CORRUPT);
+      this.#corruptInline.set(key, bodyId);
+      this.#deps.onCorruption(`checksum mismatch in the inline body ${bodyId}`, key);
+    }
     for (const bodyId of stale) this.#marks.delete(bodyId);
   }
 
@@ -392,14 +473,17 @@ export class LocalBodies {
     if (at !== BODY_IN_FILE) {
       const stored = await readWithRetry(() => this.#deps.readLog(at, BODY_PREFIX_BYTES + size), throttle);
       const body = stored === null ? null : verifyInlineBody(stored, size);
-      if (body !== null && hash('sha256', body, 'hex') === sha256) return true;
       if (this.locate(key, bodyId)?.at !== at) return true;
+      if (body !== null && hash('sha256', body, 'hex') === sha256) {
+        this.#marks.delete(bodyId);
+        return true;
+      }
       this.#cache.delete(at);
-      this.#deps.state.markBodyLost(key, bodyId, at);
-      this.#deps.onCorruption(
-        `the body at log position ${at} ${stored === null ? 'is unreadable' : 'has a checksum mismatch'}`,
-        null,
-      );
+      if (this.#markInline(key, bodyId, at, body === null ? CORRUPT : { kind: 'mismatch', offset: 0 }))
+        this.#deps.onCorruption(
+          `the body at log position ${at} ${stored === null ? 'is unreadable' : 'has a checksum mismatch'}`,
+          null,
+        );
       return false;
     }
     return this.#verifyFile(key, { bodyId, size, sha256 }, throttle);
@@ -450,6 +534,31 @@ export class LocalBodies {
     if (this.locate(key, bodyId)?.at !== BODY_IN_FILE) return;
     this.#verifiedFiles.delete(getLinkPrefix(bodyId));
     if (this.#marks.add(bodyId, mark)) this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, key);
+  }
+
+  /** Returns whether the damage is new. A staged copy is dropped instead, because no record needs its bytes. */
+  #markInline(key: ObjectKey, bodyId: BodyId, at: number, mark: DamageMark): boolean {
+    const { state } = this.#deps;
+    if (this.locate(key, bodyId)?.at !== at) return false;
+    if (state.index.find(key)?.bodyAt !== at) {
+      state.markBodyLost(key, bodyId, at);
+      return true;
+    }
+    this.#corruptInline.set(key, bodyId);
+    return this.#marks.add(bodyId, mark);
+  }
+
+  /** Removes the marks of the inline bodies that a log record has just replaced or deleted. */
+  updateInlineMarks(record: LogRecord): void {
+    if (record.kind === 'stage') this.#marks.delete(record.bodyId);
+    if (this.#corruptInline.size === 0) return;
+    const keys = record.kind === 'accept' ? [record.key] : record.kind === 'drop-registers' ? record.keys : [];
+    for (const key of keys) {
+      const bodyId = this.#corruptInline.get(key);
+      if (bodyId === undefined || this.hasPartial(key, bodyId)) continue;
+      this.#corruptInline.delete(key);
+      this.#marks.delete(bodyId);
+    }
   }
 
   #markFileMissing(key: ObjectKey, bodyId: BodyId): void {

@@ -7,7 +7,7 @@
  * Checking, appending and applying happen in one synchronous step.
  *
  * The index is scanned first, then each segment is read sequentially. Data is verified before it is copied. A corrupt
- * body is reported and marked as not stored. A corrupt record is reported and left in place, which pins its segment.
+ * record or body is reported and left in place, which pins its segment until the item is repaired or deleted.
  *
  * Cost: one index scan and one read of each segment. Memory is one read window plus 47 bytes per live item.
  *
@@ -44,7 +44,7 @@ export interface LogCompactionDeps {
 
 export interface CompactionResult {
   readonly copiedBytes: number;
-  /** Segments that must be kept because they contain an unreadable record. */
+  /** Segments that must be kept because they contain an unreadable record or body. */
   readonly corruptSegments: ReadonlySet<number>;
 }
 
@@ -209,7 +209,8 @@ class Compaction {
       if (!state.isBodyAt(key, bodyId, at)) return true;
       const body = verifyInlineBody(storedBytes, item.bytes);
       if (body !== null) return this.#append({ kind: 'move-body', key, bodyId, from: at }, body);
-      state.markBodyLost(key, bodyId, at);
+      if (key === null) state.markBodyLost(key, bodyId, at);
+      else this.#corruptSegments.add(segment.number);
       this.#deps.onCorruption(`checksum mismatch in the body at log position ${at}`, key);
       return true;
     }

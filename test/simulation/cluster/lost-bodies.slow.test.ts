@@ -33,7 +33,10 @@ async function damageBodies(scenario: Scenario, nodes: readonly SimNode[], damag
   const flips: (() => void)[] = [];
   for (const node of nodes) {
     node.expectLostBodies();
+    const fileIds = new Set<unknown>();
     for (const [path, bytes] of node.disk.snapshot()) {
+      if (damage !== 'missing file' && fileIds.has(node.disk.getFileId(path))) continue;
+      fileIds.add(node.disk.getFileId(path));
       for (let at = bytes.indexOf(MARKER); at >= 0; at = bytes.indexOf(MARKER, at + 1)) {
         const position = at;
         if (damage === 'missing file') node.disk.remove(path);
@@ -298,16 +301,124 @@ describe.each(DAMAGES)('with a %s on every replica', (damage) => {
       await scenario.waitUntil(() => node.instance()?.status().state === 'left', 'the node has left');
       await node.stopIfLeft();
     }));
+});
 
-  test('three nodes join, and no remaining chunk is deleted', async () => {
-    const countFiles = (nodes: readonly SimNode[]): number =>
-      nodes.flatMap(({ disk }) => disk.files()).filter(([path]) => path.includes('/bodies/')).length;
-    let countDeletedFiles = (): number => NaN;
-    await checkChange(3, (scenario, nodes) => {
-      const before = countFiles(nodes);
-      countDeletedFiles = () => before - countFiles(nodes);
-      for (const name of ['node:4', 'node:5', 'node:6']) scenario.addNode(name, ['node:1'], 1).expectLostBodies();
+describe('the remains of a lost body', () => {
+  const DAMAGED_MARKER = `u${MARKER.slice(1)}`;
+
+  /** Adds a node, and removes all the others. */
+  async function replaceNodes(scenario: Scenario, nodes: readonly SimNode[]): Promise<SimNode> {
+    const added = scenario.addNode('node:9', ['node:1'], 1);
+    added.expectLostBodies();
+    await scenario.waitUntilQuiescent();
+    for (const node of nodes) {
+      await scenario.getInstance(node).service.leave();
+      await scenario.waitUntil(() => node.instance()?.status().state === 'left', 'the node has left');
+      await node.stopIfLeft();
+    }
+    return added;
+  }
+
+  /** Undoes `damageBodies` on one node, and returns the number of places. */
+  function restoreBytes({ disk }: SimNode): number {
+    const places = [...disk.snapshot()].filter(
+      ([path, bytes]) => !path.includes('/staging/') && bytes.includes(DAMAGED_MARKER),
+    );
+    for (const [path, bytes] of places) disk.flipBit(path, bytes.indexOf(DAMAGED_MARKER), 0);
+    return places.length;
+  }
+
+  test.each([1, 2])('survive the replacement of all %d nodes, and versions still share them', async (count) => {
+    await runOnNodes(count, async (scenario, nodes) => {
+      let fixture = await new Fixture(scenario, nodes[0]).createBucket('enabled');
+      const lost = await fixture.put('a', LARGE);
+      const copy = { ...PLAIN_OBJECT, checksumAlgorithm: null };
+      await fixture.model.objects.copy(authorizeOwner(BUCKET, 'a'), await fixture.open('a'), copy);
+      await damageBodies(scenario, nodes, 'corrupt file');
+      const node = await replaceNodes(scenario, nodes);
+      fixture = new Fixture(scenario, node);
+      await fixture.waitForLost([2]);
+      const files = node.disk.files().filter(([path]) => path.includes('/bodies/'));
+      expect(new Set(files.map(([path]) => node.disk.getFileId(path))).size).toBe(1);
+      await fixture.put('a', 'newer');
+      const { open } = await fixture.open('a', lost, true, true);
+      expect(String(await readAllBytes(open({ offset: 5, length: 3 })))).toBe('xxx');
+      expect(await fixture.read('a', lost)).toBe(DATA_LOST);
+      node.disk.flipBit(
+        assertDefined(
+          node.disk.files().find(([path]) => path.includes('/bodies/')),
+          'a file',
+        )[0],
+        LARGE.indexOf(MARKER),
+        0,
+      );
+      await fixture.waitForLost([0]);
+      expect((await fixture.read('a', lost)) === LARGE).toBe(true);
     });
-    expect(countDeletedFiles()).toBe(0);
+  });
+
+  test('of a corrupt inline body survive a new version and the replacement of the node', async () => {
+    await runOnNodes(1, async (scenario, nodes) => {
+      const fixture = await new Fixture(scenario, nodes[0]).createBucket('enabled');
+      for (const key of ['a', 'b']) await fixture.put(key, SMALL);
+      await fixture.put('c', 'so that the damage is not in the last batch of the log');
+      await damageBodies(scenario, nodes, 'corrupt inline body');
+      await fixture.put('a', 'newer');
+      const node = await replaceNodes(scenario, nodes);
+      await new Fixture(scenario, node).waitForLost([2]);
+      expect(restoreBytes(node)).toBe(2);
+    });
+  });
+
+  test('of a corrupt inline body stay in the log, so that the state clears when they are restored', async () => {
+    await runOnNodes(1, async (scenario, nodes) => {
+      const node = assertDefined(nodes[0], 'a node');
+      const fixture = await new Fixture(scenario, node).createBucket('off');
+      await fixture.put('a', SMALL);
+      await fixture.put('b', 'so that the damage is not in the last batch of the log');
+      await damageBodies(scenario, nodes, 'corrupt inline body');
+      for (let i = 0; i < 20; i++) await fixture.put('b', 'z'.repeat(60_000));
+      await fixture.waitForLost([1]);
+      await scenario.restartAll(nodes);
+      await fixture.waitForLost([1]);
+      expect(restoreBytes(node)).toBe(1);
+      await fixture.waitForLost([0]);
+      expect(await fixture.read('a')).toBe(SMALL);
+    });
+  });
+
+  test('of a truncated file are handed over unverified, and are never served', async () => {
+    await runOnNodes(1, async (scenario, nodes) => {
+      const first = assertDefined(nodes[0], 'a node');
+      await (await new Fixture(scenario, first).createBucket('off')).put('a', LARGE);
+      first.expectLostBodies();
+      for (const [path] of first.disk.files())
+        if (path.includes('/bodies/')) first.disk.truncateFile(path, LARGE.length - 1);
+      const node = await replaceNodes(scenario, nodes);
+      const { open } = await new Fixture(scenario, node).open('a', null, true, true);
+      expect(await open({ offset: 5, length: 3 }).next().catch(toCode)).toBe(DATA_LOST);
+      const copies = [...node.disk.snapshot()].filter(([path]) => path.includes('/bodies/'));
+      expect(copies.map(([, bytes]) => bytes.includes(LARGE.slice(0, -1)))).toEqual([true]);
+    });
+  });
+
+  test('that only a previous replica has are handed over before it deletes them', async () => {
+    await runOnNodes(4, async (scenario, nodes) => {
+      const first = assertDefined(nodes[0], 'a node');
+      await (await new Fixture(scenario, first).createBucket('off')).put('a', LARGE);
+      await damageBodies(scenario, nodes, 'corrupt file');
+      const leaver = scenario.getNode(assertDefined(scenario.findReplicas(`${BUCKET}/a`, first)[0], 'a replica'));
+      const others = nodes.filter((node) => node !== leaver);
+      const { epoch } = scenario.getInstance(leaver).status();
+      await scenario.getInstance(leaver).service.leave();
+      const isMoved = (): boolean => scenario.getInstance(leaver).status().epoch >= epoch + 2;
+      await scenario.sim.waitUntil(isMoved, 60_000, 0.1);
+      for (const { disk } of others)
+        for (const [path] of disk.files()) if (path.includes('/bodies/')) disk.flipBit(path, 5, 0);
+      await scenario.waitUntil(() => leaver.instance()?.status().state === 'left', 'the node has left');
+      await leaver.stopIfLeft();
+      const { open } = await new Fixture(scenario, others[0]).open('a', null, true, true);
+      expect(String(await readAllBytes(open({ offset: 5, length: 3 })))).toBe('xxx');
+    });
   });
 });

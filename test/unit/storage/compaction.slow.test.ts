@@ -159,7 +159,7 @@ describe('compaction', () => {
     expect(await store.load(makeKey(2), overwrittenEntry)).toBeNull();
   });
 
-  test('reports corrupt data without copying it, and keeps the segment of a corrupt record', async () => {
+  test('reports corrupt data without copying it, and keeps its segment', async () => {
     const disk = createTestDisk('corruption');
     const corruptKeys: (ObjectKey | null)[] = [];
     const store = await openStoreOrThrow(disk.boot(), OPTIONS, { onCorruption: (_, key) => corruptKeys.push(key) });
@@ -176,7 +176,8 @@ describe('compaction', () => {
     // The keys are reported so that repair starts immediately instead of waiting for scrub.
     expect(new Set(corruptKeys)).toEqual(new Set([makeKey(1000), makeKey(1001)]));
     expect(corruptKeys).toHaveLength(2);
-    expect(store.hasBody(makeKey(1000), bodyId(1))).toBe(false);
+    await store.verify(makeKey(1000), () => Promise.resolve());
+    expect(store.hasPartialBody(makeKey(1000), bodyId(1))).toBe(true);
     expect(listSegments(disk)[0]).toBe(firstSegment);
     const indexEntry = store.getSummary(makeKey(1001));
     if (indexEntry === null) throw new Error('no index entry');

@@ -143,12 +143,18 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
   });
 
   const KEY = makeKey(1);
-  test.each<readonly [string, (store: LocalStore, disk: SimDisk) => Promise<void>, boolean]>([
-    ['was found corrupt', (store, disk) => corruptBody(disk, store, KEY), true],
-    ['was replaced', (store) => put(store, KEY, 5000), false],
-    ['was deleted', (store) => store.accept(KEY, `name of ${KEY}`, ballot(5000), tombstone(ballot(5000))), false],
-    ['was cleaned up', (store) => store.dropRegisters([{ key: KEY, accepted: ballot(2) }]), false],
-  ])('tolerates a segment that was removed because its last body %s', async (_, discardBody, isLost) => {
+  test.each<readonly [string, (store: LocalStore, disk: SimDisk) => Promise<void>]>([
+    [
+      'was found corrupt and replaced',
+      async (store, disk) => {
+        await corruptBody(disk, store, KEY);
+        await put(store, KEY, 5000);
+      },
+    ],
+    ['was replaced', (store) => put(store, KEY, 5000)],
+    ['was deleted', (store) => store.accept(KEY, `name of ${KEY}`, ballot(5000), tombstone(ballot(5000)))],
+    ['was cleaned up', (store) => store.dropRegisters([{ key: KEY, accepted: ballot(2) }])],
+  ])('tolerates a segment that was removed because its last body %s', async (_, discardBody) => {
     const disk = createTestDisk('alone');
     // Disable compaction, which would move the body.
     const options = { ...OPTIONS, ...NO_MAINTENANCE };
@@ -171,7 +177,7 @@ describe.each(['corrupt', 'missing'] as const)('with the newest checkpoint %s, r
     });
     expect(await dumpStore(reopened)).toEqual(await dumpStore(store));
     expect(reopened.hasBody(KEY, bodyId(1))).toBe(false);
-    expect(corruptions).toEqual(isLost ? ['corrupt or missing bodies in the log: 1'] : []);
+    expect(corruptions).toEqual([]);
     await Promise.all([reopened.close(), store.close()]);
   });
 

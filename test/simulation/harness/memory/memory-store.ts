@@ -202,7 +202,15 @@ export class MemoryStore implements RepairStore {
     return Promise.resolve(false);
   }
 
-  readUnverifiedBody(): Promise<null> {
+  linkPartialBody(): Promise<void> {
+    return Promise.resolve();
+  }
+
+  hasPartialBody(): boolean {
+    return false;
+  }
+
+  readDamagedChunk(): Promise<null> {
     return Promise.resolve(null);
   }
 

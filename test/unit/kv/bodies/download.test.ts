@@ -58,7 +58,7 @@ describe('a body download', () => {
     const { cluster, task } = await createCluster(1);
     cluster.injectFault = (_from, _to, request) =>
       request.kind === 'body-fetch' && request.offset >= 256 ? 'lose-request' : undefined;
-    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('failed');
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('unavailable');
     cluster.injectFault = () => undefined;
     expect(cluster.downloadedBytes).toBe(256);
     expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('stored');
@@ -94,7 +94,7 @@ describe('a body download', () => {
   test('does not report the body as lost while a replica does not reply', async () => {
     const { cluster, task } = await createCluster(0);
     cluster.injectFault = (_from, to) => (to === cluster.node(1).id ? 'lose-request' : undefined);
-    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('failed');
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('unavailable');
   });
 
   test('uses a source that is added while it is running', async () => {
@@ -141,7 +141,7 @@ describe('concurrent downloads', () => {
     const results = Promise.all([1, 2, 3, 4, 5].map((i) => cluster.node(3).downloads.download(task(i))));
     await flushMicrotasks();
     cluster.node(3).sleeper.stop();
-    expect(await results).toEqual(Array.from({ length: 5 }, () => 'failed'));
+    expect(await results).toEqual(['unavailable', 'unavailable', 'failed', 'failed', 'failed']);
     expect(cluster.clock.timerCount).toBe(0);
   });
 });

@@ -13,9 +13,15 @@ test.each<[string, States, boolean]>([
   ['a replica that did not reply', ['damaged', 'damaged', null], false],
   ['a copy that has returned', ['lost', 'lost', 'intact'], false],
 ])('%s', (_, states, isProven) => {
-  expect(isLossProven(states, true)).toBe(isProven);
+  expect(isLossProven(states, 'lost')).toBe(isProven);
 });
 
 test('damage on every replica is no loss while each chunk may be intact somewhere', () => {
-  expect(isLossProven(['damaged', 'damaged', 'damaged'], false)).toBe(false);
+  expect(isLossProven(['damaged', 'damaged', 'damaged'], 'unavailable')).toBe(false);
+});
+
+test("a peer's conclusion is adopted only if a chunk is still missing", () => {
+  expect(isLossProven(['absent', 'lost', null], 'unavailable')).toBe(true);
+  expect(isLossProven(['absent', 'lost', 'damaged'], 'failed')).toBe(false);
+  expect(isLossProven(['lost', 'lost', 'damaged'], 'failed')).toBe(true);
 });

@@ -466,6 +466,15 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     freesSpace: fc.boolean(),
   }),
   'link-reply': fc.record({ kind: literal('link-reply'), isStored: fc.boolean() }),
+  'body-chunk': fc.record({ kind: literal('body-chunk'), key, bodyId, offset: u64, length: count }),
+  'body-chunk-reply': fc.record({
+    kind: literal('body-chunk-reply'),
+    state: fc.constantFrom('absent', 'damaged', 'intact'),
+    checksum: orNull(count),
+    body,
+  }),
+  'body-handover': fc.record({ kind: literal('body-handover'), epoch, key, bodyId }),
+  'body-handover-reply': fc.record({ kind: literal('body-handover-reply'), isDone: fc.boolean() }),
   'body-states': fc.record({
     kind: literal('body-states'),
     entries: fc.array(fc.record({ key, bodyId }), { maxLength: 3 }),
