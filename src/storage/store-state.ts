@@ -12,6 +12,7 @@ import type { BodyLimits } from '../common/domain/body-limits.ts';
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
 import type { MonotonicMs } from '../common/domain/instant.ts';
 import type { BodyId } from '../common/domain/ids.ts';
+import { isLostRecord } from '../common/domain/lost-record.ts';
 import type { ObjectKey, TokenRange } from '../common/domain/ring-position.ts';
 import {
   BUCKET_COUNT,
@@ -498,12 +499,17 @@ export class StoreState {
     const { key, ballot: accepted, bodyAt, record: value } = record;
     const body = value.kind === 'object' ? value.body : null;
     const hasWork = value.kind === 'object' && value.hasWork === true;
+    // A lost record leaves the corrupt one that it stands for in place, because that may become readable again.
+    const current = record.kind === 'accept' && isLostRecord(value) ? this.index.find(key) : null;
+    const isSameVersion =
+      current?.bodyId === body?.bodyId && equalBallots(current?.version ?? ZERO_BALLOT, value.version);
+    const { recordAt, recordBytes } = current !== null && isSameVersion ? current : at;
     const replaced = this.index.setAccepted(key, {
       accepted,
       version: value.version,
       kind: value.kind,
-      recordAt: at.recordAt,
-      recordBytes: at.recordBytes,
+      recordAt,
+      recordBytes,
       bodyAt: body === null ? 0 : bodyAt,
       bodyId: body?.bodyId ?? null,
       size: body?.size ?? 0,

@@ -1,6 +1,6 @@
 /**
  * Placeholders for a record that cannot be read. They carry what the index knows about it: its version, its flags,
- * and its body if that is intact. Their values are not JSON, so no release can mistake them for an object.
+ * and its body. Their values are not JSON, so no release can mistake them for an object.
  *
  * A *corrupt copy* describes one replica, appears only in replies, and is never stored. A *lost record* means that no
  * replica can read the value. It is stored only when a rebalance must move it. Source: protocol#lost-records.

@@ -74,3 +74,6 @@ export function describeEmptyBody({ hlc, nodeId }: Ballot): RecordBody {
   const bodyId = (hlc.toString(16) + nodeId).slice(0, ID_HEX_LENGTH) as BodyId;
   return { bodyId, size: 0, sha256: EMPTY_SHA256, where: 'inline', chunkCrcs: [] };
 }
+
+/** Stands in for the digest of a damaged body when neither its record nor its file can state it. */
+export const UNKNOWN_SHA256 = '0'.repeat(64);

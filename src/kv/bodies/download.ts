@@ -16,6 +16,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
@@ -209,6 +210,7 @@ export class BodyDownloads {
         return (await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS)))?.bytes ?? null;
       },
       readUnverified: async (offset, length, isMissingEverywhere) => {
+        if (body.sha256 === UNKNOWN_SHA256) return null;
         const chunk = await store.readDamagedChunk(key, bodyId, offset, length);
         if (chunk?.checksum !== null || chunk.bytes.length !== length) return null;
         download.isLostOnMismatch = isMissingEverywhere && download.isLostOnMismatch !== false;

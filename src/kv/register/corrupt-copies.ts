@@ -5,13 +5,16 @@
  *
  * Once every replica has replied, the reports that remain describe values that are readable nowhere, and are released
  * as lost records. They come last, so a quorum of readable reports always decides first. If a replica failed, it may
- * have the value, and they count as failures instead. Source: protocol#lost-records.
+ * have the value, and they count as failures instead.
+ *
+ * A stored lost record is treated in the same way, because a replica that kept the corrupt bytes may be able to read
+ * them again. Source: protocol#lost-records.
  */
 import { compareBallots, equalBallots, type Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
-import { isCorruptCopy, toLostRecord } from '../../common/domain/lost-record.ts';
+import { isCorruptCopy, isLostRecord, toLostRecord } from '../../common/domain/lost-record.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { UNKNOWN_SHA256, type LiveRecord, type ObjectRecord } from '../../common/domain/stored-object.ts';
 import { listAllReplicas, type ReplicaSets } from './joint-quorum.ts';
 import type { AcceptedValue } from './read-decision.ts';
 
@@ -33,6 +36,7 @@ export class CorruptCopies {
   readonly #reports: CopyReport[] = [];
   #withheld: readonly CorruptReport[] = [];
   #hasFoundLoss = false;
+  #isLossStored = false;
 
   /** @param isRemoved - Whether the node was removed while down. Its copies are gone, so it need not reply. */
   constructor(sets: ReplicaSets, rules: Rules, isRemoved: (nodeId: NodeId) => boolean) {
@@ -41,9 +45,14 @@ export class CorruptCopies {
     this.#isRemoved = isRemoved;
   }
 
-  /** Whether this round has produced lost records, which no replica stores. */
+  /** Whether this round has produced lost records. */
   get hasFoundLoss(): boolean {
     return this.#hasFoundLoss;
+  }
+
+  /** Whether some replica already stores a lost record, so that the others may need a write-back to get it. */
+  get isLossStored(): boolean {
+    return this.#isLossStored;
   }
 
   /** Takes one replica's report, and returns the reports that count now, in order. */
@@ -51,7 +60,7 @@ export class CorruptCopies {
     const report = { nodeId, accepted };
     const released: CopyReport[] = [];
     this.#reports.push(report);
-    if (accepted !== 'failed' && accepted?.record.kind === 'object' && isCorruptCopy(accepted.record))
+    if (accepted !== 'failed' && accepted?.record.kind === 'object' && isPlaceholder(accepted.record))
       this.#withheld = [...this.#withheld, { nodeId, ballot: accepted.ballot, record: accepted.record }];
     else released.push(report);
     if (this.#withheld.length > 0) released.push(...this.#releaseCovered(), ...this.#releaseRemaining());
@@ -60,7 +69,7 @@ export class CorruptCopies {
 
   #releaseCovered(): readonly CopyReport[] {
     const readable = this.#reports.flatMap(({ accepted }) =>
-      accepted === null || accepted === 'failed' || isCorruptCopy(accepted.record) ? [] : [accepted],
+      accepted === null || accepted === 'failed' || isPlaceholder(accepted.record) ? [] : [accepted],
     );
     const released = this.#withheld.flatMap(({ nodeId, ballot, record }) => {
       const same = readable.find((other) => equalBallots(other.record.version, record.version));
@@ -77,18 +86,22 @@ export class CorruptCopies {
 
   #releaseRemaining(): readonly CopyReport[] {
     if (!this.#replicas.every((id) => this.#reports.some(({ nodeId }) => nodeId === id))) return [];
-    // The first of the highest ballot is used, so prefer a replica that still has the body.
-    const remaining = this.#withheld.toSorted(
-      (a, b) => compareBallots(b.ballot, a.ballot) || b.record.body.size - a.record.body.size,
-    );
+    // The first of the highest ballot is used, so prefer a replica that can describe the body.
+    const rate = ({ record }: CorruptReport): number => Number(record.body.sha256 !== UNKNOWN_SHA256);
+    const remaining = this.#withheld.toSorted((a, b) => compareBallots(b.ballot, a.ballot) || rate(b) - rate(a));
     this.#withheld = [];
     const mayExist = this.#reports.some(({ nodeId, accepted }) => accepted === 'failed' && !this.#isRemoved(nodeId));
     if (mayExist && this.#rules.lossNeedsEveryReplica)
       return remaining.map(({ nodeId }) => ({ nodeId, accepted: 'failed' }));
     this.#hasFoundLoss = remaining.length > 0;
+    this.#isLossStored = remaining.some(({ record }) => isLostRecord(record));
     return remaining.map(({ nodeId, ballot, record }) => ({
       nodeId,
       accepted: { ballot, record: toLostRecord(record) },
     }));
   }
+}
+
+function isPlaceholder(record: ObjectRecord): boolean {
+  return isCorruptCopy(record) || isLostRecord(record);
 }

@@ -234,8 +234,9 @@ export class WriteOperation {
   #decide(): WriteStep {
     const { intent } = this;
     const unchanged: WriteResult = { kind: 'unchanged', current: this.#highestAccepted, holders: [] };
-    // Storing the loss replaces the corrupt records, which may yet become readable, so only a rebalance does it.
-    if (intent.kind === 'identity' && this.#corruptCopies.hasFoundLoss && !this.#replicaSets.isMoving)
+    // Only a rebalance needs to store a loss.
+    const { hasFoundLoss, isLossStored } = this.#corruptCopies;
+    if (intent.kind === 'identity' && hasFoundLoss && !this.#replicaSets.isMoving && !isLossStored)
       return this.#finish(LOST);
     if (intent.kind === 'identity') return this.#finishOnceChosen(unchanged, true);
     const state = { record: this.#highestAccepted?.record ?? null, watermark: this.#watermark };

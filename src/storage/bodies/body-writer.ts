@@ -22,6 +22,7 @@ import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from '../../common/encoding/crc32.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
+import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { checksum, getRunningChecksums } from '../../common/encoding/checksum.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
@@ -198,7 +199,7 @@ export class BodyFileWriter implements BodyWriter {
       await this.#lastSync;
       if (this.#failure !== null) throw this.#failure;
       const sha256 = this.#hash?.digest('hex') ?? expected.sha256;
-      if (this.#length !== expected.size || sha256 !== expected.sha256) {
+      if (this.#length !== expected.size || (sha256 !== expected.sha256 && expected.sha256 !== UNKNOWN_SHA256)) {
         await this.#closeAndCleanUp('drop');
         return 'mismatch';
       }

@@ -15,7 +15,7 @@ import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { UNKNOWN_SHA256, type RecordBody } from '../../common/domain/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -73,8 +73,6 @@ const MAX_VERIFIED_FILES = 4096;
 const VERIFICATION_MAX_AGE_MS = 60_000;
 const MAX_READ_ERRORS = 256;
 const CORRUPT: DamageMark = { kind: 'corrupt', offset: 0 };
-/** Logged for a link to a file whose footer is damaged. Recovery does not use the value. */
-const UNKNOWN_SHA256 = '0'.repeat(64);
 
 export class LocalBodies {
   readonly #deps: LocalBodiesDeps;

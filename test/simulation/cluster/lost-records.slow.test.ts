@@ -82,6 +82,26 @@ test('a lost record is readable again when its bytes return on one replica', asy
   }, createDamageScenario());
 });
 
+test('a record that was lost during a rebalance is readable again when its bytes return', async () => {
+  await runOnNodes(
+    1,
+    async (scenario, nodes) => {
+      const first = assertDefined(nodes[0], 'a node');
+      await scenario.put(first, 'k', 'data');
+      const undo = corruptRecord(first, 'k');
+      const all = [first, ...['node:2', 'node:3'].map((name) => scenario.addNode(name, [first.name], 1))];
+      await scenario.waitUntilQuiescent();
+      for (const node of all) expect(await countLost(scenario, node)).toBe(1);
+      await scenario.restartAll(all);
+      undo?.();
+      for (const node of all.toReversed()) expect(await readOrFail(scenario, node, 'k')).toBe('data');
+      await scenario.sleep(60_000);
+      for (const node of all) expect(scenario.getInstance(node).lostItems.count).toBe(0);
+    },
+    createDamageScenario(),
+  );
+});
+
 test.each([1, 3])('on %i nodes, only an update that opts in replaces a lost record', async (count) => {
   await runOnNodes(
     count,
@@ -132,7 +152,7 @@ test('a lost record stays lost, and keeps its body, when its only node is replac
   );
 });
 
-test('a node joins although both the record and the body of a key are corrupt', async () => {
+test.each(['chunk', 'footer'])('a joining node copies the body of a lost record despite a corrupt %s', async (part) => {
   await runOnNodes(
     1,
     async (scenario, nodes) => {
@@ -140,10 +160,16 @@ test('a node joins although both the record and the body of a key are corrupt', 
       const large = Buffer.alloc(300 * 1024, 'x');
       await scenario.getInstance(first).objects.putStream(buildStreamingPut('k', new TestSource(large, large.length)));
       corruptRecord(first, 'k');
-      for (const path of first.disk.snapshot().keys()) if (path.includes('/bodies/')) first.disk.flipBit(path, 5, 1);
+      for (const [path, size] of first.disk.files())
+        if (path.includes('/bodies/')) first.disk.flipBit(path, part === 'chunk' ? 5 : size - 1, 1);
       const second = scenario.addNode('node:2', [first.name], 1);
+      for (const node of [first, second]) node.expectLostBodies();
       await scenario.waitUntilQuiescent();
       expect(await readOrFail(scenario, second, 'k')).toBe(LOST);
+      for (const { disk } of [first, second]) {
+        const files = [...disk.snapshot()].filter(([path]) => path.includes('/bodies/'));
+        expect(files.map(([, bytes]) => bytes.includes(large.subarray(6)))).toEqual([true]);
+      }
     },
     createDamageScenario(),
   );
