@@ -351,6 +351,25 @@ test('reads a corrupt record from another replica, but never an older one in its
   expect(await hashFiles(path.join(root, 'out', BUCKET))).toEqual({ shared: hash('sha256', 'data') });
 });
 
+test('exports the versions behind a corrupt head and a corrupt row', async () => {
+  const oldest = await fixture.put('oldest');
+  await fixture.put('data', { tags: [['tag', 'in the row']] });
+  const newer = await fixture.put('newer');
+  await fixture.put('data', { tags: [['tag', 'in the head']] });
+  await replicate([0]);
+  stores[0]?.requestCheckpoint();
+  const logDirectory = path.join(getDirectory(0), 'log');
+  while (!(await fs.readdir(logDirectory)).some((name) => name.endsWith('.ckpt'))) await sleep(10);
+  await stopNodes();
+  for (const text of ['in the row', 'in the head']) await corrupt(0, Buffer.from(text));
+  const { code, failures } = await runExport([0, 1], ['--versions']);
+  expect([code, failures]).toEqual([1, { 'photos/a': 'its record is corrupt in every directory that has it' }]);
+  expect(await hashFiles(path.join(root, 'out', '_dht', 'versions', BUCKET))).toEqual({
+    [`a@${oldest}`]: hash('sha256', 'oldest'),
+    [`a@${newer}`]: hash('sha256', 'newer'),
+  });
+});
+
 test('exports past a gap in a log, and names the keys that no other directory confirms', async () => {
   await fixture.put('data', {}, 'before');
   await replicate([0, 1, 2]);

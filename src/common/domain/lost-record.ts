@@ -38,7 +38,7 @@ export function toLostRecord(corruptCopy: LiveRecord): LiveRecord {
   return { ...corruptCopy, value: LOST_RECORD_VALUE };
 }
 
-/** Returns a lost record of which only the version is known. */
+/** Returns a lost record of which only the version is known, so it may have had work. */
 export function describeUnreadableRecord(version: Ballot): LiveRecord {
   const base = { version, ops: [], historyWatermark: version, createdMs: getBallotWallMs(version) };
   return {
@@ -48,6 +48,7 @@ export function describeUnreadableRecord(version: Ballot): LiveRecord {
     contentType: '',
     meta: [],
     value: LOST_RECORD_VALUE,
+    hasWork: true,
   };
 }
 

@@ -6,6 +6,7 @@ import { compareBallots, equalBallots, formatBallot, getBallotWallMs } from '../
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
 import { encodeCursor, getResumeBound, parseCursor } from '../../common/domain/list-cursor.ts';
+import { describeUnreadableRecord } from '../../common/domain/lost-record.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
 import type {
   BodyReader,
@@ -68,7 +69,10 @@ class MergedStores {
     const winners = selectWinners([...this.#findCandidates(name), ...copies]);
     if (winners[0]?.kind !== 'object') return { kind: 'absent' };
     const record = await this.#load(name, winners);
-    if (record === null) return { kind: 'unavailable', ...CORRUPT_RECORD };
+    if (record === null) {
+      const lost = isSystemName(name) ? null : { lostRecord: describeUnreadableRecord(winners[0].version) };
+      return { kind: 'unavailable', ...CORRUPT_RECORD, ...lost };
+    }
     const open = (range: ByteRange): BodyReader => this.#openBody(name, record, range, winners);
     try {
       const { where, size } = record.body;
@@ -95,10 +99,11 @@ class MergedStores {
       const [winner] = winners;
       if (winner?.kind !== 'object' || (winner.isHidden && options.includesHidden !== true)) continue;
       const record = options.records === 'all' ? await this.#load(name, winners) : undefined;
-      if (record === null) return { kind: 'failed', ...CORRUPT_RECORD };
+      if (record === null && options.includesCorrupt !== true) return { kind: 'failed', ...CORRUPT_RECORD };
       const modified = new Date(getBallotWallMs(winner.version)).toISOString();
       const etag = `"${formatBallot(winner.version)}"`;
-      objects.push({ name, size: winner.size, etag, modified, ...(record && { record }) });
+      const lost = record === null && { lostRecord: describeUnreadableRecord(winner.version) };
+      objects.push({ name, size: winner.size, etag, modified, ...(record && { record }), ...lost });
     }
     const isLast = allNames.length <= limit && pages.every((page) => page.isLast);
     const next = isLast ? null : encodeCursor({ kind: 'name', text: names.at(-1) ?? '' });

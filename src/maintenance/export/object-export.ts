@@ -4,8 +4,10 @@
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
+import { getLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
 import type { BodyReader, ListRequest } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ExportEntry, ExportSource } from '../../common/ports/offline-export.ts';
@@ -18,6 +20,7 @@ import { FIRST_CLIENT_NAME } from '../../documents/reserved-names.ts';
 import type { Ciphers } from '../../model/encryption/object-cipher.ts';
 import { VersionRowScanner } from '../../model/objects/noncurrent-versions.ts';
 import { ObjectReader } from '../../model/objects/object-reader.ts';
+import { describeLostHead } from '../../model/records/lost-versions.ts';
 import type { ObjectVersion, Version } from '../../model/records/object-version.ts';
 import { createLegacyRecordError } from '../../model/records/record-codec.ts';
 import type { Head } from '../../model/records/records.ts';
@@ -32,8 +35,8 @@ export interface ObjectExportDeps {
   readonly log: Log;
 }
 
-/** Rows are read one at a time, so that a corrupt row does not hide the newer ones. */
-const ROW_SCAN = { below: null, getLimit: () => 1, readAhead: null };
+/** The stand-in for a corrupt row fails when it is opened. */
+const ROW_SCAN = { below: null, getLimit: () => 100, readAhead: null, includesLost: true };
 
 export class ObjectExport implements ExportSource {
   readonly #registers: Registers;
@@ -76,7 +79,12 @@ export class ObjectExport implements ExportSource {
   async *#scanKey(name: string, includesVersions: boolean): AsyncGenerator<ExportEntry, void> {
     let context = '';
     try {
-      const { head, found } = await new KeyRegisters(this.#registers, name).readHead();
+      const snapshot = await new KeyRegisters(this.#registers, name).readHead().catch(getLostRecord);
+      if ('kind' in snapshot) {
+        if (includesVersions) yield* this.#scanBehindLostHead(name, snapshot);
+        throw new RecordLostError(snapshot);
+      }
+      const { head, found } = snapshot;
       if (found !== null && found.record.value === undefined) throw createLegacyRecordError();
       if (head.current === null || (await this.#isBucketDeleted(name, head))) return;
       yield this.#toEntry(name, head, head.current);
@@ -87,6 +95,14 @@ export class ObjectExport implements ExportSource {
     } catch (error) {
       yield { kind: 'unreadable', name, reason: context + toReadError(error).message };
     }
+  }
+
+  async *#scanBehindLostHead(name: string, lost: LiveRecord): AsyncGenerator<ExportEntry, void> {
+    const bucket = await this.#buckets.find(splitName(name)?.bucket ?? '');
+    if (bucket === null) return;
+    const head = { ...describeLostHead(lost, true), bucket };
+    for await (const version of new VersionRowScanner(this.#registers).scan(name, head, ROW_SCAN))
+      yield this.#toEntry(name, head, version);
   }
 
   /** Omitting a key needs positive evidence, so an unknown or unreadable bucket counts as live. */
@@ -163,6 +179,8 @@ function createCheckedReader(open: () => Promise<BodyReader>, size: number): Bod
 function toReadError(error: unknown): DhtError {
   if (!(error instanceof DhtError))
     return new DhtError('DHT_ERR_DATA_DAMAGED', error instanceof Error ? error.message : String(error));
+  if (error instanceof RecordLostError)
+    return new DhtError('DHT_ERR_DATA_DAMAGED', 'its record is corrupt in every directory that has it');
   if (error.code === 'DHT_ERR_NOT_FOUND') return new DhtError(error.code, 'a part or its manifest is missing');
   if (error.code === 'DHT_ERR_SECRET_NEEDED')
     return new DhtError(error.code, 'it is encrypted; pass --cluster-secret-file');

@@ -9,12 +9,11 @@ import { elapsedMs } from '../../common/domain/instant.ts';
 import { parseCursor } from '../../common/domain/list-cursor.ts';
 import { getLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
 import type { ListedObject } from '../../common/domain/object-operation.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { splitName } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import { FIRST_CLIENT_NAME } from '../../documents/reserved-names.ts';
 import { VersionRowScanner } from '../../model/objects/noncurrent-versions.ts';
-import { describeLostVersion } from '../../model/records/lost-versions.ts';
+import { describeLostHead, describeLostVersion } from '../../model/records/lost-versions.ts';
 import type { Version } from '../../model/records/object-version.ts';
 import { createLegacyRecordError, decodeHead } from '../../model/records/record-codec.ts';
 import type { Head } from '../../model/records/records.ts';
@@ -121,8 +120,8 @@ class PageChecker {
     const { clock } = this.#deps;
     const startedAt = clock.monotonicNow();
     let count = 0;
-    for (const { name, record } of heads) {
-      for await (const step of this.#listKeySteps(name, record)) {
+    for (const head of heads) {
+      for await (const step of this.#listKeySteps(head)) {
         yield step;
         // A repeated step makes no progress.
         if (step.isRepeated === true) continue;
@@ -133,10 +132,12 @@ class PageChecker {
     }
   }
 
-  async *#listKeySteps(name: string, record: LiveRecord | undefined): AsyncGenerator<Step> {
+  async *#listKeySteps({ name, record, lostRecord }: ListedObject): AsyncGenerator<Step> {
     const key = new KeyRegisters(this.#deps.registers, name);
     const start = this.#start?.name === name ? this.#start : null;
     try {
+      if (lostRecord !== undefined)
+        yield* this.#listStepsBehindLostHead(key, describeLostHead(lostRecord, true), start);
       if (record === undefined) throw new DhtError(RECORD_LOST.code, RECORD_LOST.detail);
       if (record.value === undefined) throw createLegacyRecordError();
       const head = decodeHead(record);
@@ -149,6 +150,12 @@ class PageChecker {
     } catch (error) {
       yield createLastStep(toPositionAfterKey(name), null, toProblem(error));
     }
+  }
+
+  async *#listStepsBehindLostHead(key: KeyRegisters, head: Head, start: Position | null): AsyncGenerator<Step> {
+    for await (const version of this.#listVersions(key, head, start))
+      if (version !== head.current)
+        yield* this.#listVersionSteps(key, version, version.seq === start?.seq ? (start.checksDone ?? 0) : 0, null);
   }
 
   #getBucketState(name: string, { bucket, current }: Head): ReturnType<Buckets['getIdState']> {

@@ -6,6 +6,7 @@
  */
 import { equalBallots, getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { getLostRecord, ignoreLost, RecordLostError } from '../../common/domain/lost-record.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -15,7 +16,7 @@ import { isLegacySalt } from '../../model/encryption/legacy-ctr.ts';
 import type { Ciphers } from '../../model/encryption/object-cipher.ts';
 import { verifyContent } from '../../model/records/content-mac.ts';
 import type { ObjectContent, Version } from '../../model/records/object-version.ts';
-import { isLostVersion } from '../../model/records/lost-versions.ts';
+import { describeLostHead, isLostVersion } from '../../model/records/lost-versions.ts';
 import { decodeVersionRow } from '../../model/records/record-codec.ts';
 import { overlayPending } from '../../model/records/records.ts';
 import { formatRowName, toVersionRow } from '../../model/records/row-names.ts';
@@ -147,8 +148,8 @@ export class VersionChecker {
 
   /** The garbage collector and AbortMultipartUpload delete the parts of an upload that is not attached. */
   async #checkUploadRow({ uploadId }: MultipartData): Promise<Problem | null> {
-    const { head } = await this.#key.readHead();
-    if (head.pending.some(({ kind, row }) => kind === 'upload' && row.id === uploadId)) return null;
+    const head = (await this.#key.readHead().catch(ignoreLost))?.head;
+    if (head?.pending.some(({ kind, row }) => kind === 'upload' && row.id === uploadId)) return null;
     const state = (await this.#key.readUpload(uploadId))?.state ?? 'missing';
     if (state === 'attached') return null;
     return { cause: 'upload-detached', detail: `The record of the upload is ${state}, so its parts may be deleted.` };
@@ -259,11 +260,15 @@ export async function locateVersion(
   key: KeyRegisters,
   seq: Seq,
 ): Promise<(Register & { readonly version: Version }) | null> {
-  const { head, found } = await key.readHead();
-  if (found === null || head.current === null) return null;
-  if (head.current.seq === seq && !isLostVersion(head.current)) return { name: key.name, found, version: head.current };
+  const snapshot = await key.readHead().catch(getLostRecord);
+  const isHeadLost = 'kind' in snapshot;
+  const { head, found } = isHeadLost ? { head: describeLostHead(snapshot, true), found: null } : snapshot;
+  if (head.current === null) return null;
+  if (found !== null && head.current.seq === seq && !isLostVersion(head.current))
+    return { name: key.name, found, version: head.current };
   const row = toVersionRow(seq);
   const stored = await key.readRow(row);
+  if (stored === null && isHeadLost) throw new RecordLostError(snapshot);
   const version = stored && overlayPending(head, row, decodeVersionRow(stored.record).version);
   return version && stored && { name: formatRowName(key.name, row), found: stored, version };
 }

@@ -121,18 +121,21 @@ describe.each([
     ]);
   });
 
-  test('names a lost head and a lost row, and checks the versions behind the row', async () => {
+  test('names a lost head and a lost row, and checks the versions behind them', async () => {
     const fixture = await StoreFixture.create({ versioning: 'enabled' });
     await fixture.put('oldest');
     const versionId = await fixture.put('lost');
     await fixture.put('newest');
+    await fixture.complete(await fixture.startUpload('intact', 'b'));
+    const behindId = await fixture.put('lost', {}, 'b');
     await fixture.put('lost', {}, 'b');
-    for (const name of [formatRowName(`${BUCKET}/a`, toVersionRow(versionId)), `${BUCKET}/b`])
-      fixture.registers.loseRecord(name);
+    const toRow = (key: string, id: string): string => formatRowName(`${BUCKET}/${key}`, toVersionRow(id));
+    for (const name of [toRow('a', versionId), toRow('b', behindId), `${BUCKET}/b`]) fixture.registers.loseRecord(name);
     expect(await fsck(fixture, options)).toMatchObject({
-      versions: 4,
+      versions: 6,
       findings: [
         { key: 'a', versionId, cause: 'data-lost' },
+        { key: 'b', versionId: behindId, cause: 'data-lost' },
         { key: 'b', versionId: null, cause: 'data-lost' },
       ],
     });
