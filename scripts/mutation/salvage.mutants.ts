@@ -11,6 +11,12 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/store-recovery.ts', TESTS, [
     ['a shortened log is accepted', 'end.position < options.minEnd', 'false'],
   ]),
+  ...createMutants('src/storage/volume/log-end-file.ts', TESTS, [
+    ['a log that was shortened after a crash is accepted', 'isValid ? getU64(bytes, 0) : 0', '0'],
+  ]),
+  ...createMutants('src/storage/volume/store-directory.ts', TESTS, [
+    ['the body of a torn write is collected', 'await keepTornTail(deps, directory, recovered);', ';'],
+  ]),
   ...createMutants('src/storage/log/damaged-batch.ts', TESTS, [
     ['the length of a damaged body is trusted', 'return fallback ?? ', 'return '],
   ]),

@@ -62,6 +62,7 @@ import type {
 } from './register-store.ts';
 import { PromiseCeiling } from './promise-ceiling.ts';
 import { listSetAsideDirectories, sumFileSizes } from './volume/file-sizes.ts';
+import { LogEndFile } from './volume/log-end-file.ts';
 import { OwnershipMonitor } from './volume/ownership-monitor.ts';
 import { SpaceGuard, type SpaceTuning, type SpaceView } from './volume/space-guard.ts';
 import type { VerifyResult } from './scrub.ts';
@@ -136,6 +137,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   readonly #lock: DiskLock;
   readonly #ownership: OwnershipMonitor;
   readonly #log: WriteAheadLog;
+  readonly #logEndFile: LogEndFile;
   readonly #maintenance: LogMaintenance;
   readonly #recordCache: LogCache;
   readonly #bodies: LocalBodies;
@@ -199,6 +201,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#state = state;
     this.#identity = identity;
     this.#lock = lock;
+    this.#logEndFile = new LogEndFile(deps.disk, options.directory, identity);
     this.#ownership = new OwnershipMonitor(deps, options.directory, identity);
     const verifyOwnership = (): Promise<void> => this.#ownership.verifyOwnership();
     this.#spaceGuard = space;
@@ -282,6 +285,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   #onDurable(): void {
     this.#promiseCeiling.onDurable();
+    if (this.#state.node.layout?.members.length === 1) this.#logEndFile.update(this.#log.durablePosition);
     this.#maintenance.onBatchDurable();
     if (!this.#identity.hasLog && !this.#isHasLogRequested) this.#persistHasLog();
   }
@@ -323,6 +327,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     await this.#maintenance.close();
     if (this.#log.failure === null) this.#appendPromiseCeiling(this.#promiseCeiling.close());
     await this.#log.close();
+    await this.#logEndFile.close();
     // Without it, the loss of the log's end would only look like a crash, so a failure is tolerable.
     const logEnd = this.#log.durablePosition;
     if (logEnd > (this.#identity.logEnd ?? 0)) await this.#updateIdentity({ logEnd }).catch(() => undefined);

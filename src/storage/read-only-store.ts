@@ -32,6 +32,7 @@ import { StoreState } from './store-state.ts';
 import { SystemCopyFile } from './system-copy-file.ts';
 import { catchUnreadable } from './unreadable.ts';
 import { hasIdentityFile, readIdentity, type Identity } from './volume/identity-file.ts';
+import { readMinLogEnd } from './volume/log-end-file.ts';
 
 export interface ReadOnlyStoreDeps {
   readonly disk: Disk;
@@ -92,7 +93,8 @@ export class ReadOnlyStore {
     if (found.kind !== 'identity' && found.kind !== 'corrupt') return found;
     const identity = found.kind === 'identity' ? found.identity : await reconstructIdentity(deps.disk, directory);
     if (identity === null) return { kind: 'corrupt', file: directory, detail: 'the identity file is unreadable' };
-    const { keyBits, logName, logSalt, logEnd: minEnd = 0 } = identity;
+    const { keyBits, logName, logSalt } = identity;
+    const minEnd = await readMinLogEnd(deps.disk, directory, identity);
     const stateOptions = { keyBits, stagedBodiesMax: MAX_STAGED_BODIES, bodies: BODY_LIMITS };
     const recoveryDeps = { ...deps, newState: () => new StoreState(stateOptions) };
     const log = { directory: `${directory}/${logName}`, keyBits, salt: Buffer.from(logSalt, 'hex'), minEnd };
@@ -178,13 +180,13 @@ export class ReadOnlyStore {
     return this.#segments.close();
   }
 
-  /** Returns null if there is no file. */
   /** Returns no bytes if the segment is missing or the sector is unreadable. */
   async #readLog(position: number, length: number): Promise<Buffer> {
     if (this.#segments.find(position) === null) return Buffer.alloc(0);
     return (await catchUnreadable(this.#segments.read(position, length))) ?? Buffer.alloc(0);
   }
 
+  /** Returns null if there is no file. */
   async #openBodyFile({ bodyId, size, sha256 }: RecordBody): Promise<BodyCopy | null> {
     const { disk } = this.#deps;
     const inPlace = await openIfExists(disk, getBodyPath(this.directory, bodyId), 'read');

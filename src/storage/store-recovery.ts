@@ -152,7 +152,7 @@ async function replayLog(
   const segments = new LogSegments(recovered.segments);
   if (end.position < options.minEnd && segments.last() !== null) {
     await segments.close();
-    const detail = `the log ends at position ${end.position}, but had reached ${options.minEnd} at the last shutdown`;
+    const detail = `the log ends at position ${end.position}, but had reached ${options.minEnd}`;
     return { kind: 'corrupt', file: options.directory, offset: end.position, detail };
   }
   let usage = computeSegmentUsage(state, segments);

@@ -148,11 +148,7 @@ class NodeSalvage {
     await this.#output.appendWatermarks(state.watermarks);
     await this.#copyRegisters(soleLayout === null ? new Set() : await this.#restoreSystemRecords(soleLayout));
     const logEnd = await this.#output.commit();
-    const bodyIds = await findUnexplainedBodies(store.disk, directory, (visit) => {
-      state.visitBodyFiles((bodyId, key) => {
-        if (key !== null) visit(bodyId, key);
-      });
-    });
+    const bodyIds = await findUnexplainedBodies(disk, directory, state);
     for (const bodyId of bodyIds) this.#report({ status: 'set-aside', bodyId });
     await this.#flushReport();
     if (!this.#options.isDryRun) {

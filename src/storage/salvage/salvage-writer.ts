@@ -1,18 +1,21 @@
 /**
- * The disk writes of `dht salvage`. Nothing is deleted, and each step can be repeated after a crash.
+ * The disk writes of `dht salvage`, and of a start after a torn write. Nothing is deleted, and each step can be repeated after a crash.
  *
  *   salvaged/ID/     the report of one run, and copies of the files that it corrected
  *   salvaged/files/  body files that the rewritten log does not explain
+ *   salvaged/torn-*  a torn write that was truncated from the log of a single node
  *   log-ID/          the rewritten log, which counts only once the identity file names it
  *
  * Source: protocol#salvage.
  */
+import { assertDefined } from '../../common/domain/assert.ts';
 import { ZERO_BALLOT } from '../../common/domain/ballot.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { Disk } from '../../common/ports/disk.ts';
-import { getBodyDirectory, getStagingDirectory } from '../bodies/body-format.ts';
-import { scanBodyFiles, type VisitReferencedBodies } from '../bodies/body-inventory.ts';
+import type { Disk, DiskFile } from '../../common/ports/disk.ts';
+import { getBodyDirectory, getBodyPath, getStagingDirectory } from '../bodies/body-format.ts';
+import { scanBodyFiles } from '../bodies/body-inventory.ts';
+import { removeIfExists } from '../bodies/disk-errors.ts';
 import { BUCKET_COUNT } from '../index/bucket-table.ts';
 import type { WatermarkMap } from '../index/watermark-map.ts';
 import type { Correction } from '../log/damaged-batch.ts';
@@ -20,7 +23,10 @@ import type { LogRecord } from '../log/log-record.ts';
 import { LogSegments } from '../log/log-segments.ts';
 import { WindowedReader, WINDOW_BYTES } from '../log/windowed-reader.ts';
 import { WriteAheadLog } from '../log/write-ahead-log.ts';
+import type { RecoveredStore } from '../store-recovery.ts';
+import type { StoreState } from '../store-state.ts';
 import type { Identity } from '../volume/identity-file.ts';
+import { toReadOnlyDisk } from './corrections.ts';
 
 const SEGMENT_BYTES = 64 * 1024 * 1024;
 /** Small, so that later damage to one batch loses little. */
@@ -39,30 +45,64 @@ export async function correctFile(
 ): Promise<void> {
   const file = await disk.open(path, 'update');
   try {
-    const source = new WindowedReader(file, await file.size(), () => Promise.resolve());
-    const copy = await disk.open(`${keepDirectory}${path.slice(path.lastIndexOf('/'))}.damaged`, 'create');
-    try {
-      for (let at = 0; at < source.size; at += WINDOW_BYTES)
-        await copy.write(at, [await source.read(at, WINDOW_BYTES)]);
-      await copy.sync();
-    } finally {
-      await copy.close();
-    }
-    await disk.syncDirectory(keepDirectory);
+    await copyFile(disk, file, 0, keepDirectory, `${path.slice(path.lastIndexOf('/') + 1)}.damaged`);
     for (const { offset, byte } of corrections) await file.writeDurably(offset, [Buffer.of(byte)]);
   } finally {
     await file.close();
   }
 }
 
-/** Returns the bodies that have a file but are not referenced. */
+/** Durably copies the file from `offset` on. Leaves no partial copy after a failure, which may be a full disk. */
+async function copyFile(disk: Disk, file: DiskFile, offset: number, directory: string, name: string): Promise<void> {
+  const path = `${directory}/${name}`;
+  const source = new WindowedReader(file, await file.size(), () => Promise.resolve());
+  await removeIfExists(disk, path);
+  const copy = await disk.open(path, 'create');
+  try {
+    for (let at = offset; at < source.size; at += WINDOW_BYTES)
+      await copy.write(at - offset, [await source.read(at, WINDOW_BYTES)]);
+    await copy.sync();
+  } catch (error) {
+    await disk.remove(path).catch(() => undefined);
+    throw error;
+  } finally {
+    await copy.close();
+  }
+  await disk.syncDirectory(directory);
+}
+
+/** Sets aside the torn tail of the log, and the finished uploads whose records it may contain. */
+export async function keepTornWrite(
+  disk: Disk,
+  directory: string,
+  { state, segments, end, truncateTo }: RecoveredStore,
+): Promise<{ readonly file: string; readonly bodyFiles: number }> {
+  const bodyIds: BodyId[] = [];
+  for (const bodyId of await findUnexplainedBodies(disk, directory, state))
+    if ((await disk.getFileId(getBodyPath(directory, bodyId)).catch(() => null)) !== null) bodyIds.push(bodyId);
+  await setBodiesAside(disk, directory, bodyIds);
+  const [target, name] = [getSalvagedDirectory(directory), `torn-${end.position}`];
+  await copyFile(disk, assertDefined(segments.last(), 'torn segment').file, truncateTo ?? 0, target, name);
+  return { file: `${target}/${name}`, bodyFiles: bodyIds.length };
+}
+
+/** Returns the bodies that have a file, but that no accepted record references. */
 export async function findUnexplainedBodies(
   disk: Disk,
   directory: string,
-  visitReferenced: VisitReferencedBodies,
+  state: StoreState,
 ): Promise<readonly BodyId[]> {
-  return (await scanBodyFiles({ ...disk, makeDirectory: () => Promise.resolve() }, directory, visitReferenced))
-    .unreferenced;
+  const readOnlyDisk = { ...toReadOnlyDisk(disk, new Map()), makeDirectory: () => Promise.resolve() };
+  const { unreferenced } = await scanBodyFiles(readOnlyDisk, directory, (visit) => {
+    state.visitBodyFiles((bodyId, key) => {
+      if (key !== null) visit(bodyId, key);
+    });
+  });
+  // A record may have outlived the log record that says that its body is stored.
+  const unexplained = new Set(unreferenced);
+  for (const { bodyId } of state.findBodiesWithoutFile((id, at) => at === 0 && unexplained.has(id)))
+    unexplained.delete(bodyId);
+  return [...unexplained];
 }
 
 /** Moves the files out of the reach of garbage collection. */

@@ -6,11 +6,12 @@
  *   node.json        identity (see identity-file.ts)
  *   log/000001.seg   log segments (see log-format.ts)
  *   log/*.ckpt       checkpoints (see checkpoint-format.ts)
+ *   durable-position how far the log of a single node has reached (see log-end-file.ts)
  *   system-copy      non-voting copy of the system records (see system-copy-file.ts)
  *   auth-state       revoked root keys (see iam/identity/auth-requirement.ts)
  *   auth-mode        the cluster that the node has seen to be open (see iam/identity/auth-mode.ts)
  *   token-state      the gateway tokens of release 0.3.0; read, but no longer written
- *   salvaged/        the files that `dht salvage` has set aside; never deleted
+ *   salvaged/        the files that `dht salvage` or a torn write has set aside; never deleted
  *   lock             held while a process uses the directory
  *
  * Unrecoverable data fails startup. The store never starts empty in a directory that had data.
@@ -26,6 +27,8 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { isOutOfSpace, removeIfExists } from '../bodies/disk-errors.ts';
 import { INITIAL_LOG_NAME, readIdentity, writeIdentity, type Identity } from './identity-file.ts';
+import { readMinLogEnd } from './log-end-file.ts';
+import { keepTornWrite } from '../salvage/salvage-writer.ts';
 import { parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
 import { parseSegmentName, SALT_BYTES } from '../log/log-format.ts';
 import { BALLAST_NAME, getBallastPath } from './space-guard.ts';
@@ -145,7 +148,7 @@ async function openLocked(
     directory: logDirectory,
     keyBits,
     salt: Buffer.from(previousIdentity.logSalt, 'hex'),
-    minEnd: previousIdentity.logEnd ?? 0,
+    minEnd: await readMinLogEnd(disk, directory, previousIdentity),
   });
   if (recovered.kind === 'corrupt')
     return { ...recovered, nodeId: previousIdentity.nodeId, rejoinSeeds: previousIdentity.rejoinSeeds };
@@ -169,6 +172,8 @@ async function openLocked(
   const hasLog = previousIdentity.hasLog || recovered.checkpoint !== null || recovered.lastBatch !== null;
   const identity: Identity = { ...previousIdentity, bootCount: previousIdentity.bootCount + 1, hasLog };
   try {
+    if (recovered.truncateTo !== null && recovered.state.node.layout?.members.length === 1)
+      await keepTornTail(deps, directory, recovered);
     await writeReclaimingBallast(deps, directory, async () => {
       await repairTail(deps, logDirectory, recovered);
       await writeIdentity(disk, directory, identity);
@@ -225,6 +230,24 @@ async function removeUnusedBallast(disk: Disk, directory: string): Promise<boole
     return await removeBallast(disk, directory);
   } finally {
     await lock.release();
+  }
+}
+
+/**
+ * What looks torn may be an acknowledged batch that was damaged afterwards, and a single node has no other copy. A full
+ * volume must not prevent the start, because only a running node can free space.
+ */
+async function keepTornTail(
+  { disk, log }: StoreDirectoryDeps,
+  directory: string,
+  recovered: RecoveredStore,
+): Promise<void> {
+  try {
+    const kept = await keepTornWrite(disk, directory, recovered);
+    log.warn('Set aside an incomplete write at the end of the log, and the body files that it may refer to', kept);
+  } catch (error) {
+    if (!isOutOfSpace(error)) throw error;
+    log.warn('No space to set aside an incomplete write at the end of the log', { directory });
   }
 }
 

@@ -300,6 +300,38 @@ describe('damage that cannot be corrected', () => {
   });
 });
 
+describe('the end of the log of a single node that was killed', () => {
+  const writeLarge = async (store: LocalStore): Promise<void> => {
+    await writeHistory(store);
+    await put(store, 7, 'replaced', LARGE);
+    // The position is stored in the background.
+    await new Promise(setImmediate);
+  };
+
+  test.each([
+    ['zeroed', eraseBatch('record 7')],
+    ['truncated', (copies: Map<string, Buffer>) => copies.set(LOG, copies.get(LOG)?.subarray(0, 900) as Buffer)],
+  ])('is known to be lost if it is %s', async (_, damage) => {
+    const disk = mount(await createFiles(writeLarge), damage);
+    expect((await openStore(disk.boot())).kind).toBe('corrupt');
+    const { list, findings } = await salvage(disk);
+    expect(list('may-be-outdated')).toContain('kept');
+    expect(findings).toContainEqual({ status: 'set-aside', bodyId: bodyId(7) });
+    expect(await readAll(disk, ['kept'])).toEqual({ kept: 'first' });
+  });
+
+  test('is set aside with its body files if a power failure explains the damage', async () => {
+    const disk = mount(await createFiles(writeLarge), (copies) => {
+      const bytes = copies.get(LOG) as Buffer;
+      copies.set(LOG, bytes.subarray(0, bytes.indexOf('record 7') + 8));
+      copies.delete(`${DIRECTORY}/durable-position`);
+    });
+    expect(await readAll(disk)).toEqual(EXPECTED);
+    const kept = [...disk.snapshot()].filter(([path]) => path.includes('/salvaged/')).map(([, bytes]) => bytes);
+    expect([LARGE, 'record 7'].map((text) => kept.some((bytes) => bytes.includes(text)))).toEqual([true, true]);
+  });
+});
+
 describe('system records', () => {
   const NAME = `${SYSTEM_PREFIX}key/revoked`;
 
