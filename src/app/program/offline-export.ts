@@ -16,6 +16,7 @@ import type { Keyring } from '../../iam/identity/keyring.ts';
 import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import { checkExportDirectory, NodeExportDirectory } from '../../platform/runtime/export-directory.ts';
 import { isDirectoryLocked, NodeDisk } from '../../platform/runtime/node-disk.ts';
+import { findSecretCorrection, readLocalSecret, type SecretCorrection } from './secret-correction.ts';
 
 export interface OfflineExportDeps {
   readonly clock: Clock;
@@ -36,13 +37,50 @@ async function* salvage(deps: OfflineExportDeps, path: string, options: SalvageO
   const disk = new NodeDisk();
   const directories = await findDirectories(disk, resolve(path));
   for (const directory of directories) if (await isDirectoryLocked(directory)) throw createRunningError(directory);
-  for (const directory of directories) yield await salvageNode({ ...deps, disk }, directory, options);
+  for (const directory of directories) {
+    const result = await salvageNode({ ...deps, disk }, directory, options);
+    const isCorrected = await correctSecret(deps, directory, options);
+    yield isCorrected && result.outcome === 'intact' ? { ...result, outcome: 'corrected' } : result;
+  }
+}
+
+/** Keeps no copy of the damaged file, which would reveal the secret. Returns whether there was a bit to correct. */
+async function correctSecret(deps: OfflineExportDeps, directory: string, options: SalvageOptions): Promise<boolean> {
+  const disk = new NodeDisk();
+  if ((await readLocalSecret(disk, directory)) === null) return false;
+  let nodes: StoppedNodes;
+  try {
+    nodes = await StoppedNodes.open({ ...deps, disk, isLocked: isDirectoryLocked }, [directory]);
+  } catch (error) {
+    // A node that never joined a cluster has no keyring.
+    if (error instanceof DhtError && error.code === 'DHT_ERR_SETTING_INVALID') return false;
+    throw error;
+  }
+  const correction = await findDamagedSecret(deps, nodes).finally(() => nodes.close());
+  if (correction === null) return false;
+  const { file: path, offset, byte } = correction;
+  if (!options.isDryRun) {
+    const file = await disk.open(path, 'update');
+    await file.writeDurably(offset, [Buffer.of(byte)]).finally(() => file.close());
+  }
+  options.onFinding({ status: 'corrected', file: path, offset });
+  return true;
+}
+
+async function findDamagedSecret({ log }: OfflineExportDeps, nodes: StoppedNodes): Promise<SecretCorrection | null> {
+  const documents = new Documents(createOfflineRegisters(nodes, log));
+  for (const { disk, directory } of nodes.stores) {
+    const secret = await readLocalSecret(disk, directory);
+    const correction = secret && (await findSecretCorrection(documents, secret));
+    if (correction !== null) return correction;
+  }
+  return null;
 }
 
 async function openCluster(deps: OfflineExportDeps, options: OfflineClusterOptions): Promise<OfflineCluster> {
   const { clusterSecret, rootSecretKey } = options;
   const rootSecrets = rootSecretKey === null ? [] : [Buffer.from(rootSecretKey)];
-  const secrets = clusterSecret === null ? rootSecrets : parseClusterSecret(clusterSecret).accepted;
+  let secrets = clusterSecret === null ? rootSecrets : parseClusterSecret(clusterSecret).accepted;
   const nodes = await StoppedNodes.open(
     { ...deps, disk: new NodeDisk(), isLocked: isDirectoryLocked },
     options.directories.map((directory) => resolve(directory)),
@@ -55,8 +93,13 @@ async function openCluster(deps: OfflineExportDeps, options: OfflineClusterOptio
     isReadOnly: true,
   });
   if (clusterSecret !== null && (await isSecretWrong(keyring))) {
-    await nodes.close();
-    throw new DhtError('DHT_ERR_SETTING_INVALID', "the cluster secret does not decrypt this cluster's keyring");
+    const correction = await findDamagedSecret(deps, nodes);
+    if (correction === null) {
+      await nodes.close();
+      throw new DhtError('DHT_ERR_SETTING_INVALID', "the cluster secret does not decrypt this cluster's keyring");
+    }
+    deps.log.warn('The cluster secret has a flipped bit; "dht salvage" corrects it', { file: correction.file });
+    secrets = parseClusterSecret(correction.text).accepted;
   }
   return {
     objects: new ObjectExport({ ...deps, registers, ciphers }),

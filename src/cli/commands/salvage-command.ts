@@ -69,14 +69,16 @@ function describeResult(result: SalvageResult, counts: Counts, isDryRun: boolean
   const loss =
     outcome === 'corrected'
       ? 'without loss'
-      : `with ${(counts.lost ?? 0) + (counts['body-lost'] ?? 0)} records lost and ` +
-        `${counts['may-be-outdated'] ?? 0} that may be outdated`;
+      : `with losses (unreadable parts of the log: ${counts.skipped ?? 0}, ` +
+        `lost records: ${(counts.lost ?? 0) + (counts['body-lost'] ?? 0)}, ` +
+        `records that may be outdated: ${counts['may-be-outdated'] ?? 0})`;
   const next = needsPeers
     ? 'If the other nodes have a quorum, the node is rebuilt from them when it starts. Otherwise start every node ' +
       'with --restore and a new ID.'
     : 'Start the node, and run "dht fsck".';
   if (isDryRun) return [`${directory}: would be repaired ${loss}. Nothing was changed.`];
-  return [`${directory}: repaired ${loss}. The damaged files were kept. Report: ${reportFile}`, next];
+  const kept = reportFile === null ? '' : ` The damaged files were kept. Report: ${reportFile}`;
+  return [`${directory}: repaired ${loss}.${kept}`, next];
 }
 
 export function throwConflictIfRunning(error: unknown): never {

@@ -204,7 +204,8 @@ export class Keyring {
       throw new DhtError(
         'DHT_ERR_SECRET_NEEDED',
         'The keyring is wrapped with a previous cluster secret. Temporarily add that secret as the second line ' +
-          'of --cluster-secret-file. If the cluster had no secret, restore the previous root key. See ' +
+          'of --cluster-secret-file. If the cluster had no secret, restore the previous root key. If the ' +
+          'generated cluster-secret file may be corrupt, stop the node and run "dht salvage". See ' +
           'docs/operations/credentials.md.',
       );
     // If this node kept working, the operator might go on to discard the only secret that unwraps the keyring.
@@ -242,7 +243,8 @@ function listWrappedKeys({ value }: Pick<Document, 'value'>): readonly string[] 
   return [key, secondKey].filter((wrapped) => typeof wrapped === 'string');
 }
 
-function unwrapWithAny(document: Pick<Document, 'value'>, keys: readonly Buffer[]): Buffer | null {
+/** Returns the master key in a stored keyring, or null if none of the wrapping keys fits. */
+export function unwrapWithAny(document: Pick<Document, 'value'>, keys: readonly Buffer[]): Buffer | null {
   const results = listWrappedKeys(document).flatMap((wrapped) =>
     keys.map((key) => unwrap(key, wrapped, MASTER_KEY_CONTEXT)),
   );

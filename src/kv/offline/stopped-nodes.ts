@@ -138,8 +138,10 @@ export async function findDirectories(disk: Disk, path: string): Promise<readonl
     });
   if (await isNodeDirectory(path)) return [path];
   const directories: string[] = [];
-  for (const name of await disk.list(path).catch(() => []))
-    if (await isNodeDirectory(`${path}/${name}`)) directories.push(`${path}/${name}`);
+  const names = await disk.list(path).catch((): string[] => []);
+  // This is where `dht server` keeps its node within the volume.
+  if (names.includes('.dht')) return await findDirectories(disk, `${path}/.dht`);
+  for (const name of names) if (await isNodeDirectory(`${path}/${name}`)) directories.push(`${path}/${name}`);
   if (directories.length === 0)
     throw createInvalidError(`${path} is not a data directory: neither it nor a subdirectory contains node.json`);
   return directories;

@@ -78,9 +78,7 @@ export async function checkServed(node: SingleNode, objects: readonly Expectatio
 export async function checkExport(node: SingleNode, output: string, objects: readonly Expectation[]): Promise<number> {
   await fs.rm(output, { recursive: true, force: true });
   const command = ['export', '--data-dir', node.dataDirectory, '-o', output, '--versions', '--json'];
-  let result = await node.run(...command, '--cluster-secret-file', path.join(node.dataDirectory, 'cluster-secret'));
-  // The secret itself may be damaged.
-  if (result.code === 2) result = await node.run(...command);
+  const result = await node.run(...command, '--cluster-secret-file', path.join(node.dataDirectory, 'cluster-secret'));
   const lines = result.stdout.split('\n').map((line) => JSON.parse(line || '{}') as ManifestLine);
   let failures = 0;
   for (const { Bucket, Key, VersionId, body } of objects) {

@@ -1,5 +1,6 @@
 /** `npm run test:release -- bit-flips`: flips one bit at a time in the data directory of a stopped single node. */
 import assert from 'node:assert/strict';
+import { statSync } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
@@ -20,6 +21,8 @@ const USAGE = `Usage: node test/e2e/bit-flips/main.ts [--rounds N] [--first N]
 Each round copies a data directory, flips one bit in a random file, and starts the node, after "dht salvage" if it asks
 for that. Every object must be served, exported intact or named as damaged, and wrong bytes must never be returned.
 The round number seeds the choice of the file and the bit. Run "npm run build" first.`;
+
+const TAIL_BYTES = 600;
 
 const { values } = parseToolArguments(USAGE, {
   options: { rounds: { type: 'string', default: '300' }, first: { type: 'string', default: '0' } },
@@ -56,7 +59,10 @@ async function saveTemplate(name: string, objects: readonly Expectation[]) {
     if (path.basename(file) === 'ballast') await fs.rm(path.join(node.dataDirectory, file));
   await copyDirectory(node.dataDirectory, directory);
   const entries = await fs.readdir(directory, { recursive: true, withFileTypes: true });
-  const files = entries.filter((entry) => entry.isFile()).map((entry) => path.join(entry.parentPath, entry.name));
+  const files = entries
+    .filter((entry) => entry.isFile())
+    .map((entry) => path.join(entry.parentPath, entry.name))
+    .filter((file) => statSync(file).size > 0);
   return { name, directory, objects, files: files.map((file) => path.relative(directory, file)).sort() };
 }
 
@@ -72,16 +78,20 @@ async function runRound(round: number, template: Awaited<ReturnType<typeof saveT
   await copyDirectory(template.directory, node.dataDirectory);
   const bytes = await fs.readFile(path.join(node.dataDirectory, file));
   // Skip preallocated space.
-  const offset = random.intBelow(bytes.findLastIndex((byte) => byte !== 0 && byte !== 0x20) + 2) % bytes.length;
+  const end = Math.min(bytes.length, bytes.findLastIndex((byte) => byte !== 0 && byte !== 0x20) + 2);
+  // The last records of a log and the trailers of other files are special cases.
+  const offset = end - 1 - random.intBelow(random.intBelow(3) === 0 ? Math.min(end, TAIL_BYTES) : end);
   bytes.writeUInt8(bytes.readUInt8(offset) ^ (1 << random.intBelow(8)), offset);
   await fs.writeFile(path.join(node.dataDirectory, file), bytes);
   process.stdout.write(`round ${round}: ${template.name}, ${file} at ${offset}: `);
   const output = path.join(root, 'export');
-  const isSalvaged = !(await node.start());
+  const isStarted = await node.start();
+  // With a wrong secret, the node starts but cannot decrypt.
+  const isSalvaged = !isStarted || (file === 'cluster-secret' && (await checkServed(node, template.objects)) > 0);
   if (isSalvaged) {
-    const failed = await checkExport(node, output, template.objects);
-    if (file === 'cluster-secret') return `does not start; ${failed} named as damaged by the export`;
+    await node.stop('SIGKILL');
     assert.match(node.log, /dht salvage/);
+    assert.equal(await checkExport(node, output, template.objects), 0, 'an export must correct one flipped bit');
     assert.equal((await node.run('salvage', '--data-dir', node.dataDirectory)).code, 0);
     assert(await node.start(), node.log);
   }

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { S3Client } from '@aws-sdk/client-s3';
 import { reservePorts } from '../../support/real-cluster.ts';
 
-const PROGRAM = path.resolve(import.meta.dirname, '../../../bin/dht.js');
+const ROOT = path.resolve(import.meta.dirname, '../../..');
 const CREDENTIALS = { accessKeyId: 'root', secretAccessKey: 'root-secret-0123456789abcdef' };
 const START_TIMEOUT_MS = 60_000;
 
@@ -17,14 +17,16 @@ export class SingleNode {
   readonly s3: S3Client;
   /** The output of the latest process. */
   log = '';
+  readonly #program: string;
   readonly #ports: readonly number[];
   #process: { readonly child: ChildProcess; readonly closed: Promise<unknown> } | null = null;
 
-  static async create(dataDirectory: string): Promise<SingleNode> {
-    return new SingleNode(dataDirectory, await reservePorts(4));
+  static async create(dataDirectory: string, program = 'bin/dht.js'): Promise<SingleNode> {
+    return new SingleNode(dataDirectory, path.join(ROOT, program), await reservePorts(4));
   }
 
-  private constructor(dataDirectory: string, ports: readonly number[]) {
+  private constructor(dataDirectory: string, program: string, ports: readonly number[]) {
+    this.#program = program;
     this.dataDirectory = dataDirectory;
     this.#ports = ports;
     this.url = `http://localhost:${ports[1]}`;
@@ -37,7 +39,7 @@ export class SingleNode {
     const flags = ['port', 'http-port', 'admin-port', 'console-port'].map((flag, i) => `--${flag}=${this.#ports[i]}`);
     const { accessKeyId, secretAccessKey } = CREDENTIALS;
     const env = { ...process.env, DHT_ROOT_ACCESS_KEY: accessKeyId, DHT_ROOT_SECRET_KEY: secretAccessKey };
-    const child = spawn(process.execPath, [PROGRAM, 'node', '--data-dir', this.dataDirectory, ...flags], { env });
+    const child = spawn(process.execPath, [this.#program, 'node', '--data-dir', this.dataDirectory, ...flags], { env });
     this.#process = { child, closed: once(child, 'close') };
     this.log = '';
     for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (this.log += String(chunk)));
@@ -57,7 +59,7 @@ export class SingleNode {
   }
 
   async run(...args: readonly string[]): Promise<{ code: number | null; stdout: string; stderr: string }> {
-    const child = spawn(process.execPath, [PROGRAM, ...args]);
+    const child = spawn(process.execPath, [this.#program, ...args]);
     const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
     return { code: child.exitCode, stdout, stderr };
   }

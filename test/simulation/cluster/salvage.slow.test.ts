@@ -1,5 +1,6 @@
 /** Log damage on any number of replicas, followed by the procedure of docs/operations/salvage.md. */
 import { expect, test } from '@jest/globals';
+import { SYSTEM_PREFIX } from '../../../src/common/domain/partition.ts';
 import type { SalvageFinding } from '../../../src/common/ports/offline-salvage.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { salvageNode } from '../../../src/kv/offline/salvage.ts';
@@ -94,5 +95,17 @@ test.each(CASES)('$kind damage on $damaged of $size nodes, seed $seed', async ({
       if (!isExcused) expect([name, actual]).toEqual([name, value]);
     }
     expect(await scenario.put(coordinator, 'new key', 'new value')).toBe('stored');
+  });
+});
+
+test('a single node copies each new system record within a second', async () => {
+  await runOnNodes(1, async (scenario, nodes) => {
+    const node = nodes[0] as SimNode;
+    for (const value of ['first value', 'second value', 'third value']) {
+      await scenario.put(node, `${SYSTEM_PREFIX}record`, value);
+      await scenario.sleep(700);
+      const [, copy] = [...node.disk.snapshot()].find(([path]) => path.endsWith('/system-copy')) ?? [];
+      expect(copy?.includes(value)).toBe(true);
+    }
   });
 });

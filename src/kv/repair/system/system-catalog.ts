@@ -31,8 +31,11 @@ export class SystemCatalog {
     this.#inlineBytesMax = inlineBytesMax;
   }
 
-  onAccepted(key: ObjectKey, name: string): void {
-    if (isSystemName(name) && !name.startsWith(USAGE_PREFIX)) this.#add(key);
+  /** Returns whether the copies include the record. */
+  onAccepted(key: ObjectKey, name: string): boolean {
+    const isCopied = isSystemName(name) && !name.startsWith(USAGE_PREFIX);
+    if (isCopied) this.#add(key);
+    return isCopied;
   }
 
   /**

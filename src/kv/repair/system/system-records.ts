@@ -57,6 +57,8 @@ export type SystemRecordService = Pick<SystemRecords, 'handle' | 'isRestorePendi
 
 /** Failures are logged once they have lasted this long, because every layout change and restart causes a few. */
 const WARN_AFTER_MS = 30_000;
+/** How long a single node collects changes before it refreshes its copy, which is their only other one. */
+const SOLE_REFRESH_DELAY_MS = 100;
 
 export class SystemRecords {
   readonly #deps: SystemRecordsDeps;
@@ -69,6 +71,10 @@ export class SystemRecords {
   /** The end of the last operation that may replace the file. Never rejects. */
   #lastWrite: Promise<unknown> = Promise.resolve();
   #hasLayoutChanged = false;
+  /** Whether this is a single node whose records have changed since the last step began. */
+  #isRefreshDue = false;
+  /** The least delay after the last rewrite that keeps to the write rate. */
+  #writeDelayMs = 0;
   #restoredEpoch: Epoch | null = null;
   #refreshedAt: MonotonicMs;
   #failureCount = 0;
@@ -107,7 +113,10 @@ export class SystemRecords {
 
   /** Must be called for every record that the local store accepts. */
   readonly onAccepted = (key: ObjectKey, name: string): void => {
-    this.#catalog.onAccepted(key, name);
+    if (!this.#catalog.onAccepted(key, name) || this.#isRefreshDue) return;
+    this.#isRefreshDue = this.#deps.views.current()?.layout.members.length === 1;
+    if (this.#isRefreshDue && this.#runningStep === null && !this.#hasLayoutChanged)
+      this.#schedule(this.#getDueDelayMs());
   };
 
   handle(request: SystemRequest): Promise<PeerReply> {
@@ -166,11 +175,16 @@ export class SystemRecords {
     if (this.#sleeper.isStopped) return;
     this.#timer = this.#deps.clock.after(delayMs, () => {
       this.#hasLayoutChanged = false;
+      this.#isRefreshDue = false;
       this.#runningStep = this.#runStep().then((nextDelayMs) => {
         this.#runningStep = null;
-        this.#schedule(this.#hasLayoutChanged ? 0 : nextDelayMs);
+        this.#schedule(this.#hasLayoutChanged ? 0 : this.#isRefreshDue ? this.#getDueDelayMs() : nextDelayMs);
       });
     });
+  }
+
+  #getDueDelayMs(): number {
+    return Math.max(SOLE_REFRESH_DELAY_MS, this.#writeDelayMs - this.#getAgeMs());
   }
 
   /** Returns the delay until the next step. */
@@ -210,8 +224,8 @@ export class SystemRecords {
     const isRewritten = await this.#serializeWrite(() => refreshCopy(context, view, file, this.#failureCount));
     this.#refreshedAt = startedAt;
     this.#lastWarning = null;
-    const writeMs = isRewritten ? (1000 * file.byteCount) / systemCopy.writeBytesPerSecond : 0;
-    return Math.max(systemCopy.intervalMs, writeMs);
+    this.#writeDelayMs = isRewritten ? (1000 * file.byteCount) / systemCopy.writeBytesPerSecond : 0;
+    return Math.max(systemCopy.intervalMs, this.#writeDelayMs);
   }
 
   #warn(message: string, { code, message: detail }: DhtError): void {

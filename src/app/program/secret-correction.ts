@@ -1,0 +1,53 @@
+/**
+ * Locates a flipped bit in the generated cluster secret. The file has no checksum, because operators copy and edit it,
+ * but only the original unwraps the keyring.
+ */
+import { dirname, join } from 'node:path';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Disk } from '../../common/ports/disk.ts';
+import type { Documents } from '../../documents/documents.ts';
+import { KEYRING_NAME } from '../../documents/reserved-names.ts';
+import { unwrapWithAny } from '../../iam/identity/keyring.ts';
+import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
+import { SECRET_FILE } from '../../platform/runtime/drive-files.ts';
+import { withFile } from '../../storage/bodies/damaged-files.ts';
+import { correctBit, type Correction } from '../../storage/log/damaged-batch.ts';
+
+export interface SecretCorrection extends Correction {
+  readonly file: string;
+  /** The corrected contents of the file. */
+  readonly text: string;
+}
+
+/** Far above the size of two secrets. The cost of the search is quadratic in it. */
+const MAX_SECRET_BYTES = 512;
+
+/** Returns null if the node's data directory has no readable secret file. */
+export async function readLocalSecret(
+  disk: Disk,
+  nodeDirectory: string,
+): Promise<{ readonly file: string; readonly bytes: Buffer } | null> {
+  const file = join(dirname(nodeDirectory), SECRET_FILE);
+  const bytes = await withFile(disk, file, (opened) => opened.read(0, MAX_SECRET_BYTES)).catch(() => null);
+  return bytes === null ? null : { file, bytes };
+}
+
+/** Returns null if the secret is intact, if more than one bit is wrong, or if the keyring is unreadable. */
+export async function findSecretCorrection(
+  documents: Documents,
+  { file, bytes }: { readonly file: string; readonly bytes: Buffer },
+): Promise<SecretCorrection | null> {
+  const keyring = await documents.read(KEYRING_NAME).catch(() => null);
+  if (keyring === null) return null;
+  const isValid = (candidate: Buffer): boolean => {
+    try {
+      return unwrapWithAny(keyring, parseClusterSecret(candidate.toString()).accepted.map(deriveWrappingKey)) !== null;
+    } catch (error) {
+      if (error instanceof DhtError) return false;
+      throw error;
+    }
+  };
+  const corrected = Buffer.from(bytes);
+  const correction = isValid(corrected) ? null : correctBit(corrected, isValid);
+  return correction && { ...correction, file, text: corrected.toString() };
+}
