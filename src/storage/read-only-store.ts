@@ -57,6 +57,8 @@ export interface BodyCopy {
 
 /** At least a node's own limit, so that replay drops no staged body that the node kept. */
 const MAX_STAGED_BODIES = 100_000;
+const IDENTITY_LOST =
+  'the identity file is unreadable. If there are several log directories, move all but the current one elsewhere';
 
 export class ReadOnlyStore {
   readonly directory: string;
@@ -89,10 +91,9 @@ export class ReadOnlyStore {
     const deps = { ...writableDeps, disk: toReadOnlyDisk(writableDeps.disk, corrections) };
     if (await hasIdentityFile(deps.disk, directory)) await findIdentityCorrection(deps.disk, directory, corrections);
     const found = await readIdentity(deps.disk, directory);
-    if (found.kind === 'missing') return { kind: 'corrupt', file: directory, detail: 'the identity file is missing' };
-    if (found.kind !== 'identity' && found.kind !== 'corrupt') return found;
+    if (found.kind === 'unmigrated' || found.kind === 'unsupported-version') return found;
     const identity = found.kind === 'identity' ? found.identity : await reconstructIdentity(deps.disk, directory);
-    if (identity === null) return { kind: 'corrupt', file: directory, detail: 'the identity file is unreadable' };
+    if (identity === null) return { kind: 'corrupt', file: directory, detail: IDENTITY_LOST };
     const { keyBits, logName, logSalt } = identity;
     const minEnd = await readMinLogEnd(deps.disk, directory, identity);
     const stateOptions = { keyBits, stagedBodiesMax: MAX_STAGED_BODIES, bodies: BODY_LIMITS };
@@ -108,7 +109,7 @@ export class ReadOnlyStore {
     if (recovered.kind === 'unsupported-version') return recovered;
     const replayed =
       recovered.kind === 'recovered' && (!identity.hasLog || recovered.segments.last() !== null)
-        ? { ...recovered, skipped: [], isLossy: found.kind === 'corrupt' }
+        ? { ...recovered, skipped: [], isLossy: found.kind !== 'identity' }
         : { ...(await replayLossily(recoveryDeps, log)), isLossy: true };
     const member = replayed.state.node.layout?.members.find(({ nodeId }) => nodeId === identity.nodeId);
     const named = { ...identity, name: identity.name || (member?.name ?? '') };
@@ -172,7 +173,7 @@ export class ReadOnlyStore {
   /** Whether a node has opened the directory since this store did, even on another machine. */
   async hasRestarted(): Promise<boolean> {
     const found = await readIdentity(this.#deps.disk, this.directory);
-    if (found.kind === 'corrupt') return false;
+    if (found.kind === 'corrupt' || found.kind === 'missing') return false;
     return found.kind !== 'identity' || found.identity.bootCount !== this.identity.bootCount;
   }
 

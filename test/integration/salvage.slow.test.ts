@@ -20,7 +20,8 @@ test('a killed node with a zeroed end of its log and a flipped bit in its secret
   const root = await fs.mkdtemp(path.join(os.tmpdir(), 'dht-salvage-'));
   const node = await SingleNode.create(path.join(root, 'data'), 'src/app/main.ts');
   const salvage = () => node.run('salvage', '--data-dir', node.dataDirectory);
-  const put = (Key: string) => node.s3.send(new PutObjectCommand({ Bucket, Key, Body, ServerSideEncryption: 'AES256' }));
+  const put = (Key: string) =>
+    node.s3.send(new PutObjectCommand({ Bucket, Key, Body, ServerSideEncryption: 'AES256' }));
   try {
     expect(await node.start()).toBe(true);
     await node.s3.send(new CreateBucketCommand({ Bucket }));
@@ -29,7 +30,9 @@ test('a killed node with a zeroed end of its log and a flipped bit in its secret
     const files = await fs.readdir(node.dataDirectory, { recursive: true });
     const log = path.join(node.dataDirectory, files.find((file) => file.endsWith('.seg')) ?? '');
     await damage(log, (bytes) => bytes.fill(0, bytes.lastIndexOf('d417ba7c', bytes.indexOf('photos/erased'), 'hex')));
-    await damage(path.join(node.dataDirectory, 'cluster-secret'), (bytes) => bytes.writeUInt8(bytes.readUInt8(9) ^ 128, 9));
+    await damage(path.join(node.dataDirectory, 'cluster-secret'), (bytes) =>
+      bytes.writeUInt8(bytes.readUInt8(9) ^ 128, 9),
+    );
 
     expect([await node.start(), node.log]).toEqual([false, expect.stringContaining('dht salvage --data-dir')]);
     const { code, stdout } = await salvage();

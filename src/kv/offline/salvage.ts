@@ -18,6 +18,7 @@ import { getSlice, SLICE_COUNT, type SystemRecord } from '../../common/encoding/
 import type { DiskFile } from '../../common/ports/disk.ts';
 import type { SalvageFinding, SalvageOptions, SalvageResult } from '../../common/ports/offline-salvage.ts';
 import type { Random } from '../../common/ports/random.ts';
+import { isOutOfSpace } from '../../storage/bodies/disk-errors.ts';
 import { BODY_IN_FILE, SALT_BYTES } from '../../storage/log/log-format.ts';
 import type { LogRecord } from '../../storage/log/log-record.ts';
 import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
@@ -28,14 +29,17 @@ import {
   findUnexplainedBodies,
   getSalvagedDirectory,
   LogRewriter,
+  removeUnfinishedLog,
   setBodiesAside,
 } from '../../storage/salvage/salvage-writer.ts';
 import {
   describeUnmigrated,
   getIdentityPath,
+  hasIdentityFile,
   writeIdentity,
   type Identity,
 } from '../../storage/volume/identity-file.ts';
+import { removeBallast } from '../../storage/volume/store-directory.ts';
 import { buildAuthRequiredRecord } from '../../common/encoding/auth-fallback.ts';
 import { addRecovery, findSoleLayout } from './salvaged-layout.ts';
 
@@ -64,6 +68,13 @@ export async function salvageNode(
   try {
     const store = await openStore(deps, directory);
     return await new NodeSalvage(deps, store, options).run().finally(() => store.close());
+  } catch (error) {
+    if (!isOutOfSpace(error) && !(error instanceof DhtError && isOutOfSpace(error.cause))) throw error;
+    throw new DhtError(
+      'DHT_ERR_DISK_FULL',
+      `${directory} has too little free space, and was not repaired. Free some space, or copy the directory to a ` +
+        'larger volume, and run the command again',
+    );
   } finally {
     await lock?.release();
   }
@@ -91,6 +102,8 @@ class NodeSalvage {
   #output = DISCARDING_OUTPUT;
   #reportFile: DiskFile | null = null;
   #reportBytes = 0;
+  /** The directory of the new log, until the identity file may name it. */
+  #unfinishedLog: string | null = null;
   readonly #unwrittenLines: string[] = [];
 
   constructor(deps: SalvageDeps, store: ReadOnlyStore, options: SalvageOptions) {
@@ -108,6 +121,8 @@ class NodeSalvage {
     const keepDirectory = `${getSalvagedDirectory(directory)}/${this.#id}`;
     const reportFile = this.#options.isDryRun ? null : `${keepDirectory}/report.jsonl`;
     if (reportFile !== null) {
+      // The node reserves this space again when it starts.
+      await removeBallast(disk, directory);
       await disk.makeDirectory(keepDirectory);
       this.#reportFile = await disk.open(reportFile, 'create');
       await disk.syncDirectory(keepDirectory);
@@ -124,6 +139,7 @@ class NodeSalvage {
     } finally {
       await this.#output.close();
       await this.#reportFile?.close();
+      if (this.#unfinishedLog !== null) await removeUnfinishedLog(disk, this.#unfinishedLog);
     }
   }
 
@@ -142,7 +158,10 @@ class NodeSalvage {
       ...(soleLayout === null && { rolledBackAfter: store.identity.rolledBackAfter ?? '', restore: undefined }),
     };
     for (const range of store.skipped) this.#report({ status: 'skipped', ...range });
-    if (!this.#options.isDryRun) this.#output = await LogRewriter.create(disk, directory, identity);
+    if (!this.#options.isDryRun) {
+      this.#unfinishedLog = `${directory}/${identity.logName}`;
+      this.#output = await LogRewriter.create(disk, directory, identity);
+    }
     if (soleLayout !== null && store.gapEnd > 0) state.node.adoptLayout(addRecovery(soleLayout, clock.wallNow()));
     for (const record of state.node.toLogRecords()) await this.#output.append(record);
     await this.#output.appendWatermarks(state.watermarks);
@@ -153,7 +172,9 @@ class NodeSalvage {
     await this.#flushReport();
     if (!this.#options.isDryRun) {
       await setBodiesAside(disk, directory, bodyIds);
-      await correctFile(disk, getIdentityPath(directory), [], keepDirectory);
+      if (await hasIdentityFile(disk, directory))
+        await correctFile(disk, getIdentityPath(directory), [], keepDirectory);
+      this.#unfinishedLog = null;
       await writeIdentity(disk, directory, { ...identity, logEnd });
     }
     return soleLayout === null;

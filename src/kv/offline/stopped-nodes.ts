@@ -10,7 +10,7 @@ import type { Disk } from '../../common/ports/disk.ts';
 import type { RingCoverage } from '../../common/ports/offline-export.ts';
 import { formatDiskError, getDiskErrorCode } from '../../storage/bodies/disk-errors.ts';
 import { ReadOnlyStore, type ReadOnlyStoreDeps } from '../../storage/read-only-store.ts';
-import { describeUnmigrated, hasIdentityFile } from '../../storage/volume/identity-file.ts';
+import { describeUnmigrated, hasIdentityFile, listLogs } from '../../storage/volume/identity-file.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
 import { findSoleLayout } from './salvaged-layout.ts';
 
@@ -130,8 +130,10 @@ function isComplete({ gapEnd, identity }: ReadOnlyStore): boolean {
 }
 
 export async function findDirectories(disk: Disk, path: string): Promise<readonly string[]> {
+  const hasNodeFiles = async (directory: string): Promise<boolean> =>
+    (await hasIdentityFile(disk, directory)) || (await listLogs(disk, directory)).length > 0;
   const isNodeDirectory = (directory: string): Promise<boolean> =>
-    hasIdentityFile(disk, directory).catch((error: unknown) => {
+    hasNodeFiles(directory).catch((error: unknown) => {
       // The root of a volume has a lost+found that only root may read.
       if (getDiskErrorCode(error) === 'ENOTDIR' || directory.endsWith('/lost+found')) return false;
       throw createInvalidError(`cannot read ${directory}: ${formatDiskError(error)}`);

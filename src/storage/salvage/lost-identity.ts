@@ -11,11 +11,11 @@ import {
   parseSegmentHeader,
   parseSegmentName,
 } from '../log/log-format.ts';
-import type { Identity } from '../volume/identity-file.ts';
+import { listLogs, type Identity } from '../volume/identity-file.ts';
 
 /** The name is left empty. Returns null if there are several logs, because any of them may be the current one. */
 export async function reconstructIdentity(disk: Disk, directory: string): Promise<Identity | null> {
-  const [logName, other] = (await disk.list(directory)).filter((name) => /^log(-[0-9a-f]{32})?$/.test(name));
+  const [logName, other] = await listLogs(disk, directory);
   if (logName === undefined || other !== undefined) return null;
   for (const name of await disk.list(`${directory}/${logName}`)) {
     if (parseSegmentName(name) === null) continue;

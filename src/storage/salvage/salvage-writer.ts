@@ -1,5 +1,5 @@
 /**
- * The disk writes of `dht salvage`, and of a start after a torn write. Nothing is deleted, and each step can be repeated after a crash.
+ * The disk writes of `dht salvage`, and of a start after a torn write. Nothing old is deleted, and each step can be repeated after a crash.
  *
  *   salvaged/ID/     the report of one run, and copies of the files that it corrected
  *   salvaged/files/  body files that the rewritten log does not explain
@@ -125,6 +125,11 @@ export async function setBodiesAside(disk: Disk, directory: string, bodyIds: rea
     await disk.syncDirectory(target);
     await disk.syncDirectory(from);
   }
+}
+
+/** Frees the space of a rewritten log that the identity file has never named. */
+export async function removeUnfinishedLog(disk: Disk, logDirectory: string): Promise<void> {
+  for (const name of await disk.list(logDirectory)) await disk.remove(`${logDirectory}/${name}`);
 }
 
 /** Writes the log that `identity` names, from scratch. */

@@ -15,6 +15,8 @@ import { isValidId, type NodeId } from '../../common/domain/ids.ts';
 import { RESTORE_STAGES, type RestoreProgress } from '../../common/domain/restore.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
+import { parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
+import { parseSegmentName } from '../log/log-format.ts';
 
 /**
  * Format version of the data directory. Version 2 adds the `ceiling` log record (an upper bound on Paxos promises).
@@ -24,6 +26,7 @@ import { openIfExists } from '../bodies/disk-errors.ts';
 export const IDENTITY_FORMAT_VERSION = 3;
 /** Initial name of the log directory. It changes if the node gets a new ID after data loss (identity-renewal.ts). */
 export const INITIAL_LOG_NAME = 'log';
+const LOG_NAME_PATTERN = /^log(-[0-9a-f]{32})?$/;
 const FILE_NAME = 'node.json';
 const TEMP_FILE_NAME = 'node.json.tmp';
 /** One file system block. The identity file exceeds this only if its `rejoinSeeds` address list is very long. */
@@ -69,6 +72,16 @@ export function describeUnmigrated(directory: string): string {
 
 export async function hasIdentityFile(disk: Disk, directory: string): Promise<boolean> {
   return (await disk.list(directory)).includes(FILE_NAME);
+}
+
+/** Returns the names of the log directories that hold any part of a log, whether or not the identity names them. */
+export async function listLogs(disk: Disk, directory: string): Promise<readonly string[]> {
+  const logs: string[] = [];
+  for (const name of await disk.list(directory)) {
+    const files = LOG_NAME_PATTERN.test(name) ? await disk.list(`${directory}/${name}`) : [];
+    if (files.some((file) => (parseSegmentName(file) ?? parseCheckpointName(file)) !== null)) logs.push(name);
+  }
+  return logs;
 }
 
 export async function readIdentity(disk: Disk, directory: string): Promise<IdentityOutcome> {
@@ -174,7 +187,7 @@ export function parseIdentity(text: string): IdentityOutcome {
     typeof logSalt !== 'string' ||
     !/^[0-9a-f]{16}$/.test(logSalt) ||
     typeof logName !== 'string' ||
-    !/^log(-[0-9a-f]{32})?$/.test(logName) ||
+    !LOG_NAME_PATTERN.test(logName) ||
     typeof hasLog !== 'boolean' ||
     (logEnd !== undefined && typeof logEnd !== 'number') ||
     (restore !== undefined && !isRestoreProgress(restore)) ||

@@ -26,11 +26,10 @@ import type { Disk, DiskLock } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { isOutOfSpace, removeIfExists } from '../bodies/disk-errors.ts';
-import { INITIAL_LOG_NAME, readIdentity, writeIdentity, type Identity } from './identity-file.ts';
+import { INITIAL_LOG_NAME, listLogs, readIdentity, writeIdentity, type Identity } from './identity-file.ts';
 import { readMinLogEnd } from './log-end-file.ts';
 import { keepTornWrite } from '../salvage/salvage-writer.ts';
-import { parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
-import { parseSegmentName, SALT_BYTES } from '../log/log-format.ts';
+import { SALT_BYTES } from '../log/log-format.ts';
 import { BALLAST_NAME, getBallastPath } from './space-guard.ts';
 import { recoverStore, type RecoveredStore } from '../store-recovery.ts';
 import type { StoreState } from '../store-state.ts';
@@ -119,7 +118,7 @@ async function openLocked(
   ) {
     return { kind: 'foreign', name: identityResult.identity.name, keyBits: identityResult.identity.keyBits };
   }
-  if (identityResult.kind === 'missing' && (await disk.list(`${directory}/${INITIAL_LOG_NAME}`)).some(isLogFile)) {
+  if (identityResult.kind === 'missing' && (await listLogs(disk, directory)).length > 0) {
     return {
       kind: 'corrupt',
       file: `${directory}/node.json`,
@@ -215,7 +214,7 @@ async function writeReclaimingBallast(
 }
 
 /** Returns false if there was no ballast file. */
-async function removeBallast(disk: Disk, directory: string): Promise<boolean> {
+export async function removeBallast(disk: Disk, directory: string): Promise<boolean> {
   if (!(await disk.list(directory)).includes(BALLAST_NAME)) return false;
   await disk.remove(getBallastPath(directory));
   return true;
@@ -269,8 +268,4 @@ async function repairTail(
     await lastSegment.file.writeDurably(lastBatch.offset, [lastBatch.bytes]);
   // The directory entry of the last segment may not be durable either.
   if (lastSegment !== null || leftovers.length > 0) await disk.syncDirectory(logDirectory);
-}
-
-function isLogFile(file: string): boolean {
-  return parseSegmentName(file) !== null || parseCheckpointName(file) !== null;
 }

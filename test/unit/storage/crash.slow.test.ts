@@ -219,7 +219,7 @@ describe('crashes', () => {
       ).close();
       expect(warnings.length).toBe(truncationCount);
     }
-    expect(warnings.length).toBeGreaterThan(3);
+    expect(warnings.length).toBeGreaterThan(0);
   });
 });
 

@@ -232,8 +232,30 @@ describe('damage that cannot be corrected', () => {
     expect((await openStoreOrThrow(disk.boot())).layout()?.members).toHaveLength(1);
   });
 
-  test('in the identity file loses no object', async () => {
-    const disk = mount(await createFiles(writeHistory), (copies) => copies.set(IDENTITY, Buffer.alloc(0)));
+  test('keeps a node without an identity file from starting empty after its first log was deleted', async () => {
+    const salvaged = mount(await createFiles(writeHistory), overwrite('record 2'));
+    await salvage(salvaged);
+    const disk = mount(salvaged.snapshot(), (copies) => [copies.delete(LOG), copies.delete(IDENTITY)]);
+    expect((await openStore(disk.boot())).kind).toBe('corrupt');
+    await salvage(disk);
+    expect(await readAll(disk)).toEqual(EXPECTED);
+  });
+
+  test('on a full disk fails clearly, gives the space back, and can be repeated', async () => {
+    const files = await createFiles(writeHistory);
+    const disk = mount(files, overwrite('record 2'));
+    disk.setCapacity(disk.usedBytes() + 300);
+    await expect(salvage(disk)).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    expect([...disk.snapshot().keys()].filter((path) => path.includes('/log-'))).toEqual([]);
+    disk.setCapacity(2 ** 30);
+    await salvage(disk);
+    expect(await readAll(disk)).toEqual(EXPECTED);
+  });
+
+  test.each(['empty', 'missing'])('such as an identity file that is %s loses no object', async (damage) => {
+    const disk = mount(await createFiles(writeHistory), (copies) =>
+      damage === 'empty' ? copies.set(IDENTITY, Buffer.alloc(0)) : copies.delete(IDENTITY),
+    );
     expect(await salvage(disk)).toMatchObject({ outcome: 'rewritten', findings: [] });
     expect(await readAll(disk)).toEqual(EXPECTED);
   });
