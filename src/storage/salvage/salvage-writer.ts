@@ -1,5 +1,6 @@
 /**
- * The disk writes of `dht salvage`, and of a start after a torn write. Nothing old is deleted, and each step can be repeated after a crash.
+ * The disk writes of `dht salvage`, and of a start after a torn write. Nothing old is deleted, and each step can be
+ * repeated after a crash.
  *
  *   salvaged/ID/     the report of one run, and copies of the files that it corrected
  *   salvaged/files/  body files that the rewritten log does not explain

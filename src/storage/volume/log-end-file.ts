@@ -1,7 +1,7 @@
 /**
- * The file `durable-position`: a position up to which the log is known to be durable. Without it, a log that has lost its end
- * after a crash looks like one whose last write was interrupted. Only a single node updates it, because peers track the
- * position of any other (R16).
+ * The file `durable-position`: a position up to which the log is known to be durable. Without it, a log that has lost
+ * its end after a crash looks like one whose last write was interrupted. Only a single node updates it, because peers
+ * track the position of any other (R16).
  *
  * It is overwritten after each batch and never fsynced, so no write waits for it. It is current after a killed process.
  * After a power failure it may be outdated or invalid, but it is never ahead of the log.

@@ -194,17 +194,16 @@ describe('crashes', () => {
 
   test('a torn write is truncated on the first restart and not reported on the next', async () => {
     const warnings: string[] = [];
-    for (let seed = 0; seed < 250; seed++) {
-      let crashAt = Infinity;
+    for (let seed = 0; seed < 120; seed++) {
       let hasCrashed = false;
-      const disk = createTestDisk(`torn ${seed}`, (_operation, count) => {
-        if (count < crashAt) return;
-        crashAt = Infinity;
+      // Only a crash between a write and its sync can tear it. Counting syncs keeps that independent of other I/O.
+      let syncsLeft = 5 + (seed % 20);
+      const disk = createTestDisk(`torn ${seed}`, (operation) => {
+        if (operation !== 'sync' || --syncsLeft !== 0) return;
         hasCrashed = true;
         disk.crash();
       });
       const model = new Model();
-      crashAt = 25 + (seed % 50);
       await runLifetime(disk, model, createTestRandom(`torn ${seed}`), 1, 50, () => hasCrashed);
       const store = await openStoreOrThrow(disk.boot(), SMALL_LOG_OPTIONS, {
         log: { ...silentLog, warn: (message) => warnings.push(message) },
@@ -219,7 +218,7 @@ describe('crashes', () => {
       ).close();
       expect(warnings.length).toBe(truncationCount);
     }
-    expect(warnings.length).toBeGreaterThan(0);
+    expect(warnings.length).toBeGreaterThan(3);
   });
 });
 

@@ -23,12 +23,13 @@ import {
   openStoreOrThrow,
   tombstone,
 } from './store-fixture.ts';
-import { createTestClock, createTestDisk, createTestRandom } from './test-disk.ts';
+import { createTestClock, createTestDisk, createTestRandom, tick } from './test-disk.ts';
 
 type Files = ReadonlyMap<string, Buffer>;
 
 const LOG = `${DIRECTORY}/log/000001.seg`;
 const IDENTITY = `${DIRECTORY}/node.json`;
+const POSITION = `${DIRECTORY}/durable-position`;
 const LARGE = Buffer.alloc(3000, 'large');
 const EXPECTED = { kept: 'first', replaced: 'new value', deleted: null, last: 'last value' };
 
@@ -327,7 +328,7 @@ describe('the end of the log of a single node that was killed', () => {
     await writeHistory(store);
     await put(store, 7, 'replaced', LARGE);
     // The position is stored in the background.
-    await new Promise(setImmediate);
+    await tick();
   };
 
   test.each([
@@ -342,11 +343,46 @@ describe('the end of the log of a single node that was killed', () => {
     expect(await readAll(disk, ['kept'])).toEqual({ kept: 'first' });
   });
 
+  test('is not thought lost after a power failure at any step', async () => {
+    const files = await createFiles(writeHistory);
+    for (let crashAt = 1, isFinished = false; !isFinished; crashAt++) {
+      let operationsLeft = crashAt;
+      const disk: SimDisk = mount(
+        files,
+        () => undefined,
+        () => {
+          if (--operationsLeft === 0) disk.crash();
+        },
+      );
+      const workload = openStoreOrThrow(disk.boot(), { segmentBytes: 4096 }).then(async (store) => {
+        for (const hlc of [7, 8, 9]) await put(store, hlc, `key ${hlc}`, hlc === 8 ? LARGE : 'x'.repeat(2000));
+        return true;
+      });
+      while (operationsLeft > 0 && !isFinished) isFinished = await Promise.race([workload, tick().then(() => false)]);
+      operationsLeft = Infinity;
+      expect(await readAll(disk)).toEqual(EXPECTED);
+    }
+  });
+
+  test('is not thought lost if the stored position is corrupt, or belongs to another log', async () => {
+    const files = await createFiles(writeLarge);
+    const position = files.get(POSITION) as Buffer;
+    const variants = [...position.keys()].flatMap((at) => [
+      position.subarray(0, at),
+      Buffer.from(position.map((byte, index) => (index === at ? byte ^ 0x10 : byte))),
+    ]);
+    for (const bytes of variants)
+      expect((await openStore(mount(files, (copies) => copies.set(POSITION, bytes)).boot())).kind).toBe('opened');
+    const salvaged = mount(files, overwrite('record 2'));
+    await salvage(salvaged);
+    expect((await openStore(salvaged.boot())).kind).toBe('opened');
+  });
+
   test('is set aside with its body files if a power failure explains the damage', async () => {
     const disk = mount(await createFiles(writeLarge), (copies) => {
       const bytes = copies.get(LOG) as Buffer;
       copies.set(LOG, bytes.subarray(0, bytes.indexOf('record 7') + 8));
-      copies.delete(`${DIRECTORY}/durable-position`);
+      copies.delete(POSITION);
     });
     expect(await readAll(disk)).toEqual(EXPECTED);
     const kept = [...disk.snapshot()].filter(([path]) => path.includes('/salvaged/')).map(([, bytes]) => bytes);
