@@ -154,7 +154,7 @@ Runs many seeds, each with its own fault mix, and prints the failures. Exits wit
 const { values } = parseToolArguments(USAGE, {
   options: {
     seeds: { type: 'string', default: '100' },
-    from: { type: 'string', default: '1' },
+    from: { type: 'string' },
     jobs: { type: 'string', default: '1' },
     part: { type: 'string' },
     twice: { type: 'string', default: '0' },
@@ -165,7 +165,7 @@ const component = values.part === undefined ? null : COMPONENTS.find((name) => n
 if (component === undefined)
   exitWithUsage(USAGE, `unknown component "${String(values.part)}"; expected one of: ${COMPONENTS.join(', ')}`);
 const [from, seeds, jobs, twice] = [
-  values.from === 'random' ? randomInt(RANDOM_SEED_MIN, RANDOM_SEED_MAX) : Number(values.from),
+  values.from === 'random' ? randomInt(RANDOM_SEED_MIN, RANDOM_SEED_MAX) : Number(values.from ?? 1),
   Number(values.seeds),
   Number(values.jobs),
   Number(values.twice),
