@@ -29,7 +29,7 @@ export const MUTANTS: readonly Mutant[] = [
       "await this.#reloadBucket(); if (this.#bucket.versioning !== 'off')",
       "if (this.#bucket.versioning !== 'off')",
     ],
-    ['a conditional write replaces a lost head', 'if (this.#request.replacesLost !== true) throw error;', ''],
+    ['any write replaces a lost head', 'if (this.#request.replacesLost !== true) throw error;', ''],
     ['a row is deleted although the lost head may have locked it', '(bucket.objectLock !== null ||', '('],
     ['lifecycle trusts tags that the lost head may have changed', '|| target.needsVerifiedRow === true', ''],
     [

@@ -93,8 +93,9 @@ describe('a lost head in an unversioned bucket', () => {
     expect(await fixture.read()).toBe(body);
   });
 
-  test('is not replaced by a conditional write', async () => {
+  test('is not replaced by a conditional write or an abort', async () => {
     const fixture = await setUp();
+    await expect(fixture.peer.uploads.abort(await fixture.startUpload('data'))).rejects.toMatchObject(LOST);
     const put = { ...buildPut('new'), precondition: { id: 'any', holds: () => true } };
     await expect(fixture.peer.objects.put(authorizeOwner(BUCKET, 'a'), put)).rejects.toMatchObject(LOST);
   });
