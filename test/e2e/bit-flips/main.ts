@@ -89,8 +89,8 @@ async function runRound(round: number, template: Awaited<ReturnType<typeof saveT
   // With a wrong secret, the node starts but cannot decrypt.
   const isSalvaged = !isStarted || (file === 'cluster-secret' && (await checkServed(node, template.objects)) > 0);
   if (isSalvaged) {
+    await node.waitForLog('dht salvage');
     await node.stop('SIGKILL');
-    assert.match(node.log, /dht salvage/);
     assert.equal(await checkExport(node, output, template.objects), 0, 'an export must correct one flipped bit');
     assert.equal((await node.run('salvage', '--data-dir', node.dataDirectory)).code, 0);
     assert(await node.start(), node.log);

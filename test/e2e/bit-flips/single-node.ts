@@ -58,6 +58,11 @@ export class SingleNode {
     await this.#process?.closed;
   }
 
+  async waitForLog(part: string): Promise<void> {
+    for (const deadline = Date.now() + START_TIMEOUT_MS; !this.log.includes(part); await sleep(50))
+      if (Date.now() > deadline) throw new Error(`the log lacks "${part}":\n${this.log}`);
+  }
+
   async run(...args: readonly string[]): Promise<{ code: number | null; stdout: string; stderr: string }> {
     const child = spawn(process.execPath, [this.#program, ...args]);
     const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
