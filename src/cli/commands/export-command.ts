@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { ExportDirectory, ExportEntry, OfflineCluster, RingCoverage } from '../../common/ports/offline-export.ts';
+import type { ExportDirectory, ExportEntry, OfflineCluster } from '../../common/ports/offline-export.ts';
 import { runBatch } from './batch.ts';
 import type { CommandContext } from './command-context.ts';
 import { resolveClusterSecret } from './connection-settings.ts';
@@ -57,7 +57,7 @@ async function runExport(context: CommandContext, prefix: string, flags: ExportF
     .catch(throwConflictIfRunning);
   try {
     for (const range of cluster.skipped) printNotice(context.deps.terminal, describeSkippedRange(range));
-    const gap = describeGap(cluster.coverage);
+    const gap = describeGap(cluster);
     if (gap !== null) printNotice(context.deps.terminal, gap);
     const scan = (): AsyncIterable<ExportEntry> => cluster.objects.scan(prefix, flags.versions === true);
     const expected = await measure(scan());
@@ -122,9 +122,12 @@ class ExportRun {
   finish({ output, dryRun = false }: ExportFlags): void {
     const { nodes, coverage, skipped } = this.#cluster;
     const { exported, bytes, renamed, failed } = this.#counts;
+    const gap = isLogGap(this.#cluster)
+      ? 'parts of the log are unreadable'
+      : `${formatShare(coverage.noQuorumShare)} of the ring has no quorum`;
     const problems = [
       ...(failed > 0 ? [`${formatObjectCount(failed)} could not be read`] : []),
-      ...(coverage.noQuorumShare > 0 ? [`${formatShare(coverage.noQuorumShare)} of the ring has no quorum`] : []),
+      ...(coverage.noQuorumShare > 0 ? [gap] : []),
     ];
     const summary = {
       isComplete: problems.length === 0,
@@ -194,13 +197,21 @@ class ExportRun {
   }
 }
 
-function describeGap({ noQuorumShare, noReplicaShare, missingNodes }: RingCoverage): string | null {
+function describeGap({ coverage, skipped }: OfflineCluster): string | null {
+  const { noQuorumShare, noReplicaShare, missingNodes } = coverage;
   if (noQuorumShare === 0) return null;
+  if (isLogGap({ coverage, skipped }))
+    return 'Changes in the skipped parts of the log are lost. Objects may be missing, outdated or already deleted.';
   return (
     `${formatShare(noQuorumShare)} of the ring has no quorum among these directories, and ` +
     `${formatShare(noReplicaShare)} has no replica. Objects there may be missing, outdated or already deleted.` +
     (missingNodes.length > 0 ? ` Add the directories of ${missingNodes.join(', ')}.` : '')
   );
+}
+
+/** Whether damage explains the missing quorum, so that there is no directory to add. */
+function isLogGap({ coverage, skipped }: Pick<OfflineCluster, 'coverage' | 'skipped'>): boolean {
+  return skipped.length > 0 && coverage.missingNodes.length === 0;
 }
 
 function formatTotals({ objects, bytes }: Totals): string {
