@@ -1,14 +1,15 @@
 /** Scenarios with corrupt records on complete simulated nodes. */
-import { NODE_TUNING } from '../../src/node/lifecycle/node-tuning.ts';
+import { NODE_TUNING, type NodeTuning } from '../../src/node/lifecycle/node-tuning.ts';
 import { ALL_RULES, type Rules } from '../../src/common/domain/rules.ts';
 import type { SimNode } from '../simulation/harness/sim-node.ts';
 import { Scenario } from './scenario.ts';
 
 /** Has no record cache, so that damage takes effect at once. */
-export function createDamageScenario(rules: Rules = ALL_RULES): Scenario {
+export function createDamageScenario(rules: Rules = ALL_RULES, tuning: Partial<NodeTuning> = {}): Scenario {
   const space = { ...NODE_TUNING.store.space, ballastBytes: 4096, ballastChunkBytes: 1024 };
   const maintenance = { ...NODE_TUNING.store.maintenance, checkpointBytes: 2 ** 20 };
   return new Scenario(rules, {
+    ...tuning,
     store: { ...NODE_TUNING.store, segmentBytes: 2 ** 20, recordCacheBytes: 0, space, maintenance },
   });
 }

@@ -47,7 +47,7 @@ export function implementStatus({ node, store, clock, listDriveWarnings }: Statu
       const { offsiteCopies, warnings } = await readReplication({ showsNames, showsKeys });
       await node().refreshReports();
       const ring = node().ring();
-      const lost = ring.lostItems > 0 && maySeeObjectNames(context) ? await nameLostItems() : [];
+      const lost = ring.lostItems !== 0 && maySeeObjectNames(context) ? await nameLostItems() : [];
       return {
         ...ring,
         offsiteCopies,

@@ -487,8 +487,10 @@ export const ringSchema = z.object({
   isSafe: boolean.describe('Whether `health` is "healthy".'),
   /** The verdict and its first cause, as one line of text. */
   safety: string,
+  lostItems: int
+    .optional()
+    .describe('Items without an intact copy. A lower bound if a member knows of more than 48. Absent in release 0.3.0.'),
   /** Whether this node can be removed permanently now. `removal` explains why. */
-  lostItems: int.describe('Items without an intact copy. A lower bound if a member knows of more than 48.'),
   isRemovable: boolean,
   removal: string,
   /** Operator-initiated recoveries, oldest first. */

@@ -2,7 +2,7 @@
  * The registers of this node whose record or body is known to be lost: every replica has reported that it has no intact
  * copy. Each replica of a register finds that out for itself, so a cluster-wide view merges the entries by name.
  *
- * The registry is bounded and not persisted. After a restart, repair finds the entries again.
+ * The registry is bounded. After a restart, repair verifies its keys again (node/lifecycle/lost-keys.ts).
  * Source: protocol#lost-bodies.
  */
 import type { ObjectKey } from './ring-position.ts';
@@ -22,6 +22,7 @@ const MAX_LOST_ITEMS = 100_000;
 export class LostItems {
   readonly #items = new Map<ObjectKey, LostItem>();
   readonly #itemsMax: number;
+  #onChange: (() => void) | null = null;
 
   constructor(itemsMax = MAX_LOST_ITEMS) {
     this.#itemsMax = itemsMax;
@@ -36,17 +37,23 @@ export class LostItems {
     return this.#items.size >= this.#itemsMax;
   }
 
+  /** Sets the function that is called after an item has been added or removed. */
+  setChangeListener(listener: () => void): void {
+    this.#onChange = listener;
+  }
+
   /** Adds or updates an item, keeping its `sinceMs`. Returns true if the item is new. */
   report(item: LostItem): boolean {
     const known = this.#items.get(item.key);
     if (known === undefined && this.isFull) return false;
     this.#items.set(item.key, { ...item, sinceMs: known?.sinceMs ?? item.sinceMs });
+    if (known === undefined) this.#onChange?.();
     return known === undefined;
   }
 
   /** Removes the key's item, but only if it concerns `part`, when that is given. */
   clear(key: ObjectKey, part?: LostItem['part']): void {
-    if (part === undefined || this.#items.get(key)?.part === part) this.#items.delete(key);
+    if ((part === undefined || this.#items.get(key)?.part === part) && this.#items.delete(key)) this.#onChange?.();
   }
 
   get(key: ObjectKey): LostItem | null {

@@ -31,7 +31,7 @@ export interface LocalPage {
   readonly next: string | null;
 }
 
-export type StateFile = 'scan-cursor' | 'scan-counts' | 'auth-state' | 'auth-mode' | 'token-state';
+export type StateFile = 'scan-cursor' | 'scan-counts' | 'auth-state' | 'auth-mode' | 'token-state' | 'lost-keys';
 
 export interface LocalReplica {
   /** Returns null unless the node is a member of a cluster. */

@@ -56,6 +56,10 @@ export class CorruptionRepair {
     return this.#pending.size - this.#lost.size;
   }
 
+  has(key: ObjectKey): boolean {
+    return this.#pending.has(key);
+  }
+
   add(key: ObjectKey): void {
     if (this.#isStopped || this.#pending.has(key) || this.pendingCount >= this.#options.pendingMax) return;
     this.#schedule(key, this.#options.delayMinMs);

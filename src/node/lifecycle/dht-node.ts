@@ -228,6 +228,7 @@ export class DhtNode implements NodeService {
     this.#components.clockMonitor.start();
     scrub.start();
     systemRecords.start();
+    this.#components.lostKeys.start();
     const layout = store.layout();
     this.#commands.joinAtStartup(layout);
     if (layout !== null) repair.resume(layout);

@@ -13,7 +13,7 @@ import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import type { CapacityReply, CapacitySample } from '../../rpc/protocol/message.ts';
 import { BodySweeper } from '../../kv/bodies/body-sweeper.ts';
-import { SystemRecords } from '../../kv/repair/system/system-records.ts';
+import { SystemRecords, type SystemRecordsDeps } from '../../kv/repair/system/system-records.ts';
 import type { Coordinator } from '../../kv/replication/coordinator.ts';
 import { buildCapacityReply } from '../status/capacity.ts';
 import { CapacityHistory } from '../status/capacity-history.ts';
@@ -28,6 +28,8 @@ import { ConfigurationCheck } from './configuration-check.ts';
 import { LocalReporter } from './local-report.ts';
 import { buildCore, type NodeCore } from './node-core.ts';
 import type { NodeEvents } from './node-events.ts';
+import { LostKeys } from './lost-keys.ts';
+import { NodeReplica } from './node-replica.ts';
 import type { NodeCounters } from './node-counters.ts';
 import type { NodeDeps, NodeOptions } from './node-options.ts';
 import { createNodePeers, type NodePeers } from './node-peers.ts';
@@ -43,6 +45,7 @@ export interface NodeComponents
   readonly store: LocalStore;
   readonly diskMonitor: DiskMonitor;
   readonly scrub: Scrub;
+  readonly lostKeys: LostKeys;
   readonly systemRecords: SystemRecords;
   readonly coordinator: Coordinator;
   readonly caller: PeerCaller;
@@ -64,9 +67,12 @@ export async function assembleNode(
   const address = await resolveAddress(deps, requested);
   const names = { name: formatAddress(address), advertise: requested.advertise ?? formatAddress(address) };
   const meters = new PeerMeters(deps.meter);
-  const coreRef: { core?: NodeCore } = {};
+  const coreRef: { core?: NodeCore; systemRecords?: SystemRecords } = {};
 
-  const onCorrupt = (key: ObjectKey): void => coreRef.core?.repair.onCorruption(key);
+  const onCorrupt = (key: ObjectKey): void => {
+    coreRef.core?.repair.onCorruption(key);
+    coreRef.systemRecords?.onCorruption(key);
+  };
   const storage = await openStorage(deps, requested, address, { counters, events, meters, onCorrupt });
   const { store, diskMonitor, operations } = storage;
   const options = withKeyBits(requested, store.layout()?.keyBits ?? requested.ring.keyBits);
@@ -125,7 +131,11 @@ export async function assembleNode(
     options.tuning.bodySweeper,
   );
   const file = new SystemCopyFile({ disk: diskMonitor.disk, log: deps.log }, directory);
-  const systemRecords = new SystemRecords({ ...deps, caller, store, views: core.member.driver, file }, options.tuning);
+  const systemRecords = createSystemRecords({ ...deps, caller, store, file }, core, options);
+  coreRef.systemRecords = systemRecords;
+  const files = new NodeReplica({ store, getView: () => null, disk: diskMonitor.disk, directory });
+  const { lostItems, transfers } = core;
+  const lostKeys = new LostKeys({ ...deps, files, lostItems, corruptions: repair.corruptions, sleeper: transfers.sleeper });
   store.setAcceptListener((key, name) => {
     systemRecords.onAccepted(key, name);
     core.repair.corruptions.onAccepted(key);
@@ -145,7 +155,7 @@ export async function assembleNode(
       clock: deps.clock,
       store,
       onVerified: counters.onScrubbed,
-      onCorrupt: repair.onCorruption,
+      onCorrupt,
     },
     { ...options.tuning.scrub, directory },
   );
@@ -160,6 +170,7 @@ export async function assembleNode(
     diskMonitor,
     scrub,
     systemRecords,
+    lostKeys,
     caller,
     addressBook,
     discovery,
@@ -173,10 +184,24 @@ export async function assembleNode(
       // On a full volume, the components stopped below may be blocked on a log write.
       await store.abortSpaceWaits();
       await Promise.all([caller.stop(), peers.server.stop(), replication.close()]);
-      await Promise.all([scrub.stop(), history.close(), systemRecords.close()]);
+      await Promise.all([scrub.stop(), history.close(), systemRecords.close(), lostKeys.close()]);
       await closeStorage(storage);
     },
   };
+}
+
+function createSystemRecords(
+  deps: Omit<SystemRecordsDeps, 'views' | 'lostItems' | 'queueRepair' | 'onRepaired'> & Pick<NodeStorage, 'store'>,
+  { member, lostItems, repair, transfers }: NodeCore,
+  { tuning }: NodeOptions,
+): SystemRecords {
+  const onRepaired = (key: ObjectKey, name: string): void => {
+    transfers.lostBodies.refresh(key, name);
+    // Recovery must not replay the corrupt data.
+    deps.store.requestCheckpoint();
+  };
+  const views = member.driver;
+  return new SystemRecords({ ...deps, views, lostItems, queueRepair: repair.onCorruption, onRepaired }, tuning);
 }
 
 function createConfigurationCheck(

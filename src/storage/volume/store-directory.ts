@@ -10,6 +10,7 @@
  *   system-copy      non-voting copy of the system records (see system-copy-file.ts)
  *   auth-state       revoked root keys (see iam/identity/auth-requirement.ts)
  *   auth-mode        the cluster that the node has seen to be open (see iam/identity/auth-mode.ts)
+ *   lost-keys        the registers that were last known to be lost (see node/lifecycle/lost-keys.ts)
  *   token-state      the gateway tokens of release 0.3.0; read, but no longer written
  *   salvaged/        the files that `dht salvage` or a torn write has set aside; never deleted
  *   lock             held while a process uses the directory

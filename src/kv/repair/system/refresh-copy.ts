@@ -7,6 +7,7 @@
  */
 import { compareBallots, equalBallots, type Ballot } from '../../../common/domain/ballot.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { isLostRecord } from '../../../common/domain/lost-record.ts';
 import { SYSTEM_POSITION } from '../../../common/domain/partition.ts';
 import type { SliceDigest, SystemRecord } from '../../../common/encoding/system-record-encoding.ts';
 import { majoritySize } from '../../register/joint-quorum.ts';
@@ -80,12 +81,20 @@ async function mergeSlice(
 ): Promise<SystemRecord[]> {
   const newest = findNewestEntries(await Promise.all(holders.map((holder) => holder.listSlice(slice))));
   const ballots = new Map(newest.map(({ key, accepted }) => [key, accepted]));
-  const unchanged = previous.filter(({ key, accepted }) => {
+  const unchanged = previous.filter(({ key, accepted, record }) => {
     const ballot = ballots.get(key);
-    return ballot !== undefined && equalBallots(ballot, accepted);
+    return ballot !== undefined && equalBallots(ballot, accepted) && !isLostRecord(record);
   });
   const unchangedKeys = new Set(unchanged.map(({ key }) => key));
-  return [...unchanged, ...(await fetchNewestRecords(newest.filter(({ key }) => !unchangedKeys.has(key))))];
+  const fetched = await fetchNewestRecords(newest.filter(({ key }) => !unchangedKeys.has(key)));
+  return [...unchanged, ...fetched.map((record) => keepReadableValue(record, previous))];
+}
+
+/** The previous copy may be the last one that has the value of a lost record. */
+function keepReadableValue(fetched: SystemRecord, previous: readonly SystemRecord[]): SystemRecord {
+  const known = isLostRecord(fetched.record) ? previous.find(({ key }) => key === fetched.key) : undefined;
+  const isSame = known !== undefined && equalBallots(known.record.version, fetched.record.version);
+  return isSame ? { ...known, accepted: fetched.accepted } : fetched;
 }
 
 function listDifferingSlices(a: readonly SliceDigest[], b: readonly SliceDigest[]): number[] {

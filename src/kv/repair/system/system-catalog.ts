@@ -65,6 +65,14 @@ export class SystemCatalog {
     return digests;
   }
 
+  has(key: ObjectKey): boolean {
+    return this.#keysBySlice.get(getSlice(key))?.has(key) === true;
+  }
+
+  listKeys(): ObjectKey[] {
+    return [...this.#keysBySlice.values()].flatMap((keys) => [...keys]);
+  }
+
   listSlice(slice: number): SystemEntry[] {
     const keys = this.#keysBySlice.get(slice) ?? new Set();
     const entries: SystemEntry[] = [];

@@ -6,6 +6,7 @@
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { Epoch } from '../../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../../common/domain/instant.ts';
+import type { LostItems } from '../../../common/domain/lost-items.ts';
 import { SYSTEM_POSITION } from '../../../common/domain/partition.ts';
 import type { ObjectKey } from '../../../common/domain/ring-position.ts';
 import type { Rules } from '../../../common/domain/rules.ts';
@@ -19,8 +20,10 @@ import { needsSystemRestore } from '../../../cluster/layout/recovery.ts';
 import type { ClusterView, ViewSource } from '../../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets } from '../../../cluster/ring/placement.ts';
 import type { NodeStateStore, RegisterStore } from '../../../storage/register-store.ts';
+import type { ScrubTarget } from '../../../storage/scrub.ts';
 import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';
 import { refreshCopy } from './refresh-copy.ts';
+import { repairFromCopy } from './repair-from-copy.ts';
 import { SystemCatalog } from './system-catalog.ts';
 import { isAnySliceLost, salvageCopy } from './system-loss.ts';
 import { restoreSystemRecords } from './system-restore.ts';
@@ -32,9 +35,13 @@ export interface SystemRecordsDeps {
   readonly meter: Meter;
   readonly rules: Rules;
   readonly caller: PeerCaller;
-  readonly store: RegisterStore & NodeStateStore;
+  readonly store: RegisterStore & NodeStateStore & Pick<ScrubTarget, 'verify'>;
   readonly views: ViewSource;
   readonly file: SystemCopyFile;
+  readonly lostItems: LostItems;
+  /** Queues a repair from the other replicas, which also establishes a loss. */
+  readonly queueRepair: (key: ObjectKey) => void;
+  readonly onRepaired: (key: ObjectKey, name: string) => void;
 }
 
 export interface SystemCopyOptions {
@@ -59,6 +66,8 @@ export type SystemRecordService = Pick<SystemRecords, 'handle' | 'isRestorePendi
 const WARN_AFTER_MS = 30_000;
 /** How long a single node collects changes before it refreshes its copy, which is their only other one. */
 const SOLE_REFRESH_DELAY_MS = 100;
+/** Limits the verification at startup to 1,000 records per second. */
+const VERIFY_DELAY_MS = 1;
 
 export class SystemRecords {
   readonly #deps: SystemRecordsDeps;
@@ -66,6 +75,8 @@ export class SystemRecords {
   readonly #sleeper: Sleeper;
   readonly #catalog: SystemCatalog;
   readonly #source: SystemSource;
+  readonly #repairs = new Map<ObjectKey, Promise<void>>();
+  #verification: Promise<void> | null = null;
   #timer: Timer | null = null;
   #runningStep: Promise<void> | null = null;
   /** The end of the last operation that may replace the file. Never rejects. */
@@ -102,6 +113,12 @@ export class SystemRecords {
 
   start(): void {
     this.#schedule(0);
+    this.#verification = this.#verifyAll();
+  }
+
+  /** Must be called for every register that is found to be corrupt. */
+  onCorruption(key: ObjectKey): void {
+    if (this.#catalog.has(key)) void this.#verify(key);
   }
 
   /** Called once a newer layout is durable and in effect. */
@@ -160,8 +177,43 @@ export class SystemRecords {
   /** Stops, and waits until the file is no longer being written. */
   async close(): Promise<void> {
     this.stop();
-    await this.#runningStep;
+    await Promise.all([this.#runningStep, this.#verification, ...this.#repairs.values()]);
     await this.#lastWrite;
+  }
+
+  /** Every request depends on these records, so their damage must not wait for the scrub. */
+  async #verifyAll(): Promise<void> {
+    await this.#catalog.whenLoaded();
+    for (const key of this.#catalog.listKeys()) {
+      if (this.#sleeper.isStopped) return;
+      await this.#verify(key);
+      await this.#sleeper.wait(VERIFY_DELAY_MS);
+    }
+  }
+
+  #verify(key: ObjectKey): Promise<void> {
+    const running = this.#repairs.get(key) ?? this.#repairIfCorrupt(key).finally(() => this.#repairs.delete(key));
+    this.#repairs.set(key, running);
+    return running;
+  }
+
+  /** Never rejects. */
+  async #repairIfCorrupt(key: ObjectKey): Promise<void> {
+    const { store, file, log, queueRepair, onRepaired } = this.#deps;
+    const clusterId = store.layout()?.clusterId;
+    if (clusterId === undefined || this.#sleeper.isStopped) return;
+    try {
+      // The second round finds a corrupt body behind a corrupt record.
+      for (let round = 0; round < 2; round++) {
+        if ((await store.verify(key, () => Promise.resolve())).isIntact) return;
+        const name = await repairFromCopy(store, file, clusterId, key);
+        if (name === null) return queueRepair(key);
+        log.info('Repaired a system record from the local copy', { key });
+        onRepaired(key, name);
+      }
+    } catch (error) {
+      log.warn('Failed to repair a system record from the local copy', { key, detail: String(error) });
+    }
   }
 
   #serializeWrite<T>(write: () => Promise<T>): Promise<T> {

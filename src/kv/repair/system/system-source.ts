@@ -6,6 +6,8 @@ import type { Ballot } from '../../../common/domain/ballot.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { Layout } from '../../../common/domain/layout.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../../common/domain/limits.ts';
+import type { LostItems } from '../../../common/domain/lost-items.ts';
+import { toLostRecord } from '../../../common/domain/lost-record.ts';
 import type { ObjectKey } from '../../../common/domain/ring-position.ts';
 import type { Rules } from '../../../common/domain/rules.ts';
 import {
@@ -19,7 +21,8 @@ import { COUNT_BYTES, measure } from '../../../rpc/protocol/message-fields.ts';
 import type { PeerReply, RequestOf } from '../../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../../cluster/ring/cluster-view.ts';
 import { getSystemRange } from '../../../cluster/ring/system-range.ts';
-import type { RegisterStore } from '../../../storage/register-store.ts';
+import { describeCorruptRecord } from '../../../storage/corrupt-copy.ts';
+import { isBodyStored, type LoadedRecord, type RegisterStore, type RegisterSummary } from '../../../storage/register-store.ts';
 import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';
 import { checkEpochMismatch } from '../epoch-mismatch.ts';
 import type { SystemCatalog } from './system-catalog.ts';
@@ -32,6 +35,7 @@ export interface SystemSourceDeps {
   readonly rules: Rules;
   readonly catalog: SystemCatalog;
   readonly file: SystemCopyFile;
+  readonly lostItems: LostItems;
   readonly isRestorePending: () => boolean;
 }
 
@@ -111,13 +115,26 @@ export class SystemSource {
   async #readRegister(key: ObjectKey): Promise<SystemRecord | null> {
     const { store } = this.#deps;
     const summary = store.getSummary(key);
-    const loaded = summary === null || summary.kind === 'none' ? null : await store.load(key, summary);
+    const loaded = summary === null || summary.kind === 'none' ? null : await this.#load(key, summary);
     if (summary === null || loaded === null) return null;
     const result = { key, accepted: summary.accepted, ...loaded, body: NO_BYTES };
     if (loaded.record.kind === 'tombstone' || loaded.record.body.size === 0) return result;
     const { bodyId, size, where } = loaded.record.body;
     const stored = where === 'inline' ? await store.readBody(key, bodyId, 0, size) : null;
     return stored === null ? null : { ...result, body: stored.bytes };
+  }
+
+  /** A lost record is copied as a placeholder. Failing would block every refresh, and omitting it would delete it. */
+  async #load(key: ObjectKey, summary: RegisterSummary): Promise<LoadedRecord | null> {
+    const { store, lostItems } = this.#deps;
+    const lost = lostItems.get(key);
+    if (lost === null) return await store.load(key, summary);
+    // The registry lags behind a repair or an overwrite.
+    const loaded = await store.load(key, summary).catch(() => null);
+    if (loaded !== null && (loaded.record.kind !== 'object' || isBodyStored(store, key, loaded.record.body)))
+      return loaded;
+    const record = await describeCorruptRecord(store, key, summary);
+    return { name: lost.name, record: record.kind === 'object' ? toLostRecord(record) : record };
   }
 
   #getWatermark({ keyBits }: Layout): Ballot {
