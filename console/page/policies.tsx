@@ -2,6 +2,7 @@
 import type { ComponentChildren, JSX } from 'preact';
 import { useContext, useState } from 'preact/hooks';
 import type { GroupDetailsJson, GroupJson, PolicyJson } from '../../src/common/domain/api-types.ts';
+import { formatLostRecords } from '../../src/common/domain/lost-item-text.ts';
 import {
   DeleteGroup,
   DeletePolicy,
@@ -52,7 +53,7 @@ export function Groups(): JSX.Element {
     <Section
       title="Groups"
       noun="group"
-      error={pages.error}
+      error={pages.error || formatLostRecords(pages.value ?? [])}
       rows={(pages.value ?? [])
         .flatMap(({ groups }) => groups)
         .map((group) => ({ ...group, summary: summarize(group) }))}
@@ -107,7 +108,7 @@ export function Policies(): JSX.Element {
     <Section
       title="Policies"
       noun="policy"
-      error={pages.error}
+      error={pages.error || formatLostRecords(pages.value ?? [])}
       rows={policies.map((policy) => ({ ...policy, summary: policy.isBuiltIn ? 'built-in' : '' }))}
       onCreate={() => setEdited(NEW_POLICY)}
       onOpen={(targetPolicy) => api.call(GetPolicy, { targetPolicy }).then(setEdited)}

@@ -2,6 +2,7 @@
 import type { JSX } from 'preact';
 import { useContext, useState } from 'preact/hooks';
 import type { GrantJson as Grant, KeyJson as Key, UserJson as User } from '../../src/common/domain/api-types.ts';
+import { formatLostRecords } from '../../src/common/domain/lost-item-text.ts';
 import {
   CreateAccessKey,
   DeleteAccessKey,
@@ -100,7 +101,7 @@ export function Users({ isAuthDisabled }: { readonly isAuthDisabled: boolean }):
         </p>
       )}
       <DeclarationStatus />
-      <ErrorMessage text={users.error || keys.error} />
+      <ErrorMessage text={users.error || keys.error || formatLostRecords([users.value ?? {}])} />
       {users.value?.users.length === 0 && cursors.length === 0 && (
         <p class="empty">No users. Create a user to issue access keys.</p>
       )}

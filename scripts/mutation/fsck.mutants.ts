@@ -15,6 +15,18 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/integration/admin-effects.test.ts'],
     [['the status names lost objects to anyone', ' && maySeeObjectNames(context)', '']],
   ),
+  ...createMutants(
+    'src/maintenance/fsck/discard-system-record.ts',
+    ['test/unit/maintenance/fsck/lost-system-records.test.ts'],
+    [
+      ['a rebuilt bucket has no Deny', "Effect: 'Deny'", "Effect: 'Allow'"],
+      ['a rebuilt bucket is unversioned', "versioning: 'enabled'", "versioning: 'off'"],
+      ['a rebuilt bucket loses its objects', 'newestId || toSeq', 'toSeq'],
+    ],
+  ),
+  ...createMutants('src/maintenance/fsck/discard-rows.ts', LOST_TESTS, [
+    ['a discard deletes a part that a version uses', 'upload.id)) !== 0', 'upload.id)) === null'],
+  ]),
   ...createMutants('src/maintenance/fsck/discard.ts', LOST_TESTS, [
     ['a discard bypasses GOVERNANCE retention', "guard, 'lost')", "guard, 'governance')"],
     ['a discard ignores a pending lock', "change?.kind === 'protect' &&", 'false &&'],
@@ -26,7 +38,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     ['a discard ignores nodes of release 0.3.0', "outdated !== ''", 'false'],
     ['a dry run discards a version', 'isDryRun ? null : change', 'change'],
-    ['a dry run discards a record', 'if (this.#request.isDryRun) return;', ''],
+    ['a dry run discards a record', 'if (!this.#request.isDryRun) await replaceLost', 'await replaceLost'],
     ['discarding a head drops the older versions', 'if (prev === null) return { kind', 'return { kind'],
   ]),
   ...createMutants('src/maintenance/fsck/lost-version.ts', LOST_TESTS, [

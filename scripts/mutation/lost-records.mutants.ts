@@ -54,7 +54,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a stale ACL applies behind a lost head', 'withProtection(version, { acl: null })', 'version'],
   ]),
   ...createMutants('src/model/objects/authorizer.ts', MODEL, [
-    ['the keys of a lost bucket are listable', 'onLost: (name) => hidden.add(`${name}/`)', 'onLost: String'],
+    ['the keys of a lost bucket are listable', 'hidden.add(`${name}/`);', ''],
   ]),
   ...createMutants('src/model/buckets/buckets.ts', MODEL, [
     [

@@ -2,6 +2,7 @@
 import pMap from 'p-map';
 import type { z } from 'zod';
 import { DhtError } from '../common/domain/error-catalog.ts';
+import { ignoreLost } from '../common/domain/lost-record.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from './document-cache.ts';
 import type { Document, DocumentCondition, DocumentPage, Documents, NamePage } from './documents.ts';
@@ -201,7 +202,8 @@ export class Collection<T extends NamedRecord> {
     const references = new Map<string, string[]>();
     for (const { prefix, label, getNames } of this.#definition.references?.from ?? []) {
       const read = async (referrer: string): Promise<readonly [string, ReadonlySet<string>]> => {
-        const document = await documents.read(prefix + referrer);
+        // If a lost referrer returns, a policy or group that it misses denies everything.
+        const document = await documents.read(prefix + referrer).catch(ignoreLost);
         return [label ? `${label} ${referrer}` : referrer, new Set(document && getNames(document.value as object))];
       };
       const referrers = await pMap(await documents.listNames(prefix), read, { concurrency: READ_CONCURRENCY });

@@ -6,7 +6,7 @@ import pMap, { pMapSkip } from 'p-map';
 import { equalBallots, type Ballot } from '../common/domain/ballot.ts';
 import { DhtError } from '../common/domain/error-catalog.ts';
 import { MAX_INLINE_BODY_BYTES, MAX_LIST_PAGE_SIZE } from '../common/domain/limits.ts';
-import { ignoreLost } from '../common/domain/lost-record.ts';
+import { isDataLost } from '../common/domain/lost-record.ts';
 import {
   KEEP,
   type RegisterChange,
@@ -41,7 +41,7 @@ export interface DocumentWriteOptions {
 
 /** Selects the first `limit` names that follow `after`. By default, all names are selected. */
 export interface NamePage {
-  /** `readPage` omits lost documents instead of failing. Only for display: a decision must not ignore them. */
+  /** `readPage` names lost documents instead of failing. Only for display: a decision must not ignore them. */
   readonly skipsLost?: boolean;
   readonly after?: string | null | undefined;
   readonly limit?: number | undefined;
@@ -49,6 +49,8 @@ export interface NamePage {
 
 export interface DocumentPage<T> {
   readonly items: readonly T[];
+  /** The names of the lost documents. Absent if there are none. */
+  readonly lost?: readonly string[];
   /** The `after` of the next page, or null if there is none. */
   readonly next: string | null;
 }
@@ -82,6 +84,8 @@ export class Documents {
   async read(name: string): Promise<Document | null> {
     const found = await this.#registers.get({ name, consistency: 'linearizable', wantBody: true });
     if (found.kind === 'absent') return null;
+    if (found.kind === 'unavailable' && found.code === 'DHT_ERR_DATA_LOST')
+      throw new DhtError(found.code, 'a system record that the request needs is lost; "dht lost" names it');
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     const body = found.body ?? Buffer.alloc(0);
     const value = JSON.parse(body.toString('utf8')) as unknown;
@@ -159,18 +163,32 @@ export class Documents {
   /** Reads and parses the documents whose names start with `prefix`, in name order. */
   async readPage<T>(prefix: string, page: NamePage, parse: (document: Document) => T): Promise<DocumentPage<T>> {
     const names = await this.listNames(prefix, page);
+    const lostNames = new Set<string>();
     const items = await this.readAll(
       names.map((name) => prefix + name),
       parse,
-      page.skipsLost,
+      page.skipsLost === true ? (name) => lostNames.add(name) : undefined,
     );
-    return { items, next: names.length === page.limit ? (names.at(-1) ?? null) : null };
+    const lost = names.filter((name) => lostNames.has(prefix + name));
+    return {
+      items,
+      ...(lost.length > 0 && { lost }),
+      next: names.length === page.limit ? (names.at(-1) ?? null) : null,
+    };
   }
 
-  /** Reads and parses documents with bounded concurrency. Skips those that do not exist. */
-  readAll<T>(names: readonly string[], parse: (document: Document) => T, skipsLost = false): Promise<T[]> {
+  /** Reads and parses documents with bounded concurrency. Skips missing ones and, with `onLost`, lost ones. */
+  readAll<T>(
+    names: readonly string[],
+    parse: (document: Document) => T,
+    onLost?: (name: string) => void,
+  ): Promise<T[]> {
     const read = async (name: string): Promise<T | typeof pMapSkip> => {
-      const document = await (skipsLost ? this.read(name).catch(ignoreLost) : this.read(name));
+      const document = await this.read(name).catch((error: unknown) => {
+        if (onLost === undefined || !isDataLost(error)) throw error;
+        onLost(name);
+        return null;
+      });
       return document === null ? pMapSkip : parse(document);
     };
     return pMap(names, read, { concurrency: READ_CONCURRENCY });

@@ -110,7 +110,7 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
   {
     port: 'admin',
     allowed: DIRECT_ADMINS,
-    routes: ['POST /v1/fsck/results', 'PUT /v1/lost/adopt', 'POST /v1/lost/discard'],
+    routes: ['POST /v1/fsck/results', 'PUT /v1/lost/adopt', 'POST /v1/lost/discard', 'POST /v1/lost/discard-record'],
   },
   // The operator token has no user to whom the session could belong.
   { port: 'admin', allowed: ['admin'], routes: ['POST /v1/sign-in-link'] },

@@ -52,6 +52,7 @@ test.each([
   { line: 'PUT admin/v1/lost/adopt?name=vault/a', action: 'PutObject', body: {}, isScoped: true },
   { line: 'POST admin/v1/lost/discard?name=vault/a', action: 'DeleteObject', body: {}, isScoped: true },
   { line: 'POST admin/v1/lost/discard?name=vault/a', action: 'DeleteObjectVersion', body: {}, isScoped: true },
+  { line: 'POST admin/v1/lost/discard-record?record=bucket/vault', action: 'PutBucketPolicy', body: {} },
   { line: 'GET admin/v1/node?files=true', action: 'ListBucket' },
   { line: 'GET admin/v1/activity/replication', action: 'GetReplicationConfiguration' },
   { line: 'PUT gateway/v1/buckets/vault/owner', action: 'PutBucketPolicy', body: { user: 'no' }, isScoped: true },

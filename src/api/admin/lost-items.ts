@@ -2,11 +2,17 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_OBJECT_BYTES } from '../../common/domain/limits.ts';
 import { formatLostItem } from '../../common/domain/lost-item-text.ts';
-import { AdoptLostObject, DiscardLostObject, ListLostItems } from '../../common/operations/cluster.ts';
+import {
+  AdoptLostObject,
+  DiscardLostObject,
+  DiscardLostRecord,
+  ListLostItems,
+} from '../../common/operations/cluster.ts';
 import type { ValidInput } from '../../common/operations/operation.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { adoptCopy, createCheckedCopies } from '../../maintenance/fsck/adopt.ts';
+import { discardSystemRecord } from '../../maintenance/fsck/discard-system-record.ts';
 import { discardLost } from '../../maintenance/fsck/discard.ts';
 import { describeLostItems } from '../../maintenance/fsck/lost-names.ts';
 import type { LostVersionRequest } from '../../maintenance/fsck/lost-version.ts';
@@ -61,21 +67,32 @@ export function implementLostItems(services: LostItemServices): Implementation[]
       context.audit?.set({ versionId: result.versionId });
       return result;
     }),
+    implement(DiscardLostRecord, async ({ record, dryRun }, { audit }) => {
+      audit?.set({ key: record });
+      rejectInMaintenance(services);
+      const result = await discardSystemRecord({ registers: node().objects, clock }, record, dryRun);
+      audit?.set({ change: result.action });
+      return result;
+    }),
   ];
+}
+
+/** Records that await reconciliation after a restore would count as lost. */
+function rejectInMaintenance({ maintenanceReason }: LostItemServices): void {
+  const reason = maintenanceReason();
+  if (reason !== null) throw new DhtError('DHT_ERR_NOT_READY', reason);
 }
 
 /** Audits and validates what the request addresses. */
 function beginRequest(
-  { maintenanceReason }: LostItemServices,
+  services: LostItemServices,
   { name, versionId, assumeLost, dryRun }: ValidInput<typeof DiscardLostObject>,
   { audit }: RequestContext,
 ): LostVersionRequest {
   audit?.set({ ...(splitName(name) ?? { key: name }), versionId, ...(assumeLost && { change: 'assume-lost' }) });
   // The dispatcher rejects NUL, with which all reserved names start.
   if (name === '') throw new DhtError('DHT_ERR_REQUEST_INVALID', 'name: Expected BUCKET/KEY.');
-  // Records that await reconciliation after a restore would count as lost.
-  const reason = maintenanceReason();
-  if (reason !== null) throw new DhtError('DHT_ERR_NOT_READY', reason);
+  rejectInMaintenance(services);
   return { name, versionId: versionId ?? null, assumesLost: assumeLost, isDryRun: dryRun };
 }
 

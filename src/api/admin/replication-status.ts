@@ -61,7 +61,7 @@ async function readSnapshot({ documents, buckets }: ObjectModel): Promise<Snapsh
       if (buckets.isReplicationHeld(bucket)) held.push(bucket.name);
       else if (isReplicated(bucket) && hasEnabledRule(bucket.replication)) active.push(bucket.name);
     },
-    { onLost: () => undefined },
+    { onLost: () => null },
   );
   const describe = async (bucket: string): Promise<Copy> => {
     const { last = null, gaps } = (await readVerification(documents, bucket).catch(ignoreLost)) ?? {};

@@ -12,6 +12,7 @@ import type { ReplicationConfig } from '../../model/buckets/replication-rules.ts
 import type { UsageLookup } from '../../model/buckets/usage.ts';
 import type { Identities } from '../../iam/identity/identities.ts';
 import type { AccessQuery } from '../../model/objects/authorizer.ts';
+import { isBuiltIn } from '../../model/records/records.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { implement, type Implementation } from '../http/dispatcher.ts';
 import { checkEffects, checkRuleEffects, describeCaller } from '../http/gate.ts';
@@ -42,6 +43,14 @@ const BUCKET_ACTIONS: readonly Action[] = [
   's3:PutBucketQuota',
   's3:DeleteBucket',
 ];
+const LOST_BUCKET = {
+  created: new Date(0).toISOString(),
+  owner: null,
+  may: [],
+  folders: [''],
+  used: null,
+  isLost: true,
+};
 
 export function implementBucketOperations({ store, identities, replication }: BucketServices): Implementation[] {
   return [
@@ -122,6 +131,7 @@ async function listBuckets(store: ObjectModel, context: RequestContext): Promise
   let allUsage: Promise<UsageLookup> | undefined;
   let resultLength = 0;
   const summarize = async (bucket: Bucket): Promise<BucketSummaryJson> => {
+    if (isBuiltIn(bucket)) return { ...LOST_BUCKET, name: bucket.name };
     const caller = { principal, conditionValues, sharedBudget: { steps: MAX_POLICY_STEPS_PER_BUCKET } };
     const findUsage = store.authorizer.mayReadUsage(caller, bucket)
       ? await (allUsage ??= store.jobs.getAllUsage())

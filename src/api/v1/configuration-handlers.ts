@@ -85,8 +85,8 @@ function implementTargets(replication: BucketReplication): Implementation[] {
 function implementKmsKeys(keys: KmsKeys): Implementation[] {
   return [
     implement(operations.ListKmsKeys, async ({ cursor, limit }) => {
-      const { items, next } = await keys.list({ after: cursor, limit, skipsLost: true });
-      return { keys: items.map(toKmsKeyJson), cursor: next };
+      const { items, next, ...lost } = await keys.list({ after: cursor, limit, skipsLost: true });
+      return { keys: items.map(toKmsKeyJson), ...lost, cursor: next };
     }),
     implement(operations.CreateKmsKey, ({ targetKmsKey }) => keys.create(targetKmsKey).then(toKmsKeyJson)),
     implement(operations.RotateKmsKey, ({ targetKmsKey }) => keys.rotate(targetKmsKey).then(toKmsKeyJson)),

@@ -34,8 +34,8 @@ export function implementIdentityOperations({ identities, federation }: Identity
 function implementUsers(identities: Identities, providers: Providers): Implementation[] {
   return [
     implement(operations.ListUsers, async ({ cursor, limit }) => {
-      const { items, next } = await identities.listUsers({ after: cursor, limit, skipsLost: true });
-      return { users: items.map(toUserJson), cursor: next };
+      const { items, next, ...lost } = await identities.listUsers({ after: cursor, limit, skipsLost: true });
+      return { users: items.map(toUserJson), ...lost, cursor: next };
     }),
     implement(operations.GetUser, async ({ targetUser: name }) => {
       const user = await identities.readUser(name);
@@ -73,8 +73,8 @@ function implementKeys(identities: Identities): Implementation[] {
   return [
     implement(operations.ListAccessKeys, async ({ user, cursor, limit }) => {
       if (user !== undefined) return { keys: (await identities.listUserKeys(user)).map(toKeyJson), cursor: null };
-      const { items, next } = await identities.listKeys({ after: cursor, limit, skipsLost: true });
-      return { keys: items.map(toKeyJson), cursor: next };
+      const { items, next, ...lost } = await identities.listKeys({ after: cursor, limit, skipsLost: true });
+      return { keys: items.map(toKeyJson), ...lost, cursor: next };
     }),
     implement(operations.CreateAccessKey, async ({ targetUser: user, body }, context) => {
       const { accessKey, secretKey = '', expires, ...attributes } = body;
@@ -100,12 +100,12 @@ function implementKeys(identities: Identities): Implementation[] {
 function implementPolicies({ policies }: Identities): Implementation[] {
   return [
     implement(operations.ListPolicies, async ({ cursor = '', limit }) => {
-      const { items, next } = await policies.list({ after: cursor || null, limit, skipsLost: true });
+      const { items, next, ...lost } = await policies.list({ after: cursor || null, limit, skipsLost: true });
       const builtIn = BUILT_IN_POLICIES.filter(({ name }) => name > cursor && (next === null || name < next));
       const all = [...items, ...builtIn].sort((a, b) => (a.name < b.name ? -1 : 1));
       const page = all.slice(0, limit);
       const summaries = page.map(toPolicyJson).map(({ document: _document, ...summary }) => summary);
-      return { policies: summaries, cursor: page.length < all.length ? (page.at(-1)?.name ?? null) : next };
+      return { policies: summaries, ...lost, cursor: page.length < all.length ? (page.at(-1)?.name ?? null) : next };
     }),
     implement(operations.GetPolicy, async ({ targetPolicy: name }) => {
       const policy = await policies.read(name);
@@ -127,8 +127,8 @@ function implementPolicies({ policies }: Identities): Implementation[] {
 function implementGroups({ groups }: Identities): Implementation[] {
   return [
     implement(operations.ListGroups, async ({ cursor, limit }) => {
-      const { items, next } = await groups.list({ after: cursor, limit, skipsLost: true });
-      return { groups: items.map(toGroupJson), cursor: next };
+      const { items, next, ...lost } = await groups.list({ after: cursor, limit, skipsLost: true });
+      return { groups: items.map(toGroupJson), ...lost, cursor: next };
     }),
     implement(operations.GetGroup, async ({ targetGroup: name }) => {
       const group = await groups.read(name);

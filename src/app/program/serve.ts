@@ -5,6 +5,7 @@ import type { NodeSettings } from '../config/settings.ts';
 import { getBindInterfaces } from '../config/parse-settings.ts';
 import { formatAddress, isLoopback } from '../../common/domain/node-address.ts';
 import { assertNever } from '../../common/domain/assert.ts';
+import { ignoreLost } from '../../common/domain/lost-record.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { ALL_RULES } from '../../common/domain/rules.ts';
@@ -229,7 +230,8 @@ export function startBackgroundWork(
     // The root key is shared with other nodes in encrypted form, and decrypting it requires the cluster secret.
     await authRequirement.enable(hasSecret ? identities : null);
     for (const name of buckets)
-      if ((await store.buckets.find(name)) === null) await store.buckets.create(name, { owner: 'root' }, true);
+      if ((await store.buckets.find(name).catch((error: unknown) => ignoreLost(error) ?? 'lost')) === null)
+        await store.buckets.create(name, { owner: 'root' }, true);
     if (declarationFile !== null) services.declarations.watch(declarationFile, createFileReader(scope.clock));
   };
   const provisionWhenReady = async (): Promise<void> => {

@@ -20,6 +20,7 @@ import { fetchBucketNames } from './bucket-command.ts';
 import type { CommandContext } from './command-context.ts';
 import { resolveGatewayCredentials } from './connection-settings.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
+import { printLostRecords } from './lost-commands.ts';
 import { NodeClient } from './node-client.ts';
 import { collectValues } from './option-parsers.ts';
 import { printNotice, printResult } from './output.ts';
@@ -126,6 +127,7 @@ export function registerKeyCommands(program: Command, context: CommandContext): 
 
 async function listUsers(context: CommandContext): Promise<void> {
   const pages = await new NodeClient(context).listPages(ListUsers, MAX_LIST_PAGE_SIZE);
+  printLostRecords(context, pages);
   const users = pages.flatMap((page) => page.users);
   const lines = users.map(
     ({ name, grants, mayCreateBuckets, roles, policies, groups, isDisabled, webIdentities = [] }) => {
@@ -232,6 +234,7 @@ async function listKeys(context: CommandContext, owner: string | undefined): Pro
     owner === undefined
       ? await client.listPages(ListAccessKeys, MAX_LIST_PAGE_SIZE)
       : [await client.call(ListAccessKeys, { user: owner })];
+  printLostRecords(context, pages);
   const keys = pages.flatMap((page) => page.keys);
   const lines = keys.map(({ accessKey, user, expires, lastUsed, isDisabled, policy, name }) => {
     const usage = lastUsed === null ? 'never used' : `last used ${lastUsed}`;

@@ -65,8 +65,11 @@ async function listBuckets(context: CommandContext): Promise<void> {
   const width = buckets.reduce((max, { name }) => Math.max(max, name.length), 0);
   printResult(
     context,
-    buckets.map(({ name, created, used }) => ({ name, created, used })),
-    buckets.map(({ name, used }) => (used === null ? name : `${name.padEnd(width)}  ${formatUsage(used)}`)),
+    buckets.map(({ name, created, used, isLost }) => ({ name, created, used, isLost })),
+    buckets.map(({ name, used, isLost }) => {
+      const note = isLost === true ? 'record lost; see "dht lost"' : used && formatUsage(used);
+      return note === null ? name : `${name.padEnd(width)}  ${note}`;
+    }),
   );
 }
 

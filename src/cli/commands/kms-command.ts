@@ -10,6 +10,7 @@ import {
   RotateKmsKey,
 } from '../../common/operations/configuration.ts';
 import type { CommandContext } from './command-context.ts';
+import { printLostRecords } from './lost-commands.ts';
 import { NodeClient } from './node-client.ts';
 import { printResult } from './output.ts';
 
@@ -40,6 +41,7 @@ export function registerKmsCommands(program: Command, context: CommandContext): 
 
 async function listKeys(context: CommandContext): Promise<void> {
   const pages = await new NodeClient(context).listPages(ListKmsKeys, MAX_LIST_PAGE_SIZE);
+  printLostRecords(context, pages);
   const keys = pages.flatMap((page) => page.keys).toSorted((a, b) => (a.name < b.name ? -1 : 1));
   printResult(context, keys, keys.map(formatKey));
 }

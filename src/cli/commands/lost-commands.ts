@@ -1,8 +1,13 @@
 /** `dht lost`: list, adopt and discard the items that have no intact copy. */
 import type { Command } from 'commander';
 import type { DiscardJson } from '../../common/domain/api-types.ts';
-import { formatLostItem } from '../../common/domain/lost-item-text.ts';
-import { AdoptLostObject, DiscardLostObject, ListLostItems } from '../../common/operations/cluster.ts';
+import { formatLostItem, formatLostRecords } from '../../common/domain/lost-item-text.ts';
+import {
+  AdoptLostObject,
+  DiscardLostObject,
+  DiscardLostRecord,
+  ListLostItems,
+} from '../../common/operations/cluster.ts';
 import type { Output } from '../../common/operations/operation.ts';
 import type { OpenFile } from '../../common/ports/local-files.ts';
 import type { CommandContext } from './command-context.ts';
@@ -30,6 +35,20 @@ export function registerLostCommands(program: Command, context: CommandContext):
       const result = await new NodeClient(context).call(DiscardLostObject, { name, ...flags });
       printResult(context, result, formatDiscard(result));
     });
+  lost
+    .command('discard-record <name>')
+    .description('replace a lost system record with a safe default, or delete it; a bucket keeps its objects')
+    .option('--dry-run', 'show the result, but change nothing')
+    .action(async (record: string, flags: Pick<VersionFlags, 'dryRun'>) => {
+      const result = await new NodeClient(context).call(DiscardLostRecord, { record, ...flags });
+      const summary = `The system record ${record} ${result.isDryRun ? 'would be' : 'was'} ${result.action}.`;
+      printResult(context, result, [summary, result.effect]);
+    });
+}
+
+export function printLostRecords({ deps }: CommandContext, pages: readonly object[]): void {
+  const text = formatLostRecords(pages);
+  if (text !== '') printNotice(deps.terminal, text);
 }
 
 function addVersionOptions(command: Command): Command {
@@ -59,6 +78,8 @@ function formatDiscard({ name, versionId, discarded, current, isLockUnknown, isD
     version,
     duplicate: `a lost internal duplicate of ${version}, which itself is intact`,
     events: `the lost undelivered events of ${name}`,
+    upload: `the damaged multipart uploads of ${name} that no version uses`,
+    alias: `the lost index of the imported version IDs of ${name}, in favor of a rebuilt one`,
   };
   const verb = isDryRun ? 'would' : 'will now';
   const effects = {
@@ -82,12 +103,14 @@ async function listItems(context: CommandContext): Promise<void> {
   const results = new ResultWriter(terminal, context.flags.json, true);
   const missingNodes = new Set<string>();
   let count = 0;
+  let hasSystemRecords = false;
   try {
     for (let cursor: string | null = ''; cursor !== null;) {
       const page: Output<typeof ListLostItems> = await client.call(ListLostItems, { cursor: cursor || undefined });
       for (const item of page.items) results.write(item, `${item.since}  ${formatLostItem(item)}`);
       for (const name of page.missingNodes) missingNodes.add(name);
       count += page.items.length;
+      hasSystemRecords ||= page.items.some(({ kind }) => kind === 'system');
       ({ cursor } = page);
     }
   } finally {
@@ -95,5 +118,6 @@ async function listItems(context: CommandContext): Promise<void> {
   }
   if (missingNodes.size > 0)
     printNotice(terminal, `the list may be incomplete: no report from ${[...missingNodes].join(', ')}`);
+  if (hasSystemRecords) printNotice(terminal, 'resolve a system record with "dht lost discard-record NAME"');
   if (count === 0) printNotice(terminal, 'no item is known to be lost; "dht fsck --deep" checks every byte');
 }

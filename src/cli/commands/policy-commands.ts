@@ -19,6 +19,7 @@ import {
 import type { Input, Operation } from '../../common/operations/operation.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage } from './exit-code.ts';
+import { printLostRecords } from './lost-commands.ts';
 import { NodeClient } from './node-client.ts';
 import { collectValues } from './option-parsers.ts';
 import { formatTable, printResult } from './output.ts';
@@ -129,6 +130,7 @@ export async function change<O extends Operation>(
 
 async function listPolicies(context: CommandContext): Promise<void> {
   const pages = await new NodeClient(context).listPages(ListPolicies, MAX_LIST_PAGE_SIZE);
+  printLostRecords(context, pages);
   const policies = pages.flatMap((page) => page.policies);
   const rows = policies.map(({ name, isBuiltIn, managedBy }) => [
     name,
@@ -178,6 +180,7 @@ function requireListed(names: readonly string[], listed: readonly string[], labe
 
 async function listGroups(context: CommandContext): Promise<void> {
   const pages = await new NodeClient(context).listPages(ListGroups, MAX_LIST_PAGE_SIZE);
+  printLostRecords(context, pages);
   const groups = pages.flatMap((page) => page.groups);
   const rows = groups.map(({ name, policies, isDisabled }) => [
     name,

@@ -60,7 +60,11 @@ export const userSchema = z.object({
 });
 export type UserJson = InferJson<typeof userSchema>;
 
-export const userListSchema = z.object({ users: z.array(userSchema), cursor: nextCursor });
+const lostNames = strings
+  .optional()
+  .describe('The names in this page whose records are lost. Absent if there are none.');
+
+export const userListSchema = z.object({ users: z.array(userSchema), lost: lostNames, cursor: nextCursor });
 
 export const policySchema = z.object({
   name: string,
@@ -73,6 +77,7 @@ export type PolicyJson = InferJson<typeof policySchema>;
 
 export const policyListSchema = z.object({
   policies: z.array(policySchema.omit({ document: true, version: true })),
+  lost: lostNames,
   cursor: nextCursor,
 });
 export type PolicyListJson = InferJson<typeof policyListSchema>;
@@ -83,7 +88,7 @@ export type GroupJson = InferJson<typeof groupSchema>;
 export const groupDetailsSchema = groupSchema.extend({ members: strings });
 export type GroupDetailsJson = InferJson<typeof groupDetailsSchema>;
 
-export const groupListSchema = z.object({ groups: z.array(groupSchema), cursor: nextCursor });
+export const groupListSchema = z.object({ groups: z.array(groupSchema), lost: lostNames, cursor: nextCursor });
 
 export const keySchema = z.object({
   accessKey: string,
@@ -98,7 +103,7 @@ export const keySchema = z.object({
 });
 export type KeyJson = InferJson<typeof keySchema>;
 
-export const keyListSchema = z.object({ keys: z.array(keySchema), cursor: nextCursor });
+export const keyListSchema = z.object({ keys: z.array(keySchema), lost: lostNames, cursor: nextCursor });
 
 export const newKeySchema = z.object({ user: string, accessKey: string, secretKey: string });
 export type NewKeyJson = InferJson<typeof newKeySchema>;
@@ -112,7 +117,7 @@ export const kmsKeySchema = z.object({
 });
 export type KmsKeyJson = InferJson<typeof kmsKeySchema>;
 
-export const kmsKeyListSchema = z.object({ keys: z.array(kmsKeySchema), cursor: nextCursor });
+export const kmsKeyListSchema = z.object({ keys: z.array(kmsKeySchema), lost: lostNames, cursor: nextCursor });
 
 export const targetSchema = z.object({ name: string, endpoint: string, region: string, accessKey: string });
 export type TargetJson = InferJson<typeof targetSchema>;
@@ -275,6 +280,7 @@ export const bucketSummarySchema = z.object({
   used: usageSchema
     .nullable()
     .describe('Null until the first count, or if the caller may neither list the whole bucket nor read its quota.'),
+  isLost: boolean.optional().describe("The bucket's record is lost, so only its name is known."),
 });
 export type BucketSummaryJson = InferJson<typeof bucketSummarySchema>;
 
@@ -489,7 +495,9 @@ export const ringSchema = z.object({
   safety: string,
   lostItems: int
     .optional()
-    .describe('Items without an intact copy. A lower bound if a member knows of more than 48. Absent in release 0.3.0.'),
+    .describe(
+      'Items without an intact copy. A lower bound if a member knows of more than 48. Absent in release 0.3.0.',
+    ),
   /** Whether this node can be removed permanently now. `removal` explains why. */
   isRemovable: boolean,
   removal: string,
@@ -715,8 +723,11 @@ export const discardSchema = z.object({
   name: string,
   versionId: string.nullable().describe('Null if it is unknown.'),
   discarded: z
-    .enum(['version', 'duplicate', 'events'])
-    .describe("The version, only a lost internal duplicate of an intact version, or the key's undelivered events."),
+    .enum(['version', 'duplicate', 'events', 'upload', 'alias'])
+    .describe(
+      "The version, only a lost internal duplicate of an intact version, the key's undelivered events, its unused " +
+        'uploads, or the index entries of its imported version IDs, which are rebuilt.',
+    ),
   current: z
     .object({ kind: z.enum(['unchanged', 'absent', 'delete-marker', 'older-version']), versionId: string.nullable() })
     .describe('What a read without a version ID finds afterward.'),
@@ -726,6 +737,14 @@ export const discardSchema = z.object({
   isDryRun: boolean,
 });
 export type DiscardJson = InferJson<typeof discardSchema>;
+
+export const recordDiscardSchema = z.object({
+  record: string,
+  action: z.enum(['restored', 'replaced', 'deleted']),
+  effect: string.describe('What follows from it, as text.'),
+  isDryRun: boolean,
+});
+export type RecordDiscardJson = InferJson<typeof recordDiscardSchema>;
 
 const requestStatsSchema = z.object({
   requests: count,

@@ -8,3 +8,9 @@ export function formatLostItem({ kind, bucket, key, versionId, uploadId, partNum
   const version = kind === 'upload' ? `upload ${uploadId ?? ''}` : `version ${versionId ?? 'unknown'}`;
   return `${name} ${version} (${lost}${partNumber === null ? '' : ` of part ${partNumber}`})`;
 }
+
+/** Names the lost records in the pages of a listing. Returns "" if there are none. */
+export function formatLostRecords(pages: readonly object[]): string {
+  const names = (pages as readonly { readonly lost?: readonly string[] }[]).flatMap(({ lost = [] }) => lost);
+  return names.length === 0 ? '' : `Lost records: ${[...new Set(names)].join(', ')}. See "dht lost".`;
+}

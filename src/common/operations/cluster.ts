@@ -297,6 +297,22 @@ export const DiscardLostObject = defineOperation({
   },
 });
 
+export const DiscardLostRecord = defineOperation({
+  name: 'DiscardLostRecord',
+  route: 'POST /v1/lost/discard-record',
+  summary: 'Replace a lost system record, such as a bucket or a user, with a safe default, or delete it',
+  port: 'admin',
+  permission: 'admin',
+  credentials: PERMANENT_DIRECT,
+  effects: ['s3:PutBucketPolicy', 's3:PutBucketVersioning', 's3:PutBucketObjectLockConfiguration'],
+  query: z.object({
+    record: text(MAX_OBJECT_NAME_BYTES).describe('The key that ListLostItems reports, such as bucket/photos.'),
+    ...dryRunQuery.shape,
+  }),
+  output: api.recordDiscardSchema,
+  errors: { DHT_ERR_NOT_FOUND: 'The record does not exist.', DHT_ERR_CONFLICT: 'The record is not lost.' },
+});
+
 export const GetActivity = defineOperation({
   name: 'GetActivity',
   route: 'GET /v1/activity',

@@ -214,7 +214,10 @@ export class AccessKeyStore {
 
   async #readIndexed(user: string, entries: readonly string[]): Promise<readonly StoredKey[]> {
     const names = new Set(entries.map((entry) => KEY_PREFIX + entry.slice(0, entry.indexOf('/'))));
-    return (await this.#deps.documents.readAll([...names], parseKey)).filter((key) => key.user === user);
+    // A lost key authenticates no request, and deleting its user invalidates it permanently.
+    return (await this.#deps.documents.readAll([...names], parseKey, () => undefined)).filter(
+      (key) => key.user === user,
+    );
   }
 }
 

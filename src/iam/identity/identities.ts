@@ -20,6 +20,7 @@ import {
   type User,
 } from '../access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { ignoreLost } from '../../common/domain/lost-record.ts';
 import { mergeRecord, type NamedRecord, type SaveMode } from '../../documents/collection.ts';
 import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../../documents/document-cache.ts';
 import {
@@ -228,7 +229,7 @@ export class Identities {
   /** Returns the name of the user with this canonical ID, even a deleted one. Returns an unknown ID unchanged. */
   async getDisplayName(id: string): Promise<string> {
     if (!RANDOM_USER_ID.test(id)) return id.replace(/~\d+$/, '');
-    return (await this.#userNames.get(USER_ID_PREFIX + id)) ?? id;
+    return (await Promise.resolve(this.#userNames.get(USER_ID_PREFIX + id)).catch(ignoreLost)) ?? id;
   }
 
   /**
@@ -358,8 +359,8 @@ export class Identities {
 
   /** Lists the keys of all users in ID order. */
   async listKeys(page: NamePage = {}): Promise<DocumentPage<KeyView>> {
-    const { items, next } = await this.#keys.list(page);
-    return { items: items.map(toKeyView), next };
+    const result = await this.#keys.list(page);
+    return { ...result, items: result.items.map(toKeyView) };
   }
 
   async listUserKeys(user: string): Promise<readonly KeyView[]> {

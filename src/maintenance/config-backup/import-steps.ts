@@ -1,6 +1,7 @@
 /** Decides on each entry of a configuration file, and creates it if the cluster neither has nor has revoked it. */
 import { isDeepStrictEqual } from 'node:util';
 import type { ConfigImportJson } from '../../common/domain/api-types.ts';
+import { ignoreLost } from '../../common/domain/lost-record.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { BucketReplication } from '../../services/bucket-replication/bucket-replication.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
@@ -50,6 +51,7 @@ interface Step {
 
 const UNCHANGED: Verdict = { outcome: 'unchanged', detail: null };
 const REVOKED: Verdict = { outcome: 'revoked', detail: 'it was deleted, and stays deleted' };
+const LOST = conflict('it needs a lost record; resolve that with "dht lost discard-record"');
 
 export function listCollections({ collections }: ImportDeps): (readonly [CollectionName, AnyCollection])[] {
   return Object.entries(collections) as [CollectionName, AnyCollection][];
@@ -92,7 +94,7 @@ export function planImport(
 }
 
 async function runStep({ check, create, note }: Step, dryRun: boolean): Promise<Verdict> {
-  const verdict = await check();
+  const verdict = await check().catch((error: unknown) => ignoreLost(error) ?? LOST);
   if (verdict !== null) return verdict;
   if (dryRun || (await create())) return { outcome: 'created', detail: note ?? null };
   return (await check()) ?? conflict('the name is in use');

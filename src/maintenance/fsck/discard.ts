@@ -3,11 +3,9 @@
  * copy. Source: protocol#adopt-and-discard.
  */
 import type { DiscardJson } from '../../common/domain/api-types.ts';
-import { equalBallots } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { isLostRecord } from '../../common/domain/lost-record.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
-import { KEEP, type Registers, type UpdateRequest } from '../../common/domain/register-update.ts';
+import type { Registers, UpdateRequest } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
@@ -27,6 +25,7 @@ import { planDeleteVersion, type Change, type Guard } from '../../model/transact
 import type { TransactionRequest, Transactions } from '../../model/transaction/transaction.ts';
 import type { UploadData } from '../../model/uploads/upload-data.ts';
 import { formatManifestName, formatPartName, formatUploadName } from '../../model/uploads/upload-records.ts';
+import { discardUnusedUploads, rebuildAliases } from './discard-rows.ts';
 import {
   createChangedError,
   createNotFoundError,
@@ -35,6 +34,7 @@ import {
   findSeq,
   probeRecord,
   probeRegister,
+  replaceLost,
   type LostVersionRequest,
 } from './lost-version.ts';
 import { locateVersion } from './version-checker.ts';
@@ -92,8 +92,8 @@ class Discard {
     const { name, versionId, assumesLost } = this.#request;
     const headHealth = await probeRecord(registers, name);
     if (headHealth.kind === 'record-lost') return await this.#discardHead(headHealth.record);
-    if (versionId === null && (await this.#discardEvents()))
-      return { discarded: 'events', current: UNCHANGED, isLockUnknown: false };
+    const discarded = versionId === null ? await this.#discardOtherRows() : null;
+    if (discarded !== null) return { discarded, current: UNCHANGED, isLockUnknown: false };
     const snapshot = await this.#key.readHead();
     const seq = await findSeq(this.#key, snapshot.head, this.#bucket, versionId);
     const row = formatRowName(name, toVersionRow(seq));
@@ -217,6 +217,12 @@ class Discard {
     return history;
   }
 
+  async #discardOtherRows(): Promise<Outcome['discarded'] | null> {
+    if (await rebuildAliases(this.#deps.registers, this.#request)) return 'alias';
+    if (await this.#discardEvents()) return 'events';
+    return (await discardUnusedUploads(this.#deps, this.#request, this.#bucket)) ? 'upload' : null;
+  }
+
   /** Returns whether the key had lost event segments. */
   async #discardEvents(): Promise<boolean> {
     let isFound = false;
@@ -233,23 +239,8 @@ class Discard {
     return scanIncludingCorrupt(this.#deps.registers, formatRowName(this.#key.name, { table, id: '' }));
   }
 
-  /** Replaces a record only if it is unchanged, and still lost if it was. */
   async #replace(name: string, lost: LiveRecord, replace: UpdateRequest['change']): Promise<void> {
-    if (this.#request.isDryRun) return;
-    const change: UpdateRequest['change'] = (state, ballot) => {
-      const { record } = state;
-      const isSame = record !== null && equalBallots(record.version, lost.version);
-      return isSame && isLostRecord(record) === isLostRecord(lost) ? replace(state, ballot) : KEEP;
-    };
-    const outcome = await this.#deps.registers.update({
-      name,
-      change,
-      opId: null,
-      replacesLost: true,
-      freesSpace: true,
-    });
-    if (outcome.kind === 'kept') throw createChangedError();
-    if (outcome.kind !== 'written') throw new DhtError(outcome.code, outcome.detail);
+    if (!this.#request.isDryRun) await replaceLost(this.#deps.registers, name, lost, replace);
   }
 }
 

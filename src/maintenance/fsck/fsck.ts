@@ -7,8 +7,9 @@ import type { FsckFindingJson, FsckPageJson } from '../../common/domain/api-type
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { parseCursor } from '../../common/domain/list-cursor.ts';
-import { getLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
+import { getLostRecord, ignoreLost, RECORD_LOST } from '../../common/domain/lost-record.ts';
 import type { ListedObject } from '../../common/domain/object-operation.ts';
+import { SYSTEM_PREFIX } from '../../common/domain/partition.ts';
 import { splitName } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import { FIRST_CLIENT_NAME } from '../../documents/reserved-names.ts';
@@ -59,6 +60,7 @@ const CONCURRENCY = 16;
 const DEEP_CONCURRENCY = 4;
 const VERSION_PAGE_SIZE = 100;
 const UNKNOWN_BUCKET: Problem = { cause: 'bucket-unknown', detail: 'The cluster has no record of its bucket.' };
+const LOST_BUCKET: Problem = { cause: 'bucket-unknown', detail: 'The record of its bucket is lost. See "dht lost".' };
 
 /**
  * Returns at most one finding per version, in the page in which its check ends.
@@ -103,10 +105,25 @@ class PageChecker {
     const next = this.#isTruncated ? position : lastListed && toPositionAfterKey(lastListed.text);
     return {
       ...totals,
+      findings: [...this.#listLostSystemRecords(), ...totals.findings],
       ...(skippedRanges && { skippedRanges }),
       lastKey: next?.name ?? null,
       cursor: next && encodePosition(next),
     };
+  }
+
+  /** A check of all objects starts with these. Every node verifies its system records at startup. */
+  #listLostSystemRecords(): FsckFindingJson[] {
+    const names = this.#start === null && this.#request.prefix === '' ? [...(this.#deps.lostNames ?? [])] : [];
+    const problem = { status: 'damaged', cause: 'data-lost', detail: 'See "dht lost".' } as const;
+    return names
+      .filter((name) => name.startsWith(SYSTEM_PREFIX))
+      .map((name) => ({
+        bucket: null,
+        key: `system record ${name.slice(SYSTEM_PREFIX.length)}`,
+        versionId: null,
+        ...problem,
+      }));
   }
 
   /** A mistyped name must not pass as healthy. */
@@ -141,10 +158,10 @@ class PageChecker {
       if (record === undefined) throw new DhtError(RECORD_LOST.code, RECORD_LOST.detail);
       if (record.value === undefined) throw createLegacyRecordError();
       const head = decodeHead(record);
-      const bucketState = await this.#getBucketState(name, head);
+      const bucketState = await this.#getBucketState(name, head).catch(ignoreLost);
       // The keys of a deleted bucket are garbage.
       if (bucketState === 'deleted') return;
-      const problem = bucketState === 'unknown' ? UNKNOWN_BUCKET : null;
+      const problem = bucketState === null ? LOST_BUCKET : bucketState === 'unknown' ? UNKNOWN_BUCKET : null;
       for await (const version of this.#listVersions(key, head, start))
         yield* this.#listVersionSteps(key, version, version.seq === start?.seq ? (start.checksDone ?? 0) : 0, problem);
     } catch (error) {

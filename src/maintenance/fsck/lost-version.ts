@@ -1,7 +1,8 @@
 /** Establishes which registers of a version are lost right now, by reading them. Source: protocol#adopt-and-discard. */
+import { equalBallots } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { isDataLost } from '../../common/domain/lost-record.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
+import { isDataLost, isLostRecord } from '../../common/domain/lost-record.ts';
+import { KEEP, type Registers, type StagedBody, type UpdateRequest } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { BUILT_IN_BUCKET, splitName, type Bucket } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
@@ -57,6 +58,24 @@ async function readBody(registers: Registers, name: string, { body }: LiveRecord
   if (found.kind !== 'found' || found.record.body.bodyId !== body.bodyId) throw createChangedError();
   if (found.body === null && body.size > 0) await drain(found.open({ offset: 0, length: body.size }));
   return null;
+}
+
+/** Replaces a record only if it is unchanged, and still lost if it was. @throws DhtError otherwise. */
+export async function replaceLost(
+  registers: Registers,
+  name: string,
+  lost: LiveRecord,
+  replace: UpdateRequest['change'],
+  body: StagedBody | null = null,
+): Promise<void> {
+  const change: UpdateRequest['change'] = (state, ballot) => {
+    const { record } = state;
+    const isSame = record !== null && equalBallots(record.version, lost.version);
+    return isSame && isLostRecord(record) === isLostRecord(lost) ? replace(state, ballot) : KEEP;
+  };
+  const outcome = await registers.update({ name, change, body, opId: null, replacesLost: true, freesSpace: true });
+  if (outcome.kind === 'kept') throw createChangedError();
+  if (outcome.kind !== 'written') throw new DhtError(outcome.code, outcome.detail);
 }
 
 /** Returns the bucket under which the key is stored. */

@@ -28,6 +28,7 @@ import { getTablePrefix } from '../records/row-names.ts';
 import { scanRecords } from '../records/scan.ts';
 import { toSeq, type Seq } from '../records/seq.ts';
 import {
+  BUILT_IN_BUCKET,
   isBucketName,
   isHeld,
   newBucket,
@@ -145,19 +146,19 @@ export class Buckets {
   /**
    * Visits the named buckets that exist, in order. Holds only a few at a time, and yields to the event loop.
    *
-   * @param onLost - Called for a bucket whose record is lost. Without it, the scan fails with DHT_ERR_DATA_LOST.
+   * @param onLost - Called for a bucket whose record is lost. Returns a stand-in to visit, or null. Without it, the
+   *   scan fails with DHT_ERR_DATA_LOST.
    */
   async scan(
     names: readonly string[],
     visit: (bucket: Bucket) => Promise<void> | void,
-    { isDone = () => false, onLost }: { isDone?: () => boolean; onLost?: (name: string) => void } = {},
+    { isDone = () => false, onLost }: { isDone?: () => boolean; onLost?: (name: string) => Bucket | null } = {},
   ): Promise<void> {
     const { clock } = this.#deps;
     const find = (name: string): Promise<Bucket | null> =>
       this.find(name).catch((error: unknown) => {
         if (onLost === undefined || !isDataLost(error)) throw error;
-        onLost(name);
-        return null;
+        return onLost(name);
       });
     let yieldedAt = clock.monotonicNow();
     for (let at = 0; at < names.length && !isDone(); at += READ_CONCURRENCY)
@@ -171,6 +172,7 @@ export class Buckets {
 
   /**
    * Lists the buckets that the principal owns or has a grant or policy for. Merely public buckets are not listed.
+   * A bucket whose record is lost has the built-in ID, no owner and default settings, which must authorize nothing.
    *
    * @param summarize - Must not retain the bucket, whose settings can take hundreds of KiB.
    * @param isClientWaiting - False once the client has disconnected; the listing then fails.
@@ -190,7 +192,8 @@ export class Buckets {
       if (!isClientWaiting()) throw new DhtError('DHT_ERR_OVERLOADED', 'The client has disconnected.');
       if (summaries.length < limit && isVisible(bucket)) summaries.push(await summarize(bucket));
     };
-    await this.scan(names, visit, { isDone: () => summaries.length >= limit, onLost: () => undefined });
+    const onLost = (name: string): Bucket => ({ ...BUILT_IN_BUCKET, name });
+    await this.scan(names, visit, { isDone: () => summaries.length >= limit, onLost });
     return summaries;
   }
 

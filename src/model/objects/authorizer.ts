@@ -170,7 +170,12 @@ export class Authorizer {
         if (hidesBuckets || (await this.authorize(toListingQuery(query, ''), bucket, null)) === null)
           hidden.add(`${bucket.name}/`);
       },
-      { onLost: (name) => hidden.add(`${name}/`) },
+      {
+        onLost: (name) => {
+          hidden.add(`${name}/`);
+          return null;
+        },
+      },
     );
     // Identity policies also govern the names that have a first segment but are not in a bucket.
     const listing = { ...query, action: 's3:ListBucket' } as const;

@@ -135,7 +135,13 @@ export async function assembleNode(
   coreRef.systemRecords = systemRecords;
   const files = new NodeReplica({ store, getView: () => null, disk: diskMonitor.disk, directory });
   const { lostItems, transfers } = core;
-  const lostKeys = new LostKeys({ ...deps, files, lostItems, corruptions: repair.corruptions, sleeper: transfers.sleeper });
+  const lostKeys = new LostKeys({
+    ...deps,
+    files,
+    lostItems,
+    corruptions: repair.corruptions,
+    sleeper: transfers.sleeper,
+  });
   store.setAcceptListener((key, name) => {
     systemRecords.onAccepted(key, name);
     core.repair.corruptions.onAccepted(key);

@@ -22,7 +22,7 @@ export class Targets {
   }
 
   async list(): Promise<Target[]> {
-    return (await this.#stored.list()).items.map(omitSecret);
+    return (await this.#stored.list({ skipsLost: true })).items.map(omitSecret);
   }
 
   /** Returns the names of the buckets whose rules refer to each target. */

@@ -46,6 +46,7 @@ export interface PassDeps {
 /** Errors that concern one entry, and that an immediate retry would repeat. */
 const CONFLICT_CODES: readonly ErrorCode[] = [
   'DHT_ERR_CONFLICT',
+  'DHT_ERR_DATA_LOST',
   'DHT_ERR_NOT_FOUND',
   'DHT_ERR_REQUEST_INVALID',
   'DHT_ERR_SECRET_NEEDED',

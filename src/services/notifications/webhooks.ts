@@ -28,7 +28,7 @@ export class Webhooks {
   }
 
   async list(): Promise<WebhookSummary[]> {
-    const stored = (await this.#stored.list()).items.filter(({ name }) => !this.#declared.has(name));
+    const stored = (await this.#stored.list({ skipsLost: true })).items.filter(({ name }) => !this.#declared.has(name));
     return [
       ...this.#declared.values().map((webhook) => summarize(webhook, 'settings')),
       ...stored.map((webhook) => summarize(webhook, 'api')),

@@ -42,8 +42,7 @@ export const GROUP_CALLS = {
     operation: 'ListGroups',
     access: IDENTITY_ACCESS,
     query: noQuery,
-    run: async ({ services }) =>
-      (await services.identities.groups.list({ skipsLost: true })).items.map(({ name }) => name),
+    run: ({ services }) => services.identities.groups.listNames(),
   }),
   'PUT set-group-status': defineCall({
     operation: 'UpdateGroup',

@@ -172,7 +172,7 @@ function describeChange(fields: object): string {
 async function listAccessKeys(request: CallRequest<z.infer<typeof bulkQuery>>): Promise<object> {
   const { identities } = request.services;
   const { listType = 'all', users = [''], all } = request.query;
-  const names = all === 'true' ? (await identities.listUsers()).items.map(({ name }) => name) : [];
+  const names = all === 'true' ? (await identities.listUsers({ skipsLost: true })).items.map(({ name }) => name) : [];
   if (all !== 'true') for (const name of users) names.push(await findParent(request, name));
   const entries: [string, object][] = [];
   for (const name of names) {

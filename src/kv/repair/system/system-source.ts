@@ -10,6 +10,7 @@ import type { LostItems } from '../../../common/domain/lost-items.ts';
 import { toLostRecord } from '../../../common/domain/lost-record.ts';
 import type { ObjectKey } from '../../../common/domain/ring-position.ts';
 import type { Rules } from '../../../common/domain/rules.ts';
+import { describeEmptyBody, UNKNOWN_SHA256 } from '../../../common/domain/stored-object.ts';
 import {
   combineSliceDigests,
   getSlice,
@@ -22,7 +23,12 @@ import type { PeerReply, RequestOf } from '../../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../../cluster/ring/cluster-view.ts';
 import { getSystemRange } from '../../../cluster/ring/system-range.ts';
 import { describeCorruptRecord } from '../../../storage/corrupt-copy.ts';
-import { isBodyStored, type LoadedRecord, type RegisterStore, type RegisterSummary } from '../../../storage/register-store.ts';
+import {
+  isBodyStored,
+  type LoadedRecord,
+  type RegisterStore,
+  type RegisterSummary,
+} from '../../../storage/register-store.ts';
 import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';
 import { checkEpochMismatch } from '../epoch-mismatch.ts';
 import type { SystemCatalog } from './system-catalog.ts';
@@ -134,7 +140,9 @@ export class SystemSource {
     if (loaded !== null && (loaded.record.kind !== 'object' || isBodyStored(store, key, loaded.record.body)))
       return loaded;
     const record = await describeCorruptRecord(store, key, summary);
-    return { name: lost.name, record: record.kind === 'object' ? toLostRecord(record) : record };
+    if (record.kind !== 'object') return { name: lost.name, record };
+    const body = record.body.sha256 === UNKNOWN_SHA256 ? describeEmptyBody(record.version) : record.body;
+    return { name: lost.name, record: toLostRecord({ ...record, body }) };
   }
 
   #getWatermark({ keyBits }: Layout): Ballot {

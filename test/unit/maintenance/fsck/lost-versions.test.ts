@@ -13,7 +13,14 @@ import type { BucketSettings } from '../../../../src/model/buckets/bucket.ts';
 import { formatRowName, toVersionRow } from '../../../../src/model/records/row-names.ts';
 import { KeyRegisters } from '../../../../src/model/transaction/key-registers.ts';
 import { BUCKET, buildPut, LEGAL_HOLD, StoreFixture } from '../../../support/store-fixture.ts';
-import { AUTHZ, completeParts, createUpload, listRows, putPart } from '../../model/uploads/upload-fixture.ts';
+import {
+  AUTHZ,
+  collectAll,
+  completeParts,
+  createUpload,
+  listRows,
+  putPart,
+} from '../../model/uploads/upload-fixture.ts';
 
 const NAME = `${BUCKET}/a`;
 const LARGE = 'large'.repeat(60_000);
@@ -44,6 +51,7 @@ async function setUp(settings: Partial<BucketSettings> = {}) {
     fixture,
     getRecord,
     outdatedNodes,
+    lostNames: state.lostNames,
     loseBody: (name = NAME, code: ErrorCode = 'DHT_ERR_DATA_LOST') => failures.set(getRecord(name).body.bodyId, code),
     discard: (request: Partial<LostVersionRequest> = {}) => discardLost(deps, { ...defaults, ...request }),
     adopt: (text: string, request: Partial<LostVersionRequest> = {}) => {
@@ -292,4 +300,38 @@ test('names lost registers by bucket, key and version', async () => {
     `photos/a version ${older} (data)`,
     'photos/a version null (data of part 17)',
   ]);
+});
+
+describe('a discard without a version ID', () => {
+  test.each(['upload', 'part'] as const)('aborts an open upload whose %s row is lost', async (table) => {
+    const { fixture, lostNames, discard } = await setUp();
+    await fixture.put('intact');
+    await fixture.startUpload('part');
+    const row = assertDefined(listRows(fixture, table)[0], 'a row');
+    fixture.registers.loseRecord(row);
+    lostNames.add(row);
+    for (const isDryRun of [true, false]) expect(await discard({ isDryRun })).toMatchObject({ discarded: 'upload' });
+    await collectAll(fixture);
+    expect([listRows(fixture), await fixture.read()]).toEqual([[], 'intact']);
+  });
+
+  test('spares the parts that a version uses', async () => {
+    const { fixture, lostNames, loseBody, discard } = await setUp(VERSIONED);
+    const part = await putParts(fixture);
+    await fixture.put('newer');
+    loseBody(part);
+    lostNames.add(part);
+    await expect(discard()).rejects.toThrow('Specify a version ID');
+  });
+
+  test('rebuilds the lost alias of an imported version', async () => {
+    const { fixture, discard } = await setUp(VERSIONED);
+    const imported = { versionId: 'foreign', modifiedMs: 1_000_000, etag: 'imported' };
+    await fixture.peer.objects.put(AUTHZ, { ...buildPut('old'), imported });
+    await fixture.put('newer');
+    fixture.registers.loseRecord(assertDefined(listRows(fixture, 'alias')[0], 'an alias'));
+    for (const isDryRun of [true, false]) expect(await discard({ isDryRun })).toMatchObject({ discarded: 'alias' });
+    await fixture.deleteVersion('foreign');
+    expect([await fixture.listVersionBodies(), listRows(fixture, 'alias')]).toEqual([['newer'], []]);
+  });
 });

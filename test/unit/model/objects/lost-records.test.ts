@@ -420,7 +420,7 @@ describe('multipart uploads', () => {
   });
 });
 
-test('a lost bucket record fails closed, and leaves the other buckets listed', async () => {
+test('a lost bucket record fails closed, and is still listed', async () => {
   const fixture = await StoreFixture.create();
   await fixture.put('data');
   await fixture.peer.buckets.create('other', { owner: 'anna' }, false);
@@ -435,7 +435,7 @@ test('a lost bucket record fails closed, and leaves the other buckets listed', a
       ({ name }) => name,
       () => true,
     ),
-  ).toEqual(['other']);
+  ).toEqual(['other', BUCKET]);
   const query = { principal: { kind: 'anonymous' }, conditionValues: () => [] } as const;
   expect(await authorizer.findUnlistable(query, [HEAD])).toEqual(new Set([`${BUCKET}/`]));
 });
