@@ -96,13 +96,14 @@ class Ledger {
     return this.uploads.get(upload.id) ?? null;
   }
 
-  /** Frees what this node has charged for an upload, including parts in flight, and returns that amount. */
+  /** Frees what this node has charged for an upload, including parts in flight. Returns the stored share. */
   cancelUpload(id: string): StorageAmount {
     const charge = this.uploads.get(id);
     if (charge === undefined) return NO_STORAGE;
     this.uploads.delete(id);
     this.written = addAmounts(this.written, charge.written, -1);
-    return [...charge.reservations].reduce((sum, reservation) => addAmounts(sum, reservation.cancel()), charge.written);
+    for (const reservation of charge.reservations) reservation.cancel();
+    return charge.written;
   }
 }
 
@@ -126,11 +127,9 @@ export class Quotas {
     bucket: Bucket,
     { amount, isOpenEnded = false, measureReplaced, upload }: QuotaRequest,
   ): Promise<QuotaReservation> {
-    const ledger = this.#ledgers.get(getLedgerKey(bucket)) ?? new Ledger(this.#isCreatedSinceStart(bucket));
-    this.#ledgers.set(getLedgerKey(bucket), ledger);
+    const ledger = this.#openLedger(bucket);
     if (!ledger.isComplete) await this.#waitForCount(bucket, ledger);
-    if (ledger.readAt === null || elapsedMs(ledger.readAt, this.#deps.clock.monotonicNow()) >= SETTINGS_CACHE.freshMs)
-      await (ledger.refresh ??= this.#refresh(bucket, ledger).finally(() => (ledger.refresh = null)));
+    if (this.#isStale(ledger)) await this.#refreshOnce(bucket, ledger);
     if (!ledger.isComplete && ledger.measurementId === null)
       throw new DhtError('DHT_ERR_OVERLOADED', 'The bucket has a quota, and its usage is still being counted.');
     const limits = bucket.quota ?? { bytes: null, objects: null };
@@ -141,6 +140,18 @@ export class Quotas {
     const reservation = new QuotaReservation(limits, ledger, credit, upload ? ledger.track(upload) : null);
     reservation.add(amount);
     return reservation;
+  }
+
+  /**
+   * Call before a commit that may free space. A measurement that is older than the commit, but is read only after it,
+   * would erase its credit. Never fails for lack of a quorum, because deletes are always allowed.
+   */
+  async prepareRelease(bucket: Bucket): Promise<void> {
+    const ledger = this.#openLedger(bucket);
+    if (!this.#isStale(ledger)) return;
+    await this.#refreshOnce(bucket, ledger).catch((error: unknown) => {
+      if (!(error instanceof DhtError)) throw error;
+    });
   }
 
   /**
@@ -181,6 +192,20 @@ export class Quotas {
   invalidateUsage(bucket?: Pick<Bucket, 'name' | 'id'>): void {
     const ledgers = bucket === undefined ? this.#ledgers.values() : [this.#ledgers.get(getLedgerKey(bucket))];
     for (const ledger of ledgers) if (ledger !== undefined) ledger.readAt = null;
+  }
+
+  #openLedger(bucket: Bucket): Ledger {
+    const ledger = this.#ledgers.get(getLedgerKey(bucket)) ?? new Ledger(this.#isCreatedSinceStart(bucket));
+    this.#ledgers.set(getLedgerKey(bucket), ledger);
+    return ledger;
+  }
+
+  #isStale({ readAt }: Ledger): boolean {
+    return readAt === null || elapsedMs(readAt, this.#deps.clock.monotonicNow()) >= SETTINGS_CACHE.freshMs;
+  }
+
+  #refreshOnce(bucket: Bucket, ledger: Ledger): Promise<void> {
+    return (ledger.refresh ??= this.#refresh(bucket, ledger).finally(() => (ledger.refresh = null)));
   }
 
   #isCreatedSinceStart({ createdMs }: Bucket): boolean {
@@ -265,12 +290,10 @@ export class QuotaReservation {
     this.#upload?.reservations.add(this);
   }
 
-  /** Ends the reservation of a write to an aborted upload, and returns what it held. */
-  cancel(): StorageAmount {
-    const reserved = this.#reserved;
+  /** Ends the reservation of a write to an aborted upload. */
+  cancel(): void {
     this.#isCanceled = true;
     this.settle(false);
-    return reserved;
   }
 
   /** Ends the reservation. @param isStored - The write took effect, or may have. */

@@ -384,6 +384,7 @@ export class Objects {
     keptBytes = 0,
   ): Promise<Commit | null> {
     const event = { type: request.event, principal: getCanonicalId(principal) };
+    if (bucket.quota !== null) await this.#deps.quotas.prepareRelease(bucket);
     const commit = await this.#deps.transactions.run({ ...request, name, bucket, event });
     releaseDestroyed(this.#deps.quotas, name, commit, keptBytes);
     return commit;

@@ -480,6 +480,7 @@ export class Uploads {
   /** Returns null if the bucket has no quota, or if some parts are unavailable. The next usage scan then catches up. */
   async #measureForQuota(upload: Upload, bucket: Bucket): Promise<StorageAmount | null> {
     if (bucket.id !== upload.bucketId || bucket.quota === null) return null;
+    await this.#deps.quotas.prepareRelease(bucket);
     return await this.measure(upload).catch((error: unknown) => {
       if (error instanceof DhtError) return null;
       throw error;

@@ -332,3 +332,34 @@ describe.each(['peer', 'node'] as const)('an abort through the %s', (aborter) =>
     expect(await put('a', 100)).toBe(STORED);
   });
 });
+
+describe('on a single node, space that the latest measurement counted', () => {
+  const createNode = (): ObjectModel =>
+    createTestObjectStore(fixture.registers, 'single', fixture.clock, { isSingleNode: () => true });
+
+  test.each(['abort', 'delete'])('is freed by the next request, if that is: %s', async (request) => {
+    await createBucket({ bytes: 100 });
+    const [node, upload] = [createNode(), await createUpload()];
+    expect([await put('a', 40, node), await putPart(upload, source(4))]).toEqual([STORED, STORED]);
+    await node.jobs.recountUsage(BUCKET);
+    await (request === 'abort' ? node.uploads.abort(upload) : node.objects.delete(authorizeOwner(BUCKET, 'a'), {}));
+    expect([await put('b', 61, node), await put('b', 60, node)]).toEqual([FULL, STORED]);
+  });
+
+  test('is freed by an abort while another part is in flight', async () => {
+    await createBucket({ bytes: 100 });
+    const [node, upload] = [createNode(), await createUpload()];
+    await putPart(upload, source(4));
+    await node.jobs.recountUsage(BUCKET);
+    const [started, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<null>()];
+    const data = { size: 40, next: () => (started.resolve(), resumed.promise) };
+    const part = settle(
+      node.uploads.putPart(upload, 2, { body: { data, checksumAlgorithm: null }, customerKey: null }),
+    );
+    await started.promise;
+    await node.uploads.abort(upload);
+    expect([await put('b', 101, node), await put('b', 100, node)]).toEqual([FULL, STORED]);
+    resumed.resolve(null);
+    await part;
+  });
+});
