@@ -434,8 +434,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     bodyId: BodyId,
     offset: number,
     length: number,
+    size?: number,
   ): Promise<{ readonly bytes: Buffer; readonly size: number } | null> {
-    return this.#bodies.read(key, bodyId, offset, length).catch(throwReadError);
+    return this.#bodies.read(key, bodyId, offset, length, size).catch(throwReadError);
   }
 
   hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean {

@@ -238,12 +238,15 @@ export interface RegisterStore {
    * Reads and verifies bytes [offset, offset + length) of a body. Returns null if those bytes are missing or corrupt.
    * The other chunks of a corrupt file stay readable, although `hasBody` is false.
    * A large body that is replaced during a download stays readable as long as the download keeps reading it.
+   *
+   * @param size - The body's size. With it, a file that no record references yet is read too, as after a rebuilt log.
    */
   readBody(
     key: ObjectKey,
     bodyId: BodyId,
     offset: number,
     length: number,
+    size?: number,
   ): Promise<{ readonly bytes: Buffer; readonly size: number } | null>;
   /** Reads one chunk without verifying it. Returns null if this node has no copy of the body. */
   readDamagedChunk(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null>;

@@ -206,7 +206,7 @@ export class BodyDownloads {
       isInFile: true,
       getReplicas: () => this.#addOtherMembers(this.#resolveTargets(key, download.holders)),
       readLocal: async (offset, length) => {
-        const read = (): ReturnType<RegisterStore['readBody']> => store.readBody(key, bodyId, offset, length);
+        const read = (): ReturnType<RegisterStore['readBody']> => store.readBody(key, bodyId, offset, length, size);
         return (await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS)))?.bytes ?? null;
       },
       readUnverified: async (offset, length, isMissingEverywhere) => {

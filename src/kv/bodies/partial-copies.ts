@@ -72,11 +72,14 @@ export class PartialCopies {
   }
 
   /** Returns a chunk of the local copy in whatever state it is. Rejects if a read fails but the data may be intact. */
-  async readChunk({ key, bodyId, offset, length }: Omit<RequestOf<'body-chunk'>, 'kind'>): Promise<Chunk> {
+  async readChunk(
+    { key, bodyId, offset, length }: Omit<RequestOf<'body-chunk'>, 'kind'>,
+    size?: number,
+  ): Promise<Chunk> {
     const { store, sleeper } = this.#deps;
     const kind = 'body-chunk-reply';
     const boundedLength = Math.min(length, this.#options.chunkBytes);
-    const read = (): ReturnType<RegisterStore['readBody']> => store.readBody(key, bodyId, offset, boundedLength);
+    const read = (): ReturnType<RegisterStore['readBody']> => store.readBody(key, bodyId, offset, boundedLength, size);
     const intact = await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS));
     if (intact?.bytes.length === length) return { kind, state: 'intact', checksum: null, body: intact.bytes };
     const damaged = await store.readDamagedChunk(key, bodyId, offset, boundedLength);
@@ -98,7 +101,7 @@ export class PartialCopies {
       const gaps = await this.#copy(task, sources, writer);
       // An operator may have restored the file meanwhile.
       for (const offset of gaps)
-        if ((await this.readChunk(this.#describeChunk(task, offset))).state === 'intact') return 'failed';
+        if ((await this.readChunk(this.#describeChunk(task, offset), body.size)).state === 'intact') return 'failed';
       if (store.hasBody(key, body.bodyId)) return 'merged';
       return (await writer.finish(body)) === 'stored' ? 'merged' : 'failed';
     } finally {
@@ -141,7 +144,7 @@ export class PartialCopies {
     const { caller, sleeper, throttle } = this.#deps;
     if (sleeper.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'the node is shutting down');
     const request = { kind: 'body-chunk', ...this.#describeChunk(task, offset) } as const;
-    const local = await this.readChunk(request);
+    const local = await this.readChunk(request, task.body.size);
     let best = local;
     for (const source of sources) {
       if (best.state === 'intact') break;

@@ -29,7 +29,7 @@ import type { NodeStateStore, RegisterStore } from '../../storage/register-store
 import type { VerifyResult } from '../../storage/scrub.ts';
 import { AntiEntropy, type AntiEntropyOptions } from './anti-entropy.ts';
 import type { RangeSyncDeps, RangeSyncOptions } from './range-sync.ts';
-import { BodyHandover } from './body-handover.ts';
+import { BodyHandover } from '../bodies/body-handover.ts';
 import { CatchUp } from './catch-up.ts';
 import { CorruptionRepair, type CorruptionRepairOptions } from './corruption-repair.ts';
 import { HintStore, type HintStoreOptions, type HintCause } from './hint-store.ts';

@@ -139,11 +139,17 @@ export class LocalBodies {
   }
 
   /** Reads bytes [offset, offset + length). Returns null if they are missing or corrupt. Disk errors propagate. */
-  async read(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
+  async read(
+    key: ObjectKey,
+    bodyId: BodyId,
+    offset: number,
+    length: number,
+    knownSize?: number,
+  ): Promise<BodyBytes | null> {
     const location = this.locate(key, bodyId);
     if (location === null && this.#deps.state.hasEmptyBody(key, bodyId)) return EMPTY_BODY;
     if (this.#marks.get(bodyId)?.kind === 'mismatch') return null;
-    if (location === null) return this.#readUnlocated(key, bodyId, offset, length);
+    if (location === null) return this.#readUnlocated(key, bodyId, offset, length, knownSize);
     const { at, size } = location;
     if (at === BODY_IN_FILE) return this.#readFile(key, bodyId, offset, length);
     const cached = this.#cache.read(at, offset, offset + length);
@@ -158,11 +164,17 @@ export class LocalBodies {
     return { bytes: body.subarray(offset, offset + length), size };
   }
 
-  async #readUnlocated(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
+  async #readUnlocated(
+    key: ObjectKey,
+    bodyId: BodyId,
+    offset: number,
+    length: number,
+    knownSize?: number,
+  ): Promise<BodyBytes | null> {
     const { state } = this.#deps;
     if (this.#files.isUnlinkedButOpen(bodyId)) return this.#readFile(key, bodyId, offset, length);
-    if (state.isReplaced(key, bodyId)) return null;
-    const size = state.getBodySize(key, bodyId);
+    if (knownSize === undefined && state.isReplaced(key, bodyId)) return null;
+    const size = knownSize ?? state.getBodySize(key, bodyId);
     const bytes = await this.#damagedFiles.readMisplaced(bodyId, size, offset, length);
     return bytes === null ? null : { bytes, size };
   }

@@ -6,6 +6,7 @@
  * Source: protocol I15, I16, R6, R7.
  */
 import { hash } from 'node:crypto';
+import { UNKNOWN_SHA256 } from '../../../../src/common/domain/stored-object.ts';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';
@@ -53,7 +54,9 @@ export async function checkBodies(
       if (hasFailed) continue;
       if (mayBeLost(body.bodyId) && !store.hasBody(key, body.bodyId)) continue;
       const isIntact =
-        storedBody !== null && storedBody.size === body.size && hash('sha256', storedBody.bytes) === body.sha256;
+        storedBody !== null &&
+        storedBody.size === body.size &&
+        [hash('sha256', storedBody.bytes), UNKNOWN_SHA256].includes(body.sha256);
       // A concurrently replaced record no longer needs its body.
       if (!isIntact && store.getSummary(key)?.bodyId === body.bodyId)
         violations.push(

@@ -8,7 +8,7 @@ import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/corrupt-copy.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
-import type { PartialCopies } from '../bodies/partial-copies.ts';
+import type { PartialCopies } from './partial-copies.ts';
 
 export interface BodyHandoverDeps {
   readonly store: RegisterStore;
