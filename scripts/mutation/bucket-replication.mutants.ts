@@ -35,6 +35,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(`${DIRECTORY}/resync.ts`, TESTS, [
     ['a new resync record is deleted', 'ageMs > ORPHAN_AGE_MS', 'true'],
+    ['a rejected report counts as published', 'if (rejection !== null)', 'if (false)'],
   ]),
   ...createMutants(
     `${DIRECTORY}/lease.ts`,

@@ -436,6 +436,39 @@ describe('comparison', () => {
     expect([await readCopy('a'), await readCopy(report)]).toEqual(['a', null]);
   });
 
+  test.each([
+    [500, 1],
+    [403, 0],
+  ])('a report that got status %d is written by the next delivery', async (status, failures) => {
+    await configure();
+    const report = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
+    await put(report, 'not replicable');
+    const rejection = { status, headers: new Map(), body: Buffer.alloc(0) };
+    intercept = (request, forward) => (request.method === 'PUT' ? Promise.resolve(rejection) : forward());
+    expect(await deliver()).toBe(failures);
+    intercept = PASS;
+    if (failures === 0) await put(report, 'again');
+    await deliver();
+    expect(await readCopy(report)).toContain('not-replicable');
+  });
+
+  test('the delivery of an outdated copy removes it from the report', async () => {
+    await configure();
+    await put('a', 'old');
+    await deliver();
+    await put('a', 'new');
+    const report = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
+    const rejection = { status: 500, headers: new Map(), body: Buffer.alloc(0) };
+    intercept = (request, forward) =>
+      request.method === 'PUT' && request.url.endsWith('/a') ? Promise.resolve(rejection) : forward();
+    for (let attempt = 0; attempt < 3; attempt++) await deliver();
+    expect(await readCopy(report)).toContain('outdated');
+    intercept = PASS;
+    await deliver();
+    expect([await readCopy('a'), await readCopy(report)]).toEqual(['new', null]);
+    expect(await readVerification(source.store.documents, 'data')).toMatchObject({ gaps: { count: 0 } });
+  });
+
   test('a lost record is reported, and its copy is kept', async () => {
     await configure();
     for (const key of ['a', 'b']) await put(key, key);

@@ -23,6 +23,9 @@ type MissingObject = RestorePageJson['missing'][number];
 const PROGRESS_INTERVAL_MS = 5_000;
 /** More failures than this suggest an outage, and not a problem with single objects. */
 const MAX_FAILURES = 1_000;
+const UNVERIFIED_WARNING =
+  'warning: the restore may be incomplete. The copy was never verified, and this target does not list a key such as ' +
+  '"a/b" while an object "a" exists. See "Gaps" in docs/operations/offsite-restore.md';
 
 export async function resumeBucket(context: CommandContext, bucket: string): Promise<void> {
   await new NodeClient(context).call(ResumeBucketReplication, { bucket });
@@ -37,6 +40,7 @@ export class BucketRestore {
   readonly #totals = { restored: 0, bytes: 0, kept: 0 };
   readonly #failures: ItemFailure[] = [];
   readonly #reports: NonNullable<RestorePageJson['reports']>[number][] = [];
+  #isUnverified = false;
   #reportedAt: number;
 
   constructor(context: CommandContext, bucket: string, flags: RestoreFlags) {
@@ -61,7 +65,9 @@ export class BucketRestore {
         this.#failures,
       );
     if (this.#reports.length > 0) throw this.#createIncompleteFailure();
-    printResult(this.#context, { bucket: this.#bucket, dryRun, ...this.#totals }, [this.#summarize()]);
+    if (this.#isUnverified) printNotice(this.#context.deps.terminal, UNVERIFIED_WARNING);
+    const result = { bucket: this.#bucket, dryRun, ...this.#totals, ...(this.#isUnverified && { isUnverified: true }) };
+    printResult(this.#context, result, [this.#summarize()]);
   }
 
   #createIncompleteFailure(): CommandFailure {
@@ -81,6 +87,7 @@ export class BucketRestore {
       const input = this.#toInput({ cursor });
       const page: RestorePageJson = await this.#retry(() => this.#client.call(ListRestorableObjects, input));
       this.#totals.kept += page.kept;
+      this.#isUnverified ||= page.isUnverified === true;
       this.#reports.push(...(page.reports ?? []));
       for (const { key, kind } of page.reports?.flatMap(({ gaps }) => gaps) ?? [])
         printNotice(this.#context.deps.terminal, `the copy has a gap: ${kind}  ${key}`);

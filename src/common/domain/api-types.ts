@@ -176,6 +176,10 @@ export const restorePageSchema = z.object({
     .array(z.object({ key: string, gaps: z.array(replicationDifferenceSchema), unnamed: int }))
     .optional()
     .describe('The reports in this page that show the copy to be incomplete, with the objects that they name.'),
+  isUnverified: z
+    .boolean()
+    .optional()
+    .describe('On the first page: the target can hide keys from listings, and no source has verified the copy.'),
   cursor: nextCursor,
 });
 export type RestorePageJson = InferJson<typeof restorePageSchema>;

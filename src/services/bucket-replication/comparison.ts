@@ -85,24 +85,30 @@ export class DeliveryCheck {
     this.#deps = deps;
   }
 
-  /** Checks whether the key cannot be replicated, is hidden, or hides others. @throws S3Error or DhtError. */
-  async findGaps(bucket: ReplicatedBucket, key: string): Promise<ReplicationDifferenceJson[]> {
+  /**
+   * Checks whether the key cannot be replicated, is hidden, or hides others.
+   *
+   * @param wasStale - The copy is known to have differed, so it is compared as well.
+   * @throws S3Error or DhtError.
+   */
+  async findGaps(bucket: ReplicatedBucket, key: string, wasStale: boolean): Promise<ReplicationDifferenceJson[]> {
     const { replicator, listings, targets } = this.#deps;
     const version = findReplicationRule(bucket.replication, key) && (await replicator.findCurrent(bucket, key));
     if (version === null) return [];
     if (findObstacle(key, version) !== null) return [{ key, kind: 'not-replicable' }];
     const client = await targets.connect(bucket.replication.destination);
-    if (replicator.isFailing(bucket, key)) {
+    if (wasStale || replicator.isFailing(bucket, key)) {
       const comparison = { ...this.#deps, client, bucket, isListed: () => Promise.resolve(true) };
-      return await collect([{ key, version, revision: '' }], (object) => compareObject(comparison, object, null));
+      const difference = await compareObject(comparison, { key, version, revision: '' }, null);
+      if (difference !== null) return [difference];
     }
     const findHidden = (keys: readonly string[]): Promise<ReplicationDifferenceJson[]> =>
       collect(keys, async (key) => (await client.headObject(key)) && { key, kind: 'unlisted' });
     if (!(await isUnderListedPrefixes(key, (prefix) => this.#isListed(client, prefix)))) return await findHidden([key]);
+    this.#listedAt.delete(`${client.bucketUrl}/${key}/`);
     const request = { prefix: `${key}/`, delimiter: null, limit: MAX_HIDDEN_KEYS, after: null };
     const { objects } = await listings.listKeys(authorizeRead(bucket, null), request);
     if (objects.length === 0) return [];
-    this.#listedAt.clear();
     if (await hasListedKeys(client, request.prefix)) return [];
     return await findHidden(objects.map(({ key }) => key).filter((key) => !isAmbiguousKey(key)));
   }

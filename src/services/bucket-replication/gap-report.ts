@@ -1,7 +1,7 @@
 /**
  * The gaps of an off-site copy: the objects that a restore would miss or get outdated. While there are any, a report
  * in the destination bucket names them, because a restore must know of them when the source no longer exists.
- * Source: protocol#outbox.
+ * On a target that can hide keys, an empty report stays to show that the copy was verified. Source: protocol#outbox.
  */
 import { gapReportSchema, type ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
 import { ignoreCode, isResponse } from '../../common/s3-client/s3-error.ts';
@@ -19,6 +19,7 @@ export const NO_GAPS: Gaps = { count: 0, named: [] };
 
 /** Bytes of JSON. Two such lists fit one document. */
 const MAX_NAMED_BYTES = 32 * 1024;
+const REPORT_PREFIX = '.dht-gaps-';
 /** It has no slash, so no other object can hide it. Its bucket ID keeps a successor from removing it. */
 const REPORT_KEY = /^\.dht-gaps-[\da-f]+\.json$/;
 
@@ -40,19 +41,38 @@ export function addGaps(gaps: Gaps, found: readonly ReplicationDifferenceJson[],
   return { count, named };
 }
 
-/** Writes the bucket's report, or removes it if there are no gaps. @throws S3Error */
+export function removeGap(gaps: Gaps, key: string): Gaps {
+  const named = gaps.named.filter((gap) => gap.key !== key);
+  return { count: gaps.count - (gaps.named.length - named.length), named };
+}
+
+/** Writes the bucket's report, or removes it if it is not needed. @throws S3Error */
 export async function publishGaps(client: TargetClient, { id }: Bucket, gaps: Gaps): Promise<void> {
-  const key = `.dht-gaps-${id}.json`;
-  const write = (): Promise<unknown> =>
-    client.putObject(key, { 'content-type': 'application/json' }, Buffer.from(JSON.stringify(gaps)));
-  if (gaps.count > 0) return void (await write());
-  // A key that is limited to some prefixes can neither have written a report nor see one.
-  const report = await client.headObject(key).catch((error: unknown) => {
-    if (isResponse(error, 403)) return null;
+  const key = `${REPORT_PREFIX}${id}.json`;
+  const body = Buffer.from(JSON.stringify(gaps));
+  const write = async (): Promise<void> =>
+    void (await client.putObject(key, { 'content-type': 'application/json' }, body));
+  if (gaps.count > 0) return await write();
+  let report;
+  try {
+    report = await client.headObject(key);
+  } catch (error) {
+    // A key that is limited to some prefixes can neither have written a report nor see one.
+    if (isResponse(error, 403)) return;
     throw error;
-  });
+  }
+  // Only an empty report is this short. Writing it again would add a version every day.
+  if (Number(report?.get('content-length')) === body.length) return;
+  if (await client.canHideKeys()) return await write();
   // The target's key need not be allowed to delete.
   if (report !== null && (await client.deleteObject(key).catch(ignoreCode('AccessDenied'))) === null) await write();
+}
+
+/** Whether the target can hide keys, and no source has left a report of whether it does. @throws S3Error */
+export async function isUnverified(client: TargetClient): Promise<boolean> {
+  if (!(await client.canHideKeys())) return false;
+  const { objects } = await client.listObjects(null, 100, { prefix: REPORT_PREFIX });
+  return !objects.some(({ key }) => isGapReportKey(key));
 }
 
 /** Returns null if the report is malformed. @throws S3Error */

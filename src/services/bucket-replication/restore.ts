@@ -22,7 +22,7 @@ import type { Precondition } from '../../model/transaction/guards.ts';
 import type { Upload } from '../../model/uploads/upload-records.ts';
 import type { Uploads } from '../../model/uploads/uploads.ts';
 import { hasListedKeys, isUnderListedPrefixes } from './comparison.ts';
-import { isGapReportKey, readGapReport } from './gap-report.ts';
+import { isGapReportKey, isUnverified, readGapReport } from './gap-report.ts';
 import { isAmbiguousKey, mayHaveTags, parseCopyHeaders } from './object-copy.ts';
 import { authorizeAsAdmin, authorizeRead } from './replicator.ts';
 import { MAX_RANGE_BYTES, type TargetClient } from './target-client.ts';
@@ -86,7 +86,8 @@ export class Restore {
     const isMissing = async ({ key }: { key: string }): Promise<boolean> => !(await this.#isIntact(key));
     const flags = await pMap(objects, isMissing, { concurrency: CONCURRENCY });
     const missing = objects.filter((_, index) => flags[index]);
-    return { missing, kept: objects.length - missing.length, reports, cursor: next };
+    const verification = cursor === null && { isUnverified: await isUnverified(this.#client) };
+    return { missing, kept: objects.length - missing.length, reports, ...verification, cursor: next };
   }
 
   /** Restores a small object, or the next part of a large one. Safe to repeat. */

@@ -9,14 +9,15 @@ import { LRUCache } from 'lru-cache';
 import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import { isResponse, S3Error } from '../../common/s3-client/s3-error.ts';
 import type { Documents } from '../../documents/documents.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
 import { REPLICATION_LEASE_PREFIX, RESYNC_PREFIX } from '../../documents/reserved-names.ts';
-import { isItemFailure } from '../../model/jobs/item-error.ts';
+import { isItemFailure, ItemError } from '../../model/jobs/item-error.ts';
 import { comparePage, DeliveryCheck, type ComparisonDeps } from './comparison.ts';
-import { addGaps, NO_GAPS, publishGaps, type Gaps } from './gap-report.ts';
+import { addGaps, NO_GAPS, publishGaps, removeGap, type Gaps } from './gap-report.ts';
 import { BusyError, Lease, toCondition, type LeaseDeps } from './lease.ts';
 import type { ReplicationMetrics } from './replication-metrics.ts';
 import { createHeldError, hasEnabledRule, isReplicated, type ReplicatedBucket } from './replicator.ts';
@@ -73,6 +74,7 @@ const MAX_PENDING_MS = 4 * 60_000;
 /** The shortest pause after a comparison, as a multiple of its duration. */
 const PAUSE_FACTOR = 20;
 const MAX_PUBLISH_ROUNDS = 4;
+const STALE_KINDS: readonly ReplicationDifferenceJson['kind'][] = ['outdated', 'unreadable', 'damaged'];
 const NO_FINDINGS: Findings = { objects: 0, pending: 0, gaps: NO_GAPS, busyMs: 0 };
 
 export class Resync {
@@ -111,31 +113,38 @@ export class Resync {
   }
 
   /**
-   * Records and publishes the gaps that a delivery has left. Call it before the key's flag is cleared, so that a crash
-   * repeats it.
+   * Records and publishes the gaps that a delivery has left or closed. Call it before the key's flag is cleared, so
+   * that a crash repeats it.
    *
-   * @throws S3Error or DhtError if gaps were found but not published.
+   * @throws ItemError, S3Error or DhtError if the gaps have changed but were not published.
    */
   async checkDelivery(bucket: ReplicatedBucket, key: string): Promise<void> {
-    // The check lists the whole cluster, which must not stop replication. The next comparison makes up for it.
-    const found = await this.#deliveryCheck.findGaps(bucket, key).catch(() => []);
-    if (found.length === 0) return;
     const { documents } = this.#deps;
+    // Neither the record nor the check, which lists the whole cluster, may stop replication if it is unavailable. The
+    // next comparison makes up for it.
+    const known = await readVerification(documents, bucket.name).catch(() => null);
+    // A restore finds out by itself whether a missing or unlisted copy has appeared, but not whether it is current.
+    const isStale = known?.gaps.named.some((gap) => gap.key === key && STALE_KINDS.includes(gap.kind)) === true;
+    const found = await this.#deliveryCheck.findGaps(bucket, key, isStale).catch(() => null);
+    if (found === null || (found.length === 0 && !isStale)) return;
     await documents.update(RESYNC_PREFIX + bucket.name, ({ value }) => {
-      const { gaps = NO_GAPS, current, last } = value as Progress;
-      // A comparison should soon find out whether the gaps have been closed.
-      const isClean = last?.pauseMs === DAY_MS;
-      const result = isClean && { last: { ...last, pauseMs: Math.min(DAY_MS - 1, getMinPauseMs(last)) } };
-      const findings = current && { current: { ...current, gaps: addGaps(current.gaps, found, false) } };
-      const next = { ...(value as Progress), gaps: addGaps(gaps, found, false), ...findings, ...result };
-      return isDeepStrictEqual(next, value) ? null : next;
+      const next = found.length > 0 ? recordGaps(value as Progress, found) : closeGap(value as Progress, key);
+      if (isDeepStrictEqual(next, value)) return null;
+      this.#published.delete(bucket.id);
+      return next;
     });
     // A concurrent delivery's newer report may have arrived first.
     for (let round = 0; round < MAX_PUBLISH_ROUNDS; round++) {
-      const verification = await readVerification(documents, bucket.name);
-      const digest = hash('sha256', JSON.stringify([bucket.replication, verification]), 'hex');
-      if (verification === null || verification.gaps.count === 0 || this.#published.get(bucket.id) === digest) return;
-      await this.#publish(bucket, verification.gaps);
+      const progress = (await documents.read(RESYNC_PREFIX + bucket.name))?.value as Progress | undefined;
+      const { gaps = NO_GAPS, last, current } = progress ?? {};
+      const digest = hash('sha256', JSON.stringify([bucket.replication, last, gaps]), 'hex');
+      // An empty report states that a whole comparison has passed.
+      const isUndecided = gaps.count === 0 && (last === undefined || (current?.gaps.count ?? 0) > 0);
+      if (isUndecided || this.#published.get(bucket.id) === digest) return;
+      const rejection = await this.#publish(bucket, gaps);
+      // A key that is limited to some prefixes can never write the report, so a retry would never end.
+      if (isResponse(rejection, 403)) return;
+      if (rejection !== null) throw new ItemError(`The report of gaps was rejected: ${String(rejection)}`);
       this.#published.set(bucket.id, digest);
     }
   }
@@ -249,14 +258,33 @@ export class Resync {
     }
   }
 
-  /** A target that rejects the report must not keep the result from being stored. */
-  async #publish(bucket: ReplicatedBucket, gaps: Gaps): Promise<void> {
+  /** Returns the error if the target is up but rejects the report, which must not keep a result from being stored. */
+  async #publish(bucket: ReplicatedBucket, gaps: Gaps): Promise<S3Error | null> {
     const client = await this.#deps.targets.connect(bucket.replication.destination);
-    await publishGaps(client, bucket, gaps).catch(async (error: unknown) => {
-      if (!(await client.isObjectError(error))) throw error;
+    try {
+      await publishGaps(client, bucket, gaps);
+      return null;
+    } catch (error) {
+      if (!(error instanceof S3Error) || !(await client.isObjectError(error))) throw error;
       this.#deps.metrics.recordProblem('failed', bucket.name, `The report of gaps was rejected: ${String(error)}`);
-    });
+      return error;
+    }
   }
+}
+
+function recordGaps(progress: Progress, found: readonly ReplicationDifferenceJson[]): Progress {
+  const { gaps = NO_GAPS, current, last } = progress;
+  // A comparison should soon find out whether the gaps have been closed.
+  const isClean = last?.pauseMs === DAY_MS;
+  const result = isClean && { last: { ...last, pauseMs: Math.min(DAY_MS - 1, getMinPauseMs(last)) } };
+  const findings = current && { current: { ...current, gaps: addGaps(current.gaps, found, false) } };
+  return { ...progress, gaps: addGaps(gaps, found, false), ...findings, ...result };
+}
+
+function closeGap(progress: Progress, key: string): Progress {
+  const { gaps = NO_GAPS, current } = progress;
+  const findings = current && { current: { ...current, gaps: removeGap(current.gaps, key) } };
+  return { ...progress, gaps: removeGap(gaps, key), ...findings };
 }
 
 /** Reads the last result of a bucket's comparison. Returns null if it has no record. @throws DhtError */
