@@ -5,6 +5,11 @@ const MODEL = ['test/unit/model/objects/lost-records.test.ts'];
 const CLUSTER = ['test/simulation/cluster/lost-records.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(
+    'src/kv/replication/list-run.ts',
+    ['test/simulation/swarm/damage.slow.test.ts'],
+    [['a lost record stops a listing', 'this.#request.includesCorrupt === true', 'false']],
+  ),
   ...createMutants('src/kv/register/corrupt-copies.ts', CLUSTER, [
     ['a corrupt majority is not repaired', 'equalBallots(other.record.version, record.version)', 'other === null'],
   ]),

@@ -3,6 +3,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/unit/storage/salvage.slow.test.ts'];
 const SIMULATION = ['test/simulation/cluster/salvage.slow.test.ts'];
+const ISOLATION = ['test/simulation/cluster/damage-isolation.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/log/log-recovery.ts', TESTS, [
@@ -27,9 +28,18 @@ export const MUTANTS: readonly Mutant[] = [
     ['an older value passes for the current one', 'if (!isCopy) this.#markLost(key, name);', ''],
   ]),
   ...createMutants('src/kv/offline/salvage.ts', TESTS, [
-    ['unexplained body files are left to be collected', 'await setBodiesAside(disk, directory, bodyIds);', ''],
     ['authentication falls open', 'isAuthUnknown && store.gapEnd > 0', 'false'],
     ['a lost revocation stays lost', 'if (order !== 0) return order > 0;', 'if (order !== 0) return false;'],
+  ]),
+  ...createMutants('src/kv/offline/salvage.ts', ISOLATION, [
+    ['unexplained body files are left to be collected', 'await setBodiesAside(disk, directory, bodyIds);', ''],
+  ]),
+  ...createMutants('src/kv/offline/stopped-nodes.ts', ISOLATION, [
+    [
+      'an export omits a damaged directory',
+      'if (store !== null) stores.push',
+      'if (store?.isLossy === false) stores.push',
+    ],
   ]),
   ...createMutants('src/kv/offline/salvage.ts', SIMULATION, [
     ['a salvaged node votes', "rolledBackAfter: store.identity.rolledBackAfter ?? '', ", ''],

@@ -9,6 +9,7 @@
  * - The last intact copy of a chunk is never destroyed. If a chunk is intact nowhere, the other chunks stay readable,
  *   and the object recovers when the chunk returns.
  * - Undamaged objects are unaffected, and joins, leaves and disk replacements complete with lost items present.
+ * - An export contains every readable object, and reports each key that it omits or that may be outdated.
  * - While a majority of the clocks is right, no node confirms a future time, and no tombstone is purged early.
  * - No garbage remains after quiescence.
  *
@@ -41,6 +42,7 @@ import {
 } from './body-damage.ts';
 import { findGarbage } from './checkers/orphaned-files.ts';
 import { damageLog, salvageOnFailure, type SalvageListener } from './log-damage.ts';
+import { exportCopy } from './offline-copy.ts';
 import { corruptRecord } from './record-damage.ts';
 import { RecordOracle } from './record-oracle.ts';
 import { createDhtInstance } from './dht-program.ts';
@@ -166,6 +168,7 @@ class DamageRun {
     if (hasJoin) this.#join();
     for (let faults = random.intBelow(4); faults > 0; faults--) await this.#interruptRepair();
     if (this.#enabled.logs) this.#damageLogs();
+    await this.#checkExport();
     await this.#waitForQuiescence();
     if (this.#objects.some(({ lostAt }) => lostAt !== null)) await this.#sim.clock.sleep(LOST_FOR_MS);
     await this.#checkReads();
@@ -234,6 +237,8 @@ class DamageRun {
     this.#records.damageAll(node);
     this.#lossyNodes.add(nodeName);
     const memberCount = this.#nodeIds.size;
+    for (const [other, nodeId] of this.#nodeIds)
+      if ((other.currentId() ?? nodeId) !== nodeId) this.#lossyNodes.add(other.name);
     this.#isPredictable &&= needsPeers
       ? this.#lossyNodes.size < memberCount / 2
       : !findings.some((finding) => finding.status === 'skipped' && finding.isGap);
@@ -412,6 +417,18 @@ class DamageRun {
     }
   }
 
+  async #checkExport(): Promise<void> {
+    const { bodies, mayBeOutdated } = await exportCopy(this.#sim, this.#cluster.nodes());
+    const check = (name: string, expected: Buffer | undefined, isBodyLost = false): void => {
+      const actual = bodies.get(name);
+      if (actual === expected || (actual && expected?.equals(actual))) return;
+      if (actual === null ? isBodyLost || this.#records.mayBeLost(name) : mayBeOutdated(name)) return;
+      this.#sim.fail(`the export of "${name}" is ${actual ? 'wrong' : actual === null ? 'damaged' : 'missing'}`);
+    };
+    for (const [name, value] of this.#values) check(name, value === ABSENT ? undefined : Buffer.from(value));
+    for (const { names, bytes, lostAt } of this.#objects) for (const name of names) check(name, bytes, lostAt !== null);
+  }
+
   async #checkSmallKeys(): Promise<void> {
     const isCertain = (name: string): boolean => this.#values.get(name) !== ABSENT || !this.#records.mayBeLost(name);
     for (const [name, expected] of this.#values) {
@@ -587,7 +604,7 @@ function createCluster(
         // Damage takes effect at once.
         recordCacheBytes: 0,
         maintenance: { ...store.maintenance, checkpointBytes },
-        space: { ...store.space, ballastBytes: 4096, ballastChunkBytes: 1024 },
+        space: { ...store.space, sampleMs: 500, ballastBytes: 4096, ballastChunkBytes: 1024 },
       },
       bodySweeper: { intervalMs: 1_000, intervalMaxMs: 4_000, callTimeoutMs: 3_000 },
       corruptLogStartup: { waitMs: 2_000, retryMs: 500, callTimeoutMs: 500 },
