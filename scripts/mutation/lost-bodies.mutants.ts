@@ -6,6 +6,11 @@ const SEEDED_RUNS = 'test/simulation/swarm/damage.slow.test.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
+    'src/cluster/layout/next-layout.ts',
+    ['test/unit/cluster/layout/next-layout.test.ts'],
+    [['a rebalance waits for a member that is gone', '&& !isMemberGone(layout, input)', '']],
+  ),
+  ...createMutants(
     'src/kv/bodies/lost-bodies.ts',
     ['test/unit/kv/bodies/lost-bodies.test.ts'],
     [
@@ -24,7 +29,7 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants(
     'src/kv/repair/range-sync.ts',
-    ['test/unit/kv/repair/range-sync.test.ts'],
+    ['test/simulation/cluster/damage-isolation.test.ts'],
     [['one unavailable body stops a range', "=== null ? 'partial' : 'failed';", "=== null ? 'failed' : 'failed';"]],
   ),
   ...createMutants(

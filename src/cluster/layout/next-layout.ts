@@ -11,7 +11,7 @@
  *      |   every joining node has persisted the transitional layout       |  |
  *      +------------------------------------------- complete -------------+  |
  *      +------------------------------------------- abort -------------------+
- *          after abortAfterMs: a joining node is down, or a moving range has no live majority
+ *          after abortAfterMs: a joining node is down, a moving range has no live majority, or a member is gone
  * ```
  * A `moving` layout is transitional: each range has an `old` (source) and a `new` (target) replica set.
  *
@@ -27,7 +27,7 @@ import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember, LayoutRange, MemberState } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
-import { getAllReplicaSets, type ReplicaSets } from '../ring/placement.ts';
+import { getAllReplicaSets, isRemoved, type ReplicaSets } from '../ring/placement.ts';
 import { allocateTokens, isWeighted } from '../ring/token-allocation.ts';
 import { balanceTokens } from '../ring/token-balancing.ts';
 import { isRecoveryLayout } from './lineage.ts';
@@ -261,8 +261,8 @@ function planRebalanceEnd(
       return buildStableLayout(layout, after, voters, computeStableRanges(layout, 'new', input.reportedEpochs));
   }
   // A disaster recovery cannot be aborted, because the previous layout has no quorum.
-  if (input.layoutAgeMs < options.abortAfterMs || isRecoveryLayout(layout) || !isBlocked(layout, input.live, rules))
-    return null;
+  if (input.layoutAgeMs < options.abortAfterMs || isRecoveryLayout(layout)) return null;
+  if (!isBlocked(layout, input.live, rules) && !isMemberGone(layout, input)) return null;
   const before = layout.members.filter((member) => member.state !== 'joining');
   return buildStableLayout(layout, before, layout.voters, computeStableRanges(layout, 'old', input.reportedEpochs));
 }
@@ -271,6 +271,19 @@ function isBlocked(layout: Layout, live: ReadonlySet<NodeId>, rules: Rules): boo
   return (
     layout.members.some((member) => member.state === 'joining' && !live.has(member.nodeId)) ||
     (rules.abortsWithoutMajority && getMovingRanges(layout).some((sets) => !hasLiveMajorities(sets, live)))
+  );
+}
+
+/**
+ * Whether a member will not return, and the next rebalance could drop it. This one may never end: a damaged item cannot
+ * be declared lost while one of its replicas is merely down.
+ */
+function isMemberGone(layout: Layout, { joins, removals, live }: LayoutPlanInput): boolean {
+  const down = layout.members.filter(({ nodeId }) => !live.has(nodeId) && !isRemoved(layout, nodeId));
+  const isGone = ({ nodeId, name }: LayoutMember): boolean =>
+    removals.has(nodeId) || joins.some((node) => node.name === name && live.has(node.nodeId));
+  return (
+    down.length > 0 && down.every(isGone) && getAllReplicaSets(layout).every((sets) => hasLiveMajorities(sets, live))
   );
 }
 

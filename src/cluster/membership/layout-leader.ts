@@ -370,7 +370,7 @@ export class LayoutLeader {
 
   /** Returns the members that are due for automatic removal. */
   #findDueRemovals(layout: Layout): ReadonlySet<NodeId> {
-    if (layout.phase !== 'stable' || !this.#deps.table.hasDownMembers) return NO_NODES;
+    if (!this.#deps.table.hasDownMembers) return NO_NODES;
     return findMembersDueForRemoval(layout, this.#buildRemovalInput(layout), this.#deps.times);
   }
 

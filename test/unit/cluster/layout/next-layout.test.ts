@@ -294,6 +294,18 @@ describe('a transitional layout (phase `moving`, during a rebalance)', () => {
       expect(findReplicaSets(aborted, sets.end).old).toEqual(sets.old);
   });
 
+  test('is aborted if a down member awaits its replacement or removal', () => {
+    const replacement = { ...buildJoiningNode('a:1'), nodeId: toNodeId('new disk') };
+    const live = liveIds(transitional, replacement.nodeId);
+    live.delete(toNodeId('a:1'));
+    for (const change of [{ joins: [replacement] }, { removals: new Set([toNodeId('a:1')]) }]) {
+      expect(plan(transitional, { ...change, live, layoutAgeMs: 9_999 })).toBeNull();
+      expect(memberIds(advance(transitional, { ...change, live, layoutAgeMs: 10_000 }))).toEqual(memberIds(layout));
+    }
+    const replacing = advance(layout, { joins: [replacement], live });
+    expect(plan(replacing, { joins: [replacement], live, layoutAgeMs: 60_000 })).toBeNull();
+  });
+
   test('is aborted if a moving range lacks a live quorum of its source or target replicas', () => {
     const leaving = advance(layout, { leaves: new Set([toNodeId('a:1')]) });
     expect(plan(leaving, { layoutAgeMs: 60_000 })).toBeNull();
