@@ -38,6 +38,8 @@ export interface ReadOnlyStoreDeps {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly log: Log;
+  /** The chunk size of a body file that has lost its footer, if it is not the default. */
+  readonly chunkBytes?: number;
 }
 
 export type ReadOnlyOutcome =
@@ -200,7 +202,7 @@ export class ReadOnlyStore {
       await file.close();
       throw createDamageError(`SHA-256 mismatch in ${path}`);
     }
-    const chunkBytes = metadata?.chunkBytes ?? BODY_LIMITS.chunkBytes;
+    const chunkBytes = metadata?.chunkBytes ?? this.#deps.chunkBytes ?? BODY_LIMITS.chunkBytes;
     const checksums = metadata ?? (await recoverBodyChecksums(file, bodyId, size, chunkBytes).catch(() => null));
     const read = async (offset: number, isIntact: (bytes: Buffer, chunk: number) => boolean): Promise<Buffer> => {
       const chunk = Math.floor(offset / chunkBytes);

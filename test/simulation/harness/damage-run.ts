@@ -418,7 +418,7 @@ class DamageRun {
   }
 
   async #checkExport(): Promise<void> {
-    const { bodies, mayBeOutdated } = await exportCopy(this.#sim, this.#cluster.nodes());
+    const { bodies, mayBeOutdated } = await exportCopy(this.#sim, this.#cluster.nodes(), '', this.#chunkBytes);
     const check = (name: string, expected: Buffer | undefined, isBodyLost = false): void => {
       const actual = bodies.get(name);
       if (actual === expected || (actual && expected?.equals(actual))) return;

@@ -1,5 +1,7 @@
 /** Reads what `dht export` would find if every node lost power now. The nodes themselves are unaffected. */
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { DhtError } from '../../../src/common/domain/error-catalog.ts';
+import { isLostRecord } from '../../../src/common/domain/lost-record.ts';
 import { createOfflineRegisters } from '../../../src/kv/offline/offline-registers.ts';
 import { StoppedNodes } from '../../../src/kv/offline/stopped-nodes.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
@@ -20,7 +22,12 @@ export interface ExportResult {
 const NO_LATENCY = { minMs: 0, maxMs: 0 };
 
 /** Exports every register with this prefix, up to 1,000. */
-export async function exportCopy(sim: Simulation, nodes: readonly SimNode[], prefix = ''): Promise<ExportResult> {
+export async function exportCopy(
+  sim: Simulation,
+  nodes: readonly SimNode[],
+  prefix: string,
+  chunkBytes: number = BODY_LIMITS.chunkBytes,
+): Promise<ExportResult> {
   const { clock } = sim;
   const snapshots = nodes.map(({ disk }) => disk.takeSnapshot());
   const copy = new SimDisk(
@@ -31,7 +38,7 @@ export async function exportCopy(sim: Simulation, nodes: readonly SimNode[], pre
     directories: snapshots.flatMap(({ directories }) => directories),
     files: snapshots.flatMap(({ files }) => files),
   });
-  const deps = { disk: copy.boot(), clock, log: silentLog, isLocked: () => Promise.resolve(false) };
+  const deps = { disk: copy.boot(), clock, log: silentLog, chunkBytes, isLocked: () => Promise.resolve(false) };
   const stopped = await StoppedNodes.open(deps, ['/data']);
   const registers = createOfflineRegisters(stopped, silentLog);
   const page = await registers.list({ prefix, delimiter: null, limit: 1000, cursor: null });
@@ -39,7 +46,8 @@ export async function exportCopy(sim: Simulation, nodes: readonly SimNode[], pre
   const bodies = new Map<string, Buffer | null>();
   for (const { name, size } of page.objects) {
     const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
-    const reader = found.kind === 'found' ? found.open({ offset: 0, length: size }) : null;
+    const reader =
+      found.kind === 'found' && !isLostRecord(found.record) ? found.open({ offset: 0, length: size }) : null;
     bodies.set(name, reader && (await readAllBytes(reader).catch(ignoreDamage)));
   }
   await stopped.close();
