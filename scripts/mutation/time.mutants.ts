@@ -2,6 +2,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const UNIT = ['test/unit/node/lifecycle/clock-monitor.test.ts'];
 const CLUSTER = ['test/simulation/cluster/wrong-clocks.test.ts'];
+const TOMBSTONES = ['test/simulation/cluster/tombstone-gc.test.ts'];
 const SEEDS = ['test/simulation/must-fail/time-rules.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -32,6 +33,15 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/simulation/cluster/tombstone-gc.test.ts'],
     [['a slow clock backdates tombstones', 'clockMonitor.getEstimate()', 'clock.wallNow()']],
   ),
+  ...createMutants('src/node/lifecycle/node-monitor.ts', TOMBSTONES, [
+    ['a promise ceiling that is ahead stays in force', 'isCeilingAhead || ', ''],
+  ]),
+  ...createMutants('src/node/lifecycle/node-assembly.ts', TOMBSTONES, [
+    ['the promise ceiling follows the local clock', 'openStorage({ ...deps, clock }', 'openStorage({ ...deps }'],
+  ]),
+  ...createMutants('src/kv/register/tombstone-purge.ts', TOMBSTONES, [
+    ['a tombstone that is ahead is never purged', 'isFarAhead(version, nowMs)', 'false'],
+  ]),
   ...createMutants(
     'src/services/bucket-replication/replicator.ts',
     ['test/integration/offsite-restore.slow.test.ts'],

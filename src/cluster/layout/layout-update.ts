@@ -19,6 +19,8 @@ export interface LayoutUpdate {
   readonly replicas: number | null;
   readonly weights: readonly { readonly nodeId: NodeId; readonly weight: number }[];
   readonly locations: readonly (MemberLocation & { readonly nodeId: NodeId })[];
+  /** Starts a new epoch even if nothing changes. Not sent to other voters, so only a voter can request it. */
+  readonly isForced?: true;
 }
 
 export const EMPTY_UPDATE: LayoutUpdate = { replicas: null, weights: [], locations: [] };
@@ -36,6 +38,7 @@ export function mergeUpdates(earlier: LayoutUpdate, later: LayoutUpdate): Layout
     replicas: later.replicas ?? earlier.replicas,
     weights: keepLatest([...earlier.weights, ...later.weights]),
     locations: keepLatest([...earlier.locations, ...later.locations]),
+    ...((earlier.isForced ?? later.isForced) && { isForced: true }),
   };
 }
 
@@ -48,6 +51,7 @@ export function findUnappliedUpdate(layout: Layout, update: LayoutUpdate): Layou
   const locations = update.locations.filter((location) =>
     layout.members.some((member) => member.nodeId === location.nodeId && !isSameLocation(member, location)),
   );
+  if (update.isForced) return { replicas, weights, locations, isForced: true };
   return replicas === null && weights.length + locations.length === 0 ? null : { replicas, weights, locations };
 }
 

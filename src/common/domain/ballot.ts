@@ -18,6 +18,7 @@ export interface Ballot {
 
 /** Counter steps within one millisecond of the hybrid clock. */
 export const HLC_STEPS_PER_MS = 1024;
+export const FAR_AHEAD_MS = 24 * 3_600_000;
 
 /** Sorts below every real ballot. */
 export const ZERO_BALLOT: Ballot = { epoch: 0, hlc: 0, nodeId: '0'.repeat(32) as NodeId };
@@ -68,4 +69,9 @@ export function parseBallot(text: string): Ballot | null {
   const nodeId = match[3] ?? '';
   if (!Number.isSafeInteger(epoch) || !Number.isSafeInteger(hlc) || !isValidId(nodeId)) return null;
   return { epoch, hlc, nodeId: nodeId as NodeId };
+}
+
+/** Whether the ballot is so far ahead of `nowMs` (Unix milliseconds) that waiting for its time is not an option. */
+export function isFarAhead(a: Ballot, nowMs: number): boolean {
+  return getBallotWallMs(a) - nowMs > FAR_AHEAD_MS;
 }

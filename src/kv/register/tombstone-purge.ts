@@ -11,7 +11,14 @@
  * differ, the latest value is written back to all of them before the next pass. Source: [CASPaxos] "Deletes"; protocol
  * R13.
  */
-import { compareBallots, equalBallots, isZeroBallot, type Ballot } from '../../common/domain/ballot.ts';
+import {
+  compareBallots,
+  equalBallots,
+  isZeroBallot,
+  getBallotWallMs,
+  isFarAhead,
+  type Ballot,
+} from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { AcceptorState } from './acceptor.ts';
@@ -76,4 +83,9 @@ export class PurgeTally {
     if (!this.#hasMismatch) return 'purge';
     return this.#rules.purgeReconcilesReplicas ? 'reconcile' : 'abort';
   }
+}
+
+/** Returns the time from which a tombstone ages, in Unix milliseconds. A write-back overrules a version far ahead. */
+export function getDeletedMs(version: Ballot, accepted: Ballot, nowMs: number): number {
+  return getBallotWallMs(isFarAhead(version, nowMs) ? accepted : version);
 }

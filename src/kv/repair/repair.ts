@@ -109,7 +109,7 @@ export class Repair {
   readonly corruptions: CorruptionRepair;
   readonly #metrics: RepairMetrics;
   readonly #hintSender: HintSender;
-  readonly #tombstoneGc: TombstoneGc;
+  readonly tombstoneGc: TombstoneGc;
   readonly #source: RepairSource;
   readonly #lostBodyRecheck: LostBodyRecheck;
   #hintLostAt: MonotonicMs | null = null;
@@ -181,7 +181,7 @@ export class Repair {
     );
     this.handover = new BodyHandover({ store, sleeper: transfers.sleeper, partialCopies: transfers.partialCopies });
     this.corruptions = createCorruptionRepair(deps, options.corruptions, metrics.recordCorruptionRepaired);
-    this.#tombstoneGc = new TombstoneGc(
+    this.tombstoneGc = new TombstoneGc(
       { ...syncDeps, isRestoring, clusterTime: deps.clusterTime },
       { ...options.tombstoneGc, callTimeoutMs },
     );
@@ -203,7 +203,7 @@ export class Repair {
   }
 
   start(): void {
-    this.#tombstoneGc.start();
+    this.tombstoneGc.start();
     void this.#lostBodyRecheck.run();
   }
 

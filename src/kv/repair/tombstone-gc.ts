@@ -8,21 +8,26 @@
  *
  * The minimum age exists only so that a client retry can find its earlier result (R9). The age is measured with the
  * confirmed time, and an error in it causes an unknown outcome, never data loss. However, a retry whose
- * `Idempotency-Key` has no timestamp is applied as a new write after the purge. Source: protocol R13.
+ * `Idempotency-Key` has no timestamp is applied as a new write after the purge.
+ *
+ * Purging a tombstone whose ballot is far ahead would raise the watermark to that time, and make every retry in its
+ * range ambiguous. It is first written back in a later epoch, where a ballot with the right time outranks it.
+ *
+ * Source: protocol R13, protocol#time.
  */
-import { getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
+import { getBallotWallMs, isFarAhead, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { NodeId } from '../../common/domain/ids.ts';
+import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { TokenRange } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
-import { PurgeTally } from '../register/tombstone-purge.ts';
+import { getDeletedMs, PurgeTally } from '../register/tombstone-purge.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { getAllReplicaSets, findMember, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterStore, TombstoneEntry } from '../../storage/register-store.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
-import type { ClusterTime } from '../../common/ports/cluster-time.ts';
+import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
 export interface TombstoneGcDeps {
@@ -60,10 +65,16 @@ export class TombstoneGc {
   readonly #deps: TombstoneGcDeps;
   readonly #options: TombstoneGcOptions;
   #writeBacksLeft = 0;
+  #blockedEpoch: { readonly epoch: Epoch; readonly at: number } | null = null;
 
   constructor(deps: TombstoneGcDeps, options: TombstoneGcOptions) {
     this.#deps = deps;
     this.#options = options;
+  }
+
+  /** An epoch that has to end before some tombstone can be purged. Changes at most once per `ageMs`. */
+  get blockedEpoch(): Epoch | null {
+    return this.#blockedEpoch?.epoch ?? null;
   }
 
   /** Runs in the background until the node shuts down. */
@@ -110,6 +121,7 @@ export class TombstoneGc {
     for (;;) {
       const dueEntries = page.entries.filter((entry) => this.#isDue(entry, replicaIndex));
       if (dueEntries.length > 0) await this.#purgeBatch(layout, sets, dueEntries);
+      await this.#redate(layout, page.entries, replicaIndex);
       if (!this.#isLayoutCurrent(layout)) return false;
       if (page.next === null) return true;
       await sleeper.wait(this.#options.stepMs);
@@ -123,11 +135,25 @@ export class TombstoneGc {
     return views.layoutBarrier() === null && views.current()?.layout.epoch === layout.epoch;
   }
 
+  async #redate({ epoch }: Layout, entries: readonly TombstoneEntry[], replicaIndex: number): Promise<void> {
+    const { clusterTime, sleeper } = this.#deps;
+    if (clusterTime.getConfirmed() === NO_CONFIRMED_TIME) return;
+    const [nowMs, at] = [clusterTime.getTimestamp(), sleeper.clock.monotonicNow()];
+    for (const { key, accepted } of entries.filter((entry) => isFarAhead(entry.accepted, nowMs))) {
+      if (accepted.epoch === epoch) {
+        if (at - (this.#blockedEpoch?.at ?? -Infinity) >= this.#options.ageMs) this.#blockedEpoch = { epoch, at };
+      } else if (replicaIndex === 0 && this.#writeBacksLeft > 0 && !sleeper.isStopped) {
+        this.#writeBacksLeft--;
+        await this.#reconcile({ key, accepted: ZERO_BALLOT });
+      }
+    }
+  }
+
   #isDue({ version, accepted }: TombstoneEntry, replicaIndex: number): boolean {
     const { ageMs, minSinceAcceptMs, staggerMs } = this.#options;
     const now = this.#deps.clusterTime.getConfirmed();
     return (
-      now - getBallotWallMs(version) >= ageMs + replicaIndex * staggerMs &&
+      now - getDeletedMs(version, accepted, now) >= ageMs + replicaIndex * staggerMs &&
       now - getBallotWallMs(accepted) >= minSinceAcceptMs
     );
   }
@@ -176,7 +202,7 @@ export class TombstoneGc {
     }
   }
 
-  async #reconcile({ key, accepted }: TombstoneEntry): Promise<void> {
+  async #reconcile({ key, accepted }: Pick<TombstoneEntry, 'key' | 'accepted'>): Promise<void> {
     const { store, writeBack } = this.#deps;
     const summary = store.getSummary(key);
     // Leave an unreadable record to corruption repair.

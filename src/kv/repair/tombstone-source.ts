@@ -19,7 +19,7 @@ import type {
 } from '../../rpc/protocol/message.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { AcceptorState } from '../register/acceptor.ts';
-import { decidePurge, compareTombstone } from '../register/tombstone-purge.ts';
+import { decidePurge, compareTombstone, getDeletedMs } from '../register/tombstone-purge.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
@@ -101,7 +101,7 @@ export class TombstoneSource {
     const { ageMs, minSinceAcceptMs } = this.#minAges;
     return (
       indexEntry?.kind !== 'tombstone' ||
-      (now - getBallotWallMs(indexEntry.version) >= MIN_AGE_FRACTION * ageMs &&
+      (now - getDeletedMs(indexEntry.version, ballot, now) >= MIN_AGE_FRACTION * ageMs &&
         now - getBallotWallMs(ballot) >= MIN_AGE_FRACTION * minSinceAcceptMs)
     );
   }

@@ -9,6 +9,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { replaceWallTime } from '../../common/ports/cluster-time.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import type { CapacityReply, CapacitySample } from '../../rpc/protocol/message.ts';
@@ -73,7 +74,9 @@ export async function assembleNode(
     coreRef.core?.repair.onCorruption(key);
     coreRef.systemRecords?.onCorruption(key);
   };
-  const storage = await openStorage(deps, requested, address, { counters, events, meters, onCorrupt });
+  // The promise ceiling must follow the same clock as the ballots.
+  const clock = replaceWallTime(deps.clock, () => coreRef.core?.clockMonitor.getEstimate() ?? deps.clock.wallNow());
+  const storage = await openStorage({ ...deps, clock }, requested, address, { counters, events, meters, onCorrupt });
   const { store, diskMonitor, operations } = storage;
   const options = withKeyBits(requested, store.layout()?.keyBits ?? requested.ring.keyBits);
   const closeAndRethrow = async (error: unknown): Promise<never> => {

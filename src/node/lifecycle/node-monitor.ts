@@ -1,7 +1,10 @@
+import { EMPTY_UPDATE } from '../../cluster/layout/layout-update.ts';
+import { isFarAhead } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { acceptsRepairs } from '../../common/domain/space-level.ts';
 import type { Timer } from '../../common/ports/clock.ts';
+import { NO_CONFIRMED_TIME } from '../../common/ports/cluster-time.ts';
 import type { DiskHealth } from '../../rpc/protocol/message.ts';
 import { EMPTY_CLUSTER_SNAPSHOT, diffSnapshots, type ClusterSnapshot } from '../status/ring-events.ts';
 import { isLive } from '../status/ring-report.ts';
@@ -38,6 +41,7 @@ export class NodeMonitor {
 
   start(): void {
     this.#lastTickAt = this.#node.deps.clock.monotonicNow();
+    this.#endEpochIfBallotsAreAhead();
     this.#scheduleTick();
   }
 
@@ -90,6 +94,7 @@ export class NodeMonitor {
       this.#components.repair.antiEntropy.startAfterOutage();
     this.#wasPartitioned = isPartitioned;
     this.#retryRepairsIfSpaceFreed();
+    this.#endEpochIfBallotsAreAhead();
     this.publishChanges();
     this.#components.member.driver.dispatch({
       kind: 'health',
@@ -98,6 +103,21 @@ export class NodeMonitor {
       disk: this.#getDiskHealth(),
     });
     this.#scheduleTick();
+  }
+
+  /**
+   * A clock that was ahead leaves promises that force later ballots ahead too. They cannot be lowered, but any ballot
+   * of the next epoch outranks them. Source: protocol#time.
+   */
+  #endEpochIfBallotsAreAhead(): void {
+    const { member, store, repair, clockMonitor } = this.#components;
+    const layout = member.driver.current()?.layout;
+    if (layout?.voters.includes(store.nodeId) !== true || clockMonitor.getConfirmed() === NO_CONFIRMED_TIME) return;
+    const { epoch } = layout;
+    const ceiling = store.recoveredPromiseCeiling;
+    const isCeilingAhead = ceiling.epoch === epoch && isFarAhead(ceiling, clockMonitor.getTimestamp());
+    if (isCeilingAhead || repair.tombstoneGc.blockedEpoch === epoch)
+      member.driver.dispatch({ kind: 'update', epoch, update: { ...EMPTY_UPDATE, isForced: true } });
   }
 
   /** Repairs that failed for lack of space have backed off for up to ten minutes. */

@@ -4,12 +4,13 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { getBallotWallMs } from '../../../src/common/domain/ballot.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { KEY_BITS, Scenario } from '../../support/scenario.ts';
-import { runOnThreeNodes, type ThreeNodeSteps } from './run-scenario.ts';
+import { runOnNodes, runOnThreeNodes, type ThreeNodeSteps } from './run-scenario.ts';
 
 const NODE_NAMES = ['node:1', 'node:2', 'node:3'];
 const GRACE_PERIOD_MS = 2_000;
@@ -135,5 +136,47 @@ describe('a tombstone', () => {
       scenario.network.healAll();
       await scenario.waitUntil(() => d.instance() === null, 'the leaving node has exited');
     });
+  });
+});
+
+describe('after a clock that was two years ahead is corrected', () => {
+  const YEARS_MS = 730 * 86_400_000;
+
+  test.each([
+    [1, 1, true],
+    [1, 1, false],
+    [3, 3, true],
+    [3, 3, false],
+    [3, 1, true],
+  ])('on %i nodes (%i wrong, crashed: %s), ballots recover and tombstones are purged', (count, wrongCount, crashes) => {
+    const steps: Parameters<typeof runOnNodes>[1] = async (scenario, nodes) => {
+      const [node, wrong] = [assertDefined(nodes[0], 'node'), nodes.slice(0, wrongCount)];
+      const getStore = () => scenario.getInstance(node).store;
+      await scenario.sleep(3_000);
+      for (const { skew } of wrong) skew.skewMs = YEARS_MS;
+      await scenario.sleep(3_000);
+      await scenario.put(node, 'file', 'x');
+      if (crashes) for (const victim of wrong) victim.crash();
+      for (const { skew } of wrong) skew.skewMs = 0;
+      if (crashes) for (const victim of wrong) victim.start();
+      await scenario.sleep(5_000);
+      const { epoch } = assertDefined(scenario.getInstance(node).layout(), 'layout');
+
+      await scenario.put(node, 'new', 'x');
+      const { version } = assertDefined(getStore().getSummary(objectKey('new', KEY_BITS)), 'record');
+      expect(getBallotWallMs(version)).toBeLessThan(scenario.sim.clock.wallNow() + 5_000);
+
+      await scenario.remove(node, 'file');
+      await scenario.sleep(GRACE_PERIOD_MS - 100);
+      expect(countTombstones(scenario, nodes)).toEqual(nodes.map(() => 1));
+      await scenario.waitUntil(arePurged(scenario, nodes), 'the tombstone is purged');
+      expect(getBallotWallMs(getStore().watermark(KEY))).toBeLessThan(scenario.sim.clock.wallNow());
+      expect(await scenario.get(node, 'file')).toBe(null);
+      // A minority of clocks moves no ballot, so it costs no layout change.
+      expect(scenario.getInstance(node).layout()?.epoch).toBe(epoch + Number(wrongCount === count));
+      if (wrongCount < count)
+        expect(getBallotWallMs(getStore().recoveredPromiseCeiling)).toBeLessThan(scenario.sim.clock.wallNow());
+    };
+    return runOnNodes(count, steps, new Scenario(ALL_RULES, { tombstoneGc }));
   });
 });
