@@ -148,8 +148,8 @@ export class SessionHandlers {
 
   /** Only sign-outs and single sign-ons create records, so they also delete the expired ones. */
   #deleteExpired({ clock, log }: RequestContext): void {
-    if (clock.monotonicNow() - this.#lastCleanupMs < SESSION_CLEANUP_INTERVAL_MS) return;
-    this.#lastCleanupMs = clock.monotonicNow();
+    if (clock.wallNow() - this.#lastCleanupMs < SESSION_CLEANUP_INTERVAL_MS) return;
+    this.#lastCleanupMs = clock.wallNow();
     Promise.all([this.#sessions.deleteExpired(), this.#sso.deleteExpired()]).catch((error: unknown) => {
       log.warn('Failed to delete expired console sessions', { detail: String(error) });
     });
