@@ -32,6 +32,8 @@ export interface FaultRunnerDeps extends ClusterRestoreDeps {
 }
 
 export class FaultRunner {
+  /** The nodes whose clock has been wrong at some time. */
+  readonly wrongClocks = new Set<SimNode>();
   /** Number of injected faults by kind. */
   readonly counts = new Map<FaultKind, number>();
   readonly #deps: FaultRunnerDeps;
@@ -161,6 +163,7 @@ export class FaultRunner {
         const node = this.#pickNode(fault.victim);
         if (node === null) return false;
         this.#logFault(fault, node);
+        this.wrongClocks.add(node);
         node.skew.skewMs = fault.skewMs;
         return true;
       }
@@ -302,6 +305,7 @@ export class FaultRunner {
   async #injectClockJump(node: SimNode | null, fault: FaultByKind<'clock-jump'>): Promise<boolean> {
     if (node === null) return false;
     this.#logFault(fault, node);
+    this.wrongClocks.add(node);
     node.skew.skewMs += fault.jumpMs;
     await this.#sleep(fault.durationMs);
     node.skew.skewMs -= fault.jumpMs;

@@ -38,6 +38,7 @@ import type { MessageChart } from './message-chart.ts';
 import type { OperationId, RunCase } from './run-case.ts';
 import { SimCluster } from './sim-cluster.ts';
 import type { SimDiskOptions } from './sim-disk.ts';
+import { watchCounter } from './sim-meter.ts';
 import { HEALTHY_NETWORK, SimNetwork } from './sim-network.ts';
 import type { NodeInstance, SimNode, StartInstance } from './sim-node.ts';
 import { chance, pick } from './sim-random.ts';
@@ -97,6 +98,7 @@ export class FullNodeRun {
   #nextPort = 1;
   /** The healthy majority during liveness mode, otherwise null. */
   #livenessCore: LivenessCore | null = null;
+  #purgedTombstones = 0;
   #upgrades = 0;
   #livenessRuns = 0;
   #disasters = 0;
@@ -115,7 +117,12 @@ export class FullNodeRun {
     };
     const replayedOperations = runCase?.operations ?? null;
     const operations = replayedOperations === null ? null : new Set(replayedOperations);
-    this.#cluster = new SimCluster({ sim, network: this.#network, startInstance }, { disk: options.disk });
+    const meter = watchCounter('dht_storage_tombstones_purged_total', (count) => (this.#purgedTombstones += count));
+    const startWatched: StartInstance = (adapters, config) => startInstance({ ...adapters, meter }, config);
+    this.#cluster = new SimCluster(
+      { sim, network: this.#network, startInstance: startWatched },
+      { disk: options.disk },
+    );
     this.#faults = new FaultRunner({
       sim,
       cluster: this.#cluster,
@@ -186,6 +193,7 @@ export class FullNodeRun {
     const { plan } = this;
     this.#boot(plan.initialNodes);
     if (!(await this.#waitForQuiescence(this.#options.bootMsMax, 'started'))) return;
+    const bootLayouts = this.#cluster.layoutSizes.length;
     await Promise.all([this.#workload.run(), this.#faults.run(plan)]);
     this.#faults.finish();
     if (plan.livenessMode !== null) await this.#runLivenessMode(plan.livenessMode);
@@ -194,6 +202,7 @@ export class FullNodeRun {
     this.#sim.note('run', 'all faults have ended');
     if (!(await this.#waitForQuiescence(this.#options.quiesceMsMax, 'quiesced'))) return;
     if (!(await this.#waitForConvergence())) return;
+    this.#checkNoEarlyPurge(Math.min(plan.initialNodes, ...this.#cluster.layoutSizes.slice(bootLayouts)));
     await this.#runChecks();
     if (this.#sim.hasFailed()) return;
     await this.#readWithOneNodeDown();
@@ -315,7 +324,13 @@ export class FullNodeRun {
   }
 
   #hadClockFault(): boolean {
-    return this.#faults.counts.has('clock-skew') || this.#faults.counts.has('clock-jump');
+    return this.#faults.wrongClocks.size > 0;
+  }
+
+  /** Checks that tombstones that should outlive the run did, provided that a majority of clocks was always right. */
+  #checkNoEarlyPurge(minMembers: number): void {
+    if (this.#options.tombstoneGcTimeoutMs !== null || 2 * this.#faults.wrongClocks.size >= minMembers) return;
+    if (this.#purgedTombstones > 0) this.#sim.fail('a tombstone was purged before its true time');
   }
 
   /** Checks that all tombstones are purged. Skipped after clock faults, which can create future-dated tombstones. */

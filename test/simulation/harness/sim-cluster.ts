@@ -37,6 +37,8 @@ export interface SimClusterOptions {
 
 export class SimCluster {
   readonly layouts: LayoutChecker;
+  /** The member count of each layout so far. */
+  readonly layoutSizes: number[] = [];
   readonly #registerChecker: RegisterChecker;
   readonly #replicationFactors = new Set<number>();
   readonly #deps: SimClusterDeps;
@@ -169,6 +171,7 @@ export class SimCluster {
       const isNew = this.layouts.observe(nodeId, layout.clusterId, layout.epoch, () => computeFingerprint(layout));
       if (isNew)
         for (const violation of checkReplicaSets(layout, this.#replicationFactors)) this.#deps.sim.fail(violation);
+      if (isNew) this.layoutSizes.push(layout.members.length);
       this.#replicationFactors.add(layout.replicas);
       this.#registerChecker.observe(node.name, nodeId as NodeId, layout, instance.store);
     }

@@ -10,3 +10,8 @@ export const SIM_METER: Meter = {
   histogram: () => METRIC,
   onScrape: IGNORE,
 };
+
+/** Returns a meter that reports the increments of one counter. */
+export function watchCounter(name: string, add: (count: number) => void): Meter {
+  return { ...SIM_METER, counter: (options) => (options.name === name ? { ...METRIC, add } : METRIC) };
+}

@@ -32,8 +32,8 @@ const SHORT_STAGING_TTL_MS = 400;
 /** Delays before a down node is removed automatically. On half of the seeds, removal happens within the run. */
 const SHORT_REMOVAL_DELAY_MS = 5_000;
 const REMOVAL_DELAYS_MS: readonly number[] = [500, SHORT_REMOVAL_DELAY_MS, 600_000, 600_000];
-/** Tombstone retention: minimal, moderate, or longer than the run. */
-const TOMBSTONE_AGES_MS = [100, 3_000, NODE_TUNING.tombstoneGc.ageMs];
+/** Tombstone retention: minimal, moderate, or longer than the run but within the reach of a wrong clock. */
+const TOMBSTONE_AGES_MS = [100, 3_000, 660_000];
 const FAST_TOMBSTONE_GC = { minSinceAcceptMs: 100, staggerMs: 500, passDurationMs: 250, stepMs: 5, scanBatchSize: 3 };
 
 /** Shrinks the ballast file (disk space reserved for emergencies) to a few kilobytes. */
