@@ -20,6 +20,9 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/repair/range-sync.ts', CLUSTER, [
     ['a corrupt copy is stored as a value', 'if (isCorruptCopy(record)) {', 'if (false) {'],
   ]),
+  ...createMutants('src/kv/repair/replica-cleanup.ts', CLUSTER, [
+    ['cleanup deletes a corrupt record', '!(await store.setAsideIfCorrupt(key))', 'key === null'],
+  ]),
   ...createMutants('src/rpc/protocol/message.ts', CLUSTER, [
     ['an older peer receives a corrupt copy', 'version >= CORRUPT_COPY_MIN_VERSION', 'true'],
   ]),

@@ -65,6 +65,7 @@ import { listSetAsideDirectories, sumFileSizes } from './volume/file-sizes.ts';
 import { LogEndFile } from './volume/log-end-file.ts';
 import { OwnershipMonitor } from './volume/ownership-monitor.ts';
 import { SpaceGuard, type SpaceTuning, type SpaceView } from './volume/space-guard.ts';
+import { setRecordAside } from './salvage/salvage-writer.ts';
 import type { VerifyResult } from './scrub.ts';
 import { openStoreDirectory, type OpenFailure, type StoreDirectory } from './volume/store-directory.ts';
 import { StoreState, type RecordLocation } from './store-state.ts';
@@ -398,6 +399,23 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (loaded.record.kind !== 'object' || bodyId === null) return { bytes: recordBytes, isIntact: true };
     const isIntact = await this.#bodies.verify(key, loaded.record.body, throttle);
     return { bytes: recordBytes + loaded.record.body.size, isIntact: isIntact || !isUnchanged() };
+  }
+
+  async setAsideIfCorrupt(key: ObjectKey): Promise<boolean> {
+    const entry = this.#state.index.find(key);
+    if (entry?.kind !== 'object') return true;
+    const { recordAt, recordBytes } = entry;
+    if (!this.#log.contains(recordAt)) return true;
+    try {
+      const read = (): Promise<Buffer> => this.#log.read(recordAt, recordBytes);
+      const bytes = await readWithRetry(read, () => Promise.resolve());
+      if (bytes === null || parseAcceptedRecord(bytes, recordBytes) !== null) return true;
+      await setRecordAside(this.#deps.disk, this.#options.directory, `${key}-${recordAt}`, bytes);
+      this.#deps.log.warn('Set aside a corrupt record that this node no longer replicates', { key });
+      return true;
+    } catch {
+      return false;
+    }
   }
 
   /** Returns the object name of an accepted register, even if its record is unreadable. */

@@ -293,6 +293,12 @@ export interface RegisterStore {
    * Raises the watermark of the buckets that overlap the token range. Used when streaming a range to this node (R11).
    */
   raiseWatermark(range: TokenRange, watermark: Ballot): Promise<void>;
+  /**
+   * Copies the key's record out of the log if it is corrupt, so that dropping the register destroys none of its bytes.
+   *
+   * @returns False if that failed or is unknown, for example on a full disk. Never rejects.
+   */
+  setAsideIfCorrupt(key: ObjectKey): Promise<boolean>;
   /** Drops registers that this node no longer replicates (R15), skipping any whose `accepted` has changed. */
   dropRegisters(entries: readonly { readonly key: ObjectKey; readonly accepted: Ballot }[]): Promise<void>;
 

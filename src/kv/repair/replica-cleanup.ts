@@ -8,10 +8,12 @@
  * hash bucket and a single report may refer to another key.
  *
  * No replica acknowledges a lost body. Instead, each must confirm that it has copied whatever this node has of it.
+ * The replicas have only a placeholder for a lost record, so a corrupt record is set aside before it is deleted.
  *
  * A record that no majority holds even though all replicas replied is a "minority record"; minority-record.ts resolves
  * it. A leaving node exits once cleanup is complete. Source: protocol#cleanup, R15, I19.
  */
+import pMap from 'p-map';
 import { compareBallots, isZeroBallot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ID_HEX_LENGTH, type BodyId } from '../../common/domain/ids.ts';
@@ -58,6 +60,7 @@ type AckStatus = 'all' | 'minority' | 'pending';
 
 /** Stands for the body of a tombstone, which every replica reports as absent. */
 const NO_BODY_ID = '0'.repeat(ID_HEX_LENGTH) as BodyId;
+const READ_CONCURRENCY = 8;
 
 export class ReplicaCleanup {
   readonly #deps: ReplicaCleanupDeps;
@@ -166,6 +169,10 @@ export class ReplicaCleanup {
         );
         const isDeletable = ackStatuses.map((status) => status === 'all' || !this.#deps.rules.cleanupRequiresAllAcks);
         const isKept = await this.#resolveMinorityRecords(layout, entries, ackStatuses, isDeletable);
+        const setAside = async ({ key }: ScanEntry, i: number): Promise<void> => {
+          if (isDeletable[i] === true && !(await store.setAsideIfCorrupt(key))) isDeletable[i] = false;
+        };
+        await pMap(entries, setAside, { concurrency: READ_CONCURRENCY });
         // A newer layout may have made this node a replica of these keys again.
         if (passId !== this.#passId) return null;
         const deletable = entries.filter((_, i) => isDeletable[i] === true);

@@ -1,11 +1,12 @@
 /**
- * The disk writes of `dht salvage`, and of a start after a torn write. Nothing old is deleted, and each step can be
+ * The disk writes of `dht salvage`, and others that keep damaged bytes. Nothing old is deleted, and each step can be
  * repeated after a crash.
  *
- *   salvaged/ID/     the report of one run, and copies of the files that it corrected
- *   salvaged/files/  body files that the rewritten log does not explain
- *   salvaged/torn-*  a torn write that was truncated from the log of a single node
- *   log-ID/          the rewritten log, which counts only once the identity file names it
+ *   salvaged/ID/       the report of one run, and copies of the files that it corrected
+ *   salvaged/files/    body files that the rewritten log does not explain
+ *   salvaged/torn-*    a torn write that was truncated from the log of a single node
+ *   salvaged/record-*  a corrupt record of a key that this node no longer replicates
+ *   log-ID/            the rewritten log, which counts only once the identity file names it
  *
  * Source: protocol#salvage.
  */
@@ -53,15 +54,34 @@ export async function correctFile(
   }
 }
 
-/** Durably copies the file from `offset` on. Leaves no partial copy after a failure, which may be a full disk. */
+/** Durably copies the file from `offset` on. */
 async function copyFile(disk: Disk, file: DiskFile, offset: number, directory: string, name: string): Promise<void> {
-  const path = `${directory}/${name}`;
   const source = new WindowedReader(file, await file.size(), () => Promise.resolve());
+  await createFile(disk, directory, name, async (copy) => {
+    for (let at = offset; at < source.size; at += WINDOW_BYTES)
+      await copy.write(at - offset, [await source.read(at, WINDOW_BYTES)]);
+  });
+}
+
+/** Durably stores the bytes of a corrupt record. */
+export async function setRecordAside(disk: Disk, directory: string, id: string, bytes: Buffer): Promise<void> {
+  const target = getSalvagedDirectory(directory);
+  await disk.makeDirectory(target);
+  await createFile(disk, target, `record-${id}`, (file) => file.write(0, [bytes]));
+}
+
+/** Leaves no partial file after a failure, which may be a full disk. */
+async function createFile(
+  disk: Disk,
+  directory: string,
+  name: string,
+  write: (file: DiskFile) => Promise<void>,
+): Promise<void> {
+  const path = `${directory}/${name}`;
   await removeIfExists(disk, path);
   const copy = await disk.open(path, 'create');
   try {
-    for (let at = offset; at < source.size; at += WINDOW_BYTES)
-      await copy.write(at - offset, [await source.read(at, WINDOW_BYTES)]);
+    await write(copy);
     await copy.sync();
   } catch (error) {
     await disk.remove(path).catch(() => undefined);

@@ -12,7 +12,7 @@
  *   auth-mode        the cluster that the node has seen to be open (see iam/identity/auth-mode.ts)
  *   lost-keys        the registers that were last known to be lost (see node/lifecycle/lost-keys.ts)
  *   token-state      the gateway tokens of release 0.3.0; read, but no longer written
- *   salvaged/        the files that `dht salvage` or a torn write has set aside; never deleted
+ *   salvaged/        damaged bytes that were set aside (see salvage-writer.ts); never deleted
  *   lock             held while a process uses the directory
  *
  * Unrecoverable data fails startup. The store never starts empty in a directory that had data.

@@ -124,7 +124,7 @@ test.each([1, 3])('on %i nodes, only an update that opts in replaces a lost reco
   );
 });
 
-test('a lost record stays lost, and keeps its body, when its only node is replaced', async () => {
+test('a lost record stays lost, and keeps its bytes and its body, when its only node is replaced', async () => {
   await runOnNodes(
     1,
     async (scenario, nodes) => {
@@ -147,6 +147,8 @@ test('a lost record stays lost, and keeps its body, when its only node is replac
       const { store } = scenario.getInstance(second);
       expect(names.map((name) => store.getSummary(objectKey(name, KEY_BITS))?.size)).toEqual([4, large.length, 4]);
       await scenario.checkBodies(second);
+      const setAside = [...first.disk.snapshot()].filter(([path]) => path.includes('/salvaged/'));
+      expect(names.map((name) => setAside.filter(([, bytes]) => bytes.includes(name)).length)).toEqual([0, 1, 1]);
     },
     createDamageScenario(),
   );

@@ -399,5 +399,9 @@ export class MemoryStore implements RepairStore {
     return Promise.resolve({ bytes: 0, isIntact: true });
   }
 
+  setAsideIfCorrupt(): Promise<boolean> {
+    return Promise.resolve(true);
+  }
+
   requestCheckpoint(): void {}
 }

@@ -105,6 +105,11 @@ describe('cleanup on a previous replica', () => {
     expect([fixture.cleanup.isDone, fixture.doneCount]).toEqual([true, 1]);
   });
 
+  test('keeps a corrupt record that it cannot set aside', async () => {
+    fixture.previousReplica.store.setAsideIfCorrupt = () => Promise.resolve(false);
+    expect([await fixture.runPass(), fixture.cleanup.isDone]).toEqual(['kept', false]);
+  });
+
   test('keeps a record if the layout changes after the acknowledgments', async () => {
     const { cluster, previousReplica, cleanup } = fixture;
     const ids = cluster.nodes.map(({ id }) => id);
