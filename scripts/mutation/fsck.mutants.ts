@@ -27,9 +27,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/maintenance/fsck/discard-rows.ts', LOST_TESTS, [
     ['a discard deletes a part that a version uses', 'upload.id)) !== 0', 'upload.id)) === null'],
   ]),
+  ...createMutants('src/model/transaction/plans.ts', LOST_TESTS, [
+    ['a discard ignores a pending lock', 'isLocked(known,', 'isLocked(victim,'],
+  ]),
   ...createMutants('src/maintenance/fsck/discard.ts', LOST_TESTS, [
     ['a discard bypasses GOVERNANCE retention', "guard, 'lost')", "guard, 'governance')"],
-    ['a discard ignores a pending lock', "change?.kind === 'protect' &&", 'false &&'],
     ['an intact version is discarded', "return kind === 'body-lost';", 'return true;'],
     [
       'a discard is replicated',

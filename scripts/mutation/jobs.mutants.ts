@@ -49,8 +49,7 @@ export const MUTANTS: readonly Mutant[] = [
     'src/model/jobs/work-sources.ts',
     ['test/unit/model/jobs/work-sweeper.test.ts'],
     [
-      ['pending changes are dropped without being applied', 'await key.applyPending(snapshot);', ''],
-      ['the pending changes of a later commit are dropped', '(isSame ? {', '(true ? {'],
+      ['pending changes are dropped without being applied', 'key.settle(head.pending,', 'key.settle([],'],
     ],
   ),
   ...createMutants(

@@ -27,6 +27,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['an older peer receives a corrupt copy', 'version >= CORRUPT_COPY_MIN_VERSION', 'true'],
   ]),
   ...createMutants('src/model/transaction/transaction.ts', MODEL, [
+    ['a commit drops the lock of a lost row', '[...kept, ...change.pending]', 'change.pending'],
+    ['a row that has just returned is deleted despite its lock', '.length < deferred.length', '.length < 0'],
     [
       'a write replaces a lost head that may be locked',
       "if (this.#bucket.versioning !== 'off') return await this.#commitBehindLost(lost, onConflict);",

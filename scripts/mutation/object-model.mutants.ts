@@ -16,8 +16,8 @@ export const MUTANTS: readonly Mutant[] = [
     ],
     [
       'a writer does not apply pending changes first',
-      'const { head, found } = snapshot; await this.#key.applyPending(snapshot);',
-      'const { head, found } = snapshot;',
+      'const deferred = await this.#key.applyPending(snapshot);',
+      'const deferred: PendingChange[] = [];',
     ],
     [
       'the current version is not archived before the commit',

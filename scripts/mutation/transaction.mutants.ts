@@ -12,7 +12,7 @@ export const MUTANTS: readonly Mutant[] = [
       'isUnchanged(getLiveRecord(state), snapshot) ? this.#propose',
       'true ? this.#propose',
     ],
-    ['pending changes are dropped', 'await this.#key.applyPending(snapshot);', ''],
+    ['pending changes are dropped', 'await this.#key.applyPending(snapshot);', '[] as PendingChange[];'],
     [
       'the current version is not archived',
       'change.archives && head.current !== null',
@@ -84,10 +84,12 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/model/transaction/transaction.ts',
     ['test/unit/model/transaction/guards.test.ts'],
-    [
-      ['a commit clears the pending changes of a later one', '(isSameVersion ? {', '(true ? {'],
-      ['a body is discarded after an unknown outcome', "|| outcome.kind === 'unknown')", ')'],
-    ],
+    [['a body is discarded after an unknown outcome', "|| outcome.kind === 'unknown')", ')']],
+  ),
+  ...createMutants(
+    'src/model/transaction/key-registers.ts',
+    ['test/unit/model/transaction/guards.test.ts'],
+    [['a commit clears the pending changes of a later one', '(isSameVersion ? {', '(true ? {']],
   ),
   ...createMutants(
     'src/model/transaction/key-registers.ts',

@@ -4,14 +4,13 @@
  */
 import type { DiscardJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ModelError } from '../../common/domain/model-error.ts';
 import type { Registers, UpdateRequest } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import type { Quotas } from '../../model/buckets/quotas.ts';
-import { describeLostHead, isLostVersion } from '../../model/records/lost-versions.ts';
+import { describeLostHead, describeLostVersion, isLostVersion } from '../../model/records/lost-versions.ts';
 import type { Version } from '../../model/records/object-version.ts';
 import { decodeVersionRow, encodeHead } from '../../model/records/record-codec.ts';
 import { EMPTY_HEAD, type Head } from '../../model/records/records.ts';
@@ -101,7 +100,8 @@ class Discard {
     const isCurrent = current?.seq === seq;
     const rowHealth = isCurrent && !isLostVersion(current) ? null : await probeRecord(registers, row);
     if (isCurrent && rowHealth !== null && rowHealth.kind !== 'intact') return await this.#discardVersion(current);
-    if (rowHealth?.kind === 'record-lost') return await this.#discardRow(snapshot.head, seq, rowHealth.record);
+    if (rowHealth?.kind === 'record-lost') 
+      return await this.#discardVersion(describeLostVersion(rowHealth.record, seq, seq === snapshot.head.nullSeq));
     const holder = await locateVersion(this.#key, seq);
     if (holder === null) throw createNotFoundError();
     if (await this.#isLost(holder.name, holder.version)) return await this.#discardVersion(holder.version);
@@ -152,16 +152,6 @@ class Discard {
     releaseDestroyed(this.#deps.quotas, name, await this.#deps.transactions.run(request));
     const isLockUnknown = isLockLost && this.#bucket.objectLock !== null;
     return { versionId: id, discarded: 'version', current: describeCurrent(change), isLockUnknown };
-  }
-
-  /** A lock that the head has committed, but that has not reached the row, is still known. */
-  async #discardRow({ pending }: Head, seq: Seq, lost: LiveRecord): Promise<Outcome> {
-    const row = toVersionRow(seq);
-    const change = pending.find((candidate) => candidate.row.table === row.table && candidate.row.id === row.id);
-    if (change?.kind === 'protect' && (change.set.legalHold === 'ON' || change.set.retention))
-      throw new ModelError('ObjectLocked', 'Access Denied because object protected by object lock.');
-    await this.#replace(formatRowName(this.#key.name, row), lost, () => ({ kind: 'delete' }));
-    return { discarded: 'version', current: UNCHANGED, isLockUnknown: this.#bucket.objectLock !== null };
   }
 
   /** The head has the version intact. Raising its ballot stops any writer that relies on the row as it is. */

@@ -128,9 +128,9 @@ export class KeyReconciler {
     );
     for (const head of [merged, ...chosen.map(({ record }) => record)])
       for (const change of decodeHead(head).pending)
-        await this.#tryWrite([formatRowName(this.#key.name, change.row)], () =>
-          this.#key.applyChanges([change], head.version),
-        );
+        await this.#tryWrite([formatRowName(this.#key.name, change.row)], async () => {
+          if ((await this.#key.applyChanges([change], head.version)).length > 0) this.#hasCorruption = true;
+        });
   }
 
   async #readRows(): Promise<FoundVersion[]> {

@@ -105,12 +105,9 @@ function needsRecovery(head: Head): boolean {
 /** Finishes what the key's last writer left undone. */
 async function recoverHead({ registers, buckets, transactions }: KeyWorkDeps, name: string): Promise<void> {
   const key = new KeyRegisters(registers, name, true);
-  const snapshot = await key.readHead();
-  const { head, found } = snapshot;
+  const { head, found } = await key.readHead();
   if (found === null || !needsRecovery(head)) return;
-  await key.applyPending(snapshot);
-  // A later commit has pending changes of its own.
-  await key.trimHead(found.record.version, (latest, isSame) => (isSame ? { ...latest, pending: [] } : null));
+  await key.settle(head.pending, found.record.version);
   if (head.current === null) return;
   if ((await buckets.find(getBucketName(name)))?.id !== head.bucket.id) await transactions.purge(name);
 }

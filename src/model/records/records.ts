@@ -158,9 +158,13 @@ export function hasUndeliveredChanges({ events, dirty }: Head): boolean {
   return events.length > 0 || Object.keys(dirty).length > 0;
 }
 
+export function findPending({ pending }: Pick<Head, 'pending'>, row: RowId): PendingChange | undefined {
+  return pending.find((candidate) => candidate.row.table === row.table && candidate.row.id === row.id);
+}
+
 /** Applies the head's pending changes to a noncurrent version that was read from its row. Null means deleted. */
-export function overlayPending({ pending }: Head, row: RowId, version: Version): Version | null {
-  const change = pending.find((candidate) => candidate.row.table === row.table && candidate.row.id === row.id);
+export function overlayPending(head: Head, row: RowId, version: Version): Version | null {
+  const change = findPending(head, row);
   if (change?.kind === 'delete') return null;
   if (change?.kind !== 'protect' || version.kind !== 'object') return version;
   return withProtection(version, change.set);

@@ -7,6 +7,7 @@ import {
   ignoreLost,
   isDataLost,
   isLostRecord,
+  RECORD_LOST,
   RecordLostError,
 } from '../../common/domain/lost-record.ts';
 import type { GetOutcome, GetRequest } from '../../common/domain/object-operation.ts';
@@ -33,6 +34,8 @@ import {
 } from '../records/record-codec.ts';
 import {
   EMPTY_HEAD,
+  findPending,
+  overlayPending,
   type AliasRow,
   type Head,
   type PendingChange,
@@ -144,22 +147,40 @@ export class KeyRegisters {
     return found && decodeRow<UploadRow<Parameters>>(found.record);
   }
 
-  /** Applies the head's pending changes to their rows. Any number of callers may do so, at any later time. */
-  async applyPending({ head, found }: HeadSnapshot): Promise<void> {
-    if (found !== null) await this.applyChanges(head.pending, found.record.version);
+  /**
+   * Applies the head's pending changes to their rows. Any number of callers may do so, at any later time.
+   *
+   * @returns The deferred changes, whose rows are lost. They must stay in the head until those return or are deleted.
+   */
+  async applyPending({ head, found }: HeadSnapshot): Promise<readonly PendingChange[]> {
+    return found === null ? [] : await this.applyChanges(head.pending, found.record.version);
   }
 
-  /** @param headVersion - The version of a head that lists these changes. */
-  async applyChanges(pending: readonly PendingChange[], headVersion: Ballot): Promise<void> {
+  /** Like `applyPending`. @param headVersion - The version of a head that lists these changes. */
+  async applyChanges(pending: readonly PendingChange[], headVersion: Ballot): Promise<readonly PendingChange[]> {
     const stamp = toSeq(headVersion);
-    await Promise.all(
+    const results = await Promise.all(
       pending.map((change) => {
-        // A committed deletion needs nothing from its row. Any other change must wait until the row is readable.
+        // A committed deletion needs nothing from its row.
         const replacesLost = change.kind === 'delete' || (change.kind === 'upload' && change.set.state === 'garbage');
         const options = { above: headVersion, replacesLost };
-        return this.updateRow(change.row, (state) => applyChange(change, stamp, state), options);
+        const update = this.updateRow(change.row, (state) => applyChange(change, stamp, state), options);
+        return replacesLost ? update : update.catch(ignoreLost);
       }),
     );
+    return pending.filter((_, i) => results[i] === null);
+  }
+
+  /**
+   * Applies pending changes, and removes them from the head unless a later commit has listed its own.
+   *
+   * @throws DhtError DHT_ERR_DATA_LOST if all of them are deferred.
+   */
+  async settle(pending: readonly PendingChange[], headVersion: Ballot): Promise<void> {
+    const deferred = await this.applyChanges(pending, headVersion);
+    if (deferred.length > 0 && deferred.length === pending.length)
+      throw new DhtError(RECORD_LOST.code, RECORD_LOST.detail);
+    await this.trimHead(headVersion, (head, isSameVersion) => (isSameVersion ? { ...head, pending: deferred } : null));
   }
 
   /**
@@ -189,9 +210,11 @@ export class KeyRegisters {
     const row = toVersionRow(head.current.seq);
     const found = await this.readRow(row).catch(ignoreLost);
     if (found === null) return false;
-    const current = decodeVersionRow(found.record).version;
+    const current = overlayPending(head, row, decodeVersionRow(found.record).version);
+    if (current === null) return false;
+    const pending = head.pending.filter((change) => change !== findPending(head, row));
     const body = hasOwnBody(current) ? await this.copyBody(formatRowName(this.name, row), found, this.name) : null;
-    const write = encodeHead({ ...head, current }, body === null ? 'none' : 'staged');
+    const write = encodeHead({ ...head, current, pending }, body === null ? 'none' : 'staged');
     await this.#update(this.name, (state) => (isUnchanged(getLiveRecord(state), snapshot) ? write : KEEP), { body });
     return true;
   }

@@ -23,7 +23,7 @@ import {
   type Version,
 } from '../records/object-version.ts';
 import { checkMetadataSize } from '../records/record-codec.ts';
-import type { Head, PendingChange, UploadState } from '../records/records.ts';
+import { overlayPending, type Head, type PendingChange, type UploadState } from '../records/records.ts';
 import { toAliasRow, toVersionRow } from '../records/row-names.ts';
 import { isWellFormedVersionId, NULL_VERSION_ID, parseVersionId, type Seq } from '../records/seq.ts';
 import { checkImportOrder, checkNullReplacement, requireUnedited } from './import-rules.ts';
@@ -33,7 +33,7 @@ import { isRetentionActive, type WriteTime } from './write-time.ts';
 export type Plan<T> = Generator<(key: KeyRegisters, ciphers: Ciphers) => Promise<unknown>, T, unknown>;
 
 export interface PlanContext extends WriteTime {
-  /** Has no pending changes, or they have been applied. */
+  /** Has no pending changes, or they have been applied to every row that is not lost. */
   readonly head: Head;
   /** At least as new as the settings of the head's last commit. */
   readonly bucket: Bucket;
@@ -214,7 +214,9 @@ function* destroy(
   const { head, bucket, confirmedMs } = context;
   // A lock may have been lost with the record.
   if (bucket.objectLock !== null && bypass !== 'lost') rejectLostVersion(victim);
-  if (bypass !== 'all' && isLocked(victim, confirmedMs, bypass === 'governance')) rejectLocked(victim, context);
+  // A lock that has not reached the lost row is still known.
+  const known = (isLostVersion(victim) ? overlayPending(head, toVersionRow(victim.seq), victim) : null) ?? victim;
+  if (bypass !== 'all' && isLocked(known, confirmedMs, bypass === 'governance')) rejectLocked(known, context);
   yield* refs.remove(victim);
   if (victim === head.current && !head.isArchivable) return [];
   const rows = [toVersionRow(victim.seq), ...(hasImportedId(victim) ? [toAliasRow(victim.id)] : [])];

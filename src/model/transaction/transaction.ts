@@ -32,7 +32,7 @@ import type { Ciphers } from '../encryption/object-cipher.ts';
 import { describeLostHead, isLostVersion } from '../records/lost-versions.ts';
 import type { Version } from '../records/object-version.ts';
 import { decodeHead, encodeHead } from '../records/record-codec.ts';
-import { EMPTY_HEAD, isBuiltIn, isInBucket, type Head } from '../records/records.ts';
+import { EMPTY_HEAD, findPending, isBuiltIn, isInBucket, type Head, type PendingChange } from '../records/records.ts';
 import { formatRowName, toVersionRow } from '../records/row-names.ts';
 import { NULL_VERSION_ID } from '../records/seq.ts';
 import type { ChangeFeed } from './change-feed.ts';
@@ -312,7 +312,7 @@ class Transaction {
 
   async #retry(onConflict: () => Promise<void>): Promise<Commit | null> {
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const snapshot = await (this.#request.body === undefined ? this.#key.readHead() : this.#key.readHeadPastLoss());
+      const snapshot = await this.#key.readHead();
       const bucketState = await this.#checkBucket(snapshot.head);
       if (bucketState === 'purge') {
         await purgeCurrent(this.#deps, this.#key, snapshot);
@@ -328,15 +328,19 @@ class Transaction {
 
   async #attempt(snapshot: HeadSnapshot): Promise<Commit | null | typeof RESTART | typeof CONFLICT> {
     const { head, found } = snapshot;
-    await this.#key.applyPending(snapshot);
+    const deferred = await this.#key.applyPending(snapshot);
     if (isLostVersion(head.current) && (await this.#key.restoreCurrent(snapshot))) return RESTART;
     // Rows can change while a key goes from no head to no head, so a compare-and-swap on absence would not cover them.
     if (found === null && needsReads(this.#plan(head))) {
       await this.#key.replaceHead(snapshot, head);
       return RESTART;
     }
-    const { change, error } = await decide(this.#plan(head), this.#key, this.#deps.ciphers);
-    if (change === null) return await this.#concludeUnchanged(snapshot, error);
+    const { change: planned, error } = await decide(this.#plan(head), this.#key, this.#deps.ciphers);
+    // If a lost row has returned meanwhile, the plan may have read it without its deferred change, such as a lock.
+    if (found !== null && (await this.#key.applyChanges(deferred, found.record.version)).length < deferred.length)
+      return RESTART;
+    if (planned === null) return await this.#concludeUnchanged(snapshot, error);
+    const change = keepDeferred(planned, deferred);
     if (change.archives && !head.isArchivable) {
       await this.#key.replaceHead(snapshot, { ...head, isArchivable: true });
       return RESTART;
@@ -495,6 +499,12 @@ async function decide(plan: Plan<Change | null>, key: KeyRegisters, ciphers: Cip
   }
 }
 
+/** A plan changes a lost row only by deleting it, which supersedes the row's deferred change. */
+function keepDeferred(change: Change, deferred: readonly PendingChange[]): Change {
+  const kept = deferred.filter(({ row }) => findPending(change, row) === undefined);
+  return { ...change, pending: [...kept, ...change.pending] };
+}
+
 function createContentionError(): DhtError {
   return new DhtError('DHT_ERR_OVERLOADED', 'Too many concurrent writes to the object.');
 }
@@ -523,8 +533,7 @@ async function linkBody(key: KeyRegisters, { body }: Change): Promise<StagedBody
 /** Applies a commit's row changes now, so that listings of uploads reflect it. A background job covers a failure. */
 async function settle(key: KeyRegisters, { pending }: Change, version: Ballot): Promise<void> {
   try {
-    await key.applyChanges(pending, version);
-    await key.trimHead(version, (head, isSameVersion) => (isSameVersion ? { ...head, pending: [] } : null));
+    await key.settle(pending, version);
   } catch (error) {
     if (!(error instanceof DhtError)) throw error;
   }

@@ -215,16 +215,21 @@ describe('discard', () => {
     },
   );
 
-  test('refuses a lost row whose lock is pending in the head', async () => {
+  test.each([false, true])('obeys the pending lock of a lost row (promoted: %s)', async (isPromoted) => {
     const { fixture, discard } = await setUp(VERSIONED);
     const versionId = await fixture.put('older');
-    await fixture.put('newer');
+    const newer = await fixture.put('newer');
     fixture.runBefore(
       (operation, name) => operation === 'update' && name === toRow(versionId),
       () => Promise.resolve(fixture.registers.loseRecord(toRow(versionId))),
     );
-    await fixture.update(versionId, LEGAL_HOLD);
+    await fixture.update(versionId, { retention: { mode: 'COMPLIANCE', untilMs: fixture.clock.wallNow() + 60_000 } });
     await expect(discard({ versionId })).rejects.toMatchObject({ code: 'ObjectLocked' });
+    if (isPromoted) await fixture.deleteVersion(newer);
+    await expect(discard({ versionId })).rejects.toMatchObject({ code: 'ObjectLocked' });
+    await fixture.advance(3_600_000);
+    await discard({ versionId });
+    expect(await fixture.listVersionBodies()).toEqual(isPromoted ? [] : ['newer']);
   });
 
   test('removes a version with a lost part', async () => {
