@@ -48,9 +48,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/model/jobs/work-sources.ts',
     ['test/unit/model/jobs/work-sweeper.test.ts'],
-    [
-      ['pending changes are dropped without being applied', 'key.settle(head.pending,', 'key.settle([],'],
-    ],
+    [['pending changes are dropped without being applied', 'key.settle(head.pending,', 'key.settle([],']],
   ),
   ...createMutants(
     'src/model/jobs/bucket-directory.ts',

@@ -15,7 +15,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/kv/bodies/lost-bodies.test.ts'],
     [
       ['an intact copy does not end a loss', "if (states.includes('intact')) return false;", ''],
-      ['a silent replica is evidence', '|| states.includes(null)', ''],
+      ['a silent replica is evidence', '|| (states.includes(null) && !isSourceLost)', ''],
       ['damage in different chunks is a loss', "evidence !== 'lost' ||", ''],
       ['a body that no record references is lost', "return states.includes('damaged') ||", 'return true ||'],
       ['an outdated conclusion is adopted', "if (evidence === 'failed') return states[0] === 'lost';", ''],
@@ -25,7 +25,13 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/kv/bodies/lost-bodies.ts',
     [SEEDED_RUNS],
-    [['a lost body stops rebalancing', 'if (isLossProven(states, evidence))', 'if (false)']],
+    [
+      [
+        'a lost body stops rebalancing',
+        'if (isLossProven(states, evidence, this.#isSourceLost({ key, bodyId })))',
+        'if (false)',
+      ],
+    ],
   ),
   ...createMutants(
     'src/kv/repair/range-sync.ts',

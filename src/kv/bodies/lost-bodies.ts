@@ -58,13 +58,14 @@ const CALL_TIMEOUT_MS = 2_000;
  *
  * @param states - This node's first. Null for a replica that did not reply.
  * @param evidence - How the attempt to fetch the body has just ended.
+ * @param isSourceLost - The body is a link, and every replica has already given its evidence about the source.
  */
-export function isLossProven(states: readonly (BodyState | null)[], evidence: Evidence): boolean {
+export function isLossProven(states: readonly (BodyState | null)[], evidence: Evidence, isSourceLost = false): boolean {
   if (states.includes('intact')) return false;
   // A peer's conclusion may predate the return of a chunk, so it counts only if a chunk is missing now.
   if (evidence === 'failed') return states[0] === 'lost';
   if (states.includes('lost')) return true;
-  if (evidence !== 'lost' || states.includes(null)) return false;
+  if (evidence !== 'lost' || (states.includes(null) && !isSourceLost)) return false;
   // A replica that missed the link may have the source's chunk, and would delete it with the source.
   return states.includes('damaged') || (states.includes('linked-to-damaged') && !states.includes('absent'));
 }
@@ -108,9 +109,7 @@ export class LostBodies {
   /** Like `BodyDownloads.download`, except that `lost` implies `canAcceptWithout`. Never rejects. */
   async download(task: BodyDownloadTask): Promise<'stored' | 'failed' | 'lost'> {
     const { key, name, body } = task;
-    const source = this.isDamaged({ key, bodyId: body.bodyId }) ? undefined : this.#links.get(body.bodyId)?.source;
-    const isSourceLost = source !== undefined && this.isLost(source.key, source.bodyId);
-    if (isSourceLost && (await this.keepRemains(task, 'lost'))) return 'lost';
+    if (this.#isSourceLost({ key, bodyId: body.bodyId }) && (await this.keepRemains(task, 'lost'))) return 'lost';
     const result = await this.#deps.downloads.download(task);
     if (result !== 'stored') return (await this.keepRemains(task, result)) ? 'lost' : 'failed';
     this.#lost.delete(body.bodyId);
@@ -152,7 +151,8 @@ export class LostBodies {
     };
     const replies = await Promise.all(peers.map(ask));
     const states = [this.#getState({ key, bodyId }), ...replies.flat()];
-    if (isLossProven(states, evidence)) this.#lost.set(bodyId, this.#lost.get(bodyId) ?? 'pending');
+    if (isLossProven(states, evidence, this.#isSourceLost({ key, bodyId })))
+      this.#lost.set(bodyId, this.#lost.get(bodyId) ?? 'pending');
     else this.#lost.delete(bodyId);
     this.refresh(key, name);
     return this.isLost(key, bodyId);
@@ -184,6 +184,11 @@ export class LostBodies {
     }));
     await Promise.all(entries.map(({ key }) => store.whenDurable(key)));
     return { kind: 'body-states-reply', reports };
+  }
+
+  #isSourceLost(link: BodyRef): boolean {
+    const source = this.isDamaged(link) ? undefined : this.#links.get(link.bodyId)?.source;
+    return source !== undefined && this.isLost(source.key, source.bodyId);
   }
 
   #getState(body: BodyRef): BodyState {

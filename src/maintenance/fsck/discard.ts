@@ -100,7 +100,7 @@ class Discard {
     const isCurrent = current?.seq === seq;
     const rowHealth = isCurrent && !isLostVersion(current) ? null : await probeRecord(registers, row);
     if (isCurrent && rowHealth !== null && rowHealth.kind !== 'intact') return await this.#discardVersion(current);
-    if (rowHealth?.kind === 'record-lost') 
+    if (rowHealth?.kind === 'record-lost')
       return await this.#discardVersion(describeLostVersion(rowHealth.record, seq, seq === snapshot.head.nullSeq));
     const holder = await locateVersion(this.#key, seq);
     if (holder === null) throw createNotFoundError();

@@ -343,6 +343,11 @@ export class LocalBodies {
       else this.#marks.add(bodyId, mark);
       return this.#deps.logBodyFile(key, bodyId, size, sha256 ?? UNKNOWN_SHA256);
     });
+    if (outcome === 'missing' || sha256 === undefined) {
+      // A read records the damage of the source, without which no replica would accept the link.
+      this.#files.invalidateHandle(sourceId);
+      await catchUnreadable(this.read(sourceKey, sourceId, 0, 1));
+    }
     if (outcome !== 'unsupported') return outcome;
     return sha256 === undefined ? 'missing' : this.#copy(key, sourceKey, { bodyId: sourceId, size, sha256 }, bodyId);
   }

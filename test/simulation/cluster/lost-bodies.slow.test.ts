@@ -15,7 +15,7 @@ import { createTestEncryption } from '../../support/test-encryption.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { runOnNodes } from './run-scenario.ts';
 
-type Damage = 'corrupt file' | 'missing file' | 'corrupt inline body';
+type Damage = 'corrupt file' | 'missing file' | 'truncated file' | 'corrupt inline body';
 
 const MARKER = 'the bytes that get damaged';
 /** The marker is in the second chunk, so that the first one stays intact. */
@@ -40,6 +40,7 @@ async function damageBodies(scenario: Scenario, nodes: readonly SimNode[], damag
       for (let at = bytes.indexOf(MARKER); at >= 0; at = bytes.indexOf(MARKER, at + 1)) {
         const position = at;
         if (damage === 'missing file') node.disk.remove(path);
+        else if (damage === 'truncated file') flips.push(() => node.disk.truncateFile(path, position));
         else flips.push(() => node.disk.flipBit(path, position, 0));
       }
     }
@@ -170,6 +171,50 @@ describe.each([1, 3])('on %d nodes', (count) => {
       await fixture.waitForLost(nodes.map(() => 0));
       expect((await fixture.read('a', lost)) === LARGE).toBe(true);
     });
+  });
+});
+
+describe.each([...DAMAGES, 'truncated file'] as const)('over a %s on every replica', (damage) => {
+  const states = ['not known yet', ...(damage.startsWith('corrupt') ? ['known, and a replica is down'] : [])];
+  test.each(states)('versions change if the loss is %s', async (state) => {
+    await runOnNodes(3, async (scenario, nodes) => {
+      const fixture = await new Fixture(scenario, nodes[0]).createBucket('enabled');
+      const [lost] = [await fixture.put('a', getBody(damage)), await fixture.put('b', getBody(damage))];
+      await fixture.put('c', 'so that the damage is not in the last batch of the log');
+      await damageBodies(scenario, nodes, damage);
+      const down = state === 'not known yet' ? null : nodes[2];
+      if (down) await fixture.waitForLost([2, 2, 2]);
+      down?.crash();
+      const { objects } = fixture.model;
+      const newer = await fixture.put('a', 'newer');
+      expect((await objects.delete(authorizeOwner(BUCKET, 'b'), {})).marker).not.toBeNull();
+      expect(await fixture.read('a')).toBe('newer');
+      await objects.deleteVersion(authorizeOwner(BUCKET, 'a'), newer, { bypassesGovernance: false });
+      down?.start();
+      // A promoted version keeps its row.
+      await fixture.waitForLost([3, 3, 3]);
+      expect([await fixture.read('a'), await fixture.read('a', lost)]).toEqual([DATA_LOST, DATA_LOST]);
+    });
+  });
+});
+
+test('while the only intact copy is down, its version can be replaced but does not move', async () => {
+  await runOnNodes(3, async (scenario, nodes) => {
+    const fixture = await new Fixture(scenario, nodes[0]).createBucket('off');
+    const configure = (versioning: 'enabled' | 'suspended'): Promise<unknown> =>
+      fixture.model.buckets.update(BUCKET, () => ({ versioning }));
+    for (const key of ['a', 'b']) await fixture.put(key, LARGE);
+    await configure('enabled');
+    await scenario.sleep(500);
+    nodes[2]?.crash();
+    await damageBodies(scenario, nodes.slice(0, 2), 'missing file');
+    await scenario.sleep(DETECTION_MS);
+    await expect(fixture.put('a', 'newer')).rejects.toThrow();
+    await configure('suspended');
+    await fixture.put('b', 'replaced');
+    nodes[2]?.start();
+    await scenario.sleep(DETECTION_MS);
+    expect([(await fixture.read('a', 'null')) === LARGE, await fixture.read('b')]).toEqual([true, 'replaced']);
   });
 });
 

@@ -286,27 +286,30 @@ describe('in a versioned bucket', () => {
     expect([objects[0]?.version.protection.legalHold, await fixture.read()]).toEqual(['ON', '1']);
   });
 
-  test.each([false, true])('a lock that waits for its lost row blocks nothing else (promoted: %s)', async (promotes) => {
-    const fixture = await StoreFixture.create(WITH_LOCK);
-    const [id, second] = [await fixture.put('1'), await fixture.put('2')];
-    const allowRowWrites = failRowWrites(fixture);
-    await fixture.update(id, LEGAL_HOLD);
-    allowRowWrites();
-    const repair = lose(fixture, toRow(id));
-    const third = await fixture.put('3');
-    await fixture.update(second, { tags: [['k', 'v']] });
-    await collectAll(fixture);
-    for (const other of promotes ? [second, third] : [second]) await fixture.deleteVersion(other);
-    // The row returns after the transaction has found it lost.
-    fixture.runBefore(
-      (operation, name) => operation === 'get' && name === toRow(id),
-      () => Promise.resolve(repair()),
-    );
-    for (let i = 0; i < 2; i++) await expect(fixture.deleteVersion(id)).rejects.toMatchObject(LOCKED);
-    await fixture.update(id, { legalHold: 'OFF' });
-    await fixture.deleteVersion(id);
-    expect(await fixture.listVersionBodies()).toEqual(promotes ? [] : ['3']);
-  });
+  test.each([false, true])(
+    'a lock that waits for its lost row blocks nothing else (promoted: %s)',
+    async (promotes) => {
+      const fixture = await StoreFixture.create(WITH_LOCK);
+      const [id, second] = [await fixture.put('1'), await fixture.put('2')];
+      const allowRowWrites = failRowWrites(fixture);
+      await fixture.update(id, LEGAL_HOLD);
+      allowRowWrites();
+      const repair = lose(fixture, toRow(id));
+      const third = await fixture.put('3');
+      await fixture.update(second, { tags: [['k', 'v']] });
+      await collectAll(fixture);
+      for (const other of promotes ? [second, third] : [second]) await fixture.deleteVersion(other);
+      // The row returns after the transaction has found it lost.
+      fixture.runBefore(
+        (operation, name) => operation === 'get' && name === toRow(id),
+        () => Promise.resolve(repair()),
+      );
+      for (let i = 0; i < 2; i++) await expect(fixture.deleteVersion(id)).rejects.toMatchObject(LOCKED);
+      await fixture.update(id, { legalHold: 'OFF' });
+      await fixture.deleteVersion(id);
+      expect(await fixture.listVersionBodies()).toEqual(promotes ? [] : ['3']);
+    },
+  );
 
   test('a completion that waits for its lost upload row blocks nothing else, and keeps the parts', async () => {
     const fixture = await StoreFixture.create({ versioning: 'enabled' });
