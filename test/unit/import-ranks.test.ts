@@ -266,7 +266,7 @@ const SIMULATOR_EXCEPTIONS = [
   /\/main\.ts node:fs$/,
   /\/s3\/history\.ts node:async_hooks$/,
   /\/support\/(?:tool-arguments|memory-objects|memory-replica|register-replica|test-encryption)\.ts$/,
-  /\/support\/(?:conditional-writes|test-scope|scenario|damage-scenario)\.ts$/,
+  /\/support\/(?:conditional-writes|test-scope|scenario|damage-scenario|silent-log)\.ts$/,
 ];
 
 interface Import {

@@ -152,7 +152,11 @@ describe('checkpoint format', () => {
         ]),
     );
     const logEnd = (await openStoreOrThrow(disk.boot(), OPTIONS)).recoveredPosition;
-    expect(files).toEqual(convertToCurrentVersion(loadGolden(VERSION).files, { logEnd }));
+    expect(files).toEqual({
+      ...convertToCurrentVersion(loadGolden(VERSION).files, { logEnd }),
+      // Optional, and ignored by earlier releases of this format.
+      'durable-position': '00000000000008244a13aeab',
+    });
     expect(Object.keys(files).some((name) => name.endsWith('.ckpt'))).toBe(true);
   });
 

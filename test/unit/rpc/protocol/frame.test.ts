@@ -123,7 +123,7 @@ describe('FrameDecoder', () => {
     [
       'type',
       buildHeader((header) => {
-        header[3] = 0xee;
+        header[3] = 0xff;
       }),
     ],
     [
