@@ -2,7 +2,7 @@
 import { elapsedMs } from '../../common/domain/instant.ts';
 import type { JobsOptions } from './jobs-options.ts';
 import { ScanPass, type ScanPassDeps } from './scan-pass.ts';
-import { loadScanState, saveScanState, type ScanCounts, type ScanState } from './scan-state.ts';
+import { loadScanState, saveScanState, type ScanCounts, type ScanCursor, type ScanState } from './scan-state.ts';
 import { createThrottle, UNTHROTTLED } from './throttle.ts';
 import type { UsageReports } from './usage-reports.ts';
 
@@ -16,6 +16,7 @@ const THROTTLE_PAUSE_MS = 100;
 /** The pause after a scan, as a multiple of its duration. */
 const PAUSE_FACTOR = 3;
 const RETRY_DELAY_MS = 10_000;
+const CLOCK_CHECK_INTERVAL_MS = 10_000;
 
 export class Scanner {
   readonly #deps: ScannerDeps;
@@ -39,19 +40,31 @@ export class Scanner {
 
   async #run(): Promise<void> {
     const { localReplica, clock, scope } = this.#deps;
-    const { scanIntervalMs, maxScanPauseMs, pollIntervalMs } = this.#options;
+    const { maxScanPauseMs, pollIntervalMs } = this.#options;
     let state = (await loadScanState(localReplica)) ?? (await this.#scheduleScan(0));
     this.#finishedMs = state.cursor.finishedMs;
     for (;;) {
-      // The saved time may come from a clock that was ahead.
-      const delayMs = Math.min(state.cursor.startMs - clock.wallNow(), maxScanPauseMs + scanIntervalMs);
-      await scope.wait(state.cursor.position === null && delayMs > 0 ? delayMs : pollIntervalMs);
+      const { cursor } = state;
+      await (cursor.position === null && cursor.startMs > clock.wallNow()
+        ? this.#pause(cursor)
+        : scope.wait(pollIntervalMs));
       await scope.waitUntil(() => localReplica.getOwnership() !== null, pollIntervalMs);
       const startedAt = clock.monotonicNow();
       const isCounted = await this.#scan(state.cursor.position === null ? this.#createState() : state);
       if (scope.isStopped) return;
       const pauseMs = Math.min(maxScanPauseMs, PAUSE_FACTOR * elapsedMs(startedAt, clock.monotonicNow()));
       state = await this.#scheduleScan(isCounted ? pauseMs : 0);
+    }
+  }
+
+  /** Waits until the next scan is due. The clock may be or have been wrong, so never longer than was planned. */
+  async #pause({ startMs, finishedMs }: ScanCursor): Promise<void> {
+    const { clock, scope } = this.#deps;
+    const endAt = clock.monotonicNow() + (startMs - finishedMs);
+    while (!scope.isStopped) {
+      const leftMs = Math.min(startMs - clock.wallNow(), endAt - clock.monotonicNow());
+      await scope.wait(Math.max(0, Math.min(leftMs, CLOCK_CHECK_INTERVAL_MS)));
+      if (leftMs <= CLOCK_CHECK_INTERVAL_MS) return;
     }
   }
 

@@ -1,13 +1,15 @@
 /** The scan of a node's own ranges: usage, the orphan check and the durable cursor. */
 import { describe, expect, jest, test } from '@jest/globals';
+import type { WallMs } from '../../../../src/common/domain/instant.ts';
+import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import type { Span } from '../../../../src/common/ports/local-replica.ts';
 import type { Authorization } from '../../../../src/iam/access/decision.ts';
 import { createAdminUser } from '../../../../src/iam/access/principal.ts';
 import type { Usage } from '../../../../src/model/buckets/bucket.ts';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
-import { RING_SIZE } from '../../../support/memory-replica.ts';
-import { authorizeOwner } from '../../../support/object-model-factory.ts';
+import { MemoryReplica, RING_SIZE } from '../../../support/memory-replica.ts';
+import { authorizeOwner, createTestObjectStore } from '../../../support/object-model-factory.ts';
 import { BUCKET, buildLifecycleRule, buildPut, StoreFixture } from '../../../support/store-fixture.ts';
 import { countRows, JobNode, MINUTE_MS } from './job-node.ts';
 
@@ -212,6 +214,31 @@ describe('after a restart', () => {
     expect(await getUsage(fixture)).toBeNull();
     await fixture.advance(10_000);
     expect(await getUsage(fixture)).toMatchObject({ objects: 1500 });
+  });
+
+  test.each([
+    ['was ahead when the scan was scheduled', DAY_MS, 0, 0, 6],
+    ['is behind until it is corrected', 0, -DAY_MS, 0, 1],
+    ['stays behind', 0, -DAY_MS, -DAY_MS, 6],
+  ])('the next scan does not wait for a clock that %s', async (_, before, atStart, later, minutes) => {
+    const fixture = await StoreFixture.create();
+    const { registers, clock } = fixture;
+    const localReplica = new MemoryReplica(registers);
+    let skewMs = before;
+    const clusterTime = trustLocalClock({ wallNow: () => (clock.wallNow() + skewMs) as WallMs });
+    const [first, second] = [0, 1].map(() =>
+      createTestObjectStore(registers, 'a', clock, { localReplica, clusterTime }),
+    );
+    await fill(fixture, 1);
+    first?.start();
+    await fixture.advance(4.5 * MINUTE_MS);
+    first?.scope.stop();
+    skewMs = atStart;
+    second?.start();
+    await fixture.advance(100);
+    skewMs = later;
+    await fixture.advance(minutes * MINUTE_MS);
+    expect(await getUsage(fixture)).toMatchObject({ objects: 1 });
   });
 
   test('the next scan is not postponed', async () => {
