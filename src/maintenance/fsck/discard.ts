@@ -149,6 +149,7 @@ class Discard {
       return isDryRun ? null : change;
     };
     const request = { name, bucket: this.#bucket, plan, event: null, freesSpace: true };
+    if (this.#bucket.quota !== null) await this.#deps.quotas.prepareRelease(this.#bucket);
     releaseDestroyed(this.#deps.quotas, name, await this.#deps.transactions.run(request));
     const isLockUnknown = isLockLost && this.#bucket.objectLock !== null;
     return { versionId: id, discarded: 'version', current: describeCurrent(change), isLockUnknown };

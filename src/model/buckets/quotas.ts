@@ -61,6 +61,20 @@ const UPLOAD_CHECK_INTERVAL_MS = 1_000;
 /** How long writes wait for the count after a restart. */
 const COUNT_WAIT_MS = 10_000;
 const COUNT_RETRY_MS = 10_000;
+/** How long after an abort a count that began before it is expected to be published. */
+const ABORT_WATCH_MS = 60_000;
+const ABORT_WATCH_INTERVAL_MS = 2_000;
+const RECOUNT_PAUSE_FACTOR = 9;
+
+/** The latest abort through this node in one bucket. */
+interface AbortWatch {
+  /** Unix milliseconds. */
+  abortedMs: number;
+  /** Monotonic milliseconds. */
+  endAt: number;
+  /** The measurement that was last checked. */
+  measurementId: string | null;
+}
 
 /** What one node knows about a bucket's usage. */
 class Ledger {
@@ -81,6 +95,7 @@ class Ledger {
   /** Settles when the count ends, or when writes have waited long enough for it. */
   countWait: Promise<unknown> | null = null;
   nextCountAt = -Infinity;
+  abortWatch: AbortWatch | null = null;
 
   constructor(isComplete: boolean) {
     this.isComplete = isComplete;
@@ -164,14 +179,19 @@ export class Quotas {
     { id, initiatedMs }: { id: string; initiatedMs: number },
     stored: StorageAmount | null,
   ): Promise<void> {
-    const { registers, isSingleNode, recountUsage } = this.#deps;
-    const ledger = this.#ledgers.get(getLedgerKey(bucket));
-    if (ledger !== undefined) {
-      const rest = addAmounts(stored ?? NO_STORAGE, ledger.cancelUpload(id), -1);
-      const limit = (kind: keyof StorageAmount): number => Math.max(0, Math.min(rest[kind], ledger.used[kind]));
-      this.release(bucket, { bytes: limit('bytes'), objects: 0, metadataBytes: limit('metadataBytes') });
+    const { registers, clock, scope, isSingleNode, recountUsage } = this.#deps;
+    const ledger = this.#openLedger(bucket);
+    const rest = addAmounts(stored ?? NO_STORAGE, ledger.cancelUpload(id), -1);
+    const limit = (kind: keyof StorageAmount): number => Math.max(0, Math.min(rest[kind], ledger.used[kind]));
+    this.release(bucket, { bytes: limit('bytes'), objects: 0, metadataBytes: limit('metadataBytes') });
+    if (stored?.bytes === 0) return;
+    const latest = { abortedMs: clock.wallNow(), endAt: clock.monotonicNow() + ABORT_WATCH_MS };
+    if (ledger.abortWatch !== null) Object.assign(ledger.abortWatch, latest);
+    else {
+      const watch = (ledger.abortWatch = { ...latest, measurementId: ledger.measurementId });
+      scope.run('abort-watch', () => this.#recountIfOutdated(bucket, watch).finally(() => (ledger.abortWatch = null)));
     }
-    if (isSingleNode() || stored?.bytes === 0) return;
+    if (isSingleNode()) return;
     // Only a new measurement tells the other nodes that parts which the last one counted are gone.
     const measurement = await readUsage(registers, bucket).catch(() => null);
     if (measurement !== null && measurement.usage.countedMs >= initiatedMs) void recountUsage(bucket.name);
@@ -225,6 +245,23 @@ export class Quotas {
       ledger.countWait ??= scope.withTimeout(count, COUNT_WAIT_MS);
     }
     await ledger.countWait;
+  }
+
+  /** A count that saw an upload before its abort, and is published after it, would charge for its parts again. */
+  async #recountIfOutdated(bucket: Bucket, watch: AbortWatch): Promise<void> {
+    const { registers, clock, scope, recountUsage } = this.#deps;
+    while (clock.monotonicNow() < watch.endAt) {
+      await scope.wait(ABORT_WATCH_INTERVAL_MS);
+      const measurement = await readUsage(registers, bucket).catch(() => null);
+      if (scope.isStopped) return;
+      if (measurement === null || formatBallot(measurement.version) === watch.measurementId) continue;
+      watch.measurementId = formatBallot(measurement.version);
+      if (measurement.usage.countedMs >= watch.abortedMs) continue;
+      const startedAt = clock.monotonicNow();
+      await recountUsage(bucket.name);
+      // Frequent aborts must not keep a large bucket's count running.
+      await scope.wait(RECOUNT_PAUSE_FACTOR * elapsedMs(startedAt, clock.monotonicNow()));
+    }
   }
 
   async #releaseAbortedUploads(ledger: Ledger): Promise<void> {

@@ -144,6 +144,7 @@ export class Lifecycle {
       key: getKey(name),
       ...(!isExpiration && { versionId: version.id, deleteMarker: version.kind === 'delete-marker' }),
     } as const;
+    if (bucket.quota !== null) await quotas.prepareRelease(bucket);
     const commit = await this.#attempt(action, () =>
       transactions.run({
         name,

@@ -324,6 +324,18 @@ describe.each(['peer', 'node'] as const)('an abort through the %s', (aborter) =>
     expect([await put('b', 91), await put('b', 90)]).toEqual([FULL, STORED]);
   });
 
+  test('frees parts that a count saw before it, but published after it', async () => {
+    await createBucket({ bytes: 100 });
+    const [countedMs, upload] = [fixture.clock.wallNow(), await createUpload()];
+    await putPart(upload, source(8));
+    await fixture.advance(1_000);
+    await fixture[aborter].uploads.abort(upload);
+    await fixture.advance(10_000);
+    await storeUsage({ bytes: 80, countedMs });
+    await fixture.advance(8_000);
+    expect([await put('b', 101), await put('b', 100)]).toEqual([FULL, STORED]);
+  });
+
   test('frees a part that starts just after it', async () => {
     await createBucket({ bytes: 100 });
     const upload = await createUpload();
