@@ -24,6 +24,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['deletions follow the local clock', 'Math.floor(now + this.#confirmed.offset)', 'this.#deps.clock.wallNow()'],
     ['writes are dated by the local clock', 'return isRight ?', 'return true ?'],
   ]),
+  ...createMutants('src/node/lifecycle/clock-monitor.ts', CLUSTER, [
+    ['a write that outlasts an outage is dated by the local clock', 'await this.#promptRound(outcome.from)', 'void 0'],
+  ]),
   ...createMutants('src/model/transaction/write-time.ts', CLUSTER, [
     ['a retention period ends without confirmation', 'time.getConfirmed()', 'time.getTimestamp()'],
     ['Last-Modified follows the ballot', 'Math.abs(ballotMs - nowMs) <= MAX_CLOCK_ERROR_MS', 'true'],

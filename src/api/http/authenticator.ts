@@ -56,8 +56,8 @@ export interface AuthenticatorOptions {
   /** If omitted, no session token is valid. */
   readonly sessions?: Pick<Sessions, 'find'>;
   readonly wallNow: () => number;
-  /** The uncorrected clock. Clients on this host sign by it, as do SDKs that follow the Date response header. */
-  readonly localWallNow?: () => number;
+  /** @see parseSignature */
+  readonly listOtherTimes?: () => readonly number[];
   /** Returns the bucket of a virtual-hosted-style request, or "". */
   readonly hostBucket?: (req: IncomingMessage) => string;
   /** Limits failed sign-ins. If omitted, there is no limit. */
@@ -290,7 +290,7 @@ export class Authenticator {
     try {
       const { path, query } = parseRequestTarget(url);
       const request = { path, query, headers, method, hostBucket: this.#getHostBucket(req), stsBodyHash };
-      return parseSignature(request, this.#options.wallNow(), this.#options.localWallNow?.());
+      return parseSignature(request, this.#options.wallNow(), this.#options.listOtherTimes);
     } catch (error) {
       if (error instanceof S3Error) return error;
       throw error;

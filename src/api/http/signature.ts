@@ -69,7 +69,7 @@ const HEADER_ENCODINGS = ['latin1', 'utf8'] as const;
 const ALGORITHM = 'AWS4-HMAC-SHA256';
 export const UNSIGNED = 'UNSIGNED-PAYLOAD';
 const STREAMING = /^STREAMING-(?:AWS4-HMAC-SHA256-PAYLOAD|UNSIGNED-PAYLOAD)(?:-TRAILER)?$/;
-type ServerTimes = readonly [nowMs: number, localMs: number];
+type ServerTimes = readonly [nowMs: number, listOthers: () => readonly number[]];
 
 const MAX_SKEW_MS = 15 * 60_000;
 const MAX_PRESIGNED_SECONDS = 7 * 24 * 3600;
@@ -91,11 +91,15 @@ export function isPossiblySigned({ headers, url = '' }: Pick<IncomingMessage, 'h
 /**
  * Parses the signature of a request.
  *
- * @param localMs - A second time that the date of a signed header may match. It never extends a presigned URL.
+ * @param listOtherTimes - Further times that the date of a signed header may match. They never extend a presigned URL.
  * @returns Null if the request is unsigned.
  * @throws S3Error if the request is invalid regardless of the secret: malformed, expired, or with unsigned inputs.
  */
-export function parseSignature(request: SignedRequest, nowMs: number, localMs = nowMs): Signature | null {
+export function parseSignature(
+  request: SignedRequest,
+  nowMs: number,
+  listOtherTimes: ServerTimes[1] = () => [],
+): Signature | null {
   const { authorization = '' } = request.headers;
   const parameters = parseParameters(request.query);
   const has = (parameterName: string): boolean => parameters.some(({ name }) => name === parameterName);
@@ -107,8 +111,10 @@ export function parseSignature(request: SignedRequest, nowMs: number, localMs = 
   if (request.stsBodyHash !== undefined && (isPresignedV2 || authorization.startsWith('AWS ')))
     throw new S3Error('AuthorizationHeaderMalformed', 'STS requires Signature Version 4.');
   if (isPresignedV2) return parseV2Query(request, parameters, nowMs);
-  if (authorization.startsWith(ALGORITHM)) return parseV4Header(request, parameters, authorization, [nowMs, localMs]);
-  if (authorization.startsWith('AWS ')) return parseV2Header(request, parameters, authorization, [nowMs, localMs]);
+  if (authorization.startsWith(ALGORITHM))
+    return parseV4Header(request, parameters, authorization, [nowMs, listOtherTimes]);
+  if (authorization.startsWith('AWS '))
+    return parseV2Header(request, parameters, authorization, [nowMs, listOtherTimes]);
   if (authorization.startsWith('AWS')) throw new S3Error('InvalidArgument', 'Unsupported authorization type.');
   return null;
 }
@@ -675,8 +681,9 @@ function parseTimestamp(text: string): number | null {
   return Number.isNaN(ms) ? null : ms;
 }
 
-function checkSkew(requestTimeMs: number, [nowMs, localMs]: ServerTimes): void {
-  if (Math.abs(requestTimeMs - nowMs) <= MAX_SKEW_MS || Math.abs(requestTimeMs - localMs) <= MAX_SKEW_MS) return;
+function checkSkew(requestTimeMs: number, [nowMs, listOthers]: ServerTimes): void {
+  const isNear = (ms: number): boolean => Math.abs(requestTimeMs - ms) <= MAX_SKEW_MS;
+  if (isNear(nowMs) || listOthers().some(isNear)) return;
   throw new S3Error(
     'RequestTimeTooSkewed',
     "The difference between the request's time and the server's is too large.",

@@ -34,7 +34,7 @@ import { needsClusterKey } from '../../iam/identity/auth-mode.ts';
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../node/lifecycle/node-tuning.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import { replaceWallTime } from '../../common/ports/cluster-time.ts';
+import { listPlausibleTimes, replaceWallTime } from '../../common/ports/cluster-time.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { capConcurrentRequests, type ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
@@ -227,7 +227,7 @@ function createAuthenticator({
     findKey: (id, freshness) => services.findAccessKey(id, freshness),
     sessions: services.sessions,
     wallNow: () => clock.wallNow(),
-    localWallNow: () => localClock.wallNow(),
+    listOtherTimes: () => listPlausibleTimes(services.store.clusterTime, localClock),
     hostBucket,
     throttle,
     operatorToken: () => state.operatorToken,

@@ -18,7 +18,10 @@ export interface ClusterTime {
    * for judging a request, which one peer's clock must not be able to fail.
    */
   getEstimate(): WallMs;
-  /** Returns a brief wait if `getTimestamp` is about to improve, as after a start or a jump. A write must await it. */
+  /**
+   * Returns a brief wait if `getTimestamp` may be about to improve, as after a start or a jump. A write must await it,
+   * and then hear from a quorum before it reads the time.
+   */
   waitForSample(): Promise<void> | null;
 }
 
@@ -33,6 +36,14 @@ export function trustLocalClock(clock: Pick<Clock, 'wallNow'>): ClusterTime {
     getEstimate: () => clock.wallNow(),
     waitForSample: () => null,
   };
+}
+
+/**
+ * Returns the times besides the estimate by which a client may sign. Clients on this host follow the uncorrected clock.
+ * If two clocks are split, the other one is either the timestamp or the confirmed time, and it may be the right one.
+ */
+export function listPlausibleTimes(time: ClusterTime, localClock: Pick<Clock, 'wallNow'>): number[] {
+  return [localClock.wallNow(), time.getTimestamp(), time.getConfirmed()];
 }
 
 export function replaceWallTime(clock: Clock, wallNow: () => WallMs): Clock {

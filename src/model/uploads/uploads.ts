@@ -123,6 +123,7 @@ export const MAX_PARTS = 10_000;
 export const MAX_PART_BYTES = 5 * 2 ** 30;
 
 const UPLOAD_ID = /^[0-9a-f]{32}$/;
+const UNUSED_ID = '0'.repeat(32);
 const TIME_DIGITS = 12;
 /** Leaves room for what completing the upload adds to its row, which includes an imported version ID. */
 const MAX_NEW_ROW_BYTES = MAX_RECORD_VALUE_BYTES - 8 * 1024;
@@ -145,7 +146,8 @@ export class Uploads {
     checkMetadataSize(request);
     const { registers, ciphers, quotas, clusterTime, random } = this.#deps;
     const { name } = authz;
-    await clusterTime.waitForSample();
+    // An upload is dated before its first write, so only this read reaches the clocks of a quorum that has returned.
+    await clusterTime.waitForSample()?.then(() => new UploadRegisters(registers, { name, id: UNUSED_ID }).readRow());
     const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
     const encryption = request.encryption ?? bucket.encryption;
     const cipher = encryption === null ? null : await ciphers.create(name, encryption);

@@ -5,6 +5,7 @@
  */
 import { getSkewMs, judgeClocks, selectWitnesses, type ClockOffset } from '../../cluster/ring/clock-quorum.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
 import type { ConfirmedMs, WallMs } from '../../common/domain/instant.ts';
 import type { LayoutMember } from '../../common/domain/layout.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
@@ -61,6 +62,8 @@ export class ClockMonitor implements ClusterTime {
   #agreed: ClockOffset | null = null;
   /** The peers' clocks that replied in the last round. */
   #peers: readonly ClockOffset[] = [];
+  /** The peers whose reply to another request has started a round, since a peer's clock was last known. */
+  readonly #prompts = new Map<NodeId, Promise<void> | null>();
   /** With only one clock, its offset before the jump that is being held back, if there is one. */
   #trustedOffset: number | null = null;
   #heldJump: { readonly at: number; readonly offset: number } | null = null;
@@ -97,7 +100,25 @@ export class ClockMonitor implements ClusterTime {
   waitForSample(): Promise<void> | null {
     const isBlind = this.#isBlind();
     if (isBlind || this.#hasJumped()) this.#sampleIfDue(BLIND_INTERVAL_MS);
-    return isBlind || this.#last?.isAwaited === true ? this.#firstResult : null;
+    if (isBlind) return this.#firstResult ?? Promise.resolve();
+    return this.#last?.isAwaited === true ? this.#firstResult : null;
+  }
+
+  /**
+   * Returns a caller that, while no other clock is known, holds a peer's first reply until a new round has asked that
+   * peer. Otherwise a write that was waiting for its quorum to return would be dated by the local clock.
+   */
+  wrapCaller(caller: PeerCaller): PeerCaller {
+    return {
+      call: (target, request, timeoutMs) => {
+        const call = caller.call(target, request, timeoutMs);
+        if (this.#agreed !== null || target.nodeId === this.#deps.views.current()?.self) return call;
+        return call.then(async (outcome) => {
+          if (outcome.kind === 'reply' && this.#isBlind()) await this.#promptRound(outcome.from);
+          return outcome;
+        });
+      },
+    };
   }
 
   /** Serves a peer's round. */
@@ -150,7 +171,24 @@ export class ClockMonitor implements ClusterTime {
     // A small cluster's majority changes with every member.
     const isResized = epoch !== last?.epoch && this.#peers.length < 2;
     if (last !== null && at - last.at < intervalMs && !hasJumped && !isResized) return;
-    this.#last = { at, epoch, isAwaited: hasJumped || this.#isBlind(), local: this.#readLocal() };
+    this.#startRound(view);
+  }
+
+  async #promptRound(peer: NodeId): Promise<void> {
+    const view = this.#deps.views.current();
+    if (view === null) return;
+    if (!this.#prompts.has(peer)) {
+      // The current round may have given up on the peer, and gossip may not have noticed its return.
+      this.#startRound({ ...view, unreachable: view.unreachable.difference(new Set([peer])) });
+      this.#prompts.set(peer, this.#firstResult);
+    }
+    await this.#prompts.get(peer);
+  }
+
+  #startRound(view: ClusterView): void {
+    const { clock } = this.#deps;
+    const isAwaited = this.#hasJumped() || this.#isBlind();
+    this.#last = { at: clock.monotonicNow(), epoch: view.layout.epoch, isAwaited, local: this.#readLocal() };
     const { promise, resolve } = Promise.withResolvers<void>();
     const release = (): void => {
       timer.cancel();
@@ -163,6 +201,7 @@ export class ClockMonitor implements ClusterTime {
   }
 
   async #sample(view: ClusterView, release: () => void): Promise<void> {
+    const round = this.#last;
     const witnesses = selectWitnesses(view, this.#roundCount++);
     const offsets: ClockOffset[] = [];
     const local = this.#readLocal();
@@ -185,6 +224,8 @@ export class ClockMonitor implements ClusterTime {
         if (this.#isAgreed || (pending.delete(witness) && pending.size === 0)) release();
       }),
     );
+    if (round !== this.#last) return;
+    if (this.#peers.length > 0) this.#prompts.clear();
     const agreed = this.#agreed;
     if (agreed !== null && offsets.length > 1 && offsets.every((offset) => getSkewMs(offset, agreed) !== 0))
       this.#agreed = null;

@@ -84,6 +84,7 @@ export function buildCore(
     {
       ...sharedDeps,
       clock: ballotClock,
+      caller: clockMonitor.wrapCaller(caller),
       random: random.fork('coordinator'),
       operations,
       transfers,

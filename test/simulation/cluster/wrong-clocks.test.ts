@@ -144,6 +144,36 @@ describe('a clock that is behind', () => {
         expect(Math.abs(ms - startMs)).toBeLessThan(5_000);
     });
   });
+
+  test.each([2, 3])('shortens no age of requests that wait for a quorum to return, with %i nodes', async (count) => {
+    await runOnNodes(count, async (scenario, nodes) => {
+      const [node, peer] = [assertDefined(nodes[0], 'node'), assertDefined(nodes[1], 'peer')];
+      await createBucket(connect(scenario, node), {});
+      nodes[2]?.pause();
+      // No node remembers an agreement.
+      for (const each of [node, peer]) await each.stop();
+      node.skew.skewMs = -YEARS_MS;
+      for (const each of [node, peer]) each.start();
+      await scenario.sleep(ROUND_MS);
+      const [model, startMs] = [connect(scenario, node), scenario.sim.clock.wallNow()];
+      const put = async (): Promise<number> => (await model.objects.put(KEY, buildPut('body'))).version.modifiedMs;
+      const create = async (): Promise<number> =>
+        (await model.uploads.create(KEY, { ...PLAIN_OBJECT, owner: 'anna', checksum: null })).initiatedMs;
+      await put();
+      await peer.stop();
+      await scenario.sleep(2_000);
+      const requests: Promise<number | null>[] = [];
+      for (let i = 0; i < 25; i++) {
+        if (i === 10) peer.start();
+        requests.push(...[put(), create()].map((request) => request.catch(() => null)));
+        await scenario.sleep(100);
+      }
+      const times = (await Promise.all(requests)).filter((ms) => ms !== null);
+      expect(times.length).toBeGreaterThan(0);
+      expect(times.filter((ms) => ms < startMs - 2_000)).toEqual([]);
+      nodes[2]?.resume();
+    });
+  });
 });
 
 describe.each([2, 3])('with two of %i nodes running and one clock ahead', (count) => {

@@ -140,10 +140,10 @@ describe('Signature Version 4', () => {
     }
   });
 
-  test("accepts the cluster's time and that of a wrong local clock", () => {
-    expect(parseSignature(GET, NOW, NOW + 60 * MINUTE_MS)).not.toBeNull();
-    expect(parseSignature(GET, NOW + 60 * MINUTE_MS, NOW)).not.toBeNull();
-    expect(() => parseSignature(GET, NOW + 60 * MINUTE_MS, NOW - 60 * MINUTE_MS)).toThrow('time');
+  test("accepts the cluster's time and that of another clock", () => {
+    expect(parseSignature(GET, NOW, () => [NOW + 60 * MINUTE_MS])).not.toBeNull();
+    expect(parseSignature(GET, NOW + 60 * MINUTE_MS, () => [-Infinity, NOW])).not.toBeNull();
+    expect(() => parseSignature(GET, NOW + 60 * MINUTE_MS, () => [NOW - 60 * MINUTE_MS])).toThrow('time');
   });
 
   test('canonicalizes parameter order and percent-encoding', () => {

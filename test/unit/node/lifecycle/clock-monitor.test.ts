@@ -3,7 +3,7 @@ import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { WallMs } from '../../../../src/common/domain/instant.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { NO_CONFIRMED_TIME, replaceWallTime } from '../../../../src/common/ports/cluster-time.ts';
+import { listPlausibleTimes, NO_CONFIRMED_TIME, replaceWallTime } from '../../../../src/common/ports/cluster-time.ts';
 import { ClockMonitor, JUMP_HOLD_MS } from '../../../../src/node/lifecycle/clock-monitor.ts';
 import type { PeerCaller, PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
 import { EventQueue } from '../../../simulation/harness/event-queue.ts';
@@ -44,7 +44,8 @@ function startMonitor(skews: (number | null)[], hanging: readonly string[] = [])
     const [confirmed, timestamp] = [toHours(monitor.getConfirmed()), toHours(monitor.getTimestamp())];
     return { confirmed, timestamp, ballot: toHours(monitor.getEstimate()), skew: monitor.skewMs / HOUR_MS };
   };
-  return { advance, calls, monitor };
+  const listSigningTimes = (): number[] => listPlausibleTimes(monitor, { wallNow: () => read(0) }).map(toHours);
+  return { advance, calls, monitor, listSigningTimes };
 }
 
 test.each([
@@ -58,6 +59,12 @@ test.each([
   [[5, null, null], { confirmed: NO_CONFIRMED_TIME, timestamp: 5, ballot: 5, skew: 0 }],
 ])('clocks that are off by %j hours give %j', async (skews, expected) => {
   expect(await startMonitor(skews).advance(3_000)).toEqual(expected);
+});
+
+test.each([5, -5])('clients may sign by either of two clocks that differ by %i hours', async (skew) => {
+  const { advance, listSigningTimes } = startMonitor([skew, 0]);
+  await advance(3_000);
+  expect(new Set(listSigningTimes())).toEqual(new Set([skew, 0]));
 });
 
 test('an agreement outlasts the jump of one of two clocks', async () => {
@@ -110,7 +117,7 @@ test('a single node reports a backward jump, and then holds back a jump to its e
 test('writes do not wait for a peer that is down while the other one runs 0.3.0', async () => {
   const { monitor } = startMonitor([0, null, 0], ['2']);
   await new Promise(setImmediate);
-  expect(monitor.waitForSample()).toBeNull();
+  await expect(Promise.race([monitor.waitForSample(), Promise.resolve('waits')])).resolves.not.toBe('waits');
 });
 
 test('a node of a large cluster sends less than one request per second', async () => {
