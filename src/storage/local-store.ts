@@ -148,6 +148,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   /** The last update of the identity file. Never rejects. */
   #identityUpdate = Promise.resolve();
   #isHasLogRequested = false;
+  /** The last layout whose members were passed to the identity file. */
+  #persistedLayout: Layout | null = null;
   /** Peers whose last known log position has changed since the previous batch. */
   readonly #dirtyPeers = new Set<NodeId>();
   readonly recoveredPosition: number;
@@ -166,7 +168,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (outcome.kind === 'corrupt') {
       // In a copy of a cluster, earlier addresses lead to the original.
       const [latest] = states.flatMap(({ node }) => node.layout ?? []).sort((a, b) => b.epoch - a.epoch);
-      return { ...outcome, addresses: latest?.members.map(({ advertise }) => advertise) ?? outcome.rejoinSeeds };
+      const addresses = outcome.members ?? latest?.members.map(({ advertise }) => advertise) ?? outcome.rejoinSeeds;
+      return { ...outcome, addresses };
     }
     if (outcome.kind !== 'opened') return outcome;
     const { recovered, lock } = outcome.opened;
@@ -284,17 +287,36 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#identity.rejoinSeeds;
   }
 
+  /** The members' addresses, which are newer than the layout if a salvage has lost layouts. */
+  get memberAddresses(): readonly string[] {
+    return this.#identity.members ?? this.layout()?.members.map(({ advertise }) => advertise) ?? [];
+  }
+
   #onDurable(): void {
     this.#promiseCeiling.onDurable();
     if (this.#state.node.layout?.members.length === 1) this.#logEndFile.update(this.#log.durablePosition);
     this.#maintenance.onBatchDurable();
     if (!this.#identity.hasLog && !this.#isHasLogRequested) this.#persistHasLog();
+    if (this.layout() !== this.#persistedLayout && this.rolledBackAfter === null) this.#persistMembers();
   }
 
   /** Sets `hasLog` in the identity file, after which a missing log is treated as corruption. */
   #persistHasLog(): void {
     this.#isHasLogRequested = true;
-    this.#updateIdentity({ hasLog: true }).catch((error: unknown) => {
+    this.#updateIdentityInBackground({ hasLog: true });
+  }
+
+  #persistMembers(): void {
+    const listAddresses = (layout: Layout | null): readonly string[] | undefined =>
+      layout !== null && layout.members.length > 1 ? layout.members.map(({ advertise }) => advertise) : undefined;
+    const previous = this.#persistedLayout === null ? this.#identity.members : listAddresses(this.#persistedLayout);
+    this.#persistedLayout = this.layout();
+    const members = listAddresses(this.#persistedLayout);
+    if (members?.join() !== previous?.join()) this.#updateIdentityInBackground({ members });
+  }
+
+  #updateIdentityInBackground(changes: Partial<Identity>): void {
+    this.#updateIdentity(changes).catch((error: unknown) => {
       this.#deps.log.warn('Failed to update the identity file; will retry at the next startup', {
         detail: String(error),
       });

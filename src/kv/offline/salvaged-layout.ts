@@ -20,6 +20,8 @@ export function findSoleLayout({ identity, state, gapEnd }: ReadOnlyStore): Layo
   const { layout } = state.node;
   if (layout !== null && (layout.members.length > 1 || layout.members[0]?.nodeId !== nodeId)) return null;
   if (gapEnd === 0) return layout;
+  if (identity.members !== undefined) return null;
+  // Release 0.3.0 did not store the members in the identity file.
   if (state.node.toLogRecords().some(({ kind }) => kind === 'peer-position')) return null;
   let epoch = 0;
   const scan = state.visitRange({ from: 0, to: 0 } as TokenRange, null, (_key, { promised }) => {

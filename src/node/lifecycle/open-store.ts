@@ -93,7 +93,7 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
 /** Rejoins empty only if the cluster has a quorum without this node, which it lacks after a mass rollback. */
 async function replaceRolledBackStore(context: OpenStoreContext, store: LocalStore): Promise<LocalStore> {
   const { deps, directory, disk } = context;
-  const addresses = store.layout()?.members.map(({ advertise }) => advertise) ?? [];
+  const addresses = store.memberAddresses;
   await store.close();
   const decision = await queryCluster(context, { nodeId: store.nodeId, addresses });
   if (decision.kind === 'blocked')

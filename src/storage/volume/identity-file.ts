@@ -29,7 +29,7 @@ export const INITIAL_LOG_NAME = 'log';
 const LOG_NAME_PATTERN = /^log(-[0-9a-f]{32})?$/;
 const FILE_NAME = 'node.json';
 const TEMP_FILE_NAME = 'node.json.tmp';
-/** One file system block. The identity file exceeds this only if its `rejoinSeeds` address list is very long. */
+/** One file system block. The identity file exceeds this only if its address lists are very long. */
 const TEMP_FILE_BYTES = 4096;
 /** Read limit, far above any valid file size. */
 const MAX_FILE_BYTES = 64 * 1024;
@@ -48,6 +48,8 @@ export interface Identity {
   readonly hasLog: boolean;
   /** Addresses of the members to contact after the node has taken a new ID. Otherwise empty. */
   readonly rejoinSeeds: readonly string[];
+  /** Addresses of all members, unless this node is the only one. A damaged log may have lost every layout with them. */
+  readonly members?: readonly string[] | undefined;
   /** The log position at the last clean shutdown. A shorter log is corrupt. */
   readonly logEnd?: number | undefined;
   /** Set while a restore from snapshots is unfinished. */
@@ -134,6 +136,7 @@ export function formatIdentity(identity: Identity): string {
     boot: bootCount,
     logSalt,
     ...(hasLog && { hasLog }),
+    members: identity.members,
     logEnd: identity.logEnd,
     restore: identity.restore,
     rolledBackAfter: identity.rolledBackAfter,
@@ -167,6 +170,7 @@ export function parseIdentity(text: string): IdentityOutcome {
     hasLog = false,
     rejoin: rejoinSeeds = [],
     legacyFormat,
+    members,
     logEnd,
     restore,
     rolledBackAfter,
@@ -192,8 +196,8 @@ export function parseIdentity(text: string): IdentityOutcome {
     (logEnd !== undefined && typeof logEnd !== 'number') ||
     (restore !== undefined && !isRestoreProgress(restore)) ||
     (rolledBackAfter !== undefined && typeof rolledBackAfter !== 'string') ||
-    !Array.isArray(rejoinSeeds) ||
-    !rejoinSeeds.every((address) => typeof address === 'string')
+    (members !== undefined && !isAddressList(members)) ||
+    !isAddressList(rejoinSeeds)
   ) {
     return toCorruption('missing or invalid field');
   }
@@ -208,11 +212,16 @@ export function parseIdentity(text: string): IdentityOutcome {
       logName,
       hasLog,
       rejoinSeeds,
+      ...(members !== undefined && { members }),
       ...(logEnd !== undefined && { logEnd }),
       ...(restore !== undefined && { restore }),
       ...(rolledBackAfter !== undefined && { rolledBackAfter }),
     },
   };
+}
+
+function isAddressList(value: unknown): value is string[] {
+  return Array.isArray(value) && value.every((address) => typeof address === 'string');
 }
 
 function isRestoreProgress(value: unknown): value is RestoreProgress {

@@ -77,6 +77,8 @@ export type OpenFailure =
       readonly nodeId: NodeId | null;
       /** Member addresses through which the node can rejoin, from the identity file. */
       readonly rejoinSeeds: readonly string[];
+      /** @see Identity.members */
+      readonly members?: readonly string[] | undefined;
     };
 
 export type DirectoryOutcome = { readonly kind: 'opened'; readonly opened: StoreDirectory } | OpenFailure;
@@ -150,8 +152,8 @@ async function openLocked(
     salt: Buffer.from(previousIdentity.logSalt, 'hex'),
     minEnd: await readMinLogEnd(disk, directory, previousIdentity),
   });
-  if (recovered.kind === 'corrupt')
-    return { ...recovered, nodeId: previousIdentity.nodeId, rejoinSeeds: previousIdentity.rejoinSeeds };
+  const { nodeId, rejoinSeeds, members } = previousIdentity;
+  if (recovered.kind === 'corrupt') return { ...recovered, nodeId, rejoinSeeds, members };
   if (recovered.kind !== 'recovered') return recovered;
   if (previousIdentity.hasLog && recovered.segments.last() === null)
     return {
@@ -159,8 +161,9 @@ async function openLocked(
       file: logDirectory,
       offset: 0,
       detail: 'the log is missing',
-      nodeId: previousIdentity.nodeId,
-      rejoinSeeds: previousIdentity.rejoinSeeds,
+      nodeId,
+      rejoinSeeds,
+      members,
     };
   // On a network volume, a process on another machine may have started concurrently. Boot numbers must be unique.
   const current = await readIdentity(disk, directory);

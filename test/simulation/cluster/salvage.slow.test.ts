@@ -98,6 +98,37 @@ test.each(CASES)('$kind damage on $damaged of $size nodes, seed $seed', async ({
   });
 });
 
+test('a salvaged node whose log ends before its peers joined is rebuilt from them', async () => {
+  await runOnNodes(1, async (scenario, nodes) => {
+    const node = nodes[0] as SimNode;
+    await scenario.put(node, 'key', 'old value');
+    const [path = '', bytes = Buffer.alloc(0)] =
+      [...node.disk.snapshot()].find(([name]) => name.endsWith('.seg')) ?? [];
+    const length = bytes.findLastIndex((byte) => byte !== 0);
+    for (const name of ['node:2', 'node:3']) scenario.addNode(name, [node.name], 1);
+    await scenario.waitUntilQuiescent();
+    await scenario.put(node, 'key', 'new value');
+    const oldId = node.currentId();
+    await node.stop();
+    const disk = node.disk.boot();
+    // This tells the checkers that the log is corrupt.
+    node.disk.flipBit(path, length, 0);
+    const file = await disk.open(path, 'update');
+    await file.truncate(length).then(() => file.sync());
+    const deps = { disk, clock: scenario.sim.clock, log: silentLog, random: createTestRandom('truncated') };
+    const options = { isDryRun: false, onFinding: () => undefined };
+    await salvageNode(deps, path.slice(0, path.indexOf('/log/')), options);
+    node.disk.crash();
+    node.expectStateLoss();
+    node.start();
+    await scenario.waitUntilQuiescent();
+    expect(node.currentId()).not.toBe(oldId);
+    const { objects } = scenario.getInstance(node).service;
+    const read = await objects.get({ name: 'key', consistency: 'linearizable', wantBody: true });
+    expect(read.kind === 'found' && String(read.body)).toBe('new value');
+  });
+});
+
 test('a single node copies each new system record within a second', async () => {
   await runOnNodes(1, async (scenario, nodes) => {
     const node = nodes[0] as SimNode;

@@ -22,6 +22,7 @@ import {
 } from './store-fixture.ts';
 import { createTestClock, createTestRandom, createTestDisk } from './test-disk.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
+import { buildMember } from '../../support/builders.ts';
 
 const key = buildKeyAt(0x123456789abc, 7);
 const body = Buffer.from('the body of an object');
@@ -496,6 +497,16 @@ describe('opening a store', () => {
     const diskHandle = disk.boot();
     await diskHandle.remove(`${DIRECTORY}/log/000002.seg`);
     expect(await openStore(diskHandle)).toMatchObject({ kind: 'corrupt', detail: 'segment 2 is missing' });
+  });
+
+  test('reports the member addresses of a log that has lost every layout', async () => {
+    const store = await openStoreOrThrow(disk.boot());
+    const layout = makeSingleNodeLayout(1);
+    await store.adoptLayout({ ...layout, members: [...layout.members, buildMember(node(9), 'b:1', [9])] }, []);
+    await store.close();
+    const diskHandle = disk.boot();
+    await diskHandle.remove(`${DIRECTORY}/log/000001.seg`);
+    expect(await openStore(diskHandle)).toMatchObject({ kind: 'corrupt', addresses: ['a.example:7001', 'b:1'] });
   });
 
   test('reports only the latest member addresses of a corrupt log, not those of an earlier rejoin', async () => {
