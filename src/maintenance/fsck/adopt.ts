@@ -7,6 +7,7 @@ import { LRUCache } from 'lru-cache';
 import type { AdoptionJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
+import { ignoreLost } from '../../common/domain/lost-record.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import { KEEP, type Registers, type StagedBody, type UpdateRequest } from '../../common/domain/register-update.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
@@ -106,7 +107,9 @@ class Adoption {
 
   async restoreParts(data: MultipartData): Promise<void> {
     const { name } = this.#request;
-    for (const part of await this.#deps.uploadData.readParts(name, data))
+    const parts = await this.#deps.uploadData.readParts(name, data).catch(ignoreLost);
+    if (parts === null) throw createUnverifiableError('its manifest is lost');
+    for (const part of parts)
       await this.#restore(part.register ?? formatPartName({ name, id: data.uploadId }, part), part, null);
   }
 
@@ -289,6 +292,7 @@ function createMismatchError(reason: string): DhtError {
 function createUnverifiableError(reason: string): DhtError {
   return new DhtError(
     'DHT_ERR_CONFLICT',
-    `No copy of this version can be verified, because ${reason}. Discard it, and upload the copy as a new object.`,
+    `No copy of this version can be verified, because ${reason}. ` +
+      'Remove it with "dht lost discard" unless it is locked, and upload the copy as a new object.',
   );
 }

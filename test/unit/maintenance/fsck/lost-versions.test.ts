@@ -160,6 +160,35 @@ describe('adopt', () => {
     expect(getRecord(toRow(versionId)).body.bodyId).not.toBe(bodyId);
   });
 
+  test.each([null, 'sse-s3'] as const)('restores a large part between intact ones (%s)', async (kind) => {
+    const { fixture, loseBody, adopt } = await setUp();
+    const upload = await createUpload(fixture, { encryption: kind && { kind } });
+    const texts = ['first', LARGE, 'last'];
+    for (const [i, text] of texts.entries()) await putPart(fixture, upload, i + 1, text);
+    await completeParts(fixture, upload, [1, 2, 3]);
+    loseBody(listRows(fixture, 'part').find((name) => name.includes('/00002/')));
+    await expect(fixture.read()).rejects.toMatchObject(DATA_LOST);
+    for (const isDryRun of [true, false])
+      expect(await adopt(texts.join(''), { isDryRun })).toMatchObject({ restoredBytes: LARGE.length });
+    expect((await fixture.read()) === texts.join('')).toBe(true);
+  });
+
+  test.each(['manifest record', 'manifest body', 'part record', 'SSE-C body'])(
+    'advises a discard, which succeeds, if a %s is lost',
+    async (item) => {
+      const { fixture, loseBody, adopt, discard } = await setUp();
+      const encryption = { kind: 'sse-c', customerKey: { key: Buffer.alloc(32), md5: '' } } as const;
+      if (item === 'SSE-C body') await fixture.peer.objects.put(AUTHZ, { ...buildPut('p1p2p17'), encryption });
+      else await putParts(fixture);
+      const name = listRows(fixture, item === 'part record' ? 'part' : 'manifest')[0] ?? NAME;
+      if (item.endsWith('body')) loseBody(name);
+      else fixture.registers.loseRecord(name);
+      await expect(adopt('p1p2p17')).rejects.toThrow('dht lost discard');
+      await discard();
+      expect(await fixture.read()).toBeNull();
+    },
+  );
+
   test('refuses any copy if the record is lost', async () => {
     const { fixture, adopt } = await setUp();
     await fixture.put('small');
