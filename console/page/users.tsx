@@ -43,10 +43,10 @@ const NEW_USER: User = {
 };
 
 /** Requests one user's keys at a time, to stay within the gateway's limit on concurrent requests. */
-async function listKeys(users: readonly User[]): Promise<readonly Key[]> {
-  const keys: Key[] = [];
-  for (const { name } of users) keys.push(...(await api.call(ListAccessKeys, { user: name })).keys);
-  return keys;
+async function listKeys(users: readonly User[]): Promise<readonly { readonly keys: readonly Key[] }[]> {
+  const pages = [];
+  for (const { name } of users) pages.push(await api.call(ListAccessKeys, { user: name }));
+  return pages;
 }
 
 export function Users({ isAuthDisabled }: { readonly isAuthDisabled: boolean }): JSX.Element {
@@ -65,7 +65,8 @@ export function Users({ isAuthDisabled }: { readonly isAuthDisabled: boolean }):
   const openUser = (name: string): void => {
     api.call(GetUser, { targetUser: name }).then(setEditedUser).catch(showErrorToast);
   };
-  const getUserKeys = (user: string): readonly Key[] => (keys.value ?? []).filter((key) => key.user === user);
+  const getUserKeys = (user: string): readonly Key[] =>
+    (keys.value ?? []).flatMap((page) => page.keys).filter((key) => key.user === user);
   const deleteKey = (id: string): void => {
     api
       .call(DeleteAccessKey, { targetAccessKeyId: id })
@@ -101,7 +102,7 @@ export function Users({ isAuthDisabled }: { readonly isAuthDisabled: boolean }):
         </p>
       )}
       <DeclarationStatus />
-      <ErrorMessage text={users.error || keys.error || formatLostRecords([users.value ?? {}])} />
+      <ErrorMessage text={users.error || keys.error || formatLostRecords([users.value ?? {}, ...(keys.value ?? [])])} />
       {users.value?.users.length === 0 && cursors.length === 0 && (
         <p class="empty">No users. Create a user to issue access keys.</p>
       )}

@@ -3,6 +3,7 @@ import type { JSX } from 'preact';
 import { useContext } from 'preact/hooks';
 import type { WebhookLagJson } from '../../src/common/domain/api-types.ts';
 import { GetWebhookLag } from '../../src/common/operations/cluster.ts';
+import { formatLostRecords } from '../../src/common/domain/lost-item-text.ts';
 import { ListWebhooks, TestWebhook } from '../../src/common/operations/configuration.ts';
 import { api } from './api.ts';
 import { formatCount, formatDuration } from './formats.ts';
@@ -22,7 +23,7 @@ export function Webhooks(): JSX.Element {
       <div class="toolbar">
         <h1 id="webhooks">Webhooks</h1>
       </div>
-      <ErrorMessage text={error || lag.error} />
+      <ErrorMessage text={error || lag.error || formatLostRecords([value ?? {}])} />
       {missingNodes.length > 0 && (
         <ErrorMessage text={`No reply from ${missingNodes.join(', ')}. The backlog covers only the other nodes.`} />
       )}

@@ -62,7 +62,7 @@ export const MUTANTS: readonly Mutant[] = [
         'true',
       ],
       ['a user with other permissions gets the key', '!isDeepStrictEqual(fields, imported)', 'false'],
-      ['a user with other keys gets the key', '(await identities.listUserKeys(name)).length > 0', 'false'],
+      ['a user with other keys gets the key', 'keys.items.length > 0', 'false'],
       ['a deleted key is imported again', '(await identities.isKeyRevoked(id))', 'false'],
       ['an unknown parent is the root user', 'name === this.#options.sourceRootUser ||', 'true ||'],
       ['a missing inline policy is no limit', "&& claims?.['sa-policy'] !== 'embedded-policy'", ''],

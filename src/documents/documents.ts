@@ -55,6 +55,9 @@ export interface DocumentPage<T> {
   readonly next: string | null;
 }
 
+/** A listing that is not paginated. */
+export type DocumentList<T> = Omit<DocumentPage<T>, 'next'>;
+
 export type DocumentRegisters = Pick<Registers, 'get' | 'list' | 'stage' | 'update' | 'serialize'>;
 
 /** The record of a document, whose JSON is the staged body. */

@@ -2,6 +2,9 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import { ERRORS } from '../../src/common/domain/error-catalog.ts';
+import { objectKey } from '../../src/common/domain/hasher.ts';
+import { SYSTEM_PREFIX } from '../../src/common/domain/partition.ts';
+import { Documents } from '../../src/documents/documents.ts';
 import { renderErrorsDocument } from '../../scripts/generate/errors-document.ts';
 import { buildOpenApiDocument, type OpenApiDocument } from '../../src/api/http/openapi.ts';
 import { readProblem } from './http-fixture.ts';
@@ -55,6 +58,23 @@ describe('admin API', () => {
     await post('/v1/lost/discard?name=plain&dryRun=true', {});
     const entry = { operation: 'DiscardLostObject', key: 'plain', dryRun: true };
     expect(JSON.parse(fixture.auditLines.at(-1) ?? '')).toMatchObject(entry);
+  });
+
+  test('names a lost system record in fsck, and audits its discard', async () => {
+    const [record, { registers }] = ['webhook/a', fixture.node];
+    const name = SYSTEM_PREFIX + record;
+    await new Documents(registers).write(name, {}, { kind: 'none' });
+    registers.loseRecord(name);
+    fixture.node.lostItems = [{ key: objectKey(name, 32), name, part: 'record', sinceMs: 0 }];
+    const findings = [{ key: `system record ${record}`, cause: 'data-lost' }];
+    expect(await (await fixture.fetchAdmin('/v1/fsck')).json()).toMatchObject({ findings });
+    fixture.node.lostItems = [];
+    const discard = async (query: string): Promise<number> =>
+      (await post(`/v1/lost/discard-record?record=${record}${query}`, {})).status;
+    const entry = { operation: 'DiscardLostRecord', key: record, change: 'restored' };
+    expect([await discard('&dryRun=true'), await discard(''), await discard('')]).toEqual([200, 200, 409]);
+    const entries = fixture.auditLines.slice(-3, -1).map((line): unknown => JSON.parse(line));
+    expect(entries).toMatchObject([{ ...entry, dryRun: true }, entry]);
   });
 
   test('checks objects, but not while their records are being restored', async () => {

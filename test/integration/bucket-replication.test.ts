@@ -190,7 +190,7 @@ describe('PutBucketReplication', () => {
     await configure(rule('', 'arn:aws:s3:::offsite/data'));
     const response = await callApi('PUT', 'targets/offsite', { ...describeTarget(source), replace: true });
     expect([response.status, await response.text()]).toEqual([400, expect.stringContaining('one-way')]);
-    expect(await source.replication.targets.list()).toMatchObject([{ endpoint: `http://${target.host}` }]);
+    expect((await source.replication.targets.list()).items).toMatchObject([{ endpoint: `http://${target.host}` }]);
   });
 
   test('rejects cycles', async () => {

@@ -48,8 +48,9 @@ function implementWebhooks(notifications: Notifications): Implementation[] {
   return [
     implement(operations.ListWebhooks, async () => {
       const buckets = await webhooks.listBuckets();
-      const all = (await webhooks.list()).map(toWebhookJson);
-      return { webhooks: all.map((webhook) => ({ ...webhook, buckets: buckets.get(webhook.name) ?? [] })) };
+      const { items, ...lost } = await webhooks.list();
+      const all = items.map((webhook) => ({ ...toWebhookJson(webhook), buckets: buckets.get(webhook.name) ?? [] }));
+      return { webhooks: all, ...lost };
     }),
     implement(operations.PutWebhook, async ({ webhook: name, body: { replace, ...fields } }, context) => {
       // A replacement receives the events of every bucket that uses the webhook.
@@ -66,8 +67,8 @@ function implementTargets(replication: BucketReplication): Implementation[] {
   return [
     implement(operations.ListReplicationTargets, async () => {
       const buckets = await targets.listBuckets();
-      const all = await targets.list();
-      return { targets: all.map((target) => ({ ...target, buckets: buckets.get(target.name) ?? [] })) };
+      const { items, ...lost } = await targets.list();
+      return { targets: items.map((target) => ({ ...target, buckets: buckets.get(target.name) ?? [] })), ...lost };
     }),
     implement(operations.PutReplicationTarget, ({ replicationTarget, body }, context) => {
       // A replacement receives the objects of every bucket that uses the target.

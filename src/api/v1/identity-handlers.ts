@@ -72,8 +72,10 @@ function implementUsers(identities: Identities, providers: Providers): Implement
 function implementKeys(identities: Identities): Implementation[] {
   return [
     implement(operations.ListAccessKeys, async ({ user, cursor, limit }) => {
-      if (user !== undefined) return { keys: (await identities.listUserKeys(user)).map(toKeyJson), cursor: null };
-      const { items, next, ...lost } = await identities.listKeys({ after: cursor, limit, skipsLost: true });
+      const { items, next, ...lost } =
+        user === undefined
+          ? await identities.listKeys({ after: cursor, limit, skipsLost: true })
+          : { ...(await identities.listUserKeys(user)), next: null };
       return { keys: items.map(toKeyJson), ...lost, cursor: next };
     }),
     implement(operations.CreateAccessKey, async ({ targetUser: user, body }, context) => {

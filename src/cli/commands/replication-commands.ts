@@ -10,6 +10,7 @@ import {
 import { readKeyFile } from './access-commands.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, EXIT } from './exit-code.ts';
+import { printLostRecords } from './lost-commands.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser } from './option-parsers.ts';
 import { formatObjectCount, printNotice, printResult } from './output.ts';
@@ -72,7 +73,8 @@ function registerBucketSubcommands(replication: Command, context: CommandContext
 }
 
 async function listTargets(context: CommandContext): Promise<void> {
-  const { targets } = await new NodeClient(context).call(ListReplicationTargets);
+  const { targets, lost } = await new NodeClient(context).call(ListReplicationTargets);
+  printLostRecords(context, [{ lost }]);
   const lines = targets.map((target) => `${formatTarget(target)}  ${target.buckets.join(', ') || 'not in use'}`);
   printResult(context, targets, lines);
 }

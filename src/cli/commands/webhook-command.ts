@@ -4,6 +4,7 @@ import { MAX_WEBHOOK_CA_BYTES } from '../../common/domain/webhook.ts';
 import { DeleteWebhook, ListWebhooks, PutWebhook, TestWebhook } from '../../common/operations/configuration.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, EXIT } from './exit-code.ts';
+import { printLostRecords } from './lost-commands.ts';
 import { NodeClient } from './node-client.ts';
 import { printNotice, printResult } from './output.ts';
 import { getErrorMessage } from './exit-code.ts';
@@ -38,7 +39,8 @@ export function registerWebhookCommand(program: Command, context: CommandContext
 }
 
 async function listWebhooks(context: CommandContext): Promise<void> {
-  const { webhooks } = await new NodeClient(context).call(ListWebhooks);
+  const { webhooks, lost } = await new NodeClient(context).call(ListWebhooks);
+  printLostRecords(context, [{ lost }]);
   const lines = webhooks.map(({ name, arn, endpoint, source, buckets }) =>
     [name, arn, endpoint, buckets.join(', ') || 'not in use', ...(source === 'api' ? [] : ['(from settings)'])].join(
       '  ',

@@ -124,6 +124,7 @@ export type TargetJson = InferJson<typeof targetSchema>;
 
 export const targetListSchema = z.object({
   targets: z.array(targetSchema.extend({ buckets: strings.describe('The buckets that are replicated to it.') })),
+  lost: lostNames,
 });
 
 export const webhookSchema = z.object({
@@ -138,6 +139,7 @@ export type WebhookJson = InferJson<typeof webhookSchema>;
 
 export const webhookListSchema = z.object({
   webhooks: z.array(webhookSchema.extend({ buckets: strings.describe('The buckets whose rules name it.') })),
+  lost: lostNames,
 });
 
 export const webhookTestSchema = z.object({ status: int.describe("The HTTP status of the receiver's response.") });

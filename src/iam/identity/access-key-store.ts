@@ -10,6 +10,7 @@ import {
   ifUnchanged,
   type Document,
   type DocumentCondition,
+  type DocumentList,
   type DocumentPage,
   type Documents,
   type NamePage,
@@ -88,14 +89,14 @@ export class AccessKeyStore {
   }
 
   /** Lists the keys of the user with this name, and any that remain from a deleted user of that name. */
-  async listByUser(user: string): Promise<readonly StoredKey[]> {
+  async listByUser(user: string): Promise<DocumentList<StoredKey>> {
     return await this.#readIndexed(user, await this.#listEntries(user));
   }
 
   /** Reads no keys unless the user is at the limit. */
   async isAtLimit(user: string, limit: number): Promise<boolean> {
     const entries = await this.#listEntries(user);
-    return entries.length >= limit && (await this.#readIndexed(user, entries)).length >= limit;
+    return entries.length >= limit && (await this.#readIndexed(user, entries)).items.length >= limit;
   }
 
   /** Returns false if a key with this ID exists. */
@@ -143,7 +144,8 @@ export class AccessKeyStore {
   /** Deletes the keys of a deleted user. Spares those of a new user who has taken the name since. */
   async deleteByUser(user: string, findCurrentUserId: () => Promise<string | null>): Promise<void> {
     const entries = await this.#listEntries(user);
-    const keys = await this.#readIndexed(user, entries);
+    // A lost key authenticates no request, and deleting its user invalidates it permanently.
+    const { items: keys } = await this.#readIndexed(user, entries);
     // Read the user after the keys, because the owner of a key is created before it.
     const currentId = await findCurrentUserId();
     const orphans = keys.filter((key) => (key.userId ?? key.user) !== currentId);
@@ -212,12 +214,13 @@ export class AccessKeyStore {
     return this.#deps.documents.listNames(toIndexPrefix(user));
   }
 
-  async #readIndexed(user: string, entries: readonly string[]): Promise<readonly StoredKey[]> {
+  async #readIndexed(user: string, entries: readonly string[]): Promise<DocumentList<StoredKey>> {
     const names = new Set(entries.map((entry) => KEY_PREFIX + entry.slice(0, entry.indexOf('/'))));
-    // A lost key authenticates no request, and deleting its user invalidates it permanently.
-    return (await this.#deps.documents.readAll([...names], parseKey, () => undefined)).filter(
-      (key) => key.user === user,
-    );
+    const lost: string[] = [];
+    const keys = await this.#deps.documents.readAll([...names], parseKey, (name) => {
+      lost.push(name.slice(KEY_PREFIX.length));
+    });
+    return { items: keys.filter((key) => key.user === user), ...(lost.length > 0 && { lost: lost.sort() }) };
   }
 }
 

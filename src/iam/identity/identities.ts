@@ -27,6 +27,7 @@ import {
   ifUnchanged,
   type Document,
   type DocumentCondition,
+  type DocumentList,
   type DocumentPage,
   type Documents,
   type NamePage,
@@ -363,8 +364,9 @@ export class Identities {
     return { ...result, items: result.items.map(toKeyView) };
   }
 
-  async listUserKeys(user: string): Promise<readonly KeyView[]> {
-    return USER_NAME.test(user) ? (await this.#keys.listByUser(user)).map(toKeyView) : [];
+  async listUserKeys(user: string): Promise<DocumentList<KeyView>> {
+    const result = USER_NAME.test(user) ? await this.#keys.listByUser(user) : { items: [] };
+    return { ...result, items: result.items.map(toKeyView) };
   }
 
   /**

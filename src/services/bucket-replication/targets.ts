@@ -5,6 +5,7 @@ import { S3Error } from '../../common/s3-client/s3-error.ts';
 import type { ReplicationConfig } from '../../model/buckets/replication-rules.ts';
 import { Collection, type CollectionDeps, type DeleteOptions } from '../../documents/collection.ts';
 import { COLLECTIONS, type RecordOf } from '../../documents/collections.ts';
+import type { DocumentList } from '../../documents/documents.ts';
 import { TargetClient, type TargetConnection } from './target-client.ts';
 
 export interface TargetsDeps extends S3ClientDeps, CollectionDeps {}
@@ -21,8 +22,9 @@ export class Targets {
     this.#stored = new Collection(COLLECTIONS.targets, deps);
   }
 
-  async list(): Promise<Target[]> {
-    return (await this.#stored.list({ skipsLost: true })).items.map(omitSecret);
+  async list(): Promise<DocumentList<Target>> {
+    const { items, lost } = await this.#stored.list({ skipsLost: true });
+    return { items: items.map(omitSecret), ...(lost && { lost }) };
   }
 
   /** Returns the names of the buckets whose rules refer to each target. */

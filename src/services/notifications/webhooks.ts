@@ -3,6 +3,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { WebhookDefinition } from '../../common/domain/webhook.ts';
 import { Collection, type CollectionDeps, type DeleteOptions } from '../../documents/collection.ts';
 import { COLLECTIONS } from '../../documents/collections.ts';
+import type { DocumentList } from '../../documents/documents.ts';
 
 export interface WebhooksDeps extends CollectionDeps {
   /** From the node's settings. They are not stored, and take precedence over stored webhooks. */
@@ -27,12 +28,14 @@ export class Webhooks {
     this.#declared = new Map(deps.declaredWebhooks.map((webhook) => [webhook.name, webhook]));
   }
 
-  async list(): Promise<WebhookSummary[]> {
-    const stored = (await this.#stored.list({ skipsLost: true })).items.filter(({ name }) => !this.#declared.has(name));
-    return [
+  async list(): Promise<DocumentList<WebhookSummary>> {
+    const { items: all, lost } = await this.#stored.list({ skipsLost: true });
+    const stored = all.filter(({ name }) => !this.#declared.has(name));
+    const items = [
       ...this.#declared.values().map((webhook) => summarize(webhook, 'settings')),
       ...stored.map((webhook) => summarize(webhook, 'api')),
     ].sort((a, b) => (a.name < b.name ? -1 : 1));
+    return { items, ...(lost && { lost }) };
   }
 
   /** Returns the names of the buckets whose rules refer to each webhook. */

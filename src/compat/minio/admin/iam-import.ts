@@ -169,7 +169,8 @@ export class IamImport {
     const obstacle = await this.#checkKey(credential, name);
     if (obstacle !== null) return obstacle.outcome === 'unchanged' ? { outcome: 'unchanged', problems } : obstacle;
     // An interrupted import leaves a user without keys. One with other keys is a different person of the same name.
-    if (existing !== null && (await identities.listUserKeys(name)).length > 0) return conflict('user');
+    const keys = existing && (await identities.listUserKeys(name));
+    if (keys !== null && (keys.items.length > 0 || keys.lost !== undefined)) return conflict('user');
     const create = async (): Promise<void> => {
       if (existing === null) await identities.saveUser(user, 'create');
       await identities.createKey(name, { credential, expiresMs: null });

@@ -20,6 +20,12 @@ const setPolicyQuery = z.strictObject({
   isGroup: z.enum(['true', 'false']),
 });
 
+/** Stands in for a lost policy in a listing, and has the same effect. */
+const LOST_POLICY = {
+  Version: '2012-10-17',
+  Statement: [{ Sid: 'RecordLost', Effect: 'Deny', Action: ['s3:*'], Resource: ['arn:aws:s3:::*'] }],
+};
+
 export const POLICY_CALLS = {
   'PUT add-canned-policy': defineCall({
     operation: 'PutPolicy',
@@ -47,8 +53,11 @@ export const POLICY_CALLS = {
     access: IDENTITY_ACCESS,
     query: noQuery,
     run: async ({ services }) => {
-      const policies = [...BUILT_IN_POLICIES, ...(await services.identities.policies.list({ skipsLost: true })).items];
-      return Object.fromEntries(policies.map((policy) => [policy.name, parseDocument(policy)]));
+      const { items, lost = [] } = await services.identities.policies.list({ skipsLost: true });
+      return Object.fromEntries([
+        ...[...BUILT_IN_POLICIES, ...items].map((policy) => [policy.name, parseDocument(policy)] as const),
+        ...lost.map((name) => [name, LOST_POLICY] as const),
+      ]);
     },
   }),
   'DELETE remove-canned-policy': defineCall({

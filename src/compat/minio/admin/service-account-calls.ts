@@ -170,9 +170,8 @@ function describeChange(fields: object): string {
 
 /** Temporary credentials are never listed, because they are not stored. */
 async function listAccessKeys(request: CallRequest<z.infer<typeof bulkQuery>>): Promise<object> {
-  const { identities } = request.services;
   const { listType = 'all', users = [''], all } = request.query;
-  const names = all === 'true' ? (await identities.listUsers({ skipsLost: true })).items.map(({ name }) => name) : [];
+  const names = all === 'true' ? await listUserNames(request) : [];
   if (all !== 'true') for (const name of users) names.push(await findParent(request, name));
   const entries: [string, object][] = [];
   for (const name of names) {
@@ -183,8 +182,19 @@ async function listAccessKeys(request: CallRequest<z.infer<typeof bulkQuery>>): 
   return Object.fromEntries(entries);
 }
 
+async function listUserNames({ services }: CallRequest): Promise<string[]> {
+  const { items, lost = [] } = await services.identities.listUsers({ skipsLost: true });
+  return [...items.map(({ name }) => name), ...lost];
+}
+
+/** Any lost key may have been a service account. */
 async function listAccounts({ services }: CallRequest, user: string): Promise<readonly object[]> {
-  return (await services.identities.listUserKeys(user)).filter(isServiceAccount).map(toAccountInfo);
+  const { items, lost = [] } = await services.identities.listUserKeys(user);
+  const lostAccount = { parentUser: user, accountStatus: 'lost', expiration: formatExpiration(null) };
+  return [
+    ...items.filter(isServiceAccount).map(toAccountInfo),
+    ...lost.map((accessKey) => ({ accessKey, ...lostAccount })),
+  ];
 }
 
 /** Returns the name of the dht user for a MinIO user, who defaults to the caller. Only ROOT_STAND_IN may be missing. */

@@ -37,8 +37,11 @@ export const USER_CALLS = {
     query: noQuery,
     isResponseEncrypted: true,
     run: async ({ services }) => {
-      const { items } = await services.identities.listUsers({ skipsLost: true });
-      return Object.fromEntries(items.map((user) => [user.name, toUserInfo(user)]));
+      const { items, lost = [] } = await services.identities.listUsers({ skipsLost: true });
+      return Object.fromEntries([
+        ...items.map((user) => [user.name, toUserInfo(user)] as const),
+        ...lost.map((name) => [name, { status: 'lost' }] as const),
+      ]);
     },
   }),
   'DELETE remove-user': defineCall({

@@ -30,6 +30,13 @@ test('dht lost discard --dry-run warns that an older version would become curren
   expect(stdout).toMatch(/^Would discard b\/a version v2.*\n.*would return the OLDER version v1/);
 });
 
+test('dht lost discard-record --dry-run prints the effect', async () => {
+  const result = { record: 'user/a', action: 'deleted', effect: 'Its keys stay invalid.', isDryRun: true };
+  const { stdout, requests } = await run([result], 'lost', 'discard-record', 'user/a', '--dry-run');
+  expect(requests[0]?.url).toBe('http://localhost:9464/v1/lost/discard-record?record=user%2Fa&dryRun=true');
+  expect(stdout).toBe('The system record user/a would be deleted.\nIts keys stay invalid.\n');
+});
+
 test('dht lost adopt sends a dry run first', async () => {
   const adapters = new FakeAdapters();
   const result = { name: 'b/a', versionId: 'null', restoredBytes: 3 };

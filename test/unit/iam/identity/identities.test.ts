@@ -87,7 +87,7 @@ describe('access keys', () => {
       return await list(request);
     };
     await identities.deleteUser('anna');
-    expect((await identities.listUserKeys('anna')).map(({ id }) => id)).toEqual(['new-key']);
+    expect((await identities.listUserKeys('anna')).items.map(({ id }) => id)).toEqual(['new-key']);
   });
 
   test('limits a user to 100 keys, not counting failed creations', async () => {

@@ -2,6 +2,7 @@ import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { createRootStandIn, NO_PERMISSIONS, ROOT_STAND_IN } from '../../../../../src/compat/minio/admin/accounts.ts';
 import { CALLS, MAX_CONCURRENT_CALLS } from '../../../../../src/compat/minio/admin/admin-api.ts';
+import { SYSTEM_PREFIX } from '../../../../../src/common/domain/partition.ts';
 import { KEY_PREFIX } from '../../../../../src/documents/reserved-names.ts';
 import type { Credential } from '../../../../../src/iam/identity/identities.ts';
 import { SimRandom } from '../../../../simulation/harness/sim-random.ts';
@@ -97,6 +98,22 @@ test('other versions ask for a fallback, and other calls are not implemented', a
   expect((await api.call('GET info')).result).toMatchObject({ mode: 'online', buckets: { count: 1 } });
   for (const version of [3, 4])
     expect(await api.call('POST heal/', { version })).toMatchObject({ status: 501, code: 'NotImplemented' });
+});
+
+test('listings name lost users, keys and policies', async () => {
+  for (const user of [ANNA, { id: 'bob', secret: 'secret-of-bob' }]) await addUser(user);
+  await addAccount();
+  await api.call('PUT add-canned-policy?name=read', { body: READ_POLICY });
+  for (const record of ['user/bob', 'key/robot', 'policy/read'])
+    api.gateway.registers.loseRecord(SYSTEM_PREFIX + record);
+  const accounts = [{ accessKey: 'robot', accountStatus: 'lost' }];
+  for (const [line, result] of [
+    ['list-users', { anna: { status: 'enabled' }, bob: { status: 'lost' } }],
+    ['list-service-accounts?user=anna', { accounts }],
+    ['list-access-keys-bulk?all=true', { anna: { serviceAccounts: accounts }, bob: {} }],
+    ['list-canned-policies', { read: { Statement: [{ Sid: 'RecordLost', Effect: 'Deny' }] } }],
+  ] as const)
+    expect((await api.call(`GET ${line}`)).result).toMatchObject(result);
 });
 
 describe('users', () => {
