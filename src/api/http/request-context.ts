@@ -5,6 +5,7 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs, type WallMs } from '../../common/domain/instant.ts';
+import { MAX_CLOCK_ERROR_MS } from '../../common/domain/limits.ts';
 import { assert } from '../../common/domain/assert.ts';
 import { getClientKey } from '../../common/pacing/fair-shares.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -14,6 +15,7 @@ import { hasRequestBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADER_LIST } from './browser-headers.ts';
 import { compactBuffer } from './chunk-queue.ts';
 import type { GatewayMetrics, Route } from './gateway-metrics.ts';
+import { formatHttpDate } from './http-date.ts';
 import { KeepAlive, type KeepAliveOptions } from './keep-alive.ts';
 import { UNKNOWN_OPERATION, type OperationMetrics } from './operation-metrics.ts';
 import { shouldCloseConnection, encodeProblem, buildProblemHeaders, type Problem } from './problem.ts';
@@ -36,6 +38,8 @@ import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
 
 export interface RequestContextDeps {
   readonly clock: Clock;
+  /** The host's clock, if `clock` is corrected by other nodes. */
+  readonly localClock?: Pick<Clock, 'wallNow'>;
   readonly log: Log;
   readonly requestIds: RequestIds;
   readonly memoryBudget: MemoryBudget;
@@ -207,6 +211,10 @@ export class RequestContext implements EvictableRequest {
     this.audit?.recordResponseHeaders(headers);
     this.audit?.finish({ requestId: this.requestId, status });
     headers.push(...this.browserHeaders);
+    // Clients correct their clocks by this header, which Node.js would take from the host's.
+    const nowMs = this.wallNow();
+    if (Math.abs((this.#deps.localClock?.wallNow() ?? nowMs) - nowMs) > MAX_CLOCK_ERROR_MS)
+      headers.push('date', formatHttpDate(nowMs));
     if (!this.hasEarlyHeaders) this.res.writeHead(status, headers);
   }
 
