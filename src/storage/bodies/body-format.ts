@@ -112,6 +112,16 @@ export function getBlockBytes(chunkBytes: number): number {
   return chunkBytes > CHECKSUM_BLOCK_BYTES && chunkBytes % CHECKSUM_BLOCK_BYTES === 0 ? CHECKSUM_BLOCK_BYTES : 0;
 }
 
+/** Returns the size of the body in a complete file of this length. If that is wrong, no checksum will match. */
+export function inferBodySize(fileBytes: number, chunkBytes: number): number {
+  const blockBytes = getBlockBytes(chunkBytes);
+  let rest = Math.max(0, fileBytes - BODY_FOOTER_BYTES);
+  const checksumsPerChunk = 1 + (blockBytes === 0 ? 0 : chunkBytes / blockBytes);
+  rest -= CHUNK_CHECKSUM_BYTES * countChunks(rest, chunkBytes + CHUNK_CHECKSUM_BYTES * checksumsPerChunk);
+  if (blockBytes > 0) rest -= CHUNK_CHECKSUM_BYTES * countChunks(rest, blockBytes + CHUNK_CHECKSUM_BYTES);
+  return Math.max(0, rest);
+}
+
 function getFormatVersion(blockBytes: number): number {
   return blockBytes === 0 ? 1 : 2;
 }

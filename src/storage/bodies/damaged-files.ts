@@ -14,6 +14,7 @@ import {
   computeUnverifiedChecksum,
   getBodyPath,
   getQuarantinePath,
+  inferBodySize,
   readBodyMetadata,
   recoverBodyChecksums,
 } from './body-format.ts';
@@ -58,16 +59,28 @@ export class DamagedFiles {
   }
 
   /**
-   * Reads and verifies a range of a body whose file went missing. An operator may have put the file back, or release
-   * 0.3.0 may have moved it to `quarantine/`. Returns null if neither has the range intact. Disk errors propagate.
+   * Reads and verifies a range of a file that the log does not name. The log may have been rebuilt, an operator may
+   * have put the file back, or release 0.3.0 may have moved it to `quarantine/`. Returns null if no file has the range
+   * intact. Disk errors propagate.
+   *
+   * @param knownSize - The size of the body, or null if this node has no record of it.
    */
-  async readMisplaced(bodyId: BodyId, size: number, offset: number, length: number): Promise<Buffer | null> {
-    const end = Math.min(offset + length, size);
-    const read = async (file: DiskFile): Promise<Buffer | null> => {
-      const checksums =
-        (await readBodyMetadata(file, bodyId)) ?? (await recoverBodyChecksums(file, bodyId, size, this.#chunkBytes));
-      if (checksums?.size !== size) return null;
-      return end <= offset ? Buffer.alloc(0) : await readVerified(file, checksums, { start: offset, end });
+  async readMisplaced(
+    bodyId: BodyId,
+    knownSize: number | null,
+    offset: number,
+    length: number,
+  ): Promise<{ readonly bytes: Buffer; readonly size: number } | null> {
+    const chunkBytes = this.#chunkBytes;
+    const read = async (file: DiskFile): ReturnType<DamagedFiles['readMisplaced']> => {
+      const metadata = await readBodyMetadata(file, bodyId);
+      const size = knownSize ?? metadata?.size ?? inferBodySize(await file.size(), chunkBytes);
+      const checksums = metadata ?? (await recoverBodyChecksums(file, bodyId, size, chunkBytes));
+      const end = Math.min(offset + length, size);
+      // An empty read verifies nothing, and an orphan may be partial.
+      if (checksums?.size !== size || (knownSize === null && end <= offset)) return null;
+      const bytes = end <= offset ? Buffer.alloc(0) : await readVerified(file, checksums, { start: offset, end });
+      return bytes && { bytes, size };
     };
     return (
       (await withFile(this.#disk, getBodyPath(this.#directory, bodyId), read)) ??

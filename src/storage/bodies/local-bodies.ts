@@ -173,10 +173,8 @@ export class LocalBodies {
   ): Promise<BodyBytes | null> {
     const { state } = this.#deps;
     if (this.#files.isUnlinkedButOpen(bodyId)) return this.#readFile(key, bodyId, offset, length);
-    if (knownSize === undefined && state.isReplaced(key, bodyId)) return null;
-    const size = knownSize ?? state.getBodySize(key, bodyId);
-    const bytes = await this.#damagedFiles.readMisplaced(bodyId, size, offset, length);
-    return bytes === null ? null : { bytes, size };
+    const size = knownSize ?? (state.isReplaced(key, bodyId) ? null : state.getBodySize(key, bodyId));
+    return await this.#damagedFiles.readMisplaced(bodyId, size, offset, length);
   }
 
   /** See `RegisterStore.readDamagedChunk`. */
@@ -189,7 +187,7 @@ export class LocalBodies {
   }
 
   async openWriter(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'> {
-    const corruptLinks = this.#marks.get(bodyId) === undefined ? [] : await this.#listLinks(bodyId);
+    const corruptFileId = this.#marks.get(bodyId) === undefined ? null : await this.#files.getFileId(bodyId);
     return this.#files.openWriter(bodyId, {
       check,
       onCommit: async (size, sha256) => {
@@ -199,7 +197,7 @@ export class LocalBodies {
         // After a crash, a partial copy without its mark would count as a replica.
         if (check === 'partial') await this.#marks.flush();
         await this.#deps.logBodyFile(key, bodyId, size, sha256);
-        await this.#replaceLinks(corruptLinks, bodyId, size);
+        if (corruptFileId !== null) await this.#replaceLinks(corruptFileId, bodyId, size);
       },
       isReferenced: () => this.locate(key, bodyId) !== null,
       isNeeded: () => !this.#deps.state.isReplaced(key, bodyId),
@@ -217,20 +215,12 @@ export class LocalBodies {
     this.#verifiedFiles.set(getLinkPrefix(bodyId), { bodyId, at: this.#deps.clock.monotonicNow() });
   }
 
-  /** Returns the other bodies that share the body's file. Never rejects. */
-  async #listLinks(bodyId: BodyId): Promise<readonly BodyId[]> {
-    const fileId = await this.#files.getFileId(bodyId);
-    const links: BodyId[] = [];
-    for (const siblingId of await this.#files.listSiblings(bodyId).catch(() => []))
-      if (fileId !== null && (await this.#files.getFileId(siblingId)) === fileId) links.push(siblingId);
-    return links;
-  }
-
   /** Points the links of a corrupt file at the rebuilt one. The scrub finds any that this misses. Never rejects. */
-  async #replaceLinks(links: readonly BodyId[], sourceId: BodyId, size: number): Promise<void> {
-    for (const bodyId of links) {
-      // A body that was deleted meanwhile must not get its file back.
-      const isUsable = async (): Promise<boolean> => (await this.#files.getFileId(bodyId)) !== null;
+  async #replaceLinks(corruptFileId: string, sourceId: BodyId, size: number): Promise<void> {
+    for (const bodyId of await this.#files.listSiblings(sourceId).catch(() => [])) {
+      // A body that was deleted meanwhile must not get its file back, nor a rebuilt one a partial copy.
+      const isUsable = async (): Promise<boolean> => (await this.#files.getFileId(bodyId)) === corruptFileId;
+      if (!(await isUsable())) continue;
       const request = { isUsable, onCommit: null, isReferenced: () => true };
       if (!(await this.#files.relink(sourceId, bodyId, request).catch(() => false))) continue;
       this.#resetMark(bodyId, this.#marks.get(sourceId) !== undefined);
@@ -527,6 +517,8 @@ export class LocalBodies {
       this.#markCorrupt(key, bodyId, { kind: 'mismatch', offset: 0 }, 'has a SHA-256 mismatch');
       return false;
     }
+    // Another version may have been rebuilt while this file counted as corrupt.
+    if (mark !== undefined && this.#marks.get(bodyId) === mark) await this.linkIdentical(key, body).catch(() => false);
     if (this.#marks.get(bodyId) === mark) this.#marks.delete(bodyId);
     return this.#marks.get(bodyId) === undefined;
   }

@@ -7,6 +7,7 @@ import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import { getBodyPath, getQuarantinePath } from '../../../src/storage/bodies/body-format.ts';
 import type { LocalStore, LocalStoreDeps, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import type { WriteOrigin } from '../../../src/storage/register-store.ts';
+import { renewIdentity } from '../../../src/storage/volume/identity-renewal.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import {
   ballot,
@@ -18,7 +19,7 @@ import {
   storeOptions,
   tombstone,
 } from './store-fixture.ts';
-import { createTestClock, createTestDisk, tick } from './test-disk.ts';
+import { createTestClock, createTestDisk, createTestRandom, tick } from './test-disk.ts';
 
 const CHUNK_BYTES = 1024;
 const OPTIONS = { bodies: { ...BODY_LIMITS, inlineBytesMax: 512, chunkBytes: CHUNK_BYTES } };
@@ -132,6 +133,59 @@ describe('linkBody', () => {
     await putFile(store, HEAD, SOURCE);
     expect([store.hasBody(ROW, LINK), await isIntact(HEAD), await isIntact(ROW)]).toEqual([true, true, true]);
     expect([isShared(disk), sumFileBytes(store)]).toEqual([true, DATA.length]);
+  });
+});
+
+describe('a partial copy', () => {
+  test('does not replace a link that was rebuilt while it was being written', async () => {
+    const disk = createTestDisk('1');
+    const store = await createStore(disk);
+    await store.linkBody(ROW, HEAD, SOURCE, LINK);
+    await accept(store, ROW, LINK);
+    disk.flipBit(getBodyPath(DIRECTORY, SOURCE), 2000, 0);
+    expect([await canRead(store, HEAD, SOURCE), await canRead(store, ROW, LINK)]).toEqual([false, false]);
+    const writer = await store.openBody(ROW, LINK, 'partial');
+    if (writer === 'busy') throw new Error(writer);
+    await putFile(store, HEAD, SOURCE);
+    for (const length of [1024, 1024, 952]) await writer.append(Buffer.alloc(length), { checksum: 0 });
+    await writer.finish({ size: DATA.length, sha256: SHA256 });
+    expect([store.hasBody(HEAD, SOURCE), await canRead(store, HEAD, SOURCE)]).toEqual([true, true]);
+  });
+
+  test('that turns out to be complete shares the file of a rebuilt version', async () => {
+    const disk = createTestDisk('1');
+    const store = await createStore(disk);
+    const writer = await store.openBody(ROW, LINK, 'partial');
+    if (writer === 'busy') throw new Error(writer);
+    for (let at = 0; at < DATA.length; at += CHUNK_BYTES) await writer.append(DATA.subarray(at, at + CHUNK_BYTES));
+    await writer.finish({ size: DATA.length, sha256: SHA256 });
+    await accept(store, ROW, LINK);
+    expect([(await store.verify(ROW, tick)).isIntact, isShared(disk)]).toEqual([true, true]);
+  });
+});
+
+describe('a file that the log does not name', () => {
+  test.each([1024, 32_768])('serves its intact chunks of %i bytes, even without its footer', async (chunkBytes) => {
+    for (const size of [chunkBytes + 1, 2 * chunkBytes - 1, 2 * chunkBytes, 2.5 * chunkBytes + 1]) {
+      const disk = createTestDisk('1');
+      const options = { bodies: { ...OPTIONS.bodies, chunkBytes } };
+      let store = await openStoreOrThrow(disk.boot(), options);
+      const data = Buffer.alloc(size, 'some data');
+      const writer = await store.openBody(HEAD, SOURCE, 'size');
+      if (writer === 'busy') throw new Error(writer);
+      for (let at = 0; at < size; at += chunkBytes) await writer.append(data.subarray(at, at + chunkBytes));
+      await writer.finish({ size, sha256: hash('sha256', data) });
+      await store.close();
+      await renewIdentity({ disk: disk.boot(), random: createTestRandom('renewal') }, DIRECTORY, []);
+      store = await openStoreOrThrow(disk.boot(), options);
+      const path = getBodyPath(DIRECTORY, SOURCE);
+      for (const position of [0, (disk.snapshot().get(path)?.length ?? 0) - 1]) {
+        disk.flipBit(path, position, 0);
+        const read = await store.readBody(HEAD, SOURCE, chunkBytes, size);
+        expect([read?.size, read?.bytes.equals(data.subarray(chunkBytes))]).toEqual([size, true]);
+        for (const length of [0, 1]) expect(await store.readBody(HEAD, SOURCE, 0, length)).toBeNull();
+      }
+    }
   });
 });
 
