@@ -12,6 +12,8 @@ import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { SkippedRange } from '../common/ports/offline-salvage.ts';
 import {
+  CHUNK_CHECKSUM_BYTES,
+  computeUnverifiedChecksum,
   getBodyPath,
   getQuarantinePath,
   readBodyMetadata,
@@ -52,8 +54,13 @@ export type ReadOnlyOutcome =
 export interface BodyCopy {
   /** Returns the verified bytes from `offset` to the end of their chunk. Rejects if they are corrupt. */
   read(offset: number): Promise<Buffer>;
-  /** Set if the file has lost its checksums. Like `read`, but the caller must verify the SHA-256 of the whole body. */
-  readUnverified?(offset: number): Promise<Buffer>;
+  /**
+   * Like `read`, but also returns a chunk that has no reliable checksum. The caller must verify the SHA-256 of the
+   * whole body.
+   *
+   * @param isLastResort - Also returns a chunk that fails a checksum from a damaged trailer, which is rarely intact.
+   */
+  readUnverified?(offset: number, isLastResort: boolean): Promise<Buffer>;
   close(): Promise<void>;
 }
 
@@ -215,7 +222,12 @@ export class ReadOnlyStore {
     };
     return {
       read: (offset) => read(offset, (bytes, chunk) => checksums !== null && verifyChunks(bytes, chunk, checksums)),
-      ...(metadata === null && { readUnverified: (offset: number) => read(offset, () => true) }),
+      readUnverified: (offset, isLastResort) =>
+        read(offset, (bytes, chunk) =>
+          metadata === null
+            ? checksums === null || isLastResort
+            : metadata.table.readUInt32BE(chunk * CHUNK_CHECKSUM_BYTES) === computeUnverifiedChecksum(bytes),
+        ),
       close: () => file.close(),
     };
   }

@@ -60,9 +60,11 @@ export class FailoverReader implements BodyReader {
       return chunk;
     }
     // Only the SHA-256 can verify a file that has lost its checksums.
-    for (const opening of this.#digest === null ? [] : [...this.#copies.values()]) {
-      const chunk = await opening.then((copy) => copy?.readUnverified?.(this.#offset)).catch(() => undefined);
-      if (chunk !== undefined) return chunk;
+    for (const isLastResort of this.#digest === null ? [] : [false, true]) {
+      for (const opening of [...this.#copies.values()]) {
+        const chunk = await opening.then((copy) => copy?.readUnverified?.(this.#offset, isLastResort)).catch(() => {});
+        if (chunk !== undefined) return chunk;
+      }
     }
     return null;
   }

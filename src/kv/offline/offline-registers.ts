@@ -166,7 +166,7 @@ class MergedStores {
   #openBody(name: string, { body }: LiveRecord, range: ByteRange, winners: readonly Candidate[]): BodyReader {
     const key = objectKey(name, this.#nodes.layout.keyBits);
     const sources = [
-      ...this.#nodes.stores.map((store) => () => store.openBody(key, body)),
+      ...this.#nodes.bodyStores.map((store) => () => store.openBody(key, body)),
       ...winners.flatMap(({ openBody }) => openBody ?? []),
     ];
     return new FailoverReader(body, range, sources, this.#warn(name));

@@ -30,6 +30,8 @@ export interface RangeReplicas {
 
 export class StoppedNodes {
   readonly stores: readonly ReadOnlyStore[];
+  /** `stores`, and those without a layout. A node that is being rebuilt has only its old body files. */
+  readonly bodyStores: readonly ReadOnlyStore[];
   /** The newest layout in any of the stores. */
   readonly layout: Layout;
   readonly #replicas: ReadonlyMap<ReplicaSets, RangeReplicas>;
@@ -61,10 +63,12 @@ export class StoppedNodes {
     }
   }
 
-  private constructor(stores: readonly ReadOnlyStore[]) {
+  private constructor(bodyStores: readonly ReadOnlyStore[]) {
+    const stores = bodyStores.filter(({ state }) => state.node.layout !== null);
     checkDistinct(stores);
     const layout = findNewestLayout(stores);
     this.stores = stores;
+    this.bodyStores = bodyStores;
     this.layout = layout;
     this.#replicas = new Map(getAllReplicaSets(layout).map((sets, i) => [sets, this.#classify(sets, i)]));
   }
@@ -99,7 +103,7 @@ export class StoppedNodes {
   }
 
   async close(): Promise<void> {
-    for (const store of this.stores) await store.close();
+    for (const store of this.bodyStores) await store.close();
   }
 
   #classify({ old, all }: ReplicaSets, rangeIndex: number): RangeReplicas {
@@ -164,12 +168,11 @@ async function openStore(deps: StoppedNodesDeps, directory: string): Promise<Rea
   for (const file of outcome.store.corrections.keys())
     deps.log.warn('Reading a corrupt file with corrections', { file });
   outcome.store.state.node.layout ??= findSoleLayout(outcome.store);
-  if (outcome.store.state.node.layout !== null) return outcome.store;
-  deps.log.warn('Skipping the data directory of a node that has not joined a cluster, or has lost its layout', {
-    directory,
-  });
-  await outcome.store.close();
-  return null;
+  if (outcome.store.state.node.layout === null)
+    deps.log.warn('Skipping the records of a node that has not joined a cluster, or has lost its layout', {
+      directory,
+    });
+  return outcome.store;
 }
 
 /** Such a directory may have the only copy of objects that the recovered cluster, and so the export, does not have. */

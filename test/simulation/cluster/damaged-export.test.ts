@@ -1,0 +1,47 @@
+/** An export assembles a body from the intact chunks of every directory. Source: protocol#salvage. */
+import { expect, test } from '@jest/globals';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { renewIdentity } from '../../../src/storage/volume/identity-renewal.ts';
+import type { Scenario } from '../../support/scenario.ts';
+import { exportCopy } from '../harness/offline-copy.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+import { runOnThreeNodes } from './run-scenario.ts';
+
+const DATA = 'x'.repeat(BODY_LIMITS.chunkBytes + 100);
+
+const findFile = ({ disk }: SimNode): readonly [path: string, bytes: number] =>
+  assertDefined(
+    disk.files().find(([path]) => path.includes('/bodies/')),
+    'a body file',
+  );
+
+/** Stores an object and stops the nodes. Its first chunk is then intact only on the last node. */
+async function storeAndDamage(scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]): Promise<void> {
+  await scenario.put(nodes[0], 'a', DATA);
+  await scenario.sleep(500);
+  for (const node of nodes) node.crash();
+  for (const node of nodes.slice(0, 2)) node.disk.flipBit(findFile(node)[0], 5, 0);
+}
+
+async function isExported({ sim }: Scenario, nodes: readonly SimNode[]): Promise<boolean> {
+  return String((await exportCopy(sim, nodes, '')).bodies.get('a')) === DATA;
+}
+
+test('prefers a truncated file to a chunk that fails the checksum in a damaged trailer', () =>
+  runOnThreeNodes(async (scenario, nodes) => {
+    await storeAndDamage(scenario, nodes);
+    const [path, bytes] = findFile(nodes[0]);
+    nodes[0].disk.flipBit(path, bytes - 1, 0);
+    nodes[2].disk.truncateFile(findFile(nodes[2])[0], BODY_LIMITS.chunkBytes);
+    expect(await isExported(scenario, nodes)).toBe(true);
+  }));
+
+test('reads the body files of a node that has a new identity and has not rejoined', () =>
+  runOnThreeNodes(async (scenario, nodes) => {
+    await storeAndDamage(scenario, nodes);
+    const [path] = findFile(nodes[2]);
+    const deps = { disk: nodes[2].disk.boot(), random: scenario.sim.random };
+    await renewIdentity(deps, path.slice(0, path.indexOf('/bodies/')), []);
+    expect(await isExported(scenario, nodes)).toBe(true);
+  }));
