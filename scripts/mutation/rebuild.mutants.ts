@@ -12,7 +12,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['a file with a wrong SHA-256 is served', "this.#marks.get(bodyId)?.kind === 'mismatch'", 'false'],
     ['a corrupt file is linked', "isVerified || (await checkBodyFile(file, bodyId)) === 'intact'", 'true'],
     ['a file with other data is linked', 'metadata?.size !== size || metadata.sha256 !== sha256', 'false'],
-    ['links keep the corrupt file', 'if (corruptFileId !== null) await this.#replaceLinks(corruptFileId, bodyId, size);', ''],
+    [
+      'links keep the corrupt file',
+      'if (corruptFileId !== null) await this.#replaceLinks(corruptFileId, bodyId, size);',
+      '',
+    ],
     ['a restart forgets the corruption', 'this.#marks.restore(bodyId, mark);', 'void [bodyId, mark];'],
   ]),
   ...createMutants('src/storage/bodies/body-files.ts', STORE, [

@@ -20,6 +20,7 @@ import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { DhtError } from '../../../src/common/domain/error-catalog.ts';
 import { getNamePosition, objectKey } from '../../../src/common/domain/hasher.ts';
 import { getLinkPrefix } from '../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { ByteRange } from '../../../src/common/domain/object-operation.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { PARTITION_KEY_END, ROW_PREFIX } from '../../../src/common/domain/partition.ts';
@@ -54,6 +55,7 @@ import { between, chance, pick, type SimRandom } from './sim-random.ts';
 import { Simulation } from './simulation.ts';
 
 const KEY_BITS = 48;
+const REPLICAS = 3;
 const OBJECTS = 4;
 const SMALL_KEYS = Array.from({ length: 5 }, (_, i) => `k${i}`);
 const ROUNDS = 2;
@@ -63,6 +65,8 @@ const CLOCK_JUMPS_MS = [5_000, 3_600_000, 730 * 86_400_000];
 const CLOCK_TOLERANCE_MS = 1_000;
 /** The length of log damage that no checksum can correct. */
 const BURST_BYTES = 6;
+/** Time for a node to sample its free space, and for the others to learn of it. */
+const SPACE_GOSSIP_MS = 5_000;
 const TIMEOUT_MS = 120_000;
 /** Long enough for the scrub to find all damage and for repair to give up on it several times. */
 const LOST_FOR_MS = 8_000;
@@ -106,9 +110,11 @@ class DamageRun {
   readonly #nodeIds = new Map<SimNode, string>();
   /** The nodes that were salvaged with a loss, since the last repair. */
   readonly #lossyNodes = new Set<string>();
+  #layout: Layout | null = null;
   #isPredictable = true;
   #isMajorityRight = true;
   #storedCount = 0;
+  #writableAtMs = 0;
 
   constructor(sim: Simulation) {
     this.#sim = sim;
@@ -174,6 +180,7 @@ class DamageRun {
     await this.#checkReads();
     await this.#waitForRepair();
     for (const { skew } of nodes) skew.skewMs = 0;
+    await this.#sim.waitUntil(() => this.#sim.clock.nowMs() >= this.#writableAtMs, TIMEOUT_MS, 100);
     await this.#replaceLostObjects();
     await this.#restoreLostChunks();
   }
@@ -221,6 +228,7 @@ class DamageRun {
       damageLog(random, node, isBurst ? BURST_BYTES : 1);
       // Damage before the checkpoint does not stop the node, and can be in any record.
       this.#records.damageAll(node);
+      if (!this.#nodeIds.has(node) && nodes.length > REPLICAS) this.#records.damageMovedCopies();
       node.start();
     }
   }
@@ -321,6 +329,7 @@ class DamageRun {
     this.#raceWriters();
     await this.#sim.clock.sleep(between(random, 200, 2_500));
     for (const { disk } of nodes) disk.clearFaults();
+    if (fault === 'full disks') this.#writableAtMs = this.#sim.clock.nowMs() + SPACE_GOSSIP_MS;
     await this.#sim.clock.sleep(1);
     if (fault === 'crash-all') for (const other of nodes) other.crash();
     for (const other of nodes) other.start();
@@ -418,6 +427,7 @@ class DamageRun {
   }
 
   async #checkExport(): Promise<void> {
+    this.#noteRebuiltNodes();
     const { bodies, mayBeOutdated } = await exportCopy(this.#sim, this.#cluster.nodes(), '', this.#chunkBytes);
     const check = (name: string, expected: Buffer | undefined, isBodyLost = false): void => {
       const actual = bodies.get(name);
@@ -538,19 +548,25 @@ class DamageRun {
     if (!(await this.#sim.waitUntil(isSettled, TIMEOUT_MS, 50)))
       throw new Error(`The cluster is not quiescent: ${this.#cluster.describeInstability() ?? ''}`);
     if (!this.#isPredictable) throw new UnpredictableLoss();
+    this.#noteRebuiltNodes();
     for (const node of this.#cluster.nodes()) {
       const nodeId = assertDefined(node.instance(), 'a running node').status().nodeId;
-      if (nodeId !== (this.#nodeIds.get(node) ?? nodeId)) {
-        this.#count('rebuilt node');
-        this.#records.damageAll(node);
-      }
+      if (nodeId !== (this.#nodeIds.get(node) ?? nodeId)) this.#count('rebuilt node');
       this.#nodeIds.set(node, nodeId);
     }
   }
 
+  /** A node with a new ID has none of its earlier records. It may not be running yet, so this reads its disk. */
+  #noteRebuiltNodes(): void {
+    for (const [node, nodeId] of this.#nodeIds)
+      for (const [path, identity] of node.disk.snapshot('node.json'))
+        if (path.endsWith('.json') && !identity.includes(nodeId)) this.#records.damageAll(node);
+  }
+
   #findReplicas(name: string): readonly SimNode[] {
-    const layout = assertDefined(this.#cluster.newestLayout(), 'a layout');
-    const { all } = findReplicaSets(layout, getNamePosition(name, KEY_BITS));
+    // All nodes may be persisting the epoch that follows the correction of a fast clock.
+    this.#layout = this.#cluster.newestLayout() ?? this.#layout;
+    const { all } = findReplicaSets(assertDefined(this.#layout, 'a layout'), getNamePosition(name, KEY_BITS));
     return this.#cluster
       .nodes()
       .filter((node) => all.some((nodeId) => nodeId === (node.instance()?.status().nodeId ?? this.#nodeIds.get(node))));
@@ -593,7 +609,7 @@ function createCluster(
 ): SimCluster {
   const { store, keyRepair, corruptions, tombstoneGc } = NODE_TUNING;
   const startNode = createDhtInstance({
-    ring: { keyBits: KEY_BITS, replicas: 3, tokensPerNode: 2, candidatesPerToken: 2 },
+    ring: { keyBits: KEY_BITS, replicas: REPLICAS, tokensPerNode: 2, candidatesPerToken: 2 },
     tuning: {
       ...NODE_TUNING,
       // A previous replica's unlinked file would still have a chunk that the run has destroyed everywhere else.
