@@ -14,6 +14,7 @@ export const MUTANTS: readonly Mutant[] = [
     [COLLECTOR_TESTS],
     [
       ['the parts of an open upload are deleted', "if (row?.state === 'open') return true;", ''],
+      ['a salvaged upload row is trusted', 'completedEpoch >= this.#deps.buckets.getRecoveryEpoch()', 'true'],
       ['an unavailable upload counts as missing', 'await rows.readRow();', 'await rows.readRow().catch(() => null);'],
       ['a late part is kept', '!(await this.#isInUse(rows, ref.table, rowName))', 'false'],
       ['a late part is kept if its number is listed', '&& part.unique === unique', ''],

@@ -181,7 +181,6 @@ function toReadError(error: unknown): DhtError {
     return new DhtError('DHT_ERR_DATA_DAMAGED', error instanceof Error ? error.message : String(error));
   if (error instanceof RecordLostError)
     return new DhtError('DHT_ERR_DATA_DAMAGED', 'its record is corrupt in every directory that has it');
-  if (error.code === 'DHT_ERR_NOT_FOUND') return new DhtError(error.code, 'a part or its manifest is missing');
   if (error.code === 'DHT_ERR_SECRET_NEEDED')
     return new DhtError(error.code, 'it is encrypted; pass --cluster-secret-file');
   return error;

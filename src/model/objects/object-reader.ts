@@ -127,12 +127,29 @@ export class ObjectReader {
   ): Pick<FoundObject, 'sha256' | 'body' | 'open'> {
     if (data.kind === 'upload') {
       this.#deps.uploadData.leases.renew(data.uploadId);
-      return { sha256: null, body: null, open: (range) => this.#deps.uploadData.open(name, data, range, cipher) };
+      const open = (range: ByteRange): BodyReader =>
+        this.#diagnoseMissingParts(this.#deps.uploadData.open(name, data, range, cipher), name, data.uploadId);
+      return { sha256: null, body: null, open };
     }
     if (cipher === null) return { sha256: register.record.body.sha256, body: register.body, open: register.open };
     const { salt = '' } = data;
     const body = register.body && cipher.decryptBytes(register.body, salt);
     return { sha256: null, body, open: (range) => cipher.decryptRange(register.open, size, salt, range) };
+  }
+
+  /** A part or manifest that is missing while a version still uses it was lost, for example in a salvage. */
+  #diagnoseMissingParts(reader: BodyReader, name: string, uploadId: string): BodyReader {
+    const diagnose = async (error: unknown): Promise<never> => {
+      if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_NOT_FOUND') throw error;
+      const key = new KeyRegisters(this.#deps.registers, name);
+      if ((await key.countUploadUsers((await key.readHead()).head, uploadId)) === 0) throw error;
+      throw new DhtError('DHT_ERR_DATA_LOST', 'a part or its manifest is missing');
+    };
+    return {
+      next: () => reader.next().catch(diagnose),
+      free: (chunk) => reader.free?.(chunk),
+      cancel: () => reader.cancel(),
+    };
   }
 
   /** Returns object metadata only. Does not require the SSE-C key. */

@@ -15,9 +15,12 @@ import type { Registers } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { DownloadProbe } from '../../common/ports/download-probe.ts';
+import type { Buckets } from '../buckets/buckets.ts';
 import { decodeRow } from '../records/record-codec.ts';
 import type { Table } from '../records/row-names.ts';
 import type { NamedRecord } from '../records/scan.ts';
+import { parseSeq } from '../records/seq.ts';
+import { KeyRegisters } from '../transaction/key-registers.ts';
 import { GARBAGE_RETENTION_MS } from './download-leases.ts';
 import type { UploadData } from './upload-data.ts';
 import {
@@ -34,6 +37,7 @@ import { UploadRegisters } from './upload-registers.ts';
 
 export interface UploadCollectorDeps {
   readonly registers: Registers;
+  readonly buckets: Pick<Buckets, 'getRecoveryEpoch'>;
   readonly uploadData: Pick<UploadData, 'readManifest'>;
   readonly clusterTime: ClusterTime;
   readonly confirmNoDownloads?: DownloadProbe | undefined;
@@ -82,6 +86,7 @@ export class UploadCollector {
   async #isInUse(rows: UploadRegisters, table: Table, rowName: string): Promise<boolean> {
     const row = await rows.readRow();
     if (row?.state === 'open') return true;
+    if (row?.state !== 'attached' && (await this.#mayHaveUncountedUsers(rows.upload, row))) return true;
     if (row === null || row.manifestId === null || table === 'upload-entry') return false;
     if (table === 'manifest') return rowName === formatManifestName(rows.upload, row.manifestId);
     const { number, unique } = parsePartName(rowName);
@@ -93,6 +98,7 @@ export class UploadCollector {
     const row = decodeRow<StoredUpload>(record);
     if (row.state === 'open') return await finishCreation(rows, row);
     if (row.state === 'attached') return { ...DONE, freedBytes: await this.#deleteUnused(rows, row) };
+    if (await this.#mayHaveUncountedUsers(rows.upload, row)) return { ...DONE, dueInMs: GARBAGE_RETENTION_MS };
     // No download can be reading an upload that was aborted.
     const dueInMs = row.manifestId === null ? 0 : await this.#getRetentionLeftMs(rows, row, record);
     if (dueInMs <= 0) return { ...DONE, freedBytes: await this.#deleteGarbage(rows, row) };
@@ -102,6 +108,14 @@ export class UploadCollector {
       return { ...DONE, dueInMs: Math.min(dueInMs, PROBE_INTERVAL_MS) };
     // The row and its manifest stay, so that a repeated CompleteMultipartUpload still gets its result.
     return { dueInMs, freedBytes: await deleteAll(rows, selectNames(rows.scanParts(row.isSpread))) };
+  }
+
+  /** A salvage can lose the changes to an upload's row, or the whole row, and keep a later commit that uses it. */
+  async #mayHaveUncountedUsers({ name, id }: UploadRef, row: StoredUpload | null): Promise<boolean> {
+    const completedEpoch = row?.completion ? parseSeq(row.completion.seq).epoch : 0;
+    if (completedEpoch >= this.#deps.buckets.getRecoveryEpoch()) return false;
+    const key = new KeyRegisters(this.#deps.registers, name);
+    return (await key.countUploadUsers((await key.readHead()).head, id)) !== 0;
   }
 
   async #getRetentionLeftMs(rows: UploadRegisters, row: StoredUpload, record: LiveRecord): Promise<number> {

@@ -19,6 +19,7 @@ async function createObject() {
   await completeParts(fixture, upload, [1, 2, 3]);
   const authz = await fixture.authorize();
   const collector = new UploadCollector({
+    buckets: node.buckets,
     registers,
     clusterTime: trustLocalClock(clock),
     uploadData: node.uploadData,

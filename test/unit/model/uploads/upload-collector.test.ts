@@ -1,4 +1,4 @@
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import { DAY_MS } from '../../../../src/model/buckets/lifecycle-rules.ts';
 import { BUCKET_PREFIX } from '../../../../src/documents/reserved-names.ts';
 import { encodeRow } from '../../../../src/model/records/record-codec.ts';
@@ -29,6 +29,51 @@ async function interruptCompletion(fixture: StoreFixture, upload: Upload): Promi
   await expect(fixture.complete(upload)).rejects.toThrow('crash');
   return upload;
 }
+
+describe('after a salvage', () => {
+  /** Returns a function that rolls the upload's row back to its present state. */
+  function saveRow({ registers }: StoreFixture, upload: Upload): () => void {
+    const entry = structuredClone(registers.entries.get(formatUploadName(upload)));
+    return () => entry && registers.entries.set(formatUploadName(upload), entry);
+  }
+
+  async function createRecovered(): Promise<StoreFixture> {
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    jest.spyOn(fixture.node.buckets, 'getRecoveryEpoch').mockReturnValue(101);
+    return fixture;
+  }
+
+  test('aborting an upload whose row missed its completion keeps the parts until the version is deleted', async () => {
+    const fixture = await createRecovered();
+    const upload = await fixture.startUpload('data');
+    const rollBack = saveRow(fixture, upload);
+    const { id } = await fixture.complete(upload);
+    await fixture.put('newer');
+    rollBack();
+    await fixture.peer.uploads.abort(upload);
+    await collectAll(fixture);
+    expect(await fixture.read(id)).toBe('data');
+    await fixture.deleteVersion(id);
+    await collectAll(fixture);
+    expect(countParts(fixture)).toBe(0);
+  });
+
+  test('the parts of a version whose upload has no row are kept', async () => {
+    const fixture = await createRecovered();
+    const upload = await fixture.startUpload('data');
+    await fixture.complete(upload);
+    fixture.registers.entries.delete(formatUploadName(upload));
+    await collectAll(fixture);
+    expect(await fixture.read()).toBe('data');
+  });
+
+  test.each(['part', 'manifest'] as const)('a version without its %s is lost, not absent', async (table) => {
+    const fixture = await createRecovered();
+    await fixture.complete(await fixture.startUpload('data'));
+    for (const name of listRows(fixture, table)) fixture.registers.entries.delete(name);
+    await expect(fixture.read()).rejects.toMatchObject({ code: 'DHT_ERR_DATA_LOST' });
+  });
+});
 
 describe('referenced parts are kept', () => {
   /** Each creates a reference, and returns a function that reads the data through it. */

@@ -86,8 +86,9 @@ export function listWork(fixture: StoreFixture): string[] {
 }
 
 /** Returns a collector on a node that has just started, so it has cached no manifest. */
-export function createCollector({ registers, clock }: StoreFixture): UploadCollector {
+export function createCollector({ registers, clock, node }: StoreFixture): UploadCollector {
   return new UploadCollector({
+    buckets: node.buckets,
     registers,
     clusterTime: trustLocalClock(clock),
     uploadData: new UploadData({ registers, clock, log: silentLog }),
