@@ -197,9 +197,10 @@ export class ObjectReader {
     rejectsInvalidId = true,
   ): Promise<StoredVersion | null> {
     const key = new KeyRegisters(this.#deps.registers, name);
+    // Damage to the current version's body must not affect the reads of other versions.
+    let wantsHeadBody = wantBody && id === null;
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const reading = wantBody && id !== null ? key.readHeadPastLoss(consistency) : key.readHead(wantBody, consistency);
-      const snapshot = await reading.catch(getLostRecord);
+      const snapshot = await key.readHead(wantsHeadBody, consistency).catch(getLostRecord);
       if ('kind' in snapshot) return await this.#readBehindLostHead(key, snapshot, bucketId, id, wantBody);
       const { head, found } = snapshot;
       // It may be the only surviving copy of the object (decodeHead), so it must not pass for a missing key.
@@ -209,7 +210,10 @@ export class ObjectReader {
         if (!isInBucket(head, bucketId)) return await this.#hideForeignKey(name, head);
         if (head.bucket.id !== bucketId)
           await this.#deps.buckets.checkNotDeleted({ name: splitName(name)?.bucket ?? '', id: bucketId });
-        if (id === current.id && snapshot.bodyLoss) throw snapshot.bodyLoss;
+        if (id === current.id && wantBody && !wantsHeadBody) {
+          wantsHeadBody = true;
+          continue;
+        }
         const isCurrent = id === null || id === current.id;
         if (isCurrent && !isLostVersion(current)) return { version: current, revision, register: found };
         // The row of a stand-in may have become readable.

@@ -52,8 +52,6 @@ export type FoundRegister = Extract<GetOutcome, { kind: 'found' }>;
 export interface HeadSnapshot {
   readonly head: Head;
   readonly found: FoundRegister | null;
-  /** Set if the body was requested but is lost. */
-  readonly bodyLoss?: DhtError;
 }
 
 const DELETE: RegisterChange = { kind: 'delete' };
@@ -74,16 +72,6 @@ export class KeyRegisters {
   async readHead(wantBody = false, consistency: GetRequest['consistency'] = 'linearizable'): Promise<HeadSnapshot> {
     const found = await this.#read({ name: this.name, consistency, wantBody });
     return { head: found === null ? EMPTY_HEAD : decodeHead(found.record), found };
-  }
-
-  /** Reads the head with its body, or without it if the body is lost. */
-  async readHeadPastLoss(consistency?: GetRequest['consistency']): Promise<HeadSnapshot> {
-    try {
-      return await this.readHead(true, consistency);
-    } catch (error) {
-      if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_DATA_LOST') throw error;
-      return { ...(await this.readHead(false, consistency)), bodyLoss: error };
-    }
   }
 
   async isHeadUnchanged(snapshot: HeadSnapshot): Promise<boolean> {

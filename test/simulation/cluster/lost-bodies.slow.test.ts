@@ -179,12 +179,14 @@ describe.each([...DAMAGES, 'truncated file'] as const)('over a %s on every repli
   test.each(states)('versions change if the loss is %s', async (state) => {
     await runOnNodes(3, async (scenario, nodes) => {
       const fixture = await new Fixture(scenario, nodes[0]).createBucket('enabled');
+      const older = await fixture.put('a', 'older');
       const [lost] = [await fixture.put('a', getBody(damage)), await fixture.put('b', getBody(damage))];
       await fixture.put('c', 'so that the damage is not in the last batch of the log');
       await damageBodies(scenario, nodes, damage);
       const down = state === 'not known yet' ? null : nodes[2];
       if (down) await fixture.waitForLost([2, 2, 2]);
       down?.crash();
+      if (down) expect(await fixture.read('a', older)).toBe('older');
       const { objects } = fixture.model;
       const newer = await fixture.put('a', 'newer');
       expect((await objects.delete(authorizeOwner(BUCKET, 'b'), {})).marker).not.toBeNull();
