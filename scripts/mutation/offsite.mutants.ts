@@ -14,8 +14,8 @@ export const MUTANTS: readonly Mutant[] = [
       ['a rejected key pauses its bucket', 'schedule.isStuck = isItemFailure(error);', ''],
     ],
   ),
-  ...createMutants('src/services/bucket-replication/bucket-replication.ts', SIMULATION, [
-    ['a delivery leaves a hidden copy unreported', 'await this.resync.checkDelivery(bucket, key);', ';'],
+  ...createMutants('src/services/bucket-replication/replicator.ts', SIMULATION, [
+    ['a delivery leaves a hidden copy unreported', 'const hidesKeys = copy === null', 'const hidesKeys = false'],
   ]),
   ...createMutants('src/model/buckets/quotas.ts', SIMULATION, [
     ['a restart forgets usage', 'new Ledger(this.#isCreatedSinceStart(bucket))', 'new Ledger(true)'],

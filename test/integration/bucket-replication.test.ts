@@ -2,6 +2,7 @@
 import { hash, randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import type { ReplicationPageJson } from '../../src/common/domain/api-types.ts';
+import type { WallMs } from '../../src/common/domain/instant.ts';
 import { NoResponseError, type HttpRequest, type HttpResponse } from '../../src/common/ports/http-client.ts';
 import { REPLICATION_SUBSCRIPTION } from '../../src/model/buckets/replication-rules.ts';
 import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
@@ -542,11 +543,29 @@ describe('comparison', () => {
     const urls: string[] = [];
     intercept = (request, forward) => (urls.push(request.url), forward());
     await source.replication.resync.runIfDue('data');
-    expect(urls).toEqual([`http://${target.host}/copy/z`, expect.stringContaining('/.dht-gaps-')]);
+    expect(urls.filter((url) => /\/copy\/\w/.test(url))).toEqual([`http://${target.host}/copy/z`]);
     expect(await deliver()).toBe(0);
     expect(await verify()).toEqual([]);
     expect(await readCopy('adopted')).toBe('a');
   }, 60_000);
+
+  test('an unfinished backfill is reported at the target, however recent its objects are', async () => {
+    await put('a', 'a');
+    source.store.clusterTime.getEstimate = () => (Date.now() + 1_000) as WallMs;
+    await configure();
+    const report = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
+    expect(JSON.parse((await readCopy(report)) ?? '')).toEqual({ count: 1, named: [{ key: 'a', kind: 'missing' }] });
+    await source.send('DELETE', '/data/a');
+    await deliver();
+    expect(await readCopy(report)).toBeNull();
+  });
+
+  test('a lost record of the comparison is replaced', async () => {
+    await configure();
+    source.registers.loseRecord(`${RESYNC_PREFIX}data`);
+    await source.replication.resync.runIfDue('data');
+    expect(await readVerification(source.store.documents, 'data')).toMatchObject({ last: { objects: 0 } });
+  });
 
   test('the record of a bucket without a configuration is removed only once it is old', async () => {
     const { resync } = source.replication;

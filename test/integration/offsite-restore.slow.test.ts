@@ -481,35 +481,60 @@ test('a deep verification finds a changed byte, also beyond the first page of a 
   expect(await verifyDeep(old)).toEqual(['corrupt a', 'corrupt b']);
 });
 
-test('a verification reports a copy that the target serves but does not list, as MinIO does', async () => {
-  for (const key of ['a', 'a/b', 'a/c/d', 'e/f', 'e/g/']) await put(old, `/data/${key}`);
-  await replicate(old);
-  intercept = async (request) => {
-    const response = await http.send(request);
-    if (!request.url.includes('list-type')) return response;
-    // Only a prefix that is longer than the hiding object's own reveals the keys below it.
-    const isHidden = !request.url.includes('prefix=a%2Fc');
-    const entries = /<Contents><Key>a(?:\/|%2F).*?<\/Contents>/g;
-    const text = String(response.body).replace(entries, '').replace('<IsTruncated>true', '<IsTruncated>false');
-    return isHidden ? { ...response, body: Buffer.from(text) } : response;
-  };
-  expect(await verifyDeep(old)).toEqual(['unlisted a/b', 'unlisted a/c/d']);
-});
-
 describe('a target that hides the keys below an object, as MinIO does', () => {
   const readStatus = (showsNames: boolean): Promise<unknown> =>
     createReplicationStatus(old.store, new NodeClock())({ showsNames, showsKeys: showsNames });
+  const listMissing = (): Promise<RestorePageJson> => call(fresh, 'buckets/data/replication/missing');
   let isHiding: boolean;
+  /** What a restore would have reported if the source had died at each write of an object. */
+  let reportsAtWrites: (string | null)[];
 
   beforeEach(() => {
     isHiding = false;
+    reportsAtWrites = [];
+    let report: string | null = null;
     intercept = async (request) => {
+      const { method, url, body } = request;
+      if (url.includes('%2F%2F')) return { status: 400, headers: new Map(), body: Buffer.alloc(0) };
       const response = await http.send(request);
-      isHiding ||= request.method === 'PUT' && request.url.endsWith('/copy/a');
-      if (!isHiding || !request.url.includes('list-type')) return response;
-      const text = String(response.body).replace(/<Contents><Key>a(?:\/|%2F).*?<\/Contents>/g, '');
-      return { ...response, body: Buffer.from(text.replace('<IsTruncated>true', '<IsTruncated>false')) };
+      if (method === 'PUT' && url.includes('.dht-gaps-')) report = Buffer.from(body ?? []).toString();
+      else if (method === 'PUT') reportsAtWrites.push(report);
+      isHiding ||= method === 'PUT' && url.endsWith('/copy/a');
+      // Only a prefix that is longer than the hiding object's own reveals the keys below it.
+      if (!isHiding || !url.includes('list-type') || url.includes('prefix=a%2Fc')) return response;
+      // The folder marker "a/" stays visible.
+      const text = String(response.body).replace(/<Contents><Key>a(?:\/|%2F)[^<].*?<\/Contents>/g, '');
+      return { ...response, body: Buffer.from(text) };
     };
+  });
+
+  test('a verification reports each copy that is not listed', async () => {
+    for (const key of ['a', 'a/', 'a/b', 'a/c/d', 'e/f', 'e/g/']) await put(old, `/data/${key}`);
+    await replicate(old);
+    expect(await verifyDeep(old)).toEqual(['unlisted a/b', 'unlisted a/c/d']);
+  });
+
+  test('a delete marker at the target hides keys too', async () => {
+    const versioning = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
+    await put(target, '/copy?versioning', versioning);
+    await put(old, '/data/a');
+    await replicate(old);
+    await old.send('DELETE', '/data/a');
+    await replicate(old);
+    await put(old, '/data/a/b');
+    await replicate(old);
+    expect(reportsAtWrites.at(-1)).toContain('a/b');
+  });
+
+  test('a copy counts as verified only with a report, and only while no other writer adds objects', async () => {
+    await put(old, '/data/b');
+    await replicateAndImport();
+    expect(await listMissing()).toMatchObject({ isUnverified: false, reports: [] });
+    await put(target, '/copy/foreign');
+    expect(await listMissing()).toMatchObject({ isUnverified: true });
+    await target.send('DELETE', '/copy/foreign');
+    await target.send('DELETE', `/copy/.dht-gaps-${(await old.store.buckets.get('data')).id}.json`);
+    expect(await listMissing()).toMatchObject({ isUnverified: true });
   });
 
   test.each([
@@ -526,6 +551,7 @@ describe('a target that hides the keys below an object, as MinIO does', () => {
       await replicate(old);
     }
     const gaps = [{ key: 'a/b', kind: 'unlisted' }];
+    expect(JSON.parse(reportsAtWrites.at(-1) ?? '')).toEqual({ count: 1, named: gaps });
     expect(await readStatus(true)).toMatchObject({
       offsiteCopies: [{ bucket: 'data', gaps: 1, examples: gaps }],
       warnings: [expect.stringContaining('is incomplete')],

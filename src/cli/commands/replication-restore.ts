@@ -23,9 +23,10 @@ type MissingObject = RestorePageJson['missing'][number];
 const PROGRESS_INTERVAL_MS = 5_000;
 /** More failures than this suggest an outage, and not a problem with single objects. */
 const MAX_FAILURES = 1_000;
-const UNVERIFIED_WARNING =
-  'warning: the restore may be incomplete. The copy was never verified, and this target does not list a key such as ' +
-  '"a/b" while an object "a" exists. See "Gaps" in docs/operations/offsite-restore.md';
+const UNVERIFIED =
+  'the restore may be incomplete, because this target does not list a key such as "a/b" while an object "a" exists, ' +
+  'and the copy was never verified or has objects that replication did not write. ' +
+  'See "Gaps" in docs/operations/offsite-restore.md';
 
 export async function resumeBucket(context: CommandContext, bucket: string): Promise<void> {
   await new NodeClient(context).call(ResumeBucketReplication, { bucket });
@@ -65,9 +66,8 @@ export class BucketRestore {
         this.#failures,
       );
     if (this.#reports.length > 0) throw this.#createIncompleteFailure();
-    if (this.#isUnverified) printNotice(this.#context.deps.terminal, UNVERIFIED_WARNING);
-    const result = { bucket: this.#bucket, dryRun, ...this.#totals, ...(this.#isUnverified && { isUnverified: true }) };
-    printResult(this.#context, result, [this.#summarize()]);
+    if (this.#isUnverified) throw new CommandFailure(EXIT.ERROR, `${this.#summarize()}; ${UNVERIFIED}`);
+    printResult(this.#context, { bucket: this.#bucket, dryRun, ...this.#totals }, [this.#summarize()]);
   }
 
   #createIncompleteFailure(): CommandFailure {

@@ -181,7 +181,7 @@ export const restorePageSchema = z.object({
   isUnverified: z
     .boolean()
     .optional()
-    .describe('On the first page: the target can hide keys from listings, and no source has verified the copy.'),
+    .describe('The target can hide keys, and the copy was never verified or has objects from another writer.'),
   cursor: nextCursor,
 });
 export type RestorePageJson = InferJson<typeof restorePageSchema>;

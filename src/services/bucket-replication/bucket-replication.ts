@@ -73,7 +73,13 @@ export class BucketReplication {
       metrics: new ReplicationMetrics(deps),
     };
     const targets = new Targets(base);
-    const replicator = new Replicator({ ...base, clusterTime, targets, transfers: new Transfers(base) });
+    const replicator = new Replicator({
+      ...base,
+      clusterTime,
+      targets,
+      transfers: new Transfers(base),
+      reportHiddenKeys: (...args) => this.resync.reportHiddenKeys(...args),
+    });
     const getSettleMs = (): number => (deps.isSingleNode() ? 0 : SETTINGS_CACHE.maxAgeMs);
     this.targets = targets;
     this.resync = new Resync({ ...base, targets, replicator, getSettleMs });

@@ -1,12 +1,10 @@
 /** Compares a bucket with its destination, one page at a time: first the source's keys, then the target's. */
-import { LRUCache } from 'lru-cache';
 import pMap from 'p-map';
 import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ignoreLost } from '../../common/domain/lost-record.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
-import type { Clock } from '../../common/ports/clock.ts';
 import { S3Error } from '../../common/s3-client/s3-error.ts';
 import { findReplicationRule } from '../../model/buckets/replication-rules.ts';
 import { isItemFailure } from '../../model/jobs/item-error.ts';
@@ -42,9 +40,6 @@ type Finding = ReplicationDifferenceJson | null;
 
 const PAGE_SIZE = 200;
 const CONCURRENCY = 16;
-/** Of the keys that one new copy hides. The next comparison finds the rest. */
-const MAX_HIDDEN_KEYS = 50;
-const LISTED_PREFIX_MAX_AGE_MS = 60_000;
 /** Bounds the duration and the memory of a page that compares bytes. */
 const DEEP_PAGE_BYTES = 32 * 2 ** 20;
 /** `source@SEQ+OFFSET:KEY` continues within the object that follows KEY, if it still has that sequence number. */
@@ -75,51 +70,26 @@ export async function comparePage(
   return await compareDeepPage(comparison, objects, { position, start, next });
 }
 
-/** Finds the gaps that one delivery can cause, so that a restore need not rely on the next comparison. */
-export class DeliveryCheck {
-  readonly #deps: ComparisonDeps & { readonly clock: Clock };
-  /** When a listing last showed something under each prefix, in monotonic milliseconds, by URL. */
-  readonly #listedAt = new LRUCache<string, number>({ maxSize: 2 ** 20, sizeCalculation: (_, url) => 64 + url.length });
-
-  constructor(deps: ComparisonDeps & { readonly clock: Clock }) {
-    this.#deps = deps;
-  }
-
-  /**
-   * Checks whether the key cannot be replicated, is hidden, or hides others.
-   *
-   * @param wasStale - The copy is known to have differed, so it is compared as well.
-   * @throws S3Error or DhtError.
-   */
-  async findGaps(bucket: ReplicatedBucket, key: string, wasStale: boolean): Promise<ReplicationDifferenceJson[]> {
-    const { replicator, listings, targets } = this.#deps;
-    const version = findReplicationRule(bucket.replication, key) && (await replicator.findCurrent(bucket, key));
-    if (version === null) return [];
-    if (findObstacle(key, version) !== null) return [{ key, kind: 'not-replicable' }];
-    const client = await targets.connect(bucket.replication.destination);
-    if (wasStale || replicator.isFailing(bucket, key)) {
-      const comparison = { ...this.#deps, client, bucket, isListed: () => Promise.resolve(true) };
-      const difference = await compareObject(comparison, { key, version, revision: '' }, null);
-      if (difference !== null) return [difference];
-    }
-    const findHidden = (keys: readonly string[]): Promise<ReplicationDifferenceJson[]> =>
-      collect(keys, async (key) => (await client.headObject(key)) && { key, kind: 'unlisted' });
-    if (!(await isUnderListedPrefixes(key, (prefix) => this.#isListed(client, prefix)))) return await findHidden([key]);
-    this.#listedAt.delete(`${client.bucketUrl}/${key}/`);
-    const request = { prefix: `${key}/`, delimiter: null, limit: MAX_HIDDEN_KEYS, after: null };
-    const { objects } = await listings.listKeys(authorizeRead(bucket, null), request);
-    if (objects.length === 0) return [];
-    if (await hasListedKeys(client, request.prefix)) return [];
-    return await findHidden(objects.map(({ key }) => key).filter((key) => !isAmbiguousKey(key)));
-  }
-
-  async #isListed(client: TargetClient, prefix: string): Promise<boolean> {
-    const [url, now] = [`${client.bucketUrl}/${prefix}`, this.#deps.clock.monotonicNow()];
-    if (now - (this.#listedAt.get(url) ?? -Infinity) < LISTED_PREFIX_MAX_AGE_MS) return true;
-    if (!(await hasListedKeys(client, prefix))) return false;
-    this.#listedAt.set(url, now);
-    return true;
-  }
+/**
+ * Returns the gap that a key's delivery has left, so that a restore need not rely on the next comparison.
+ *
+ * @param wasStale - The copy is known to have differed, so it is compared even if the delivery succeeded.
+ * @throws S3Error or DhtError.
+ */
+export async function findDeliveryGap(
+  deps: ComparisonDeps,
+  bucket: ReplicatedBucket,
+  key: string,
+  wasStale: boolean,
+): Promise<Finding | 'deleted'> {
+  const { replicator, targets } = deps;
+  const version = findReplicationRule(bucket.replication, key) && (await replicator.findCurrent(bucket, key));
+  if (version === null) return 'deleted';
+  if (findObstacle(key, version) !== null) return { key, kind: 'not-replicable' };
+  if (!wasStale && !replicator.isFailing(bucket, key)) return null;
+  const client = await targets.connect(bucket.replication.destination);
+  const comparison = { ...deps, client, bucket, isListed: () => client.isListed(key) };
+  return await compareObject(comparison, { key, version, revision: '' }, null);
 }
 
 /** Returns the replicated objects in the page that follows `afterKey`, and the cursor of the next page. */
@@ -211,31 +181,10 @@ async function compareCopy(comparison: Comparison, object: ListedKey, range: Byt
  */
 function createListingCheck(client: TargetClient, afterKey: string): (key: string) => Promise<boolean> {
   let page: ReturnType<TargetClient['listObjects']> | undefined;
-  const byPrefix = new Map<string, Promise<boolean>>();
   return async (key) => {
-    if (!key.includes('/')) return true;
     page ??= client.listObjects(null, 2 * PAGE_SIZE, afterKey === '' ? {} : { 'start-after': afterKey });
-    if ((await page).objects.some((object) => object.key === key)) return true;
-    return await isUnderListedPrefixes(key, (prefix) => {
-      const isListed = byPrefix.get(prefix) ?? hasListedKeys(client, prefix);
-      byPrefix.set(prefix, isListed);
-      return isListed;
-    });
+    return (await page).objects.some((object) => object.key === key) || (await client.isListed(key));
   };
-}
-
-/** Whether a listing of the whole bucket can reach the key, given that its copy exists. */
-export async function isUnderListedPrefixes(
-  key: string,
-  isListed: (prefix: string) => Promise<boolean>,
-): Promise<boolean> {
-  for (const { index } of key.matchAll(/\//g)) if (!(await isListed(key.slice(0, index + 1)))) return false;
-  return true;
-}
-
-export async function hasListedKeys(client: TargetClient, prefix: string): Promise<boolean> {
-  const { objects, next } = await client.listObjects(null, 1, { prefix });
-  return objects.length > 0 || next !== null;
 }
 
 async function compareBytes(

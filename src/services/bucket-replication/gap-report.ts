@@ -46,12 +46,23 @@ export function removeGap(gaps: Gaps, key: string): Gaps {
   return { count: gaps.count - (gaps.named.length - named.length), named };
 }
 
-/** Writes the bucket's report, or removes it if it is not needed. @throws S3Error */
-export async function publishGaps(client: TargetClient, { id }: Bucket, gaps: Gaps): Promise<void> {
+/**
+ * Writes the bucket's report, or removes it if it is not needed.
+ *
+ * @param isCurrent - Checked last before a write, so that an outdated result does not replace a newer report.
+ * @throws S3Error
+ */
+export async function publishGaps(
+  client: TargetClient,
+  { id }: Bucket,
+  gaps: Gaps,
+  isCurrent = (): Promise<boolean> => Promise.resolve(true),
+): Promise<void> {
   const key = `${REPORT_PREFIX}${id}.json`;
   const body = Buffer.from(JSON.stringify(gaps));
-  const write = async (): Promise<void> =>
-    void (await client.putObject(key, { 'content-type': 'application/json' }, body));
+  const write = async (): Promise<void> => {
+    if (await isCurrent()) await client.putObject(key, { 'content-type': 'application/json' }, body);
+  };
   if (gaps.count > 0) return await write();
   let report;
   try {
@@ -64,15 +75,15 @@ export async function publishGaps(client: TargetClient, { id }: Bucket, gaps: Ga
   // Only an empty report is this short. Writing it again would add a version every day.
   if (Number(report?.get('content-length')) === body.length) return;
   if (await client.canHideKeys()) return await write();
+  if (report === null || !(await isCurrent())) return;
   // The target's key need not be allowed to delete.
-  if (report !== null && (await client.deleteObject(key).catch(ignoreCode('AccessDenied'))) === null) await write();
+  if ((await client.deleteObject(key).catch(ignoreCode('AccessDenied'))) === null) await write();
 }
 
-/** Whether the target can hide keys, and no source has left a report of whether it does. @throws S3Error */
-export async function isUnverified(client: TargetClient): Promise<boolean> {
-  if (!(await client.canHideKeys())) return false;
+/** Whether a source has left a report, even an empty one. @throws S3Error */
+export async function hasGapReport(client: TargetClient): Promise<boolean> {
   const { objects } = await client.listObjects(null, 100, { prefix: REPORT_PREFIX });
-  return !objects.some(({ key }) => isGapReportKey(key));
+  return objects.some(({ key }) => isGapReportKey(key));
 }
 
 /** Returns null if the report is malformed. @throws S3Error */

@@ -60,6 +60,11 @@ export function isCurrentCopy(copy: TargetHeaders, bucket: Bucket, version: Obje
   return hasSameSize && copy.get(SOURCE_HEADER) === formatSourceId(bucket, version);
 }
 
+/** Whether any bucket's replication wrote the object. */
+export function isCopy(copy: TargetHeaders): boolean {
+  return copy.has(SOURCE_HEADER);
+}
+
 /** Whether this very bucket wrote the object. An empty successor with the same name must not delete the backup. */
 export function isOwnCopy(copy: TargetHeaders, bucket: Bucket): boolean {
   return copy.get(SOURCE_HEADER)?.startsWith(`${bucket.id}-`) === true;

@@ -47,6 +47,8 @@ export interface ReplicatorDeps {
   readonly metrics: ReplicationMetrics;
   readonly scope: TaskScope;
   readonly clusterTime: ClusterTime;
+  /** Reports the keys that the target will not list once this key has a copy. Returns whether there are any. */
+  readonly reportHiddenKeys: (client: TargetClient, bucket: ReplicatedBucket, key: string) => Promise<boolean>;
 }
 
 interface Attempt {
@@ -213,7 +215,7 @@ export class Replicator {
     isRetry: boolean,
   ): Promise<boolean> {
     const { version, revision } = found;
-    const { transfers, metrics } = this.#deps;
+    const { transfers, metrics, reportHiddenKeys } = this.#deps;
     const obstacle = findObstacle(key, version);
     if (obstacle !== null) return this.#skip(bucket, obstacle);
     const copy = await client.headObject(key);
@@ -222,6 +224,7 @@ export class Replicator {
     const isRollback = copy !== null && isCopyOfLaterVersion(copy, bucket, version);
     if (isRollback && (await this.#deps.reader.isAfterDiscard(authorizeRead(bucket, key))))
       return await this.#keepCopy(bucket, key, version);
+    const hidesKeys = copy === null && (await reportHiddenKeys(client, bucket, key));
     try {
       const source = await this.open(bucket, key, version);
       if (source === null) return true;
@@ -242,6 +245,8 @@ export class Replicator {
       return this.#skip(bucket, error.message);
     }
     metrics.recordSuccess('copied');
+    // A comparison during the transfer has found nothing hidden yet.
+    if (hidesKeys) await reportHiddenKeys(client, bucket, key);
     return true;
   }
 

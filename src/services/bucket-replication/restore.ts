@@ -21,9 +21,8 @@ import type { BodyInput } from '../../model/transaction/body-pipeline.ts';
 import type { Precondition } from '../../model/transaction/guards.ts';
 import type { Upload } from '../../model/uploads/upload-records.ts';
 import type { Uploads } from '../../model/uploads/uploads.ts';
-import { hasListedKeys, isUnderListedPrefixes } from './comparison.ts';
-import { isGapReportKey, isUnverified, readGapReport } from './gap-report.ts';
-import { isAmbiguousKey, mayHaveTags, parseCopyHeaders } from './object-copy.ts';
+import { hasGapReport, isGapReportKey, readGapReport } from './gap-report.ts';
+import { isAmbiguousKey, isCopy, mayHaveTags, parseCopyHeaders } from './object-copy.ts';
 import { authorizeAsAdmin, authorizeRead } from './replicator.ts';
 import { MAX_RANGE_BYTES, type TargetClient } from './target-client.ts';
 import { getPartBytes, PART_BYTES } from './transfer.ts';
@@ -86,8 +85,8 @@ export class Restore {
     const isMissing = async ({ key }: { key: string }): Promise<boolean> => !(await this.#isIntact(key));
     const flags = await pMap(objects, isMissing, { concurrency: CONCURRENCY });
     const missing = objects.filter((_, index) => flags[index]);
-    const verification = cursor === null && { isUnverified: await isUnverified(this.#client) };
-    return { missing, kept: objects.length - missing.length, reports, ...verification, cursor: next };
+    const isUnverified = await this.#mayHideUnreportedKeys(objects, cursor === null);
+    return { missing, kept: objects.length - missing.length, reports, isUnverified, cursor: next };
   }
 
   /** Restores a small object, or the next part of a large one. Safe to repeat. */
@@ -106,6 +105,19 @@ export class Restore {
     }
   }
 
+  /** A report covers only what replication wrote. Any other object can hide keys, unless it is a folder marker. */
+  async #mayHideUnreportedKeys(objects: readonly { key: string }[], isFirstPage: boolean): Promise<boolean> {
+    const client = this.#client;
+    if (!(await client.canHideKeys())) return false;
+    if (isFirstPage && !(await hasGapReport(client))) return true;
+    const isForeign = async ({ key }: { key: string }): Promise<boolean> => {
+      // An object that cannot be read fails in its own step.
+      const copy = isRestorable(key) && !key.endsWith('/') ? await client.headObject(key).catch(() => null) : null;
+      return copy !== null && !isCopy(copy);
+    };
+    return (await pMap(objects, isForeign, { concurrency: CONCURRENCY })).includes(true);
+  }
+
   /** Drops the gaps that were closed after the report was written. */
   async #checkReport(name: string): Promise<{ report: GapReport; hidden: RestorePageJson['missing'][number][] }> {
     const client = this.#client;
@@ -113,8 +125,7 @@ export class Restore {
     const isOpen = async ({ key, kind }: ReplicationDifferenceJson): Promise<boolean> => {
       const copy = isRestorable(key) ? await client.headObject(key) : null;
       if (copy === null) return kind !== 'unlisted' && !(await this.#isIntact(key));
-      if (await isUnderListedPrefixes(key, (prefix) => hasListedKeys(client, prefix)))
-        return kind !== 'missing' && kind !== 'unlisted';
+      if (await client.isListed(key)) return kind !== 'missing' && kind !== 'unlisted';
       hidden.push({ key, size: Number(copy.get('content-length')) || 0 });
       // The report may name only some of the copies that are hidden with it.
       return true;

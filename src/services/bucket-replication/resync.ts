@@ -8,19 +8,21 @@ import { isDeepStrictEqual } from 'node:util';
 import { LRUCache } from 'lru-cache';
 import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
+import { isDataLost } from '../../common/domain/lost-record.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { isResponse, S3Error } from '../../common/s3-client/s3-error.ts';
 import type { Documents } from '../../documents/documents.ts';
-import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
 import { REPLICATION_LEASE_PREFIX, RESYNC_PREFIX } from '../../documents/reserved-names.ts';
 import { isItemFailure, ItemError } from '../../model/jobs/item-error.ts';
-import { comparePage, DeliveryCheck, type ComparisonDeps } from './comparison.ts';
+import { comparePage, findDeliveryGap, type ComparisonDeps } from './comparison.ts';
 import { addGaps, NO_GAPS, publishGaps, removeGap, type Gaps } from './gap-report.ts';
+import { HiddenKeys } from './hidden-keys.ts';
 import { BusyError, Lease, toCondition, type LeaseDeps } from './lease.ts';
 import type { ReplicationMetrics } from './replication-metrics.ts';
 import { createHeldError, hasEnabledRule, isReplicated, type ReplicatedBucket } from './replicator.ts';
+import type { TargetClient } from './target-client.ts';
 
 export interface ResyncDeps extends ComparisonDeps, LeaseDeps {
   readonly buckets: Pick<Buckets, 'findUncached' | 'isReplicationHeld'>;
@@ -73,6 +75,9 @@ const MAX_CONCURRENT_BUCKETS = 4;
 const MAX_PENDING_MS = 4 * 60_000;
 /** The shortest pause after a comparison, as a multiple of its duration. */
 const PAUSE_FACTOR = 20;
+const MIN_PAUSE_MS = 4_000;
+/** The pause is measured with the wall clock, and a timer is not. */
+const TIMER_MARGIN_MS = 100;
 const MAX_PUBLISH_ROUNDS = 4;
 const STALE_KINDS: readonly ReplicationDifferenceJson['kind'][] = ['outdated', 'unreadable', 'damaged'];
 const NO_FINDINGS: Findings = { objects: 0, pending: 0, gaps: NO_GAPS, busyMs: 0 };
@@ -80,13 +85,14 @@ const NO_FINDINGS: Findings = { objects: 0, pending: 0, gaps: NO_GAPS, busyMs: 0
 export class Resync {
   readonly #deps: ResyncDeps;
   readonly #running = new Map<string, Promise<void>>();
-  readonly #deliveryCheck: DeliveryCheck;
+  readonly #hiddenKeys: HiddenKeys;
   /** Identifies what this node's deliveries last published, by bucket ID, so that retries do not repeat it. */
   readonly #published = new LRUCache<string, string>({ max: 1024 });
+  #isStarted = false;
 
   constructor(deps: ResyncDeps) {
     this.#deps = deps;
-    this.#deliveryCheck = new DeliveryCheck(deps);
+    this.#hiddenKeys = new HiddenKeys(deps);
   }
 
   /** Returns the names of all replicated buckets, and of some that no longer are. */
@@ -102,6 +108,7 @@ export class Resync {
 
   /** Polls until the scope stops. */
   start(): void {
+    this.#isStarted = true;
     this.#deps.scope.every(POLL_INTERVAL_MS, 'replication-resync', async () => {
       const names = await this.listBucketNames();
       this.#deps.metrics.retainVerifications(names);
@@ -120,15 +127,39 @@ export class Resync {
    */
   async checkDelivery(bucket: ReplicatedBucket, key: string): Promise<void> {
     const { documents } = this.#deps;
-    // Neither the record nor the check, which lists the whole cluster, may stop replication if it is unavailable. The
-    // next comparison makes up for it.
-    const known = await readVerification(documents, bucket.name).catch(() => null);
+    // Neither the record nor the check may stop replication if it fails. The next comparison makes up for it.
+    const gaps = (await readVerification(documents, bucket.name).catch(() => null))?.gaps;
+    const known = gaps?.named.find((gap) => gap.key === key);
     // A restore finds out by itself whether a missing or unlisted copy has appeared, but not whether it is current.
-    const isStale = known?.gaps.named.some((gap) => gap.key === key && STALE_KINDS.includes(gap.kind)) === true;
-    const found = await this.#deliveryCheck.findGaps(bucket, key, isStale).catch(() => null);
-    if (found === null || (found.length === 0 && !isStale)) return;
+    const isStale = known !== undefined && STALE_KINDS.includes(known.kind);
+    const gap = await findDeliveryGap(this.#deps, bucket, key, isStale).catch(() => undefined);
+    if (gap === undefined || (gap === null && !isStale) || (gap === 'deleted' && known === undefined)) return;
+    const isClosed = gap === null || gap === 'deleted';
+    await this.#updateGaps(bucket, (progress) => (isClosed ? closeGap(progress, key) : recordGaps(progress, [gap])));
+  }
+
+  /**
+   * Records and publishes the keys that the target will not list once this key has a copy.
+   *
+   * @returns Whether there are any.
+   * @throws ItemError, S3Error or DhtError. The copy must not be written then.
+   */
+  async reportHiddenKeys(client: TargetClient, bucket: ReplicatedBucket, key: string): Promise<boolean> {
+    const hidden = await this.#hiddenKeys.predict(client, bucket, key);
+    if (hidden.length === 0) return false;
+    await this.#updateGaps(bucket, (progress) => {
+      // A known gap keeps its kind, because a restore ignores an unlisted key that has no copy.
+      const toGap = (key: string): ReplicationDifferenceJson =>
+        progress.gaps?.named.find((gap) => gap.key === key) ?? { key, kind: 'unlisted' };
+      return recordGaps(progress, hidden.map(toGap));
+    });
+    return true;
+  }
+
+  async #updateGaps(bucket: ReplicatedBucket, change: (progress: Progress) => Progress): Promise<void> {
+    const { documents } = this.#deps;
     await documents.update(RESYNC_PREFIX + bucket.name, ({ value }) => {
-      const next = found.length > 0 ? recordGaps(value as Progress, found) : closeGap(value as Progress, key);
+      const next = change(value as Progress);
       if (isDeepStrictEqual(next, value)) return null;
       this.#published.delete(bucket.id);
       return next;
@@ -167,7 +198,12 @@ export class Resync {
     const lease = new Lease(this.#deps, `${REPLICATION_LEASE_PREFIX}resync/${name}`);
     try {
       while (!scope.isStopped) {
-        const document = await documents.read(RESYNC_PREFIX + name);
+        const document = await documents.read(RESYNC_PREFIX + name).catch(async (error: unknown) => {
+          if (!isDataLost(error)) throw error;
+          // A new comparison finds everything that the record held.
+          await this.register(name);
+          return await documents.read(RESYNC_PREFIX + name);
+        });
         if (document === null) return;
         const progress = document.value as Progress;
         const ageMs = Math.abs(clock.wallNow() - progress.savedMs);
@@ -191,20 +227,30 @@ export class Resync {
         // A write under the previous settings sets no flag, so it must be visible before the listing starts.
         if (isNew) await scope.wait(this.#deps.getSettleMs());
         const isResumed = !isNew && current !== undefined;
-        const next = await this.#advance(bucket, {
-          ...progress,
-          configId,
-          ...(!isResumed && { cursor: null, current: NO_FINDINGS }),
-        });
-        await documents.write(RESYNC_PREFIX + name, next, toCondition(document.version));
+        const isUnchanged = async (): Promise<boolean> =>
+          isDeepStrictEqual((await documents.read(RESYNC_PREFIX + name))?.version, document.version);
+        const start = { ...progress, configId, ...(!isResumed && { cursor: null, current: NO_FINDINGS }) };
+        const next = await this.#advance(bucket, start, isUnchanged);
+        const isSaved = await documents.write(RESYNC_PREFIX + name, next, toCondition(document.version));
+        if (isSaved && next.cursor === null) this.#scheduleRepeat(name, next);
       }
     } finally {
       await lease.release();
     }
   }
 
-  /** Compares and repairs one page. After the last one, it publishes the result. */
-  async #advance(bucket: ReplicatedBucket, progress: Progress): Promise<Progress> {
+  /** Until a comparison confirms the repairs, the status and a restore call the copy incomplete. */
+  #scheduleRepeat(name: string, { last }: Progress): void {
+    if (!this.#isStarted || last === undefined || last.pauseMs >= POLL_INTERVAL_MS) return;
+    this.#deps.scope.after(last.pauseMs + TIMER_MARGIN_MS, 'replication-resync', () => this.runIfDue(name));
+  }
+
+  /**
+   * Compares and repairs one page. After the last one, it publishes the result.
+   *
+   * @param isUnchanged - False if a delivery has reported a gap since `progress` was read. The page is then repeated.
+   */
+  async #advance(bucket: ReplicatedBucket, progress: Progress, isUnchanged: () => Promise<boolean>): Promise<Progress> {
     const { scope, clock } = this.#deps;
     if (scope.isStopped) throw new BusyError('The node is stopping.');
     const startedAt = clock.monotonicNow();
@@ -227,7 +273,7 @@ export class Resync {
     };
     // A restore must not take an unfinished backfill for the whole bucket.
     if (page.cursor === null || (gaps.length > 0 && progress.last === undefined))
-      await this.#publish(bucket, current.gaps);
+      await this.#publish(bucket, current.gaps, isUnchanged);
     if (page.cursor !== null) return { ...rest, cursor: page.cursor, savedMs: clock.wallNow(), current };
     const { objects, gaps: allGaps } = current;
     const last = {
@@ -240,11 +286,13 @@ export class Resync {
     return { ...rest, cursor: null, savedMs: clock.wallNow(), last, gaps: allGaps };
   }
 
-  /** Whether the difference is probably only a change on its way. */
-  async #isPending(bucket: Bucket, { key, kind }: ReplicationDifferenceJson): Promise<boolean> {
+  /** Whether the difference is probably only a change on its way, as opposed to a part of the backfill. */
+  async #isPending(bucket: ReplicatedBucket, { key, kind }: ReplicationDifferenceJson): Promise<boolean> {
     if (kind !== 'missing' && kind !== 'outdated') return false;
     const changedMs = await this.#deps.replicator.findChangedMs(bucket, key);
-    return changedMs === null || Math.abs(this.#deps.clock.wallNow() - changedMs) < MAX_PENDING_MS;
+    if (changedMs === null) return true;
+    const isRecent = Math.abs(this.#deps.clock.wallNow() - changedMs) < MAX_PENDING_MS;
+    return isRecent && changedMs >= bucket.replication.configuredMs;
   }
 
   async #repair(bucket: ReplicatedBucket, { key, kind }: ReplicationDifferenceJson): Promise<void> {
@@ -259,10 +307,10 @@ export class Resync {
   }
 
   /** Returns the error if the target is up but rejects the report, which must not keep a result from being stored. */
-  async #publish(bucket: ReplicatedBucket, gaps: Gaps): Promise<S3Error | null> {
+  async #publish(bucket: ReplicatedBucket, gaps: Gaps, isCurrent?: () => Promise<boolean>): Promise<S3Error | null> {
     const client = await this.#deps.targets.connect(bucket.replication.destination);
     try {
-      await publishGaps(client, bucket, gaps);
+      await publishGaps(client, bucket, gaps, isCurrent);
       return null;
     } catch (error) {
       if (!(error instanceof S3Error) || !(await client.isObjectError(error))) throw error;
@@ -302,5 +350,5 @@ function getPauseMs({ gaps, pending, busyMs }: Findings, previous: Result | unde
 }
 
 function getMinPauseMs({ busyMs }: Pick<Findings, 'busyMs'>): number {
-  return Math.max(POLL_INTERVAL_MS, PAUSE_FACTOR * busyMs);
+  return Math.max(MIN_PAUSE_MS, PAUSE_FACTOR * busyMs);
 }

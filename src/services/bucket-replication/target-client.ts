@@ -1,5 +1,6 @@
 /** The S3 client for one bucket of a replication target, with the reads that only replication needs. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { HttpResponse } from '../../common/ports/http-client.ts';
@@ -27,6 +28,7 @@ interface ListingPosition {
 
 /** The longest range that `getRange` can read. The HTTP client must buffer responses of this size. */
 export const MAX_RANGE_BYTES = 4 * 2 ** 20;
+const LOOKUP_PAGE_SIZE = 10;
 const IDLE_TIMEOUT_MS = 20_000;
 /** A target may assemble a large object before it responds. */
 const WRITE_IDLE_TIMEOUT_MS = 90_000;
@@ -84,6 +86,29 @@ export class TargetClient extends S3Client {
     return (await this.send('HEAD', { path: key }).catch(ignoreStatus(404, 400)))?.headers ?? null;
   }
 
+  /** Whether the key has an object or a delete marker. A key that the target rejects or forbids has neither. */
+  async hasVersions(key: string): Promise<boolean> {
+    try {
+      await this.send('HEAD', { path: key });
+      return true;
+    } catch (error) {
+      if (isResponse(error, 400, 403, 404, 405)) return error.isDeleteMarker;
+      throw error;
+    }
+  }
+
+  /** Whether a listing of the whole bucket shows the key. A prefix could reveal a key that such a listing omits. */
+  async isListed(key: string): Promise<boolean> {
+    const filter = { 'start-after': getPrecedingKey(key) };
+    let cursor: string | null = null;
+    do {
+      const { objects, next } = await this.listObjects(cursor, LOOKUP_PAGE_SIZE, filter);
+      if (objects.some((object) => object.key === key)) return true;
+      cursor = compareNames(objects.at(-1)?.key ?? '', key) < 0 ? next : null;
+    } while (cursor !== null);
+    return false;
+  }
+
   /** Reads a nonempty range. Fails with status 412 if the object no longer has this ETag. */
   async getRange(key: string, etag: string, { offset, length }: ByteRange): Promise<Buffer> {
     const headers = { range: `bytes=${offset}-${offset + length - 1}`, 'if-match': etag };
@@ -131,6 +156,16 @@ export class TargetClient extends S3Client {
 
 export function isThrottling(error: unknown): boolean {
   return isResponse(error, 429, 503);
+}
+
+/** Returns a valid key that sorts shortly before this one, or "". */
+function getPrecedingKey(key: string): string {
+  const characters = Array.from(key);
+  const last = characters.pop()?.codePointAt(0) ?? 0;
+  // These have no predecessor that XML can carry.
+  if (last <= 0x20 || last === 0xe000 || last === 0x10000) return characters.join('');
+  const previous = characters.join('') + String.fromCodePoint(last - 1);
+  return Buffer.byteLength(previous) + 4 > MAX_OBJECT_KEY_BYTES ? previous : `${previous}\u{10fffd}`;
 }
 
 /** Returns `EMPTY_PAGES:KEY_LENGTH:KEYTOKEN`. @throws S3Error if the listing could go on forever. */

@@ -13,7 +13,7 @@ const BUCKETS = {
   whole: ['a/b', 'c'],
   'parent-first': ['a', 'a/b'],
   'child-first': ['a/b', 'a'],
-  rejected: ['c', 'a//b'],
+  'folder-marker': ['a/', 'a', 'a/b'],
 };
 
 test('a bucket is replicated to MinIO over TLS, and restored into a new cluster', async () => {
@@ -37,11 +37,8 @@ test('a restore from MinIO is complete, or says that it may not be', async () =>
   };
   const exists = (Bucket: string, Key: string): Promise<boolean> =>
     theirs.send(new s3.HeadObjectCommand({ Bucket, Key })).then(Boolean, () => false);
-  const isReported = async (): Promise<boolean> => {
-    const [node] = source.cluster.nodes;
-    if (!JSON.stringify(await node?.ring()).includes('3 buckets is incomplete')) return false;
-    return (await node?.readMetric('dht_jobs_backlog_items', '{kind="outbox"}')) === 0;
-  };
+  const isVerified = async (Bucket: string): Promise<boolean> =>
+    (await theirs.send(new s3.ListObjectsV2Command({ Bucket, Prefix: '.dht-gaps-' }))).KeyCount === 1;
   try {
     await Promise.all([source.start(), fresh.start(), minio.start()]);
     const keyFile = path.join(directory, 'offsite.key');
@@ -52,13 +49,13 @@ test('a restore from MinIO is complete, or says that it may not be', async () =>
       for (const client of [ours, theirs]) await client.send(new s3.CreateBucketCommand({ Bucket }));
       const Rules = [{ Status: 'Enabled', Destination: { Bucket: `arn:aws:s3:::offsite/${Bucket}` } } as const];
       await ours.send(new s3.PutBucketReplicationCommand({ Bucket, ReplicationConfiguration: { Role: '', Rules } }));
+      await waitUntil(() => isVerified(Bucket), 60_000, `${Bucket} is verified`);
       for (const Key of keys) {
         await ours.send(new s3.PutObjectCommand({ Bucket, Key, Body: Key }));
-        if (!Key.includes('//')) await waitUntil(() => exists(Bucket, Key), 60_000, `${Key} is replicated`);
+        await waitUntil(() => exists(Bucket, Key), 60_000, `${Key} is replicated`);
       }
     };
     await Promise.all(Object.entries(BUCKETS).map(replicate));
-    await waitUntil(isReported, 120_000, 'the status reports the gaps');
     await source.crash();
 
     expect(JSON.parse(await restore('whole'))).toEqual({
@@ -68,14 +65,14 @@ test('a restore from MinIO is complete, or says that it may not be', async () =>
       bytes: 4,
       kept: 0,
     });
-    for (const Bucket of ['parent-first', 'child-first']) {
-      await expect(restore(Bucket)).rejects.toThrow(/may be incomplete/);
-      expect(await restored.send(new s3.ListObjectsV2Command({ Bucket }))).toMatchObject({ KeyCount: 2 });
+    for (const Bucket of ['parent-first', 'child-first', 'folder-marker'] as const) {
+      await expect(restore(Bucket)).rejects.toThrow(/unlisted {2}a\/b.*may be incomplete/s);
+      const { KeyCount } = await restored.send(new s3.ListObjectsV2Command({ Bucket }));
+      expect(KeyCount).toBe(BUCKETS[Bucket].length);
     }
-    await expect(restore('rejected')).rejects.toThrow(/missing {2}a\/\/b/);
     await theirs.send(new s3.CreateBucketCommand({ Bucket: 'foreign' }));
     for (const Key of ['a', 'a/b']) await theirs.send(new s3.PutObjectCommand({ Bucket: 'foreign', Key, Body: Key }));
-    expect(JSON.parse(await restore('foreign'))).toMatchObject({ isUnverified: true });
+    await expect(restore('foreign')).rejects.toThrow(/may be incomplete.*never verified/);
   } finally {
     for (const client of [ours, theirs, restored]) client.destroy();
     await Promise.all([source.crash(), fresh.crash(), minio.crash()]);

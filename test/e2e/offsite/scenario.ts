@@ -8,6 +8,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as s3 from '@aws-sdk/client-s3';
+import { waitUntil } from '../../support/real-cluster.ts';
 import { ClusterSite, createClient, MinioSite, type Site } from './sites.ts';
 import { BUCKET, KMS_KEY, Workload } from './workload.ts';
 
@@ -71,6 +72,9 @@ export class OffsiteScenario {
     await waitUntilVerified(source);
     await workload.check(this.#connect(target.urls[0], target.rootKey), COPY, 'copy');
 
+    const hasNoGaps = async (): Promise<boolean> =>
+      /"verifiedAt":"[^}]*"gaps":0/.test(JSON.stringify(await source.cluster.nodes[0]?.ring()));
+    await waitUntil(hasNoGaps, CONVERGENCE_TIMEOUT_MS, 'the status shows a complete copy');
     await source.runCli('config', 'export', this.#toPath('config.json'));
     assert.equal((await stat(this.#toPath('config.json'))).mode & 0o777, 0o600);
     await source.crash();

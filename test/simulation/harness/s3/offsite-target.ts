@@ -35,6 +35,7 @@ export class OffsiteTarget {
   }
 
   #list(query: URLSearchParams): HttpResponse {
+    if (query.get('prefix')?.includes('//') === true) return respond(400);
     const after = query.get('continuation-token') ?? query.get('start-after') ?? '';
     const all = [...this.copies.keys()].sort();
     const keys = all
