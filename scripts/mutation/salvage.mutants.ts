@@ -41,7 +41,7 @@ export const MUTANTS: readonly Mutant[] = [
       'if (store?.isLossy === false) stores.push',
     ],
   ]),
-  ...createMutants('src/kv/offline/salvage.ts', SIMULATION, [
+  ...createMutants('src/kv/offline/salvage.ts', TESTS, [
     ['a salvaged node votes', "rolledBackAfter: store.identity.rolledBackAfter ?? '', ", ''],
   ]),
   ...createMutants('src/storage/read-only-store.ts', SIMULATION, [

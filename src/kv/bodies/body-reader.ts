@@ -72,6 +72,8 @@ export interface RemoteBodyReaderTask {
   readonly readLocal?: (offset: number, length: number) => Promise<Buffer | null>;
   /** Tried when no replica has supplied the bytes. The caller must verify the whole body. */
   readonly readUnverified?: (offset: number, length: number, isMissingEverywhere: boolean) => Promise<Buffer | null>;
+  /** Whether to wait for a replica that has not replied. The default is to wait for all of them. */
+  readonly shouldWaitFor?: (replica: PeerTarget) => boolean;
   /** Called if every replica lacks the body, to tell data loss from an overwrite. Never rejects. */
   readonly isLost?: () => Promise<boolean>;
 }
@@ -194,6 +196,7 @@ export class RemoteBodyReader implements BodyReader {
       if (local?.length === length) return local;
       let isMissingEverywhere = local !== undefined;
       let isMissingSomewhere = false;
+      let shouldWait = local === undefined;
       for (const target of this.#rankReplicas()) {
         const outcome = await caller.call<'body-fetch'>(
           target,
@@ -207,7 +210,10 @@ export class RemoteBodyReader implements BodyReader {
           return reply.body;
         }
         if (reply?.hasBody === false) isMissingSomewhere = true;
-        else isMissingEverywhere = false;
+        else {
+          isMissingEverywhere = false;
+          shouldWait ||= this.#task.shouldWaitFor?.(target) ?? true;
+        }
         this.#failedReplicas.add(target.nodeId);
       }
       if (isMissingSomewhere && (offset % chunkBytes) + length > chunkBytes) return this.#fetchChunks(offset, length);
@@ -216,12 +222,13 @@ export class RemoteBodyReader implements BodyReader {
           ? null
           : await readUnverified(offset, length, isMissingEverywhere).catch(() => undefined);
       if (unverified?.length === length) return unverified;
+      shouldWait ||= unverified === undefined;
       if (isMissingEverywhere && unverified !== undefined)
         this.#failure = new DhtError(
           'DHT_ERR_BODY_GONE',
           'no replica has the object data any longer; it was probably replaced or deleted during the read',
         );
-      else if (elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= progressTimeoutMs)
+      else if (!shouldWait || elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= progressTimeoutMs)
         this.#failure = new DhtError('DHT_ERR_NO_QUORUM', 'no replica that holds the object data responded');
       else if (sleeper.isStopped) this.#failure = new DhtError('DHT_ERR_NO_QUORUM', 'the node is shutting down');
       if (this.#failure !== null) return null;

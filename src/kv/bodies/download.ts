@@ -196,7 +196,7 @@ export class BodyDownloads {
   }
 
   #openStream({ key, name, body }: BodyDownloadTask, download: Download, range: ByteRange): RemoteBodyReader {
-    const { store, caller, sleeper } = this.#deps;
+    const { store, caller, sleeper, views } = this.#deps;
     const { bodyId, size } = body;
     return new RemoteBodyReader({ caller, sleeper, readAheadBudget: this.#readAheadBudget }, this.#options, {
       name,
@@ -205,6 +205,9 @@ export class BodyDownloads {
       range,
       isInFile: true,
       getReplicas: () => this.#addOtherMembers(this.#resolveTargets(key, download.holders)),
+      // Repair retries later. Waiting would hold up the intact bodies behind this one.
+      shouldWaitFor: ({ nodeId }) =>
+        !download.isBackground || nodeId === null || views.current()?.unreachable.has(nodeId) !== true,
       readLocal: async (offset, length) => {
         const read = (): ReturnType<RegisterStore['readBody']> => store.readBody(key, bodyId, offset, length, size);
         return (await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS)))?.bytes ?? null;

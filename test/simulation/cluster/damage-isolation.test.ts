@@ -3,9 +3,11 @@ import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
+import { PARTITION_KEY_END, ROW_PREFIX } from '../../../src/common/domain/partition.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { salvageNode } from '../../../src/kv/offline/salvage.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import { CEILING_LEAD_MS } from '../../../src/storage/promise-ceiling.ts';
 import { decidePut } from '../../support/conditional-writes.ts';
 import { KEY_BITS, Scenario } from '../../support/scenario.ts';
 import { silentLog } from '../../support/silent-log.ts';
@@ -30,10 +32,10 @@ function createScenario(): Scenario {
   });
 }
 
-async function writeObjects(scenario: Scenario, node: SimNode): Promise<void> {
+async function writeObjects(scenario: Scenario, node: SimNode, names = NAMES): Promise<void> {
   const { objects } = scenario.getInstance(node).service;
   const change = () => decidePut({ condition: { kind: 'none' }, contentType: '', meta: [] }, null);
-  for (const name of NAMES) {
+  for (const name of names) {
     const staged = await objects.stage(name, getBody(name));
     if (staged.kind !== 'staged') throw new Error(staged.detail);
     expect((await objects.update({ name, opId: null, body: staged.body, change })).kind).toBe('written');
@@ -88,12 +90,16 @@ test('a body file whose record is destroyed survives a salvage and garbage colle
 test('a stale replica repairs the intact objects while other bodies are unavailable', async () => {
   await runOnThreeNodes(async (scenario, [source, down, stale]) => {
     stale.crash();
-    await writeObjects(scenario, source);
-    // Repair proceeds in key order, and an unavailable body in every other key puts one early in each token range.
-    const sorted = NAMES.toSorted((a, b) => (objectKey(a, KEY_BITS) < objectKey(b, KEY_BITS) ? -1 : 1));
-    const intact = sorted.filter((_, i) => i % 2 === 1);
+    // Below the promise ceiling of the crashed node, repair would need a write-back.
+    await scenario.sleep(2 * CEILING_LEAD_MS);
+    // The rows of a partition are in one token range, which repair copies in key order.
+    const sorted = NAMES.map((name) => `${ROW_PREFIX}vkey${PARTITION_KEY_END}${name}`).sort((a, b) =>
+      objectKey(a, KEY_BITS) < objectKey(b, KEY_BITS) ? -1 : 1,
+    );
+    await writeObjects(scenario, source, sorted);
+    const intact = sorted.slice(4);
     for (const node of [source, stale]) node.expectLostBodies();
-    for (const name of sorted.filter((candidate) => !intact.includes(candidate)))
+    for (const name of sorted.slice(0, 4))
       for (const path of findBodyFiles(source, getBodyId(source, name))) source.disk.flipBit(path, 0, 0);
     // The crash discards the hints.
     for (const node of [source, down]) node.crash();
