@@ -248,9 +248,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         syncUnlinks: () => this.#bodies.syncUnlinks(),
         waitUnlessStalled: (work) => space.waitUnlessStalled(work),
         space,
-        onCorruption: (detail, key) => {
-          this.#reportCorruption(detail, key);
-        },
+        onCorruption: deps.onCorruption,
       },
       { ...options.maintenance, directory: logDirectory, nodeId: identity.nodeId, keyBits: identity.keyBits, salt },
       recovered,
@@ -265,9 +263,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         onOutOfSpace: (detail) => {
           space.recordRejection(detail);
         },
-        onCorruption: (detail, key) => {
-          this.#reportCorruption(detail, key);
-        },
+        onCorruption: deps.onCorruption,
         readLog: (position, length) => this.#log.read(position, length),
         logBodyFile: (key, bodyId, size, sha256) =>
           this.#commitChange({ kind: 'body-file', key, bodyId, size, sha256 }, null, key),
@@ -277,7 +273,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#bodies.reconcile(inventory, recovered.corruptBodies);
     space.setReclaimer(this.#maintenance);
     const { lostBodies } = recovered;
-    if (lostBodies > 0) this.#reportCorruption(`missing bodies in the log: ${lostBodies}`, null);
+    if (lostBodies > 0) this.#deps.onCorruption(`missing bodies in the log: ${lostBodies}`, null);
     // The newest checkpoint is corrupt, so write another to restore a fallback for recovery.
     if (recovered.isNewestCheckpointCorrupt) this.#maintenance.requestCheckpoint();
   }
@@ -381,7 +377,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     const stored = await this.#log.read(position, bytes).catch(throwReadError);
     const loaded = parseAcceptedRecord(stored, bytes);
     if (loaded === null) {
-      this.#reportCorruption(`checksum mismatch in the record at log position ${position}`, key);
+      this.#deps.onCorruption(`checksum mismatch in the record at log position ${position}`, key);
       throw new DhtError('DHT_ERR_DATA_DAMAGED', `checksum mismatch in the record at log position ${position}`);
     }
     this.#recordCache.put(position, stored);
@@ -414,7 +410,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (loaded === null) {
       if (!isUnchanged()) return { bytes: recordBytes, isIntact: true };
       this.#recordCache.delete(recordAt);
-      this.#reportCorruption(`checksum mismatch in the record at log position ${recordAt}`, null);
+      this.#deps.onCorruption(`checksum mismatch in the record at log position ${recordAt}`, null);
       return { bytes: recordBytes, isIntact: false };
     }
     if (isLostRecord(loaded.record)) return { bytes: recordBytes, isIntact: !isUnchanged() };
@@ -866,11 +862,6 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   #appendPromiseCeiling(ballot: Ballot | null): void {
     if (ballot !== null) this.#apply({ kind: 'ceiling', ballot }, null, 'none');
-  }
-
-  #reportCorruption(detail: string, key: ObjectKey | null): void {
-    this.#deps.log.error('Data corruption detected', { detail });
-    this.#deps.onCorruption(detail, key);
   }
 }
 

@@ -157,7 +157,7 @@ export const ERRORS = {
   DHT_ERR_DATA_LOST: {
     status: 500,
     retryable: false,
-    title: 'The data is missing or corrupt on too many replicas',
+    title: 'The data is lost',
     remedy:
       'Run "dht lost" to list the lost items. Restore each from a copy with "dht lost adopt", or remove it with ' +
       '"dht lost discard". See docs/operations/lost-data.md.',
@@ -272,9 +272,8 @@ export const ERRORS = {
     retryable: false,
     title: 'Stored data is corrupt',
     remedy:
-      'Start the other members, then restart this node. The node rejoins automatically once the cluster no ' +
-      'longer needs its data. If there are no other members, or they are lost or damaged too, keep the data ' +
-      'directory and run "dht salvage".',
+      'If the node does not start, keep its data directory and see docs/operations/salvage.md. ' +
+      'Otherwise run "dht fsck".',
   },
   DHT_ERR_DISK_FAILED: {
     status: 500,

@@ -45,9 +45,10 @@ export interface CorruptNode {
 export type CorruptLogDecision =
   /**
    * `replace-identity`: join under a new ID through `rejoinSeeds`. `blocked`: the cluster may depend on this node's
-   * data.
+   * data. `alone`: the node knows no other member to ask.
    */
   | { readonly kind: 'replace-identity'; readonly rejoinSeeds: readonly string[] }
+  | { readonly kind: 'alone' }
   | { readonly kind: 'blocked'; readonly detail: string };
 
 const NO_MEMBER_REACHABLE = 'no cluster member is reachable';
@@ -60,6 +61,7 @@ export async function decideCorruptLogStartup(
   options: CorruptLogStartupOptions,
   node: CorruptNode,
 ): Promise<CorruptLogDecision> {
+  if (node.addresses.length === 0) return { kind: 'alone' };
   const { clock } = deps;
   const startedAt = clock.monotonicNow();
   const addresses = new Set(node.addresses);

@@ -75,13 +75,14 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
     detail: corruption,
   });
   const decision = await queryCluster(context, outcome);
-  if (decision.kind === 'blocked') {
-    throw new DhtError(
-      'DHT_ERR_DATA_DAMAGED',
-      `${corruption}. The data directory was left unchanged because the cluster may still need it: ` +
-        `${decision.detail}. Start the other members, then restart this node. If there are none, or they are ` +
-        `damaged too, run "dht salvage --data-dir ${directory} --dry-run"; see docs/operations/salvage.md`,
-    );
+  if (decision.kind !== 'replace-identity') {
+    const salvage = `"dht salvage --data-dir ${directory} --dry-run"`;
+    const advice =
+      decision.kind === 'alone'
+        ? `. To see what can be repaired, run ${salvage}. If this is not a single node, restart it with --join instead`
+        : ` because the cluster may still need it: ${decision.detail}. Start the other members, then restart this ` +
+          `node. If there are none, or they are damaged too, run ${salvage}`;
+    throw new DhtError('DHT_ERR_DATA_DAMAGED', `${corruption}. The data directory was left unchanged${advice}`);
   }
   log.error('Other replicas hold all acknowledged data; rejoining as a new member and keeping the old log', {
     directory,
@@ -96,12 +97,12 @@ async function replaceRolledBackStore(context: OpenStoreContext, store: LocalSto
   const addresses = store.memberAddresses;
   await store.close();
   const decision = await queryCluster(context, { nodeId: store.nodeId, addresses });
-  if (decision.kind === 'blocked')
+  if (decision.kind !== 'replace-identity')
     throw new DhtError(
       'DHT_ERR_ROLLED_BACK',
       `${directory} was rolled back, and was left unchanged because the cluster may still need it: ` +
-        `${decision.detail}. To restore snapshots of all nodes, or after "dht salvage", start every node with ` +
-        '--restore and a new ID',
+        `${decision.kind === 'alone' ? 'no other member is known' : decision.detail}. To restore snapshots of all ` +
+        'nodes, or after "dht salvage", start every node with --restore and a new ID',
     );
   deps.log.warn('The log was rolled back; rejoining as a new member and keeping the old log', { directory });
   await renewIdentity({ disk, random: deps.random.fork('renewal') }, directory, decision.rejoinSeeds);
@@ -162,7 +163,7 @@ function open({
       onCorruption: (detail, key) => {
         if (key !== null) onCorrupt(key);
         counters.corruptions.add(1, { stage: 'read' });
-        log.error('Stored data is corrupt', { directory, detail });
+        log.error('Stored data is corrupt', { directory, detail, ...(key !== null && { key }) });
       },
     },
     {

@@ -13,7 +13,10 @@ const MEMBERS = ['a', 'b', 'c', 'd'].map((label, i) => buildMember(label, [i * 5
 const LAYOUT = buildStableLayout(MEMBERS, { epoch: 9 });
 
 /** Runs the startup decision on node `a`. The listed peers reply with their layouts; the rest are unreachable. */
-async function decideStartup(layoutsByPeer: Readonly<Record<string, Layout | null>>): Promise<CorruptLogDecision> {
+async function decideStartup(
+  layoutsByPeer: Readonly<Record<string, Layout | null>>,
+  peers = MEMBERS.slice(1),
+): Promise<CorruptLogDecision> {
   const clock = createTestClock();
   const caller = {
     call: ({ advertise }: { readonly advertise: string }) => {
@@ -24,7 +27,7 @@ async function decideStartup(layoutsByPeer: Readonly<Record<string, Layout | nul
     },
   } as unknown as PeerCaller;
   const options = { waitMs: 1_000, retryMs: 100, callTimeoutMs: 100 };
-  const addresses = MEMBERS.slice(1).map(({ advertise }) => advertise);
+  const addresses = peers.map(({ advertise }) => advertise);
   const decision = decideCorruptLogStartup({ caller, clock }, options, {
     nodeId: toSortableNodeId('a'),
     advertise: MEMBERS[0]?.advertise ?? '',
@@ -52,6 +55,10 @@ test('keeps its identity while the cluster may need its data', async () => {
     detail: expect.stringContaining('down: ') as unknown,
   });
   expect(await decideStartup({})).toEqual({ kind: 'blocked', detail: 'no cluster member is reachable' });
+});
+
+test('does not wait for other members if it knows none', async () => {
+  expect(await decideStartup({}, [])).toEqual({ kind: 'alone' });
 });
 
 test('keeps its identity if forced recoveries split the peers into separate clusters, at any epoch', async () => {
