@@ -109,6 +109,12 @@ export class CorruptionRepair {
     if (this.pendingCount === 0) onAllIntact();
   }
 
+  #reportRepair(key: ObjectKey): true {
+    this.#deps.log.info('Repaired corrupt object', { key });
+    this.#deps.onRepaired();
+    return true;
+  }
+
   #clearLoss(key: ObjectKey): void {
     this.#lost.delete(key);
     this.#deps.lostItems.clear(key, 'record');
@@ -116,9 +122,10 @@ export class CorruptionRepair {
 
   /** Resolves to true if no further attempt is needed. Never rejects: the store reports fatal errors itself. */
   async #attempt(key: ObjectKey): Promise<boolean> {
-    const { findName, isIntact, isRecordLost, lostItems, writeBack, log, onRepaired } = this.#deps;
+    const { findName, isIntact, isRecordLost, lostItems, writeBack, log } = this.#deps;
     try {
-      if (await isIntact(key)) return true;
+      // The read that found the damage has often repaired it already. A lost record is replaced rather than repaired.
+      if (await isIntact(key)) return this.#lost.has(key) || this.#reportRepair(key);
       const name = lostItems.get(key)?.name ?? (await findName(key));
       if (name === null || this.#isStopped) return true;
       const isLost = await isRecordLost(name);
@@ -130,9 +137,7 @@ export class CorruptionRepair {
       // The write-back has restored the record. A lost body leaves the queue, which it would otherwise fill.
       if ((await writeBack(name)) && lostItems.get(key)?.part === 'body') return true;
       if (this.#isStopped || !(await isIntact(key))) return false;
-      log.info('Repaired corrupt object', { key });
-      onRepaired();
-      return true;
+      return this.#reportRepair(key);
     } catch (error) {
       if (error instanceof DhtError) return false;
       log.warn('Failed to read corrupt object', { key, error: String(error) });

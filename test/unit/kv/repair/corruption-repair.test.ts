@@ -6,9 +6,10 @@ import { CorruptionRepair } from '../../../../src/kv/repair/corruption-repair.ts
 import { getNextRetryDelayMs } from '../../../../src/kv/repair/retry-delay.ts';
 import { flushMicrotasks, ManualClock } from '../../../support/replica-cluster.ts';
 
-test('forgets an unrepairable object soon after it is deleted', async () => {
+/** Queues a key that no write-back repairs, but that becomes intact at the given time. Runs until it is dequeued. */
+async function runUntilIntact(intactAtMs: number): Promise<{ endMs: number; repairs: number }> {
   const clock = new ManualClock();
-  const deletedAtMs = 520_000;
+  let repairs = 0;
   const ignore = (): void => undefined;
   const log: Log = { debug: ignore, info: ignore, warn: ignore, error: ignore, child: () => log };
   const repair = new CorruptionRepair(
@@ -16,11 +17,11 @@ test('forgets an unrepairable object soon after it is deleted', async () => {
       clock,
       log,
       findName: () => Promise.resolve('n'),
-      isIntact: () => Promise.resolve(clock.nowMs >= deletedAtMs),
+      isIntact: () => Promise.resolve(clock.nowMs >= intactAtMs),
       isRecordLost: () => Promise.resolve(false),
       lostItems: new LostItems(),
       writeBack: () => Promise.resolve(false),
-      onRepaired: ignore,
+      onRepaired: () => repairs++,
       onAllIntact: ignore,
     },
     { pendingMax: 10, delayMinMs: 1_000, delayMaxMs: 600_000 },
@@ -30,7 +31,16 @@ test('forgets an unrepairable object soon after it is deleted', async () => {
     clock.step();
     await flushMicrotasks();
   }
-  expect(clock.nowMs - deletedAtMs).toBeLessThanOrEqual(32_000);
+  return { endMs: clock.nowMs, repairs };
+}
+
+test('forgets an unrepairable object soon after it is deleted', async () => {
+  const deletedAtMs = 520_000;
+  expect((await runUntilIntact(deletedAtMs)).endMs - deletedAtMs).toBeLessThanOrEqual(32_000);
+});
+
+test('counts an object that a read has already repaired', async () => {
+  expect((await runUntilIntact(0)).repairs).toBe(1);
 });
 
 test('a long queue of failing repairs backs off further', () => {
