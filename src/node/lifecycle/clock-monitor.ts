@@ -10,11 +10,14 @@ import type { ConfirmedMs, WallMs } from '../../common/domain/instant.ts';
 import type { LayoutMember } from '../../common/domain/layout.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
+import type { Log } from '../../common/ports/log.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { TimeReply } from '../../rpc/protocol/message.ts';
+import { MIN_WARNING_SKEW_MS } from '../status/clock-report.ts';
 
 export interface ClockMonitorDeps {
   readonly clock: Clock;
+  readonly log: Log;
   readonly caller: PeerCaller;
   readonly views: Pick<ViewSource, 'current'>;
 }
@@ -52,6 +55,7 @@ export class ClockMonitor implements ClusterTime {
   readonly #deps: ClockMonitorDeps;
   #timer: Timer | null = null;
   #isSampling = false;
+  #isSkewed = false;
   /** Resolves when the current round finds an agreement, has heard the reachable peers, or takes too long. */
   #firstResult: Promise<void> | null = null;
   #roundCount = 0;
@@ -73,6 +77,7 @@ export class ClockMonitor implements ClusterTime {
   }
 
   start(): void {
+    this.#logNewSkew();
     this.#sampleIfDue(this.#isAgreed ? ROUND_INTERVAL_MS : RETRY_INTERVAL_MS);
     this.#timer = this.#deps.clock.after(TICK_MS, () => this.start());
   }
@@ -138,6 +143,14 @@ export class ClockMonitor implements ClusterTime {
       return Math.round(this.#heldJump.offset - this.#trustedOffset);
     const skews = (this.#agreed === null ? this.#peers : [this.#agreed]).map((offset) => getSkewMs(local, offset));
     return Math.round(skews.reduce((a, b) => (Math.abs(b) > Math.abs(a) ? b : a), 0));
+  }
+
+  /** The status warning disappears once the clock is corrected or trusted, so only the log keeps a trace of it. */
+  #logNewSkew(): void {
+    const { skewMs } = this;
+    const isSkewed = Math.abs(skewMs) >= MIN_WARNING_SKEW_MS;
+    if (isSkewed && !this.#isSkewed) this.#deps.log.warn('Clock skew detected; check time synchronization', { skewMs });
+    this.#isSkewed = isSkewed;
   }
 
   #correct(reference: ClockOffset): WallMs {

@@ -77,7 +77,7 @@ export function buildCore(
   const member = new RingMember(deps, options, names);
   const lostItems = new LostItems();
   const sharedDeps = { clock, meter, rules, caller, store, views: member.driver, lostItems };
-  const clockMonitor = new ClockMonitor(sharedDeps);
+  const clockMonitor = new ClockMonitor({ ...sharedDeps, log });
   const ballotClock = replaceWallTime(clock, () => clockMonitor.getEstimate());
   const transfers = new Transfers(sharedDeps, tuning);
   const replication = new Replication(

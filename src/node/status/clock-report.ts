@@ -5,7 +5,7 @@ import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-
 import type { Meter } from '../../common/ports/meter.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 
-const MIN_WARNING_SKEW_MS = 5_000;
+export const MIN_WARNING_SKEW_MS = 5_000;
 const UNITS = [
   ['days', 86_400_000],
   ['hours', 3_600_000],

@@ -8,6 +8,7 @@ import { ClockMonitor, JUMP_HOLD_MS } from '../../../../src/node/lifecycle/clock
 import type { PeerCaller, PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
 import { EventQueue } from '../../../simulation/harness/event-queue.ts';
 import { SimClock } from '../../../simulation/harness/sim-clock.ts';
+import { RecordingLog } from '../../../support/recording-log.ts';
 
 const HOUR_MS = 3_600_000;
 
@@ -29,7 +30,8 @@ function startMonitor(skews: (number | null)[], hanging: readonly string[] = [])
     const reply = { kind: 'time-reply', wallMs: read(Number(nodeId)), agreedMs: 0 };
     return Promise.resolve(skews[Number(nodeId)] === null ? { kind: 'no-reply' } : { kind: 'reply', reply });
   };
-  const deps = { caller: { call } as PeerCaller, views: { current: () => view } };
+  const log = new RecordingLog();
+  const deps = { log, caller: { call } as PeerCaller, views: { current: () => view } };
   const monitor = new ClockMonitor({ ...deps, clock: replaceWallTime(clock, () => read(0)) });
   monitor.start();
   const toHours = (ms: number): number => Math.round((ms - clock.wallNow()) / HOUR_MS) + 0;
@@ -45,7 +47,7 @@ function startMonitor(skews: (number | null)[], hanging: readonly string[] = [])
     return { confirmed, timestamp, ballot: toHours(monitor.getEstimate()), skew: monitor.skewMs / HOUR_MS };
   };
   const listSigningTimes = (): number[] => listPlausibleTimes(monitor, { wallNow: () => read(0) }).map(toHours);
-  return { advance, calls, monitor, listSigningTimes };
+  return { advance, calls, log, monitor, listSigningTimes };
 }
 
 test.each([
@@ -65,6 +67,15 @@ test.each([5, -5])('clients may sign by either of two clocks that differ by %i h
   const { advance, listSigningTimes } = startMonitor([skew, 0]);
   await advance(3_000);
   expect(new Set(listSigningTimes())).toEqual(new Set([skew, 0]));
+});
+
+test.each([[[0]], [[0, 0, 0]]])('a jump of the first of the clocks %j is logged once', async (skews) => {
+  const { advance, log } = startMonitor(skews);
+  await advance(2_000);
+  expect(log.lines).toEqual([]);
+  skews[0] = 5;
+  await advance(30_000);
+  expect(log.lines).toHaveLength(1);
 });
 
 test('an agreement outlasts the jump of one of two clocks', async () => {
