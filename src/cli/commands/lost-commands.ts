@@ -102,14 +102,14 @@ async function listItems(context: CommandContext): Promise<void> {
   const client = new NodeClient(context);
   const results = new ResultWriter(terminal, context.flags.json, true);
   const missingNodes = new Set<string>();
-  let count = 0;
+  let hasObjects = false;
   let hasSystemRecords = false;
   try {
     for (let cursor: string | null = ''; cursor !== null;) {
       const page: Output<typeof ListLostItems> = await client.call(ListLostItems, { cursor: cursor || undefined });
       for (const item of page.items) results.write(item, `${item.since}  ${formatLostItem(item)}`);
       for (const name of page.missingNodes) missingNodes.add(name);
-      count += page.items.length;
+      hasObjects ||= page.items.some(({ kind }) => kind !== 'system');
       hasSystemRecords ||= page.items.some(({ kind }) => kind === 'system');
       ({ cursor } = page);
     }
@@ -118,6 +118,9 @@ async function listItems(context: CommandContext): Promise<void> {
   }
   if (missingNodes.size > 0)
     printNotice(terminal, `the list may be incomplete: no report from ${[...missingNodes].join(', ')}`);
+  if (hasObjects)
+    printNotice(terminal, 'restore an object with "dht lost adopt", or delete it with "dht lost discard"');
   if (hasSystemRecords) printNotice(terminal, 'resolve a system record with "dht lost discard-record NAME"');
-  if (count === 0) printNotice(terminal, 'no item is known to be lost; "dht fsck --deep" checks every byte');
+  if (!hasObjects && !hasSystemRecords)
+    printNotice(terminal, 'no item is known to be lost; "dht fsck --deep" checks every byte');
 }

@@ -21,6 +21,7 @@ const EXPLANATIONS = {
   'may-be-outdated': 'may have lost its latest change',
   restored: 'restored from the copy of the system records',
 } as const;
+const LOSS_STATUSES: ReadonlySet<SalvageFinding['status']> = new Set(['skipped', 'lost', 'body-lost']);
 
 export function registerSalvageCommand(program: Command, context: CommandContext): void {
   program
@@ -40,13 +41,30 @@ export function describeSkippedRange({ file, position, bytes, isGap }: SkippedRa
 async function runSalvage(context: CommandContext, { dataDir, dryRun: isDryRun = false }: SalvageFlags): Promise<void> {
   const { salvage } = await context.deps.loadOfflineExport();
   let counts: Counts = {};
+  // After a gap, almost every key may be outdated. The certain losses come last, where they do not scroll away.
+  const losses: SalvageFinding[] = [];
+  // The many rows of one key have the same description.
+  const printedRows = new Set<string>();
+  const print = (finding: SalvageFinding): void => {
+    const line = describeFinding(finding);
+    if (!context.flags.json && printedRows.has(line)) return;
+    if ('name' in finding && findPartitionKey(finding.name) !== null) printedRows.add(line);
+    printResult(context, finding, [line]);
+  };
   const onFinding = (finding: SalvageFinding): void => {
     counts[finding.status] = (counts[finding.status] ?? 0) + 1;
-    printResult(context, finding, [describeFinding(finding)]);
+    if (LOSS_STATUSES.has(finding.status)) losses.push(finding);
+    else print(finding);
   };
-  for await (const result of salvage(dataDir, { isDryRun, onFinding })) {
-    printResult(context, { summary: { ...result, isDryRun, counts } }, describeResult(result, counts, isDryRun));
-    counts = {};
+  try {
+    for await (const result of salvage(dataDir, { isDryRun, onFinding })) {
+      losses.splice(0).forEach(print);
+      printResult(context, { summary: { ...result, isDryRun, counts } }, describeResult(result, counts, isDryRun));
+      counts = {};
+      printedRows.clear();
+    }
+  } finally {
+    losses.forEach(print);
   }
 }
 
@@ -76,9 +94,15 @@ function describeResult(result: SalvageResult, counts: Counts, isDryRun: boolean
     ? 'If the other nodes have a quorum, the node is rebuilt from them when it starts. Otherwise start every node ' +
       'with --restore and a new ID.'
     : 'Start the node, and run "dht fsck".';
-  if (isDryRun) return [`${directory}: would be repaired ${loss}. Nothing was changed.`];
+  if (isDryRun)
+    return [`${directory}: would be repaired ${loss}. Nothing was changed.`, 'To repair it, omit --dry-run.'];
   const kept = reportFile === null ? '' : ` The damaged files were kept. Report: ${reportFile}`;
-  return [`${directory}: repaired ${loss}.${kept}`, next];
+  return [
+    `${directory}: repaired ${loss}.${kept}`,
+    ...(counts['set-aside'] === undefined ? [] : [`Files that may hold missing objects: ${directory}/salvaged/files`]),
+    next,
+    ...(outcome === 'corrected' ? [] : ['To find and restore what was lost, see docs/operations/salvage.md.']),
+  ];
 }
 
 export function throwConflictIfRunning(error: unknown): never {

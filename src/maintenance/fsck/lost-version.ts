@@ -90,7 +90,11 @@ export async function findSeq(key: KeyRegisters, head: Head, bucket: Bucket, ver
   if (current === null || !isInBucket(head, bucket.id)) throw createNotFoundError();
   if (current.id === (versionId ?? NULL_VERSION_ID)) return current.seq;
   // Otherwise a repeated request would apply to the next version.
-  if (versionId === null) throw new DhtError('DHT_ERR_REQUEST_INVALID', 'The key is versioned. Specify a version ID.');
+  if (versionId === null)
+    throw new DhtError(
+      'DHT_ERR_REQUEST_INVALID',
+      'The key is versioned. Specify a version ID (--version-id) from "dht lost".',
+    );
   const alias = head.hasAliases && versionId !== NULL_VERSION_ID ? await key.readAlias(versionId) : null;
   const seq = alias ?? (versionId === NULL_VERSION_ID ? head.nullSeq : parseVersionId(versionId));
   if (seq === null || seq >= current.seq) throw createNotFoundError();

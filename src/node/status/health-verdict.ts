@@ -178,7 +178,7 @@ function checkFsckResults({ reports }: Cluster): HealthCause | null {
     health: 'degraded',
     nodes: [],
     summary: `"dht fsck" found ${count} damaged object ${count === 1 ? 'version' : 'versions'}.`,
-    nextStep: 'List them with "dht fsck --last", restore or delete them, then repeat the check.',
+    nextStep: 'List them with "dht fsck --last", and restore or delete them. Then run "dht fsck --deep" to clear this.',
   };
 }
 

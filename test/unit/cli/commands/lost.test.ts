@@ -20,6 +20,7 @@ test('dht lost follows the cursor, escapes names, and says if the list may be in
   const { stdout, stderr } = await run(pages, 'lost');
   expect(stdout).toBe('2026-01-01T00:00:00.000Z  b/a\\u{a} version v1 (data)\n');
   expect(stderr).toContain('no report from c:1');
+  expect(stderr).toContain('"dht lost adopt"');
 });
 
 test('dht lost discard --dry-run warns that an older version would become current', async () => {
