@@ -17,6 +17,11 @@ export const RECORD_LOST = {
   detail: 'the metadata record is corrupt on every replica that has it',
 } as const;
 
+export const RECORD_UNAVAILABLE = {
+  code: 'DHT_ERR_NO_QUORUM',
+  detail: 'the metadata record is corrupt on every replica that is up',
+} as const;
+
 export class RecordLostError extends DhtError {
   readonly lostRecord: LiveRecord;
 
@@ -24,6 +29,10 @@ export class RecordLostError extends DhtError {
     super(RECORD_LOST.code, RECORD_LOST.detail);
     this.lostRecord = lostRecord;
   }
+}
+
+export function toCorruptCopy(placeholder: LiveRecord): LiveRecord {
+  return { ...placeholder, value: CORRUPT_COPY_VALUE };
 }
 
 export function isCorruptCopy(record: ObjectRecord | null | undefined): boolean {

@@ -74,6 +74,11 @@ export interface ListRequest {
   readonly skipsUnavailable?: boolean;
   /** With `records`, lists a key whose record is lost with `lostRecord` instead of failing with DHT_ERR_DATA_LOST. */
   readonly includesCorrupt?: boolean;
+  /**
+   * With `includesCorrupt`, also lists a key whose record is corrupt on every replica that is up. That is no evidence of
+   * a loss, so the caller must only report such a key.
+   */
+  readonly includesUnavailable?: boolean;
 }
 
 /** The token range (from, to], whose keys a page omits. */
@@ -97,6 +102,8 @@ export interface ListedObject {
   readonly record?: LiveRecord;
   /** Takes the place of `record` if that is lost (lost-record.ts). */
   readonly lostRecord?: LiveRecord;
+  /** A replica that is down may have the record that `lostRecord` stands in for. */
+  readonly isUnavailable?: boolean;
 }
 
 export type ListOutcome =
@@ -164,4 +171,6 @@ export type GetOutcome =
       readonly detail: string;
       /** Present if the record itself is lost (lost-record.ts), rather than only its body. */
       readonly lostRecord?: LiveRecord;
+      /** Present if the newest record is corrupt on every replica that is up, and the read was asked to stop then. */
+      readonly corruptCopy?: LiveRecord;
     };

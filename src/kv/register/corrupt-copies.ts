@@ -37,6 +37,7 @@ export class CorruptCopies {
   #withheld: readonly CorruptReport[] = [];
   #hasFoundLoss = false;
   #isLossStored = false;
+  #unavailable: LiveRecord | null = null;
 
   /** @param isRemoved - Whether the node was removed while down. Its copies are gone, so it need not reply. */
   constructor(sets: ReplicaSets, rules: Rules, isRemoved: (nodeId: NodeId) => boolean) {
@@ -53,6 +54,11 @@ export class CorruptCopies {
   /** Whether some replica already stores a lost record, so that the others may need a write-back to get it. */
   get isLossStored(): boolean {
     return this.#isLossStored;
+  }
+
+  /** The newest placeholder, if only a replica that failed could supply its value. */
+  get unavailable(): LiveRecord | null {
+    return this.#unavailable;
   }
 
   /** Takes one replica's report, and returns the reports that count now, in order. */
@@ -91,8 +97,10 @@ export class CorruptCopies {
     const remaining = this.#withheld.toSorted((a, b) => compareBallots(b.ballot, a.ballot) || rate(b) - rate(a));
     this.#withheld = [];
     const mayExist = this.#reports.some(({ nodeId, accepted }) => accepted === 'failed' && !this.#isRemoved(nodeId));
-    if (mayExist && this.#rules.lossNeedsEveryReplica)
+    if (mayExist && this.#rules.lossNeedsEveryReplica) {
+      this.#unavailable = remaining[0]?.record ?? null;
       return remaining.map(({ nodeId }) => ({ nodeId, accepted: 'failed' }));
+    }
     this.#hasFoundLoss = remaining.length > 0;
     this.#isLossStored = remaining.some(({ record }) => isLostRecord(record));
     return remaining.map(({ nodeId, ballot, record }) => ({

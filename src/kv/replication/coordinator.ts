@@ -48,7 +48,7 @@ import {
   type WriteResultLabel,
 } from './operation-context.ts';
 import { OperationTimers } from './operation-timers.ts';
-import { QuorumRead } from './quorum-read.ts';
+import { QuorumRead, type ReadOptions } from './quorum-read.ts';
 import { RegisterWriter, type RegisterWriterOptions } from './register-writer.ts';
 import { RetryBudget } from './retry-budget.ts';
 import type { QuorumWriteResult } from './quorum-write.ts';
@@ -106,9 +106,9 @@ export class Coordinator implements Registers {
       options,
     };
     this.#options = options;
-    const readRecord: ReadRecordByName = (name, deadline) =>
+    const readRecord: ReadRecordByName = (name, deadline, stopsAtCorruption) =>
       new Promise((resolve) => {
-        this.#read(name, false, deadline, resolve);
+        this.#read(name, { wantBody: false, stopsAtCorruption }, deadline, resolve);
       });
     this.#lister = new Lister(this.#context, readRecord, options.listingsMax);
     this.holds = new BodyHolds(deps.clock);
@@ -169,11 +169,11 @@ export class Coordinator implements Registers {
       };
       if (request.consistency === 'one') {
         void readNearest(this.#context, name, wantBody, deadline).then((outcome) =>
-          outcome === null ? this.#read(name, wantBody, deadline, done) : done(outcome),
+          outcome === null ? this.#read(name, { wantBody }, deadline, done) : done(outcome),
         );
         return;
       }
-      this.#read(name, wantBody, deadline, done);
+      this.#read(name, { wantBody }, deadline, done);
     });
   }
 
@@ -208,11 +208,11 @@ export class Coordinator implements Registers {
     });
   }
 
-  #read(name: string, wantBody: boolean, deadline: MonotonicMs, done: (outcome: GetOutcome) => void): void {
+  #read(name: string, options: ReadOptions, deadline: MonotonicMs, done: (outcome: GetOutcome) => void): void {
     const writeBack = (onDone: (outcome: QuorumWriteResult) => void): void => {
       this.#writer.runWriteBack(name, ZERO_BALLOT, deadline, onDone);
     };
-    new QuorumRead(this.#context, name, wantBody, deadline, writeBack, done).begin();
+    new QuorumRead(this.#context, name, options, deadline, writeBack, done).begin();
   }
 
   async #isBodyLost(name: string, bodyId: BodyId): Promise<boolean> {

@@ -27,7 +27,7 @@ import {
   type ListLowerBound,
   type ListPosition,
 } from '../../common/domain/list-cursor.ts';
-import { isLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
+import { isCorruptCopy, isLostRecord, RECORD_LOST, toLostRecord } from '../../common/domain/lost-record.ts';
 import { takeBackoffDelayMs, getRemainingMs, type OperationContext } from './operation-context.ts';
 import { getListedRecord, loadListedRecords, type ReadRecordByName, type RecordRef } from './listed-records.ts';
 import { ListQueue } from './list-queue.ts';
@@ -105,7 +105,7 @@ class PageLister {
     deadline: MonotonicMs,
   ) {
     this.#context = context;
-    this.#readName = readName;
+    this.#readName = (name, until) => readName(name, until, request.includesUnavailable);
     this.#queue = queue;
     this.#request = request;
     this.#start = start;
@@ -219,7 +219,9 @@ class PageLister {
         if (isResolved) return;
         const outcome = await this.#readName(name, this.#deadline);
         const record = getListedRecord(outcome);
-        if (outcome.kind === 'unavailable' && record === null) readError = `cannot read "${name}": ${outcome.detail}`;
+        // Nothing shows that a corrupt copy was chosen, so it must not hide the key.
+        const isUnknown = record === null || (isCorruptCopy(record) && !this.#isVisible(toListedEntry(name, record)));
+        if (outcome.kind === 'unavailable' && isUnknown) readError = `cannot read "${name}": ${outcome.detail}`;
         else {
           const entry = record && toListedEntry(name, record);
           const isAsListed = entry !== null && listed !== null && equalBallots(entry.version, listed.version);
@@ -279,6 +281,7 @@ class PageLister {
       if (record === null) return [];
       const entry = toListedEntry(name, record);
       if (!this.#isVisible(entry)) return [];
+      if (isCorruptCopy(record)) return [{ ...toListedObject(entry), lostRecord: toLostRecord(record), isUnavailable: true }];
       return [{ ...toListedObject(entry), ...(isLostRecord(record) ? { lostRecord: record } : { record }) }];
     });
     const lost = this.#request.includesCorrupt === true ? undefined : objects.find(({ lostRecord }) => lostRecord);

@@ -6,6 +6,7 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
+import { toCorruptCopy } from '../../common/domain/lost-record.ts';
 import type { GetOutcome } from '../../common/domain/object-operation.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { MAX_DESCRIBE_ENTRIES } from '../../rpc/protocol/list-messages.ts';
@@ -19,11 +20,11 @@ export interface RecordRef extends Pick<ListedEntry, 'name' | 'version'> {
   readonly holders: readonly NodeId[];
 }
 
-/** Records by name, which may be lost records. Null if the object was deleted after it was listed. */
+/** Records by name, which may be placeholders (lost-record.ts). Null if the object was deleted after it was listed. */
 type Records = Map<string, LiveRecord | null>;
 
 /** Performs a linearizable read of a record, without its body, within the deadline. */
-export type ReadRecordByName = (name: string, deadline: MonotonicMs) => Promise<GetOutcome>;
+export type ReadRecordByName = (name: string, deadline: MonotonicMs, stopsAtCorruption?: boolean) => Promise<GetOutcome>;
 
 const READ_CONCURRENCY = 32;
 
@@ -60,10 +61,11 @@ export async function loadListedRecords(
   return readError ?? recordsByName;
 }
 
-/** A key stays listed even if its record is lost. */
+/** A key stays listed even if its record is lost, or is corrupt on every replica that is up. */
 export function getListedRecord(outcome: GetOutcome): LiveRecord | null {
   if (outcome.kind === 'absent') return null;
-  return outcome.kind === 'found' ? outcome.record : (outcome.lostRecord ?? null);
+  if (outcome.kind === 'found') return outcome.record;
+  return outcome.corruptCopy ? toCorruptCopy(outcome.corruptCopy) : (outcome.lostRecord ?? null);
 }
 
 /** Fetches a batch, which takes several requests if its records exceed a frame. Stops at a failed or empty reply. */

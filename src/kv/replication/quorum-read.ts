@@ -22,11 +22,11 @@ import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { ReadReply, ReadRequest, StaleEpochReply } from '../../rpc/protocol/message.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import { CorruptCopies, type CopyReport } from '../register/corrupt-copies.ts';
-import { majoritySize } from '../register/joint-quorum.ts';
+import { JointQuorum, majoritySize } from '../register/joint-quorum.ts';
 import { ReadTally, type AcceptedValue } from '../register/read-decision.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { objectKey, getNamePosition } from '../../common/domain/hasher.ts';
-import { isLostRecord, RECORD_LOST } from '../../common/domain/lost-record.ts';
+import { isLostRecord, RECORD_LOST, RECORD_UNAVAILABLE } from '../../common/domain/lost-record.ts';
 import { findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { fetchBody, matchesBody } from '../bodies/small-body-source.ts';
 import { locateBody, createMemoryBodyOpener, createReplicaBodyOpener, type BodyOpener } from './large-body.ts';
@@ -40,6 +40,12 @@ import {
   type OperationContext,
 } from './operation-context.ts';
 import type { QuorumWriteResult } from './quorum-write.ts';
+
+export interface ReadOptions {
+  readonly wantBody: boolean;
+  /** Returns a `corruptCopy` at once, instead of waiting for a replica that is down. */
+  readonly stopsAtCorruption?: boolean | undefined;
+}
 
 interface Round {
   readonly view: ClusterView;
@@ -74,6 +80,7 @@ export class QuorumRead {
   readonly #context: OperationContext;
   readonly #name: string;
   readonly #wantBody: boolean;
+  readonly #stopsAtCorruption: boolean;
   readonly #startedAt: MonotonicMs;
   #deadline: MonotonicMs;
   readonly #writeBack: (done: (outcome: QuorumWriteResult) => void) => void;
@@ -90,7 +97,7 @@ export class QuorumRead {
   constructor(
     context: OperationContext,
     name: string,
-    wantBody: boolean,
+    { wantBody, stopsAtCorruption = false }: ReadOptions,
     deadline: MonotonicMs,
     writeBack: (done: (outcome: QuorumWriteResult) => void) => void,
     done: (outcome: GetOutcome) => void,
@@ -98,6 +105,7 @@ export class QuorumRead {
     this.#context = context;
     this.#name = name;
     this.#wantBody = wantBody;
+    this.#stopsAtCorruption = stopsAtCorruption;
     this.#startedAt = context.clock.monotonicNow();
     this.#deadline = deadline;
     this.#writeBack = writeBack;
@@ -261,6 +269,7 @@ export class QuorumRead {
       case 'wait':
         return;
       case 'impossible':
+        if (this.#stopsAtCorruption && this.#reportCorruption(round)) return;
         if (round.unreachableReplicas !== null)
           this.#deadline = shortenDeadlineIfUnreachable(
             this.#context,
@@ -286,6 +295,18 @@ export class QuorumRead {
       default:
         assertNever(decision);
     }
+  }
+
+  /** Completes the read if a quorum has replied, the other replicas are down, and the newest record is corrupt. */
+  #reportCorruption(round: Round): boolean {
+    const { view, sets, replies, unreachableReplicas, corruptCopies } = round;
+    const corruptCopy = corruptCopies.unavailable;
+    const silent = sets.all.filter((id) => !replies.some((reply) => reply.id === id));
+    const isDown = (id: NodeId): boolean => view.unreachable.has(id) || unreachableReplicas?.includes(id) === true;
+    if (corruptCopy === null || !silent.every(isDown) || new JointQuorum(sets).isImpossible(new Set(silent))) return false;
+    this.#endRound(round);
+    this.#onComplete({ kind: 'unavailable', ...RECORD_UNAVAILABLE, corruptCopy });
+    return true;
   }
 
   /** Stores hints for replicas that reported a ballot below the chosen one. */

@@ -7,7 +7,7 @@ import type { FsckFindingJson, FsckPageJson } from '../../common/domain/api-type
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import { parseCursor } from '../../common/domain/list-cursor.ts';
-import { getLostRecord, ignoreLost, RECORD_LOST } from '../../common/domain/lost-record.ts';
+import { getLostRecord, ignoreLost, RECORD_LOST, RECORD_UNAVAILABLE } from '../../common/domain/lost-record.ts';
 import type { ListedObject } from '../../common/domain/object-operation.ts';
 import { SYSTEM_PREFIX } from '../../common/domain/partition.ts';
 import { splitName } from '../../model/buckets/bucket.ts';
@@ -92,7 +92,7 @@ class PageChecker {
     const start = this.#start;
     const from = start === null ? FIRST_CLIENT_NAME : { name: start.name, isInclusive: start.seq !== null };
     const listing = { prefix, from, delimiter: null, cursor: null, limit: this.#limits.keys, includesHidden: true };
-    const tolerance = { skipsUnavailable: true, includesCorrupt: true };
+    const tolerance = { skipsUnavailable: true, includesCorrupt: true, includesUnavailable: true };
     const page = await readPage(this.#deps.registers, { ...listing, ...tolerance, records: 'all' });
     const { objects, cursor, skippedRanges } = page;
     if (start === null && objects.length === 0 && cursor === null && skippedRanges === undefined)
@@ -149,10 +149,11 @@ class PageChecker {
     }
   }
 
-  async *#listKeySteps({ name, record, lostRecord }: ListedObject): AsyncGenerator<Step> {
+  async *#listKeySteps({ name, record, lostRecord, isUnavailable }: ListedObject): AsyncGenerator<Step> {
     const key = new KeyRegisters(this.#deps.registers, name);
     const start = this.#start?.name === name ? this.#start : null;
     try {
+      if (isUnavailable === true) throw new DhtError(RECORD_UNAVAILABLE.code, RECORD_UNAVAILABLE.detail);
       if (lostRecord !== undefined)
         yield* this.#listStepsBehindLostHead(key, describeLostHead(lostRecord, true), start);
       if (record === undefined) throw new DhtError(RECORD_LOST.code, RECORD_LOST.detail);

@@ -353,6 +353,7 @@ export class Listings {
       ...request,
       records: 'all',
       includesCorrupt: true,
+      includesUnavailable: true,
     });
     const entries: HeadEntry[] = commonPrefixes.map((name) => ({ name, head: null }));
     for (const { name, record, lostRecord } of objects) {

@@ -36,7 +36,7 @@ export interface ScanOptions {
   readonly getLimit: () => number;
   /** Also reads the rows of later keys, by a cluster-wide listing. Null reads only the key's own replica set. */
   readonly readAhead: KeySelection | null;
-  /** Yields a stand-in for a version whose row is lost (lost-versions.ts), instead of failing. */
+  /** Yields a stand-in for a version whose row is lost, or corrupt on every replica that is up, instead of failing. */
   readonly includesLost?: boolean;
 }
 
@@ -101,7 +101,7 @@ export class VersionRowScanner {
     const prefix = readAhead === null ? keyPrefix : getTablePrefix('version') + readAhead.prefix;
     const delimiter = toRowDelimiter(readAhead?.delimiter ?? null);
     const request = { prefix, delimiter, limit: getLimit(), cursor: null, from, records: 'all' } as const;
-    const { objects, cursor } = await readPage(this.#registers, { ...request, includesCorrupt: includesLost });
+    const { objects, cursor } = await readPage(this.#registers, { ...request, includesCorrupt: includesLost, includesUnavailable: includesLost });
     const position = cursor === null ? null : parseCursor(cursor);
     this.#rows = objects.toReversed();
     this.#prefix = prefix;

@@ -28,7 +28,7 @@ export async function readPage(
  */
 export async function* scanRecords(
   registers: Pick<Registers, 'list'>,
-  request: Pick<ListRequest, 'prefix' | 'from' | 'limit' | 'includesHidden'>,
+  request: Pick<ListRequest, 'prefix' | 'from' | 'limit' | 'includesHidden' | 'includesUnavailable'>,
   onLost: 'fail' | 'skip' | 'include' = 'fail',
 ): AsyncGenerator<NamedRecord, void> {
   for await (const objects of scanPages(registers, { ...request, includesCorrupt: onLost !== 'fail' }))

@@ -177,6 +177,34 @@ test.each(['chunk', 'footer'])('a joining node copies the body of a lost record 
   );
 });
 
+test('a listing that opts in continues past records that are corrupt on every replica that is up', async () => {
+  await runOnThreeNodes(async (scenario, [a, b, c]) => {
+    for (const name of ['k-corrupt', 'k-intact', 'k-stale']) await scenario.put(a, name, 'data');
+    await scenario.sleep(1_000);
+    await c.stop();
+    await scenario.put(a, 'k-stale', 'newer');
+    await a.stop();
+    for (const name of ['k-corrupt', 'k-stale']) corruptRecord(b, name);
+    c.start();
+    await scenario.waitUntil(() => c.instance() !== null, 'it has started');
+    corruptRecord(c, 'k-corrupt');
+    await scenario.sleep(REPAIR_MS);
+    const request = { prefix: 'k', delimiter: null, limit: 9, cursor: null, records: 'all' } as const;
+    const tolerance = { includesCorrupt: true, includesUnavailable: true };
+    const page = await scenario.getInstance(b).service.objects.list({ ...request, ...tolerance });
+    expect(page.kind === 'page' && page.objects.map(({ name, isUnavailable }) => [name, isUnavailable])).toEqual([
+      ['k-corrupt', true],
+      ['k-intact', undefined],
+      ['k-stale', true],
+    ]);
+    expect(await listNames(scenario, b)).toBe('DHT_ERR_NO_QUORUM');
+    expect(scenario.getInstance(b).lostItems.count).toBe(0);
+    a.start();
+    await scenario.waitUntilQuiescent();
+    expect(await readOrFail(scenario, c, 'k-stale')).toBe('newer');
+  }, createDamageScenario());
+});
+
 test('a dead node can be removed although a record is corrupt on all the others', async () => {
   await runOnNodes(
     4,
