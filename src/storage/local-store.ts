@@ -130,6 +130,10 @@ function throwReadError(error: unknown): never {
     : new DhtError('DHT_ERR_DISK_FAILED', 'failed to read from disk', { cause: error });
 }
 
+function listAddresses(layout: Layout | null | undefined): readonly string[] | undefined {
+  return layout?.members.map(({ advertise }) => advertise);
+}
+
 export class LocalStore implements RegisterStore, NodeStateStore {
   readonly #deps: LocalStoreDeps;
   readonly #options: LocalStoreOptions;
@@ -168,7 +172,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (outcome.kind === 'corrupt') {
       // In a copy of a cluster, earlier addresses lead to the original.
       const [latest] = states.flatMap(({ node }) => node.layout ?? []).sort((a, b) => b.epoch - a.epoch);
-      const addresses = outcome.members ?? latest?.members.map(({ advertise }) => advertise) ?? outcome.rejoinSeeds;
+      const addresses = outcome.members ?? listAddresses(latest) ?? outcome.rejoinSeeds;
       return { ...outcome, addresses };
     }
     if (outcome.kind !== 'opened') return outcome;
@@ -285,7 +289,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   /** The members' addresses, which are newer than the layout if a salvage has lost layouts. */
   get memberAddresses(): readonly string[] {
-    return this.#identity.members ?? this.layout()?.members.map(({ advertise }) => advertise) ?? [];
+    return this.#identity.members ?? listAddresses(this.layout()) ?? [];
   }
 
   #onDurable(): void {
@@ -303,9 +307,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   #persistMembers(): void {
-    const listAddresses = (layout: Layout | null): readonly string[] | undefined =>
-      layout !== null && layout.members.length > 1 ? layout.members.map(({ advertise }) => advertise) : undefined;
-    const previous = this.#persistedLayout === null ? this.#identity.members : listAddresses(this.#persistedLayout);
+    const previous = listAddresses(this.#persistedLayout) ?? this.#identity.members;
     this.#persistedLayout = this.layout();
     const members = listAddresses(this.#persistedLayout);
     if (members?.join() !== previous?.join()) this.#updateIdentityInBackground({ members });

@@ -75,8 +75,8 @@ export interface ListRequest {
   /** With `records`, lists a key whose record is lost with `lostRecord` instead of failing with DHT_ERR_DATA_LOST. */
   readonly includesCorrupt?: boolean;
   /**
-   * With `includesCorrupt`, also lists a key whose record is corrupt on every replica that is up. That is no evidence of
-   * a loss, so the caller must only report such a key.
+   * With `includesCorrupt`, also lists a key whose record is corrupt on every replica that is up. That is no evidence
+   * of a loss, so the caller must only report such a key.
    */
   readonly includesUnavailable?: boolean;
 }

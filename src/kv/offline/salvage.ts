@@ -162,7 +162,8 @@ class NodeSalvage {
       this.#unfinishedLog = `${directory}/${identity.logName}`;
       this.#output = await LogRewriter.create(disk, directory, identity);
     }
-    if (soleLayout !== null && store.gapEnd > 0) state.node.adoptLayout(addRecovery(soleLayout, clock.wallNow()));
+    if (soleLayout !== null && store.gapEnd > 0)
+      state.node.adoptLayout(addRecovery({ ...soleLayout, epoch: await this.#findEpoch(soleLayout) }, clock.wallNow()));
     for (const record of state.node.toLogRecords()) await this.#output.append(record);
     await this.#output.appendWatermarks(state.watermarks);
     await this.#copyRegisters(soleLayout === null ? new Set() : await this.#restoreSystemRecords(soleLayout));
@@ -178,6 +179,19 @@ class NodeSalvage {
       await writeIdentity(disk, directory, { ...identity, logEnd });
     }
     return soleLayout === null;
+  }
+
+  /** The copy of the system records can know of epochs that the log has lost. */
+  async #findEpoch({ clusterId, epoch }: Layout): Promise<number> {
+    let highest = epoch;
+    for (let slice = 0; slice < SLICE_COUNT; slice++) {
+      const { watermark, records } = await this.#store.systemCopy.readSlice(clusterId, slice);
+      highest = records.reduce(
+        (max, { accepted }) => Math.max(max, accepted.epoch),
+        Math.max(highest, watermark.epoch),
+      );
+    }
+    return highest;
   }
 
   async #copyRegisters(restored: ReadonlySet<ObjectKey>): Promise<void> {

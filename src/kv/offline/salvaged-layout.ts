@@ -20,7 +20,7 @@ export function findSoleLayout({ identity, state, gapEnd }: ReadOnlyStore): Layo
   const { layout } = state.node;
   if (layout !== null && (layout.members.length > 1 || layout.members[0]?.nodeId !== nodeId)) return null;
   if (gapEnd === 0) return layout;
-  if (identity.members !== undefined) return null;
+  if ((identity.members?.length ?? 1) > 1) return null;
   // Release 0.3.0 did not store the members in the identity file.
   if (state.node.toLogRecords().some(({ kind }) => kind === 'peer-position')) return null;
   let epoch = 0;
@@ -31,8 +31,8 @@ export function findSoleLayout({ identity, state, gapEnd }: ReadOnlyStore): Layo
   });
   if (scan === 'stopped') return null;
   if (layout !== null) return { ...layout, epoch: Math.max(epoch, layout.epoch) };
-  if (epoch === 0) return null;
-  const members = [{ nodeId, name, advertise: name, zone: '', machine: '', weight: 1 }];
+  if (epoch === 0 && identity.members === undefined) return null;
+  const members = [{ nodeId, name, advertise: identity.members?.[0] ?? name, zone: '', machine: '', weight: 1 }];
   const clusterId = nodeId as string as ClusterId;
   return { ...createInitialLayout({ ...DEFAULT_RING, keyBits, clusterId, members }), epoch };
 }

@@ -281,7 +281,8 @@ class PageLister {
       if (record === null) return [];
       const entry = toListedEntry(name, record);
       if (!this.#isVisible(entry)) return [];
-      if (isCorruptCopy(record)) return [{ ...toListedObject(entry), lostRecord: toLostRecord(record), isUnavailable: true }];
+      if (isCorruptCopy(record))
+        return [{ ...toListedObject(entry), lostRecord: toLostRecord(record), isUnavailable: true }];
       return [{ ...toListedObject(entry), ...(isLostRecord(record) ? { lostRecord: record } : { record }) }];
     });
     const lost = this.#request.includesCorrupt === true ? undefined : objects.find(({ lostRecord }) => lostRecord);

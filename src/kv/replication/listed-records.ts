@@ -24,7 +24,11 @@ export interface RecordRef extends Pick<ListedEntry, 'name' | 'version'> {
 type Records = Map<string, LiveRecord | null>;
 
 /** Performs a linearizable read of a record, without its body, within the deadline. */
-export type ReadRecordByName = (name: string, deadline: MonotonicMs, stopsAtCorruption?: boolean) => Promise<GetOutcome>;
+export type ReadRecordByName = (
+  name: string,
+  deadline: MonotonicMs,
+  stopsAtCorruption?: boolean,
+) => Promise<GetOutcome>;
 
 const READ_CONCURRENCY = 32;
 

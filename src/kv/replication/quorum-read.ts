@@ -303,7 +303,8 @@ export class QuorumRead {
     const corruptCopy = corruptCopies.unavailable;
     const silent = sets.all.filter((id) => !replies.some((reply) => reply.id === id));
     const isDown = (id: NodeId): boolean => view.unreachable.has(id) || unreachableReplicas?.includes(id) === true;
-    if (corruptCopy === null || !silent.every(isDown) || new JointQuorum(sets).isImpossible(new Set(silent))) return false;
+    if (corruptCopy === null || !silent.every(isDown) || new JointQuorum(sets).isImpossible(new Set(silent)))
+      return false;
     this.#endRound(round);
     this.#onComplete({ kind: 'unavailable', ...RECORD_UNAVAILABLE, corruptCopy });
     return true;

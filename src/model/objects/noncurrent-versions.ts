@@ -101,7 +101,11 @@ export class VersionRowScanner {
     const prefix = readAhead === null ? keyPrefix : getTablePrefix('version') + readAhead.prefix;
     const delimiter = toRowDelimiter(readAhead?.delimiter ?? null);
     const request = { prefix, delimiter, limit: getLimit(), cursor: null, from, records: 'all' } as const;
-    const { objects, cursor } = await readPage(this.#registers, { ...request, includesCorrupt: includesLost, includesUnavailable: includesLost });
+    const { objects, cursor } = await readPage(this.#registers, {
+      ...request,
+      includesCorrupt: includesLost,
+      includesUnavailable: includesLost,
+    });
     const position = cursor === null ? null : parseCursor(cursor);
     this.#rows = objects.toReversed();
     this.#prefix = prefix;

@@ -95,7 +95,7 @@ async function* scanEntries(
       prefix: start + prefix,
       from,
       limit: MAX_LIST_PAGE_SIZE,
- includesUnavailable: true,
+      includesUnavailable: true,
     },
     'include',
   )) {

@@ -48,7 +48,7 @@ export interface Identity {
   readonly hasLog: boolean;
   /** Addresses of the members to contact after the node has taken a new ID. Otherwise empty. */
   readonly rejoinSeeds: readonly string[];
-  /** Addresses of all members, unless this node is the only one. A damaged log may have lost every layout with them. */
+  /** Addresses of the members, because a damaged log may have lost the layouts. Release 0.3.0 omits them. */
   readonly members?: readonly string[] | undefined;
   /** The log position at the last clean shutdown. A shorter log is corrupt. */
   readonly logEnd?: number | undefined;

@@ -153,7 +153,7 @@ describe('checkpoint format', () => {
     );
     const logEnd = (await openStoreOrThrow(disk.boot(), OPTIONS)).recoveredPosition;
     expect(files).toEqual({
-      ...convertToCurrentVersion(loadGolden(VERSION).files, { logEnd }),
+      ...convertToCurrentVersion(loadGolden(VERSION).files, { members: ['a.example:7001'], logEnd }),
       // Optional, and ignored by earlier releases of this format.
       'durable-position': '00000000000008244a13aeab',
     });

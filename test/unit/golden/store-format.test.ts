@@ -138,9 +138,12 @@ describe('storage format version 1', () => {
     );
     expect(written).toEqual(
       Object.fromEntries(
-        Object.entries(convertToCurrentVersion(loadGolden(), { logEnd: store.durablePosition() })).map(
-          ([name, hex]) => [name, hex.replace(/(00)+$/, '')],
-        ),
+        Object.entries(
+          convertToCurrentVersion(loadGolden(), {
+            members: ['a.example:7001', 'b.example:7002'],
+            logEnd: store.durablePosition(),
+          }),
+        ).map(([name, hex]) => [name, hex.replace(/(00)+$/, '')]),
       ),
     );
   });

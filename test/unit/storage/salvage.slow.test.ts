@@ -233,6 +233,17 @@ describe('damage that cannot be corrected', () => {
     expect((await openStoreOrThrow(disk.boot())).layout()?.members).toHaveLength(1);
   });
 
+  test.each([false, true])('to the whole log sets the body files aside (peers: %s)', async (hasPeer) => {
+    const files = await createFiles((store) => put(store, 1, 'large', LARGE).then(() => store.close()), hasPeer);
+    const disk = mount(files, (copies) =>
+      [...copies.keys()].map((path) => path.endsWith('.seg') && copies.delete(path)),
+    );
+    const { needsPeers, findings } = await salvage(disk);
+    expect(needsPeers).toBe(hasPeer);
+    expect(findings).toContainEqual({ status: 'set-aside', bodyId: bodyId(1) });
+    expect((await openStoreOrThrow(disk.boot())).layout()?.members.length).toBe(hasPeer ? undefined : 1);
+  });
+
   test('keeps a node without an identity file from starting empty after its first log was deleted', async () => {
     const salvaged = mount(await createFiles(writeHistory), overwrite('record 2'));
     await salvage(salvaged);
