@@ -12,7 +12,8 @@
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { freeBody } from '../../common/domain/body-memory.ts';
-import { elapsedMs } from '../../common/domain/instant.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { BODY_LINGER_MS } from '../../common/domain/limits.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -79,6 +80,9 @@ export interface RemoteBodyReaderTask {
 }
 
 const RETRY_DELAY_MS = 200;
+const KEEP_ALIVE_INTERVAL_MS = BODY_LINGER_MS / 3;
+/** Ends the keep-alive of a reader that was never canceled. A client that stalls is disconnected much earlier. */
+const MAX_IDLE_MS = 600_000;
 
 interface PendingChunk {
   readonly bytes: Promise<Buffer | null>;
@@ -97,11 +101,17 @@ export class RemoteBodyReader implements BodyReader {
   readonly #failedReplicas = new Set<NodeId | null>();
   #failure: DhtError | null = null;
   #isCanceled = false;
+  /** The replica that served the latest fetch. */
+  #source: PeerTarget | null = null;
+  /** Null until the keep-alive starts. */
+  #endKeepAlive: (() => void) | null = null;
+  #readAt: MonotonicMs;
 
   constructor(deps: RemoteBodyReaderDeps, options: RemoteBodyReaderOptions, task: RemoteBodyReaderTask) {
     this.#deps = deps;
     this.#options = options;
     this.#task = task;
+    this.#readAt = deps.sleeper.clock.monotonicNow();
     this.#offset = Math.min(task.range.offset, task.size);
     this.#end = Math.min(task.range.offset + task.range.length, task.size);
   }
@@ -126,6 +136,9 @@ export class RemoteBodyReader implements BodyReader {
       throw await this.#diagnoseFailure();
     }
     this.#fillWindow({ isReaderWaiting: false });
+    this.#readAt = this.#deps.sleeper.clock.monotonicNow();
+    if (this.#offset === this.#end) this.#endKeepAlive?.();
+    else if (this.#endKeepAlive === null && this.#task.isInFile) void this.#keepAlive();
     return bytes;
   }
 
@@ -135,11 +148,25 @@ export class RemoteBodyReader implements BodyReader {
 
   cancel(): void {
     this.#isCanceled = true;
+    this.#endKeepAlive?.();
     for (const chunk of this.#window) {
       this.#releaseBudget(chunk);
       void chunk.bytes.then((bytes) => this.#discard(bytes));
     }
     this.#window = [];
+  }
+
+  /** A replica closes a deleted file once it is idle (R7), and a slow client can leave it idle for longer than that. */
+  async #keepAlive(): Promise<void> {
+    const { caller, sleeper } = this.#deps;
+    const { name, bodyId } = this.#task;
+    const { promise: ended, resolve } = Promise.withResolvers<true>();
+    this.#endKeepAlive = () => resolve(true);
+    while ((await sleeper.withTimeout(ended, KEEP_ALIVE_INTERVAL_MS)) === null && !sleeper.isStopped) {
+      if (elapsedMs(this.#readAt, sleeper.clock.monotonicNow()) >= MAX_IDLE_MS) return;
+      const request = { kind: 'body-fetch', bodyId, name, offset: 0, length: 0 } as const;
+      if (this.#source !== null) await caller.call<'body-fetch'>(this.#source, request, this.#options.callTimeoutMs);
+    }
   }
 
   async #diagnoseFailure(): Promise<DhtError> {
@@ -207,6 +234,7 @@ export class RemoteBodyReader implements BodyReader {
         if (this.#isCanceled) return this.#discard(reply?.body ?? null);
         if (reply?.hasBody === true && reply.size === size && reply.body?.length === length) {
           this.#failedReplicas.delete(target.nodeId);
+          this.#source = target;
           return reply.body;
         }
         if (reply?.hasBody === false) isMissingSomewhere = true;
