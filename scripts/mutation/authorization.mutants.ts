@@ -146,6 +146,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['authorizer: /v1 lists denied buckets', 'return hidden;', 'return new Set();'],
   ]),
   ...createMutants(
+    'src/model/objects/authorizer.ts',
+    ['test/unit/model/objects/lost-records.test.ts'],
+    [['authorizer: a lost record reveals its key', 'isDataLost(error) &&', 'false &&']],
+  ),
+  ...createMutants(
     'src/model/objects/object-reader.ts',
     ['test/unit/model/objects/lost-records.test.ts'],
     [['a policy trusts the tags behind a lost head', ', hasUnverifiedTags: true', '']],

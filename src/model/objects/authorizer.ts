@@ -13,6 +13,7 @@ import type { Action } from '../../iam/access/actions.ts';
 import { EXISTING_TAG, type ConditionValues } from '../../iam/access/condition-keys.ts';
 import { getNewBucketOwner, hasIdentityPolicies, isAdmin, type Principal } from '../../iam/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { isDataLost } from '../../common/domain/lost-record.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
 import { BUILT_IN_BUCKET, splitName, type Bucket } from '../buckets/bucket.ts';
@@ -50,20 +51,29 @@ export class Authorizer {
   async authorize(query: AccessQuery, bucket: Bucket, key: string | null): Promise<Authorization | null> {
     const decision = decide(toAccessRequest(query, bucket, key, undefined));
     if (decision.kind !== 'needs-object') return decision.kind === 'granted' ? decision.authorization : null;
-    const version =
-      key === null
-        ? null
-        : await this.#deps.reader.findForAuthorization(
-            formatName(bucket.name, key),
-            bucket.id,
-            query.versionId ?? null,
-          );
+    let version: ObjectVersion | null = null;
+    try {
+      if (key !== null)
+        version = await this.#deps.reader.findForAuthorization(
+          formatName(bucket.name, key),
+          bucket.id,
+          query.versionId ?? null,
+        );
+    } catch (error) {
+      // The error reveals that the key exists.
+      if (isDataLost(error) && !(await this.#mayList(query, bucket, key ?? ''))) return null;
+      throw error;
+    }
     const authz = this.authorizeVersion(query, bucket, key, version);
     if (authz !== null || version !== null || key === null || OBJECT_PERMISSIONS[query.action] !== 'READ') return authz;
     // A client that may list the key gets NoSuchKey instead of AccessDenied. The authorization is void if the key is
     // created.
-    const mayList = (await this.authorize(toListingQuery(query, key), bucket, null)) !== null;
+    const mayList = await this.#mayList(query, bucket, key);
     return mayList ? this.authorizeVersion({ ...query, mode: 'unless-denied' }, bucket, key, null) : null;
+  }
+
+  async #mayList(query: AccessQuery, bucket: Bucket, key: string): Promise<boolean> {
+    return (await this.authorize(toListingQuery(query, key), bucket, null)) !== null;
   }
 
   /** Authorizes ListBuckets, or CreateBucket for `bucket`. No bucket's settings apply. */

@@ -462,6 +462,20 @@ describe('multipart uploads', () => {
   });
 });
 
+test('a lost record reveals its key only to a client that may list it', async () => {
+  const fixture = await StoreFixture.create();
+  await fixture.put('data');
+  fixture.registers.loseRecord(HEAD);
+  const { authorizer, buckets } = fixture.node;
+  const query = { principal: ANONYMOUS, action: 's3:GetObject', conditionValues: () => [] } as const;
+  const authorize = async (): Promise<unknown> =>
+    authorizer.authorize(query, assertDefined(await buckets.findUncached(BUCKET), 'the bucket'), 'a');
+  expect(await authorize()).toBeNull();
+  const allow = { Effect: 'Allow', Principal: '*', Action: 's3:ListBucket', Resource: `arn:aws:s3:::${BUCKET}` };
+  await fixture.configure({ policy: JSON.stringify({ Statement: [allow] }) });
+  await expect(authorize()).rejects.toMatchObject(LOST);
+});
+
 test('a lost bucket record fails closed, and is still listed', async () => {
   const fixture = await StoreFixture.create();
   await fixture.put('data');
