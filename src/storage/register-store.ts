@@ -210,9 +210,9 @@ export interface RegisterStore {
   /**
    * Stores a large body as a hard link to an intact local file with the same link prefix and SHA-256, such as another
    * version's. Atomically replaces a corrupt file. Resolves once that is durable, or to false if there is no such file
-   * or it cannot be linked. Never rejects.
+   * or it cannot be linked, or to `busy` if the body's file is being written or replaced. Never rejects.
    */
-  linkIdenticalBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<boolean>;
+  linkIdenticalBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<boolean | 'busy'>;
   /** If this node has no file of a lost body, links to a corrupt file of the same data, if any. Never rejects. */
   linkPartialBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<void>;
   /** Returns whether the body is staged, or stored for the accepted record, but is known to be corrupt. */

@@ -160,7 +160,8 @@ export class BodyDownloads {
     const { key, body } = task;
     if (sleeper.isStopped) return 'failed';
     const origin = task.freesSpace === true ? 'frees-space' : 'replica';
-    if (store.hasBody(key, body.bodyId) || (await store.linkIdenticalBody(key, body, origin))) return 'stored';
+    const isStored = store.hasBody(key, body.bodyId) || (await store.linkIdenticalBody(key, body, origin));
+    if (isStored !== false) return isStored === 'busy' ? 'failed' : 'stored';
     const failure = await this.#probeLostChunk(task, download);
     if (failure !== null) return failure;
     // An I/O error fails only this attempt. The store decides whether the disk itself has failed.

@@ -202,7 +202,7 @@ export class BodyFiles {
    */
   async link(sourceId: BodyId, bodyId: BodyId, onCommit: () => Promise<void>): Promise<LinkOutcome | 'unsupported'> {
     if (this.#isClosed) throw new DhtError('DHT_ERR_NOT_READY', 'the store is closed');
-    if (this.#isInUse(bodyId)) return 'busy';
+    if (this.isInUse(bodyId)) return 'busy';
     this.#writers.set(bodyId, null);
     const linking = this.#link(sourceId, bodyId, onCommit);
     this.#runInBackground(linking);
@@ -253,7 +253,7 @@ export class BodyFiles {
    * if the body is in use or the link is not usable. Disk errors propagate.
    */
   async relink(sourceId: BodyId, bodyId: BodyId, request: BodyRelinkRequest): Promise<boolean> {
-    if (this.#isClosed || this.#isInUse(bodyId)) return false;
+    if (this.#isClosed || this.isInUse(bodyId)) return false;
     this.#writers.set(bodyId, null);
     const linking = this.#relink(sourceId, bodyId, request).finally(() => this.#writers.delete(bodyId));
     this.#runInBackground(linking);
@@ -290,7 +290,7 @@ export class BodyFiles {
 
   /** Returns whether a file at the body's final path is complete and durable. */
   isSettled(bodyId: BodyId): boolean {
-    return !this.#isInUse(bodyId) && !this.#orphans.has(bodyId);
+    return !this.isInUse(bodyId) && !this.#orphans.has(bodyId);
   }
 
   async #syncDirectory(directory: string): Promise<void> {
@@ -441,7 +441,7 @@ export class BodyFiles {
 
   #isIdleOrphan(bodyId: BodyId, minAgeMs: number): boolean {
     const orphanedAt = this.#orphans.get(bodyId)?.detectedAt;
-    if (orphanedAt === undefined || this.#isInUse(bodyId)) return false;
+    if (orphanedAt === undefined || this.isInUse(bodyId)) return false;
     return elapsedMs(orphanedAt, this.#deps.clock.monotonicNow()) >= minAgeMs;
   }
 
@@ -471,7 +471,8 @@ export class BodyFiles {
       await removeIfExists(this.#deps.disk, getPath(this.#options.directory, bodyId));
   }
 
-  #isInUse(bodyId: BodyId): boolean {
+  /** Returns whether the body's file is being written, linked or removed. */
+  isInUse(bodyId: BodyId): boolean {
     return this.#writers.has(bodyId) || this.#unlinksInFlight.has(bodyId) || this.#pendingOrphans.has(bodyId);
   }
 

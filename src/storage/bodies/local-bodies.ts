@@ -229,7 +229,7 @@ export class LocalBodies {
   }
 
   /** See `RegisterStore.linkIdenticalBody`. Disk errors propagate. */
-  async linkIdentical(key: ObjectKey, body: BodyIdentity): Promise<boolean> {
+  async linkIdentical(key: ObjectKey, body: BodyIdentity): Promise<boolean | 'busy'> {
     const { bodyId } = body;
     const verified = this.#verifiedFiles.get(getLinkPrefix(bodyId));
     const isRecent = verified && elapsedMs(verified.at, this.#deps.clock.monotonicNow()) < VERIFICATION_MAX_AGE_MS;
@@ -241,6 +241,7 @@ export class LocalBodies {
       const fileId = await this.#files.getFileId(sourceId);
       if (triedFiles.has(fileId)) continue;
       triedFiles.add(fileId);
+      if (this.#files.isInUse(bodyId)) return 'busy';
       if (await this.#linkTo(key, body, sourceId, false)) return true;
     }
     return false;

@@ -223,6 +223,12 @@ describe('linkIdenticalBody', () => {
     expect([await store.linkIdenticalBody(ROW, BODY), isShared(disk)]).toEqual([true, true]);
   });
 
+  test('reports a body that is being written, so that the caller does not download a second file', async () => {
+    const store = await createStore(createTestDisk('1'));
+    await store.openBody(ROW, LINK, 'partial');
+    expect(await store.linkIdenticalBody(ROW, BODY)).toBe('busy');
+  });
+
   test('replaces a corrupt file', async () => {
     const disk = createTestDisk('1');
     const store = await createStore(disk);
