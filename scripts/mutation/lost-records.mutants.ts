@@ -6,6 +6,11 @@ const CLUSTER = ['test/simulation/cluster/lost-records.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
+    'src/kv/repair/corruption-repair.ts',
+    ['test/simulation/cluster/lost-records.slow.test.ts'],
+    [['the last intact record stays on a previous replica', '&& !(await restoreRecord(key))', '']],
+  ),
+  ...createMutants(
     'src/kv/replication/list-run.ts',
     ['test/simulation/swarm/damage.slow.test.ts'],
     [['a lost record stops a listing', 'this.#request.includesCorrupt === true', 'false']],

@@ -623,7 +623,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return 'stored';
   }
 
-  async linkIdenticalBody(key: ObjectKey, body: BodyIdentity, origin: WriteOrigin = 'replica'): Promise<boolean | 'busy'> {
+  async linkIdenticalBody(
+    key: ObjectKey,
+    body: BodyIdentity,
+    origin: WriteOrigin = 'replica',
+  ): Promise<boolean | 'busy'> {
     if ((this.#log.failure ?? this.#checkAdmission(key, true, origin)) !== null) return false;
     return this.#bodies.linkIdentical(key, body).catch(() => false);
   }

@@ -2,11 +2,17 @@
  * Read-only registers over the stores of stopped nodes. The value of a register is the record with the highest accepted
  * ballot among its replicas, which is what a quorum read would write back (R8).
  */
-import { compareBallots, equalBallots, formatBallot, getBallotWallMs } from '../../common/domain/ballot.ts';
+import {
+  compareBallots,
+  equalBallots,
+  formatBallot,
+  getBallotWallMs,
+  ZERO_BALLOT,
+} from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
 import { encodeCursor, getResumeBound, parseCursor } from '../../common/domain/list-cursor.ts';
-import { describeUnreadableRecord } from '../../common/domain/lost-record.ts';
+import { describeUnreadableRecord, isLostRecord } from '../../common/domain/lost-record.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
 import type {
   BodyReader,
@@ -124,6 +130,8 @@ class MergedStores {
         return summary === null || summary.kind === 'none' ? [] : [{ ...summary, load: () => store.load(key) }];
       });
     const candidates = collect(current);
+    // Without its ballot, a previous replica cannot win, but can supply the last intact copy of the winning version.
+    if (hasQuorum && candidates.length > 0) return [...candidates, ...collect(previous).map(withoutBallot)];
     if (hasQuorum) return candidates;
     const mayBePurged = ({ accepted }: Candidate): boolean =>
       candidates.length === 0 && current.some(({ state }) => compareBallots(accepted, state.getWatermark(key)) <= 0);
@@ -155,11 +163,14 @@ class MergedStores {
   }
 
   async #load(name: string, winners: readonly Candidate[]): Promise<LiveRecord | null> {
+    let placeholder: LiveRecord | null = null;
     for (const { load } of winners) {
       const record = await load().catch(this.#warn(name));
-      if (record?.kind === 'object') return record;
+      if (record?.kind !== 'object') continue;
+      if (!isLostRecord(record)) return record;
+      placeholder ??= record;
     }
-    return null;
+    return placeholder;
   }
 
   /** A body is immutable, so any store that has its ID will do. */
@@ -177,6 +188,10 @@ class MergedStores {
       this.#log.warn('Skipping a damaged replica', { register: name, detail: formatDiskError(error) });
     };
   }
+}
+
+function withoutBallot(candidate: Candidate): Candidate {
+  return { ...candidate, accepted: ZERO_BALLOT };
 }
 
 /** Returns the candidate with the highest ballot, and then the others with its version. They hold the same value. */

@@ -24,6 +24,8 @@ export interface CorruptionRepairDeps {
   readonly findName: (key: ObjectKey) => Promise<string | null>;
   readonly isIntact: (key: ObjectKey) => Promise<boolean>;
   readonly isRecordLost: (name: string) => Promise<boolean | 'unknown'>;
+  /** Looks for the record outside its replica set. Resolves to true if this node has stored it again. */
+  readonly restoreRecord: (key: ObjectKey) => Promise<boolean>;
   readonly lostItems: LostItems;
   readonly writeBack: (name: string) => Promise<boolean>;
   readonly onRepaired: () => void;
@@ -122,18 +124,18 @@ export class CorruptionRepair {
 
   /** Resolves to true if no further attempt is needed. Never rejects: the store reports fatal errors itself. */
   async #attempt(key: ObjectKey): Promise<boolean> {
-    const { findName, isIntact, isRecordLost, lostItems, writeBack, log } = this.#deps;
+    const { findName, isIntact, isRecordLost, restoreRecord, lostItems, writeBack, log } = this.#deps;
     try {
       // The read that found the damage has often repaired it already. A lost record is replaced rather than repaired.
       if (await isIntact(key)) return this.#lost.has(key) || this.#reportRepair(key);
       const name = lostItems.get(key)?.name ?? (await findName(key));
       if (name === null || this.#isStopped) return true;
       const isLost = await isRecordLost(name);
-      if (isLost === true) {
+      if (isLost === true && !(await restoreRecord(key))) {
         this.#reportLoss(key, name);
         return false;
       }
-      if (isLost === false) this.#clearLoss(key);
+      if (isLost !== 'unknown') this.#clearLoss(key);
       // The write-back has restored the record. A lost body leaves the queue, which it would otherwise fill.
       if ((await writeBack(name)) && lostItems.get(key)?.part === 'body') return true;
       if (this.#isStopped || !(await isIntact(key))) return false;

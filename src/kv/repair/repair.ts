@@ -30,6 +30,7 @@ import type { VerifyResult } from '../../storage/scrub.ts';
 import { AntiEntropy, type AntiEntropyOptions } from './anti-entropy.ts';
 import type { RangeSyncDeps, RangeSyncOptions } from './range-sync.ts';
 import { BodyHandover } from '../bodies/body-handover.ts';
+import { restoreFromPreviousReplica } from './restore-record.ts';
 import { CatchUp } from './catch-up.ts';
 import { CorruptionRepair, type CorruptionRepairOptions } from './corruption-repair.ts';
 import { HintStore, type HintStoreOptions, type HintCause } from './hint-store.ts';
@@ -281,7 +282,7 @@ function buildSyncDeps({
 }
 
 function createCorruptionRepair(
-  { clock, log, store, coordinator, lostItems }: RepairDeps,
+  { clock, log, store, caller, views, coordinator, lostItems }: RepairDeps,
   options: CorruptionRepairOptions,
   onRepaired: () => void,
 ): CorruptionRepair {
@@ -295,6 +296,7 @@ function createCorruptionRepair(
         const outcome = await coordinator.get({ name, consistency: 'linearizable', wantBody: false });
         return outcome.kind === 'unavailable' && (outcome.lostRecord !== undefined || 'unknown');
       },
+      restoreRecord: (key) => restoreFromPreviousReplica({ caller, store, views }, key),
       lostItems,
       writeBack: (name) => coordinator.writeBack(name, ZERO_BALLOT),
       onRepaired,

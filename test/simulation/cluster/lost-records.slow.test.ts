@@ -8,6 +8,7 @@ import { buildStreamingPut } from '../../support/builders.ts';
 import { createDamageScenario, readOrFail } from '../../support/damage-scenario.ts';
 import { TestSource } from '../../support/large-bodies.ts';
 import { KEY_BITS, type Scenario } from '../../support/scenario.ts';
+import { exportCopy } from '../harness/offline-copy.ts';
 import { corruptRecord } from '../harness/record-damage.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { runOnNodes, runOnThreeNodes } from './run-scenario.ts';
@@ -79,6 +80,31 @@ test('a lost record is readable again when its bytes return on one replica', asy
     expect(await readOrFail(scenario, nodes[1], 'k')).toBe('data');
     await scenario.sleep(30_000);
     for (const node of nodes) expect(scenario.getInstance(node).lostItems.count).toBe(0);
+  }, createDamageScenario());
+});
+
+test('a record is restored from a previous replica if the rebalance ended before the new one had it', async () => {
+  await runOnThreeNodes(async (scenario, nodes) => {
+    const [first] = nodes;
+    const names = Array.from({ length: 6 }, (_, i) => `k${i}`);
+    for (const name of names) await scenario.put(first, name, 'data');
+    await scenario.sleep(1_000);
+    const joiner = scenario.addNode('node:4', [first.name], 1);
+    await scenario.sim.waitUntil(() => joiner.instance()?.layout()?.phase === 'moving', 10_000, 0.1);
+    const store = scenario.getInstance(joiner).store;
+    store.accept = () => new Promise(() => undefined);
+    await scenario.waitUntil(() => first.instance()?.layout()?.epoch === 3, 'the rebalance has ended');
+    joiner.crash();
+    const name = assertDefined(
+      names.find((candidate) => scenario.findReplicas(candidate, first).includes(joiner.name)),
+      'a key that has moved',
+    );
+    for (const node of nodes) if (scenario.findReplicas(name, first).includes(node.name)) corruptRecord(node, name);
+    expect(String((await exportCopy(scenario.sim, [...nodes, joiner], 'k')).bodies.get(name))).toBe('data');
+    joiner.start();
+    await scenario.sleep(REPAIR_MS);
+    expect(await readOrFail(scenario, joiner, name)).toBe('data');
+    expect(nodes.map((node) => scenario.getInstance(node).lostItems.count)).toEqual([0, 0, 0]);
   }, createDamageScenario());
 });
 

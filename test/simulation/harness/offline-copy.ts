@@ -44,10 +44,12 @@ export async function exportCopy(
   const page = await registers.list({ prefix, delimiter: null, limit: 1000, cursor: null });
   if (page.kind !== 'page') throw new Error(`The export cannot list: ${page.detail}`);
   const bodies = new Map<string, Buffer | null>();
-  for (const { name, size } of page.objects) {
+  for (const { name } of page.objects) {
     const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
     const reader =
-      found.kind === 'found' && !isLostRecord(found.record) ? found.open({ offset: 0, length: size }) : null;
+      found.kind === 'found' && !isLostRecord(found.record)
+        ? found.open({ offset: 0, length: found.record.body.size })
+        : null;
     bodies.set(name, reader && (await readAllBytes(reader).catch(ignoreDamage)));
   }
   await stopped.close();

@@ -3,13 +3,12 @@
  * must hold the version and the body ID that the index names, so the register's state does not change, and no Paxos
  * round is needed. Source: protocol#system-records.
  */
-import { compareBallots, equalBallots } from '../../../common/domain/ballot.ts';
 import type { ClusterId } from '../../../common/domain/ids.ts';
-import { isLostRecord } from '../../../common/domain/lost-record.ts';
 import type { ObjectKey } from '../../../common/domain/ring-position.ts';
 import { getSlice } from '../../../common/encoding/system-record-encoding.ts';
 import { isBodyStored, type RegisterStore } from '../../../storage/register-store.ts';
 import type { SystemCopyFile } from '../../../storage/system-copy-file.ts';
+import { isCopyOf, rewriteRecord } from '../restore-record.ts';
 
 /**
  * @returns The register's name once the repair is durable, or null if the copy does not have this version.
@@ -23,19 +22,14 @@ export async function repairFromCopy(
 ): Promise<string | null> {
   const copy = (await file.readSlice(clusterId, getSlice(key))).records.find((candidate) => candidate.key === key);
   const summary = store.getSummary(key);
-  if (copy?.record.kind !== 'object' || isLostRecord(copy.record) || summary?.kind !== 'object') return null;
+  if (copy === undefined || summary === null) return null;
   const { name, record, body } = copy;
-  if (!equalBallots(record.version, summary.version) || record.body.bodyId !== summary.bodyId) return null;
+  if (!isCopyOf(record, summary)) return null;
   const writes: Promise<void>[] = [];
   if (!isBodyStored(store, key, record.body))
     writes.push(store.stage(key, record.body.bodyId, Buffer.from(body), 'frees-space'));
   // `stage` takes effect synchronously. If it was rejected, the record must not be stored without its body (R6).
-  if (isBodyStored(store, key, record.body)) {
-    writes.push(store.accept(key, name, summary.accepted, record, 'frees-space'));
-    // `accept` resets the promise. Both changes are in one log batch, so a crash cannot separate them.
-    if (compareBallots(summary.promised, summary.accepted) > 0)
-      writes.push(store.promise(key, name, summary.promised, null, 'frees-space'));
-  }
+  if (isBodyStored(store, key, record.body)) writes.push(rewriteRecord(store, { key, name, record }, summary));
   await Promise.all(writes);
   return name;
 }

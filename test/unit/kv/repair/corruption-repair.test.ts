@@ -18,6 +18,7 @@ async function runUntilIntact(intactAtMs: number): Promise<{ endMs: number; repa
       log,
       findName: () => Promise.resolve('n'),
       isIntact: () => Promise.resolve(clock.nowMs >= intactAtMs),
+      restoreRecord: () => Promise.resolve(false),
       isRecordLost: () => Promise.resolve(false),
       lostItems: new LostItems(),
       writeBack: () => Promise.resolve(false),
