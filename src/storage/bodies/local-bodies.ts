@@ -228,8 +228,13 @@ export class LocalBodies {
     }
   }
 
-  /** See `RegisterStore.linkIdenticalBody`. Disk errors propagate. */
-  async linkIdentical(key: ObjectKey, body: BodyIdentity): Promise<boolean | 'busy'> {
+  /**
+   * See `RegisterStore.linkIdenticalBody`. Disk errors propagate.
+   *
+   * @param triesMarked - Also tries the files that are marked as corrupt. They come last, or the versions of one body
+   *   could settle on different files.
+   */
+  async linkIdentical(key: ObjectKey, body: BodyIdentity, triesMarked = true): Promise<boolean | 'busy'> {
     const { bodyId } = body;
     const verified = this.#verifiedFiles.get(getLinkPrefix(bodyId));
     const isRecent = verified && elapsedMs(verified.at, this.#deps.clock.monotonicNow()) < VERIFICATION_MAX_AGE_MS;
@@ -237,7 +242,10 @@ export class LocalBodies {
     const isCorrupt = this.#marks.get(bodyId) !== undefined;
     if (verifiedId !== bodyId && !isCorrupt && (await this.#linkTo(key, body, verifiedId, true))) return true;
     const triedFiles = new Set([null, isCorrupt ? await this.#files.getFileId(bodyId) : null]);
-    for (const sourceId of await this.#files.listSiblings(bodyId)) {
+    const { unmarked = [], marked = [] } = Object.groupBy(await this.#files.listSiblings(bodyId), (id) =>
+      this.#marks.get(id) === undefined ? 'unmarked' : 'marked',
+    );
+    for (const sourceId of triesMarked ? [...unmarked, ...marked] : unmarked) {
       const fileId = await this.#files.getFileId(sourceId);
       if (triedFiles.has(fileId)) continue;
       triedFiles.add(fileId);
@@ -519,7 +527,8 @@ export class LocalBodies {
       return false;
     }
     // Another version may have been rebuilt while this file counted as corrupt.
-    if (mark !== undefined && this.#marks.get(bodyId) === mark) await this.linkIdentical(key, body).catch(() => false);
+    if (mark !== undefined && this.#marks.get(bodyId) === mark)
+      await this.linkIdentical(key, body, false).catch(() => false);
     if (this.#marks.get(bodyId) === mark) this.#marks.delete(bodyId);
     return this.#marks.get(bodyId) === undefined;
   }

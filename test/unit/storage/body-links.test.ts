@@ -6,7 +6,7 @@ import { deriveLinkId, type BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import { getBodyPath, getQuarantinePath } from '../../../src/storage/bodies/body-format.ts';
 import type { LocalStore, LocalStoreDeps, LocalStoreOptions } from '../../../src/storage/local-store.ts';
-import type { WriteOrigin } from '../../../src/storage/register-store.ts';
+import type { BodyCheck, WriteOrigin } from '../../../src/storage/register-store.ts';
 import { renewIdentity } from '../../../src/storage/volume/identity-renewal.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import {
@@ -47,8 +47,8 @@ function accept(store: LocalStore, key: ObjectKey, id: BodyId, origin?: WriteOri
   return store.accept(key, key, ballot(1), { ...record, body }, origin);
 }
 
-async function putFile(store: LocalStore, key: ObjectKey, id: BodyId): Promise<void> {
-  const writer = await store.openBody(key, id, 'sha256');
+async function putFile(store: LocalStore, key: ObjectKey, id: BodyId, check: BodyCheck = 'sha256'): Promise<void> {
+  const writer = await store.openBody(key, id, check);
   if (writer === 'busy') throw new Error(writer);
   for (let at = 0; at < DATA.length; at += CHUNK_BYTES) await writer.append(DATA.subarray(at, at + CHUNK_BYTES));
   await writer.finish({ size: DATA.length, sha256: SHA256 });
@@ -151,17 +151,19 @@ describe('a partial copy', () => {
     await writer.finish({ size: DATA.length, sha256: SHA256 });
     expect([store.hasBody(HEAD, SOURCE), await canRead(store, HEAD, SOURCE)]).toEqual([true, true]);
   });
+});
 
-  test('that turns out to be complete shares the file of a rebuilt version', async () => {
-    const disk = createTestDisk('1');
-    const store = await createStore(disk);
-    const writer = await store.openBody(ROW, LINK, 'partial');
-    if (writer === 'busy') throw new Error(writer);
-    for (let at = 0; at < DATA.length; at += CHUNK_BYTES) await writer.append(DATA.subarray(at, at + CHUNK_BYTES));
-    await writer.finish({ size: DATA.length, sha256: SHA256 });
-    await accept(store, ROW, LINK);
-    expect([(await store.verify(ROW, tick)).isIntact, isShared(disk)]).toEqual([true, true]);
-  });
+test('complete partial copies of several versions end up as one file', async () => {
+  const disk = createTestDisk('1');
+  const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+  const versions = [
+    [HEAD, SOURCE],
+    [ROW, LINK],
+    [buildKeyAt(1, 3), UNUSED_LINK],
+  ] as const;
+  for (const [key, id] of versions) await putFile(store, key, id, 'partial');
+  for (const [key] of versions) await store.verify(key, tick);
+  expect(new Set(versions.map(([, id]) => disk.getFileId(getBodyPath(DIRECTORY, id)))).size).toBe(1);
 });
 
 describe('a file that the log does not name', () => {
