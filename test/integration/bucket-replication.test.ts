@@ -539,7 +539,10 @@ describe('comparison', () => {
       if (request.url.endsWith('/z')) intercept = OUTAGE;
       return (intercept === OUTAGE ? OUTAGE : PASS)(request, forward);
     };
+    source.store.clusterTime.getEstimate = () => (Date.now() + 1_000) as WallMs;
     await configure(rule('<Prefix>a</Prefix>') + rule('<Prefix>z</Prefix>'));
+    const report = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
+    expect(JSON.parse((await readCopy(report)) ?? '')).toMatchObject({ count: 2, named: [{ key: 'adopted' }] });
     const urls: string[] = [];
     intercept = (request, forward) => (urls.push(request.url), forward());
     await source.replication.resync.runIfDue('data');
@@ -558,6 +561,37 @@ describe('comparison', () => {
     await source.send('DELETE', '/data/a');
     await deliver();
     expect(await readCopy(report)).toBeNull();
+  });
+
+  test("an operator's verification reports a copy that was deleted, but not a change on its way", async () => {
+    await configure();
+    source.registers.nowMs = Date.now();
+    await put('deleted', 'a');
+    await deliver();
+    await put('waiting', 'b');
+    await target.send('DELETE', '/copy/deleted');
+    expect(await verify()).toEqual(['missing deleted', 'missing waiting']);
+    const gaps = { count: 1, named: [{ key: 'deleted', kind: 'missing' }] };
+    expect(await readVerification(source.store.documents, 'data')).toMatchObject({ gaps });
+    const report = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
+    expect(JSON.parse((await readCopy(report)) ?? '')).toEqual(gaps);
+  });
+
+  test('a corrupt copy stays a gap until it is replaced', async () => {
+    await configure();
+    await put('a', 'good');
+    await deliver();
+    const headers = {
+      'x-amz-meta-dht-source': String((await target.send('HEAD', '/copy/a')).headers['x-amz-meta-dht-source']),
+    };
+    await target.send('PUT', '/copy/a', { body: 'evil', headers });
+    await callApi('POST', 'buckets/data/replication/verify', { deep: true });
+    await runDailyComparison();
+    const report = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
+    expect(await readCopy(report)).toContain('corrupt');
+    await target.send('DELETE', '/copy/a');
+    for (let i = 0; i < 2; i++) await runDailyComparison();
+    expect([await readCopy('a'), await readCopy(report)]).toEqual(['good', null]);
   });
 
   test('a lost record of the comparison is replaced', async () => {

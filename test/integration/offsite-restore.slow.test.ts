@@ -375,6 +375,15 @@ describe('restore', () => {
     expect(await fresh.store.buckets.findUncached('data')).toMatchObject({ replicationHold: 'held' });
   });
 
+  test('a verification during the hold writes no report', async () => {
+    await replicateAndImport();
+    await put(fresh, '/data/a');
+    const forbidden = { status: 403, headers: new Map(), body: Buffer.alloc(0) };
+    intercept = (request) => (request.url.endsWith('/copy/a') ? Promise.resolve(forbidden) : http.send(request));
+    expect(await verifyDeep(fresh)).toEqual(['unreadable a']);
+    expect((await target.send('GET', '/copy?list-type=2')).text).not.toContain('.dht-gaps-');
+  });
+
   test('a resume keeps a copy that the old cluster wrote after the key was restored', async () => {
     await put(old, '/data/a', 'restored');
     await replicateAndImport();

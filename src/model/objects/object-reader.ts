@@ -170,6 +170,11 @@ export class ObjectReader {
     return head.bucket.id === bucketId && head.current?.kind !== 'object' && !head.isAfterDiscard ? head.revision : '';
   }
 
+  /** Whether a `latest-state` subscription has yet to receive a change of the key. */
+  async isDirty({ name }: Authorization, subscription: string): Promise<boolean> {
+    return Object.hasOwn((await new KeyRegisters(this.#deps.registers, name).readHead()).head.dirty, subscription);
+  }
+
   /** @see Head.isAfterDiscard */
   async isAfterDiscard({ name }: Authorization): Promise<boolean> {
     return (await new KeyRegisters(this.#deps.registers, name).readHead()).head.isAfterDiscard;

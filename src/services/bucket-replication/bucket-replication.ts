@@ -148,8 +148,8 @@ export class BucketReplication {
   }
 
   /**
-   * Compares one page of a bucket with its destination, and changes neither. It works during a hold, so that newer
-   * copies can be saved before anything can replace them.
+   * Compares one page of a bucket with its destination, and reports its gaps. During a hold it writes nothing, so that
+   * newer copies can be saved before anything can replace them.
    *
    * @throws DhtError DHT_ERR_NOT_FOUND if no rule is enabled, or DHT_ERR_CONFLICT if the target fails.
    */
@@ -160,7 +160,10 @@ export class BucketReplication {
     const page = await comparePage(this.#comparison, bucket, cursor, isDeep ? 'bytes' : 'listing').catch(
       rethrowReadError,
     );
-    return { ...page, isHeld: this.#deps.store.buckets.isReplicationHeld(bucket) };
+    const isHeld = this.#deps.store.buckets.isReplicationHeld(bucket);
+    // The caller needs the result even if it cannot be recorded. The next comparison makes up for that.
+    if (!isHeld) await this.resync.recordPage(bucket, page).catch(() => undefined);
+    return { ...page, isHeld };
   }
 
   /**

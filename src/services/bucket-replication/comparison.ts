@@ -70,6 +70,11 @@ export async function comparePage(
   return await compareDeepPage(comparison, objects, { position, start, next });
 }
 
+/** Whether some of the source's keys are still to be compared. */
+export function isSourceCursor(cursor: string): boolean {
+  return cursor.startsWith('source');
+}
+
 /**
  * Returns the gap that a key's delivery has left, so that a restore need not rely on the next comparison.
  *

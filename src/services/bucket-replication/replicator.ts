@@ -40,7 +40,7 @@ export type ReplicatedBucket = Bucket & { readonly replication: ReplicationConfi
 
 export interface ReplicatorDeps {
   readonly buckets: Pick<Buckets, 'isReplicationHeld'>;
-  readonly reader: Pick<ObjectReader, 'find' | 'findDeleteRevision' | 'isAfterDiscard' | 'get'>;
+  readonly reader: Pick<ObjectReader, 'find' | 'findDeleteRevision' | 'isAfterDiscard' | 'isDirty' | 'get'>;
   readonly jobs: Pick<Jobs, 'markChanged'>;
   readonly targets: Targets;
   readonly transfers: Transfers;
@@ -120,6 +120,10 @@ export class Replicator {
   /** Has the outbox replicate the key. Returns false if the key has no head that could carry the flag. */
   enqueue(bucket: Bucket, key: string): Promise<boolean> {
     return this.#deps.jobs.markChanged(bucket, key, REPLICATION_SUBSCRIPTION);
+  }
+
+  isEnqueued(bucket: Bucket, key: string): Promise<boolean> {
+    return this.#deps.reader.isDirty(authorizeRead(bucket, key), REPLICATION_SUBSCRIPTION);
   }
 
   /** Returns the key's current object, or null. */

@@ -16,7 +16,13 @@ import type { Buckets } from '../../model/buckets/buckets.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
 import { REPLICATION_LEASE_PREFIX, RESYNC_PREFIX } from '../../documents/reserved-names.ts';
 import { isItemFailure, ItemError } from '../../model/jobs/item-error.ts';
-import { comparePage, findDeliveryGap, type ComparisonDeps } from './comparison.ts';
+import {
+  comparePage,
+  findDeliveryGap,
+  isSourceCursor,
+  type ComparisonDeps,
+  type ComparisonPage,
+} from './comparison.ts';
 import { addGaps, NO_GAPS, publishGaps, removeGap, type Gaps } from './gap-report.ts';
 import { HiddenKeys } from './hidden-keys.ts';
 import { BusyError, Lease, toCondition, type LeaseDeps } from './lease.ts';
@@ -79,8 +85,7 @@ const MIN_PAUSE_MS = 4_000;
 /** The pause is measured with the wall clock, and a timer is not. */
 const TIMER_MARGIN_MS = 100;
 const MAX_PUBLISH_ROUNDS = 4;
-const STALE_KINDS: readonly ReplicationDifferenceJson['kind'][] = ['outdated', 'unreadable', 'damaged'];
-const NO_FINDINGS: Findings = { objects: 0, pending: 0, gaps: NO_GAPS, busyMs: 0 };
+const STALE_KINDS: readonly ReplicationDifferenceJson['kind'][] = ['outdated', 'corrupt', 'unreadable', 'damaged'];
 
 export class Resync {
   readonly #deps: ResyncDeps;
@@ -156,6 +161,26 @@ export class Resync {
     return true;
   }
 
+  /**
+   * Records and publishes the gaps in one page of an operator's verification. While there are any, it makes a
+   * comparison due, which repairs them or confirms that they are closed.
+   *
+   * @throws ItemError, S3Error or DhtError.
+   */
+  async recordPage(bucket: ReplicatedBucket, { objects, differences, cursor }: ComparisonPage): Promise<void> {
+    // A failure to read the source's bytes says nothing about the copy.
+    const candidates = differences.filter(({ kind }) => objects > 0 && kind !== 'damaged' && kind !== 'not-replicable');
+    const gaps: ReplicationDifferenceJson[] = [];
+    for (const difference of candidates) if (!(await this.#isPending(bucket, difference))) gaps.push(difference);
+    if (gaps.length > 0) await this.#updateGaps(bucket, (progress) => recordGaps(progress, gaps));
+    if (cursor !== null) return;
+    await this.#deps.documents.update(RESYNC_PREFIX + bucket.name, ({ value }) => {
+      const { last, gaps = NO_GAPS } = value as Progress;
+      if (last === undefined || gaps.count === 0 || last.pauseMs <= getMinPauseMs(last)) return null;
+      return { ...(value as Progress), last: { ...last, pauseMs: getMinPauseMs(last) } };
+    });
+  }
+
   async #updateGaps(bucket: ReplicatedBucket, change: (progress: Progress) => Progress): Promise<void> {
     const { documents } = this.#deps;
     await documents.update(RESYNC_PREFIX + bucket.name, ({ value }) => {
@@ -167,12 +192,15 @@ export class Resync {
     // A concurrent delivery's newer report may have arrived first.
     for (let round = 0; round < MAX_PUBLISH_ROUNDS; round++) {
       const progress = (await documents.read(RESYNC_PREFIX + bucket.name))?.value as Progress | undefined;
-      const { gaps = NO_GAPS, last, current } = progress ?? {};
+      const { gaps = NO_GAPS, last, current, cursor = null } = progress ?? {};
       const digest = hash('sha256', JSON.stringify([bucket.replication, last, gaps]), 'hex');
       // An empty report states that a whole comparison has passed.
       const isUndecided = gaps.count === 0 && (last === undefined || (current?.gaps.count ?? 0) > 0);
       if (isUndecided || this.#published.get(bucket.id) === digest) return;
-      const rejection = await this.#publish(bucket, gaps);
+      const rejection = await this.#publish(
+        bucket,
+        last === undefined && current ? toBackfillGaps(current.gaps, cursor) : gaps,
+      );
       // A key that is limited to some prefixes can never write the report, so a retry would never end.
       if (isResponse(rejection, 403)) return;
       if (rejection !== null) throw new ItemError(`The report of gaps was rejected: ${String(rejection)}`);
@@ -229,7 +257,7 @@ export class Resync {
         const isResumed = !isNew && current !== undefined;
         const isUnchanged = async (): Promise<boolean> =>
           isDeepStrictEqual((await documents.read(RESYNC_PREFIX + name))?.version, document.version);
-        const start = { ...progress, configId, ...(!isResumed && { cursor: null, current: NO_FINDINGS }) };
+        const start = { ...progress, configId, ...(!isResumed && { cursor: null, current: createFindings(progress) }) };
         const next = await this.#advance(bucket, start, isUnchanged);
         const isSaved = await documents.write(RESYNC_PREFIX + name, next, toCondition(document.version));
         if (isSaved && next.cursor === null) this.#scheduleRepeat(name, next);
@@ -264,16 +292,16 @@ export class Resync {
       else if (page.objects > 0) gaps.push(difference);
       await this.#repair(bucket, difference);
     }
-    const { current: before = NO_FINDINGS, ...rest } = progress;
+    const { current: before = createFindings(progress), ...rest } = progress;
     const current: Findings = {
       objects: before.objects + page.objects,
       pending: before.pending + pending,
       gaps: addGaps(before.gaps, gaps, true),
       busyMs: before.busyMs + elapsedMs(startedAt, clock.monotonicNow()),
     };
-    // A restore must not take an unfinished backfill for the whole bucket.
-    if (page.cursor === null || (gaps.length > 0 && progress.last === undefined))
-      await this.#publish(bucket, current.gaps, isUnchanged);
+    if (page.cursor === null) await this.#publish(bucket, current.gaps, isUnchanged);
+    else if (gaps.length > 0 && progress.last === undefined)
+      await this.#publish(bucket, toBackfillGaps(current.gaps, page.cursor), isUnchanged);
     if (page.cursor !== null) return { ...rest, cursor: page.cursor, savedMs: clock.wallNow(), current };
     const { objects, gaps: allGaps } = current;
     const last = {
@@ -289,10 +317,15 @@ export class Resync {
   /** Whether the difference is probably only a change on its way, as opposed to a part of the backfill. */
   async #isPending(bucket: ReplicatedBucket, { key, kind }: ReplicationDifferenceJson): Promise<boolean> {
     if (kind !== 'missing' && kind !== 'outdated') return false;
-    const changedMs = await this.#deps.replicator.findChangedMs(bucket, key);
+    const { replicator, clock } = this.#deps;
+    const changedMs = await replicator.findChangedMs(bucket, key);
     if (changedMs === null) return true;
-    const isRecent = Math.abs(this.#deps.clock.wallNow() - changedMs) < MAX_PENDING_MS;
-    return isRecent && changedMs >= bucket.replication.configuredMs;
+    const isRecent = Math.abs(clock.wallNow() - changedMs) < MAX_PENDING_MS;
+    if (!isRecent || changedMs < bucket.replication.configuredMs) return false;
+    if (await replicator.isEnqueued(bucket, key)) return true;
+    // The change may have been delivered since it was compared. Otherwise its copy was lost at the target.
+    const gap = await findDeliveryGap(this.#deps, bucket, key, true);
+    return gap === null || (await replicator.findChangedMs(bucket, key)) !== changedMs;
   }
 
   async #repair(bucket: ReplicatedBucket, { key, kind }: ReplicationDifferenceJson): Promise<void> {
@@ -318,6 +351,17 @@ export class Resync {
       return error;
     }
   }
+}
+
+/** A comparison reads no bytes, so it inherits the corrupt copies that a deep verification has found. */
+function createFindings({ gaps = NO_GAPS }: Progress): Findings {
+  const named = gaps.named.filter(({ kind }) => kind === 'corrupt');
+  return { objects: 0, pending: 0, gaps: { count: named.length, named }, busyMs: 0 };
+}
+
+/** Counts the keys that the backfill has yet to reach, so that it is incomplete even if every named key has arrived. */
+function toBackfillGaps({ count, named }: Gaps, cursor: string | null): Gaps {
+  return { count: count + Number(cursor !== null && isSourceCursor(cursor)), named };
 }
 
 function recordGaps(progress: Progress, found: readonly ReplicationDifferenceJson[]): Progress {
