@@ -25,8 +25,8 @@ export const MAX_DECLARATION_BYTES = 2 ** 20;
 export const MAX_IAM_EXPORT_BYTES = 8 * 2 ** 20;
 /** A replica that lags an upload by more than this is dropped and repaired later (protocol#large-bodies). */
 export const MAX_BODY_LAG_BYTES = 8 * 1024 * 1024;
-/** How long a replaced large body remains readable after its last read. Must exceed the stalls of a slow reader. */
-export const BODY_LINGER_MS = 60_000;
+/** How long a replaced large body remains readable after its last read. A stalled download renews it. */
+export const BODY_LINGER_MS = 20_000;
 /** A large-body transfer is aborted after this long without progress. */
 export const BODY_STALL_TIMEOUT_MS = 30_000;
 /** Maximum entries per listing page. */
