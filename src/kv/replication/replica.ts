@@ -12,7 +12,7 @@
  */
 import { createHash } from 'node:crypto';
 import { assertNever } from '../../common/domain/assert.ts';
-import { maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
@@ -49,7 +49,7 @@ import type { AcceptedValue } from '../register/read-decision.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import { isCorruptCopy } from '../../common/domain/lost-record.ts';
-import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
 import {
   isBodyStored,
   type RegisterSummary,
@@ -79,7 +79,7 @@ export interface ReplicaDeps {
   readonly downloads: BodyDownloads;
   readonly lostBodies: LostBodies;
   readonly operations: StoreOperationMetrics;
-  /** Called when a record could not be accepted because its body could not be downloaded. */
+  /** Called when a record's body is missing and could not be downloaded now. */
   readonly onMissingBody: (name: string) => void;
 }
 
@@ -186,7 +186,8 @@ export class Replica {
         body === null ||
         !rules.acceptNeedsBody ||
         isBodyStored(store, key, body) ||
-        lostBodies.canAcceptWithout(key, body.bodyId);
+        lostBodies.canAcceptWithout(key, body.bodyId) ||
+        this.#defersRepair(register, request);
       const decision = decideAccept(state, request.ballot, hasBody, rules);
       switch (decision) {
         case 'reject':
@@ -228,6 +229,20 @@ export class Replica {
           return assertNever(decision);
       }
     }
+  }
+
+  /**
+   * Whether the ACCEPT only raises the ballot of a record whose body was damaged here, while a replica is down. That
+   * replica may have the last intact copy, and until it returns, every read and listing of the key needs this vote.
+   */
+  #defersRepair({ layout, key, summary }: LocalRegister, { name, record }: AcceptRequest): boolean {
+    const { views, onMissingBody } = this.#deps;
+    if (record.kind !== 'object' || summary?.bodyId !== record.body.bodyId) return false;
+    const { all } = findReplicaSets(layout, getKeyPosition(key, layout.keyBits));
+    const isReplicaDown = all.some((id) => views.current()?.unreachable.has(id) === true && !isRemoved(layout, id));
+    if (!isReplicaDown || !equalBallots(summary.version, record.version)) return false;
+    onMissingBody(name);
+    return true;
   }
 
   async read(request: ReadRequest, remainingMs: number): Promise<ReadReply | StaleEpochReply | FaultReply> {

@@ -3,10 +3,13 @@ import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { DhtError } from '../../../src/common/domain/error-catalog.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
+import type { BodyId } from '../../../src/common/domain/ids.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import type { ObjectModel } from '../../../src/model/object-model.ts';
 import type { FoundObject } from '../../../src/model/objects/object-reader.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
+import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { MemoryObjects } from '../../support/memory-objects.ts';
 import { authorizeOwner, createTestObjectStore } from '../../support/object-model-factory.ts';
 import { KEY_BITS, Scenario } from '../../support/scenario.ts';
@@ -250,6 +253,33 @@ test.each([1, 3])(
     });
   },
 );
+
+test('while a replica is down, bodies that are corrupt on the others block neither HEAD nor repair', async () => {
+  await runOnNodes(3, async (scenario, nodes) => {
+    const [first, second] = [assertDefined(nodes[0], 'a node'), assertDefined(nodes[1], 'a node')];
+    const fixture = await new Fixture(scenario, first).createBucket('off');
+    const keys = Array.from({ length: NODE_TUNING.downloads.downloadsMax + 1 }, (_, i) => `damaged ${i}`);
+    const { store } = scenario.getInstance(first);
+    const getBodyId = (key: ObjectKey): BodyId => assertDefined(store.getSummary(key)?.bodyId, 'a body');
+    const detect = async (key: string): Promise<void> => {
+      const position = objectKey(`${BUCKET}/${key}`, KEY_BITS);
+      await store.readBody(position, getBodyId(position), 0, LARGE.length);
+    };
+    for (const key of keys) await fixture.put(key, MARKER + 'x'.repeat(130 * 1024));
+    await damageBodies(scenario, [second], 'corrupt file');
+    await fixture.put('repairable', LARGE);
+    await damageBodies(scenario, [first], 'corrupt file');
+    nodes[2]?.crash();
+    await scenario.sleep(DETECTION_MS);
+    // Repair then proposes each record again, which the second node accepts because it has not noticed its damage.
+    for (const key of [...keys, 'repairable']) await detect(key);
+    await scenario.sleep(DETECTION_MS);
+    const key = objectKey(`${BUCKET}/repairable`, KEY_BITS);
+    expect(store.hasBody(key, getBodyId(key))).toBe(true);
+    for (const name of keys) await fixture.open(name, null, false);
+    expect(fixture.countLost()).toEqual([0, 0]);
+  });
+});
 
 test.each(['down', 'on protocol 7'])('a replica that is %s is no evidence', async (condition) => {
   const scenario = new Scenario(ALL_RULES);
