@@ -79,7 +79,8 @@ export async function decideCorruptLogStartup(
       ? [...addresses, ...(await fetchPeers(deps, options, addresses))]
       : (layout?.members ?? []).filter(({ nodeId }) => nodeId !== node.nodeId).map(({ advertise }) => advertise);
     if (layout !== null && blocker === null) return { kind: 'replace-identity', rejoinSeeds: [...new Set(others)] };
-    for (const address of others) addresses.add(address);
+    // Peers may already know this address, at which nothing listens yet.
+    for (const address of others) if (address !== node.advertise) addresses.add(address);
     if (elapsedMs(startedAt, clock.monotonicNow()) >= options.waitMs) return { kind: 'blocked', detail: blocker ?? '' };
     await new Promise<void>((resolve) => {
       clock.after(options.retryMs, resolve);
