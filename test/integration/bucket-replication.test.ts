@@ -587,6 +587,7 @@ describe('comparison', () => {
     await target.send('PUT', '/copy/a', { body: 'evil', headers });
     await callApi('POST', 'buckets/data/replication/verify', { deep: true });
     await runDailyComparison();
+    await configure();
     const report = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
     expect(await readCopy(report)).toContain('corrupt');
     await target.send('DELETE', '/copy/a');

@@ -1,4 +1,5 @@
 /** One-way replication of buckets to other S3 services. Source: protocol#outbox. */
+import { isDeepStrictEqual } from 'node:util';
 import type { ReplicationPageJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
@@ -107,7 +108,8 @@ export class BucketReplication {
    */
   async configure(bucket: Bucket, config: ReplicationConfig): Promise<void> {
     await this.#checkConfig(bucket, config);
-    await this.resync.register(bucket.name);
+    const isSame = isDeepStrictEqual({ ...bucket.replication, configuredMs: config.configuredMs }, config);
+    await this.resync.register(bucket.name, isSame);
     await this.#deps.store.buckets.update(bucket, (current) => this.#reconfigure(current, config));
     void this.resync.runIfDue(bucket.name);
   }

@@ -8,7 +8,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { LRUCache } from 'lru-cache';
 import type { ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
-import { isDataLost } from '../../common/domain/lost-record.ts';
+import { ignoreLost, isDataLost } from '../../common/domain/lost-record.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import { isResponse, S3Error } from '../../common/s3-client/s3-error.ts';
 import type { Documents } from '../../documents/documents.ts';
@@ -79,7 +79,7 @@ const POLL_INTERVAL_MS = 60_000;
 const ORPHAN_AGE_MS = 60 * 60_000;
 const MAX_CONCURRENT_BUCKETS = 4;
 const MAX_PENDING_MS = 4 * 60_000;
-/** The shortest pause after a comparison, as a multiple of its duration. */
+/** The pause before a comparison that a reported gap makes due, as a multiple of the last one's duration. */
 const PAUSE_FACTOR = 20;
 const MIN_PAUSE_MS = 4_000;
 /** The pause is measured with the wall clock, and a timer is not. */
@@ -105,9 +105,15 @@ export class Resync {
     return this.#deps.documents.listNames(RESYNC_PREFIX);
   }
 
-  /** Call before storing a configuration. Makes a comparison due. */
-  async register(name: string): Promise<void> {
-    const progress: Progress = { configId: null, cursor: null, savedMs: this.#deps.clock.wallNow() };
+  /**
+   * Call before storing a configuration. Makes a comparison due.
+   *
+   * @param keepsGaps - The rules and the destination stay the same, so what is known about the copy still holds.
+   */
+  async register(name: string, keepsGaps = false): Promise<void> {
+    const known = keepsGaps ? await readVerification(this.#deps.documents, name).catch(ignoreLost) : null;
+    const savedMs = this.#deps.clock.wallNow();
+    const progress: Progress = { configId: null, cursor: null, savedMs, ...(known && { gaps: known.gaps }) };
     await this.#deps.documents.write(RESYNC_PREFIX + name, progress, { kind: 'none' });
   }
 
@@ -390,7 +396,7 @@ function getPauseMs({ gaps, pending, busyMs }: Findings, previous: Result | unde
   if (gaps.count + pending === 0) return DAY_MS;
   // A pause of exactly one day follows only a clean result, so the longest other pause is just below it.
   const backoffMs = previous === undefined || previous.pauseMs === DAY_MS ? 0 : 4 * previous.pauseMs;
-  return Math.min(DAY_MS - 1, Math.max(backoffMs, getMinPauseMs({ busyMs })));
+  return Math.min(DAY_MS - 1, Math.max(backoffMs, MIN_PAUSE_MS, busyMs));
 }
 
 function getMinPauseMs({ busyMs }: Pick<Findings, 'busyMs'>): number {
