@@ -17,6 +17,7 @@ export const MUTANTS: readonly Mutant[] = [
       'if (corruptFileId !== null) await this.#replaceLinks(corruptFileId, bodyId, size);',
       '',
     ],
+    ['a full disk removes the files of a rebuilt log', 'this.#files.keepUnderPressure(inventory.unexplained);', ''],
     ['a restart forgets the corruption', 'this.#marks.restore(bodyId, mark);', 'void [bodyId, mark];'],
   ]),
   ...createMutants('src/storage/bodies/body-files.ts', STORE, [

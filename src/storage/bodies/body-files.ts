@@ -118,6 +118,8 @@ export class BodyFiles {
   #spaceCredit: { uploads: number; readonly measuredAt: MonotonicMs } | null = null;
   /** Abandoned staging files and unreferenced body files. */
   readonly #orphans = new Map<BodyId, Orphan>();
+  /** Orphans that a lack of space does not remove. */
+  #keptUnderPressure = new Set<BodyId>();
   readonly #backgroundTasks = new Set<Promise<unknown>>();
   #gcTimer: Timer;
   #isClosed = false;
@@ -303,6 +305,7 @@ export class BodyFiles {
 
   #markCommitted(bodyId: BodyId): void {
     this.#orphans.delete(bodyId);
+    this.#keptUnderPressure.delete(bodyId);
     this.#pendingOrphans.delete(bodyId);
     this.#handles.invalidate(bodyId);
   }
@@ -382,6 +385,14 @@ export class BodyFiles {
     this.#orphans.set(bodyId, { detectedAt, isNeeded: isNeeded ?? previous?.isNeeded });
   }
 
+  /**
+   * Leaves these orphans to the sweeper and the staging TTL, unless a record decides how long they are needed. If the
+   * log was rebuilt, the files that it does not explain may have the last intact chunks.
+   */
+  keepUnderPressure(bodyIds: readonly BodyId[]): void {
+    this.#keptUnderPressure = new Set(bodyIds.filter((bodyId) => this.#orphans.get(bodyId)?.isNeeded === undefined));
+  }
+
   /** Removes leftover staged files of committed bodies. The body files are kept. */
   removeStaged(bodyIds: readonly BodyId[]): void {
     const { directory } = this.#options;
@@ -452,6 +463,7 @@ export class BodyFiles {
       if (this.#isClosed || !this.#isIdleOrphan(bodyId, minAgeMs)) continue;
       if (this.#orphans.get(bodyId)?.isNeeded?.() === true) continue;
       this.#orphans.delete(bodyId);
+      this.#keptUnderPressure.delete(bodyId);
       this.#unlinksInFlight.add(bodyId);
       try {
         await this.#removeFiles(bodyId);
@@ -483,7 +495,8 @@ export class BodyFiles {
    */
   async #ensureSpace(bytes: number): Promise<void> {
     if ((await this.#describeShortfall(bytes)) === null) return;
-    await this.#removeOrphans(0);
+    const removable = [...this.#orphans.keys()].filter((bodyId) => !this.#keptUnderPressure.has(bodyId));
+    await this.#removeOrphans(0, removable);
     const shortfall = await this.#describeShortfall(bytes);
     if (shortfall !== null) throw new DhtError('DHT_ERR_DISK_FULL', shortfall);
   }

@@ -22,6 +22,8 @@ export interface BodyInventory {
   readonly missing: ReadonlyMap<BodyId, ObjectKey | null>;
   /** Unreferenced bodies that have a complete or staged file. */
   readonly unreferenced: readonly BodyId[];
+  /** Those of them that have a file at the final path. */
+  readonly unexplained: readonly BodyId[];
   /** Committed bodies that also have a leftover staged file. */
   readonly redundantStaged: readonly BodyId[];
   /** For each file that several referenced bodies share, all of its links except the first. */
@@ -58,10 +60,11 @@ export async function scanBodyFiles(
     // A crash can undo the removal of a staged file, even for a committed body. Such a file is redundant.
     else if (stagedIds.delete(bodyId)) redundantStaged.push(bodyId);
   });
-  const unreferenced = [...new Set([...files.list('unmarked'), ...stagedIds])].sort();
+  const unexplained = [...files.list('unmarked')];
+  const unreferenced = [...new Set([...unexplained, ...stagedIds])].sort();
   const links = addKeys(await findLinks(disk, directory, files.list('marked')), visitReferenced);
   const marks = await loadDamageMarks(disk, directory);
-  return { missing, unreferenced, redundantStaged: redundantStaged.sort(), links, marks };
+  return { missing, unreferenced, unexplained, redundantStaged: redundantStaged.sort(), links, marks };
 }
 
 async function findBodyFiles(disk: Disk, directory: string): Promise<BodyIdSet> {

@@ -425,6 +425,7 @@ export class LocalBodies {
     const isMissing = (bodyId: BodyId, at: number): boolean => at === 0 && orphans.has(bodyId);
     for (const { bodyId, key } of orphans.size === 0 ? [] : this.#deps.state.findBodiesWithoutFile(isMissing))
       this.#files.addOrphan(bodyId, () => !this.#deps.state.isReplaced(key, bodyId));
+    this.#files.keepUnderPressure(inventory.unexplained);
     this.#files.removeStaged(redundantStaged);
     for (const { sourceId, bodyId, key } of links)
       this.#sharedFiles.add(sourceId, bodyId, this.#deps.state.getBodySize(key, bodyId));

@@ -167,6 +167,16 @@ test('complete partial copies of several versions end up as one file', async () 
 });
 
 describe('a file that the log does not name', () => {
+  test('is not removed to make space if it was there at startup', async () => {
+    const disk = createTestDisk('1');
+    await (await createStore(disk)).close();
+    await renewIdentity({ disk: disk.boot(), random: createTestRandom('renewal') }, DIRECTORY, []);
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    disk.setUsedFraction(0.5);
+    await expect(store.openBody(ROW, bodyId(1), 'sha256')).rejects.toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
+    expect(listFiles(disk)).toEqual([SOURCE]);
+  });
+
   test.each([1024, 32_768])('serves its intact chunks of %i bytes, even without its footer', async (chunkBytes) => {
     for (const size of [chunkBytes + 1, 2 * chunkBytes - 1, 2 * chunkBytes, 2.5 * chunkBytes + 1]) {
       const disk = createTestDisk('1');
