@@ -85,12 +85,10 @@ interface StoredObject extends DamageTarget {
 /** Ends a run whose logs lost so much that only a restore or the salvage report tells what remains. */
 class UnpredictableLoss extends Error {}
 
-/** @param linesMax - The number of transcript lines to print. */
-export async function runDamageSimulation(seed: number, linesMax = 0): Promise<SeedReport> {
-  const sim = new Simulation({ seed, linesMax, durationMsMax: 1_200_000, eventsMax: 5_000_000 });
+export async function runDamageSimulation(seed: number): Promise<SeedReport> {
+  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 1_200_000, eventsMax: 5_000_000 });
   const run = new DamageRun(sim);
-  const { violations, lines } = await sim.run(() => run.main());
-  if (linesMax > 0) console.log(lines.join('\n'));
+  const { violations } = await sim.run(() => run.main());
   return { seed, violation: violations[0] ?? null, counts: run.counts };
 }
 
