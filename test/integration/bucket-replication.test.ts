@@ -575,6 +575,9 @@ describe('comparison', () => {
     expect(await readVerification(source.store.documents, 'data')).toMatchObject({ gaps });
     const report = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
     expect(JSON.parse((await readCopy(report)) ?? '')).toEqual(gaps);
+    await put('deleted', 'again');
+    await deliver();
+    expect([await verify(), await readCopy(report)]).toEqual([[], null]);
   });
 
   test('a corrupt copy stays a gap until it is replaced', async () => {

@@ -84,6 +84,7 @@ const PAUSE_FACTOR = 20;
 const MIN_PAUSE_MS = 4_000;
 /** The pause is measured with the wall clock, and a timer is not. */
 const TIMER_MARGIN_MS = 100;
+const MAX_CONFIRM_WAIT_MS = 5_000;
 const MAX_PUBLISH_ROUNDS = 4;
 const STALE_KINDS: readonly ReplicationDifferenceJson['kind'][] = ['outdated', 'corrupt', 'unreadable', 'damaged'];
 
@@ -93,6 +94,8 @@ export class Resync {
   readonly #hiddenKeys: HiddenKeys;
   /** Identifies what this node's deliveries last published, by bucket ID, so that retries do not repeat it. */
   readonly #published = new LRUCache<string, string>({ max: 1024 });
+  /** The IDs of the buckets in which an operator's unfinished verification has found a difference. */
+  readonly #differing = new LRUCache<string, true>({ max: 1024 });
   #isStarted = false;
 
   constructor(deps: ResyncDeps) {
@@ -179,12 +182,18 @@ export class Resync {
     const gaps: ReplicationDifferenceJson[] = [];
     for (const difference of candidates) if (!(await this.#isPending(bucket, difference))) gaps.push(difference);
     if (gaps.length > 0) await this.#updateGaps(bucket, (progress) => recordGaps(progress, gaps));
+    if (objects > 0 && differences.length > 0) this.#differing.set(bucket.id, true);
     if (cursor !== null) return;
-    await this.#deps.documents.update(RESYNC_PREFIX + bucket.name, ({ value }) => {
+    const isClean = !this.#differing.delete(bucket.id);
+    const stored = (await this.#deps.documents.update(RESYNC_PREFIX + bucket.name, ({ value }) => {
       const { last, gaps = NO_GAPS } = value as Progress;
-      if (last === undefined || gaps.count === 0 || last.pauseMs <= getMinPauseMs(last)) return null;
-      return { ...(value as Progress), last: { ...last, pauseMs: getMinPauseMs(last) } };
-    });
+      if (last === undefined || gaps.count === 0) return null;
+      const pauseMs = isClean ? 0 : getMinPauseMs(last);
+      return last.pauseMs <= pauseMs ? null : { ...(value as Progress), last: { ...last, pauseMs } };
+    })) as Progress | null;
+    // Otherwise the status and a restore would contradict a clean result.
+    if (isClean && (stored?.gaps?.count ?? 0) > 0)
+      await this.#deps.scope.withTimeout(this.runIfDue(bucket.name), MAX_CONFIRM_WAIT_MS);
   }
 
   async #updateGaps(bucket: ReplicatedBucket, change: (progress: Progress) => Progress): Promise<void> {
