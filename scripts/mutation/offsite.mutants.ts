@@ -57,6 +57,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['a restore overwrites a concurrent write', '(version) => version === null', '() => true'],
     ['a restore mixes the parts of two copies', 'earlier?.etag === etag', 'earlier !== null'],
   ]),
+  ...createMutants('src/services/bucket-replication/gap-report.ts', TESTS, [
+    ["a full target loses another bucket's gaps", 'if (report.size === EMPTY_REPORT_BYTES) await', 'await'],
+  ]),
   ...createMutants('src/api/admin/replication-status.ts', TESTS, [
     ['any viewer sees keys', 'showsKeys ? copy.examples : []', 'copy.examples'],
     ['any viewer sees replicated buckets', 'showsNames ? copy.bucket : null', 'copy.bucket'],

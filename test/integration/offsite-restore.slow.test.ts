@@ -115,6 +115,17 @@ async function replicateAndImport(): Promise<void> {
   await importFile(await exportFile());
 }
 
+/** Writes the key "new", and tries to deliver it until it counts as a gap. */
+async function deliverToFullTarget(isRejected: (request: HttpRequest) => boolean): Promise<void> {
+  const forward = intercept;
+  const rejection = { status: 507, headers: new Map(), body: Buffer.alloc(0) };
+  intercept = (request) =>
+    request.method === 'PUT' && isRejected(request) ? Promise.resolve(rejection) : forward(request);
+  await put(old, '/data/new', 'new');
+  for (let attempt = 0; attempt < 3; attempt++) expect(await old.store.jobs.runDueWork()).toBe(1);
+  intercept = forward;
+}
+
 async function readBytes(gateway: S3Gateway, path: string): Promise<Buffer> {
   const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
   return Buffer.from(await (await gateway.sendWithToken('GET', `/v1/objects${path}`, { key })).arrayBuffer());
@@ -546,6 +557,23 @@ describe('a target that hides the keys below an object, as MinIO does', () => {
     expect(await listMissing()).toMatchObject({ isUnverified: true });
   });
 
+  test('a target that rejects every write no longer counts as verified', async () => {
+    await put(target, '/copy/.dht-gaps-01.json', JSON.stringify({ count: 0, named: [] }));
+    await replicateAndImport();
+    await deliverToFullTarget(() => true);
+    expect(await listMissing()).toMatchObject({ isUnverified: true });
+    await replicate(old);
+    await verifyDeep(old);
+    expect(await listMissing()).toMatchObject({ missing: [{ key: 'new' }], isUnverified: false, reports: [] });
+  });
+
+  test('a target that rejects every write keeps the reports that have gaps', async () => {
+    await put(target, '/copy/.dht-gaps-01.json', JSON.stringify({ count: 10, named: [] }));
+    await replicateAndImport();
+    await deliverToFullTarget(() => true);
+    expect(await listMissing()).toMatchObject({ reports: [{ unnamed: 10 }] });
+  });
+
   test.each([
     ['a', 'a/b'],
     ['a/b', 'a'],
@@ -576,6 +604,15 @@ describe('a target that hides the keys below an object, as MinIO does', () => {
     isHiding = false;
     expect(await call(fresh, 'buckets/data/replication/missing')).toMatchObject({ missing: [], reports: [] });
   });
+});
+
+test('a target that has no space for a report gets an empty file, which fails a restore', async () => {
+  await replicateAndImport();
+  await deliverToFullTarget(({ body }) => (body?.length ?? 0) > 0);
+  expect(await call(fresh, 'buckets/data/replication/missing')).toMatchObject({ reports: [{ unnamed: 1 }] });
+  await replicate(old);
+  await verifyDeep(old);
+  expect(await call(fresh, 'buckets/data/replication/missing')).toMatchObject({ reports: [] });
 });
 
 test('a restore takes a malformed report for a gap', async () => {

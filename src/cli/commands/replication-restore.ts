@@ -25,7 +25,7 @@ const PROGRESS_INTERVAL_MS = 5_000;
 const MAX_FAILURES = 1_000;
 const UNVERIFIED =
   'the restore may be incomplete, because this target does not list a key such as "a/b" while an object "a" exists, ' +
-  'and the copy was never verified or has objects that replication did not write. ' +
+  'and the copy was never verified, rejected the report of its gaps, or has objects that replication did not write. ' +
   'See "Gaps" in docs/operations/offsite-restore.md';
 
 export async function resumeBucket(context: CommandContext, bucket: string): Promise<void> {

@@ -4,7 +4,7 @@
  * On a target that can hide keys, an empty report stays to show that the copy was verified. Source: protocol#outbox.
  */
 import { gapReportSchema, type ReplicationDifferenceJson } from '../../common/domain/api-types.ts';
-import { ignoreCode, isResponse } from '../../common/s3-client/s3-error.ts';
+import { ignoreCode, isResponse, S3Error } from '../../common/s3-client/s3-error.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { TargetClient } from './target-client.ts';
 
@@ -19,6 +19,8 @@ export const NO_GAPS: Gaps = { count: 0, named: [] };
 
 /** Bytes of JSON. Two such lists fit one document. */
 const MAX_NAMED_BYTES = 32 * 1024;
+/** Only a report without gaps has this size. */
+const EMPTY_REPORT_BYTES = JSON.stringify(NO_GAPS).length;
 const REPORT_PREFIX = '.dht-gaps-';
 /** It has no slash, so no other object can hide it. Its bucket ID keeps a successor from removing it. */
 const REPORT_KEY = /^\.dht-gaps-[\da-f]+\.json$/;
@@ -63,7 +65,12 @@ export async function publishGaps(
   const write = async (): Promise<void> => {
     if (await isCurrent()) await client.putObject(key, { 'content-type': 'application/json' }, body);
   };
-  if (gaps.count > 0) return await write();
+  if (gaps.count > 0)
+    return await write().catch(async (error: unknown) => {
+      const isRejected = error instanceof S3Error && error.status !== null;
+      if (isRejected && (await isCurrent())) await markIncomplete(client, key).catch(() => undefined);
+      throw error;
+    });
   let report;
   try {
     report = await client.headObject(key);
@@ -72,18 +79,34 @@ export async function publishGaps(
     if (isResponse(error, 403)) return;
     throw error;
   }
-  // Only an empty report is this short. Writing it again would add a version every day.
-  if (Number(report?.get('content-length')) === body.length) return;
+  // Writing it again would add a version every day.
+  if (Number(report?.get('content-length')) === EMPTY_REPORT_BYTES) return;
   if (await client.canHideKeys()) return await write();
   if (report === null || !(await isCurrent())) return;
   // The target's key need not be allowed to delete.
   if ((await client.deleteObject(key).catch(ignoreCode('AccessDenied'))) === null) await write();
 }
 
+/**
+ * A full target rejects the report along with the objects, and its copy would still look whole. It may accept an empty
+ * file, which is a malformed report, or the deletion of the reports that state that the copy was verified.
+ */
+async function markIncomplete(client: TargetClient, key: string): Promise<void> {
+  const reports = await listGapReports(client);
+  if (reports.some((report) => report.key === key && report.size !== EMPTY_REPORT_BYTES)) return;
+  await client.putObject(key, {}, Buffer.alloc(0)).catch(async () => {
+    for (const report of reports) if (report.size === EMPTY_REPORT_BYTES) await client.deleteObject(report.key);
+  });
+}
+
+async function listGapReports(client: TargetClient): Promise<{ key: string; size: number }[]> {
+  const { objects } = await client.listObjects(null, 100, { prefix: REPORT_PREFIX });
+  return objects.filter(({ key }) => isGapReportKey(key));
+}
+
 /** Whether a source has left a report, even an empty one. @throws S3Error */
 export async function hasGapReport(client: TargetClient): Promise<boolean> {
-  const { objects } = await client.listObjects(null, 100, { prefix: REPORT_PREFIX });
-  return objects.some(({ key }) => isGapReportKey(key));
+  return (await listGapReports(client)).length > 0;
 }
 
 /** Returns null if the report is malformed. @throws S3Error */
