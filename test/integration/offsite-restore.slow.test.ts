@@ -615,6 +615,20 @@ test('a target that has no space for a report gets an empty file, which fails a 
   expect(await call(fresh, 'buckets/data/replication/missing')).toMatchObject({ reports: [] });
 });
 
+test.each(['scheduled', "operator's"])('the status warns while the last %s verification has failed', async (kind) => {
+  const readStatus = (): Promise<unknown> => createReplicationStatus(old.store, new NodeClock())({ showsNames: true });
+  await replicate(old);
+  intercept = () => Promise.resolve({ status: 404, headers: new Map(), body: Buffer.alloc(0) });
+  if (kind === 'scheduled') {
+    await old.store.documents.update(`${RESYNC_PREFIX}data`, ({ value }) => ({ ...(value as object), savedMs: 0 }));
+    await replicate(old);
+  } else await expect(verifyDeep(old)).rejects.toThrow('The target cannot be read');
+  expect(await readStatus()).toMatchObject({ warnings: [expect.stringContaining('failed its last verification')] });
+  intercept = (request) => http.send(request);
+  await (kind === 'scheduled' ? replicate(old) : verifyDeep(old));
+  expect(await readStatus()).toMatchObject({ warnings: [] });
+});
+
 test('a restore takes a malformed report for a gap', async () => {
   await replicateAndImport();
   await put(target, '/copy/.dht-gaps-01.json', '{');

@@ -10,7 +10,7 @@ import type { ObjectModel } from '../../model/object-model.ts';
 import { hasEnabledRule, isReplicated } from '../../services/bucket-replication/replicator.ts';
 import { readVerification } from '../../services/bucket-replication/resync.ts';
 
-type Copy = NonNullable<RingJson['offsiteCopies']>[number] & { readonly bucket: string };
+type Copy = NonNullable<RingJson['offsiteCopies']>[number] & { readonly bucket: string; readonly hasFailed: boolean };
 
 interface Snapshot {
   readonly held: readonly string[];
@@ -40,7 +40,10 @@ export function createReplicationStatus(
     await (pending ??= sleeper.withTimeout(refresh(), MAX_WAIT_MS));
     const { held, copies } = snapshot;
     const offsiteCopies = copies.slice(0, MAX_LISTED_COPIES).map((copy) => ({
-      ...copy,
+      verifiedAt: copy.verifiedAt,
+      objects: copy.objects,
+      pending: copy.pending,
+      gaps: copy.gaps,
       bucket: showsNames ? copy.bucket : null,
       examples: showsKeys ? copy.examples : [],
     }));
@@ -64,9 +67,14 @@ async function readSnapshot({ documents, buckets }: ObjectModel): Promise<Snapsh
     { onLost: () => null },
   );
   const describe = async (bucket: string): Promise<Copy> => {
-    const { last = null, gaps } = (await readVerification(documents, bucket).catch(ignoreLost)) ?? {};
+    const {
+      last = null,
+      gaps,
+      hasFailed = false,
+    } = (await readVerification(documents, bucket).catch(ignoreLost)) ?? {};
     return {
       bucket,
+      hasFailed,
       verifiedAt: last && new Date(last.finishedMs).toISOString(),
       objects: last?.objects ?? 0,
       pending: last?.pending ?? 0,
@@ -93,6 +101,10 @@ function formatCopyWarnings(copies: readonly Copy[], nowMs: number, showsNames: 
     ...warn(
       copies.filter(({ gaps }) => gaps > 0),
       `is incomplete, with ${count} missing, outdated or unlisted ${count === 1 ? 'object' : 'objects'}`,
+    ),
+    ...warn(
+      copies.filter(({ hasFailed }) => hasFailed),
+      'failed its last verification, because the target cannot be read',
     ),
     ...warn(stale, 'has not been verified for two days'),
   ];

@@ -160,7 +160,10 @@ export class BucketReplication {
     if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication))
       throw new DhtError('DHT_ERR_NOT_FOUND', `Bucket ${name} has no enabled replication rule.`);
     const page = await comparePage(this.#comparison, bucket, cursor, isDeep ? 'bytes' : 'listing').catch(
-      rethrowReadError,
+      async (error: unknown) => {
+        await this.resync.recordFailure(name, error);
+        return rethrowReadError(error);
+      },
     );
     const isHeld = this.#deps.store.buckets.isReplicationHeld(bucket);
     // The caller needs the result even if it cannot be recorded. The next comparison makes up for that.

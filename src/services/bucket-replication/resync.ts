@@ -51,6 +51,8 @@ interface Progress {
   readonly last?: Result;
   /** Those that the last comparison found, and those that deliveries have found since. */
   readonly gaps?: Gaps;
+  /** The target failed the last attempt to compare a page. A comparison is due until one succeeds. */
+  readonly hasFailed?: boolean;
 }
 
 interface Findings {
@@ -72,6 +74,7 @@ export interface Verification {
   /** Null until a comparison under the present configuration has finished. */
   readonly last: Result | null;
   readonly gaps: Gaps;
+  readonly hasFailed: boolean;
 }
 
 const POLL_INTERVAL_MS = 60_000;
@@ -192,8 +195,18 @@ export class Resync {
       return last.pauseMs <= pauseMs ? null : { ...(value as Progress), last: { ...last, pauseMs } };
     })) as Progress | null;
     // Otherwise the status and a restore would contradict a clean result.
-    if (isClean && (stored?.gaps?.count ?? 0) > 0)
+    if (isClean && ((stored?.gaps?.count ?? 0) > 0 || stored?.hasFailed === true))
       await this.#deps.scope.withTimeout(this.runIfDue(bucket.name), MAX_CONFIRM_WAIT_MS);
+  }
+
+  /** Records that a comparison has failed, if the error is the target's. Never rejects. */
+  async recordFailure(name: string, error: unknown): Promise<void> {
+    if (!(error instanceof S3Error)) return;
+    await this.#deps.documents
+      .update(RESYNC_PREFIX + name, ({ value }) =>
+        (value as Progress).hasFailed === true ? null : { ...(value as Progress), hasFailed: true },
+      )
+      .catch(() => undefined);
   }
 
   async #updateGaps(bucket: ReplicatedBucket, change: (progress: Progress) => Progress): Promise<void> {
@@ -230,6 +243,7 @@ export class Resync {
       this.#comparePages(name)
         .catch((error: unknown) => {
           if (!(error instanceof BusyError)) this.#deps.metrics.recordProblem('failed', name, String(error));
+          return this.recordFailure(name, error);
         })
         .finally(() => this.#running.delete(name));
     this.#running.set(name, running);
@@ -264,8 +278,8 @@ export class Resync {
         const configId = hash('sha256', JSON.stringify([bucket.id, bucket.replication]), 'hex');
         const isNew = progress.configId !== configId;
         // Release 0.3.0 stores neither results nor the findings of a comparison in progress.
-        const { last, current } = progress;
-        if (!isNew && progress.cursor === null && last !== undefined && ageMs < last.pauseMs) return;
+        const { last, current, hasFailed = false } = progress;
+        if (!isNew && !hasFailed && progress.cursor === null && last !== undefined && ageMs < last.pauseMs) return;
         await lease.hold();
         // A write under the previous settings sets no flag, so it must be visible before the listing starts.
         if (isNew) await scope.wait(this.#deps.getSettleMs());
@@ -273,7 +287,7 @@ export class Resync {
         const isUnchanged = async (): Promise<boolean> =>
           isDeepStrictEqual((await documents.read(RESYNC_PREFIX + name))?.version, document.version);
         const start = { ...progress, configId, ...(!isResumed && { cursor: null, current: createFindings(progress) }) };
-        const next = await this.#advance(bucket, start, isUnchanged);
+        const next = { ...(await this.#advance(bucket, start, isUnchanged)), hasFailed: false };
         const isSaved = await documents.write(RESYNC_PREFIX + name, next, toCondition(document.version));
         if (isSaved && next.cursor === null) this.#scheduleRepeat(name, next);
       }
@@ -397,7 +411,9 @@ function closeGap(progress: Progress, key: string): Progress {
 /** Reads the last result of a bucket's comparison. Returns null if it has no record. @throws DhtError */
 export async function readVerification(documents: Documents, name: string): Promise<Verification | null> {
   const progress = (await documents.read(RESYNC_PREFIX + name))?.value as Progress | undefined;
-  return progress === undefined ? null : { last: progress.last ?? null, gaps: progress.gaps ?? NO_GAPS };
+  if (progress === undefined) return null;
+  const { last = null, gaps = NO_GAPS, hasFailed = false } = progress;
+  return { last, gaps, hasFailed };
 }
 
 /** A comparison that found something is repeated soon, to confirm its repairs, and then ever more rarely. */
