@@ -70,7 +70,7 @@ import type { VerifyResult } from './scrub.ts';
 import { openStoreDirectory, type OpenFailure, type StoreDirectory } from './volume/store-directory.ts';
 import { StoreState, type RecordLocation } from './store-state.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
-import { readWithRetry } from './unreadable.ts';
+import { readOrReport, readWithRetry } from './unreadable.ts';
 
 export interface LocalStoreDeps {
   readonly disk: Disk;
@@ -376,7 +376,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     const cachedRecord = cached === null ? null : parseAcceptedRecord(cached, bytes);
     if (cachedRecord !== null) return cachedRecord;
     if (!this.#log.contains(position)) return null;
-    const stored = await this.#log.read(position, bytes).catch(throwReadError);
+    const stored = await readOrReport(
+      () => this.#log.read(position, bytes),
+      () => this.#deps.onCorruption(`the record at log position ${position} is unreadable`, key),
+    ).catch(throwReadError);
     const loaded = parseAcceptedRecord(stored, bytes);
     if (loaded === null) {
       this.#deps.onCorruption(`checksum mismatch in the record at log position ${position}`, key);

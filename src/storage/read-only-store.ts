@@ -29,10 +29,10 @@ import { verifyInlineBody } from './log/write-ahead-log.ts';
 import { findIdentityCorrection, findLogCorrections, toReadOnlyDisk, type Corrections } from './salvage/corrections.ts';
 import { replayLossily, type SalvagedLog } from './salvage/lossy-replay.ts';
 import { reconstructIdentity } from './salvage/lost-identity.ts';
-import { recoverStore } from './store-recovery.ts';
+import { recoverStore, type StoreRecoveryOutcome } from './store-recovery.ts';
 import { StoreState } from './store-state.ts';
 import { SystemCopyFile } from './system-copy-file.ts';
-import { catchUnreadable } from './unreadable.ts';
+import { catchUnreadable, readWithRetry } from './unreadable.ts';
 import { hasIdentityFile, readIdentity, type Identity } from './volume/identity-file.ts';
 import { readMinLogEnd } from './volume/log-end-file.ts';
 
@@ -108,16 +108,18 @@ export class ReadOnlyStore {
     const stateOptions = { keyBits, stagedBodiesMax: MAX_STAGED_BODIES, bodies: BODY_LIMITS };
     const recoveryDeps = { ...deps, newState: () => new StoreState(stateOptions) };
     const log = { directory: `${directory}/${logName}`, keyBits, salt: Buffer.from(logSalt, 'hex'), minEnd };
-    let recovered = scope === 'startup' ? await recoverStore(recoveryDeps, log) : null;
+    // Null if a segment cannot be opened.
+    const recover = (): Promise<StoreRecoveryOutcome | null> => readWithRetry(() => recoverStore(recoveryDeps, log));
+    let recovered = scope === 'startup' ? await recover() : null;
     if (recovered === null || recovered.kind === 'corrupt') {
       await findLogCorrections(deps.disk, log, corrections, (file) => {
         deps.log.info('Scanning the log', { file });
       });
-      recovered = await recoverStore(recoveryDeps, log);
+      recovered = await recover();
     }
-    if (recovered.kind === 'unsupported-version') return recovered;
+    if (recovered?.kind === 'unsupported-version') return recovered;
     const replayed =
-      recovered.kind === 'recovered' && (!identity.hasLog || recovered.segments.last() !== null)
+      recovered?.kind === 'recovered' && (!identity.hasLog || recovered.segments.last() !== null)
         ? { ...recovered, skipped: [], isLossy: found.kind !== 'identity' }
         : { ...(await replayLossily(recoveryDeps, log)), isLossy: true };
     const member = replayed.state.node.layout?.members.find(({ nodeId }) => nodeId === identity.nodeId);

@@ -4,15 +4,25 @@
  */
 import { getDiskErrorCode } from './bodies/disk-errors.ts';
 
+/** ext4 and XFS report corrupt metadata as EBADMSG (74) or EUCLEAN (117), for which Node.js has no names. */
+const UNREADABLE_CODES: ReadonlySet<unknown> = new Set([
+  'EIO',
+  'Unknown system error -74',
+  'Unknown system error -117',
+]);
+
 export function isUnreadable(error: unknown): boolean {
   return (
-    getDiskErrorCode(error) === 'EIO' ||
-    (error instanceof Error && error.cause !== undefined && getDiskErrorCode(error.cause) === 'EIO')
+    UNREADABLE_CODES.has(getDiskErrorCode(error)) ||
+    (error instanceof Error && UNREADABLE_CODES.has(getDiskErrorCode(error.cause)))
   );
 }
 
 /** Reads with one retry. Returns null if both attempts fail with EIO; other errors propagate. */
-export async function readWithRetry<T>(read: () => Promise<T>, retryDelay: () => Promise<void>): Promise<T | null> {
+export async function readWithRetry<T>(
+  read: () => Promise<T>,
+  retryDelay = (): Promise<void> => Promise.resolve(),
+): Promise<T | null> {
   try {
     return await read();
   } catch (error) {
@@ -28,6 +38,16 @@ export async function catchUnreadable<T>(pendingRead: Promise<T>): Promise<T | n
     return await pendingRead;
   } catch (error) {
     if (isUnreadable(error)) return null;
+    throw error;
+  }
+}
+
+/** Rejects if the read fails. If it fails with EIO, and so does a second attempt, calls `onUnreadable` first. */
+export async function readOrReport<T>(read: () => Promise<T>, onUnreadable: () => void): Promise<T> {
+  try {
+    return await read();
+  } catch (error) {
+    if (isUnreadable(error) && (await catchUnreadable(read())) === null) onUnreadable();
     throw error;
   }
 }

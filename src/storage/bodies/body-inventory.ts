@@ -1,6 +1,7 @@
 /**
  * Reconciles the object body files with the log at startup, to find missing and unreferenced files. A file that the log
  * references is complete, and any other may be partial. File contents are not read; they are verified on first read.
+ * So are the files in an unreadable fan-out directory, which must not keep the node from starting.
  */
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
@@ -8,6 +9,7 @@ import type { Disk } from '../../common/ports/disk.ts';
 import { getBodiesDirectory, parseBodyFileName, getBodyPath, getStagingDirectory } from './body-format.ts';
 import { BodyIdSet } from './body-id-set.ts';
 import { loadDamageMarks, type DamageMark } from './damage-marks.ts';
+import { readWithRetry } from '../unreadable.ts';
 
 interface BodyLink {
   /** The first link to the same file. */
@@ -52,11 +54,13 @@ export async function scanBodyFiles(
   const stagedIds = new Set(
     (await disk.list(getStagingDirectory(directory))).map(parseBodyFileName).filter((bodyId) => bodyId !== null),
   );
-  const files = await findBodyFiles(disk, directory);
+  const { files, unreadable } = await findBodyFiles(disk, directory);
+  const mayExist = (bodyId: BodyId): boolean =>
+    unreadable.some((path) => getBodyPath(directory, bodyId).startsWith(path));
   const missing = new Map<BodyId, ObjectKey | null>();
   const redundantStaged: BodyId[] = [];
   visitReferenced((bodyId, key) => {
-    if (!files.mark(bodyId)) missing.set(bodyId, key);
+    if (!files.mark(bodyId) && !mayExist(bodyId)) missing.set(bodyId, key);
     // A crash can undo the removal of a staged file, even for a committed body. Such a file is redundant.
     else if (stagedIds.delete(bodyId)) redundantStaged.push(bodyId);
   });
@@ -67,18 +71,27 @@ export async function scanBodyFiles(
   return { missing, unreferenced, unexplained, redundantStaged: redundantStaged.sort(), links, marks };
 }
 
-async function findBodyFiles(disk: Disk, directory: string): Promise<BodyIdSet> {
+async function findBodyFiles(
+  disk: Disk,
+  directory: string,
+): Promise<{ files: BodyIdSet; unreadable: readonly string[] }> {
+  const unreadable: string[] = [];
+  const list = async (path: string): Promise<string[]> => {
+    const names = await readWithRetry(() => disk.list(path));
+    if (names === null) unreadable.push(path);
+    return names ?? [];
+  };
   const firstLevelDirectories = (await listAll(disk, [getBodiesDirectory(directory)])).filter(isFanOutDirectory);
-  const secondLevelDirectories = (await listAll(disk, firstLevelDirectories)).filter(isFanOutDirectory);
+  const secondLevelDirectories = (await listAll({ list }, firstLevelDirectories)).filter(isFanOutDirectory);
   const files = new BodyIdSet();
   await mapConcurrently(secondLevelDirectories, async (parent) => {
-    const bodyIds = (await disk.list(parent)).flatMap((name) => {
+    const bodyIds = (await list(parent)).flatMap((name) => {
       const bodyId = parseBodyFileName(name);
       return bodyId !== null && getBodyPath(directory, bodyId) === `${parent}/${name}` ? [bodyId] : [];
     });
     files.addDirectory(bodyIds);
   });
-  return files;
+  return { files, unreadable };
 }
 
 function addKeys(links: readonly Omit<BodyLink, 'key'>[], visitReferenced: VisitReferencedBodies): BodyLink[] {
@@ -130,7 +143,7 @@ function isFanOutDirectory(path: string): boolean {
 }
 
 /** Lists the directories concurrently and returns full paths in input order. */
-async function listAll(disk: Disk, directories: readonly string[]): Promise<readonly string[]> {
+async function listAll(disk: Pick<Disk, 'list'>, directories: readonly string[]): Promise<readonly string[]> {
   const listings = await mapConcurrently(directories, async (directory) =>
     (await disk.list(directory)).map((name) => `${directory}/${name}`),
   );

@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto';
 import { freeBody } from '../../common/domain/body-memory.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import { catchUnreadable } from '../unreadable.ts';
+import { catchUnreadable, isUnreadable } from '../unreadable.ts';
 import type { DamagedChunk } from '../register-store.ts';
 import {
   CHUNK_CHECKSUM_BYTES,
@@ -99,10 +99,15 @@ export class DamagedFiles {
       const stored = metadata !== null && at < metadata.table.length ? metadata.table.readUInt32BE(at) : null;
       return { bytes, checksum: stored === computeUnverifiedChecksum(bytes) ? null : stored };
     };
-    return (
-      (await withFile(this.#disk, getBodyPath(this.#directory, bodyId), read)) ??
-      (await withFile(this.#disk, getQuarantinePath(this.#directory, bodyId), read))
-    );
+    try {
+      return (
+        (await withFile(this.#disk, getBodyPath(this.#directory, bodyId), read)) ??
+        (await withFile(this.#disk, getQuarantinePath(this.#directory, bodyId), read))
+      );
+    } catch (error) {
+      if (!isUnreadable(error)) throw error;
+      return { bytes: Buffer.alloc(0), checksum: null };
+    }
   }
 
   /** A file that was quarantined for its SHA-256 has valid chunk checksums, and would serve wrong bytes. */

@@ -33,7 +33,7 @@ import type { BodyCheck, BodyIdentity, BodyWriter, DamagedChunk, LinkOutcome } f
 import { SharedFiles } from './shared-files.ts';
 import type { BodyLocation } from './staged-bodies.ts';
 import type { StoreState } from '../store-state.ts';
-import { catchUnreadable, isUnreadable, readWithRetry } from '../unreadable.ts';
+import { catchUnreadable, isUnreadable, readOrReport, readWithRetry } from '../unreadable.ts';
 
 export interface LocalBodiesDeps {
   readonly disk: Disk;
@@ -154,10 +154,17 @@ export class LocalBodies {
     if (at === BODY_IN_FILE) return this.#readFile(key, bodyId, offset, length);
     const cached = this.#cache.read(at, offset, offset + length);
     if (cached !== null) return { bytes: cached, size };
-    const body = verifyInlineBody(await this.#deps.readLog(at, BODY_PREFIX_BYTES + size), size);
-    if (body === null) {
+    const report = (problem: string): void => {
       if (this.#markInline(key, bodyId, at, CORRUPT))
-        this.#deps.onCorruption(`checksum mismatch in the body at log position ${at}`, key);
+        this.#deps.onCorruption(`${problem} in the body at log position ${at}`, key);
+    };
+    const stored = await readOrReport(
+      () => this.#deps.readLog(at, BODY_PREFIX_BYTES + size),
+      () => report('read error'),
+    );
+    const body = verifyInlineBody(stored, size);
+    if (body === null) {
+      report('checksum mismatch');
       return null;
     }
     this.#cache.put(at, body);
@@ -331,10 +338,10 @@ export class LocalBodies {
       return this.#copyCorruptInline(key, sourceKey, { bodyId: sourceId, size: location.size }, bodyId);
     const { size } = location;
     const sourceMark = this.#marks.get(sourceId);
-    const sha256 = (await this.#files.readMetadata(sourceId))?.sha256;
+    const sha256 = (await readWithRetry(() => this.#files.readMetadata(sourceId)))?.sha256;
     // A download may have finished meanwhile, and its file must not be replaced.
     if (this.locate(key, bodyId) !== null) return 'stored';
-    const outcome = await this.#files.link(sourceId, bodyId, () => {
+    const linking = this.#files.link(sourceId, bodyId, () => {
       if (isSourceStored()) this.#sharedFiles.add(sourceId, bodyId, size);
       // A corrupt file is linked too, because its intact chunks must outlive the source.
       const mark = this.#marks.get(sourceId) ?? sourceMark ?? (sha256 === undefined ? CORRUPT : null);
@@ -342,10 +349,12 @@ export class LocalBodies {
       else this.#marks.add(bodyId, mark);
       return this.#deps.logBodyFile(key, bodyId, size, sha256 ?? UNKNOWN_SHA256);
     });
+    // A file that cannot be opened may not be linkable either.
+    const outcome = sha256 === undefined ? ((await catchUnreadable(linking)) ?? 'missing') : await linking;
     if (outcome === 'missing' || sha256 === undefined) {
       // A read records the damage of the source, without which no replica would accept the link.
       this.#files.invalidateHandle(sourceId);
-      await catchUnreadable(this.read(sourceKey, sourceId, 0, 1));
+      await readWithRetry(() => this.read(sourceKey, sourceId, 0, 1));
     }
     if (outcome !== 'unsupported') return outcome;
     return sha256 === undefined ? 'missing' : this.#copy(key, sourceKey, { bodyId: sourceId, size, sha256 }, bodyId);

@@ -27,6 +27,7 @@ import { KEY_BYTES } from '../index/name-block.ts';
 import type { LogBoundary } from '../log/write-ahead-log.ts';
 import { readLogRecord } from '../log/log-record.ts';
 import type { StoreState } from '../store-state.ts';
+import { readWithRetry } from '../unreadable.ts';
 
 /** A segment's range of log positions, as recorded in a checkpoint. */
 export interface SegmentExtent {
@@ -71,7 +72,8 @@ export async function readCheckpoint(
   state: StoreState,
   now: MonotonicMs,
 ): Promise<CheckpointOutcome> {
-  const file = await disk.open(path, 'read');
+  const file = await readWithRetry(() => disk.open(path, 'read'), delay);
+  if (file === null) return { kind: 'corrupt', offset: 0, detail: 'the file cannot be opened' };
   try {
     return await readBlocks(new WindowedReader(file, await file.size(), delay), options, { state, now });
   } finally {

@@ -11,7 +11,7 @@ import { readWithRetry, catchUnreadable } from '../unreadable.ts';
 export const WINDOW_BYTES = 4 * 1024 * 1024;
 /** Granularity of media errors. */
 const SECTOR_BYTES = 4096;
-/** A failed read can take seconds, so the rest of a window is treated as unreadable after this many bad sectors. */
+/** A failed read can take seconds, so a node treats the rest of a window as unreadable after this many bad sectors. */
 const MAX_BAD_SECTORS = 16;
 
 export class WindowedReader {
@@ -19,12 +19,19 @@ export class WindowedReader {
   readonly size: number;
   /** Delay before retrying a failed read. */
   readonly #retryDelay: () => Promise<void>;
+  readonly #maxBadSectors: number;
   #window: Buffer = Buffer.alloc(0);
   #windowOffset = 0;
   /** End offset of the last unreadable sector. */
   #unreadableEnd = 0;
 
-  constructor(file: Pick<DiskFile, 'read'>, size: number, retryDelay: () => Promise<void>) {
+  constructor(
+    file: Pick<DiskFile, 'read'>,
+    size: number,
+    retryDelay: () => Promise<void>,
+    maxBadSectors = MAX_BAD_SECTORS,
+  ) {
+    this.#maxBadSectors = maxBadSectors;
     this.#file = file;
     this.size = size;
     this.#retryDelay = retryDelay;
@@ -53,7 +60,7 @@ export class WindowedReader {
     for (let offset = from; offset < from + length;) {
       const next = Math.min(from + length, (Math.floor(offset / SECTOR_BYTES) + 1) * SECTOR_BYTES);
       const sector =
-        badSectors < MAX_BAD_SECTORS ? await catchUnreadable(this.#file.read(offset, next - offset)) : null;
+        badSectors < this.#maxBadSectors ? await catchUnreadable(this.#file.read(offset, next - offset)) : null;
       if (sector === null) {
         badSectors++;
         this.#unreadableEnd = Math.max(this.#unreadableEnd, next);

@@ -56,7 +56,7 @@ export async function correctFile(
 
 /** Durably copies the file from `offset` on. */
 async function copyFile(disk: Disk, file: DiskFile, offset: number, directory: string, name: string): Promise<void> {
-  const source = new WindowedReader(file, await file.size(), () => Promise.resolve());
+  const source = new WindowedReader(file, await file.size(), () => Promise.resolve(), Infinity);
   await createFile(disk, directory, name, async (copy) => {
     for (let at = offset; at < source.size; at += WINDOW_BYTES)
       await copy.write(at - offset, [await source.read(at, WINDOW_BYTES)]);

@@ -26,6 +26,7 @@ import {
   type BatchHeader,
 } from '../log/log-format.ts';
 import { WindowedReader, WINDOW_BYTES } from '../log/windowed-reader.ts';
+import { readWithRetry } from '../unreadable.ts';
 
 export interface ScannedBatch extends ParsedBatch {
   /** The log positions at which the batch starts and ends. */
@@ -43,12 +44,25 @@ export interface LogLocation {
   readonly minEnd: number;
 }
 
+const failWithEio = (): Promise<never> => Promise.reject(Object.assign(new Error('unreadable file'), { code: 'EIO' }));
+
+/** Stands in for a segment that cannot be opened. It is not empty, so it counts as damage even if it is the last. */
+const UNREADABLE_SEGMENT: DiskFile = {
+  read: failWithEio,
+  write: failWithEio,
+  writeDurably: failWithEio,
+  sync: failWithEio,
+  truncate: failWithEio,
+  size: () => Promise.resolve(SEGMENT_HEADER_BYTES + BATCH_HEADER_BYTES),
+  close: () => Promise.resolve(),
+};
+
 /** Opens each segment in turn. The caller closes its file. */
 export async function* openSegments(disk: Disk, log: LogLocation): AsyncGenerator<SegmentScan, void> {
   const numbers = (await disk.list(log.directory)).flatMap((name) => parseSegmentName(name) ?? []);
   for (const [index, number] of numbers.sort((a, b) => a - b).entries()) {
     const path = `${log.directory}/${formatSegmentName(number)}`;
-    const file = await disk.open(path, 'read');
+    const file = (await readWithRetry(() => disk.open(path, 'read'))) ?? UNREADABLE_SEGMENT;
     const scan = new SegmentScan(log, { number, path, isLast: index === numbers.length - 1 }, file, await file.size());
     await scan.locate();
     yield scan;
@@ -80,7 +94,8 @@ export class SegmentScan {
     this.file = file;
     this.#log = log;
     this.#isLast = isLast;
-    this.#source = new WindowedReader(file, size, () => Promise.resolve());
+    // Every sector is tried, because one checksum error of a file system such as ZFS fails dozens of them.
+    this.#source = new WindowedReader(file, size, () => Promise.resolve(), Infinity);
   }
 
   get dataBytes(): number {

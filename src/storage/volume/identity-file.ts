@@ -15,6 +15,7 @@ import { isValidId, type NodeId } from '../../common/domain/ids.ts';
 import { RESTORE_STAGES, type RestoreProgress } from '../../common/domain/restore.ts';
 import type { Disk } from '../../common/ports/disk.ts';
 import { openIfExists } from '../bodies/disk-errors.ts';
+import { readWithRetry } from '../unreadable.ts';
 import { parseCheckpointName } from '../checkpoint/checkpoint-format.ts';
 import { parseSegmentName } from '../log/log-format.ts';
 
@@ -96,9 +97,10 @@ export function getIdentityPath(directory: string): string {
   return `${directory}/${FILE_NAME}`;
 }
 
+/** Returns no bytes if the file's sector is unreadable. */
 export async function readIdentityBytes(disk: Disk, directory: string): Promise<Buffer> {
   const file = await disk.open(getIdentityPath(directory), 'read');
-  return await file.read(0, MAX_FILE_BYTES).finally(() => file.close());
+  return (await readWithRetry(() => file.read(0, MAX_FILE_BYTES)).finally(() => file.close())) ?? Buffer.alloc(0);
 }
 
 export async function writeIdentity(disk: Disk, directory: string, identity: Identity): Promise<void> {

@@ -112,20 +112,43 @@ describe('unreadable sectors', () => {
     await store.close();
   });
 
-  test('a bad sector in the newest checkpoint causes a fallback to the older checkpoint', async () => {
+  test.each(['name 1', '\x01'.repeat(BODY_BYTES)])('a read reports a bad sector in the log (%#)', async (text) => {
     const disk = createTestDisk('bad');
     const sectors = new BadSectors();
-    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
-    for (let n = 1; n <= 100; n++) await put(store, n);
-    await waitTicks(20);
+    const reported: unknown[] = [];
+    const onCorruption = (_: string, key: ObjectKey | null): void => void reported.push(key);
+    let store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    await put(store, 1);
     await store.close();
-    const checkpoints = [...disk.snapshot().keys()].filter((path) => path.endsWith('.ckpt')).sort();
-    expect(checkpoints).toHaveLength(2);
-    sectors.markBad(checkpoints.at(-1) ?? '', 2000);
-    const reopened = await openWithClock(sectors.wrap(disk.boot()));
-    expect(reopened.totals().objects).toBe(100);
-    await reopened.close();
+    store = await openStoreOrThrow(sectors.wrap(disk.boot()), OPTIONS, { onCorruption });
+    const { path } = findInLog(disk, Buffer.from(text));
+    sectors.markBad(path, disk.snapshot().get(path)?.lastIndexOf(text) ?? 0);
+    const key = buildKeyAt(1);
+    const read =
+      text === 'name 1' ? store.load(key, store.getSummary(key) as never) : store.readBody(key, bodyId(1), 0, 1);
+    await expect(read).rejects.toThrow();
+    expect(reported).toEqual([key]);
+    await store.close();
   });
+
+  test.each(['read', 'open'])(
+    'a failed %s of the newest checkpoint causes a fallback to the older one',
+    async (operation) => {
+      const disk = createTestDisk('bad');
+      const sectors = new BadSectors();
+      const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+      for (let n = 1; n <= 100; n++) await put(store, n);
+      await waitTicks(20);
+      await store.close();
+      const checkpoints = [...disk.snapshot().keys()].filter((path) => path.endsWith('.ckpt')).sort();
+      expect(checkpoints).toHaveLength(2);
+      if (operation === 'read') sectors.markBad(checkpoints.at(-1) ?? '', 2000);
+      else for (let i = 0; i < 2; i++) disk.failNext('open', 'EIO', 0, checkpoints.at(-1));
+      const reopened = await openWithClock(sectors.wrap(disk.boot()));
+      expect(reopened.totals().objects).toBe(100);
+      await reopened.close();
+    },
+  );
 
   test.each([
     ['a transient read error during replay loses nothing', 1, [true, true, true]],

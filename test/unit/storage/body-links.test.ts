@@ -277,6 +277,24 @@ describe('a corrupt file', () => {
     expect((await store.readBody(HEAD, SOURCE, 1024, 2000))?.bytes).toEqual(DATA.subarray(1024));
   });
 
+  test.each(['EIO', 'Unknown system error -117'])('that fails to open with %s allows a new version', async (code) => {
+    const disk = createTestDisk('1');
+    const store = await createStore(disk);
+    for (let i = 0; i < 20; i++) disk.failNext('open', code, 0, SOURCE);
+    disk.failNext('link', code);
+    expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('missing');
+    expect(store.hasBody(HEAD, SOURCE)).toBe(false);
+    expect(await store.readDamagedChunk(HEAD, SOURCE, 0, 100)).toEqual({ bytes: Buffer.alloc(0), checksum: null });
+  });
+
+  test.each(['/bodies/ab', '/bodies/ab/ab'])('is not assumed if %s cannot be listed at startup', async (path) => {
+    const disk = createTestDisk('1');
+    await (await createStore(disk)).close();
+    for (let i = 0; i < 2; i++) disk.failNext('list', 'EIO', 0, path);
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    expect([store.hasBody(HEAD, SOURCE), await canRead(store, HEAD, SOURCE)]).toEqual([true, true]);
+  });
+
   test('serves its intact chunks after release 0.3.0 has quarantined it', async () => {
     const disk = createTestDisk('1');
     await (await createStore(disk)).close();

@@ -49,9 +49,13 @@ async function put(store: LocalStore, hlc: number, name: string, value: string |
 }
 
 /** Returns the files after a power failure, or after a clean shutdown if `write` closes the store. */
-async function createFiles(write: (store: LocalStore) => Promise<void>, hasPeer = false): Promise<Files> {
+async function createFiles(
+  write: (store: LocalStore) => Promise<void>,
+  hasPeer = false,
+  segmentBytes = 4096,
+): Promise<Files> {
   const disk = createTestDisk('salvage');
-  const store = await openStoreOrThrow(disk.boot(), { segmentBytes: 4096 });
+  const store = await openStoreOrThrow(disk.boot(), { segmentBytes });
   const members = [
     buildMember(store.nodeId, '127.0.0.1:7001', [1]),
     ...(hasPeer ? [buildMember(node(2), 'b:1', [2])] : []),
@@ -109,7 +113,14 @@ let runs = 0;
 
 async function salvage(disk: SimDisk, isDryRun = false) {
   const findings: SalvageFinding[] = [];
-  const deps = { disk: disk.boot(), clock: createTestClock(), log: silentLog, random: createTestRandom(`${runs++}`) };
+  const clock = createTestClock();
+  // A failed read is retried after a delay.
+  const after: typeof clock.after = (delayMs, callback) => {
+    void tick().then(() => clock.advance(delayMs));
+    return clock.after(delayMs, callback);
+  };
+  const eagerClock = { wallNow: () => clock.wallNow(), monotonicNow: () => clock.monotonicNow(), after };
+  const deps = { disk: disk.boot(), clock: eagerClock, log: silentLog, random: createTestRandom(`${runs++}`) };
   const result: SalvageResult = await salvageNode(deps, DIRECTORY, { isDryRun, onFinding: (f) => findings.push(f) });
   const list = (status: string): string[] =>
     findings.flatMap((f) => (f.status === status && 'name' in f ? f.name : []));
@@ -331,6 +342,44 @@ describe('damage that cannot be corrected', () => {
       expect(await readAll(disk, ['unexplained', 'large'])).toEqual({ unexplained: 'lost', large: String(LARGE) });
       expect([...disk.snapshot().keys()]).toContain(`${DIRECTORY}/salvaged/files/${bodyId(7)}`);
     }
+  });
+});
+
+describe('an I/O error', () => {
+  test('in the identity file loses no object', async () => {
+    const disk = mount(await createFiles(writeHistory), () => undefined);
+    disk.addBadSector(IDENTITY, 10);
+    await salvage(disk);
+    expect(await readAll(disk)).toEqual(EXPECTED);
+  });
+
+  test.each(['000001.seg', '000002.seg'])('on opening %s is a gap, and the other segment is kept', async (name) => {
+    const names = Array.from({ length: 12 }, (_, i) => `key ${i}`);
+    const files = await createFiles(async (store) => {
+      for (const [i, key] of names.entries()) await put(store, i + 1, key, key);
+    });
+    const disk = mount(files, (copies) => copies.delete(POSITION));
+    for (let i = 0; i < 20; i++) disk.failNext('open', 'EIO', 0, `/log/${name}`);
+    expect((await salvage(disk)).findings).toContainEqual(expect.objectContaining({ status: 'skipped', isGap: true }));
+    const intact = names.filter((key) => files.get(`${DIRECTORY}/log/${name}`)?.includes(key) === false);
+    expect(intact).not.toEqual([]);
+    expect(Object.values(await readAll(disk, intact))).toEqual(intact);
+  });
+
+  test('in many adjacent sectors loses nothing after them', async () => {
+    const files = await createFiles(
+      async (store) => {
+        await put(store, 1, 'damaged', 'x'.repeat(100_000));
+        await put(store, 2, 'padding', 'y'.repeat(10_000));
+        await put(store, 3, 'later', 'later');
+      },
+      false,
+      2 ** 20,
+    );
+    const disk = mount(files, () => undefined);
+    for (let at = 0; at < 100_000; at += 4096) disk.addBadSector(LOG, at);
+    await salvage(disk);
+    expect(await readAll(disk, ['later'])).toEqual({ later: 'later' });
   });
 });
 
