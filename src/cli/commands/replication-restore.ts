@@ -75,7 +75,7 @@ export class BucketRestore {
     const count = this.#reports.reduce((sum, { unnamed }) => sum + unnamed, gaps.length);
     const message =
       `${this.#summarize()}; the restore may be incomplete, because the target lacks or does not list at least ` +
-      `${formatObjectCount(count)} (${this.#reports.map(({ key }) => key).join(', ')}). ` +
+      `${formatObjectCount(count)} (see ${this.#reports.map(({ key }) => key).join(', ')}). ` +
       'See "Gaps" in docs/operations/offsite-restore.md';
     const failures = gaps.map(({ key, kind }) => ({ name: key, message: kind, code: null }));
     return new CommandFailure(EXIT.ERROR, message, null, false, failures);
