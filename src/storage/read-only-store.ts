@@ -79,6 +79,7 @@ export class ReadOnlyStore {
   /** Whether the log or the identity file is unusable even with the corrections. */
   readonly isLossy: boolean;
   readonly skipped: readonly SkippedRange[];
+  readonly overwrittenKeys: SalvagedLog['overwrittenKeys'];
   /** The log position up to which a record may have been superseded in a gap. 0 if there is no gap. */
   readonly gapEnd: number;
   /** Rejects every write. */
@@ -120,7 +121,7 @@ export class ReadOnlyStore {
     if (recovered?.kind === 'unsupported-version') return recovered;
     const replayed =
       recovered?.kind === 'recovered' && (!identity.hasLog || recovered.segments.last() !== null)
-        ? { ...recovered, skipped: [], isLossy: found.kind !== 'identity' }
+        ? { ...recovered, skipped: [], overwrittenKeys: new Set<ObjectKey>(), isLossy: found.kind !== 'identity' }
         : { ...(await replayLossily(recoveryDeps, log)), isLossy: true };
     const member = replayed.state.node.layout?.members.find(({ nodeId }) => nodeId === identity.nodeId);
     const named = { ...identity, name: identity.name || (member?.name ?? '') };
@@ -143,6 +144,7 @@ export class ReadOnlyStore {
     this.corrections = log.corrections;
     this.isLossy = log.isLossy;
     this.skipped = log.skipped;
+    this.overwrittenKeys = log.overwrittenKeys;
     const gap = log.skipped.findLast(({ isGap }) => isGap);
     this.gapEnd = gap === undefined ? 0 : gap.position + (gap.bytes ?? Infinity);
   }

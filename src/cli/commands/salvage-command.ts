@@ -19,6 +19,7 @@ const EXPLANATIONS = {
   lost: 'its latest change is lost',
   'body-lost': 'its data is lost',
   'may-be-outdated': 'may have lost its latest change',
+  'may-lack-versions': 'may have lost a noncurrent version, if its bucket is versioned',
   restored: 'restored from the copy of the system records',
 } as const;
 const LOSS_STATUSES: ReadonlySet<SalvageFinding['status']> = new Set(['skipped', 'lost', 'body-lost']);

@@ -7,9 +7,13 @@ export type SalvageFinding =
   | ({ readonly status: 'skipped' } & SkippedRange)
   /**
    * `lost`: the latest change is unreadable, and reads will fail. `body-lost`: only its data is. `may-be-outdated`: it
-   * was last written before a gap. `restored`: it was taken from the copy of the system records.
+   * was last written before a gap. `may-lack-versions`: it was written before and after one. `restored`: it was
+   * taken from the copy of the system records.
    */
-  | { readonly status: 'lost' | 'body-lost' | 'may-be-outdated' | 'restored'; readonly name: string }
+  | {
+      readonly status: 'lost' | 'body-lost' | 'may-be-outdated' | 'may-lack-versions' | 'restored';
+      readonly name: string;
+    }
   | { readonly status: 'set-aside'; readonly bodyId: string };
 
 /** A range of log positions that cannot be read. */

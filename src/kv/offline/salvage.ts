@@ -11,7 +11,13 @@ import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ba
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { AUTH_REQUIRED_NAME, SYSTEM_PREFIX, USAGE_PREFIX } from '../../common/domain/partition.ts';
+import {
+  AUTH_REQUIRED_NAME,
+  findPartitionKey,
+  isSystemName,
+  SYSTEM_PREFIX,
+  USAGE_PREFIX,
+} from '../../common/domain/partition.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 import { getSlice, SLICE_COUNT, type SystemRecord } from '../../common/encoding/system-record-encoding.ts';
@@ -224,6 +230,14 @@ class NodeSalvage {
     if (record === null) this.#report({ status: 'lost', name });
     else if (entry.size > 0 && bytes === null && bodyAt === 0) this.#report({ status: 'body-lost', name });
     else if (store.mayBeOutdated(key)) this.#report({ status: 'may-be-outdated', name });
+    // The gap may have held the row to which an overwrite moved the previous version.
+    else if (
+      store.overwrittenKeys.has(key) &&
+      entry.kind === 'object' &&
+      !isSystemName(name) &&
+      findPartitionKey(name) === null
+    )
+      this.#report({ status: 'may-lack-versions', name });
   }
 
   /** The index has all of a tombstone but its operation history. */

@@ -27,6 +27,8 @@ export interface SalvagedLog {
   readonly state: StoreState;
   readonly segments: LogSegments;
   readonly skipped: readonly SkippedRange[];
+  /** The keys that existed before a gap and were overwritten after it. What they were in between is unknown. */
+  readonly overwrittenKeys: ReadonlySet<ObjectKey>;
 }
 
 type PromiseRecord = Extract<LogRecord, { kind: 'promise' }>;
@@ -57,7 +59,12 @@ export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecov
   }
   if (hasDamagedTail || segments.length === 0 || replay.position < options.minEnd) replay.skipTail(lastPath);
   state.finishLoading();
-  return { state, segments: new LogSegments(segments), skipped: replay.skipped };
+  return {
+    state,
+    segments: new LogSegments(segments),
+    skipped: replay.skipped,
+    overwrittenKeys: replay.overwrittenKeys,
+  };
 }
 
 /** Builds the log record that stands in for a register whose record is unreadable. */
@@ -99,6 +106,9 @@ async function loadCheckpoint(
 
 class LossyReplay {
   readonly skipped: SkippedRange[] = [];
+  readonly overwrittenKeys = new Set<ObjectKey>();
+  /** The start of the last gap, or 0. */
+  #gapAt = 0;
   /** The end of the last batch. */
   position: number;
   readonly #deps: StoreRecoveryDeps;
@@ -142,6 +152,7 @@ class LossyReplay {
   #skip(range: SkippedRange): void {
     this.skipped.push(range);
     if (!range.isGap) return;
+    this.#gapAt = range.position;
     for (const { key, name, ballot } of this.#promises.flat()) {
       const accepted = this.#state.getSummary(key)?.accepted;
       if (accepted !== undefined && compareBallots(ballot, accepted) > 0) this.#markLost(key, name);
@@ -151,6 +162,15 @@ class LossyReplay {
   #applyRecord({ record, start, end, bodyBytes }: ParsedRecord, base: number): void {
     const at = { recordAt: base + start, recordBytes: end - start, bodyAt: bodyBytes === null ? 0 : base + end };
     if (record.kind === 'promise') this.#promises[1].push(record);
+    if (this.#gapAt > 0 && (record.kind === 'accept' || record.kind === 'move-record')) {
+      const previous = this.#state.index.find(record.key);
+      if (
+        previous?.kind === 'object' &&
+        previous.recordAt < this.#gapAt &&
+        !equalBallots(previous.accepted, record.ballot)
+      )
+        this.overwrittenKeys.add(record.key);
+    }
     const now = this.#deps.clock.monotonicNow();
     this.#state.apply(this.skipped.length === 0 ? record : this.#adaptMove(record), at, bodyBytes ?? 0, now);
   }

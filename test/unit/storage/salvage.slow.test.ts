@@ -236,6 +236,11 @@ describe('damage that cannot be corrected', () => {
     expect((await openStoreOrThrow(disk.boot())).layout()?.recoveries).toHaveLength(1);
   });
 
+  test('in a whole batch names the keys whose previous version may have been archived there', async () => {
+    const { list } = await salvage(mount(await createFiles(writeHistory), eraseBatch('record 3')));
+    expect([list('may-be-outdated'), list('may-lack-versions')]).toEqual([['kept'], ['replaced']]);
+  });
+
   test('in the only layout of a single node keeps its objects', async () => {
     const files = await createFiles(async (store) => put(store, 1, 'kept', 'first'));
     const disk = mount(files, (copies) => copies.get(LOG)?.fill(0, 0, SEGMENT_HEADER_BYTES + 100));
