@@ -246,7 +246,7 @@ async function findDifference(store: LocalStore, model: Model): Promise<string |
     if (body !== null && !(await hasBody(store, keyNumber, body))) return `body ${body} of key ${keyNumber}`;
   }
   for (const [step, keyNumber] of model.staged)
-    if (!(await hasBody(store, keyNumber, step))) return `staged body ${step}`;
+    if (!(await hasBody(store, keyNumber % KEY_COUNT, step))) return `staged body ${step}`;
   const names = store.scanNames('', null, 1000).entries.length;
   const acceptedCount = [...model.registers.values()].filter(({ accepted }) => accepted !== 0).length;
   return names === acceptedCount ? null : `${names} names, expected ${acceptedCount}`;
@@ -404,6 +404,8 @@ export class CrashRun {
    * from whichever model matched.
    */
   async #verifyRecovery(store: LocalStore, lifetime: Lifetime): Promise<string | null> {
+    this.#model = this.#dropSetAsideBodies(this.#model);
+    this.#previousModel = this.#dropSetAsideBodies(this.#previousModel);
     const currentDifference = await findDifference(store, this.#model);
     if (currentDifference === null) return this.#adoptModel(this.#model, lifetime);
     if (this.#isChangeComplete) return currentDifference;
@@ -411,6 +413,14 @@ export class CrashRun {
     return previousDifference === null
       ? this.#adoptModel(this.#previousModel, lifetime)
       : `state matches neither the new model (${currentDifference}) nor the previous one (${previousDifference})`;
+  }
+
+  /** After a torn write, a single node moves the files of staged bodies to `salvaged/`. */
+  #dropSetAsideBodies(model: Model): Model {
+    const paths = this.#disk.files().map(([path]) => path);
+    const isSetAside = (body: number): boolean => paths.some((path) => path.includes(`/salvaged/files/${bodyId(body)}`));
+    const staged = new Map([...model.staged].filter(([body]) => !isSetAside(body)));
+    return staged.size === model.staged.size ? model : { ...model, staged };
   }
 
   #adoptModel(model: Model, lifetime: Lifetime): null {
