@@ -418,7 +418,8 @@ export class CrashRun {
   /** After a torn write, a single node moves the files of staged bodies to `salvaged/`. */
   #dropSetAsideBodies(model: Model): Model {
     const paths = this.#disk.files().map(([path]) => path);
-    const isSetAside = (body: number): boolean => paths.some((path) => path.includes(`/salvaged/files/${bodyId(body)}`));
+    const isSetAside = (body: number): boolean =>
+      paths.some((path) => path.includes(`/salvaged/files/${bodyId(body)}`));
     const staged = new Map([...model.staged].filter(([body]) => !isSetAside(body)));
     return staged.size === model.staged.size ? model : { ...model, staged };
   }
