@@ -32,8 +32,10 @@ export class DownloadProgress {
       return 'progress';
     }
     this.#progressByNode.set(nodeId, previous);
+    // The replica may be establishing that the body is lost, after which it accepts the record without it.
+    if (elapsedMs(previous.lastProgressAt, now) < this.#progressTimeoutMs) return 'waiting';
     this.#nodesMissingBody.add(nodeId);
-    return elapsedMs(previous.lastProgressAt, now) >= this.#progressTimeoutMs ? 'stalled' : 'waiting';
+    return 'stalled';
   }
 
   onMissing(nodeId: NodeId): void {
