@@ -49,6 +49,7 @@ describe('scanBodyFiles', () => {
         [makeId('ffff', 1), KEY],
       ]),
       unreferenced: [id(3), id(4), id(5)],
+      unexplained: [id(3)],
       redundantStaged: [id(1)],
       marks: new Map(),
       links: [
