@@ -12,20 +12,19 @@ import type { Disk } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { SkippedRange } from '../common/ports/offline-salvage.ts';
 import {
-  CHUNK_CHECKSUM_BYTES,
-  computeUnverifiedChecksum,
   getBodyPath,
   getQuarantinePath,
   readBodyMetadata,
   recoverBodyChecksums,
   verifyChunks,
 } from './bodies/body-format.ts';
-import { checkBodyFile } from './bodies/damaged-files.ts';
+import { checkBodyFile, readDamagedChunk } from './bodies/damaged-files.ts';
 import { openIfExists } from './bodies/disk-errors.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log/log-format.ts';
 import type { LogSegments } from './log/log-segments.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
 import { verifyInlineBody } from './log/write-ahead-log.ts';
+import type { DamagedChunk } from './register-store.ts';
 import { findIdentityCorrection, findLogCorrections, toReadOnlyDisk, type Corrections } from './salvage/corrections.ts';
 import { replayLossily, type SalvagedLog } from './salvage/lossy-replay.ts';
 import { reconstructIdentity } from './salvage/lost-identity.ts';
@@ -54,13 +53,8 @@ export type ReadOnlyOutcome =
 export interface BodyCopy {
   /** Returns the verified bytes from `offset` to the end of their chunk. Rejects if they are corrupt. */
   read(offset: number): Promise<Buffer>;
-  /**
-   * Like `read`, but also returns a chunk that has no reliable checksum. The caller must verify the SHA-256 of the
-   * whole body.
-   *
-   * @param isLastResort - Also returns a chunk that fails a checksum from a damaged trailer, which is rarely intact.
-   */
-  readUnverified?(offset: number, isLastResort: boolean): Promise<Buffer>;
+  /** Returns the chunk that starts at `offset` in whatever state it is, and the length that it should have. */
+  readDamaged?(offset: number): Promise<DamagedChunk & { readonly length: number }>;
   close(): Promise<void>;
 }
 
@@ -215,23 +209,20 @@ export class ReadOnlyStore {
     }
     const chunkBytes = metadata?.chunkBytes ?? this.#deps.chunkBytes ?? BODY_LIMITS.chunkBytes;
     const checksums = metadata ?? (await recoverBodyChecksums(file, bodyId, size, chunkBytes).catch(() => null));
-    const read = async (offset: number, isIntact: (bytes: Buffer, chunk: number) => boolean): Promise<Buffer> => {
-      const chunk = Math.floor(offset / chunkBytes);
-      const start = chunk * chunkBytes;
-      const length = Math.min(chunkBytes, size - start);
-      const bytes = await file.read(start, length);
-      if (bytes.length !== length || !isIntact(bytes, chunk))
-        throw createDamageError(`checksum mismatch at offset ${start} of ${path}`);
-      return bytes.subarray(offset - start);
-    };
     return {
-      read: (offset) => read(offset, (bytes, chunk) => checksums !== null && verifyChunks(bytes, chunk, checksums)),
-      readUnverified: (offset, isLastResort) =>
-        read(offset, (bytes, chunk) =>
-          metadata === null
-            ? checksums === null || isLastResort
-            : metadata.table.readUInt32BE(chunk * CHUNK_CHECKSUM_BYTES) === computeUnverifiedChecksum(bytes),
-        ),
+      read: async (offset) => {
+        const chunk = Math.floor(offset / chunkBytes);
+        const start = chunk * chunkBytes;
+        const length = Math.min(chunkBytes, size - start);
+        const bytes = await file.read(start, length);
+        if (bytes.length !== length || checksums === null || !verifyChunks(bytes, chunk, checksums))
+          throw createDamageError(`checksum mismatch at offset ${start} of ${path}`);
+        return bytes.subarray(offset - start);
+      },
+      readDamaged: async (offset) => {
+        const length = Math.min(chunkBytes, size - offset);
+        return { ...(await readDamagedChunk(file, { bodyId, size, chunkBytes }, offset, length)), length };
+      },
       close: () => file.close(),
     };
   }

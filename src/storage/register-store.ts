@@ -61,6 +61,8 @@ export interface DamagedChunk {
   readonly bytes: Buffer;
   /** The stored checksum. Null if it is lost, so that the bytes may be right and only the body's SHA-256 can tell. */
   readonly checksum: number | null;
+  /** If `checksum` is null, up to three values from the damaged trailer, of which any or none may be the checksum. */
+  readonly recoveredChecksums: readonly number[];
 }
 
 export type BodyIdentity = Pick<RecordBody, 'bodyId' | 'size' | 'sha256'>;

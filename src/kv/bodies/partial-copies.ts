@@ -13,6 +13,7 @@ import type { BodyId } from '../../common/domain/ids.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
+import { selectChunk } from '../../storage/bodies/damaged-chunks.ts';
 import type { BodyIdentity, BodyWriter, RegisterStore } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
 
@@ -81,10 +82,12 @@ export class PartialCopies {
     const boundedLength = Math.min(length, this.#options.chunkBytes);
     const read = (): ReturnType<RegisterStore['readBody']> => store.readBody(key, bodyId, offset, boundedLength, size);
     const intact = await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS));
-    if (intact?.bytes.length === length) return { kind, state: 'intact', checksum: null, body: intact.bytes };
+    const plain = { kind, checksum: null, recoveredChecksums: [] } as const;
+    if (intact?.bytes.length === length) return { ...plain, state: 'intact', body: intact.bytes };
     const damaged = await store.readDamagedChunk(key, bodyId, offset, boundedLength);
-    if (damaged === null) return { kind, state: 'absent', checksum: null, body: Buffer.alloc(0) };
-    return { kind, state: 'damaged', checksum: damaged.checksum, body: damaged.bytes };
+    if (damaged === null) return { ...plain, state: 'absent', body: Buffer.alloc(0) };
+    const { bytes, ...checksums } = damaged;
+    return { kind, state: 'damaged', ...checksums, body: bytes };
   }
 
   async #merge(task: MergeTask): Promise<MergeResult> {
@@ -115,7 +118,9 @@ export class PartialCopies {
     for (let offset = 0; offset < task.body.size; offset += this.#options.chunkBytes) {
       if (isLogged && sources.size === 0) break;
       const { local, best } = await this.#findBestChunk(task, sources, offset);
-      if (isLogged ? best !== local : rateChunk(best) > 0) return true;
+      const isIntact = best.state === 'intact';
+      if (isLogged && (best.body !== local.body || (isIntact && local.state !== 'intact'))) return true;
+      if (!isLogged && (isIntact || best.body.some((byte) => byte !== 0))) return true;
       if (local.state === 'absent' && sources.size === 0) break;
     }
     return false;
@@ -128,9 +133,7 @@ export class PartialCopies {
       const { offset, length } = this.#describeChunk(task, writer.length);
       const { state, checksum, body } = (await this.#findBestChunk(task, sources, offset)).best;
       if (state !== 'intact') gaps.push(offset);
-      // Padding is known to be wrong, so it must not count as unverified.
-      const damage = { checksum: body.length === length ? checksum : 0 };
-      await (state === 'intact' ? writer.append(body) : writer.append(Buffer.concat([body], length), damage));
+      await (state === 'intact' ? writer.append(body) : writer.append(Buffer.concat([body], length), { checksum }));
     }
     return gaps;
   }
@@ -145,18 +148,21 @@ export class PartialCopies {
     if (sleeper.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'the node is shutting down');
     const request = { kind: 'body-chunk', ...this.#describeChunk(task, offset) } as const;
     const local = await this.readChunk(request, task.body.size);
-    let best = local;
+    if (local.state === 'intact') return { local, best: local };
+    const chunks = [local];
     for (const source of sources) {
-      if (best.state === 'intact') break;
       const outcome = await caller.call<'body-chunk'>(source, request, this.#options.callTimeoutMs);
       const chunk = outcome.kind === 'reply' && outcome.reply.kind === 'body-chunk-reply' ? outcome.reply : null;
       if (chunk === null || (chunk.state === 'intact' && chunk.body.length !== request.length))
         throw new DhtError('DHT_ERR_NO_QUORUM', 'a source did not return the chunk');
-      if (chunk.state === 'absent') sources.delete(source);
-      if (rateChunk(chunk) > rateChunk(best)) best = chunk;
       if (task.isBackground) await throttle(chunk.body.length);
+      if (chunk.state === 'intact') return { local, best: chunk };
+      if (chunk.state === 'absent') sources.delete(source);
+      else chunks.push(chunk);
     }
-    return { local, best };
+    const damaged = chunks.map((chunk) => ({ ...chunk, bytes: chunk.body }));
+    const { index, state, checksum } = selectChunk(damaged, request.length);
+    return { local, best: { ...(chunks[index] ?? local), state: state === 'intact' ? state : 'damaged', checksum } };
   }
 
   #describeChunk(
@@ -165,9 +171,4 @@ export class PartialCopies {
   ): { readonly key: ObjectKey; readonly bodyId: BodyId; readonly offset: number; readonly length: number } {
     return { key, bodyId, offset, length: Math.min(this.#options.chunkBytes, size - offset) };
   }
-}
-
-/** Higher is better. Damaged chunks are compared by their length without trailing zeros, which may be padding. */
-function rateChunk({ state, body }: Chunk): number {
-  return state === 'intact' ? Infinity : body.findLastIndex((byte) => byte !== 0) + 1;
 }

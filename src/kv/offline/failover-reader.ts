@@ -2,6 +2,7 @@ import { createHash, type Hash } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { selectChunk } from '../../storage/bodies/damaged-chunks.ts';
 import type { BodyCopy } from '../../storage/read-only-store.ts';
 
 /** Opens one replica's copy of a body. Resolves to null if the replica does not store it. */
@@ -59,14 +60,14 @@ export class FailoverReader implements BodyReader {
       this.#preferred = index;
       return chunk;
     }
-    // Only the SHA-256 can verify a file that has lost its checksums.
-    for (const isLastResort of this.#digest === null ? [] : [false, true]) {
-      for (const opening of [...this.#copies.values()]) {
-        const chunk = await opening.then((copy) => copy?.readUnverified?.(this.#offset, isLastResort)).catch(() => {});
-        if (chunk !== undefined) return chunk;
-      }
-    }
-    return null;
+    // Only the SHA-256 can verify a chunk that has lost all its checksums.
+    if (this.#digest === null) return null;
+    const reads = [...this.#copies.values()].map((opening) =>
+      opening.then((copy) => copy?.readDamaged?.(this.#offset)).catch(() => undefined),
+    );
+    const chunks = (await Promise.all(reads)).filter((chunk) => chunk !== undefined);
+    const { index, state } = selectChunk(chunks, chunks[0]?.length ?? 0);
+    return state === 'damaged' ? null : (chunks[index]?.bytes ?? null);
   }
 
   #fail(detail: string): never {

@@ -47,6 +47,7 @@ export const LOST_BODY_MESSAGES = defineMessages({
       state: field.oneOf(['absent', 'damaged', 'intact']),
       /** See `DamagedChunk`. */
       checksum: field.optional(field.u32),
+      recoveredChecksums: field.list(field.u32, 3, 4),
       body: field.rawBody,
     },
   },

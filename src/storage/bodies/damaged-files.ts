@@ -45,6 +45,26 @@ export async function checkBodyFile(file: DiskFile, bodyId: BodyId): Promise<'in
   return digest.digest('hex') === sha256 ? 'intact' : 'mismatch';
 }
 
+/** Reads a chunk and whatever remains of its checksum. Bad sectors count as missing; other disk errors propagate. */
+export async function readDamagedChunk(
+  file: DiskFile,
+  { bodyId, size, chunkBytes }: { readonly bodyId: BodyId; readonly size: number; readonly chunkBytes: number },
+  offset: number,
+  length: number,
+): Promise<DamagedChunk> {
+  const bytes = (await catchUnreadable(file.read(offset, length))) ?? Buffer.alloc(0);
+  const metadata = await catchUnreadable(readBodyMetadata(file, bodyId));
+  const at = Math.floor(offset / (metadata?.chunkBytes ?? chunkBytes)) * CHUNK_CHECKSUM_BYTES;
+  const readEntry = (table: Buffer): number[] => (at < table.length ? [table.readUInt32BE(at)] : []);
+  if (metadata !== null) {
+    const [stored = null] = readEntry(metadata.table);
+    return { bytes, checksum: stored === computeUnverifiedChecksum(bytes) ? null : stored, recoveredChecksums: [] };
+  }
+  const recovered = await catchUnreadable(recoverBodyChecksums(file, bodyId, size, chunkBytes));
+  const tables = recovered === null ? [] : [recovered.table, ...(recovered.spareTables ?? [])];
+  return { bytes, checksum: null, recoveredChecksums: tables.flatMap(readEntry) };
+}
+
 export class DamagedFiles {
   readonly #disk: Disk;
   readonly #directory: string;
@@ -90,14 +110,17 @@ export class DamagedFiles {
     );
   }
 
-  /** See `RegisterStore.readDamagedChunk`. */
-  async readChunk(bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null> {
+  /** See `RegisterStore.readDamagedChunk`, and `readMisplaced` for `knownSize`. */
+  async readChunk(
+    bodyId: BodyId,
+    knownSize: number | null,
+    offset: number,
+    length: number,
+  ): Promise<DamagedChunk | null> {
+    const chunkBytes = this.#chunkBytes;
     const read = async (file: DiskFile): Promise<DamagedChunk> => {
-      const bytes = (await catchUnreadable(file.read(offset, length))) ?? Buffer.alloc(0);
-      const metadata = await catchUnreadable(readBodyMetadata(file, bodyId));
-      const at = metadata === null ? 0 : Math.floor(offset / metadata.chunkBytes) * CHUNK_CHECKSUM_BYTES;
-      const stored = metadata !== null && at < metadata.table.length ? metadata.table.readUInt32BE(at) : null;
-      return { bytes, checksum: stored === computeUnverifiedChecksum(bytes) ? null : stored };
+      const size = knownSize ?? inferBodySize(await file.size(), chunkBytes);
+      return await readDamagedChunk(file, { bodyId, size, chunkBytes }, offset, length);
     };
     try {
       return (
@@ -106,7 +129,7 @@ export class DamagedFiles {
       );
     } catch (error) {
       if (!isUnreadable(error)) throw error;
-      return { bytes: Buffer.alloc(0), checksum: null };
+      return { bytes: Buffer.alloc(0), checksum: null, recoveredChecksums: [] };
     }
   }
 

@@ -187,10 +187,15 @@ export class LocalBodies {
   /** See `RegisterStore.readDamagedChunk`. */
   async readDamaged(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null> {
     const location = this.locate(key, bodyId);
-    if (location === null || location.at === BODY_IN_FILE) return this.#damagedFiles.readChunk(bodyId, offset, length);
+    if (location === null || location.at === BODY_IN_FILE)
+      return this.#damagedFiles.readChunk(bodyId, this.#deps.state.getBodySize(key, bodyId), offset, length);
     const stored = await catchUnreadable(this.#deps.readLog(location.at + BODY_PREFIX_BYTES, location.size));
     // The checksum also covers the length field, so the data may be right.
-    return { bytes: stored?.subarray(offset, offset + length) ?? Buffer.alloc(0), checksum: null };
+    return {
+      bytes: stored?.subarray(offset, offset + length) ?? Buffer.alloc(0),
+      checksum: null,
+      recoveredChecksums: [],
+    };
   }
 
   async openWriter(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'> {

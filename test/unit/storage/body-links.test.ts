@@ -284,7 +284,11 @@ describe('a corrupt file', () => {
     disk.failNext('link', code);
     expect(await store.linkBody(ROW, HEAD, SOURCE, LINK)).toBe('missing');
     expect(store.hasBody(HEAD, SOURCE)).toBe(false);
-    expect(await store.readDamagedChunk(HEAD, SOURCE, 0, 100)).toEqual({ bytes: Buffer.alloc(0), checksum: null });
+    expect(await store.readDamagedChunk(HEAD, SOURCE, 0, 100)).toEqual({
+      bytes: Buffer.alloc(0),
+      checksum: null,
+      recoveredChecksums: [],
+    });
   });
 
   test.each(['/bodies/ab', '/bodies/ab/ab'])('is not assumed if %s cannot be listed at startup', async (path) => {

@@ -471,6 +471,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     kind: literal('body-chunk-reply'),
     state: fc.constantFrom('absent', 'damaged', 'intact'),
     checksum: orNull(count),
+    recoveredChecksums: fc.array(count, { maxLength: 3 }),
     body,
   }),
   'body-handover': fc.record({ kind: literal('body-handover'), epoch, key, bodyId }),

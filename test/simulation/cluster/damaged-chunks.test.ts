@@ -1,5 +1,5 @@
-/** An export assembles a body from the intact chunks of every directory. Source: protocol#salvage. */
-import { expect, test } from '@jest/globals';
+/** Export and repair use the intact chunks of every copy. Source: protocol#salvage, protocol#corruption. */
+import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { renewIdentity } from '../../../src/storage/volume/identity-renewal.ts';
@@ -45,3 +45,31 @@ test('reads the body files of a node that has a new identity and has not rejoine
     await renewIdentity(deps, path.slice(0, path.indexOf('/bodies/')), []);
     expect(await isExported(scenario, nodes)).toBe(true);
   }));
+
+describe("a truncated file's chunks are verified by the checksums of another replica", () => {
+  /** Each truncated file then has one of the two intact chunks, and the file with checksums has neither. */
+  async function storeAndTruncate(scenario: Scenario, nodes: readonly [SimNode, SimNode, SimNode]): Promise<void> {
+    await storeAndDamage(scenario, nodes);
+    for (const node of nodes) node.expectLostBodies();
+    const [path, bytes] = findFile(nodes[0]);
+    nodes[0].disk.flipBit(path, bytes - 1, 0);
+    for (const node of [nodes[0], nodes[2]]) node.disk.flipBit(findFile(node)[0], DATA.length - 1, 0);
+    for (const node of nodes.slice(1)) node.disk.truncateFile(findFile(node)[0], DATA.length);
+  }
+
+  test('in an export', () =>
+    runOnThreeNodes(async (scenario, nodes) => {
+      await storeAndTruncate(scenario, nodes);
+      expect(await isExported(scenario, nodes)).toBe(true);
+    }));
+
+  test('in a repair', () =>
+    runOnThreeNodes(async (scenario, nodes) => {
+      await storeAndTruncate(scenario, nodes);
+      await scenario.restartAll(nodes);
+      await scenario.get(nodes[0], 'a').catch(() => null);
+      const isRepaired = (node: SimNode): boolean =>
+        String(node.disk.snapshot().get(findFile(node)[0])).startsWith(DATA);
+      await scenario.waitUntil(() => nodes.every(isRepaired), 'every replica is repaired');
+    }));
+});
