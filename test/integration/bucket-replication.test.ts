@@ -1,6 +1,6 @@
 /** Replicates between two in-memory gateways. The tests run the outbox themselves, and can intercept any request. */
 import { hash, randomBytes } from 'node:crypto';
-import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import type { ReplicationPageJson } from '../../src/common/domain/api-types.ts';
 import type { WallMs } from '../../src/common/domain/instant.ts';
 import { NoResponseError, type HttpRequest, type HttpResponse } from '../../src/common/ports/http-client.ts';
@@ -8,6 +8,7 @@ import { REPLICATION_SUBSCRIPTION } from '../../src/model/buckets/replication-ru
 import { ZERO_BALLOT } from '../../src/common/domain/ballot.ts';
 import { RESYNC_PREFIX, toCollectionPrefix } from '../../src/documents/reserved-names.ts';
 import { NodeHttpClient } from '../../src/platform/runtime/node-http-client.ts';
+import type { ReplicatedBucket } from '../../src/services/bucket-replication/replicator.ts';
 import { readVerification } from '../../src/services/bucket-replication/resync.ts';
 import { planDeleteVersion } from '../../src/model/transaction/plans.ts';
 import { Transactions } from '../../src/model/transaction/transaction.ts';
@@ -561,6 +562,23 @@ describe('comparison', () => {
     await source.send('DELETE', '/data/a');
     await deliver();
     expect(await readCopy(report)).toBeNull();
+  });
+
+  test('a backfill is reported at the target before it starts, also under wider rules', async () => {
+    await configure(rule('<Prefix>b</Prefix>'));
+    for (const key of ['a', 'c']) await put(key, key);
+    const report = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
+    const { resync } = source.replication;
+    const compare = jest.spyOn(resync, 'runIfDue').mockResolvedValue();
+    expect((await putConfig(rule())).status).toBe(200);
+    expect(JSON.parse((await readCopy(report)) ?? '{}')).toEqual({ count: 1, named: [] });
+    // A report that only names this key would be void once it has a copy.
+    const page = { objects: 1, differences: [{ key: 'a', kind: 'unlisted' }], cursor: 'source:a' } as const;
+    await resync.recordPage((await source.store.buckets.get('data')) as ReplicatedBucket, page);
+    expect(JSON.parse((await readCopy(report)) ?? '{}')).toEqual({ count: 2, named: page.differences });
+    compare.mockRestore();
+    for (let i = 0; i < 2; i++) await runDailyComparison();
+    expect([await verify(), await readCopy(report)]).toEqual([[], null]);
   });
 
   test("an operator's verification reports a copy that was deleted, but not a change on its way", async () => {

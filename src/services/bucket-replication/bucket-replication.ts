@@ -109,6 +109,8 @@ export class BucketReplication {
   async configure(bucket: Bucket, config: ReplicationConfig): Promise<void> {
     await this.#checkConfig(bucket, config);
     const isSame = isDeepStrictEqual({ ...bucket.replication, configuredMs: config.configuredMs }, config);
+    if (!isSame && hasEnabledRule(config))
+      await this.resync.announceBackfill({ ...bucket, replication: config }).catch(rethrowDestinationError);
     await this.resync.register(bucket.name, isSame);
     await this.#deps.store.buckets.update(bucket, (current) => this.#reconfigure(current, config));
     void this.resync.runIfDue(bucket.name);
@@ -225,10 +227,7 @@ export class BucketReplication {
     await this.targets
       .connect(config.destination)
       .then((client) => this.#checkDestination(client, bucket, config))
-      .catch((error: unknown) => {
-        if (!(error instanceof S3Error)) throw error;
-        throw new ModelError('InvalidRequest', `The destination bucket cannot be used: ${error.message}`);
-      });
+      .catch(rethrowDestinationError);
   }
 
   async #getBucket(name: string): Promise<Bucket> {
@@ -275,6 +274,11 @@ export class BucketReplication {
       await client.abortUpload(key, uploadId);
     }
   }
+}
+
+function rethrowDestinationError(error: unknown): never {
+  if (!(error instanceof S3Error)) throw error;
+  throw new ModelError('InvalidRequest', `The destination bucket cannot be used: ${error.message}`);
 }
 
 function rethrowReadError(error: unknown): never {

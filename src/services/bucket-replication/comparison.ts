@@ -38,6 +38,7 @@ interface Comparison extends ComparisonDeps {
 
 type Finding = ReplicationDifferenceJson | null;
 
+export const FIRST_CURSOR = 'source:';
 const PAGE_SIZE = 200;
 const CONCURRENCY = 16;
 /** Bounds the duration and the memory of a page that compares bytes. */
@@ -56,7 +57,7 @@ export async function comparePage(
   cursor: string | null,
   depth: 'listing' | 'bytes' = 'listing',
 ): Promise<ComparisonPage> {
-  const [, side, seq = '', offset = '0', position = ''] = CURSOR.exec(cursor ?? 'source:') ?? [];
+  const [, side, seq = '', offset = '0', position = ''] = CURSOR.exec(cursor ?? FIRST_CURSOR) ?? [];
   if (side === undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', 'Expected the cursor of a previous page.');
   const client = await deps.targets.connect(bucket.replication.destination);
   if (side === 'target') return await compareTargetPage(deps, client, bucket, position || null);

@@ -19,6 +19,7 @@ import { isItemFailure, ItemError } from '../../model/jobs/item-error.ts';
 import {
   comparePage,
   findDeliveryGap,
+  FIRST_CURSOR,
   isSourceCursor,
   type ComparisonDeps,
   type ComparisonPage,
@@ -27,7 +28,7 @@ import { addGaps, NO_GAPS, publishGaps, removeGap, type Gaps } from './gap-repor
 import { HiddenKeys } from './hidden-keys.ts';
 import { BusyError, Lease, toCondition, type LeaseDeps } from './lease.ts';
 import type { ReplicationMetrics } from './replication-metrics.ts';
-import { createHeldError, hasEnabledRule, isReplicated, type ReplicatedBucket } from './replicator.ts';
+import { authorizeRead, createHeldError, hasEnabledRule, isReplicated, type ReplicatedBucket } from './replicator.ts';
 import type { TargetClient } from './target-client.ts';
 
 export interface ResyncDeps extends ComparisonDeps, LeaseDeps {
@@ -121,6 +122,18 @@ export class Resync {
     const savedMs = this.#deps.clock.wallNow();
     const progress: Progress = { configId: null, cursor: null, savedMs, ...(known && { gaps: known.gaps }) };
     await this.#deps.documents.write(RESYNC_PREFIX + name, progress, { kind: 'none' });
+  }
+
+  /**
+   * Call before storing new rules. Reports the copy as incomplete, because the source may not survive until the
+   * backfill has its first result.
+   *
+   * @throws S3Error or DhtError.
+   */
+  async announceBackfill(bucket: ReplicatedBucket): Promise<void> {
+    const request = { prefix: '', delimiter: null, limit: 1, after: null };
+    const { objects, next } = await this.#deps.listings.listKeys(authorizeRead(bucket, null), request);
+    if (objects.length > 0 || next !== null) await this.#publish(bucket, toBackfillGaps(NO_GAPS, FIRST_CURSOR));
   }
 
   /** Polls until the scope stops. */
@@ -227,7 +240,7 @@ export class Resync {
       if (isUndecided || this.#published.get(bucket.id) === digest) return;
       const rejection = await this.#publish(
         bucket,
-        last === undefined && current ? toBackfillGaps(current.gaps, cursor) : gaps,
+        last === undefined ? toBackfillGaps(current?.gaps ?? gaps, cursor ?? FIRST_CURSOR) : gaps,
       );
       // A key that is limited to some prefixes can never write the report, so a retry would never end.
       if (isResponse(rejection, 403)) return;
