@@ -1,5 +1,5 @@
 /** Exports, imports and restores between three in-memory gateways, each with its own keyring. */
-import { randomBytes } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { createReplicationStatus } from '../../src/api/admin/replication-status.ts';
@@ -627,6 +627,27 @@ test.each(['scheduled', "operator's"])('the status warns while the last %s verif
   intercept = (request) => http.send(request);
   await (kind === 'scheduled' ? replicate(old) : verifyDeep(old));
   expect(await readStatus()).toMatchObject({ warnings: [] });
+});
+
+test('a restore fails for an object whose data is lost, and keeps one that it cannot decrypt', async () => {
+  for (const key of ['intact', 'lost', 'sse-c']) await put(old, `/data/${key}`, key);
+  await replicateAndImport();
+  await restoreAll();
+  const customerKey = randomBytes(32);
+  await put(fresh, '/data/sse-c', 'new', {
+    [`${SSE}-customer-algorithm`]: 'AES256',
+    [`${SSE}-customer-key`]: customerKey.toString('base64'),
+    [`${SSE}-customer-key-md5`]: hash('md5', customerKey, 'base64'),
+  });
+  const get = fresh.registers.get.bind(fresh.registers);
+  const lost = { kind: 'unavailable', code: 'DHT_ERR_DATA_LOST', detail: 'no intact copy' } as const;
+  jest
+    .spyOn(fresh.registers, 'get')
+    .mockImplementation((request) =>
+      request.name === 'data/lost' && request.wantBody ? Promise.resolve(lost) : get(request),
+    );
+  expect(await call(fresh, 'buckets/data/replication/missing')).toMatchObject({ missing: [{ key: 'lost' }], kept: 2 });
+  await expect(restoreStep('lost')).rejects.toThrow('dht lost adopt');
 });
 
 test('a restore takes a malformed report for a gap', async () => {

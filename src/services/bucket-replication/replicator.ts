@@ -69,7 +69,12 @@ const OBJECT_REJECTIONS = new Set([
   ...['EntityTooLarge', 'InvalidArgument', 'InvalidTag', 'InvalidURI', 'KeyTooLongError', 'MetadataTooLarge'],
   ...['NotImplemented', 'XMinioInvalidObjectName', 'XMinioInvalidResourceName'],
 ]);
-const READ_CURRENT = { versionId: null, customerKey: null, consistency: 'linearizable', wantBody: true } as const;
+export const READ_CURRENT = {
+  versionId: null,
+  customerKey: null,
+  consistency: 'linearizable',
+  wantBody: true,
+} as const;
 
 export class Replicator {
   readonly #deps: ReplicatorDeps;

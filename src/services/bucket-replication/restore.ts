@@ -5,7 +5,9 @@
 import { hash } from 'node:crypto';
 import pMap from 'p-map';
 import type { ReplicationDifferenceJson, RestorePageJson, RestoreStepJson } from '../../common/domain/api-types.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
+import { isDataLost } from '../../common/domain/lost-record.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import { S3Error } from '../../common/s3-client/s3-error.ts';
@@ -23,13 +25,13 @@ import type { Upload } from '../../model/uploads/upload-records.ts';
 import type { Uploads } from '../../model/uploads/uploads.ts';
 import { hasGapReport, isGapReportKey, readGapReport } from './gap-report.ts';
 import { isAmbiguousKey, isCopy, mayHaveTags, parseCopyHeaders } from './object-copy.ts';
-import { authorizeAsAdmin, authorizeRead } from './replicator.ts';
+import { authorizeAsAdmin, authorizeRead, READ_CURRENT } from './replicator.ts';
 import { MAX_RANGE_BYTES, type TargetClient } from './target-client.ts';
 import { getPartBytes, PART_BYTES } from './transfer.ts';
 
 export interface RestoreDeps {
   readonly documents: Documents;
-  readonly reader: Pick<ObjectReader, 'find' | 'findDeleteRevision'>;
+  readonly reader: Pick<ObjectReader, 'find' | 'get' | 'findDeleteRevision'>;
   readonly objects: Pick<Objects, 'put'>;
   readonly uploads: Uploads;
 }
@@ -55,6 +57,9 @@ const PAGE_SIZE = 200;
 const CONCURRENCY = 16;
 /** Checked at the commit, so that a client's concurrent write always wins. */
 const NO_VERSION: Precondition = { id: 'restore', holds: (version) => version === null };
+const LOST_DETAIL =
+  'The bucket has this object, but its data is lost. Download the copy and run "dht lost adopt", ' +
+  'or run "dht lost discard" and restore again.';
 const KEPT: RestoreStepJson = { outcome: 'kept', bytes: 0 };
 
 /** Every method throws S3Error, ModelError if the bucket rejects an object, or DhtError. */
@@ -92,7 +97,10 @@ export class Restore {
   /** Restores a small object, or the next part of a large one. Safe to repeat. */
   async step(key: string): Promise<RestoreStepJson> {
     if (!isRestorable(key)) throw new S3Error('the key is too long, or the target could take it for another key');
-    if (await this.#isTaken(key)) return await this.#giveUp(key);
+    if (await this.#isTaken(key)) {
+      if (await this.#isDataLost(key)) throw new DhtError('DHT_ERR_DATA_LOST', LOST_DETAIL);
+      return await this.#giveUp(key);
+    }
     const headers = await this.#client.headObject(key);
     if (headers === null) throw new S3Error('the copy no longer exists');
     const copy = { key, headers, size: Number(headers.get('content-length')), etag: headers.get('etag') ?? '' };
@@ -142,12 +150,30 @@ export class Restore {
     return { report: { key: name, gaps, unnamed: Math.max(0, count - named.length) }, hidden };
   }
 
-  /** A key whose record is lost counts as missing, so that its step fails and names it. */
+  /** A key whose record or data is lost counts as missing, so that its step fails and names it. */
   async #isIntact(key: string): Promise<boolean> {
     try {
-      return isRestorable(key) && (await this.#isTaken(key));
+      return isRestorable(key) && (await this.#isTaken(key)) && !(await this.#isDataLost(key));
     } catch (error) {
       if (isItemFailure(error)) return false;
+      throw error;
+    }
+  }
+
+  /** Whether a download of the current version fails at once because of a known loss. Reads one chunk at most. */
+  async #isDataLost(key: string): Promise<boolean> {
+    try {
+      const found = await this.#deps.reader.get(authorizeRead(this.#bucket, key), READ_CURRENT);
+      if (found.kind !== 'found' || found.body !== null || found.version.content.size === 0) return false;
+      const reader = found.open({ offset: 0, length: found.version.content.size });
+      await reader
+        .next()
+        .then((chunk) => chunk && reader.free?.(chunk))
+        .finally(() => reader.cancel());
+      return false;
+    } catch (error) {
+      // The object may also be unavailable, or need a key that this request lacks.
+      if (error instanceof DhtError || error instanceof ModelError) return isDataLost(error);
       throw error;
     }
   }
