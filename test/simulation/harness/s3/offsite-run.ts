@@ -190,10 +190,12 @@ class OffsiteRun {
     const chunks = [Buffer.alloc(size)];
     const pause = (): Promise<void> => this.#sim.clock.sleep(pick(this.#random, [0, 20, 300]));
     const body = { data: { size, next: () => pause().then(() => chunks.pop() ?? null) }, checksumAlgorithm: null };
-    await Promise.all([
-      uploads.putPart(upload, 1, { body, customerKey: null }).catch(ignoreCode('NoSuchUpload')),
+    const part = uploads.putPart(upload, 1, { body, customerKey: null }).catch(ignoreCode('NoSuchUpload'));
+    const [isAdmitted] = await Promise.all([
+      part.then(() => true, ignoreCode('QuotaExceeded')),
       pause().then(() => uploads.abort(upload)),
     ]);
+    if (!isAdmitted) this.#sim.fail(`quota: a part that needs the remaining ${size} bytes was rejected`);
     this.counts.aborts++;
     await this.#sim.clock.sleep(1_000);
   }
