@@ -2,8 +2,10 @@
 import { describe, expect, test } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
 import * as fs from 'node:fs';
 import * as http from 'node:http';
+import * as net from 'node:net';
 import * as path from 'node:path';
 import { DEFAULT_SETTINGS } from '../../src/app/config/settings.ts';
 import { needsSupervisor } from '../../src/app/program/drives/supervise.ts';
@@ -79,6 +81,30 @@ test('a drive that fails under load affects only its own node, and the nodes die
   await waitUntil(
     () => !pids.some(isAlive),
     () => 'a node outlived the supervisor',
+  );
+});
+
+test('a connection is closed if its node dies during the handoff', async () => {
+  for (const name of ['a', 'b']) fs.mkdirSync(path.join(directory, name));
+  const ports = ['--port', String(await reservePortRange(2)), '--http-port', '0', '--admin-port', '0'];
+  const host = new Program(['node', ...ports, '--data-dir', 'a,b']);
+  const { httpPort, adminPort } = await host.waitForLog('Supervisor listening');
+  const isReady = async (): Promise<boolean> =>
+    (await (await fetch(`http://127.0.0.1:${String(adminPort)}/readyz`)).text()).includes('2 of 2');
+  await waitUntil(isReady, () => host.stderr);
+  const pids = Array.from(host.stderr.matchAll(/"pid":(\d+)/g), ([, pid]) => Number(pid));
+  for (const pid of pids) process.kill(pid, 'SIGSTOP');
+  const socket = net.connect(Number(httpPort), '127.0.0.1').on('error', () => undefined);
+  try {
+    await once(socket.resume(), 'connect');
+    // The supervisor has accepted the connection by the time that it answers a later one.
+    await isReady();
+  } finally {
+    for (const pid of pids) process.kill(pid, 'SIGKILL');
+  }
+  await waitUntil(
+    () => socket.closed,
+    () => 'the connection is still open',
   );
 });
 

@@ -48,9 +48,10 @@ export class SupervisedProcess<Command extends object, Report> {
       return void connection?.destroy();
     if (connection === undefined) return void this.#child.send(command, () => undefined);
     this.#queued.add(connection);
-    this.#child.send(command, connection, () => {
+    // Without keepOpen, Node.js holds the descriptor until the child acknowledges it, and forever if the child dies.
+    this.#child.send(command, connection, { keepOpen: true }, () => {
       this.#queued.delete(connection);
-      // Node.js has taken the descriptor from a delivered socket, so this closes only an undelivered one.
+      // The child's descriptor keeps a delivered connection open.
       connection.destroy();
     });
   }
