@@ -150,7 +150,7 @@ async function printReadyMessage(
       : 'This sign-in link works once and expires in 10 minutes. After that, use your access key.';
   const headline =
     absent.length === 0
-      ? `A cluster of ${nodes.length} nodes is ready.`
+      ? `A cluster of ${nodes.length} ${nodes.length === 1 ? 'node' : 'nodes'} is ready.`
       : `${nodes.length} of ${nodes.length + absent.length} nodes are ready, so some objects may be unavailable.\n` +
         formatAbsentMembers(absent, dev.dataDir);
   const table = formatTable([

@@ -119,7 +119,10 @@ async function listItems(context: CommandContext): Promise<void> {
   if (missingNodes.size > 0)
     printNotice(terminal, `the list may be incomplete: no report from ${[...missingNodes].join(', ')}`);
   if (hasObjects)
-    printNotice(terminal, 'restore an object with "dht lost adopt", or delete it with "dht lost discard"');
+    printNotice(
+      terminal,
+      'restore an object with "dht lost adopt", or delete it with "dht lost discard"; see docs/operations/lost-data.md',
+    );
   if (hasSystemRecords) printNotice(terminal, 'resolve a system record with "dht lost discard-record NAME"');
   if (!hasObjects && !hasSystemRecords)
     printNotice(terminal, 'no item is known to be lost; "dht fsck --deep" checks every byte');
