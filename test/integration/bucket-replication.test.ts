@@ -581,6 +581,14 @@ describe('comparison', () => {
     expect([await verify(), await readCopy(report)]).toEqual([[], null]);
   });
 
+  test('a backfill that finds nothing to copy withdraws its report', async () => {
+    await configure();
+    await put('a', 'a');
+    await deliver();
+    await configure(rule());
+    expect(await readCopy(`.dht-gaps-${(await source.store.buckets.get('data')).id}.json`)).toBeNull();
+  });
+
   test("an operator's verification reports a copy that was deleted, but not a change on its way", async () => {
     await configure();
     source.registers.nowMs = Date.now();

@@ -61,7 +61,8 @@ export async function publishGaps(
   isCurrent = (): Promise<boolean> => Promise.resolve(true),
 ): Promise<void> {
   const key = `${REPORT_PREFIX}${id}.json`;
-  const body = Buffer.from(JSON.stringify(gaps));
+  // Without the line break, a report of up to nine unnamed gaps would have the size of an empty one.
+  const body = Buffer.from(JSON.stringify(gaps) + (gaps.count > 0 ? '\n' : ''));
   const write = async (): Promise<void> => {
     if (await isCurrent()) await client.putObject(key, { 'content-type': 'application/json' }, body);
   };
