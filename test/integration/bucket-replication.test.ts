@@ -195,6 +195,23 @@ describe('PutBucketReplication', () => {
     expect((await source.replication.targets.list()).items).toMatchObject([{ endpoint: `http://${target.host}` }]);
   });
 
+  test('a new endpoint is unverified, and reported as incomplete, until its backfill has finished', async () => {
+    await configure();
+    await put('a', 'a');
+    await deliver();
+    await target.send('DELETE', '/copy/a');
+    const report = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
+    const compare = jest.spyOn(source.replication.resync, 'runIfDue').mockResolvedValue();
+    const moved = { ...describeTarget(target), endpoint: `http://${target.host.replace(/.*:/, 'localhost:')}` };
+    expect((await callApi('PUT', 'targets/offsite', { ...moved, replace: true })).status).toBe(200);
+    expect(await readVerification(source.store.documents, 'data')).toMatchObject({ last: null });
+    expect(JSON.parse((await readCopy(report)) ?? '{}')).toEqual({ count: 1, named: [] });
+    compare.mockRestore();
+    await source.replication.resync.runIfDue('data');
+    await deliver();
+    expect(await readCopy('a')).toBe('a');
+  });
+
   test('rejects cycles', async () => {
     await callApi('PUT', 'targets/self', describeTarget(source));
     expect((await putConfig(rule('', 'arn:aws:s3:::self/data'))).text).toContain('the source bucket itself');
@@ -617,6 +634,7 @@ describe('comparison', () => {
     await callApi('POST', 'buckets/data/replication/verify', { deep: true });
     await runDailyComparison();
     await configure();
+    await configure(rule());
     const report = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
     expect(await readCopy(report)).toContain('corrupt');
     await target.send('DELETE', '/copy/a');

@@ -111,7 +111,7 @@ export class BucketReplication {
     const isSame = isDeepStrictEqual({ ...bucket.replication, configuredMs: config.configuredMs }, config);
     if (!isSame && hasEnabledRule(config))
       await this.resync.announceBackfill({ ...bucket, replication: config }).catch(rethrowDestinationError);
-    await this.resync.register(bucket.name, isSame);
+    await this.resync.register(bucket.name, isDeepStrictEqual(bucket.replication?.destination, config.destination));
     await this.#deps.store.buckets.update(bucket, (current) => this.#reconfigure(current, config));
     void this.resync.runIfDue(bucket.name);
   }
@@ -140,15 +140,18 @@ export class BucketReplication {
   }
 
   /**
-   * Like `Targets.add`, but a new endpoint must also pass the destination check of every bucket that uses the target.
+   * Like `Targets.add`, but a new endpoint must also pass the destination check of every bucket that uses the target,
+   * and starts their backfills, because no earlier verification applies to it.
    *
    * @throws DhtError DHT_ERR_REQUEST_INVALID or DHT_ERR_CONFLICT.
    */
   async addTarget(name: string, connection: TargetConnection, mayReplace: boolean): Promise<Target> {
-    if (mayReplace && (await this.targets.find(name))?.endpoint !== connection.endpoint)
-      for (const bucketName of (await this.targets.listBuckets()).get(name) ?? [])
-        await this.#checkNewEndpoint(bucketName, connection);
-    return await this.targets.add(name, connection, mayReplace);
+    const isMoved = mayReplace && (await this.targets.find(name))?.endpoint !== connection.endpoint;
+    const names = isMoved ? ((await this.targets.listBuckets()).get(name) ?? []) : [];
+    for (const bucketName of names) await this.#prepareNewEndpoint(bucketName, connection);
+    const target = await this.targets.add(name, connection, mayReplace);
+    for (const bucketName of names) await this.#restartBackfill(bucketName);
+    return target;
   }
 
   /**
@@ -236,14 +239,32 @@ export class BucketReplication {
     return bucket;
   }
 
-  async #checkNewEndpoint(name: string, connection: TargetConnection): Promise<void> {
-    const bucket = await this.#deps.store.buckets.findUncached(name);
+  async #prepareNewEndpoint(name: string, connection: TargetConnection): Promise<void> {
+    const { buckets } = this.#deps.store;
+    const bucket = await buckets.findUncached(name);
     if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication)) return;
     const client = new TargetClient(this.#deps, connection, bucket.replication.destination.bucket);
-    await this.#checkDestination(client, bucket, bucket.replication).catch((error: unknown) => {
+    try {
+      await this.#checkDestination(client, bucket, bucket.replication);
+      // No comparison would withdraw the report during a hold.
+      if (!buckets.isReplicationHeld(bucket)) await this.resync.announceBackfill(bucket, client);
+    } catch (error) {
       if (!(error instanceof S3Error)) throw error;
       throw new DhtError('DHT_ERR_REQUEST_INVALID', `The destination of ${name} cannot be used: ${error.message}`);
-    });
+    }
+    // The old result must not survive a crash between the change of the target and the restart of the backfill.
+    await this.resync.register(name, true);
+  }
+
+  /** Has the effect of putting the same configuration again. */
+  async #restartBackfill(name: string): Promise<void> {
+    const { buckets, clusterTime } = this.#deps.store;
+    const configuredMs = clusterTime.getEstimate();
+    await this.resync.register(name, true);
+    await buckets.update(name, ({ replication }) =>
+      replication ? { replication: { ...replication, configuredMs } } : null,
+    );
+    void this.resync.runIfDue(name);
   }
 
   /** A cycle would copy each object forever, and could overwrite new data with old. */

@@ -14,6 +14,7 @@ import { isResponse, S3Error } from '../../common/s3-client/s3-error.ts';
 import type { Documents } from '../../documents/documents.ts';
 import type { Buckets } from '../../model/buckets/buckets.ts';
 import { DAY_MS } from '../../model/buckets/lifecycle-rules.ts';
+import { findReplicationRule } from '../../model/buckets/replication-rules.ts';
 import { REPLICATION_LEASE_PREFIX, RESYNC_PREFIX } from '../../documents/reserved-names.ts';
 import { isItemFailure, ItemError } from '../../model/jobs/item-error.ts';
 import {
@@ -71,6 +72,11 @@ interface Result extends Pick<Findings, 'objects' | 'pending' | 'busyMs'> {
   readonly pauseMs: number;
 }
 
+interface PublishOptions {
+  readonly client?: TargetClient | undefined;
+  readonly isCurrent?: () => Promise<boolean>;
+}
+
 export interface Verification {
   /** Null until a comparison under the present configuration has finished. */
   readonly last: Result | null;
@@ -115,7 +121,7 @@ export class Resync {
   /**
    * Call before storing a configuration. Makes a comparison due.
    *
-   * @param keepsGaps - The rules and the destination stay the same, so what is known about the copy still holds.
+   * @param keepsGaps - The destination may be the same, so what is known about its copies may still hold.
    */
   async register(name: string, keepsGaps = false): Promise<void> {
     const known = keepsGaps ? await readVerification(this.#deps.documents, name).catch(ignoreLost) : null;
@@ -125,15 +131,17 @@ export class Resync {
   }
 
   /**
-   * Call before storing new rules. Reports the copy as incomplete, because the source may not survive until the
-   * backfill has its first result.
+   * Call before storing new rules or a new endpoint. Reports the copy as incomplete, because the source may not
+   * survive until the backfill has its first result.
    *
+   * @param client - For an endpoint that is not registered yet.
    * @throws S3Error or DhtError.
    */
-  async announceBackfill(bucket: ReplicatedBucket): Promise<void> {
+  async announceBackfill(bucket: ReplicatedBucket, client?: TargetClient): Promise<void> {
     const request = { prefix: '', delimiter: null, limit: 1, after: null };
     const { objects, next } = await this.#deps.listings.listKeys(authorizeRead(bucket, null), request);
-    if (objects.length > 0 || next !== null) await this.#publish(bucket, toBackfillGaps(NO_GAPS, FIRST_CURSOR));
+    if (objects.length > 0 || next !== null)
+      await this.#publish(bucket, toBackfillGaps(NO_GAPS, FIRST_CURSOR), { client });
   }
 
   /** Polls until the scope stops. */
@@ -299,7 +307,11 @@ export class Resync {
         const isResumed = !isNew && current !== undefined;
         const isUnchanged = async (): Promise<boolean> =>
           isDeepStrictEqual((await documents.read(RESYNC_PREFIX + name))?.version, document.version);
-        const start = { ...progress, configId, ...(!isResumed && { cursor: null, current: createFindings(progress) }) };
+        const start = {
+          ...progress,
+          configId,
+          ...(!isResumed && { cursor: null, current: createFindings(bucket, progress) }),
+        };
         const next = { ...(await this.#advance(bucket, start, isUnchanged)), hasFailed: false };
         const isSaved = await documents.write(RESYNC_PREFIX + name, next, toCondition(document.version));
         if (isSaved && next.cursor === null) this.#scheduleRepeat(name, next);
@@ -334,16 +346,16 @@ export class Resync {
       else if (page.objects > 0) gaps.push(difference);
       await this.#repair(bucket, difference);
     }
-    const { current: before = createFindings(progress), ...rest } = progress;
+    const { current: before = createFindings(bucket, progress), ...rest } = progress;
     const current: Findings = {
       objects: before.objects + page.objects,
       pending: before.pending + pending,
       gaps: addGaps(before.gaps, gaps, true),
       busyMs: before.busyMs + elapsedMs(startedAt, clock.monotonicNow()),
     };
-    if (page.cursor === null) await this.#publish(bucket, current.gaps, isUnchanged);
+    if (page.cursor === null) await this.#publish(bucket, current.gaps, { isCurrent: isUnchanged });
     else if (gaps.length > 0 && progress.last === undefined)
-      await this.#publish(bucket, toBackfillGaps(current.gaps, page.cursor), isUnchanged);
+      await this.#publish(bucket, toBackfillGaps(current.gaps, page.cursor), { isCurrent: isUnchanged });
     if (page.cursor !== null) return { ...rest, cursor: page.cursor, savedMs: clock.wallNow(), current };
     const { objects, gaps: allGaps } = current;
     const last = {
@@ -382,10 +394,10 @@ export class Resync {
   }
 
   /** Returns the error if the target is up but rejects the report, which must not keep a result from being stored. */
-  async #publish(bucket: ReplicatedBucket, gaps: Gaps, isCurrent?: () => Promise<boolean>): Promise<S3Error | null> {
-    const client = await this.#deps.targets.connect(bucket.replication.destination);
+  async #publish(bucket: ReplicatedBucket, gaps: Gaps, options: PublishOptions = {}): Promise<S3Error | null> {
+    const client = options.client ?? (await this.#deps.targets.connect(bucket.replication.destination));
     try {
-      await publishGaps(client, bucket, gaps, isCurrent);
+      await publishGaps(client, bucket, gaps, options.isCurrent);
       return null;
     } catch (error) {
       if (!(error instanceof S3Error) || !(await client.isObjectError(error))) throw error;
@@ -396,8 +408,10 @@ export class Resync {
 }
 
 /** A comparison reads no bytes, so it inherits the corrupt copies that a deep verification has found. */
-function createFindings({ gaps = NO_GAPS }: Progress): Findings {
-  const named = gaps.named.filter(({ kind }) => kind === 'corrupt');
+function createFindings({ replication }: ReplicatedBucket, { gaps = NO_GAPS }: Progress): Findings {
+  const named = gaps.named.filter(
+    ({ key, kind }) => kind === 'corrupt' && findReplicationRule(replication, key) !== null,
+  );
   return { objects: 0, pending: 0, gaps: { count: named.length, named }, busyMs: 0 };
 }
 
