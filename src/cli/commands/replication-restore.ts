@@ -27,6 +27,9 @@ const UNVERIFIED =
   'the restore may be incomplete, because this target does not list a key such as "a/b" while an object "a" exists, ' +
   'and the copy was never verified, rejected the report of its gaps, or has objects that replication did not write. ' +
   'See "Gaps" in docs/operations/offsite-restore.md';
+const COVERAGE =
+  'This covers every object that the target lists. It does not cover writes that were never replicated, ' +
+  'or copies that were deleted or changed at the target since the last verification.';
 
 export async function resumeBucket(context: CommandContext, bucket: string): Promise<void> {
   await new NodeClient(context).call(ResumeBucketReplication, { bucket });
@@ -67,7 +70,7 @@ export class BucketRestore {
       );
     if (this.#reports.length > 0) throw this.#createIncompleteFailure();
     if (this.#isUnverified) throw new CommandFailure(EXIT.ERROR, `${this.#summarize()}; ${UNVERIFIED}`);
-    printResult(this.#context, { bucket: this.#bucket, dryRun, ...this.#totals }, [this.#summarize()]);
+    printResult(this.#context, { bucket: this.#bucket, dryRun, ...this.#totals }, [this.#summarize(), COVERAGE]);
   }
 
   #createIncompleteFailure(): CommandFailure {

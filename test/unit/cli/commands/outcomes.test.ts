@@ -42,6 +42,12 @@ test.each(['get', 'rm'])('dht %s sends no request for a key with a dot segment',
   expect(adapters.requests).toEqual([]);
 });
 
+test('a successful restore says what it does not cover', async () => {
+  adapters.responses = [json(200, { missing: [], kept: 1, cursor: null })];
+  expect(await run('replication', 'restore', 'photos')).toBe(EXIT.OK);
+  expect(adapters.stdout).toMatch(/kept: 1.*does not cover .* since the last verification/s);
+});
+
 describe('an unexpected response', () => {
   test.each([
     [404, 'get', EXIT.ERROR],
