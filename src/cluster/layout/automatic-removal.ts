@@ -18,6 +18,7 @@ import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { countMachines, describeZone } from '../ring/failure-domains.ts';
+import { isRemoved } from '../ring/placement.ts';
 
 export interface DownMember {
   /** Continuous downtime, including downtime reported through gossip. */
@@ -66,7 +67,8 @@ export function decideRemovals(
   const decisions = new Map<NodeId, RemovalDecision>();
   for (const member of layout.members) {
     const down = input.down.get(member.nodeId);
-    if (down !== undefined && member.state === 'member')
+    // A member that dies while it leaves can block that rebalance, which its removal aborts (L6).
+    if (down !== undefined && member.state !== 'joining' && !isRemoved(layout, member.nodeId))
       decisions.set(member.nodeId, decideRemoval(layout, input, options, member, down));
   }
   return decisions;

@@ -156,7 +156,7 @@ function planRebalanceStart(layout: Layout, input: LayoutPlanInput): Layout | nu
     if (isMember(nodeId)) candidates.push({ joins: [], leaves: [nodeId], removals: [] });
   if (!isPlacedAsWanted(layout)) candidates.push({ joins: [], leaves: [], removals: [] });
   for (const changes of candidates) {
-    const moving = buildTransitionalLayout(layout, changes, input.reportedEpochs);
+    const moving = buildTransitionalLayout(layout, changes, input);
     if (moving === null) continue;
     const isForced = [...changes.leaves, ...changes.removals].every((nodeId) => input.leaves.has(nodeId));
     if (!isForced && countRemainingMembers(moving) < layout.replicas) continue;
@@ -172,7 +172,7 @@ function countRemainingMembers({ members }: Layout): number {
 function buildTransitionalLayout(
   layout: Layout,
   changes: Changes,
-  reportedEpochs: LayoutPlanInput['reportedEpochs'],
+  { live, reportedEpochs }: LayoutPlanInput,
 ): Layout | null {
   const joining: LayoutMember[] = [];
   let remaining = layout.members.filter(
@@ -187,11 +187,11 @@ function buildTransitionalLayout(
   if (remaining.length + joining.length === 0) return null;
   const after = balanceTokensCached([...remaining, ...joining], layout);
   const isReplaced = ({ name }: LayoutMember): boolean => joining.some((member) => member.name === name);
+  // A member that is down hands nothing over, so a damaged item must not wait for its reply.
+  const isGone = ({ nodeId }: LayoutMember): boolean => changes.removals.includes(nodeId) || !live.has(nodeId);
   const departing = layout.members
     .filter((member) => !remaining.includes(member))
-    .map((member) =>
-      withState(member, changes.removals.includes(member.nodeId) && !isReplaced(member) ? 'lost' : 'leaving'),
-    );
+    .map((member) => withState(member, isGone(member) && !isReplaced(member) ? 'lost' : 'leaving'));
   return {
     ...layout,
     epoch: layout.epoch + 1,

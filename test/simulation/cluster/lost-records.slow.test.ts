@@ -180,6 +180,29 @@ test('a lost record stays lost, and keeps its bytes and its body, when its only 
   );
 });
 
+test('the removal of a member that is down does not wait for its copy of a corrupt record', async () => {
+  await runOnNodes(
+    4,
+    async (scenario, nodes) => {
+      const [first, dead] = [assertDefined(nodes[0], 'a node'), assertDefined(nodes[3], 'a node')];
+      const names = Array.from({ length: 6 }, (_, i) => `k${i}`);
+      for (const name of names) await scenario.put(first, name, 'data');
+      await scenario.sleep(1_000);
+      for (const name of names)
+        for (const node of nodes) if (scenario.findReplicas(name, first).includes(node.name)) corruptRecord(node, name);
+      dead.crash();
+      // These writes fail, and leave promises that make catch-up need a write-back.
+      const { objects } = scenario.getInstance(first).service;
+      for (const name of names) void objects.update({ name, opId: null, change: () => encodeRow({}) });
+      await scenario.sleep(5_000);
+      expect(await scenario.getInstance(first).service.remove(dead.name)).toEqual({ kind: 'leaving' });
+      await scenario.waitUntil(() => first.instance()?.layout()?.members.length === 3, 'the member is removed');
+      for (const name of names) expect(await readOrFail(scenario, first, name)).toBe(LOST);
+    },
+    createDamageScenario(),
+  );
+});
+
 test.each(['chunk', 'footer'])('a joining node copies the body of a lost record despite a corrupt %s', async (part) => {
   await runOnNodes(
     1,

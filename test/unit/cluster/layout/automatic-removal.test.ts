@@ -202,6 +202,17 @@ describe('the rebalance that removes a member', () => {
     expect(stable.voters).toHaveLength(3);
   });
 
+  test('also applies to a member that dies while it leaves, and aborts that rebalance', () => {
+    const leaves = new Set([memberId(1)]);
+    const leaving = planNextLayout(
+      layout,
+      { ...input, leaves, live: new Set([...live, ...leaves]) },
+      options,
+    ) as Layout;
+    const removals = findMembersDueForRemoval(leaving, buildOutageInput([1]), OPTIONS);
+    expect(planNextLayout(leaving, { ...input, removals, layoutAgeMs: 600_000 }, options)?.phase).toBe('stable');
+  });
+
   test('transfers the tokens to a new node that joins under the same name', () => {
     const replacement = buildJoiningNode('n1:1', '', id('heir'));
     const transitional = planNextLayout(
