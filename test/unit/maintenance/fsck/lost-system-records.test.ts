@@ -48,6 +48,10 @@ describe('a bucket', () => {
     const { buckets, authorizer } = fixture.peer;
     const locked = await fixture.put('old', LEGAL_HOLD);
     await fixture.put('current', LEGAL_HOLD);
+    // The record's version then no longer equals the bucket's ID.
+    await fixture.advance(1_000);
+    const { id } = await buckets.get(BUCKET);
+    await buckets.update(BUCKET, () => ({ tags: [] }));
     await lose(BUCKET_RECORD);
     await discard(BUCKET_RECORD, true);
     await expect(buckets.create(BUCKET, { owner: 'bob' }, true)).rejects.toMatchObject(LOST);
@@ -56,7 +60,7 @@ describe('a bucket', () => {
     expect(await fixture.listVersionBodies()).toEqual(['new', 'current', 'old']);
     await expect(fixture.deleteVersion(locked)).rejects.toMatchObject({ code: 'ObjectLocked' });
     const bucket = await buckets.get(BUCKET);
-    expect(bucket.objectLock).not.toBeNull();
+    expect(bucket).toMatchObject({ id, versioning: 'enabled', objectLock: { default: null } });
     const admin = createAdminUser('bob');
     const reader = { ...admin, roles: [], grants: [{ resource: BUCKET, permissions: ['read'] }] } as const;
     const mayRead = async (principal: typeof admin): Promise<boolean> =>
