@@ -46,6 +46,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   ),
   ...createMutants(`${DIRECTORY}/bucket-replication.ts`, TESTS, [
+    ['a held bucket writes a report to the backup', '&& !this.#deps.store.buckets.isReplicationHeld(next)', ''],
     ['a cycle is accepted', '.at(-1) === name', '.at(-1) === null'],
     ['a bucket is its own destination', 'destination.bucket === name &&', 'false &&'],
   ]),

@@ -598,6 +598,50 @@ describe('comparison', () => {
     expect([await verify(), await readCopy(report)]).toEqual([[], null]);
   });
 
+  describe('a change of what is replicated, or where,', () => {
+    const readReport = async (): Promise<string | null> =>
+      await readCopy(`.dht-gaps-${(await source.store.buckets.get('data')).id}.json`);
+    const hold = (): Promise<void> => source.store.buckets.update('data', () => ({ replicationHold: 'held' }));
+    const moveTarget = (replace: boolean): Promise<Response> => {
+      const endpoint = `http://${target.host.replace(/.*:/, 'localhost:')}`;
+      return callApi('PUT', 'targets/offsite', { ...describeTarget(target), endpoint, replace });
+    };
+
+    beforeEach(async () => {
+      await configure();
+      await put('a', 'a');
+      await deliver();
+    });
+
+    test.each<[string, () => Promise<unknown>]>([
+      ['the same rules', () => putConfig(rule(DELETES))],
+      ['a rule that is enabled again', () => putConfig(rule('', undefined, 'Disabled')).then(() => putConfig(rule()))],
+      ['a resume', () => hold().then(() => source.replication.resume('data'))],
+      [
+        'a target that is added again after its record was discarded',
+        async () => {
+          await source.store.documents.remove(`${toCollectionPrefix('target')}offsite`, { kind: 'none' });
+          await moveTarget(false);
+        },
+      ],
+    ])('is unverified and reported until it has been compared: %s', async (_name, change) => {
+      const compare = jest.spyOn(source.replication.resync, 'runIfDue').mockResolvedValue();
+      await change();
+      expect(await readVerification(source.store.documents, 'data')).toMatchObject({ last: null });
+      expect(JSON.parse((await readReport()) ?? '{}')).toEqual({ count: 1, named: [] });
+      compare.mockRestore();
+      await source.replication.resync.runIfDue('data');
+      expect(await readReport()).toBeNull();
+    });
+
+    test('leaves no report during a hold', async () => {
+      await hold();
+      await configure(rule());
+      expect((await moveTarget(true)).status).toBe(200);
+      expect(await readReport()).toBeNull();
+    });
+  });
+
   test('a backfill that finds nothing to copy withdraws its report', async () => {
     await configure();
     await put('a', 'a');
@@ -635,6 +679,9 @@ describe('comparison', () => {
     await runDailyComparison();
     await configure();
     await configure(rule());
+    await source.store.buckets.update('data', () => ({ replicationHold: 'held' }));
+    await source.replication.resume('data');
+    await source.replication.resync.runIfDue('data');
     const report = `.dht-gaps-${(await source.store.buckets.get('data')).id}.json`;
     expect(await readCopy(report)).toContain('corrupt');
     await target.send('DELETE', '/copy/a');

@@ -54,6 +54,17 @@ export interface BucketReplicationDeps extends Omit<TargetsDeps, 'documents'> {
 
 type Destination = ReplicationConfig['destination'];
 
+/** A bucket that is affected by a change of what is replicated, or where. */
+interface Change {
+  readonly name: string;
+  /** With its settings after the change. Null if it does not exist yet. */
+  readonly next: Bucket | null;
+  /** The destination may be the same, so what is known about its copies may still hold. */
+  readonly keepsGaps: boolean;
+  /** For an endpoint that is not registered yet. */
+  readonly client?: TargetClient;
+}
+
 /** Every method throws DhtError if the system records have no quorum. */
 export class BucketReplication {
   readonly targets: Targets;
@@ -108,12 +119,15 @@ export class BucketReplication {
    */
   async configure(bucket: Bucket, config: ReplicationConfig): Promise<void> {
     await this.#checkConfig(bucket, config);
-    const isSame = isDeepStrictEqual({ ...bucket.replication, configuredMs: config.configuredMs }, config);
-    if (!isSame && hasEnabledRule(config))
-      await this.resync.announceBackfill({ ...bucket, replication: config }).catch(rethrowDestinationError);
-    await this.resync.register(bucket.name, isDeepStrictEqual(bucket.replication?.destination, config.destination));
-    await this.#deps.store.buckets.update(bucket, (current) => this.#reconfigure(current, config));
-    void this.resync.runIfDue(bucket.name);
+    const { name } = bucket;
+    const { buckets } = this.#deps.store;
+    // The cached settings may predate a hold or a resume.
+    const before = (await buckets.findUncached(name)) ?? bucket;
+    const next = { ...before, ...this.#reconfigure(before, config) };
+    const keepsGaps = isDeepStrictEqual(before.replication?.destination, config.destination);
+    await this.#applyChanges([{ name, next, keepsGaps }], () =>
+      buckets.update(bucket, (current) => this.#reconfigure(current, config)),
+    );
   }
 
   /**
@@ -125,13 +139,13 @@ export class BucketReplication {
     name: string,
     settings: Partial<BucketSettings> & Pick<ReplicatedBucket, 'owner' | 'replication'>,
   ): Promise<void> {
-    await this.resync.register(name);
     const held = {
       ...settings,
       ...toSettings({ subscriptions: settings.subscriptions ?? [] }, settings.replication),
       replicationHold: 'held',
     } as const;
-    await this.#deps.store.buckets.create(name, held, false);
+    const { buckets } = this.#deps.store;
+    await this.#applyChanges([{ name, next: null, keepsGaps: false }], () => buckets.create(name, held, false));
   }
 
   /** Removes the configuration and discards undelivered changes. The target keeps what it has, and a hold stays. */
@@ -143,15 +157,20 @@ export class BucketReplication {
    * Like `Targets.add`, but a new endpoint must also pass the destination check of every bucket that uses the target,
    * and starts their backfills, because no earlier verification applies to it.
    *
-   * @throws DhtError DHT_ERR_REQUEST_INVALID or DHT_ERR_CONFLICT.
+   * @throws DhtError DHT_ERR_REQUEST_INVALID or DHT_ERR_CONFLICT, or ModelError as `configure` does.
    */
   async addTarget(name: string, connection: TargetConnection, mayReplace: boolean): Promise<Target> {
-    const isMoved = mayReplace && (await this.targets.find(name))?.endpoint !== connection.endpoint;
+    const existing = await this.targets.find(name);
+    // Rules can refer to a target that does not exist, if its record was lost and discarded.
+    const isMoved = existing === null || (mayReplace && existing.endpoint !== connection.endpoint);
     const names = isMoved ? ((await this.targets.listBuckets()).get(name) ?? []) : [];
-    for (const bucketName of names) await this.#prepareNewEndpoint(bucketName, connection);
-    const target = await this.targets.add(name, connection, mayReplace);
-    for (const bucketName of names) await this.#restartBackfill(bucketName);
-    return target;
+    const changes: Change[] = [];
+    for (const bucketName of names) changes.push(await this.#checkNewEndpoint(bucketName, connection));
+    return await this.#applyChanges(changes, async () => {
+      const target = await this.targets.add(name, connection, mayReplace);
+      for (const bucketName of names) await this.#touchConfig(bucketName);
+      return target;
+    });
   }
 
   /**
@@ -209,9 +228,33 @@ export class BucketReplication {
     }
     // The rules were checked by another cluster, and the target has changed since their last comparison.
     if (isReplicated(bucket)) await this.#checkConfig(bucket, bucket.replication);
-    await this.resync.register(name);
-    await buckets.update(bucket, () => ({ replicationHold: 'resumed', recoveryEpoch }));
-    void this.resync.runIfDue(name);
+    const resumed = { replicationHold: 'resumed', recoveryEpoch } as const;
+    await this.#applyChanges([{ name, next: { ...bucket, ...resumed }, keepsGaps: true }], () =>
+      buckets.update(bucket, () => resumed),
+    );
+  }
+
+  /**
+   * Every change of what is replicated, or where, must be stored through this. It reports the backfill at the target
+   * and invalidates the last verification first, so that no crash leaves a copy that looks whole.
+   *
+   * @throws ModelError InvalidRequest if a destination fails, or what `store` throws.
+   */
+  async #applyChanges<T>(changes: readonly Change[], store: () => Promise<T>): Promise<T> {
+    for (const { name, next, keepsGaps, client } of changes) {
+      // No comparison would withdraw the report during a hold. The resume writes it.
+      if (isReplicated(next) && hasEnabledRule(next.replication) && !this.#deps.store.buckets.isReplicationHeld(next))
+        await this.resync.announceBackfill(next, client).catch(rethrowDestinationError);
+      await this.resync.register(name, keepsGaps);
+    }
+    const result = await store();
+    for (const { name, next, keepsGaps } of changes) {
+      if (next === null) continue;
+      // A comparison under the previous settings may have run in between.
+      await this.resync.register(name, keepsGaps);
+      void this.resync.runIfDue(name);
+    }
+    return result;
   }
 
   /** Stores a derived hold, which the new settings would otherwise end. */
@@ -239,32 +282,25 @@ export class BucketReplication {
     return bucket;
   }
 
-  async #prepareNewEndpoint(name: string, connection: TargetConnection): Promise<void> {
-    const { buckets } = this.#deps.store;
-    const bucket = await buckets.findUncached(name);
-    if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication)) return;
+  async #checkNewEndpoint(name: string, connection: TargetConnection): Promise<Change> {
+    const bucket = await this.#deps.store.buckets.findUncached(name);
+    const change = { name, next: bucket, keepsGaps: true };
+    if (!isReplicated(bucket) || !hasEnabledRule(bucket.replication)) return change;
     const client = new TargetClient(this.#deps, connection, bucket.replication.destination.bucket);
-    try {
-      await this.#checkDestination(client, bucket, bucket.replication);
-      // No comparison would withdraw the report during a hold.
-      if (!buckets.isReplicationHeld(bucket)) await this.resync.announceBackfill(bucket, client);
-    } catch (error) {
+    await this.#checkDestination(client, bucket, bucket.replication).catch((error: unknown) => {
       if (!(error instanceof S3Error)) throw error;
       throw new DhtError('DHT_ERR_REQUEST_INVALID', `The destination of ${name} cannot be used: ${error.message}`);
-    }
-    // The old result must not survive a crash between the change of the target and the restart of the backfill.
-    await this.resync.register(name, true);
+    });
+    return { ...change, client };
   }
 
-  /** Has the effect of putting the same configuration again. */
-  async #restartBackfill(name: string): Promise<void> {
+  /** Makes earlier writes a part of the backfill, so that they do not count as pending. */
+  async #touchConfig(name: string): Promise<void> {
     const { buckets, clusterTime } = this.#deps.store;
     const configuredMs = clusterTime.getEstimate();
-    await this.resync.register(name, true);
     await buckets.update(name, ({ replication }) =>
       replication ? { replication: { ...replication, configuredMs } } : null,
     );
-    void this.resync.runIfDue(name);
   }
 
   /** A cycle would copy each object forever, and could overwrite new data with old. */

@@ -131,8 +131,8 @@ export class Resync {
   }
 
   /**
-   * Call before storing new rules or a new endpoint. Reports the copy as incomplete, because the source may not
-   * survive until the backfill has its first result.
+   * Call before a change takes effect. Reports the copy as incomplete, because the source may not survive
+   * until the backfill has its first result.
    *
    * @param client - For an endpoint that is not registered yet.
    * @throws S3Error or DhtError.
