@@ -12,7 +12,7 @@
  * A leave that this process was not asked for, but found in the layout, is not forced. If its rebalance is aborted and
  * other changes have since left no spare member, the node stays. Source: protocol#cleanup, L9, L14.
  */
-import type { NodeId } from '../../common/domain/ids.ts';
+import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
@@ -49,6 +49,8 @@ export class LeaveProcedure {
   readonly #deps: LeaveDeps;
   #stage: 'none' | 'requested' | 'left' = 'none';
   #isForced = false;
+  /** This node has asked the voters for its own checked removal from the current layout. */
+  #isRemovalPending = false;
   #nextAttemptAt: MonotonicMs | null = null;
   /** When this node became the only member while leaving. */
   #becameLastMemberAt: MonotonicMs | null = null;
@@ -93,11 +95,17 @@ export class LeaveProcedure {
     this.#nextAttemptAt = now;
   }
 
+  /** Records a checked removal that this node has requested for itself. The next layout shows the decision. */
+  expectRemoval(checkedEpoch: Epoch): void {
+    if (this.#deps.layoutState.layout?.epoch === checkedEpoch) this.#isRemovalPending = true;
+  }
+
   onLayoutChanged(layout: Layout | null, now: MonotonicMs): void {
     this.#nextAttemptAt = now;
     this.#becameLastMemberAt = null;
     if (layout === null) return;
     this.#resumeAfterRestart(layout);
+    this.#followRemoval(layout);
     this.#cancelIfNeeded(layout);
     // A delayed join request added this node again, so it must hand off its ranges again.
     if (this.#stage !== 'left' || findMember(layout, this.#deps.self.nodeId) === undefined) return;
@@ -143,6 +151,14 @@ export class LeaveProcedure {
       findMemberWithSameName(layout, self) === null
     )
       this.#stage = 'requested';
+  }
+
+  /** Voters that still consider this node down mark it as lost rather than leaving, after which it would rejoin. */
+  #followRemoval(layout: Layout): void {
+    const state = findMember(layout, this.#deps.self.nodeId)?.state;
+    if (this.#isRemovalPending && this.#stage === 'none' && (state === 'lost' || state === undefined))
+      this.#stage = 'requested';
+    this.#isRemovalPending = false;
   }
 
   #cancelIfNeeded(layout: Layout): void {

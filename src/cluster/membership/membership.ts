@@ -319,6 +319,7 @@ export class Membership {
       case 'orphans':
         return this.#leader.removeOrphans(event.names, now);
       case 'remove':
+        if (event.nodeId === this.#options.self.nodeId) this.#leave.expectRemoval(event.checkedEpoch);
         this.#leader.remove(event.nodeId, event.checkedEpoch, now);
         return this.#leader.maybePropose(now);
       case 'update':

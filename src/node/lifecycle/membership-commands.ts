@@ -149,7 +149,8 @@ export class MembershipCommands {
       if (name !== undefined) throw new DhtError('DHT_ERR_REQUEST_INVALID', `Unknown member "${name}".`);
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is not a member of a cluster' };
     }
-    if (member.state === 'leaving' || member.state === 'lost') return { kind: 'leaving' };
+    // This node would rejoin after being lost, so it must not report that it is leaving.
+    if (member.state === 'leaving' || (member.state === 'lost' && member.nodeId !== self)) return { kind: 'leaving' };
     const { refusal } = await this.#status.preview({ kind: 'remove', name: member.name });
     if (refusal !== null) return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: refusal };
     this.#node.deps.log.info('Removing member', { member: member.name });

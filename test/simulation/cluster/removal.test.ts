@@ -34,6 +34,19 @@ test.each([true, false])('removes a member without data loss (member up: %j)', a
   });
 });
 
+test('a node that asks to leave exits even if the voters still consider it down', async () => {
+  await runOnNodes(4, async (scenario, nodes) => {
+    const [first, leaver] = [assertDefined(nodes[0], 'a node'), assertDefined(nodes[3], 'a node')];
+    leaver.crash();
+    await scenario.sleep(6_000);
+    leaver.start();
+    await scenario.waitUntil(() => leaver.instance() !== null, 'it has started');
+    expect(await scenario.getInstance(leaver).service.remove()).toEqual({ kind: 'leaving' });
+    await scenario.sleep(10_000);
+    expect([leaver.instance() === null, scenario.getInstance(first).layout()?.members.length]).toEqual([true, 3]);
+  });
+});
+
 test('a newly joined node reports its streaming throughput, including large objects', async () => {
   await runOnNodes(2, async (scenario, [firstNode]) => {
     if (firstNode === undefined) throw new Error('no node');
