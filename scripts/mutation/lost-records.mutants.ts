@@ -27,6 +27,10 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/kv/repair/replica-cleanup.ts', CLUSTER, [
     ['cleanup deletes a corrupt record', '!(await store.setAsideIfCorrupt(key))', 'key === null'],
+    ['cleanup deletes the last intact record', 'await this.#deps.offerLostRecords();', ''],
+  ]),
+  ...createMutants('src/cluster/membership/driver/membership-driver.ts', CLUSTER, [
+    ['a rejoin discards the last intact record', 'await this.#deps.prepareJoin();', 'void 0;'],
   ]),
   ...createMutants('src/rpc/protocol/message.ts', CLUSTER, [
     ['an older peer receives a corrupt copy', 'version >= CORRUPT_COPY_MIN_VERSION', 'true'],

@@ -30,6 +30,7 @@ import type { VerifyResult } from '../../storage/scrub.ts';
 import { AntiEntropy, type AntiEntropyOptions } from './anti-entropy.ts';
 import type { RangeSyncDeps, RangeSyncOptions } from './range-sync.ts';
 import { BodyHandover } from '../bodies/body-handover.ts';
+import { RecordHandover } from './record-handover.ts';
 import { restoreFromPreviousReplica } from './restore-record.ts';
 import { CatchUp } from './catch-up.ts';
 import { CorruptionRepair, type CorruptionRepairOptions } from './corruption-repair.ts';
@@ -107,6 +108,7 @@ export class Repair {
   readonly antiEntropy: AntiEntropy;
   readonly cleanup: ReplicaCleanup;
   readonly handover: BodyHandover;
+  readonly recordHandover: RecordHandover;
   readonly corruptions: CorruptionRepair;
   readonly #metrics: RepairMetrics;
   readonly #hintSender: HintSender;
@@ -171,11 +173,14 @@ export class Repair {
       { ...syncDeps, ...antiEntropyCallbacks, hasSpaceForRepair, log, random: random.fork('anti-entropy') },
       { ...pageOptions, ...options.antiEntropy, rangeConcurrency },
     );
+    const onRestored = (key: ObjectKey): void => this.corruptions.onAccepted(key);
+    this.recordHandover = new RecordHandover({ caller, store, views, lostItems: deps.lostItems, onRestored });
     this.cleanup = new ReplicaCleanup(
       {
         ...syncDeps,
         log,
         writeBackKey: (name, epoch) => deps.coordinator.writeBackInEpoch(name, epoch),
+        offerLostRecords: () => this.recordHandover.offer(),
         onDone: deps.onCleanupDone,
       },
       { ...pageOptions, retryMs, maxWriteBacksPerPass: options.maxWriteBacksPerPass },

@@ -40,6 +40,8 @@ export interface ReplicaCleanupDeps {
   readonly rules: Rules;
   readonly lostBodies: Pick<LostBodies, 'query'>;
   readonly writeBackKey: WriteBackKeyFn;
+  /** The replicas acknowledge a lost record like any other, so this precedes every deletion. */
+  readonly offerLostRecords: () => Promise<void>;
   readonly onDone: () => void;
 }
 
@@ -161,6 +163,7 @@ export class ReplicaCleanup {
       if (passId !== this.#passId) return null;
       const { entries, isLast } = store.scan(subrange, after, this.#options.pageEntriesMax);
       if (entries.length > 0) {
+        await this.#deps.offerLostRecords();
         const ackStatuses = await this.#resolveLostBodies(
           layout,
           range,

@@ -24,7 +24,7 @@ import { ClockMonitor } from './clock-monitor.ts';
 import type { NodeTuning } from './node-tuning.ts';
 import { RequestRouter, type HealthService } from './request-router.ts';
 
-export interface NodeCoreDeps extends RingMemberDeps {
+export interface NodeCoreDeps extends Omit<RingMemberDeps, 'prepareJoin'> {
   readonly store: RepairStore;
   readonly operations: StoreOperationMetrics;
   readonly onCleanupDone: () => void;
@@ -74,7 +74,7 @@ export function buildCore(
     deps;
   const { tuning } = options;
   const { health } = deps;
-  const member = new RingMember(deps, options, names);
+  const member = new RingMember({ ...deps, prepareJoin: () => repair.recordHandover.offer() }, options, names);
   const lostItems = new LostItems();
   const sharedDeps = { clock, meter, rules, caller, store, views: member.driver, lostItems };
   const clockMonitor = new ClockMonitor({ ...sharedDeps, log });

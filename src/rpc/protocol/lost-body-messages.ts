@@ -60,4 +60,13 @@ export const LOST_BODY_MESSAGES = defineMessages({
     fields: { epoch: field.u64, key: field.key, bodyId: field.bodyId },
   },
   'body-handover-reply': { type: 0xef, minVersion: 8, fields: { isDone: field.bool } },
+  /** Supplies an intact copy of a record that the receiver has reported as lost. Source: protocol#lost-records. */
+  'record-handover': {
+    type: 0xf4,
+    minVersion: 8,
+    channel: 'data',
+    replies: ['record-handover-reply'],
+    fields: { key: field.key, name: field.name, record: field.record },
+  },
+  'record-handover-reply': { type: 0xf5, minVersion: 8, fields: {} },
 });

@@ -275,6 +275,33 @@ test('a dead node can be removed although a record is corrupt on all the others'
   );
 });
 
+test('a removed node that returns restores the lost records before it drops its own', async () => {
+  await runOnNodes(
+    4,
+    async (scenario, nodes) => {
+      const [survivor, removed] = [assertDefined(nodes[0], 'a node'), assertDefined(nodes[3], 'a node')];
+      const names = Array.from({ length: 12 }, (_, i) => `k${i}`).filter((name) =>
+        scenario.findReplicas(name, survivor).includes(removed.name),
+      );
+      const readAll = (): Promise<string[]> => Promise.all(names.map((name) => readOrFail(scenario, survivor, name)));
+      for (const name of names) await scenario.put(survivor, name, name);
+      await scenario.sleep(1_000);
+      removed.crash();
+      for (const name of names) for (const node of nodes.slice(0, 3)) corruptRecord(node, name);
+      await scenario.sleep(REPAIR_MS);
+      await scenario.getInstance(survivor).service.remove(removed.name);
+      await scenario.waitUntil(() => scenario.getInstance(survivor).layout()?.members.length === 3, 'it is removed');
+      expect(await readAll()).toEqual(names.map(() => LOST));
+      await scenario.sleep(REPAIR_MS);
+      removed.start();
+      await scenario.waitUntil(() => scenario.getInstance(survivor).layout()?.members.length === 4, 'it rejoins');
+      await scenario.waitUntilHealthy(survivor);
+      expect(await readAll()).toEqual(names);
+    },
+    createDamageScenario(),
+  );
+});
+
 test('a peer of release 0.3.0 gets a fault instead of a corrupt copy, so it has no evidence of a loss', async () => {
   const scenario = createDamageScenario();
   scenario.protocolMax.set('node:1', PROTOCOL_VERSIONS.min);

@@ -58,6 +58,8 @@ export interface MembershipDriverDeps {
    * another.
    */
   readonly isEmpty: () => boolean;
+  /** Awaited before each join request, because a node that rejoins discards its records (L10). Never rejects. */
+  readonly prepareJoin: () => Promise<void>;
   readonly recordPeerPosition: (peer: NodeId, bootCount: number, position: number) => void;
   /** Called before bootstrapping a cluster. Null if no authorization is required. */
   readonly authorizeBootstrap: (() => Promise<BootstrapAuthorization>) | null;
@@ -288,6 +290,7 @@ export class MembershipDriver implements ViewSource {
   }
 
   async #send({ effectId, target, request, timeoutMs }: Extract<MembershipEffect, { kind: 'send' }>): Promise<void> {
+    if (request.kind === 'join' && !this.#deps.isEmpty()) await this.#deps.prepareJoin();
     const outcome = await this.#deps.caller.call<RequestKind>(target, request, timeoutMs);
     if (outcome.kind === 'reply') this.dispatch({ kind: 'reply', effectId, from: outcome.from, reply: outcome.reply });
     else this.dispatch({ kind: 'no-reply', effectId, failure: outcome.kind, detail: outcome.detail });

@@ -35,6 +35,8 @@ export interface RingMemberDeps {
   readonly caller: PeerCaller;
   /** Called with this node's ID before it bootstraps a cluster. Null if no authorization is required. */
   readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
+  /** See `MembershipDriverDeps`. */
+  readonly prepareJoin: () => Promise<void>;
   readonly events: MembershipDriverEvents;
 }
 
@@ -126,6 +128,7 @@ export class RingMember {
         rules,
         getLogPosition: () => this.position(),
         isEmpty: () => store.totals().registers === 0,
+        prepareJoin: deps.prepareJoin,
         recordPeerPosition: (peer, bootCount, position) => {
           this.#peerLogPositions.record(peer, { bootCount, position });
         },

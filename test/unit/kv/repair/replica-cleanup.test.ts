@@ -62,6 +62,7 @@ class Fixture {
         rules: ALL_RULES,
         lostBodies: previousReplica.lostBodies,
         writeBackKey: () => Promise.resolve(this.writeBackResult),
+        offerLostRecords: () => Promise.resolve(),
         onDone: () => {
           this.doneCount++;
         },
