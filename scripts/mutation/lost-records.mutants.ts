@@ -29,7 +29,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['cleanup deletes a corrupt record', '!(await store.setAsideIfCorrupt(key))', 'key === null'],
     ['cleanup deletes the last intact record', 'await this.#deps.offerLostRecords();', ''],
   ]),
-  ...createMutants('src/cluster/membership/driver/membership-driver.ts', CLUSTER, [
+  ...createMutants('src/cluster/membership/driver/membership-driver.ts', ['test/unit/cluster/membership/driver/membership-driver.test.ts'], [
     ['a rejoin discards the last intact record', 'await this.#deps.prepareJoin();', 'void 0;'],
   ]),
   ...createMutants('src/rpc/protocol/message.ts', CLUSTER, [

@@ -30,6 +30,8 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants('src/kv/bodies/body-reader.ts', SIMULATION, [
     ['a fetch needs all of its chunks on one replica', 'if (isMissingSomewhere &&', 'if (false &&'],
+  ]),
+  ...createMutants('src/kv/bodies/body-reader.ts', ['test/simulation/cluster/damaged-chunks.test.ts'], [
     ['a rebuild ignores the local file', 'if (local?.length === length) return local;', ''],
   ]),
   ...createMutants('src/kv/bodies/download.ts', SIMULATION, [

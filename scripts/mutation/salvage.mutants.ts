@@ -6,7 +6,7 @@ const SIMULATION = ['test/simulation/cluster/salvage.slow.test.ts'];
 const ISOLATION = ['test/simulation/cluster/damage-isolation.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/storage/log/log-recovery.ts', TESTS, [
+  ...createMutants('src/storage/log/log-recovery.ts', ['test/unit/storage/crash.slow.test.ts'], [
     ['a corrupt last batch is truncated', '!(await isTornWrite(source, offset, salt))', 'false'],
   ]),
   ...createMutants('src/storage/store-recovery.ts', TESTS, [

@@ -6,7 +6,7 @@ const SIMULATION = 'test/simulation/cluster/body-sweeper.test.ts';
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/node/lifecycle/node-assembly.ts',
-    ['test/simulation/swarm/full-node.slow.test.ts'],
+    [SIMULATION],
     [['unreferenced bodies are never swept', 'void sweeper.run();', '']],
   ),
   ...createMutants(

@@ -16,9 +16,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/node/lifecycle/clock-monitor.ts', UNIT, [
     ['a single node trusts a jump', 'now - this.#heldJump.at < JUMP_HOLD_MS', 'false'],
     ['a second jump inherits the hold of the first', ' || !isNear(this.#heldJump.offset)', ''],
-    ['a restarted node ignores the last agreement', 'this.#agreed ??= agreed', 'void 0'],
     ['a confirmation never expires', 'now - this.#confirmed.at > CONFIRMATION_TTL_MS', 'false'],
     ['split clocks date a write early', 'b.low > a.low', 'false'],
+  ]),
+  ...createMutants('src/node/lifecycle/clock-monitor.ts', CLUSTER, [
+    ['a restarted node ignores the last agreement', 'this.#agreed ??= agreed', 'void 0'],
   ]),
   ...createMutants('src/node/lifecycle/clock-monitor.ts', SEEDS, [
     ['deletions follow the local clock', 'Math.floor(now + this.#confirmed.offset)', 'this.#deps.clock.wallNow()'],

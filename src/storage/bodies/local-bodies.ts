@@ -199,7 +199,9 @@ export class LocalBodies {
   }
 
   async openWriter(key: ObjectKey, bodyId: BodyId, check: BodyCheck): Promise<BodyWriter | 'busy'> {
-    const corruptFileId = this.#marks.get(bodyId) === undefined ? null : await this.#files.getFileId(bodyId);
+    // The scrub may have just cleared the mark, and the links must still follow the new file.
+    const isReplacement = this.#marks.get(bodyId) !== undefined || this.locate(key, bodyId) !== null;
+    const corruptFileId = isReplacement ? await this.#files.getFileId(bodyId) : null;
     return this.#files.openWriter(bodyId, {
       check,
       onCommit: async (size, sha256) => {

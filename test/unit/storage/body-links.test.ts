@@ -134,6 +134,15 @@ describe('linkBody', () => {
     expect([store.hasBody(ROW, LINK), await isIntact(HEAD), await isIntact(ROW)]).toEqual([true, true, true]);
     expect([isShared(disk), sumFileBytes(store)]).toEqual([true, DATA.length]);
   });
+
+  test('a rebuilt file replaces the links even if the old one has passed a scrub meanwhile', async () => {
+    const disk = createTestDisk('1');
+    const store = await createStore(disk);
+    await store.linkBody(ROW, HEAD, SOURCE, LINK);
+    await accept(store, ROW, LINK);
+    await putFile(store, HEAD, SOURCE);
+    expect([isShared(disk), sumFileBytes(store)]).toEqual([true, DATA.length]);
+  });
 });
 
 describe('a partial copy', () => {

@@ -36,3 +36,27 @@ test('reports the full duration of a process pause even if another event is hand
   expect(delaysMs.at(-1)).toBeGreaterThanOrEqual(PAUSE_MS);
   driver.stop();
 });
+
+test('a node that has data sends its join request only after it has offered the lost records', async () => {
+  const offer = Promise.withResolvers<undefined>();
+  const sent: string[] = [];
+  const call = (_: unknown, { kind }: { readonly kind: string }): Promise<never> => {
+    sent.push(kind);
+    return new Promise(() => {});
+  };
+  const effects = ['join', 'ping'].map((kind) => ({ kind: 'send', request: { kind } }));
+  const deps = {
+    caller: { call },
+    membership: { clusterView: () => null, step: () => effects },
+    state: { layout: () => null },
+    isEmpty: () => false,
+    prepareJoin: () => offer.promise,
+  };
+  const driver = new MembershipDriver(deps as unknown as MembershipDriverDeps, { tickMs: 100, requestsMax: 10 });
+  driver.dispatch({ kind: 'bootstrap-authorized' });
+  await new Promise(setImmediate);
+  expect(sent).toEqual(['ping']);
+  offer.resolve(undefined);
+  await new Promise(setImmediate);
+  expect(sent).toEqual(['ping', 'join']);
+});
