@@ -29,9 +29,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['cleanup deletes a corrupt record', '!(await store.setAsideIfCorrupt(key))', 'key === null'],
     ['cleanup deletes the last intact record', 'await this.#deps.offerLostRecords();', ''],
   ]),
-  ...createMutants('src/cluster/membership/driver/membership-driver.ts', ['test/unit/cluster/membership/driver/membership-driver.test.ts'], [
-    ['a rejoin discards the last intact record', 'await this.#deps.prepareJoin();', 'void 0;'],
-  ]),
+  ...createMutants(
+    'src/cluster/membership/driver/membership-driver.ts',
+    ['test/unit/cluster/membership/driver/membership-driver.test.ts'],
+    [['a rejoin discards the last intact record', 'await this.#deps.prepareJoin();', 'void 0;']],
+  ),
   ...createMutants('src/rpc/protocol/message.ts', CLUSTER, [
     ['an older peer receives a corrupt copy', 'version >= CORRUPT_COPY_MIN_VERSION', 'true'],
   ]),

@@ -6,9 +6,11 @@ const SIMULATION = ['test/simulation/cluster/salvage.slow.test.ts'];
 const ISOLATION = ['test/simulation/cluster/damage-isolation.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
-  ...createMutants('src/storage/log/log-recovery.ts', ['test/unit/storage/crash.slow.test.ts'], [
-    ['a corrupt last batch is truncated', '!(await isTornWrite(source, offset, salt))', 'false'],
-  ]),
+  ...createMutants(
+    'src/storage/log/log-recovery.ts',
+    ['test/unit/storage/crash.slow.test.ts'],
+    [['a corrupt last batch is truncated', '!(await isTornWrite(source, offset, salt))', 'false']],
+  ),
   ...createMutants('src/storage/store-recovery.ts', TESTS, [
     ['a shortened log is accepted', 'end.position < options.minEnd', 'false'],
   ]),

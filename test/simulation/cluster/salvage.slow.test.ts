@@ -53,7 +53,10 @@ async function damageAndSalvage({ sim }: Scenario, node: SimNode, byteCount: num
   const directory = path.slice(0, path.indexOf('/log/'));
   const result = await salvageNode(deps, directory, { isDryRun: false, onFinding: (found) => findings.push(found) });
   node.disk.crash();
-  if (result.outcome !== 'corrected') node.expectStateLoss();
+  if (result.outcome !== 'corrected') {
+    node.expectStateLoss();
+    node.expectLostBodies();
+  }
   return { ...result, findings, node };
 }
 
@@ -92,7 +95,9 @@ test.each(CASES)('$kind damage on $damaged of $size nodes, seed $seed', async ({
       const actual = read.kind === 'found' ? String(read.body) : read.kind === 'absent' ? null : read.kind;
       const isNamed = findings.some((finding) => 'name' in finding && finding.name === name);
       const isExcused = damaged === size && (isNamed || (actual === null ? hasGap : actual === 'unavailable'));
-      if (!isExcused) expect([name, actual]).toEqual([name, value]);
+      // A request that changed nothing looks like a lost write if a gap follows its promise.
+      const isPresumedLost = needsRestore && isNamed && actual === 'unavailable';
+      if (!isExcused && !isPresumedLost) expect([name, actual]).toEqual([name, value]);
     }
     expect(await scenario.put(coordinator, 'new key', 'new value')).toBe('stored');
   });

@@ -46,6 +46,7 @@ test('a node that has data sends its join request only after it has offered the 
   };
   const effects = ['join', 'ping'].map((kind) => ({ kind: 'send', request: { kind } }));
   const deps = {
+    clock: new ManualClock(),
     caller: { call },
     membership: { clusterView: () => null, step: () => effects },
     state: { layout: () => null },
