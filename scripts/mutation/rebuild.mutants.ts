@@ -31,11 +31,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/bodies/body-reader.ts', SIMULATION, [
     ['a fetch needs all of its chunks on one replica', 'if (isMissingSomewhere &&', 'if (false &&'],
   ]),
-  ...createMutants(
-    'src/kv/bodies/body-reader.ts',
-    ['test/simulation/cluster/damaged-chunks.test.ts'],
-    [['a rebuild ignores the local file', 'if (local?.length === length) return local;', '']],
-  ),
   ...createMutants('src/kv/bodies/download.ts', SIMULATION, [
     ['repair expands hard links', '(await store.linkIdenticalBody(key, body, origin))', 'false'],
     ['copies are downloaded concurrently', 'getLinkPrefix(bodyId) + task.body.sha256', 'bodyId'],

@@ -4,7 +4,7 @@ import { createSwarmRun } from '../harness/swarm-run.ts';
 
 const MAX_SEEDS = 200;
 /** Where to start the search for the rules that few seeds detect. */
-const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = { purgeReconcilesReplicas: 33, unlinkAfterAccept: 177 };
+const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = { unlinkAfterAccept: 177 };
 
 /** Asserts that the full-node simulation finds a violation with the rule disabled, and that the first one matches. */
 export async function expectViolation(rule: keyof Rules, message: RegExp): Promise<void> {

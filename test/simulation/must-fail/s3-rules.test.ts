@@ -6,8 +6,8 @@ import { expect, test } from '@jest/globals';
 import { runS3Simulation } from '../harness/s3/s3-run.ts';
 
 const SEEDS = [
-  1, 2, 3, 5, 7, 13, 14, 16, 21, 23, 30, 33, 41, 49, 61, 66, 72, 73, 109, 110, 112, 117, 136, 168, 201, 203, 260, 264,
-  397, 477, 998, 1370853, 8433234,
+  1, 2, 3, 5, 7, 13, 14, 16, 21, 23, 30, 33, 41, 49, 61, 66, 72, 73, 109, 110, 112, 117, 136, 168, 173, 201, 203, 260,
+  264, 397, 477, 998, 1370853, 8433234,
 ];
 
 test.each(SEEDS)('the S3 invariants hold for seed %i', async (seed) => {

@@ -226,7 +226,7 @@ describe('corruption', () => {
   const LOG = `${DIRECTORY}/log/000001.seg`;
 
   /** Writes three batches with one object each. */
-  async function writeThreeBatches(): Promise<{ disk: SimDisk; ends: number[] }> {
+  async function writeThreeBatches(isClosed = true): Promise<{ disk: SimDisk; ends: number[] }> {
     const disk = createTestDisk('corruption');
     const store = await openStoreOrThrow(disk.boot());
     const ends: number[] = [];
@@ -234,7 +234,8 @@ describe('corruption', () => {
       await store.promise(makeKey(n), 'n', ballot(n), { bodyId: bodyId(n), bytes: makeBody(n) });
       ends.push(store.durablePosition() + SEGMENT_HEADER_BYTES);
     }
-    await store.close();
+    if (isClosed) await store.close();
+    else disk.crash();
     return { disk, ends };
   }
 
@@ -272,7 +273,8 @@ describe('corruption', () => {
   test('a flipped bit in the last batch is not mistaken for a torn write', async () => {
     const { ends } = await writeThreeBatches();
     for (const position of [ends[1] ?? 0, (ends[1] ?? 0) + BATCH_HEADER_BYTES + 3, (ends[2] ?? 0) - 1]) {
-      const { disk } = await writeThreeBatches();
+      // After a power failure, only the batch itself shows that it was complete.
+      const { disk } = await writeThreeBatches(false);
       disk.flipBit(LOG, position, 3);
       const outcome = await openStore(disk.boot());
       // A corrupt body does not prevent startup.
