@@ -27,7 +27,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/kv/repair/replica-cleanup.ts', CLUSTER, [
     ['cleanup deletes a corrupt record', '!(await store.setAsideIfCorrupt(key))', 'key === null'],
-    ['cleanup deletes the last intact record', 'await this.#deps.offerLostRecords();', ''],
+    ['cleanup deletes the last intact record', 'await this.#deps.offerLostRecords(range.new);', ''],
   ]),
   ...createMutants(
     'src/cluster/membership/driver/membership-driver.ts',

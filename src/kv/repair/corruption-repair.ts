@@ -62,6 +62,10 @@ export class CorruptionRepair {
     return this.#pending.has(key);
   }
 
+  listKeys(): Iterable<ObjectKey> {
+    return this.#pending.keys();
+  }
+
   add(key: ObjectKey): void {
     if (this.#isStopped || this.#pending.has(key) || this.pendingCount >= this.#options.pendingMax) return;
     this.#schedule(key, this.#options.delayMinMs);

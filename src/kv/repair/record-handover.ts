@@ -6,13 +6,16 @@
  */
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import type { LostItems } from '../../common/domain/lost-items.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
-import { MAX_LOST_PAGE_SIZE } from '../../rpc/protocol/health-messages.ts';
+import { MAX_CORRUPT_KEYS } from '../../rpc/protocol/lost-body-messages.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
+import type { CorruptionRepair } from './corruption-repair.ts';
 import { isCopyOf, rewriteRecord } from './restore-record.ts';
 
 export interface RecordHandoverDeps {
@@ -20,67 +23,97 @@ export interface RecordHandoverDeps {
   readonly store: RegisterStore;
   readonly views: ViewSource;
   readonly lostItems: LostItems;
-  readonly onRestored: (key: ObjectKey) => void;
+  readonly corruptions: Pick<CorruptionRepair, 'listKeys' | 'onAccepted'>;
 }
 
 const CALL_TIMEOUT_MS = 2_000;
 
 export class RecordHandover {
   readonly #deps: RecordHandoverDeps;
-  #last: { readonly layout: Layout; readonly done: Promise<void> } | null = null;
+  #layout: Layout | null = null;
+  /** The offers in `#layout` that are in flight or have succeeded. */
+  #offers = new Map<NodeId, Promise<void>>();
 
   constructor(deps: RecordHandoverDeps) {
     this.#deps = deps;
   }
 
   /**
-   * Offers the records once per layout. One replica suffices to end a loss, so members that do not reply are skipped.
-   * Never rejects.
+   * Offers the records to each member once per layout. One replica suffices to end a loss, so a member that does not
+   * reply is skipped until the next call. Never rejects.
+   *
+   * @param nodeIds - Defaults to all members.
    */
-  async offer(): Promise<void> {
+  async offer(nodeIds?: readonly NodeId[]): Promise<void> {
     const view = this.#deps.views.current();
     if (view === null) return;
     const { layout, self } = view;
-    if (this.#last?.layout !== layout) {
-      const peers = layout.members.filter(({ nodeId }) => nodeId !== self);
-      this.#last = { layout, done: Promise.all(peers.map((peer) => this.#offerTo(peer))).then(() => undefined) };
-    }
-    await this.#last.done;
+    if (this.#layout !== layout) this.#offers = new Map();
+    this.#layout = layout;
+    const offers = this.#offers;
+    const offerOnce = (peer: LayoutMember): Promise<void> => {
+      const offer =
+        offers.get(peer.nodeId) ??
+        this.#offerTo(peer).then((isDone) => {
+          if (!isDone) offers.delete(peer.nodeId);
+        });
+      offers.set(peer.nodeId, offer);
+      return offer;
+    };
+    const peers = layout.members.filter(({ nodeId }) => nodeId !== self && (nodeIds?.includes(nodeId) ?? true));
+    await Promise.all(peers.map(offerOnce));
+  }
+
+  /** Includes the keys that await repair, because no loss is known just after a restart or with a replica down. */
+  listCorruptKeys({ after }: RequestOf<'corrupt-keys'>): ReplyOf<'corrupt-keys'> {
+    const { lostItems, corruptions } = this.#deps;
+    const lostKeys = lostItems.list().flatMap(({ key, part }) => (part === 'record' ? [key] : []));
+    const keys = [...new Set([...lostKeys, ...corruptions.listKeys()])].filter((key) => key > after);
+    return { kind: 'corrupt-keys-reply', keys: keys.sort().slice(0, MAX_CORRUPT_KEYS) };
   }
 
   /** @throws DhtError if the disk fails or is full. */
-  async handle(request: RequestOf<'record-handover'>): Promise<ReplyOf<'record-handover'>> {
-    const { store, lostItems, onRestored } = this.#deps;
-    const { key, name, record } = request;
+  async handle({ key, name, record }: RequestOf<'record-handover'>): Promise<ReplyOf<'record-handover'>> {
+    const { store, corruptions } = this.#deps;
+    const isIntact = (await this.#loadIntact(key)) !== null;
     const summary = store.getSummary(key);
-    if (summary !== null && lostItems.get(key)?.part === 'record' && isCopyOf(record, summary)) {
+    if (!isIntact && summary !== null && isCopyOf(record, summary)) {
       await rewriteRecord(store, { key, name, record }, summary);
-      onRestored(key);
+      corruptions.onAccepted(key);
     }
     return { kind: 'record-handover-reply' };
   }
 
-  async #offerTo(peer: PeerTarget): Promise<void> {
+  /** Returns false if the peer does not reply. */
+  async #offerTo(peer: PeerTarget): Promise<boolean> {
+    const { caller } = this.#deps;
     for (let after: string | undefined = ''; after !== undefined;) {
-      const request: RequestOf<'lost-items'> = { kind: 'lost-items', after, limit: MAX_LOST_PAGE_SIZE };
-      const outcome = await this.#deps.caller.call<'lost-items'>(peer, request, CALL_TIMEOUT_MS);
-      const items = outcome.kind === 'reply' && outcome.reply.kind === 'lost-items-reply' ? outcome.reply.body : [];
-      for (const { key, part } of items) if (part === 'record' && !(await this.#send(peer, key))) return;
-      after = items[MAX_LOST_PAGE_SIZE - 1]?.key;
+      const request: RequestOf<'corrupt-keys'> = { kind: 'corrupt-keys', after };
+      const outcome = await caller.call<'corrupt-keys'>(peer, request, CALL_TIMEOUT_MS);
+      if (outcome.kind !== 'reply' || outcome.reply.kind !== 'corrupt-keys-reply') return false;
+      for (const key of outcome.reply.keys) {
+        const copy = await this.#loadIntact(key);
+        if (copy === null) continue;
+        const sent = await caller.call<'record-handover'>(
+          peer,
+          { kind: 'record-handover', key, ...copy },
+          CALL_TIMEOUT_MS,
+        );
+        if (sent.kind !== 'reply') return false;
+      }
+      after = outcome.reply.keys[MAX_CORRUPT_KEYS - 1];
     }
+    return true;
   }
 
-  /** Returns false if the peer does not reply. */
-  async #send(peer: PeerTarget, key: ObjectKey): Promise<boolean> {
-    const { store, caller } = this.#deps;
+  async #loadIntact(key: ObjectKey): Promise<{ readonly name: string; readonly record: LiveRecord } | null> {
+    const { store } = this.#deps;
     const summary = store.getSummary(key);
-    if (summary === null) return true;
+    if (summary === null) return null;
     const loaded = await store.load(key, summary).catch((error: unknown) => {
       if (error instanceof DhtError) return null;
       throw error;
     });
-    if (loaded === null || !isCopyOf(loaded.record, summary)) return true;
-    const request = { kind: 'record-handover', key, name: loaded.name, record: loaded.record } as const;
-    return (await caller.call<'record-handover'>(peer, request, CALL_TIMEOUT_MS)).kind === 'reply';
+    return loaded !== null && isCopyOf(loaded.record, summary) ? { name: loaded.name, record: loaded.record } : null;
   }
 }

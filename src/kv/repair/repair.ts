@@ -173,20 +173,19 @@ export class Repair {
       { ...syncDeps, ...antiEntropyCallbacks, hasSpaceForRepair, log, random: random.fork('anti-entropy') },
       { ...pageOptions, ...options.antiEntropy, rangeConcurrency },
     );
-    const onRestored = (key: ObjectKey): void => this.corruptions.onAccepted(key);
-    this.recordHandover = new RecordHandover({ caller, store, views, lostItems: deps.lostItems, onRestored });
     this.cleanup = new ReplicaCleanup(
       {
         ...syncDeps,
         log,
         writeBackKey: (name, epoch) => deps.coordinator.writeBackInEpoch(name, epoch),
-        offerLostRecords: () => this.recordHandover.offer(),
+        offerLostRecords: (replicas) => this.recordHandover.offer(replicas),
         onDone: deps.onCleanupDone,
       },
       { ...pageOptions, retryMs, maxWriteBacksPerPass: options.maxWriteBacksPerPass },
     );
     this.handover = new BodyHandover({ store, sleeper: transfers.sleeper, partialCopies: transfers.partialCopies });
     this.corruptions = createCorruptionRepair(deps, options.corruptions, metrics.recordCorruptionRepaired);
+    this.recordHandover = new RecordHandover({ ...deps, corruptions: this.corruptions });
     this.tombstoneGc = new TombstoneGc(
       { ...syncDeps, isRestoring, clusterTime: deps.clusterTime },
       { ...options.tombstoneGc, callTimeoutMs },

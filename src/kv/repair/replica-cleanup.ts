@@ -16,7 +16,7 @@
 import pMap from 'p-map';
 import { compareBallots, isZeroBallot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { ID_HEX_LENGTH, type BodyId } from '../../common/domain/ids.ts';
+import { ID_HEX_LENGTH, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { ObjectKey, TokenRange } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -41,7 +41,7 @@ export interface ReplicaCleanupDeps {
   readonly lostBodies: Pick<LostBodies, 'query'>;
   readonly writeBackKey: WriteBackKeyFn;
   /** The replicas acknowledge a lost record like any other, so this precedes every deletion. */
-  readonly offerLostRecords: () => Promise<void>;
+  readonly offerLostRecords: (replicas: readonly NodeId[]) => Promise<void>;
   readonly onDone: () => void;
 }
 
@@ -163,7 +163,7 @@ export class ReplicaCleanup {
       if (passId !== this.#passId) return null;
       const { entries, isLast } = store.scan(subrange, after, this.#options.pageEntriesMax);
       if (entries.length > 0) {
-        await this.#deps.offerLostRecords();
+        await this.#deps.offerLostRecords(range.new);
         const ackStatuses = await this.#resolveLostBodies(
           layout,
           range,

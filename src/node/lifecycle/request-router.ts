@@ -161,6 +161,8 @@ export class RequestRouter implements RequestHandler {
         return repair.handle(from.nodeId, request);
       case 'body-handover':
         return repair.handover.handle(from, request);
+      case 'corrupt-keys':
+        return repair.recordHandover.listCorruptKeys(request);
       case 'record-handover':
         return repair.recordHandover.handle(request);
       case 'system-digests':

@@ -3,6 +3,8 @@ import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 import { MAX_PAGE_ENTRIES } from './transfer-messages.ts';
 
+export const MAX_CORRUPT_KEYS = 500;
+
 const bodyReport = field.struct({
   /**
    * `intact`: stored, with no known damage. `damaged`: the accepted record references the body, but it is corrupt or
@@ -60,7 +62,20 @@ export const LOST_BODY_MESSAGES = defineMessages({
     fields: { epoch: field.u64, key: field.key, bodyId: field.bodyId },
   },
   'body-handover-reply': { type: 0xef, minVersion: 8, fields: { isDone: field.bool } },
-  /** Supplies an intact copy of a record that the receiver has reported as lost. Source: protocol#lost-records. */
+  /** Lists the keys whose record is lost or that await repair, in order. Only the last page is not full. */
+  'corrupt-keys': {
+    type: 0xea,
+    minVersion: 8,
+    channel: 'data',
+    replies: ['corrupt-keys-reply'],
+    fields: { after: field.text(2 * field.KEY_BYTES) },
+  },
+  'corrupt-keys-reply': {
+    type: 0xeb,
+    minVersion: 8,
+    fields: { keys: field.bodyList(field.key, MAX_CORRUPT_KEYS, field.KEY_BYTES) },
+  },
+  /** Supplies an intact copy of a record that the receiver has reported as corrupt. Source: protocol#lost-records. */
   'record-handover': {
     type: 0xf4,
     minVersion: 8,

@@ -275,7 +275,10 @@ test('a dead node can be removed although a record is corrupt on all the others'
   );
 });
 
-test('a removed node that returns restores the lost records before it drops its own', async () => {
+test.each([
+  ['alone', 0],
+  ['with all the others', 3],
+])('a removed node that starts %s restores the lost records before it drops its own', async (_, restartCount) => {
   await runOnNodes(
     4,
     async (scenario, nodes) => {
@@ -293,7 +296,7 @@ test('a removed node that returns restores the lost records before it drops its 
       await scenario.waitUntil(() => scenario.getInstance(survivor).layout()?.members.length === 3, 'it is removed');
       expect(await readAll()).toEqual(names.map(() => LOST));
       await scenario.sleep(REPAIR_MS);
-      removed.start();
+      await scenario.restartAll([removed, ...nodes.slice(0, restartCount)]);
       await scenario.waitUntil(() => scenario.getInstance(survivor).layout()?.members.length === 4, 'it rejoins');
       await scenario.waitUntilHealthy(survivor);
       expect(await readAll()).toEqual(names);

@@ -476,6 +476,8 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   }),
   'body-handover': fc.record({ kind: literal('body-handover'), epoch, key, bodyId }),
   'body-handover-reply': fc.record({ kind: literal('body-handover-reply'), isDone: fc.boolean() }),
+  'corrupt-keys': fc.record({ kind: literal('corrupt-keys'), after: key }),
+  'corrupt-keys-reply': fc.record({ kind: literal('corrupt-keys-reply'), keys: list(key) }),
   'record-handover': fc.record({ kind: literal('record-handover'), key, name, record }),
   'record-handover-reply': fc.record({ kind: literal('record-handover-reply') }),
   'body-states': fc.record({
