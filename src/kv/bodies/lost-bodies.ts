@@ -163,6 +163,8 @@ export class LostBodies {
     if (this.#lost.size === 0 && this.#deps.lostItems.count === 0) return;
     const { store, lostItems, clock } = this.#deps;
     const bodyId = store.getSummary(key)?.bodyId ?? null;
+    // Otherwise later damage to the restored body would count as a loss without new evidence.
+    if (bodyId !== null && store.hasBody(key, bodyId)) this.#lost.delete(bodyId);
     if (bodyId === null || !this.isLost(key, bodyId)) lostItems.clear(key, 'body');
     else if (lostItems.get(key) === null) lostItems.report({ key, name, part: 'body', sinceMs: clock.wallNow() });
   }

@@ -163,7 +163,12 @@ export async function assembleNode(
       disk: diskMonitor.disk,
       clock: deps.clock,
       store,
-      onVerified: counters.onScrubbed,
+      onVerified: (result, key) => {
+        counters.onScrubbed(result);
+        // The file of a lost body may have been restored in place.
+        const item = result === 'ok' && key !== undefined ? core.lostItems.get(key) : null;
+        if (item !== null) core.transfers.lostBodies.refresh(item.key, item.name);
+      },
       onCorrupt,
     },
     { ...options.tuning.scrub, directory },
