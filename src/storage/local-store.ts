@@ -81,6 +81,8 @@ export interface LocalStoreDeps {
   readonly onFailure: (error: unknown) => void;
   /** Called when stored data is corrupt or missing. `key` is the register to repair, if any. */
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
+  /** A read has found damage in a body that counted as intact until now. */
+  readonly onBodyDamaged?: (bodyId: BodyId) => void;
 }
 
 export interface LocalStoreOptions {
@@ -268,6 +270,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
           space.recordRejection(detail);
         },
         onCorruption: deps.onCorruption,
+        onBodyDamaged: (bodyId) => deps.onBodyDamaged?.(bodyId),
         readLog: (position, length) => this.#log.read(position, length),
         logBodyFile: (key, bodyId, size, sha256) =>
           this.#commitChange({ kind: 'body-file', key, bodyId, size, sha256 }, null, key),

@@ -34,7 +34,7 @@ export interface ScrubDeps {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly store: ScrubTarget;
-  readonly onVerified: (result: 'ok' | 'corrupt' | 'error', key?: ObjectKey) => void;
+  readonly onVerified: (result: 'ok' | 'corrupt' | 'error') => void;
   readonly onCorrupt: (key: ObjectKey) => void;
 }
 
@@ -137,7 +137,7 @@ export class Scrub {
     try {
       const { bytes, isIntact } = await this.#deps.store.verify(key, () => this.#sleep(this.#options.chunkDelayMs));
       if (this.#isStopped) return bytes;
-      this.#deps.onVerified(isIntact ? 'ok' : 'corrupt', key);
+      this.#deps.onVerified(isIntact ? 'ok' : 'corrupt');
       if (!isIntact) {
         this.#corruptCount++;
         this.#deps.onCorrupt(key);

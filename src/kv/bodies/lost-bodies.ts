@@ -88,6 +88,11 @@ export class LostBodies {
     return this.#lost.has(bodyId) && !this.#deps.store.hasBody(key, bodyId);
   }
 
+  /** Call it when an intact body becomes damaged, because an earlier loss of it is no evidence of another. */
+  forget(bodyId: BodyId): void {
+    this.#lost.delete(bodyId);
+  }
+
   /** Whether a record may be accepted without this body: it is lost, and this node has its remains. */
   canAcceptWithout(key: ObjectKey, bodyId: BodyId): boolean {
     if (!this.isLost(key, bodyId)) return false;
@@ -163,8 +168,6 @@ export class LostBodies {
     if (this.#lost.size === 0 && this.#deps.lostItems.count === 0) return;
     const { store, lostItems, clock } = this.#deps;
     const bodyId = store.getSummary(key)?.bodyId ?? null;
-    // Otherwise later damage to the restored body would count as a loss without new evidence.
-    if (bodyId !== null && store.hasBody(key, bodyId)) this.#lost.delete(bodyId);
     if (bodyId === null || !this.isLost(key, bodyId)) lostItems.clear(key, 'body');
     else if (lostItems.get(key) === null) lostItems.report({ key, name, part: 'body', sinceMs: clock.wallNow() });
   }

@@ -76,7 +76,13 @@ export async function assembleNode(
   };
   // The promise ceiling must follow the same clock as the ballots.
   const clock = replaceWallTime(deps.clock, () => coreRef.core?.clockMonitor.getEstimate() ?? deps.clock.wallNow());
-  const storage = await openStorage({ ...deps, clock }, requested, address, { counters, events, meters, onCorrupt });
+  const storage = await openStorage({ ...deps, clock }, requested, address, {
+    counters,
+    events,
+    meters,
+    onCorrupt,
+    onBodyDamaged: (bodyId) => coreRef.core?.transfers.lostBodies.forget(bodyId),
+  });
   const { store, diskMonitor, operations } = storage;
   const options = withKeyBits(requested, store.layout()?.keyBits ?? requested.ring.keyBits);
   const closeAndRethrow = async (error: unknown): Promise<never> => {
@@ -163,12 +169,7 @@ export async function assembleNode(
       disk: diskMonitor.disk,
       clock: deps.clock,
       store,
-      onVerified: (result, key) => {
-        counters.onScrubbed(result);
-        // The file of a lost body may have been restored in place.
-        const item = result === 'ok' && key !== undefined ? core.lostItems.get(key) : null;
-        if (item !== null) core.transfers.lostBodies.refresh(item.key, item.name);
-      },
+      onVerified: counters.onScrubbed,
       onCorrupt,
     },
     { ...options.tuning.scrub, directory },

@@ -1,5 +1,6 @@
 /** Opens the node's store and monitors its data volume for failures and stalls. */
 import type { NodeAddress } from '../../common/domain/node-address.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import { getDiskErrorCode, formatDiskError } from '../../storage/bodies/disk-errors.ts';
@@ -17,6 +18,7 @@ export interface NodeStorageDeps {
   readonly meters: PeerMeters;
   /** Called when an object's stored data is corrupt. */
   readonly onCorrupt: (key: ObjectKey) => void;
+  readonly onBodyDamaged: (bodyId: BodyId) => void;
 }
 
 export interface NodeStorage {
@@ -29,14 +31,25 @@ export async function openStorage(
   deps: NodeDeps,
   options: NodeOptions,
   address: NodeAddress,
-  { counters, events, meters, onCorrupt }: NodeStorageDeps,
+  { counters, events, meters, ...listeners }: NodeStorageDeps,
 ): Promise<NodeStorage> {
   const directory = getNodeDirectory(options.dataDirectory, address);
   const operations = new StoreOperationMetrics(deps.meter, deps.clock);
   const { diskMonitor, onFailure } = startDiskMonitor(deps, options, directory, operations, events);
   const { disk } = diskMonitor;
   const { onStartupBlocked } = events;
-  const context = { deps, options, address, directory, disk, meters, counters, onFailure, onCorrupt, onStartupBlocked };
+  const context = {
+    deps,
+    options,
+    address,
+    directory,
+    disk,
+    meters,
+    counters,
+    onFailure,
+    onStartupBlocked,
+    ...listeners,
+  };
   const store = await openNodeStore(context).catch(async (error: unknown) => {
     await diskMonitor.stop();
     throw error;

@@ -5,7 +5,7 @@
  */
 import { getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { NodeId } from '../../common/domain/ids.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
@@ -37,6 +37,7 @@ export interface OpenStoreContext {
   readonly onFailure: (error: unknown) => void;
   /** Called when an object's stored data is corrupt. */
   readonly onCorrupt: (key: ObjectKey) => void;
+  readonly onBodyDamaged: (bodyId: BodyId) => void;
   /** Called with the reason when startup is blocked, and with null when it resumes. */
   readonly onStartupBlocked: (detail: string | null) => void;
 }
@@ -152,6 +153,7 @@ function open({
   counters,
   onFailure,
   onCorrupt,
+  onBodyDamaged,
 }: OpenStoreContext): Promise<OpenOutcome> {
   return LocalStore.open(
     {
@@ -160,6 +162,7 @@ function open({
       log,
       random: random.fork('storage'),
       onFailure,
+      onBodyDamaged,
       onCorruption: (detail, key) => {
         if (key !== null) onCorrupt(key);
         counters.corruptions.add(1, { stage: 'read' });

@@ -45,6 +45,8 @@ export interface LocalBodiesDeps {
   /** Called when a body is rejected for lack of space. */
   readonly onOutOfSpace: (detail: string) => void;
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
+  /** See `LocalStoreDeps`. */
+  readonly onBodyDamaged: (bodyId: BodyId) => void;
   readonly readLog: (position: number, length: number) => Promise<Buffer>;
   /** Appends a log record stating that the body file is at its final path. Resolves when the record is durable. */
   readonly logBodyFile: (key: ObjectKey, bodyId: BodyId, size: number, sha256: string) => Promise<void>;
@@ -567,7 +569,7 @@ export class LocalBodies {
   #markCorrupt(key: ObjectKey, bodyId: BodyId, mark: DamageMark, problem: string): void {
     if (this.locate(key, bodyId)?.at !== BODY_IN_FILE) return;
     this.#verifiedFiles.delete(getLinkPrefix(bodyId));
-    if (this.#marks.add(bodyId, mark)) this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, key);
+    if (this.#addMark(bodyId, mark)) this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, key);
   }
 
   /** Returns whether the damage is new. A staged copy is dropped instead, because no record needs its bytes. */
@@ -579,7 +581,14 @@ export class LocalBodies {
       return true;
     }
     this.#corruptInline.set(key, bodyId);
-    return this.#marks.add(bodyId, mark);
+    return this.#addMark(bodyId, mark);
+  }
+
+  /** Returns whether the damage is new. */
+  #addMark(bodyId: BodyId, mark: DamageMark): boolean {
+    const isNew = this.#marks.add(bodyId, mark);
+    if (isNew) this.#deps.onBodyDamaged(bodyId);
+    return isNew;
   }
 
   /** Removes the marks of the inline bodies that a log record has just replaced or deleted. */
