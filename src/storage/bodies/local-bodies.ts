@@ -266,6 +266,10 @@ export class LocalBodies {
       if (triedFiles.has(fileId)) continue;
       triedFiles.add(fileId);
       if (this.#files.isInUse(bodyId)) return 'busy';
+      // The body's own mark may be just as stale, and other versions may already share its file.
+      const isOwnFileIntact =
+        isCorrupt && marked.includes(sourceId) && (await this.#verifyFile(key, body, () => Promise.resolve()));
+      if (isOwnFileIntact && this.has(key, bodyId)) return true;
       if (await this.#linkTo(key, body, sourceId, false)) return true;
     }
     return false;
