@@ -8,12 +8,12 @@ import { DhtError } from '../common/domain/error-catalog.ts';
 import type { ObjectKey } from '../common/domain/ring-position.ts';
 import type { ObjectRecord, RecordBody } from '../common/domain/stored-object.ts';
 import type { Clock } from '../common/ports/clock.ts';
-import type { Disk } from '../common/ports/disk.ts';
+import type { Disk, DiskFile } from '../common/ports/disk.ts';
 import type { Log } from '../common/ports/log.ts';
 import type { SkippedRange } from '../common/ports/offline-salvage.ts';
 import {
   getBodyPath,
-  getQuarantinePath,
+  listFallbackPaths,
   readBodyMetadata,
   recoverBodyChecksums,
   verifyChunks,
@@ -24,7 +24,7 @@ import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log/log-format.ts';
 import type { LogSegments } from './log/log-segments.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
 import { verifyInlineBody } from './log/write-ahead-log.ts';
-import type { DamagedChunk } from './register-store.ts';
+import type { BodyIdentity, DamagedChunk } from './register-store.ts';
 import { findIdentityCorrection, findLogCorrections, toReadOnlyDisk, type Corrections } from './salvage/corrections.ts';
 import { replayLossily, type SalvagedLog } from './salvage/lossy-replay.ts';
 import { reconstructIdentity } from './salvage/lost-identity.ts';
@@ -196,13 +196,22 @@ export class ReadOnlyStore {
 
   /** Returns null if there is no file. */
   async #openBodyFile({ bodyId, size, sha256 }: RecordBody): Promise<BodyCopy | null> {
-    const { disk } = this.#deps;
-    const inPlace = await openIfExists(disk, getBodyPath(this.directory, bodyId), 'read');
-    const path = (inPlace === null ? getQuarantinePath : getBodyPath)(this.directory, bodyId);
-    const file = inPlace ?? (await openIfExists(disk, path, 'read'));
-    if (file === null) return null;
+    const bodyPath = getBodyPath(this.directory, bodyId);
+    for (const path of [bodyPath, ...listFallbackPaths(this.directory, bodyId)]) {
+      const file = await openIfExists(this.#deps.disk, path, 'read');
+      if (file !== null) return await this.#toBodyCopy(file, path, path === bodyPath, { bodyId, size, sha256 });
+    }
+    return null;
+  }
+
+  async #toBodyCopy(
+    file: DiskFile,
+    path: string,
+    isInPlace: boolean,
+    { bodyId, size, sha256 }: BodyIdentity,
+  ): Promise<BodyCopy> {
     const metadata = await readBodyMetadata(file, bodyId).catch(() => null);
-    const isMismatch = inPlace === null && (await checkBodyFile(file, bodyId).catch(() => null)) === 'mismatch';
+    const isMismatch = !isInPlace && (await checkBodyFile(file, bodyId).catch(() => null)) === 'mismatch';
     if (isMismatch || (metadata !== null && (metadata.size !== size || metadata.sha256 !== sha256))) {
       await file.close();
       throw createDamageError(`SHA-256 mismatch in ${path}`);

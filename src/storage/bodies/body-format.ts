@@ -92,6 +92,16 @@ export function getQuarantinePath(directory: string, bodyId: BodyId): string {
   return `${directory}/quarantine/${bodyId}`;
 }
 
+/** Where `dht salvage` moves the files that the log does not explain. Other replicas may still have their records. */
+export function getSetAsideDirectory(directory: string): string {
+  return `${directory}/salvaged/files`;
+}
+
+/** Returns the places, other than `getBodyPath`, that may have a body's last intact chunks. */
+export function listFallbackPaths(directory: string, bodyId: BodyId): readonly string[] {
+  return [getQuarantinePath(directory, bodyId), `${getSetAsideDirectory(directory)}/${bodyId}`];
+}
+
 /** Parses a file name under `staging/` or `bodies/`. Returns null for files that the store did not create. */
 export function parseBodyFileName(name: string): BodyId | null {
   const id = name.endsWith(CHECKSUMS_SUFFIX) ? name.slice(0, -CHECKSUMS_SUFFIX.length) : name;

@@ -13,8 +13,8 @@ import {
   CHUNK_CHECKSUM_BYTES,
   computeUnverifiedChecksum,
   getBodyPath,
-  getQuarantinePath,
   inferBodySize,
+  listFallbackPaths,
   readBodyMetadata,
   recoverBodyChecksums,
 } from './body-format.ts';
@@ -69,7 +69,7 @@ export class DamagedFiles {
   readonly #disk: Disk;
   readonly #directory: string;
   readonly #chunkBytes: number;
-  /** The result of `checkBodyFile` for quarantined files, of which there are at most eight. */
+  /** The result of `checkBodyFile` for the quarantined and set-aside files that have been requested. */
   readonly #quarantineChecks = new Map<BodyId, Promise<string | null>>();
 
   constructor(disk: Disk, directory: string, chunkBytes: number) {
@@ -80,7 +80,7 @@ export class DamagedFiles {
 
   /**
    * Reads and verifies a range of a file that the log does not name. The log may have been rebuilt, an operator may
-   * have put the file back, or release 0.3.0 may have moved it to `quarantine/`. Returns null if no file has the range
+   * have put the file back, or it may be at one of `listFallbackPaths`. Returns null if no file has the range
    * intact. Disk errors propagate.
    *
    * @param knownSize - The size of the body, or null if this node has no record of it.
@@ -104,7 +104,7 @@ export class DamagedFiles {
     };
     return (
       (await withFile(this.#disk, getBodyPath(this.#directory, bodyId), read)) ??
-      (await withFile(this.#disk, getQuarantinePath(this.#directory, bodyId), async (file) =>
+      (await this.#withFallback(bodyId, async (file) =>
         (await this.#checkQuarantined(file, bodyId)) === 'mismatch' ? null : await read(file),
       ))
     );
@@ -125,12 +125,20 @@ export class DamagedFiles {
     try {
       return (
         (await withFile(this.#disk, getBodyPath(this.#directory, bodyId), read)) ??
-        (await withFile(this.#disk, getQuarantinePath(this.#directory, bodyId), read))
+        (await this.#withFallback(bodyId, read))
       );
     } catch (error) {
       if (!isUnreadable(error)) throw error;
       return { bytes: Buffer.alloc(0), checksum: null, recoveredChecksums: [] };
     }
+  }
+
+  async #withFallback<T>(bodyId: BodyId, use: (file: DiskFile) => Promise<T | null>): Promise<T | null> {
+    for (const path of listFallbackPaths(this.#directory, bodyId)) {
+      const result = await withFile(this.#disk, path, use);
+      if (result !== null) return result;
+    }
+    return null;
   }
 
   /** A file that was quarantined for its SHA-256 has valid chunk checksums, and would serve wrong bytes. */

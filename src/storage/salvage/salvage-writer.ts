@@ -15,7 +15,7 @@ import { ZERO_BALLOT } from '../../common/domain/ballot.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
-import { getBodyDirectory, getBodyPath, getStagingDirectory } from '../bodies/body-format.ts';
+import { getBodyDirectory, getBodyPath, getStagingDirectory, getSetAsideDirectory } from '../bodies/body-format.ts';
 import { scanBodyFiles } from '../bodies/body-inventory.ts';
 import { removeIfExists } from '../bodies/disk-errors.ts';
 import { BUCKET_COUNT } from '../index/bucket-table.ts';
@@ -128,7 +128,7 @@ export async function findUnexplainedBodies(
 
 /** Moves the files out of the reach of garbage collection. */
 export async function setBodiesAside(disk: Disk, directory: string, bodyIds: readonly BodyId[]): Promise<void> {
-  const target = `${getSalvagedDirectory(directory)}/files`;
+  const target = getSetAsideDirectory(directory);
   await disk.makeDirectory(target);
   const groups = [
     ...[...Map.groupBy(bodyIds, (id) => getBodyDirectory(directory, id))].map(([from, ids]) => ({
