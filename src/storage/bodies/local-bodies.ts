@@ -552,8 +552,18 @@ export class LocalBodies {
     // Another version may have been rebuilt while this file counted as corrupt.
     if (mark !== undefined && this.#marks.get(bodyId) === mark)
       await this.linkIdentical(key, body, false).catch(() => false);
+    if (mark === undefined) await this.#shareRebuiltFile(key, body).catch(() => undefined);
     if (this.#marks.get(bodyId) === mark) this.#marks.delete(bodyId);
     return this.#marks.get(bodyId) === undefined;
+  }
+
+  /** Concurrent repairs can leave the versions of one body on two intact files, so the scrub merges them. */
+  async #shareRebuiltFile(key: ObjectKey, body: BodyIdentity): Promise<void> {
+    const sourceId = this.#verifiedFiles.get(getLinkPrefix(body.bodyId))?.bodyId ?? body.bodyId;
+    if (sourceId === body.bodyId) return;
+    const [own, source] = [await this.#files.getFileId(body.bodyId), await this.#files.getFileId(sourceId)];
+    if (own !== null && source !== null && own !== source && this.has(key, body.bodyId))
+      await this.#linkTo(key, body, sourceId, false);
   }
 
   #dropExpired(): readonly BodyId[] {

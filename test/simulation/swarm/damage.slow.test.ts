@@ -5,7 +5,7 @@
 import { expect, test } from '@jest/globals';
 import { runDamageSimulation } from '../harness/damage-run.ts';
 
-const SEEDS = [1, 3, 7, 11, 26, 200_066, 302_798, 402_870, 500_693];
+const SEEDS = [1, 3, 7, 11, 26, 200_066, 302_798, 402_870, 500_693, 501_583];
 
 test.each(SEEDS)(
   'damage stays local, for seed %i',
