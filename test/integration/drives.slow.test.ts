@@ -97,7 +97,7 @@ test('a connection is closed if its node dies during the handoff', async () => {
   const socket = net.connect(Number(httpPort), '127.0.0.1').on('error', () => undefined);
   try {
     await once(socket.resume(), 'connect');
-    // The supervisor has accepted the connection by the time that it answers a later one.
+    // The supervisor has accepted the connection by the time that it responds to a later request.
     await isReady();
   } finally {
     for (const pid of pids) process.kill(pid, 'SIGKILL');

@@ -22,7 +22,7 @@ describe('the full-node simulation finds a violation with a tombstone GC or iden
       /regressed on|of its \d replicas don't hold/,
     ],
     ['R16, a wiped node keeps its node ID', 'emptyDiskGetsNewId', /regressed on|data directory was probably cloned/],
-    ['R13, divergent tombstones are not reconciled', 'purgeReconcilesReplicas', /never purged|not repaired/],
+    ['R13, divergent tombstones are not reconciled', 'purgeReconcilesReplicas', /never purged/],
   ];
   test.each(cases)('%s', (_title, rule, message) => expectViolation(rule, message), 240_000);
 });
