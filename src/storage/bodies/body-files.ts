@@ -112,6 +112,8 @@ export class BodyFiles {
    * reference is durable, because a crash before then would restore the reference.
    */
   readonly #pendingOrphans = new Map<BodyId, Promise<void>>();
+  /** Orphans whose unlink only waits for a writer to close. */
+  readonly #deferredUnlinks = new Set<BodyId>();
   readonly #handles: BodyHandles;
   readonly #directories: BodyDirectories;
   /** How many more uploads fit in the free space that was last measured. */
@@ -178,6 +180,7 @@ export class BodyFiles {
             } else if (hasLeftoverFile || wasOrphan) {
               this.addOrphan(bodyId, isNeeded);
             }
+            this.#resumeUnlink(bodyId);
           },
         },
         { directory, bodyId, chunkBytes: bodies.chunkBytes, check, mayWriteInPlace },
@@ -192,7 +195,7 @@ export class BodyFiles {
       if (isOutOfSpace(failure)) this.#deps.onOutOfSpace(failure.message);
       throw failure;
     } finally {
-      if (writer === null) this.#writers.delete(bodyId);
+      if (writer === null) this.#release(bodyId);
     }
   }
 
@@ -232,7 +235,7 @@ export class BodyFiles {
       await onCommit();
       return 'stored';
     } finally {
-      this.#writers.delete(bodyId);
+      this.#release(bodyId);
     }
   }
 
@@ -257,7 +260,7 @@ export class BodyFiles {
   async relink(sourceId: BodyId, bodyId: BodyId, request: BodyRelinkRequest): Promise<boolean> {
     if (this.#isClosed || this.isInUse(bodyId)) return false;
     this.#writers.set(bodyId, null);
-    const linking = this.#relink(sourceId, bodyId, request).finally(() => this.#writers.delete(bodyId));
+    const linking = this.#relink(sourceId, bodyId, request).finally(() => this.#release(bodyId));
     this.#runInBackground(linking);
     return linking;
   }
@@ -307,6 +310,7 @@ export class BodyFiles {
     this.#orphans.delete(bodyId);
     this.#keptUnderPressure.delete(bodyId);
     this.#pendingOrphans.delete(bodyId);
+    this.#deferredUnlinks.delete(bodyId);
     this.#handles.invalidate(bodyId);
   }
 
@@ -374,8 +378,21 @@ export class BodyFiles {
         if (this.#pendingOrphans.get(bodyId) !== whenDurable) return;
         this.#pendingOrphans.delete(bodyId);
         this.addOrphan(bodyId);
+        this.#deferredUnlinks.add(bodyId);
+        this.#resumeUnlink(bodyId);
       }),
     );
+  }
+
+  #release(bodyId: BodyId): void {
+    this.#writers.delete(bodyId);
+    this.#resumeUnlink(bodyId);
+  }
+
+  /** Otherwise the file would wait for the sweeper, which may keep it until the staging TTL expires. */
+  #resumeUnlink(bodyId: BodyId): void {
+    if (this.#writers.has(bodyId) || !this.#deferredUnlinks.delete(bodyId)) return;
+    this.#runInBackground(this.#removeOrphans(0, [bodyId]));
   }
 
   /** @param isNeeded - The orphan is not removed while this returns true. */

@@ -501,6 +501,18 @@ describe('a body file', () => {
     await store.close();
   });
 
+  test.each(['drop', 'keep'] as const)('is unlinked when a writer that outlived it aborts with %s', async (mode) => {
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    await putFile(store, 1, bytes);
+    const writer = await openWriter(store, 1);
+    await store.accept(key, 'n', ballot(2), tombstone(ballot(2)));
+    await waitForBackgroundWork();
+    await writer.abort(mode);
+    await waitForBackgroundWork();
+    expect([...listFiles(disk, 'bodies'), ...listFiles(disk, 'staging')]).toEqual([]);
+    await store.close();
+  });
+
   test('is kept if an open writer commits it after it was replaced', async () => {
     const diskIo = disk.boot();
     const log = interceptLogWrites(diskIo);
