@@ -37,10 +37,19 @@ export function flipEverywhere(nodes: readonly SimNode[], bodyId: BodyId, positi
   for (const node of nodes) for (const path of findBodyFiles(node, bodyId)) node.disk.flipBit(path, position, 0);
 }
 
-/** Undoes `flipEverywhere` on one replica, as an operator would by copying the file from a backup. */
-export function restoreBit(node: SimNode, bodyId: BodyId, position: number): void {
+/**
+ * Undoes `flipEverywhere` on one replica, as an operator would by copying the file from a backup. A partial copy may
+ * have taken the chunk from an older file with other damage.
+ */
+export function restoreChunk(node: SimNode, { bodyId, chunkBytes }: DamageTarget, bytes: Buffer, offset: number): void {
+  const start = offset - (offset % chunkBytes);
+  const files = node.disk.snapshot(getLinkPrefix(bodyId));
   for (const path of findBodyFiles(node, bodyId)) {
-    node.disk.flipBit(path, position, 0);
+    for (const [i, byte] of bytes.subarray(start, start + chunkBytes).entries()) {
+      const wrongBits = byte ^ (files.get(path)?.[start + i] ?? byte);
+      for (let bit = 0; wrongBits >> bit > 0; bit++)
+        if ((wrongBits >> bit) & 1) node.disk.flipBit(path, start + i, bit);
+    }
     node.disk.markIntact(path);
   }
 }

@@ -38,7 +38,7 @@ import {
   findDestroyedChunks,
   findBodyPaths,
   flipEverywhere,
-  restoreBit,
+  restoreChunk,
   type DamageTarget,
 } from './body-damage.ts';
 import { findGarbage } from './checkers/orphaned-files.ts';
@@ -70,6 +70,7 @@ const SPACE_GOSSIP_MS = 5_000;
 const TIMEOUT_MS = 120_000;
 /** Long enough for the scrub to find all damage and for repair to give up on it several times. */
 const LOST_FOR_MS = 8_000;
+const LOSS_RECHECK_MS = 17_000;
 
 interface StoredObject extends DamageTarget {
   /** The object and its copies. */
@@ -110,6 +111,8 @@ class DamageRun {
   readonly #lossyNodes = new Set<string>();
   #layout: Layout | null = null;
   #isPredictable = true;
+  /** Whether the last wait for quiescence included the rejoin of a node under a new ID. */
+  #hasRebuiltNode = false;
   #isMajorityRight = true;
   #storedCount = 0;
   #writableAtMs = 0;
@@ -278,7 +281,7 @@ class DamageRun {
       );
       if (object.lostAt !== null) {
         const node = pick(this.#random, holders);
-        restoreBit(node, object.bodyId, object.lostAt);
+        restoreChunk(node, object, object.bytes, object.lostAt);
         object.restoredNodes.add(node);
       }
       object.lostAt = null;
@@ -467,7 +470,13 @@ class DamageRun {
     for (const object of this.#objects) {
       const { names, size, lostAt, chunkBytes } = object;
       const name = pick(this.#random, names);
-      const failure = await this.#read(object, name, { offset: 0, length: size });
+      let failure = await this.#read(object, name, { offset: 0, length: size });
+      // A loss is established without a node that is being rebuilt. The next recheck finds the files that it kept.
+      if (failure === LOST && lostAt === null && this.#hasRebuiltNode && !this.#mayLackRecord(object)) {
+        this.#count('loss until a recheck');
+        await this.#sim.clock.sleep(LOSS_RECHECK_MS);
+        failure = await this.#read(object, name, { offset: 0, length: size });
+      }
       if (failure === LOST && this.#records.mayBeLost(name)) continue;
       if (lostAt === null) {
         if (failure !== null && !object.needsRebuild)
@@ -547,9 +556,13 @@ class DamageRun {
       throw new Error(`The cluster is not quiescent: ${this.#cluster.describeInstability() ?? ''}`);
     if (!this.#isPredictable) throw new UnpredictableLoss();
     this.#noteRebuiltNodes();
+    this.#hasRebuiltNode = false;
     for (const node of this.#cluster.nodes()) {
       const nodeId = assertDefined(node.instance(), 'a running node').status().nodeId;
-      if (nodeId !== (this.#nodeIds.get(node) ?? nodeId)) this.#count('rebuilt node');
+      if (nodeId !== (this.#nodeIds.get(node) ?? nodeId)) {
+        this.#count('rebuilt node');
+        this.#hasRebuiltNode = true;
+      }
       this.#nodeIds.set(node, nodeId);
     }
   }
