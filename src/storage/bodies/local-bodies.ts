@@ -87,6 +87,8 @@ export class LocalBodies {
   readonly #damagedFiles: DamagedFiles;
   /** By link prefix, a body whose SHA-256 was verified recently, so that its many versions do not each reread it. */
   readonly #verifiedFiles = new LRUCache<string, { bodyId: BodyId; at: MonotonicMs }>({ max: MAX_VERIFIED_FILES });
+  /** By link prefix, the body that last passed the scrub. It visits the versions of a key one after another. */
+  readonly #scrubbedFiles = new LRUCache<string, BodyId>({ max: MAX_VERIFIED_FILES });
   /** The marked inline bodies. */
   readonly #corruptInline = new Map<ObjectKey, BodyId>();
   /** The body ID and offset of each read whose last attempt failed with EIO. */
@@ -559,7 +561,8 @@ export class LocalBodies {
 
   /** Concurrent repairs can leave the versions of one body on two intact files, so the scrub merges them. */
   async #shareRebuiltFile(key: ObjectKey, body: BodyIdentity): Promise<void> {
-    const sourceId = this.#verifiedFiles.get(getLinkPrefix(body.bodyId))?.bodyId ?? body.bodyId;
+    const sourceId = this.#scrubbedFiles.get(getLinkPrefix(body.bodyId)) ?? body.bodyId;
+    this.#scrubbedFiles.set(getLinkPrefix(body.bodyId), body.bodyId);
     if (sourceId === body.bodyId) return;
     const [own, source] = [await this.#files.getFileId(body.bodyId), await this.#files.getFileId(sourceId)];
     if (own !== null && source !== null && own !== source && this.has(key, body.bodyId))

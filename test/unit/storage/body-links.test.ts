@@ -145,6 +145,17 @@ describe('linkBody', () => {
   });
 });
 
+test('the scrub merges two files of the same data, also after a restart', async () => {
+  const disk = createTestDisk('1');
+  let store = await createStore(disk);
+  await putFile(store, ROW, LINK);
+  await store.close();
+  store = await openStoreOrThrow(disk.boot(), OPTIONS);
+  expect(isShared(disk)).toBe(false);
+  for (const key of [HEAD, ROW]) await store.verify(key, () => Promise.resolve());
+  expect([isShared(disk), await canRead(store, ROW, LINK)]).toEqual([true, true]);
+});
+
 describe('a partial copy', () => {
   test('does not replace a link that was rebuilt while it was being written', async () => {
     const disk = createTestDisk('1');
