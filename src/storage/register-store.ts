@@ -65,7 +65,7 @@ export interface DamagedChunk {
   readonly recoveredChecksums: readonly number[];
 }
 
-export type BodyIdentity = Pick<RecordBody, 'bodyId' | 'size' | 'sha256'>;
+export type BodyIdentity = Pick<RecordBody, 'bodyId' | 'size' | 'sha256' | 'dataShards'>;
 
 /** Writes one large body. Unusable after `finish` or `abort`. */
 export interface BodyWriter {

@@ -24,6 +24,8 @@ export interface ReplicaSets {
   readonly isMoving: boolean;
   /** The union of `old` and `new`, with `old` first. */
   readonly all: readonly NodeId[];
+  /** See `LayoutRange.slots`. */
+  readonly slots?: ReadonlyMap<NodeId, number> | undefined;
 }
 
 interface LayoutIndex {
@@ -105,6 +107,7 @@ function getIndex(layout: Layout): LayoutIndex {
     new: range.new,
     isMoving: isMovingRange(range) || (range === systemRange && layout.restoresSystemRecords === true),
     all: [...range.old, ...range.new.filter((nodeId) => !range.old.includes(nodeId))],
+    slots: range.slots,
   }));
   const index: LayoutIndex = {
     ends: Float64Array.from(ranges, (range) => range.end),

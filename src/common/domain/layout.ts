@@ -6,6 +6,7 @@
  * wraps around 0. Each range has two replica sets, `old` and `new`, which differ only during a rebalance.
  * Source: protocol#layouts.
  */
+import type { ErasureCode } from './erasure-code.ts';
 import type { ClusterId, Epoch, NodeId } from './ids.ts';
 import type { Position } from './ring-position.ts';
 
@@ -44,6 +45,11 @@ export interface LayoutRange {
    * its old data for the range is stale. The entry is removed once the replica has persisted that epoch.
    */
   readonly replicaStartEpochs: ReadonlyMap<NodeId, Epoch>;
+  /**
+   * The shard number of each replica, distinct within `old` and within `new` (C5). Present if and only if the layout
+   * has a code.
+   */
+  readonly slots?: ReadonlyMap<NodeId, number>;
 }
 
 /**
@@ -72,6 +78,11 @@ export interface Layout {
   readonly keyBits: number;
   /** The configured replication factor. The effective value is capped at the number of members. */
   readonly replicas: number;
+  /**
+   * The code for new bodies. Its width is below `replicas` while a conversion to a narrower code runs. Absent if the
+   * cluster has never been coded. After a conversion back to copies it has one data shard, because the slots remain.
+   */
+  readonly code?: ErasureCode;
   readonly tokensPerNode: number;
   readonly candidatesPerToken: number;
   /** Sorted by nodeId. */

@@ -5,7 +5,7 @@
  *
  * Version 7 is the baseline. Older nodes would misread its records and place rows on the wrong replicas, so the upgrade
  * to it requires stopping every node. Version 8 (release 0.4.0) adds the messages that handle damaged data and clock
- * skew.
+ * skew. Version 9 adds erasure coding.
  *
  * There is no cluster-wide version, because all supported versions encode the cluster layout in the same way
  * (docs/internals/decisions.md). A rollback can still fail if the newer build has upgraded the format of the data
@@ -19,4 +19,4 @@ export interface VersionSpan {
 }
 
 /** The versions that this build supports. */
-export const PROTOCOL_VERSIONS: VersionSpan = { min: 7, max: 8 };
+export const PROTOCOL_VERSIONS: VersionSpan = { min: 7, max: 9 };

@@ -27,6 +27,8 @@ export interface RecordBody {
   readonly where: BodyStorage;
   /** CRC32 of each 256 KiB chunk. Empty for inline bodies, which the log record's checksum covers. */
   readonly chunkCrcs: readonly number[];
+  /** The k of an erasure-coded body, at least 2. Absent if every replica stores a full copy. */
+  readonly dataShards?: number;
 }
 
 interface RecordBase {

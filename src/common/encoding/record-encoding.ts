@@ -14,6 +14,7 @@ import {
 } from '../domain/limits.ts';
 import type { BodyId, OpId } from '../domain/ids.ts';
 import { MAX_OP_HISTORY, type ObjectRecord, type OpResult, type RecordBody } from '../domain/stored-object.ts';
+import { MAX_REPLICATION_FACTOR } from '../domain/topology.ts';
 import type { BinaryWriter } from './binary-writer.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
 
@@ -37,7 +38,7 @@ export function writeRecord(writer: BinaryWriter, record: ObjectRecord): void {
   writer.hex(record.body.bodyId, 16);
   writer.u64(record.body.size);
   writer.hex(record.body.sha256, 32);
-  writer.u8(record.body.where === 'inline' ? 0 : 1);
+  writer.u8(record.body.where === 'inline' ? 0 : (record.body.dataShards ?? 1));
   writer.list(record.body.chunkCrcs, (w, crc) => {
     w.u32(crc);
   });
@@ -97,9 +98,11 @@ function readBody(reader: BinaryReader): RecordBody {
   const size = reader.u64();
   if (size > MAX_OBJECT_BYTES) throw new DecodeError(`invalid body size ${size}`);
   const sha256 = reader.hex(32);
+  // 0 for an inline body, and otherwise its number of data shards.
   const location = reader.u8();
-  if (location > 1) throw new DecodeError(`invalid body location ${location}`);
+  if (location >= MAX_REPLICATION_FACTOR) throw new DecodeError(`invalid body location ${location}`);
   const chunkCrcs = reader.list(MAX_RECORD_CHUNK_CRCS, 4, (r) => r.u32());
+  if (location > 1) return { bodyId, size, sha256, where: 'file', chunkCrcs, dataShards: location };
   return { bodyId, size, sha256, where: location === 0 ? 'inline' : 'file', chunkCrcs };
 }
 

@@ -1,0 +1,72 @@
+/**
+ * Erasure codes, and how a coded body is divided into shards.
+ *
+ * A stripe is k consecutive chunks of a body. Each shard holds one *piece* of every stripe: shards 0 to k - 1 hold the
+ * chunks themselves, and the others hold parity. The last stripe is split into k equal pieces, padded with zeros. Piece
+ * s of a shard is therefore chunk s of its file.
+ *
+ * Source: docs/internals/erasure-coding.md#format.
+ */
+import { MAX_REPLICATION_FACTOR } from './topology.ts';
+
+/** The code k+m. With one data shard, every shard is a full copy. */
+export interface ErasureCode {
+  readonly dataShards: number;
+  readonly parityShards: number;
+}
+
+/** Identifies what a shard file holds. */
+export interface ShardId {
+  /** The k of the body, at least 2. */
+  readonly dataShards: number;
+  /** The shard number, which equals the slot of the replica that stores it. */
+  readonly index: number;
+}
+
+export const CODE_SYNTAX = `K+M, with K at least 2, M from 1 to K, and K + M at most ${MAX_REPLICATION_FACTOR}`;
+
+/** Parses text such as `4+2`. Returns null unless it matches `CODE_SYNTAX`. */
+export function parseCode(text: string): ErasureCode | null {
+  const match = /^(\d)\+(\d)$/.exec(text);
+  if (match === null) return null;
+  const code = { dataShards: Number(match[1]), parityShards: Number(match[2]) };
+  const hasValidParity = code.parityShards >= 1 && code.parityShards <= code.dataShards;
+  return code.dataShards >= 2 && hasValidParity && getCodeWidth(code) <= MAX_REPLICATION_FACTOR ? code : null;
+}
+
+export function formatCode({ dataShards, parityShards }: ErasureCode): string {
+  return `${dataShards}+${parityShards}`;
+}
+
+/** Returns n, the number of replicas that the code needs. */
+export function getCodeWidth({ dataShards, parityShards }: ErasureCode): number {
+  return dataShards + parityShards;
+}
+
+/** Returns the bytes that one replica stores of a body of `size` bytes. */
+export function getShardSize(size: number, dataShards = 1): number {
+  return Math.ceil(size / dataShards);
+}
+
+export interface Stripe {
+  /** Offset in the body. */
+  readonly offset: number;
+  /** Bytes of the body in the stripe, without padding. */
+  readonly length: number;
+  /** Offset of the stripe's piece in every shard. */
+  readonly pieceOffset: number;
+  readonly pieceBytes: number;
+}
+
+/** Returns the stripe that contains byte `offset` of a body of `size` bytes. */
+export function findStripe(size: number, dataShards: number, chunkBytes: number, offset: number): Stripe {
+  const stripeBytes = dataShards * chunkBytes;
+  const index = Math.floor(offset / stripeBytes);
+  const length = Math.min(stripeBytes, size - index * stripeBytes);
+  return {
+    offset: index * stripeBytes,
+    length,
+    pieceOffset: index * chunkBytes,
+    pieceBytes: getShardSize(length, dataShards),
+  };
+}
