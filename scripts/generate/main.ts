@@ -9,6 +9,7 @@ const GENERATORS: Readonly<Record<string, string>> = {
   dashboards: '../../charts/dashboards/main.ts',
   chart: './chart-readme.ts',
   k8s: './k8s-base.ts',
+  kernel: './reed-solomon-kernel.ts',
   screenshots: './console-screenshots.ts',
 };
 
@@ -21,6 +22,7 @@ Runs the given generators, or all except screenshots.
   dashboards    the Grafana dashboards in the chart
   chart         the values table in the chart's README
   k8s           k8s/base; requires Helm
+  kernel        the WebAssembly bytes of the Reed-Solomon kernel
   screenshots   the console screenshots; requires Chromium and a build`;
 
 const { positionals } = parseToolArguments(USAGE, { allowPositionals: true, options: {} });

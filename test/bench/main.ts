@@ -3,6 +3,7 @@
  * ratios to the baselines.
  */
 import { execSync } from 'node:child_process';
+import { runCodecBench } from './codec-bench.ts';
 import { runCompareBench } from './compare/compare-bench.ts';
 import { runIndexMemoryBench } from './index-memory-bench.ts';
 import { runIndexWriteBench } from './index-write-bench.ts';
@@ -23,6 +24,7 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   memory: runIndexMemoryBench,
   index: runIndexWriteBench,
   log: runLogBench,
+  codec: runCodecBench,
   peer: runPeerBench,
   million: (report) => {
     const options = parseMillionOptions();

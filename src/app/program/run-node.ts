@@ -3,6 +3,7 @@ import { EXIT } from '../../cli/commands/exit-code.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
+import { checkCodec } from '../../common/encoding/reed-solomon.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { createLogger } from '../../platform/runtime/logger.ts';
@@ -66,6 +67,7 @@ export async function runProcess(
     });
   });
   try {
+    if (checkCodec() === 'scalar') log.warn('WebAssembly SIMD is unavailable or faulty; erasure coding will be slow');
     await run(log);
   } catch (error) {
     // Expected startup failures: a port or directory in use, another node's data directory, an unreadable secret.

@@ -19,10 +19,12 @@ import { CHUNK_BYTES } from './limits.ts';
 
 /** TypeScript declares WebAssembly only in its DOM library. */
 declare const WebAssembly: {
-  readonly Memory: new (pages: { readonly initial: number; readonly maximum: number }) => {
-    readonly buffer: ArrayBuffer;
-  };
+  readonly Memory: new (pages: { readonly initial: number; readonly maximum: number }) => WasmMemory;
 };
+
+interface WasmMemory {
+  readonly buffer: ArrayBuffer;
+}
 
 /** Bodies of at least this size never share their backing buffer, so they can be freed explicitly. */
 export const MIN_UNSHARED_BUFFER_BYTES = 32 * 1024;
@@ -34,19 +36,22 @@ const POOL_CHUNKS = 128;
 const MAX_SPARES = 16;
 const MAX_SPARE_BYTES = 4 * CHUNK_BYTES;
 const WASM_PAGE_BYTES = 65_536;
+/** The start of the WebAssembly page behind the chunks, which belongs to encoding/reed-solomon.ts. */
+export const POOL_SCRATCH_OFFSET = POOL_CHUNKS * CHUNK_BYTES;
 
 /** WebAssembly memory is the only way to get a page-aligned address in Node. Null if the allocation failed. */
-const pool = allocatePool();
+export const poolMemory = allocatePool();
+const pool = poolMemory?.buffer ?? null;
 const freeChunks = Array.from({ length: pool === null ? 0 : POOL_CHUNKS }, (_, i) => i);
 const chunkIndexes = new WeakMap<Uint8Array, number>();
 const finalizer = new FinalizationRegistry<number>((chunk) => freeChunks.push(chunk));
 /** Freed buffers, oldest first. Held weakly, so that a full garbage collection releases them. */
 let spares = new WeakRef<ArrayBuffer[]>([]);
 
-function allocatePool(): ArrayBuffer | null {
-  const pages = (POOL_CHUNKS * CHUNK_BYTES) / WASM_PAGE_BYTES;
+function allocatePool(): WasmMemory | null {
+  const pages = POOL_SCRATCH_OFFSET / WASM_PAGE_BYTES + 1;
   try {
-    return new WebAssembly.Memory({ initial: pages, maximum: pages }).buffer;
+    return new WebAssembly.Memory({ initial: pages, maximum: pages });
   } catch {
     return null;
   }

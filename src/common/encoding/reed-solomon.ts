@@ -4,7 +4,10 @@
  *
  * Source: docs/internals/erasure-coding.md#format.
  */
+import { hash } from 'node:crypto';
 import { assert } from '../domain/assert.ts';
+import { POOL_SCRATCH_OFFSET, poolMemory } from '../domain/body-memory.ts';
+import { KERNEL_HEX } from './reed-solomon-kernel.ts';
 
 /** One shard's part of a stripe, or the same byte range of it. */
 export interface Piece {
@@ -13,7 +16,45 @@ export interface Piece {
   readonly bytes: Buffer;
 }
 
+/** Computes `target ^= c * source` at addresses in the pool. See reed-solomon-kernel.wat. */
+type MultiplyAdd = (target: number, source: number, length: number, table: number) => void;
+
+interface Kernel {
+  readonly multiplyAdd: MultiplyAdd;
+  /** The whole pool. */
+  readonly memory: Buffer;
+}
+
+interface Codec {
+  /** For each coefficient, its products with the 16 low nibbles and then with the 16 high nibbles. */
+  readonly tables: Uint8Array;
+  /** Null without WebAssembly SIMD. */
+  kernel: Kernel | null;
+}
+
+/** TypeScript declares WebAssembly only in its DOM library. */
+declare const WebAssembly: {
+  readonly Module: new (bytes: Uint8Array) => object;
+  readonly Instance: new (module: object, imports: object) => { readonly exports: Pick<Kernel, 'multiplyAdd'> };
+};
+
 const POLYNOMIAL = 0x11d;
+const VECTOR_BYTES = 16;
+const TABLE_BYTES = 2 * VECTOR_BYTES;
+/** Small enough that an output block stays in the processor's first-level cache while the sources are added to it. */
+const BLOCK_BYTES = 16 * 1024;
+const SOURCE_ADDRESS = POOL_SCRATCH_OFFSET;
+const OUTPUT_ADDRESS = SOURCE_ADDRESS + BLOCK_BYTES;
+const TABLES_ADDRESS = OUTPUT_ADDRESS + BLOCK_BYTES;
+/** Shorter pieces are computed faster than they are copied to the scratch area. */
+const MIN_KERNEL_BYTES = 64;
+const MAX_CACHED_SOLUTIONS = 4096;
+/** The SHA-256 of shard 5 of the stripe in `matchesKnownVector`. */
+const KNOWN_DIGEST = 'eb818c9a443409ecf7d0f49f29669c2acc84c72fb1d3a13c1b8d7854cbb9c28c';
+
+/** Loaded on first use. */
+let codec: Codec | undefined;
+const solutions = new Map<string, readonly number[]>();
 
 function multiply(a: number, b: number): number {
   let product = 0;
@@ -21,10 +62,11 @@ function multiply(a: number, b: number): number {
   return product;
 }
 
-const PRODUCTS = Array.from({ length: 256 }, (_, a) => Uint8Array.from({ length: 256 }, (__, b) => multiply(a, b)));
-
+/** The multiplicative group has 255 elements, so the inverse is the 254th power: a^2 * a^4 * ... * a^128. */
 function invert(a: number): number {
-  return (PRODUCTS[a] as Uint8Array).indexOf(1);
+  let inverse = 1;
+  for (let i = 0; i < 7; i++) inverse = multiply(inverse, (a = multiply(a, a)));
+  return inverse;
 }
 
 /** Returns the coefficients that give the shard from the data shards. */
@@ -41,7 +83,8 @@ function solve(sources: readonly number[], target: number): number[] {
     const pivotAt = rows.findIndex((row, j) => j >= i && row[i] !== 0);
     assert(pivotAt >= 0, 'the source shards must be distinct');
     const [found] = rows.splice(pivotAt, 1) as [number[]];
-    const pivot = found.map((value) => multiply(value, invert(found[i] as number)));
+    const inverse = invert(found[i] as number);
+    const pivot = found.map((value) => multiply(value, inverse));
     for (const [j, row] of rows.entries())
       rows[j] = row.map((value, column) => value ^ multiply(row[i] as number, pivot[column] as number));
     rows.splice(i, 0, pivot);
@@ -49,24 +92,133 @@ function solve(sources: readonly number[], target: number): number[] {
   return rows.map((row) => row[k] as number);
 }
 
+function getCoefficients(sources: readonly Piece[], target: number): readonly number[] {
+  const indexes = sources.map(({ index }) => index);
+  const key = String.fromCharCode(target, ...indexes);
+  let coefficients = solutions.get(key);
+  if (coefficients === undefined) {
+    if (solutions.size === MAX_CACHED_SOLUTIONS) solutions.clear();
+    solutions.set(key, (coefficients = solve(indexes, target)));
+  }
+  return coefficients;
+}
+
+function loadCodec(): Codec {
+  const tables = new Uint8Array(256 * TABLE_BYTES).map((_, at) =>
+    multiply(Math.floor(at / TABLE_BYTES), (at % VECTOR_BYTES) << (at & VECTOR_BYTES ? 4 : 0)),
+  );
+  if (poolMemory === null) return { tables, kernel: null };
+  const memory = Buffer.from(poolMemory.buffer);
+  memory.set(tables, TABLES_ADDRESS);
+  try {
+    const module = new WebAssembly.Module(Buffer.from(KERNEL_HEX, 'hex'));
+    const { multiplyAdd } = new WebAssembly.Instance(module, { pool: { memory: poolMemory } }).exports;
+    return { tables, kernel: { multiplyAdd, memory } };
+  } catch {
+    // The processor lacks SIMD instructions.
+    return { tables, kernel: null };
+  }
+}
+
+/** Computes the bytes before `end`, a multiple of `VECTOR_BYTES`. Buffers outside the pool use its scratch area. */
+function combineVectors(
+  { multiplyAdd, memory }: Kernel,
+  sources: readonly Piece[],
+  coefficients: readonly number[],
+  output: Buffer,
+  end: number,
+): void {
+  const pool = memory.buffer;
+  for (let at = 0; at < end; at += BLOCK_BYTES) {
+    const length = Math.min(BLOCK_BYTES, end - at);
+    const target = output.buffer === pool ? output.byteOffset + at : OUTPUT_ADDRESS;
+    memory.fill(0, target, target + length);
+    for (const [i, { bytes }] of sources.entries()) {
+      const source = bytes.buffer === pool ? bytes.byteOffset + at : SOURCE_ADDRESS;
+      if (source === SOURCE_ADDRESS) bytes.copy(memory, source, at, at + length);
+      multiplyAdd(target, source, length, TABLES_ADDRESS + TABLE_BYTES * (coefficients[i] as number));
+    }
+    if (target === OUTPUT_ADDRESS) memory.copy(output, at, target, target + length);
+  }
+}
+
+/** Computes the bytes from `start` on. */
+function combineBytes(
+  tables: Uint8Array,
+  sources: readonly Piece[],
+  coefficients: readonly number[],
+  output: Buffer,
+  start: number,
+): void {
+  for (const [i, { bytes }] of sources.entries()) {
+    const low = TABLE_BYTES * (coefficients[i] as number);
+    for (let at = start; at < output.length; at++) {
+      const byte = bytes[at] as number;
+      const product = (tables[low + (byte & 0x0f)] as number) ^ (tables[low + VECTOR_BYTES + (byte >> 4)] as number);
+      output[at] = i === 0 ? product : (output[at] as number) ^ product;
+    }
+  }
+}
+
 /**
- * Computes the piece of shard `target`. This one function encodes, decodes and rebuilds.
+ * Computes the piece of shard `target`. This one function encodes, decodes and rebuilds. It is fastest on the buffers
+ * of `allocateChunk`, which it need not copy.
  *
  * @param sources - Exactly k pieces of equal length, from distinct shards.
  * @param output - As long as a source, and not overlapping any. It need not be initialized.
  * @returns `output`.
  */
 export function computePiece(sources: readonly Piece[], target: number, output: Buffer): Buffer {
-  const coefficients = solve(
-    sources.map(({ index }) => index),
-    target,
+  const { length } = output;
+  assert(
+    sources.every(({ bytes }) => bytes.length === length),
+    'the pieces of a stripe must have equal lengths',
   );
-  output.fill(0);
-  for (const [i, { bytes }] of sources.entries()) {
-    assert(bytes.length === output.length, 'the pieces of a stripe must have equal lengths');
-    const products = PRODUCTS[coefficients[i] as number] as Uint8Array;
-    for (let at = 0; at < output.length; at++)
-      output[at] = (output[at] as number) ^ (products[bytes[at] as number] as number);
-  }
+  const coefficients = getCoefficients(sources, target);
+  const { tables, kernel } = (codec ??= loadCodec());
+  const vectorEnd = kernel === null || length < MIN_KERNEL_BYTES ? 0 : length - (length % VECTOR_BYTES);
+  if (kernel !== null) combineVectors(kernel, sources, coefficients, output, vectorEnd);
+  combineBytes(tables, sources, coefficients, output, vectorEnd);
   return output;
+}
+
+/**
+ * Returns the body's bytes in a stripe, in order and without padding. Each buffer is a data piece or a slice of one;
+ * only those that are not among `sources` are computed.
+ *
+ * @param sources - Exactly k whole pieces, from distinct shards.
+ * @param length - The stripe's `length`.
+ */
+export function decodeStripe(sources: readonly Piece[], length: number): Buffer[] {
+  const pieceBytes = sources[0]?.bytes.length ?? 0;
+  return Array.from({ length: Math.ceil(length / pieceBytes) }, (_, target) => {
+    const bytes =
+      sources.find(({ index }) => index === target)?.bytes ??
+      computePiece(sources, target, Buffer.allocUnsafe(pieceBytes));
+    const rest = length - target * pieceBytes;
+    return rest < pieceBytes ? bytes.subarray(0, rest) : bytes;
+  });
+}
+
+/** The stripe covers every byte value, several blocks and an incomplete vector. */
+function matchesKnownVector(): boolean {
+  const length = BLOCK_BYTES + 263;
+  const sources = [0, 1, 2, 3].map((index) => {
+    const pattern = Uint8Array.from({ length: 257 }, (_, at) => at * (2 * index + 1) + index);
+    return { index, bytes: Buffer.alloc(length, pattern) };
+  });
+  return hash('sha256', computePiece(sources, 5, Buffer.alloc(length)), 'hex') === KNOWN_DIGEST;
+}
+
+/**
+ * Computes a known vector, because wrong parity would go unnoticed until it is needed. Disables a kernel that fails.
+ *
+ * @returns The implementation that is now in use. `scalar` is about ten times slower.
+ */
+export function checkCodec(): 'simd' | 'scalar' {
+  codec ??= loadCodec();
+  if (codec.kernel !== null && matchesKnownVector()) return 'simd';
+  codec.kernel = null;
+  assert(matchesKnownVector(), 'the Reed-Solomon code must reproduce its known vector');
+  return 'scalar';
 }

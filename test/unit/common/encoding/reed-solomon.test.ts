@@ -1,0 +1,129 @@
+import { hash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { afterEach, describe, expect, jest, test } from '@jest/globals';
+import { KERNEL_MODULE_PATH, renderKernelModule } from '../../../../scripts/generate/reed-solomon-kernel.ts';
+import { allocateChunk, freeBody } from '../../../../src/common/domain/body-memory.ts';
+import { findStripe, getCodeWidth, getShardSize, parseCode } from '../../../../src/common/domain/erasure-code.ts';
+import { CHUNK_BYTES } from '../../../../src/common/domain/limits.ts';
+import { checkCodec, computePiece, decodeStripe, type Piece } from '../../../../src/common/encoding/reed-solomon.ts';
+import { computeReferenceShard, listSubsets } from '../../../support/reference-shards.ts';
+
+const DIGITS = [1, 2, 3, 4, 5, 6, 7, 8, 9];
+const CODES = DIGITS.flatMap((k) => DIGITS.flatMap((m) => parseCode(`${k}+${m}`) ?? []));
+
+function createBytes(length: number): Buffer {
+  return hash('shake256', String(length), { outputEncoding: 'buffer', outputLength: length });
+}
+
+function split(stripe: Buffer, dataShards: number): Piece[] {
+  const length = getShardSize(stripe.length, dataShards);
+  const padded = Buffer.concat([stripe], dataShards * length);
+  return Array.from({ length: dataShards }, (_, index) => ({
+    index,
+    bytes: padded.subarray(index * length, (index + 1) * length),
+  }));
+}
+
+test('the generated kernel is up to date', async () => {
+  expect(readFileSync(KERNEL_MODULE_PATH, 'utf8')).toBe(await renderKernelModule());
+});
+
+test('the SIMD kernel reproduces the known vector', () => {
+  expect(checkCodec()).toBe('simd');
+});
+
+test('shards match the golden file', () => {
+  const golden = JSON.parse(readFileSync(new URL('../../golden/shards-v1.json', import.meta.url), 'utf8')) as {
+    body: string;
+    shardsByDataShards: Record<string, string[]>;
+  };
+  for (const [k, shards] of Object.entries(golden.shardsByDataShards)) {
+    const data = split(Buffer.from(golden.body), Number(k));
+    const output = Buffer.alloc(getShardSize(golden.body.length, Number(k)));
+    expect(shards.map((_, index) => computePiece(data, index, output).toString('hex'))).toEqual(shards);
+  }
+});
+
+test.each(CODES)('$dataShards+$parityShards decodes from every k shards, around stripe boundaries', (code) => {
+  const k = code.dataShards;
+  const chunkBytes = 80;
+  const sizes = [1, k + 1, chunkBytes, ...[-k, -1, 0, 1, k, k * chunkBytes - 1].map((rest) => k * chunkBytes + rest)];
+  const indexes = Array.from({ length: getCodeWidth(code) }, (_, index) => index);
+  const failures: string[] = [];
+  for (const size of sizes) {
+    const body = createBytes(size);
+    const shards = indexes.map((index) => computeReferenceShard(body, k, index, chunkBytes));
+    expect(shards.map(({ length }) => length)).toEqual(indexes.map(() => getShardSize(size, k)));
+    for (let offset = 0; offset < size; offset += k * chunkBytes) {
+      const { length, pieceOffset, pieceBytes } = findStripe(size, k, chunkBytes, offset);
+      const pieces = shards.map((shard, index) => ({
+        index,
+        bytes: shard.subarray(pieceOffset, pieceOffset + pieceBytes),
+      }));
+      for (const subset of listSubsets(pieces, k)) {
+        const sources = size % 2 === 0 ? subset : subset.toReversed();
+        const isDecoded = Buffer.concat(decodeStripe(sources, length)).equals(body.subarray(offset, offset + length));
+        const isRebuilt = pieces.every(({ index, bytes }) =>
+          computePiece(sources, index, Buffer.alloc(pieceBytes, 0xff)).equals(bytes),
+        );
+        if (!isDecoded || !isRebuilt) failures.push(`size ${size} from ${sources.map(({ index }) => index).join()}`);
+      }
+    }
+  }
+  expect(failures).toEqual([]);
+});
+
+test.each([1, 63, 64, 65, 16_384, 16_400, 40_007])(
+  'a piece of %i bytes is correct in and outside the pool, at any alignment, and its neighbors are untouched',
+  (length) => {
+    const stripe = createBytes(2 * length);
+    const expected = computeReferenceShard(stripe, 2, 3, length);
+    for (let placement = 0; placement < 8; placement++) {
+      const buffers = [0, 1, 2].map((i) => allocateChunk(placement & (1 << i) ? CHUNK_BYTES : length + 40).fill(0xaa));
+      const slices = buffers.map((buffer, i) => buffer.subarray(placement + i + 1, placement + i + 1 + length));
+      const sources = split(stripe, 2).map(({ index, bytes }) => ({
+        index,
+        bytes: (slices[index] as Buffer).fill(bytes),
+      }));
+
+      const output = computePiece(sources, 3, slices[2] as Buffer);
+
+      expect(output.equals(expected)).toBe(true);
+      expect(Buffer.concat(sources.map(({ bytes }) => bytes)).equals(stripe)).toBe(true);
+      for (const slice of slices) slice.fill(0xaa);
+      expect(buffers.every((buffer) => buffer.equals(Buffer.alloc(buffer.length, 0xaa)))).toBe(true);
+      buffers.forEach(freeBody);
+    }
+  },
+);
+
+test('rejects duplicate shards and unequal lengths', () => {
+  const piece = { index: 0, bytes: Buffer.alloc(4) };
+  expect(() => computePiece([piece, piece], 2, Buffer.alloc(4))).toThrow('distinct');
+  expect(() => computePiece([piece, { index: 1, bytes: Buffer.alloc(3) }], 2, Buffer.alloc(4))).toThrow('equal');
+});
+
+describe('the scalar fallback', () => {
+  const { WebAssembly } = globalThis as unknown as { WebAssembly: { Instance: () => object } };
+  afterEach(() => void jest.restoreAllMocks());
+
+  test.each<[string, () => object]>([
+    [
+      'cannot be loaded',
+      () => {
+        throw new Error('SIMD is not supported');
+      },
+    ],
+    ['computes wrong bytes', () => ({ exports: { multiplyAdd: () => undefined } })],
+  ])('takes over if the kernel %s', async (_, instantiate) => {
+    jest.spyOn(WebAssembly, 'Instance').mockImplementation(instantiate);
+    jest.resetModules();
+    const fresh = await import('../../../../src/common/encoding/reed-solomon.ts');
+    const stripe = createBytes(3000);
+
+    expect(fresh.checkCodec()).toBe('scalar');
+    expect(fresh.computePiece(split(stripe, 3), 4, Buffer.alloc(1000))).toEqual(
+      computeReferenceShard(stripe, 3, 4, 1000),
+    );
+  });
+});
