@@ -34,7 +34,7 @@ export async function loadUnlessCorrupt(
 export async function describeCorruptRecord(
   store: Pick<RegisterStore, 'describeBody'>,
   key: ObjectKey,
-  { kind, version, bodyId, size, isHidden, hasWork }: RegisterSummary,
+  { kind, version, bodyId, size, dataShards, isHidden, hasWork }: RegisterSummary,
 ): Promise<ObjectRecord> {
   const base = { version, ops: [], historyWatermark: version };
   if (kind === 'tombstone') return { kind, ...base };
@@ -45,7 +45,7 @@ export async function describeCorruptRecord(
   return {
     kind: 'object',
     ...base,
-    body: body ?? { ...unreadable, bodyId: bodyId ?? empty.bodyId },
+    body: body ?? { ...unreadable, bodyId: bodyId ?? empty.bodyId, ...(dataShards > 1 && { dataShards }) },
     contentType: '',
     meta: [],
     createdMs: getBallotWallMs(version),

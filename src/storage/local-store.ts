@@ -14,6 +14,7 @@
  */
 import type { BodyLimits } from '../common/domain/body-limits.ts';
 import { equalBallots, type Ballot } from '../common/domain/ballot.ts';
+import { getShardSize } from '../common/domain/erasure-code.ts';
 import { DhtError } from '../common/domain/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
 import type { Layout } from '../common/domain/layout.ts';
@@ -45,6 +46,7 @@ import { WriteAheadLog } from './log/write-ahead-log.ts';
 import type { LogRecord } from './log/log-record.ts';
 import { LogMaintenance, type LogMaintenanceTuning, type MaintenanceStats } from './log/log-maintenance.ts';
 import type {
+  BodyBytes,
   BodyCheck,
   BodyIdentity,
   BodyWriter,
@@ -54,9 +56,11 @@ import type {
   LoadedRecord,
   NamedPage,
   NodeStateStore,
+  PinRelease,
   WriteOrigin,
   RegisterSummary,
   RegisterStore,
+  ShardPin,
   StoreTotals,
   UnreferencedBody,
 } from './register-store.ts';
@@ -68,7 +72,7 @@ import { SpaceGuard, type SpaceTuning, type SpaceView } from './volume/space-gua
 import { setRecordAside } from './salvage/salvage-writer.ts';
 import type { VerifyResult } from './scrub.ts';
 import { openStoreDirectory, type OpenFailure, type StoreDirectory } from './volume/store-directory.ts';
-import { StoreState, type RecordLocation } from './store-state.ts';
+import { StoreState, type PinRules, type RecordLocation } from './store-state.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
 import { readOrReport, readWithRetry } from './unreadable.ts';
 
@@ -96,7 +100,7 @@ export interface LocalStoreOptions {
   /** Cache sizes for records and for inline bodies. */
   readonly recordCacheBytes: number;
   readonly bodyCacheBytes: number;
-  /** Maximum number of staged (stored but not yet accepted) bodies. Each uses about 200 bytes of memory. */
+  /** Maximum number of staged (stored but not yet accepted) bodies. Each uses about 200 bytes of memory. Also limits pins. */
   readonly stagedBodiesMax: number;
   /** Memory budget of the index. Bounds the number of objects. */
   readonly indexBytesMax: number;
@@ -111,6 +115,8 @@ export interface LocalStoreOptions {
   readonly unlinkBeforeSync: boolean;
   /** Test only: reuses the node ID after a disk wipe, violating R16. */
   readonly reuseIdAfterWipe: boolean;
+  /** Test only: disables parts of C3. */
+  readonly rules?: PinRules;
 }
 
 export type OpenOutcome =
@@ -265,6 +271,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         clock: deps.clock,
         log: deps.log,
         state,
+        self: identity.nodeId,
         onFailure: deps.onFailure,
         onOutOfSpace: (detail) => {
           space.recordRejection(detail);
@@ -272,8 +279,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         onCorruption: deps.onCorruption,
         onBodyDamaged: (bodyId) => deps.onBodyDamaged?.(bodyId),
         readLog: (position, length) => this.#log.read(position, length),
-        logBodyFile: (key, bodyId, size, sha256) =>
-          this.#commitChange({ kind: 'body-file', key, bodyId, size, sha256 }, null, key),
+        logBodyFile: (record) => this.#commitChange(record, null, record.key),
       },
       { directory: options.directory, bodies: options.bodies, cacheBytes: options.bodyCacheBytes },
     );
@@ -424,7 +430,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (isLostRecord(loaded.record)) return { bytes: recordBytes, isIntact: !isUnchanged() };
     if (loaded.record.kind !== 'object' || bodyId === null) return { bytes: recordBytes, isIntact: true };
     const isIntact = await this.#bodies.verify(key, loaded.record.body, throttle);
-    return { bytes: recordBytes + loaded.record.body.size, isIntact: isIntact || !isUnchanged() };
+    const bodyBytes = getShardSize(entry.size, entry.shard?.dataShards);
+    return { bytes: recordBytes + bodyBytes, isIntact: isIntact || !isUnchanged() };
   }
 
   async setAsideIfCorrupt(key: ObjectKey): Promise<boolean> {
@@ -479,7 +486,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     offset: number,
     length: number,
     size?: number,
-  ): Promise<{ readonly bytes: Buffer; readonly size: number } | null> {
+  ): Promise<BodyBytes | null> {
     return this.#bodies.read(key, bodyId, offset, length, size).catch(throwReadError);
   }
 
@@ -546,7 +553,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   totals(): StoreTotals {
-    return { ...this.#state.getTotals(), logBytes: this.#log.bytes };
+    const totals = this.#state.getTotals();
+    const missingShards = totals.missingShards + this.#bodies.countCorruptShards();
+    return { ...totals, missingShards, logBytes: this.#log.bytes };
   }
 
   /** Requests a checkpoint, for example after a repair so that recovery will not replay the corrupt data. */
@@ -590,8 +599,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     record: ObjectRecord,
     origin: WriteOrigin = 'replica',
   ): Promise<void> {
-    const bodyAt = record.kind === 'object' ? (this.#bodies.locate(key, record.body.bodyId)?.at ?? 0) : 0;
-    const commit = this.#commitChange({ kind: 'accept', key, name, ballot, bodyAt, record }, null, key, origin);
+    const location = record.kind === 'object' ? this.#bodies.locate(key, record.body.bodyId) : null;
+    const bodyAt = location?.at ?? 0;
+    const commit = this.#commitChange({ kind: 'accept', key, name, ballot, bodyAt, shard: location?.shard, record }, null, key, origin);
     this.#onAccept?.(key, name);
     if (isLostRecord(record)) this.#deps.onCorruption('a rebalance moved a lost record here', key);
     return commit;
@@ -658,6 +668,37 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     await this.#bodies.waitForLink(bodyId);
     if (this.#state.isDiscardable(key, bodyId))
       await this.#commitChange({ kind: 'discard-body', key, bodyId }, null, key);
+  }
+
+  pinShard(key: ObjectKey, name: string, bodyId: BodyId): Promise<void> | null {
+    if (!this.#bodies.has(key, bodyId)) return null;
+    const pin = this.#state.buildPin(this.nodeId, key, name, bodyId, this.#deps.clock.monotonicNow());
+    return pin && this.#commitChange(pin, null, key);
+  }
+
+  releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void> {
+    if (this.getPin(bodyId)?.key !== key) return Promise.resolve();
+    return this.#commitChange({ kind: 'release-pin', key, bodyId, isDeleted: release === 'delete' }, null, 'none');
+  }
+
+  listPins(): Iterable<ShardPin> {
+    return this.#state.listPins();
+  }
+
+  getPin(bodyId: BodyId): ShardPin | null {
+    return this.#state.getPin(bodyId);
+  }
+
+  getPinnedName(key: ObjectKey): string | null {
+    return this.#state.getPinnedName(key);
+  }
+
+  get pinsMax(): number {
+    return this.#state.pinsMax;
+  }
+
+  setPinListener(listener: () => void): void {
+    this.#state.onPin = listener;
   }
 
   /** Returns the staged bodies and the orphaned files that have been unreferenced for at least `minAgeMs`. */

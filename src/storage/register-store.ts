@@ -14,8 +14,10 @@
  * Source: protocol#registers, protocol#log; [FsyncFailures] "Can applications recover from fsync failures?".
  */
 import type { Ballot } from '../common/domain/ballot.ts';
+import type { ShardId } from '../common/domain/erasure-code.ts';
 import type { DhtError } from '../common/domain/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
+import type { MonotonicMs } from '../common/domain/instant.ts';
 import type { Layout } from '../common/domain/layout.ts';
 import type { ObjectKey, Position, TokenRange } from '../common/domain/ring-position.ts';
 import type { ObjectRecord, RecordBody } from '../common/domain/stored-object.ts';
@@ -32,7 +34,10 @@ export interface RegisterSummary {
   readonly kind: 'none' | 'object' | 'tombstone';
   /** Body of the accepted record. */
   readonly bodyId: BodyId | null;
+  /** Of the whole body, even if this node stores a shard. */
   readonly size: number;
+  /** The k of the body, or 1 if it is not coded. */
+  readonly dataShards: number;
   /** The flags of the accepted record (see LiveRecord). False unless `kind` is `object`. */
   readonly hasWork: boolean;
   readonly isHidden: boolean;
@@ -52,9 +57,25 @@ export interface LoadedRecord {
 /**
  * How `finish` validates a body. Checking the size is enough if the sender has just hashed the body, because each chunk
  * has a checksum. Data read from another node's disk needs the full SHA-256 check. A `partial` copy is stored as a
- * corrupt file, and is never resumed.
+ * corrupt file, and is never resumed. Nor is a rebuilt `shard`, which the caller must verify, because the body's
+ * SHA-256 says nothing about one shard.
  */
-export type BodyCheck = 'size' | 'sha256' | 'partial';
+export type BodyCheck = 'size' | 'sha256' | 'partial' | 'shard';
+
+/** Describes a complete file. `size` and `sha256` are those of the whole body, even for a shard. */
+export interface BodyContent {
+  readonly size: number;
+  readonly sha256: string;
+  readonly shard?: ShardId | undefined;
+}
+
+export interface BodyBytes {
+  readonly bytes: Buffer;
+  /** Bytes that this node stores: the whole body, or one shard. */
+  readonly size: number;
+  /** Absent for a full copy, and for a file whose shard number neither its footer nor the index can tell. */
+  readonly shard?: ShardId | undefined;
+}
 
 /** The bytes that remain of a chunk that cannot be verified. They may be fewer than the chunk's length. */
 export interface DamagedChunk {
@@ -63,6 +84,8 @@ export interface DamagedChunk {
   readonly checksum: number | null;
   /** If `checksum` is null, up to three values from the damaged trailer, of which any or none may be the checksum. */
   readonly recoveredChecksums: readonly number[];
+  /** See `BodyBytes.shard`. */
+  readonly shard?: ShardId | undefined;
 }
 
 export type BodyIdentity = Pick<RecordBody, 'bodyId' | 'size' | 'sha256' | 'dataShards'>;
@@ -80,9 +103,9 @@ export interface BodyWriter {
   append(bytes: Buffer, damage?: Pick<DamagedChunk, 'checksum'>): Promise<void>;
   /**
    * Validates the body, fsyncs its file and logs it as staged (stored but not yet referenced by a record). Resolves to
-   * `stored` on success. On `mismatch` the file is deleted.
+   * `stored` on success. On `mismatch` the file is deleted. A shard must be `getShardSize(size, k)` bytes long.
    */
-  finish(expected: { readonly size: number; readonly sha256: string }): Promise<'stored' | 'mismatch'>;
+  finish(expected: BodyContent): Promise<'stored' | 'mismatch'>;
   /** Aborts the write. With `keep`, the partial file can be resumed until STAGING_TTL_MS expires. */
   abort(keep: 'keep' | 'drop'): Promise<void>;
 }
@@ -106,6 +129,20 @@ export interface UnreferencedBody {
   readonly key: ObjectKey | null;
 }
 
+/** A shard that no local record references, but that a Paxos round may have counted (erasure-coding.md#pins). */
+export interface ShardPin {
+  readonly key: ObjectKey;
+  readonly name: string;
+  readonly bodyId: BodyId;
+  /** Whether a local record has referenced the shard, as opposed to only a PREPARE. */
+  readonly wasAccepted: boolean;
+  /** When the shard was last pinned. Reset by a restart. */
+  readonly pinnedAt: MonotonicMs;
+}
+
+/** `unpin` leaves an ordinary staged body. */
+export type PinRelease = 'delete' | 'unpin';
+
 export interface TombstoneEntry {
   readonly key: ObjectKey;
   readonly accepted: Ballot;
@@ -120,8 +157,20 @@ export interface StoreTotals {
   readonly objects: number;
   readonly tombstones: number;
   readonly registersWithWork: number;
-  /** Total size of live bodies. Each hard link counts in full, because a transfer to another node copies it. */
+  /**
+   * Total size of live bodies, or of one shard if they are coded. Each hard link counts in full, because a transfer to
+   * another node copies it.
+   */
   readonly bodyBytes: number;
+  /**
+   * Indexed by k: the live coded bodies and their whole size. Index 1 has the full copies that are stored in files,
+   * except those of the system position, which are never coded.
+   */
+  readonly fileBodies: readonly { readonly count: number; readonly bytes: number }[];
+  /** Live coded bodies whose local shard is missing or known to be corrupt. */
+  readonly missingShards: number;
+  readonly pinnedShards: number;
+  readonly pinnedBytes: number;
   readonly logBytes: number;
 }
 
@@ -210,8 +259,9 @@ export interface RegisterStore {
     origin?: WriteOrigin,
   ): Promise<LinkOutcome>;
   /**
-   * Stores a large body as a hard link to an intact local file with the same link prefix and SHA-256, such as another
-   * version's. Atomically replaces a corrupt file. Resolves once that is durable, or to false if there is no such file
+   * Stores a large body as a hard link to an intact local file with the same link prefix, SHA-256 and shard, such as
+   * another version's. Atomically replaces a corrupt file.
+   * Resolves once that is durable, or to false if there is no such file
    * or it cannot be linked, or to `busy` if the body's file is being written or replaced. Never rejects.
    */
   linkIdenticalBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<boolean | 'busy'>;
@@ -220,8 +270,8 @@ export interface RegisterStore {
   /** Returns whether the body is staged, or stored for the accepted record, but is known to be corrupt. */
   hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean;
   /**
-   * Drops a staged body without waiting for its TTL. Does nothing if the body is not staged or the key's accepted
-   * record references it. Never rejected for lack of capacity.
+   * Drops a staged body without waiting for its TTL. Does nothing if the body is not staged, is pinned, or the key's
+   * accepted record references it. Never rejected for lack of capacity.
    */
   discardBody(key: ObjectKey, bodyId: BodyId): Promise<void>;
   /**
@@ -234,14 +284,37 @@ export interface RegisterStore {
   /**
    * Returns whether the body is staged, or stored for the accepted record, and is not known to be corrupt. Await
    * `whenDurable` for durability. For the body of a record that is not accepted yet, use `isBodyStored`.
+   * A shard whose number differs from this node's slot counts as absent, but stays readable.
    */
   hasBody(key: ObjectKey, bodyId: BodyId): boolean;
+  /**
+   * Pins this node's shard of a body, so that only `releasePin` can remove it (C1, C3). Accepting a record that
+   * references the shard ends the pin, and accepting another in its place pins the shard again.
+   *
+   * @returns Null if this node lacks its intact shard or has too many pins. Otherwise a promise that resolves once the
+   *   pin and every earlier promise are durable.
+   */
+  pinShard(key: ObjectKey, name: string, bodyId: BodyId): Promise<void> | null;
+  /** Returns the pins, oldest first. The iterator stays valid while pins change. */
+  listPins(): Iterable<ShardPin>;
+  /** Returns the same object until the shard is pinned again or its pin ends. */
+  getPin(bodyId: BodyId): ShardPin | null;
+  /** Returns the name of a register that has a pinned shard, or null. */
+  getPinnedName(key: ObjectKey): string | null;
+  /** Ends a pin, if it exists. The caller must check C4 in the same synchronous step. */
+  releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void>;
+  /** The number of pins at which `pinShard` refuses new ones. */
+  readonly pinsMax: number;
+  /** Sets the function that is called in the middle of a change that adds a pin. It must not use the store. */
+  setPinListener(listener: () => void): void;
   /**
    * Reads and verifies bytes [offset, offset + length) of a body. Returns null if those bytes are missing or corrupt.
    * The other chunks of a corrupt file stay readable, although `hasBody` is false.
    * A large body that is replaced during a download stays readable as long as the download keeps reading it.
    *
-   * @param size - The body's size. With it, a file that no record references yet is read too, as after a rebuilt log.
+   * For a coded body, offsets and sizes are those of the shard file.
+   *
+   * @param size - The file's size. With it, a file that no record references yet is read too, as after a rebuilt log.
    */
   readBody(
     key: ObjectKey,
@@ -249,7 +322,7 @@ export interface RegisterStore {
     offset: number,
     length: number,
     size?: number,
-  ): Promise<{ readonly bytes: Buffer; readonly size: number } | null>;
+  ): Promise<BodyBytes | null>;
   /** Reads one chunk without verifying it. Returns null if this node has no copy of the body. */
   readDamagedChunk(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null>;
 

@@ -7,13 +7,17 @@
  *
  * Source: protocol#registers, L10, R6, R7, R14.
  */
+import { findReplicaSets } from '../cluster/ring/placement.ts';
 import { assertNever } from '../common/domain/assert.ts';
 import type { BodyLimits } from '../common/domain/body-limits.ts';
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
+import { getShardSize, type ShardId } from '../common/domain/erasure-code.ts';
 import type { MonotonicMs } from '../common/domain/instant.ts';
-import type { BodyId } from '../common/domain/ids.ts';
+import type { BodyId, NodeId } from '../common/domain/ids.ts';
 import { isLostRecord } from '../common/domain/lost-record.ts';
-import type { ObjectKey, TokenRange } from '../common/domain/ring-position.ts';
+import { getKeyPosition, type ObjectKey, type TokenRange } from '../common/domain/ring-position.ts';
+import { ALL_RULES, type Rules } from '../common/domain/rules.ts';
+import type { RecordBody } from '../common/domain/stored-object.ts';
 import {
   BUCKET_COUNT,
   positionToBucket,
@@ -40,16 +44,21 @@ import type {
   RegisterSummary,
   RegisterStore,
   ScanEntry,
+  ShardPin,
   StoreTotals,
   TombstoneEntry,
   UnreferencedBody,
 } from './register-store.ts';
 import { StagedBodies, type BodyLocation } from './bodies/staged-bodies.ts';
 
+export type PinRules = Pick<Rules, 'retainShard' | 'noExpiry' | 'abortUnproposed'>;
+type PinRecord = Extract<LogRecord, { kind: 'pin' }>;
+
 export interface StoreStateOptions {
   readonly keyBits: number;
   readonly stagedBodiesMax: number;
   readonly bodies: BodyLimits;
+  readonly rules?: PinRules;
 }
 
 /** The concrete type of `RegisterSummary.recordLocation`. */
@@ -69,7 +78,7 @@ const SWEEP_BATCH_SIZE = 2_000;
 const NO_BODIES: readonly BodyId[] = [];
 
 export class StoreState {
-  readonly index = new KeyIndex();
+  readonly index: KeyIndex;
   readonly watermarks = new WatermarkMap();
   readonly node = new NodeState();
   readonly names: NameIndex;
@@ -83,18 +92,26 @@ export class StoreState {
    */
   readonly #forgottenBodyFiles = new Set<number>();
   readonly #keyBits: number;
+  readonly #rules: PinRules;
+  readonly pinsMax: number;
+  /** See `RegisterStore.setPinListener`. */
+  onPin: (() => void) | null = null;
   /** The names and index blocks left to sweep. The sweep stops when either count reaches zero. */
   #unsweptNames = 0;
   #unsweptBlocks = 0;
 
   constructor(options: StoreStateOptions) {
     this.#keyBits = options.keyBits;
+    this.index = new KeyIndex(options.keyBits);
+    this.#rules = options.rules ?? ALL_RULES;
+    this.pinsMax = options.stagedBodiesMax;
     const hashName = (name: string): ObjectKey => computeObjectKey(name, options.keyBits);
     this.names = new NameIndex({ hashName, isLive: (key) => this.index.isAccepted(key) });
     this.work = new WorkIndex({ hashName, isLive: (key) => this.index.hasWork(key) });
     this.#stagedBodies = new StagedBodies({
       countMax: options.stagedBodiesMax,
       timeToLiveMs: options.bodies.stagingTtlMs,
+      expiresPins: !this.#rules.noExpiry,
       onEvict: (bodyId, { at }) => {
         if (at === BODY_IN_FILE) this.#forgottenBodyFiles.add(hashBodyId(bodyId));
       },
@@ -130,7 +147,7 @@ export class StoreState {
       }
       case 'accept':
       case 'lost-record':
-        this.#accept(record, at);
+        this.#accept(record, at, now);
         return;
       case 'move-record':
         this.index.moveRecord(record.key, record.from, at.recordAt, at.recordBytes);
@@ -178,9 +195,13 @@ export class StoreState {
         this.node.setPromiseCeiling(record.ballot);
         return;
       case 'body-file':
-        this.#unreferencedBodyFiles.delete(record.bodyId);
-        if (this.index.find(record.key)?.bodyId === record.bodyId) this.index.setBodyPosition(record.key, BODY_IN_FILE);
-        else this.#stagedBodies.add(record.key, record.bodyId, { at: BODY_IN_FILE, size: record.size }, now);
+        this.#addBodyFile(record, now);
+        return;
+      case 'pin':
+        this.#pin(record, now);
+        return;
+      case 'release-pin':
+        this.#releasePin(record, now);
         return;
       case 'discard-body':
         if (this.isDiscardable(record.key, record.bodyId)) this.#stagedBodies.drop(record.bodyId);
@@ -188,6 +209,70 @@ export class StoreState {
       default:
         assertNever(record);
     }
+  }
+
+  #addBodyFile({ key, bodyId, size, shard }: LogRecord & { kind: 'body-file' }, now: MonotonicMs): void {
+    this.#unreferencedBodyFiles.delete(bodyId);
+    const entry = this.index.find(key);
+    if (entry?.bodyId === bodyId && (entry.shard === undefined || shard !== undefined))
+      this.index.setBodyPosition(key, BODY_IN_FILE, shard);
+    else this.#stagedBodies.add(key, bodyId, { at: BODY_IN_FILE, size, shard }, now);
+  }
+
+  #pin({ key, name, bodyId, size, shard, wasAccepted }: Omit<PinRecord, 'kind'>, pinnedAt: MonotonicMs): void {
+    // Replay may have evicted the staged entry, because nothing expires during it.
+    this.#unreferencedBodyFiles.delete(bodyId);
+    if (this.hasAcceptedBody(key, bodyId)) return;
+    this.#stagedBodies.pin({ key, name, bodyId, at: BODY_IN_FILE, size, shard, wasAccepted, pinnedAt });
+    this.onPin?.();
+  }
+
+  #releasePin({ key, bodyId, isDeleted }: LogRecord & { kind: 'release-pin' }, now: MonotonicMs): void {
+    const pin = this.#stagedBodies.getPin(bodyId);
+    if (pin === null) return;
+    if (isDeleted) return this.#stagedBodies.drop(bodyId);
+    this.#stagedBodies.delete(bodyId);
+    this.#stagedBodies.add(key, bodyId, pin, now);
+  }
+
+  /** Returns the record that pins the shard of node `self`, or null if it is absent or there are too many pins. */
+  buildPin(self: NodeId, key: ObjectKey, name: string, bodyId: BodyId, now: MonotonicMs): PinRecord | null {
+    const { size = 0, shard } = this.locateBody(key, bodyId, now) ?? {};
+    if (shard === undefined || shard.index !== this.findSlot(self, key)) return null;
+    const pin = this.#stagedBodies.getPin(bodyId);
+    const hasRoom = this.#stagedBodies.getPinTotals().pinnedShards < this.pinsMax || this.hasAcceptedBody(key, bodyId);
+    if (pin === null ? !hasRoom : pin.key !== key) return null;
+    return { kind: 'pin', key, name, bodyId, size, shard, wasAccepted: pin?.wasAccepted ?? false };
+  }
+
+  getPin(bodyId: BodyId): ShardPin | null {
+    return this.#stagedBodies.getPin(bodyId);
+  }
+
+  listPins(): Iterable<ShardPin> {
+    return this.#stagedBodies.listPins();
+  }
+
+  getPinnedName(key: ObjectKey): string | null {
+    return this.#stagedBodies.getPinnedName(key);
+  }
+
+  /** Returns the log records that recreate the pins. */
+  snapshotPins(): readonly PinRecord[] {
+    return Array.from(this.#stagedBodies.listPins(), ({ key, name, bodyId, size, shard, wasAccepted }) => {
+      return { kind: 'pin', key, name, bodyId, size, shard, wasAccepted };
+    });
+  }
+
+  /** Returns the number of the shard that the node must store for the key, if any. */
+  findSlot(self: NodeId, key: ObjectKey): number | undefined {
+    const { layout } = this.node;
+    return layout === null ? undefined : findReplicaSets(layout, getKeyPosition(key, this.#keyBits)).slots?.get(self);
+  }
+
+  /** Returns whether the file is a shard of another slot. To a previous replica, which has no slot, none is. */
+  isForeignShard(self: NodeId, key: ObjectKey, shard: ShardId | undefined): boolean {
+    return shard !== undefined && (this.findSlot(self, key) ?? shard.index) !== shard.index;
   }
 
   snapshotStaged(): { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] } {
@@ -198,11 +283,9 @@ export class StoreState {
     return this.#stagedBodies.listOlderThan(minAgeMs, now);
   }
 
-  /** Includes inline bodies, and counts every hard link. */
+  /** Includes inline bodies but not pinned shards, and counts every hard link. */
   sumStagedBytes(): number {
-    let bytes = 0;
-    for (const [, { size }] of this.#stagedBodies.entries()) bytes += size;
-    return bytes;
+    return this.#stagedBodies.snapshot().locations.reduce((bytes, { size }) => bytes + size, 0);
   }
 
   loadStaged(bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
@@ -214,9 +297,7 @@ export class StoreState {
     const staged = this.#stagedBodies.get(bodyId, now);
     if (staged !== null) return staged;
     const entry = this.index.find(key);
-    return entry !== null && entry.bodyId === bodyId && entry.bodyAt !== 0
-      ? { at: entry.bodyAt, size: entry.size }
-      : null;
+    return entry !== null && entry.bodyId === bodyId && entry.bodyAt !== 0 ? toBodyLocation(entry) : null;
   }
 
   /** Returns whether a restart could count a file of this body as stored, even if the body is not stored now. */
@@ -237,14 +318,17 @@ export class StoreState {
     return entry?.bodyId === bodyId && entry.size === 0;
   }
 
-  /** Returns whether the body is staged and the key's accepted record does not reference it. */
+  /** Returns whether the body is staged, is not pinned, and the key's accepted record does not reference it. */
   isDiscardable(key: ObjectKey, bodyId: BodyId): boolean {
+    if (this.#rules.abortUnproposed && this.#stagedBodies.getPin(bodyId) !== null) return false;
     return this.#stagedBodies.peek(bodyId) !== null && this.isReplaced(key, bodyId);
   }
 
-  /** Returns the size of the key's accepted body or, if `key` is null, of a staged body. 0 if there is none. */
+  /** Returns the stored size of the key's accepted body or, if `key` is null, of a staged body. 0 if there is none. */
   getBodySize(key: ObjectKey | null, bodyId: BodyId): number {
-    return (key === null ? this.#stagedBodies.peek(bodyId) : this.index.find(key))?.size ?? 0;
+    if (key === null) return this.#stagedBodies.peek(bodyId)?.size ?? 0;
+    const entry = this.index.find(key);
+    return entry === null ? 0 : toBodyLocation(entry).size;
   }
 
   /** Returns the total size of the accepted and staged bodies that have a file, counting every hard link. */
@@ -255,8 +339,9 @@ export class StoreState {
   }
 
   getTotals(): Omit<StoreTotals, 'logBytes'> {
-    const { registers, objects, tombstones, registersWithWork, bodyBytes } = this.index;
-    return { registers, objects, tombstones, registersWithWork, bodyBytes };
+    const { registers, objects, tombstones, registersWithWork, bodyBytes, fileBodies, missingShards } = this.index;
+    const pins = this.#stagedBodies.getPinTotals();
+    return { registers, objects, tombstones, registersWithWork, bodyBytes, fileBodies, missingShards, ...pins };
   }
 
   /** Returns whether the staged bodies or the key's accepted record reference the body at this log position. */
@@ -309,7 +394,7 @@ export class StoreState {
     this.#stagedBodies.dropExpired(now);
   }
 
-  /** Visits each body that has its own file, with the referencing key, or with null if it is staged. */
+  /** Visits each body that has its own file, with the referencing key, or with null if it is staged or pinned. */
   visitBodyFiles(visit: (bodyId: BodyId, key: ObjectKey | null) => void): void {
     for (const [bodyId, { at }] of this.#stagedBodies.entries()) if (at === BODY_IN_FILE) visit(bodyId, null);
     for (let bucket = this.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = this.index.nextBucket(bucket + 1)) {
@@ -495,9 +580,11 @@ export class StoreState {
     return objects;
   }
 
-  #accept(record: LogRecord & { kind: 'accept' | 'lost-record' }, at: AppendResult): void {
-    const { key, ballot: accepted, bodyAt, record: value } = record;
+  #accept(record: LogRecord & { kind: 'accept' | 'lost-record' }, at: AppendResult, now: MonotonicMs): void {
+    const { key, ballot: accepted, record: value } = record;
     const body = value.kind === 'object' ? value.body : null;
+    const missingShard = findMissingShard(body, record.shard);
+    const bodyAt = body === null || missingShard !== undefined ? 0 : record.bodyAt;
     const hasWork = value.kind === 'object' && value.hasWork === true;
     // A lost record leaves the corrupt one that it stands for in place, because that may become readable again.
     const current = record.kind === 'accept' && isLostRecord(value) ? this.index.find(key) : null;
@@ -510,9 +597,10 @@ export class StoreState {
       kind: value.kind,
       recordAt,
       recordBytes,
-      bodyAt: body === null ? 0 : bodyAt,
+      bodyAt,
       bodyId: body?.bodyId ?? null,
       size: body?.size ?? 0,
+      shard: missingShard ?? record.shard,
       hasWork,
       isHidden: value.kind === 'object' && value.isHidden === true,
     });
@@ -521,8 +609,19 @@ export class StoreState {
     if (!hasWork && replaced.hadWork) this.work.onWorkCleared();
     // An intact inline body replaces the file of its partial copy.
     if (replaced.fileBodyId !== null && (replaced.fileBodyId !== body?.bodyId || bodyAt > BODY_IN_FILE))
-      this.#unreferencedBodyFiles.add(replaced.fileBodyId);
+      this.#retireFile(record, replaced.fileBodyId, replaced.shardFile, now);
     if (body !== null && bodyAt !== 0) this.#stagedBodies.delete(body.bodyId);
+  }
+
+  /** The new record may never be chosen. A full copy can be fetched again in that case, but a shard cannot (C3). */
+  #retireFile(
+    { key, name }: Pick<PinRecord, 'key' | 'name'>,
+    bodyId: BodyId,
+    shardFile: ReplacedEntry['shardFile'],
+    now: MonotonicMs,
+  ): void {
+    if (shardFile === undefined || !this.#rules.retainShard) this.#unreferencedBodyFiles.add(bodyId);
+    else this.#pin({ key, name, bodyId, ...shardFile, wasAccepted: true }, now);
   }
 
   #moveBody({ key, bodyId, from }: LogRecord & { kind: 'move-body' }, to: number): void {
@@ -551,7 +650,7 @@ export class StoreState {
 
   /**
    * Drops the registers in the ranges. Their bodies are kept as staged, to be reused if the range returns to this node.
-   * A bucket's watermark is cleared only if the ranges cover the entire bucket.
+   * A bucket's watermark is cleared only if the ranges cover the entire bucket. Pins stay, for the sweeper.
    */
   #discard(ranges: readonly TokenRange[], now: MonotonicMs): void {
     const discarded: ObjectKey[] = [];
@@ -559,7 +658,7 @@ export class StoreState {
       this.visitRange(range, null, (key, entry) => {
         discarded.push(key);
         if (entry.bodyId !== null && entry.bodyAt !== 0)
-          this.#stagedBodies.add(key, entry.bodyId, { at: entry.bodyAt, size: entry.size }, now);
+          this.#stagedBodies.add(key, entry.bodyId, toBodyLocation(entry), now);
         return 'continue';
       });
     }
@@ -572,7 +671,17 @@ export class StoreState {
 function toRegisterSummary(entry: IndexEntry): RegisterSummary {
   const { promised, accepted, version, kind, bodyId, size, hasWork, isHidden, recordAt, recordBytes } = entry;
   const location: RecordLocation = { position: recordAt, bytes: recordBytes };
-  return { promised, accepted, version, kind, bodyId, size, hasWork, isHidden, recordLocation: location };
+  const dataShards = entry.shard?.dataShards ?? 1;
+  return { promised, accepted, version, kind, bodyId, size, dataShards, hasWork, isHidden, recordLocation: location };
+}
+
+function toBodyLocation({ bodyAt: at, size, shard }: IndexEntry): BodyLocation {
+  return shard === undefined ? { at, size } : { at, size: getShardSize(size, shard.dataShards), shard };
+}
+
+/** Returns what the index stores for a coded body of which this node has no shard file. */
+function findMissingShard(body: RecordBody | null, stored: ShardId | undefined): ShardId | undefined {
+  return body?.dataShards === undefined || stored !== undefined ? undefined : { dataShards: body.dataShards, index: 0 };
 }
 
 /** The last digits of a body ID are random. */

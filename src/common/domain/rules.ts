@@ -80,6 +80,18 @@ export interface Rules {
   readonly recoveryReadsSurvivors: boolean;
   /** R8: a replica with a corrupt record counts toward a quorum only once its value is known or superseded. */
   readonly corruptCopyIsNotAbsent: boolean;
+  /** C3: a replica that accepts another record pins the shard of the previous one, instead of deleting it. */
+  readonly retainShard: boolean;
+  /** C3: a pinned shard does not expire. */
+  readonly noExpiry: boolean;
+  /** C3: a coordinator can discard only a shard that is not pinned. */
+  readonly abortUnproposed: boolean;
+  /** C4: the shard sweeper acts only on a ballot that a quorum has accepted. */
+  readonly sweepChosen: boolean;
+  /** C4: that ballot must be at least the local promise. */
+  readonly sweepPromise: boolean;
+  /** C4: if the quorum has no value, the shard sweeper writes a tombstone first. */
+  readonly sweepTombstone: boolean;
   /** R8: a record is lost only if every replica has replied without a readable copy. */
   readonly lossNeedsEveryReplica: boolean;
 }
@@ -121,5 +133,11 @@ export const ALL_RULES: Rules = {
   purgeReconcilesReplicas: true,
   recoveryReadsSurvivors: true,
   corruptCopyIsNotAbsent: true,
+  retainShard: true,
+  noExpiry: true,
+  abortUnproposed: true,
+  sweepChosen: true,
+  sweepPromise: true,
+  sweepTombstone: true,
   lossNeedsEveryReplica: true,
 };

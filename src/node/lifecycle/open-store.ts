@@ -177,6 +177,7 @@ function open({
       bodies: options.tuning.bodies,
       resolveBeforeSync: !rules.replyAfterFsync,
       unlinkBeforeSync: !rules.unlinkAfterAccept,
+      rules: rules,
       reuseIdAfterWipe: !rules.emptyDiskGetsNewId,
     },
   );

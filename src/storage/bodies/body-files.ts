@@ -43,7 +43,7 @@ import {
 import { BodyDirectories } from './body-directories.ts';
 import { BodyHandles, type BodyRead } from './body-handles.ts';
 import { BodyFileWriter, SYNC_INTERVAL_CHUNKS } from './body-writer.ts';
-import type { BodyCheck, BodyWriter, LinkOutcome } from '../register-store.ts';
+import type { BodyCheck, BodyContent, BodyWriter, LinkOutcome } from '../register-store.ts';
 
 export interface BodyFilesDeps {
   readonly disk: Disk;
@@ -66,7 +66,7 @@ export interface BodyFilesOptions {
 export interface BodyWriteRequest {
   readonly check: BodyCheck;
   /** Logs that the body is stored. */
-  readonly onCommit: (size: number, sha256: string) => Promise<void>;
+  readonly onCommit: (content: BodyContent) => Promise<void>;
   /** Returns whether the state currently references the body. */
   readonly isReferenced: () => boolean;
   /** Returns whether an accepted record needs the body, even if it is missing. */
@@ -169,9 +169,9 @@ export class BodyFiles {
           onFailure: this.#deps.onFailure,
           ensureSpace: (bytes) => this.#ensureSpace(bytes),
           onOutOfSpace: this.#deps.onOutOfSpace,
-          onCommit: async (size, sha256) => {
+          onCommit: async (content) => {
             this.#markCommitted(bodyId);
-            await onCommit(size, sha256);
+            await onCommit(content);
           },
           onReleased: (hasLeftoverFile) => {
             this.#writers.delete(bodyId);

@@ -6,6 +6,10 @@
  *   table  = CRC32 of each chunk, 4 bytes each
  *   footer = magic 8 | crc 4 | version 4 | body size 8 | chunk size 4 | block size 4 | body ID 16 | SHA-256 32
  *
+ * The version word is padding 1 | k 1 | shard number 1 | version 1, and its first three bytes are zero in a full copy.
+ * In a shard file, "body" means the shard, except that the SHA-256 is that of the whole body, whose size is k times the
+ * shard's less the padding.
+ *
  * Version 1 has no block checksums and a block size of 0. It is still written if chunks cannot be divided into blocks.
  * Block checksums are read on demand, and the footer CRC does not cover them (see body-range.ts).
  *
@@ -22,6 +26,7 @@
  * Source: protocol#body-files.
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
+import type { ShardId } from '../../common/domain/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { getLinkPrefix, isValidId } from '../../common/domain/ids.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
@@ -51,11 +56,20 @@ export interface BodyChecksums {
   readonly table: Buffer;
   /** Set only if the trailer is damaged. A chunk is also intact if it matches its entry in one of these tables. */
   readonly spareTables?: readonly Buffer[];
+  /** Absent for a full copy, and if the trailer is damaged. */
+  readonly shard?: ShardId | undefined;
 }
 
 export interface BodyFileMetadata extends BodyChecksums {
   readonly bodyId: BodyId;
   readonly sha256: string;
+  /** The zeros that make a coded body a multiple of k bytes long. */
+  readonly paddingBytes?: number;
+}
+
+/** Returns the size of the whole body, of which the file may hold one shard. */
+export function getWholeSize({ size, shard, paddingBytes = 0 }: BodyFileMetadata): number {
+  return size * (shard?.dataShards ?? 1) - paddingBytes;
 }
 
 export function getStagingDirectory(directory: string): string {
@@ -142,7 +156,10 @@ export function encodeBodyTrailer(metadata: BodyFileMetadata): Buffer {
   writer.raw(metadata.table);
   writer.raw(MAGIC);
   writer.u32(0);
-  writer.u32(getFormatVersion(metadata.blockBytes));
+  writer.u8(metadata.paddingBytes ?? 0);
+  writer.u8(metadata.shard?.dataShards ?? 0);
+  writer.u8(metadata.shard?.index ?? 0);
+  writer.u8(getFormatVersion(metadata.blockBytes));
   writer.u64(metadata.size);
   writer.u32(metadata.chunkBytes);
   writer.u32(metadata.blockBytes);
@@ -227,13 +244,15 @@ function parseFooter(footer: Buffer, bodyId: BodyId): Omit<BodyFileMetadata, 'ta
   // The size must be a safe integer.
   if (footer.readUInt32BE(CRC_DATA_OFFSET + 4) >= 2 ** 21) return null;
   const reader = new BinaryReader(footer, CRC_DATA_OFFSET);
-  const version = reader.u32();
+  const [paddingBytes, dataShards, index, version] = [reader.u8(), reader.u8(), reader.u8(), reader.u8()];
   const size = reader.u64();
   const chunkBytes = reader.u32();
   const blockBytes = reader.u32();
   const isSameBody = getLinkPrefix(reader.hex(16) as BodyId) === getLinkPrefix(bodyId);
   if (!isSameBody || chunkBytes === 0 || version !== getFormatVersion(blockBytes)) return null;
-  return { bodyId, size, sha256: reader.hex(32), chunkBytes, blockBytes };
+  const fields = { bodyId, size, sha256: reader.hex(32), chunkBytes, blockBytes };
+  if (dataShards > 1 && paddingBytes < dataShards) return { ...fields, shard: { dataShards, index }, paddingBytes };
+  return paddingBytes + dataShards + index === 0 ? fields : null;
 }
 
 /** Verifies consecutive chunks, starting at chunk index `first`. Only the last chunk of the body may be short. */

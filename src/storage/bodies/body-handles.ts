@@ -14,6 +14,7 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
+import type { BodyBytes } from '../register-store.ts';
 import { openIfExists } from './disk-errors.ts';
 import {
   getBodyPath,
@@ -41,7 +42,7 @@ export interface BodyHandlesOptions {
 }
 
 export type BodyRead =
-  | { readonly kind: 'read'; readonly bytes: Buffer; readonly size: number; readonly isTrailerIntact: boolean }
+  | ({ readonly kind: 'read'; readonly isTrailerIntact: boolean } & BodyBytes)
   | { readonly kind: 'missing' }
   | { readonly kind: 'corrupt' };
 
@@ -95,11 +96,11 @@ export class BodyHandles {
         return { kind: result };
       }
       const { file, metadata } = result;
-      const { size } = metadata;
+      const { size, shard } = metadata;
       const end = Math.min(offset + length, size);
       if (end < size) this.#trackPartialRead(bodyId);
       const bytes = end <= offset ? Buffer.alloc(0) : await readVerified(file, metadata, { start: offset, end });
-      if (bytes !== null) return { kind: 'read', bytes, size, isTrailerIntact: metadata.spareTables === undefined };
+      if (bytes !== null) return { kind: 'read', bytes, size, shard, isTrailerIntact: metadata.spareTables === undefined };
       this.#evict(bodyId, handle);
       return { kind: 'corrupt' };
     } catch (error) {

@@ -20,6 +20,7 @@
  */
 import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from '../../common/encoding/crc32.ts';
+import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
@@ -46,7 +47,7 @@ import {
   CHUNK_CHECKSUM_BYTES,
   getChecksumsPath,
 } from './body-format.ts';
-import type { BodyCheck, BodyWriter, DamagedChunk } from '../register-store.ts';
+import type { BodyCheck, BodyContent, BodyWriter, DamagedChunk } from '../register-store.ts';
 
 export interface BodyFileWriterDeps {
   readonly disk: Disk;
@@ -58,7 +59,7 @@ export interface BodyFileWriterDeps {
   /** Called when the volume is out of space. */
   readonly onOutOfSpace: (detail: string) => void;
   /** Called once the file is at its final path. Resolves when the log record is durable. */
-  readonly onCommit: (size: number, sha256: string) => Promise<void>;
+  readonly onCommit: (content: BodyContent) => Promise<void>;
   /** Called once, when the writer finishes or aborts. A leftover file is one that was not committed. */
   readonly onReleased: (hasLeftoverFile: boolean) => void;
 }
@@ -187,25 +188,27 @@ export class BodyFileWriter implements BodyWriter {
   }
 
   /** Verifies the body and commits it durably. */
-  async finish(expected: { readonly size: number; readonly sha256: string }): Promise<'stored' | 'mismatch'> {
+  async finish(expected: BodyContent): Promise<'stored' | 'mismatch'> {
     this.#assertOpen();
     this.#finishPromise = this.#finish(expected);
     return this.#finishPromise;
   }
 
-  async #finish(expected: { readonly size: number; readonly sha256: string }): Promise<'stored' | 'mismatch'> {
+  async #finish(expected: BodyContent): Promise<'stored' | 'mismatch'> {
     try {
       await this.#lastWrite;
       await this.#lastSync;
       if (this.#failure !== null) throw this.#failure;
       const sha256 = this.#hash?.digest('hex') ?? expected.sha256;
-      if (this.#length !== expected.size || (sha256 !== expected.sha256 && expected.sha256 !== UNKNOWN_SHA256)) {
+      const fileSize = getShardSize(expected.size, expected.shard?.dataShards);
+      if (this.#length !== fileSize || (sha256 !== expected.sha256 && expected.sha256 !== UNKNOWN_SHA256)) {
         await this.#closeAndCleanUp('drop');
         return 'mismatch';
       }
-      await this.#commitFile(sha256);
+      const content = { size: expected.size, sha256, shard: expected.shard };
+      await this.#commitFile(content);
       this.#mayBeLogged = true;
-      await this.#deps.onCommit(this.#length, sha256);
+      await this.#deps.onCommit(content);
       this.#markReleased(false);
       return 'stored';
     } catch (error) {
@@ -232,7 +235,7 @@ export class BodyFileWriter implements BodyWriter {
     const { disk } = this.#deps;
     const { directory, bodyId, chunkBytes, check } = this.#options;
     // Only a download that checks the SHA-256 can trust the chunks of an interrupted one.
-    if (check === 'partial') await removeIfExists(disk, getChecksumsPath(directory, bodyId));
+    if (check === 'partial' || check === 'shard') await removeIfExists(disk, getChecksumsPath(directory, bodyId));
     const checksumsFile = await openIfExists(disk, getChecksumsPath(directory, bodyId), 'read');
     let checksums: Buffer = Buffer.alloc(0);
     if (checksumsFile !== null) {
@@ -302,7 +305,8 @@ export class BodyFileWriter implements BodyWriter {
       this.#syncInPlaceEntry = null;
       await this.#syncRename();
     }
-    await this.#writeChecksums();
+    // The chunks of a rebuilt shard are unverified until it is complete.
+    if (this.#options.check !== 'shard') await this.#writeChecksums();
   }
 
   async #syncRename(): Promise<void> {
@@ -332,12 +336,14 @@ export class BodyFileWriter implements BodyWriter {
     }
   }
 
-  async #commitFile(sha256: string): Promise<void> {
+  async #commitFile({ size, sha256, shard }: BodyContent): Promise<void> {
     const { bodyId, chunkBytes } = this.#options;
     const trailer = encodeBodyTrailer({
       bodyId,
       size: this.#length,
       sha256,
+      shard,
+      paddingBytes: this.#length * (shard?.dataShards ?? 1) - size,
       chunkBytes,
       blockBytes: getBlockBytes(chunkBytes),
       table: this.#checksums.finish(),

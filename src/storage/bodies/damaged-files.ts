@@ -8,7 +8,7 @@ import { freeBody } from '../../common/domain/body-memory.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import { catchUnreadable, isUnreadable } from '../unreadable.ts';
-import type { DamagedChunk } from '../register-store.ts';
+import type { BodyBytes, DamagedChunk } from '../register-store.ts';
 import {
   CHUNK_CHECKSUM_BYTES,
   computeUnverifiedChecksum,
@@ -29,20 +29,20 @@ export async function withFile<T>(disk: Disk, path: string, use: (file: DiskFile
 
 /**
  * Reads a whole file. `mismatch`: every chunk matches its checksum, but the body does not match the SHA-256 in the
- * footer. Disk errors propagate.
+ * footer, which only a full copy can be checked against. Disk errors propagate.
  */
 export async function checkBodyFile(file: DiskFile, bodyId: BodyId): Promise<'intact' | 'corrupt' | 'mismatch'> {
   const metadata = await readBodyMetadata(file, bodyId);
   if (metadata === null) return 'corrupt';
   const { size, chunkBytes, sha256 } = metadata;
-  const digest = createHash('sha256');
+  const digest = metadata.shard === undefined ? createHash('sha256') : null;
   for (let start = 0; start < size; start += chunkBytes) {
     const chunk = await readVerified(file, metadata, { start, end: Math.min(start + chunkBytes, size) });
     if (chunk === null) return 'corrupt';
-    digest.update(chunk);
+    digest?.update(chunk);
     freeBody(chunk);
   }
-  return digest.digest('hex') === sha256 ? 'intact' : 'mismatch';
+  return digest === null || digest.digest('hex') === sha256 ? 'intact' : 'mismatch';
 }
 
 /** Reads a chunk and whatever remains of its checksum. Bad sectors count as missing; other disk errors propagate. */
@@ -58,7 +58,8 @@ export async function readDamagedChunk(
   const readEntry = (table: Buffer): number[] => (at < table.length ? [table.readUInt32BE(at)] : []);
   if (metadata !== null) {
     const [stored = null] = readEntry(metadata.table);
-    return { bytes, checksum: stored === computeUnverifiedChecksum(bytes) ? null : stored, recoveredChecksums: [] };
+    const checksum = stored === computeUnverifiedChecksum(bytes) ? null : stored;
+    return { bytes, checksum, recoveredChecksums: [], ...(metadata.shard && { shard: metadata.shard }) };
   }
   const recovered = await catchUnreadable(recoverBodyChecksums(file, bodyId, size, chunkBytes));
   const tables = recovered === null ? [] : [recovered.table, ...(recovered.spareTables ?? [])];
@@ -83,14 +84,14 @@ export class DamagedFiles {
    * have put the file back, or it may be at one of `listFallbackPaths`. Returns null if no file has the range
    * intact. Disk errors propagate.
    *
-   * @param knownSize - The size of the body, or null if this node has no record of it.
+   * @param knownSize - The size of the body or shard, or null if this node has no record of it.
    */
   async readMisplaced(
     bodyId: BodyId,
     knownSize: number | null,
     offset: number,
     length: number,
-  ): Promise<{ readonly bytes: Buffer; readonly size: number } | null> {
+  ): Promise<BodyBytes | null> {
     const chunkBytes = this.#chunkBytes;
     const read = async (file: DiskFile): ReturnType<DamagedFiles['readMisplaced']> => {
       const metadata = await readBodyMetadata(file, bodyId);
@@ -100,7 +101,7 @@ export class DamagedFiles {
       // An empty read verifies nothing, and an orphan may be partial.
       if (checksums?.size !== size || (knownSize === null && end <= offset)) return null;
       const bytes = end <= offset ? Buffer.alloc(0) : await readVerified(file, checksums, { start: offset, end });
-      return bytes && { bytes, size };
+      return bytes && { bytes, size, ...(checksums.shard && { shard: checksums.shard }) };
     };
     return (
       (await withFile(this.#disk, getBodyPath(this.#directory, bodyId), read)) ??

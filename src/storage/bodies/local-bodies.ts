@@ -12,8 +12,9 @@ import { createHash, hash } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import { assert } from '../../common/domain/assert.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
+import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
+import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { UNKNOWN_SHA256, type RecordBody } from '../../common/domain/stored-object.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -21,7 +22,7 @@ import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import { LogCache } from '../log/log-cache.ts';
 import { BodyFiles } from './body-files.ts';
-import { readBodyMetadata } from './body-format.ts';
+import { getWholeSize, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
 import type { BodyRead } from './body-handles.ts';
 import type { BodyInventory } from './body-inventory.ts';
 import { DamageMarks, type DamageMark } from './damage-marks.ts';
@@ -29,7 +30,7 @@ import { checkBodyFile, DamagedFiles, withFile } from './damaged-files.ts';
 import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
 import type { LogRecord } from '../log/log-record.ts';
-import type { BodyCheck, BodyIdentity, BodyWriter, DamagedChunk, LinkOutcome } from '../register-store.ts';
+import type { BodyBytes, BodyCheck, BodyContent, BodyIdentity, BodyWriter, DamagedChunk, LinkOutcome } from '../register-store.ts';
 import { SharedFiles } from './shared-files.ts';
 import type { BodyLocation } from './staged-bodies.ts';
 import type { StoreState } from '../store-state.ts';
@@ -40,6 +41,7 @@ export interface LocalBodiesDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly state: StoreState;
+  readonly self: NodeId;
   /** Called when an fsync fails. The process must exit. */
   readonly onFailure: (error: unknown) => void;
   /** Called when a body is rejected for lack of space. */
@@ -49,7 +51,7 @@ export interface LocalBodiesDeps {
   readonly onBodyDamaged: (bodyId: BodyId) => void;
   readonly readLog: (position: number, length: number) => Promise<Buffer>;
   /** Appends a log record stating that the body file is at its final path. Resolves when the record is durable. */
-  readonly logBodyFile: (key: ObjectKey, bodyId: BodyId, size: number, sha256: string) => Promise<void>;
+  readonly logBodyFile: (record: Extract<LogRecord, { kind: 'body-file' }>) => Promise<void>;
 }
 
 export interface LocalBodiesOptions {
@@ -58,12 +60,6 @@ export interface LocalBodiesOptions {
   readonly bodies: BodyLimits;
   /** Cache size for inline bodies. Body files are not cached. */
   readonly cacheBytes: number;
-}
-
-export interface BodyBytes {
-  readonly bytes: Buffer;
-  /** Size of the entire body. */
-  readonly size: number;
 }
 
 const EMPTY_BODY: BodyBytes = { bytes: Buffer.alloc(0), size: 0 };
@@ -91,6 +87,8 @@ export class LocalBodies {
   readonly #scrubbedFiles = new LRUCache<string, BodyId>({ max: MAX_VERIFIED_FILES });
   /** The marked inline bodies. */
   readonly #corruptInline = new Map<ObjectKey, BodyId>();
+  /** The shards that have been marked. `countCorruptShards` removes those that no longer are. */
+  readonly #corruptShards = new Map<BodyId, ObjectKey>();
   /** The body ID and offset of each read whose last attempt failed with EIO. */
   readonly #readErrors = new LRUCache<string, true>({ max: MAX_READ_ERRORS });
 
@@ -108,9 +106,40 @@ export class LocalBodies {
     return this.#deps.state.sumFileBytes() - this.#sharedFiles.savedBytes;
   }
 
-  /** Returns whether the body is stored and not known to be corrupt. */
+  /** Returns whether the body is stored and not known to be corrupt or the shard of another slot. */
   has(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.locate(key, bodyId) !== null && this.#marks.get(bodyId) === undefined;
+    const { state, self } = this.#deps;
+    const location = this.locate(key, bodyId);
+    return location !== null && this.#marks.get(bodyId) === undefined && !state.isForeignShard(self, key, location.shard);
+  }
+
+  /** Counts the shards of accepted records that are known to be corrupt. */
+  countCorruptShards(): number {
+    let count = 0;
+    for (const [bodyId, key] of this.#corruptShards) {
+      if (this.#marks.get(bodyId) === undefined) this.#corruptShards.delete(bodyId);
+      else if (this.#deps.state.hasAcceptedBody(key, bodyId)) count++;
+    }
+    return count;
+  }
+
+  #trackIfCorruptShard(key: ObjectKey, bodyId: BodyId): void {
+    if (this.#marks.get(bodyId) !== undefined && this.locate(key, bodyId)?.shard !== undefined)
+      this.#corruptShards.set(bodyId, key);
+  }
+
+  #logFile(key: ObjectKey, bodyId: BodyId, { size, sha256, shard }: BodyContent): Promise<void> {
+    const fileSize = getShardSize(size, shard?.dataShards);
+    const commit = this.#deps.logBodyFile({ kind: 'body-file', key, bodyId, size: fileSize, sha256, shard });
+    this.#trackIfCorruptShard(key, bodyId);
+    return commit;
+  }
+
+  /** Returns what this node's file of the body must hold, or null if it is coded and this node has no slot. */
+  #getExpectedContent(key: ObjectKey, { bodyId, size, sha256, dataShards }: BodyIdentity): BodyContent | null {
+    if (dataShards === undefined) return { size, sha256 };
+    const index = this.#deps.state.findSlot(this.#deps.self, key) ?? this.locate(key, bodyId)?.shard?.index;
+    return index === undefined ? null : { size, sha256, shard: { dataShards, index } };
   }
 
   hasPartial(key: ObjectKey, bodyId: BodyId): boolean {
@@ -126,10 +155,12 @@ export class LocalBodies {
   async describe(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null> {
     const location = this.locate(key, bodyId);
     if (location === null) return null;
-    const { at, size } = location;
+    const { at, size, shard } = location;
     if (at === BODY_IN_FILE) {
       const metadata = await this.#files.readMetadata(bodyId);
-      return metadata && { bodyId, size, sha256: metadata.sha256, where: 'file', chunkCrcs: [] };
+      if (metadata === null || !isSameShard(metadata.shard, shard)) return null;
+      const coding = shard && { size: getWholeSize(metadata), dataShards: shard.dataShards };
+      return { bodyId, size, sha256: metadata.sha256, where: 'file', chunkCrcs: [], ...coding };
     }
     const stored = await this.read(key, bodyId, 0, size);
     if (stored === null) return null;
@@ -191,8 +222,12 @@ export class LocalBodies {
   /** See `RegisterStore.readDamagedChunk`. */
   async readDamaged(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null> {
     const location = this.locate(key, bodyId);
-    if (location === null || location.at === BODY_IN_FILE)
-      return this.#damagedFiles.readChunk(bodyId, this.#deps.state.getBodySize(key, bodyId), offset, length);
+    if (location === null || location.at === BODY_IN_FILE) {
+      const size = location?.size ?? this.#deps.state.getBodySize(key, bodyId);
+      const chunk = await this.#damagedFiles.readChunk(bodyId, size, offset, length);
+      const shard = chunk?.shard ?? this.#findUnchangedShard(key, bodyId, location);
+      return chunk && shard ? { ...chunk, shard } : chunk;
+    }
     const stored = await catchUnreadable(this.#deps.readLog(location.at + BODY_PREFIX_BYTES, location.size));
     // The checksum also covers the length field, so the data may be right.
     return {
@@ -208,14 +243,18 @@ export class LocalBodies {
     const corruptFileId = isReplacement ? await this.#files.getFileId(bodyId) : null;
     return this.#files.openWriter(bodyId, {
       check,
-      onCommit: async (size, sha256) => {
+      onCommit: async (content) => {
+        const { size, shard } = content;
+        // The index entries of the other links keep their shard number.
+        const mayReplaceLinks = isSameShard(shard, this.locate(key, bodyId)?.shard ?? shard);
         this.#sharedFiles.remove(bodyId);
         this.#resetMark(bodyId, check === 'partial');
-        if (check === 'sha256') this.#setVerified(bodyId);
+        if (check === 'sha256' || check === 'shard') this.#setVerified(bodyId);
         // After a crash, a partial copy without its mark would count as a replica.
         if (check === 'partial') await this.#marks.flush();
-        await this.#deps.logBodyFile(key, bodyId, size, sha256);
-        if (corruptFileId !== null) await this.#replaceLinks(corruptFileId, bodyId, size);
+        await this.#logFile(key, bodyId, content);
+        if (corruptFileId !== null && mayReplaceLinks)
+          await this.#replaceLinks(corruptFileId, bodyId, getShardSize(size, shard?.dataShards));
       },
       isReferenced: () => this.locate(key, bodyId) !== null,
       isNeeded: () => !this.#deps.state.isReplaced(key, bodyId),
@@ -279,43 +318,46 @@ export class LocalBodies {
 
   /** Returns false after any failure, such as a deleted source or the link limit of the file system. */
   async #linkTo(key: ObjectKey, body: BodyIdentity, sourceId: BodyId, isVerified: boolean): Promise<boolean> {
-    const { bodyId, size, sha256 } = body;
+    const { bodyId } = body;
+    const content = this.#getExpectedContent(key, body);
+    if (content === null) return false;
     const mark = this.#marks.get(sourceId);
     // A crash just after a rebuild leaves a stale mark, so check a file that has not failed since the restart.
     if (mark !== undefined && (isVerified || mark.kind === 'mismatch' || mark.offset > 0)) return false;
     const isUsable = async (path: string): Promise<boolean> =>
       this.#files.isSettled(sourceId) &&
       (await withFile(this.#deps.disk, path, async (file) => {
-        const metadata = await readBodyMetadata(file, bodyId);
-        if (metadata?.size !== size || metadata.sha256 !== sha256) return false;
+        if (!hasContent(await readBodyMetadata(file, bodyId), content)) return false;
         return isVerified || (await checkBodyFile(file, bodyId)) === 'intact';
       })) === true;
     const onCommit = (): Promise<void> => {
       this.#marks.delete(bodyId);
       if (!isVerified) this.#setVerified(bodyId);
-      if (this.#files.isSettled(sourceId)) this.#sharedFiles.add(sourceId, bodyId, size);
-      return this.#deps.logBodyFile(key, bodyId, size, sha256);
+      if (this.#files.isSettled(sourceId)) this.#sharedFiles.add(sourceId, bodyId, getShardSize(body.size, body.dataShards));
+      return this.#logFile(key, bodyId, content);
     };
     const isReferenced = (): boolean => this.locate(key, bodyId) !== null || !this.#deps.state.isReplaced(key, bodyId);
     return this.#files.relink(sourceId, bodyId, { isUsable, onCommit, isReferenced }).catch(() => false);
   }
 
   /** See `RegisterStore.linkPartialBody`. Disk errors propagate. */
-  async linkPartial(key: ObjectKey, { bodyId, size, sha256 }: BodyIdentity): Promise<void> {
-    if (this.locate(key, bodyId) !== null) return;
+  async linkPartial(key: ObjectKey, body: BodyIdentity): Promise<void> {
+    const { bodyId, size, dataShards } = body;
+    const content = this.#getExpectedContent(key, body);
+    if (content === null || this.locate(key, bodyId) !== null) return;
     const siblings = await this.#files.listSiblings(bodyId);
     const sourceId = siblings.find((id) => this.#marks.get(id)?.kind === 'corrupt');
     if (sourceId === undefined) return;
     await this.#files.relink(sourceId, bodyId, {
       isUsable: async (path) => {
         const metadata = await withFile(this.#deps.disk, path, (file) => readBodyMetadata(file, bodyId));
-        return metadata?.size === size && metadata.sha256 === sha256 && (await this.#files.getFileId(bodyId)) === null;
+        return hasContent(metadata, content) && (await this.#files.getFileId(bodyId)) === null;
       },
       onCommit: async () => {
         this.#resetMark(bodyId, true);
-        if (this.#files.isSettled(sourceId)) this.#sharedFiles.add(sourceId, bodyId, size);
+        if (this.#files.isSettled(sourceId)) this.#sharedFiles.add(sourceId, bodyId, getShardSize(size, dataShards));
         await this.#marks.flush();
-        await this.#deps.logBodyFile(key, bodyId, size, sha256);
+        await this.#logFile(key, bodyId, content);
       },
       isReferenced: () => !this.#deps.state.isReplaced(key, bodyId),
     });
@@ -351,9 +393,10 @@ export class LocalBodies {
     if (location === null) return 'missing';
     if (location.at !== BODY_IN_FILE)
       return this.#copyCorruptInline(key, sourceKey, { bodyId: sourceId, size: location.size }, bodyId);
-    const { size } = location;
+    const { size, shard } = location;
     const sourceMark = this.#marks.get(sourceId);
-    const sha256 = (await readWithRetry(() => this.#files.readMetadata(sourceId)))?.sha256;
+    const metadata = await readWithRetry(() => this.#files.readMetadata(sourceId));
+    const sha256 = isSameShard(metadata?.shard, shard) ? metadata?.sha256 : undefined;
     // A download may have finished meanwhile, and its file must not be replaced.
     if (this.locate(key, bodyId) !== null) return 'stored';
     const linking = this.#files.link(sourceId, bodyId, () => {
@@ -362,7 +405,8 @@ export class LocalBodies {
       const mark = this.#marks.get(sourceId) ?? sourceMark ?? (sha256 === undefined ? CORRUPT : null);
       if (mark === null) this.#marks.delete(bodyId);
       else this.#marks.add(bodyId, mark);
-      return this.#deps.logBodyFile(key, bodyId, size, sha256 ?? UNKNOWN_SHA256);
+      // The log needs only the size of the file, so the padding does not matter.
+      return this.#logFile(key, bodyId, { size: size * (shard?.dataShards ?? 1), sha256: sha256 ?? UNKNOWN_SHA256, shard });
     });
     // A file that cannot be opened may not be linkable either.
     const outcome = sha256 === undefined ? ((await catchUnreadable(linking)) ?? 'missing') : await linking;
@@ -372,7 +416,7 @@ export class LocalBodies {
       await readWithRetry(() => this.read(sourceKey, sourceId, 0, 1));
     }
     if (outcome !== 'unsupported') return outcome;
-    return sha256 === undefined ? 'missing' : this.#copy(key, sourceKey, { bodyId: sourceId, size, sha256 }, bodyId);
+    return metadata === null || sha256 === undefined ? 'missing' : this.#copy(key, sourceKey, metadata, bodyId);
   }
 
   /** The bytes of a corrupt inline body must outlive its record too. An intact one is copied by the coordinator. */
@@ -395,16 +439,16 @@ export class LocalBodies {
   }
 
   /** Every replica reaches the link limit at the same time, so downloading the body instead is not an option. */
-  async #copy(key: ObjectKey, sourceKey: ObjectKey, source: BodyIdentity, bodyId: BodyId): Promise<LinkOutcome> {
+  async #copy(key: ObjectKey, sourceKey: ObjectKey, source: BodyFileMetadata, bodyId: BodyId): Promise<LinkOutcome> {
     const writer = await this.openWriter(key, bodyId, 'size');
     if (writer === 'busy') return writer;
     try {
       while (writer.length < source.size) {
         const chunk = await this.read(sourceKey, source.bodyId, writer.length, this.#chunkBytes);
-        if (chunk === null) return 'missing';
+        if (chunk === null || !isSameShard(chunk.shard, source.shard)) return 'missing';
         await writer.append(chunk.bytes);
       }
-      return (await writer.finish(source)) === 'stored' ? 'stored' : 'missing';
+      return (await writer.finish({ ...source, size: getWholeSize(source) })) === 'stored' ? 'stored' : 'missing';
     } finally {
       await writer.abort('drop');
     }
@@ -459,7 +503,9 @@ export class LocalBodies {
     for (const [bodyId, mark] of marks) this.#marks.restore(bodyId, mark);
     const stale = new Set(marks.keys());
     this.#deps.state.visitBodyFiles((bodyId, key) => {
-      if (stale.delete(bodyId) && key !== null) this.#deps.onCorruption(`the file of body ${bodyId} is corrupt`, key);
+      if (!stale.delete(bodyId) || key === null) return;
+      this.#trackIfCorruptShard(key, bodyId);
+      this.#deps.onCorruption(`the file of body ${bodyId} is corrupt`, key);
     });
     const isCorrupt = (bodyId: BodyId, at: number): boolean =>
       at !== 0 && (marks.has(bodyId) || corruptPositions.has(at));
@@ -483,7 +529,9 @@ export class LocalBodies {
       throw error;
     });
     if (this.#readErrors.size > 0) this.#readErrors.delete(`${bodyId} ${offset}`);
-    return result.kind === 'read' ? { bytes: result.bytes, size: result.size } : null;
+    if (result.kind !== 'read') return null;
+    const { bytes, size, shard } = result;
+    return shard === undefined ? { bytes, size } : { bytes, size, shard };
   }
 
   /** A single EIO may be transient. When the caller's retry fails too, repair need not wait for the scrub. */
@@ -494,18 +542,27 @@ export class LocalBodies {
   }
 
   async #readAndReport(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyRead> {
-    const result = await this.#files.read(bodyId, offset, length, this.locate(key, bodyId)?.size);
-    if (result.kind === 'read' && result.isTrailerIntact) return result;
+    const location = this.locate(key, bodyId);
+    const result = await this.#files.read(bodyId, offset, length, location?.size);
+    // The file of another replica has valid checksums too. Its footer tells what it holds.
+    if (result.kind === 'read' && result.isTrailerIntact && isSameShard(result.shard, location?.shard)) return result;
     // The body may have been replaced and unlinked during the read, which is not corruption.
     if (this.locate(key, bodyId)?.at === BODY_IN_FILE) {
       if (result.kind === 'missing') this.#markFileMissing(key, bodyId);
       else this.#markCorrupt(key, bodyId, { kind: 'corrupt', offset }, 'is corrupt');
     }
-    return result;
+    if (result.kind !== 'read' || result.isTrailerIntact) return result;
+    return { ...result, shard: this.#findUnchangedShard(key, bodyId, location) };
   }
 
-  /** Reads the whole body from disk and checks its SHA-256. The result decides whether it counts as stored. */
-  async verify(key: ObjectKey, { bodyId, size, sha256 }: RecordBody, throttle: () => Promise<void>): Promise<boolean> {
+  /** Returns the shard that the index names for a file without a footer, unless that changed since `before`. */
+  #findUnchangedShard(key: ObjectKey, bodyId: BodyId, before: BodyLocation | null): ShardId | undefined {
+    return isSameShard(before?.shard, this.locate(key, bodyId)?.shard) ? before?.shard : undefined;
+  }
+
+  /** Reads the whole body from disk and checks its SHA-256, or a shard's CRCs. Decides whether it counts as stored. */
+  async verify(key: ObjectKey, recordBody: RecordBody, throttle: () => Promise<void>): Promise<boolean> {
+    const { bodyId, size, sha256 } = recordBody;
     const location = this.locate(key, bodyId);
     if (location === null) return size === 0;
     const { at } = location;
@@ -525,29 +582,32 @@ export class LocalBodies {
         );
       return false;
     }
-    return this.#verifyFile(key, { bodyId, size, sha256 }, throttle);
+    return this.#verifyFile(key, recordBody, throttle);
   }
 
   async #verifyFile(key: ObjectKey, body: BodyIdentity, throttle: () => Promise<void>): Promise<boolean> {
-    const { bodyId, size, sha256 } = body;
+    const { bodyId, sha256 } = body;
+    const shard = this.locate(key, bodyId)?.shard;
+    if (this.#deps.state.isForeignShard(this.#deps.self, key, shard)) return false;
+    const size = getShardSize(body.size, shard?.dataShards);
     const readIntact = async (offset: number): Promise<Buffer | null> => {
       const read = await readWithRetry(() => this.#readAndReport(key, bodyId, offset, VERIFY_CHUNK_BYTES), throttle);
       if (read === null) this.#markCorrupt(key, bodyId, { kind: 'corrupt', offset }, 'is unreadable');
-      return read?.kind === 'read' && read.isTrailerIntact ? read.bytes : null;
+      return read?.kind === 'read' && read.isTrailerIntact && isSameShard(read.shard, shard) ? read.bytes : null;
     };
     const mark = this.#marks.get(bodyId);
     // A cached handle would hide a deleted file or a damaged footer.
     this.#files.invalidateHandle(bodyId);
     // Repair verifies a corrupt file before every attempt, so start where it failed.
     if (mark !== undefined && (await readIntact(mark.offset)) === null) return this.#deps.state.isReplaced(key, bodyId);
-    const digest = createHash('sha256');
+    const digest = shard === undefined ? createHash('sha256') : null;
     for (let offset = 0; offset < size; offset += VERIFY_CHUNK_BYTES) {
       const bytes = await readIntact(offset);
       if (bytes === null) return this.#deps.state.isReplaced(key, bodyId);
-      digest.update(bytes);
+      digest?.update(bytes);
       await throttle();
     }
-    if (size > 0 && digest.digest('hex') !== sha256) {
+    if (size > 0 && digest !== null && digest.digest('hex') !== sha256) {
       this.#markCorrupt(key, bodyId, { kind: 'mismatch', offset: 0 }, 'has a SHA-256 mismatch');
       return false;
     }
@@ -586,7 +646,9 @@ export class LocalBodies {
   #markCorrupt(key: ObjectKey, bodyId: BodyId, mark: DamageMark, problem: string): void {
     if (this.locate(key, bodyId)?.at !== BODY_IN_FILE) return;
     this.#verifiedFiles.delete(getLinkPrefix(bodyId));
-    if (this.#addMark(bodyId, mark)) this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, key);
+    const isNew = this.#addMark(bodyId, mark);
+    this.#trackIfCorruptShard(key, bodyId);
+    if (isNew) this.#deps.onCorruption(`the file of body ${bodyId} ${problem}`, key);
   }
 
   /** Returns whether the damage is new. A staged copy is dropped instead, because no record needs its bytes. */
@@ -627,4 +689,12 @@ export class LocalBodies {
     this.#marks.delete(bodyId);
     this.#deps.onCorruption(`the file of body ${bodyId} is missing`, key);
   }
+}
+
+function isSameShard(a: ShardId | undefined, b: ShardId | undefined): boolean {
+  return a?.dataShards === b?.dataShards && a?.index === b?.index;
+}
+
+function hasContent(metadata: BodyFileMetadata | null, { size, sha256, shard }: BodyContent): boolean {
+  return metadata?.sha256 === sha256 && getWholeSize(metadata) === size && isSameShard(metadata.shard, shard);
 }

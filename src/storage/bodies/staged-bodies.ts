@@ -6,22 +6,32 @@
  * on restart), or when the count limit is exceeded. Eviction is safe because the accept phase can fetch the body from
  * another replica.
  *
- * Source: protocol R6, R7, R14.
+ * That does not hold for a shard that a Paxos round has counted, so such a shard is *pinned*: it is exempt from the TTL
+ * and from eviction, and cannot be discarded.
+ *
+ * Source: protocol R6, R7, R14; erasure-coding.md#pins.
  */
+import type { ShardId } from '../../common/domain/erasure-code.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { UnreferencedBody } from '../register-store.ts';
+import type { ShardPin, UnreferencedBody } from '../register-store.ts';
 
 export interface BodyLocation {
   /** Offset in the write-ahead log, or BODY_IN_FILE if the body has its own file. */
   readonly at: number;
+  /** Bytes stored on this node. */
   readonly size: number;
+  readonly shard?: ShardId | undefined;
 }
+
+export type PinnedShard = ShardPin & BodyLocation & { readonly shard: ShardId };
 
 export interface StagedBodiesOptions {
   readonly countMax: number;
   readonly timeToLiveMs: number;
+  /** Test only: violates C3. */
+  readonly expiresPins: boolean;
   /** Called when a body expires, is evicted or is dropped. */
   readonly onDrop: (bodyId: BodyId, location: BodyLocation) => void;
   /** Also called when a body expires or is evicted, which no log record states. */
@@ -35,6 +45,10 @@ export class StagedBodies {
     BodyId,
     BodyLocation & { readonly key: ObjectKey | null; readonly stagedAt: MonotonicMs }
   >();
+  /** Oldest first. No body is in both maps. */
+  readonly #pins = new Map<BodyId, PinnedShard>();
+  readonly #pinnedKeys = new Map<ObjectKey, { readonly name: string; count: number }>();
+  #pinnedBytes = 0;
 
   constructor(options: StagedBodiesOptions) {
     this.#options = options;
@@ -42,13 +56,40 @@ export class StagedBodies {
 
   get(bodyId: BodyId, now: MonotonicMs): BodyLocation | null {
     const body = this.#bodies.size === 0 ? undefined : this.#bodies.get(bodyId);
-    return body !== undefined && !this.#isExpired(body.stagedAt, now) ? body : null;
+    if (body === undefined) return this.getPin(bodyId);
+    return this.#isExpired(body.stagedAt, now) ? null : body;
   }
 
-  add(key: ObjectKey | null, bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
-    this.#bodies.delete(bodyId);
-    this.#bodies.set(bodyId, { at: location.at, size: location.size, key, stagedAt: now });
+  /** A pinned shard that gets a new file stays pinned. */
+  add(key: ObjectKey | null, bodyId: BodyId, { at, size, shard }: BodyLocation, now: MonotonicMs): void {
+    const pin = this.getPin(bodyId);
+    if (pin !== null && shard !== undefined) return this.pin({ ...pin, size, shard, pinnedAt: now });
+    this.delete(bodyId);
+    this.#bodies.set(bodyId, { at, size, shard, key, stagedAt: now });
     if (this.#bodies.size > this.#options.countMax) this.#evictBatch(now);
+  }
+
+  pin(pin: PinnedShard): void {
+    this.delete(pin.bodyId);
+    this.#pins.set(pin.bodyId, pin);
+    this.#pinnedBytes += pin.size;
+    this.#pinnedKeys.set(pin.key, { name: pin.name, count: (this.#pinnedKeys.get(pin.key)?.count ?? 0) + 1 });
+  }
+
+  getPin(bodyId: BodyId): PinnedShard | null {
+    return this.#pins.size === 0 ? null : (this.#pins.get(bodyId) ?? null);
+  }
+
+  getPinnedName(key: ObjectKey): string | null {
+    return this.#pinnedKeys.get(key)?.name ?? null;
+  }
+
+  listPins(): IteratorObject<PinnedShard> {
+    return this.#pins.values();
+  }
+
+  getPinTotals(): { readonly pinnedShards: number; readonly pinnedBytes: number } {
+    return { pinnedShards: this.#pins.size, pinnedBytes: this.#pinnedBytes };
   }
 
   /**
@@ -62,6 +103,8 @@ export class StagedBodies {
 
   dropExpired(now: MonotonicMs): void {
     this.#dropWhile((stagedAt) => this.#isExpired(stagedAt, now));
+    if (!this.#options.expiresPins) return;
+    for (const { bodyId, pinnedAt } of this.#pins.values()) if (this.#isExpired(pinnedAt, now)) this.drop(bodyId);
   }
 
   #dropWhile(shouldDrop: (stagedAt: MonotonicMs) => boolean): void {
@@ -74,9 +117,9 @@ export class StagedBodies {
 
   /** Removes the entry and reports it to `onDrop`, unlike `delete`. */
   drop(bodyId: BodyId): void {
-    const body = this.#bodies.get(bodyId);
-    if (body === undefined) return;
-    this.#bodies.delete(bodyId);
+    const body = this.peek(bodyId);
+    if (body === null) return;
+    this.delete(bodyId);
     this.#options.onDrop(bodyId, body);
   }
 
@@ -92,15 +135,15 @@ export class StagedBodies {
 
   /** Returns the location even if the entry has expired, or null if the body is not staged. */
   peek(bodyId: BodyId): BodyLocation | null {
-    return this.#bodies.get(bodyId) ?? null;
+    return this.#bodies.get(bodyId) ?? this.getPin(bodyId);
   }
 
-  /** Returns all entries, oldest first. Locations are immutable, so a shallow copy suffices. */
+  /** Returns the unpinned entries, oldest first. Locations are immutable, so a shallow copy suffices. */
   snapshot(): { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] } {
     return { ids: [...this.#bodies.keys()], locations: [...this.#bodies.values()] };
   }
 
-  /** Returns the bodies that were staged at least `minAgeMs` ago. */
+  /** Returns the unpinned bodies that were staged at least `minAgeMs` ago. */
   listOlderThan(minAgeMs: number, now: MonotonicMs): UnreferencedBody[] {
     const bodies: UnreferencedBody[] = [];
     for (const [bodyId, { key, stagedAt }] of this.#bodies) {
@@ -110,11 +153,19 @@ export class StagedBodies {
     return bodies;
   }
 
-  entries(): Iterable<readonly [BodyId, BodyLocation]> {
-    return this.#bodies;
+  /** Includes the pinned shards. */
+  *entries(): Iterable<readonly [BodyId, BodyLocation]> {
+    yield* this.#bodies;
+    yield* this.#pins;
   }
 
   delete(bodyId: BodyId): void {
     this.#bodies.delete(bodyId);
+    const pin = this.getPin(bodyId);
+    if (pin === null) return;
+    this.#pins.delete(bodyId);
+    this.#pinnedBytes -= pin.size;
+    const pinnedKey = this.#pinnedKeys.get(pin.key);
+    if (pinnedKey !== undefined && --pinnedKey.count === 0) this.#pinnedKeys.delete(pin.key);
   }
 }

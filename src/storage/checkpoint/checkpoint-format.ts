@@ -6,7 +6,7 @@
  *   header      = magic 8 | crc 4 | version 4 | key bits 4 | log position 8 | sequence 8 | nodeId 16 | zeros 12
  *   block       = crc 4 | type 1 | payload length 4 | payload
  *
- *   records     = (type 1 | length 4 | log record)*     node state, encoded as log records
+ *   records     = (type 1 | length 4 | log record)*     node state and pins, encoded as log records
  *   watermarks  = (first bucket 2 | ballot)*            highest purged tombstone ballot per bucket range
  *   node-ids    = (nodeId 16)*                          referenced by index from `entries`, which follow
  *   entries     = (bucket 2 | length 4 | length of full entries 4 | compact entry 64 * | full entry 96 *)*

@@ -25,6 +25,7 @@ import { WindowedReader } from '../log/windowed-reader.ts';
 import { COMPACT_FORMAT, FULL_FORMAT } from '../index/entry-format.ts';
 import { KEY_BYTES } from '../index/name-block.ts';
 import type { LogBoundary } from '../log/write-ahead-log.ts';
+import { decodeBodyPosition } from '../log/log-format.ts';
 import { readLogRecord } from '../log/log-record.ts';
 import type { StoreState } from '../store-state.ts';
 import { readWithRetry } from '../unreadable.ts';
@@ -196,7 +197,7 @@ function readItem(
       state.work.names.loadBlock(reader.bytes(reader.remaining));
       return;
     case 'staged':
-      state.loadStaged(reader.hex(16) as BodyId, { at: reader.u64(), size: reader.u64() }, now);
+      state.loadStaged(reader.hex(16) as BodyId, { ...decodeBodyPosition(reader.u64()), size: reader.u64() }, now);
       return;
     default:
       assertNever(kind);

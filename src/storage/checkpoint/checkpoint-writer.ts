@@ -33,6 +33,7 @@ import { IndexSnapshot } from '../index/index-snapshot.ts';
 import { COMPACT_FORMAT, FULL_FORMAT, type BucketEntries } from '../index/entry-format.ts';
 import type { NameIndex } from '../index/name-index.ts';
 import type { WriteAheadLog, LogBoundary } from '../log/write-ahead-log.ts';
+import { encodeBodyPosition } from '../log/log-format.ts';
 import { getRecordTypeNumber, writeLogRecord, type LogRecord } from '../log/log-record.ts';
 import { SegmentUsage } from '../log/segment-usage.ts';
 import type { BodyLocation } from '../bodies/staged-bodies.ts';
@@ -111,7 +112,7 @@ class CheckpointWriter {
     this.#options = options;
     this.#boundary = { position: boundary.position, sequence: boundary.sequence };
     this.usage = new SegmentUsage(log.segments);
-    this.#records = state.node.toLogRecords();
+    this.#records = [...state.node.toLogRecords(), ...state.snapshotPins()];
     this.#watermarks = state.watermarks.runs();
     // Node IDs must precede the entries that reference them.
     for (const id of state.index.nodeIds()) this.#ensureBlock('node-ids').hex(id, 16);
@@ -168,10 +169,10 @@ class CheckpointWriter {
     await this.#writeNames(file, 'name-blocks', state.names);
     await this.#writeNames(file, 'work-names', state.work.names);
     const { ids, locations } = this.#stagedBodies;
-    await this.#writeItems(file, 'staged', locations, (writer, { at: offset, size }, index) => {
+    await this.#writeItems(file, 'staged', locations, (writer, { at: offset, size, shard }, index) => {
       this.usage.addBody(offset, size);
       writer.hex(ids[index] ?? '', 16);
-      writer.u64(offset);
+      writer.u64(encodeBodyPosition(offset, shard));
       writer.u64(size);
     });
     // The segment list comes last, because a batch that precedes the checkpoint may still create a segment. No segment

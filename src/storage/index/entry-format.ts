@@ -8,12 +8,14 @@
  *
  * The key is the 20-byte hash of the object name, without the first 2 bytes, which select its hash bucket. A Paxos
  * ballot is epoch 4 | hybrid logical clock (HLC) timestamp 7 | interned node number 2. Log position 0 means "none".
- * The upper half of the kind byte holds flags.
+ * The upper half of the kind byte holds flags. A coded body is never in the log, so the last three bytes of its body
+ * distance or position are k, the shard number, and 0 or BODY_IN_FILE.
  *
  * An entry is compact if its three ballots are equal and its values fit, which is typical unless a write is in flight.
  */
 import { assertDefined } from '../../common/domain/assert.ts';
 import { equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import type { ShardId } from '../../common/domain/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import { setHex } from '../../common/encoding/bytes.ts';
@@ -32,7 +34,10 @@ export interface AcceptedEntry {
   /** Log position of the body, BODY_IN_FILE if it has its own file, or 0 if no body is stored locally. */
   readonly bodyAt: number;
   readonly bodyId: BodyId | null;
+  /** Of the whole body. */
   readonly size: number;
+  /** Set for a coded body. The shard number is meaningless while `bodyAt` is 0. */
+  readonly shard?: ShardId | undefined;
   readonly hasWork: boolean;
   readonly isHidden: boolean;
 }
@@ -68,6 +73,7 @@ export interface EntryFormat {
   readonly bytes: number;
   readonly accepted: number;
   readonly recordAt: number;
+  readonly shard: number;
   readonly bodyId: number;
   readonly kind: number;
 }
@@ -76,7 +82,7 @@ export interface EntryFormat {
 export const KEY_SUFFIX_BYTES = 18;
 const BODY_ID_BYTES = 16;
 
-export const COMPACT_FORMAT: EntryFormat = { bytes: 64, accepted: 18, recordAt: 31, bodyId: 43, kind: 63 };
+export const COMPACT_FORMAT: EntryFormat = { bytes: 64, accepted: 18, recordAt: 31, shard: 40, bodyId: 43, kind: 63 };
 const COMPACT_RECORD_LENGTH_OFFSET = 37;
 /**
  * Offset of the body distance: the record's log position minus the body's log position. The special body positions 0
@@ -85,7 +91,7 @@ const COMPACT_RECORD_LENGTH_OFFSET = 37;
 const COMPACT_BODY_DISTANCE_OFFSET = 39;
 const COMPACT_SIZE_OFFSET = 59;
 
-export const FULL_FORMAT: EntryFormat = { bytes: 96, accepted: 31, recordAt: 57, bodyId: 73, kind: 95 };
+export const FULL_FORMAT: EntryFormat = { bytes: 96, accepted: 31, recordAt: 57, shard: 70, bodyId: 73, kind: 95 };
 const FULL_PROMISED_OFFSET = 18;
 const FULL_VERSION_OFFSET = 44;
 const FULL_RECORD_LENGTH_OFFSET = 63;
@@ -97,6 +103,7 @@ const KINDS: readonly RegisterKind[] = ['none', 'object', 'tombstone'];
 const HAS_BODY_ID = 0x10;
 const HAS_WORK = 0x20;
 const IS_HIDDEN = 0x40;
+const IS_CODED = 0x80;
 
 export function selectEntryFormat(entry: IndexEntry): EntryFormat {
   const { promised, accepted, version, recordAt, recordBytes, bodyAt, size } = entry;
@@ -118,7 +125,7 @@ export function writeEntry(
   entry: IndexEntry,
   nodeIds: NodeIdTable,
 ): void {
-  const { recordAt, recordBytes, bodyAt, bodyId, size } = entry;
+  const { recordAt, recordBytes, bodyAt, bodyId, size, shard } = entry;
   writeBallot(bytes, offset + format.accepted, entry.accepted, nodeIds);
   bytes.writeUIntBE(recordAt, offset + format.recordAt, 6);
   if (bodyId === null) for (let i = 0; i < BODY_ID_BYTES; i++) bytes[offset + format.bodyId + i] = 0;
@@ -127,7 +134,8 @@ export function writeEntry(
     KINDS.indexOf(entry.kind) |
     (bodyId === null ? 0 : HAS_BODY_ID) |
     (entry.hasWork ? HAS_WORK : 0) |
-    (entry.isHidden ? IS_HIDDEN : 0);
+    (entry.isHidden ? IS_HIDDEN : 0) |
+    (shard === undefined ? 0 : IS_CODED);
   if (format === COMPACT_FORMAT) {
     bytes.writeUInt16BE(recordBytes, offset + COMPACT_RECORD_LENGTH_OFFSET);
     bytes.writeUInt32BE(bodyAt <= BODY_IN_FILE ? bodyAt : recordAt - bodyAt, offset + COMPACT_BODY_DISTANCE_OFFSET);
@@ -139,6 +147,7 @@ export function writeEntry(
     bytes.writeUIntBE(bodyAt, offset + FULL_BODY_POSITION_OFFSET, 6);
     bytes.writeUIntBE(size, offset + FULL_SIZE_OFFSET, 6);
   }
+  if (shard !== undefined) bytes.set([shard.dataShards, shard.index], offset + format.shard);
 }
 
 export function readEntry(format: EntryFormat, bytes: Buffer, offset: number, nodeIds: NodeIdTable): IndexEntry {
@@ -154,6 +163,7 @@ export function readEntry(format: EntryFormat, bytes: Buffer, offset: number, no
     bodyAt: readEntryBodyPosition(format, bytes, offset),
     bodyId: (flags & HAS_BODY_ID) === 0 ? null : readEntryBodyId(format, bytes, offset),
     size: readEntrySize(format, bytes, offset),
+    shard: readEntryShard(format, bytes, offset),
     hasWork: (flags & HAS_WORK) !== 0,
     isHidden: (flags & IS_HIDDEN) !== 0,
   };
@@ -175,7 +185,17 @@ export function readEntryBodyId(format: EntryFormat, bytes: Buffer, offset: numb
   return bytes.toString('hex', offset + format.bodyId, offset + format.bodyId + BODY_ID_BYTES) as BodyId;
 }
 
+function isEntryCoded(format: EntryFormat, bytes: Buffer, offset: number): boolean {
+  return ((bytes[offset + format.kind] ?? 0) & IS_CODED) !== 0;
+}
+
+export function readEntryShard(format: EntryFormat, bytes: Buffer, offset: number): ShardId | undefined {
+  if (!isEntryCoded(format, bytes, offset)) return undefined;
+  return { dataShards: bytes.readUInt8(offset + format.shard), index: bytes.readUInt8(offset + format.shard + 1) };
+}
+
 export function readEntryBodyPosition(format: EntryFormat, bytes: Buffer, offset: number): number {
+  if (isEntryCoded(format, bytes, offset)) return bytes.readUInt8(offset + format.shard + 2);
   if (format === FULL_FORMAT) return readU48(bytes, offset + FULL_BODY_POSITION_OFFSET);
   const bodyDistance = bytes.readUInt32BE(offset + COMPACT_BODY_DISTANCE_OFFSET);
   return bodyDistance <= BODY_IN_FILE ? bodyDistance : readU48(bytes, offset + COMPACT_FORMAT.recordAt) - bodyDistance;

@@ -11,8 +11,10 @@
  * Source: protocol#log.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
+import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { MAX_KEY_BITS, type ObjectKey } from '../../common/domain/ring-position.ts';
+import { MAX_REPLICATION_FACTOR } from '../../common/domain/topology.ts';
 import { setHex } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import { BUCKET_COUNT, positionToBucket, type Span } from './bucket-table.ts';
@@ -29,6 +31,7 @@ import {
   readEntryKind,
   NOTHING_ACCEPTED,
   readEntry,
+  readEntryShard,
   readEntrySize,
   writeEntry,
   type AcceptedEntry,
@@ -45,6 +48,8 @@ export interface ReplacedEntry {
   readonly hadWork: boolean;
   /** The previous body, if it had its own file. */
   readonly fileBodyId: BodyId | null;
+  /** Set if that file is a shard. `size` is the shard's. */
+  readonly shardFile?: { readonly size: number; readonly shard: ShardId };
 }
 
 const NOTHING_REPLACED: ReplacedEntry = { wasAccepted: false, hadWork: false, fileBodyId: null };
@@ -83,8 +88,16 @@ export class KeyIndex {
   #tombstoneCount = 0;
   #workCount = 0;
   #bodyBytes = 0;
+  /** The first 48 bits of a key at the system position are below this value. */
+  readonly #systemKeyEnd: number;
   #fileBytes = 0;
+  #missingShards = 0;
+  readonly #fileBodies = Array.from({ length: MAX_REPLICATION_FACTOR }, () => ({ count: 0, bytes: 0 }));
   #beforeChange: ((bucket: number) => void) | null = null;
+
+  constructor(keyBits = MAX_KEY_BITS) {
+    this.#systemKeyEnd = 2 ** (MAX_KEY_BITS - keyBits);
+  }
 
   get registers(): number {
     return this.#registerCount;
@@ -99,11 +112,19 @@ export class KeyIndex {
   get registersWithWork(): number {
     return this.#workCount;
   }
-  /** Total size of the bodies that accepted records reference. */
+  /** Total size of the bodies or shards that accepted records reference. */
   get bodyBytes(): number {
     return this.#bodyBytes;
   }
-  /** The portion of `bodyBytes` stored in body files. */
+  /** See `StoreTotals`. */
+  get fileBodies(): readonly { readonly count: number; readonly bytes: number }[] {
+    return this.#fileBodies.map((totals) => ({ ...totals }));
+  }
+  /** Coded bodies without a shard file. */
+  get missingShards(): number {
+    return this.#missingShards;
+  }
+  /** The portion of `bodyBytes` that is in body files. */
   get fileBytes(): number {
     return this.#fileBytes;
   }
@@ -129,12 +150,12 @@ export class KeyIndex {
   }
 
   /** Updates the position of the accepted record's body. 0 marks the body as not stored. */
-  setBodyPosition(key: ObjectKey, bodyAt: number): void {
+  setBodyPosition(key: ObjectKey, bodyAt: number, shard?: ShardId): void {
     const ref = this.#locate(key);
     const entry = this.#read(ref);
     if (ref === null || entry === null) return;
-    this.#updateFileBytes(ref, -1);
-    this.#updateFileBytes(this.#put(ref, { ...entry, bodyAt }), 1);
+    this.#updateBodyTotals(ref, -1);
+    this.#updateBodyTotals(this.#put(ref, { ...entry, bodyAt, shard: shard ?? entry.shard }), 1);
   }
 
   /** Updates the log position of the accepted record, provided that it is still at `from`. */
@@ -290,11 +311,15 @@ export class KeyIndex {
     const { table, bytes, offset: at } = ref;
     this.#updateTotals(ref, -1);
     const isInFile = readEntryBodyPosition(table.format, bytes, at) === BODY_IN_FILE;
-    return {
+    const replaced = {
       wasAccepted: true,
       hadWork: hasEntryWork(table.format, bytes, at),
       fileBodyId: isInFile ? readEntryBodyId(table.format, bytes, at) : null,
     };
+    const shard = isInFile ? readEntryShard(table.format, bytes, at) : undefined;
+    if (shard === undefined) return replaced;
+    const size = getShardSize(readEntrySize(table.format, bytes, at), shard.dataShards);
+    return { ...replaced, shardFile: { size, shard } };
   }
 
   /** Adds (1) or subtracts (-1) the entry in the totals and hash tree. The entry must be in `#lookupKey`'s bucket. */
@@ -324,22 +349,28 @@ export class KeyIndex {
     }
     this.#objectCount += objectDelta;
     if (hasEntryWork(table.format, bytes, at)) this.#workCount += sign;
-    this.#bodyBytes += sign * readEntrySize(table.format, bytes, at);
-    this.#updateFileBytes(ref, sign);
+    this.#updateBodyTotals(ref, sign);
   }
 
-  #updateFileBytes({ table, bytes, offset: at }: EntryRef, sign: 1 | -1): void {
-    if (
-      readEntryKind(table.format, bytes, at) === 'object' &&
-      readEntryBodyPosition(table.format, bytes, at) === BODY_IN_FILE
-    )
-      this.#fileBytes += sign * readEntrySize(table.format, bytes, at);
+  #updateBodyTotals({ table: { format }, bytes, offset: at }: EntryRef, sign: 1 | -1): void {
+    const size = readEntrySize(format, bytes, at);
+    const dataShards = readEntryShard(format, bytes, at)?.dataShards ?? 1;
+    const storedBytes = getShardSize(size, dataShards);
+    const isInFile = readEntryBodyPosition(format, bytes, at) === BODY_IN_FILE;
+    this.#bodyBytes += sign * storedBytes;
+    if (isInFile) this.#fileBytes += sign * storedBytes;
+    else if (dataShards > 1) this.#missingShards += sign;
+    else return;
+    if (this.#lookupKey.readUInt16BE(0) * 2 ** 32 + bytes.readUInt32BE(at) < this.#systemKeyEnd) return;
+    const totals = (this.#fileBodies[dataShards] ??= { count: 0, bytes: 0 });
+    totals.count += sign;
+    totals.bytes += sign * size;
   }
 }
 
 function withPromise(entry: AcceptedEntry, promised: Ballot): IndexEntry {
-  const { accepted, version, kind, recordAt, recordBytes, bodyAt, bodyId, size, hasWork, isHidden } = entry;
-  return { promised, accepted, version, kind, recordAt, recordBytes, bodyAt, bodyId, size, hasWork, isHidden };
+  const { accepted, version, kind, recordAt, recordBytes, bodyAt, bodyId, size, shard, hasWork, isHidden } = entry;
+  return { promised, accepted, version, kind, recordAt, recordBytes, bodyAt, bodyId, size, shard, hasWork, isHidden };
 }
 
 function minByKey(a: EntryRef | null, b: EntryRef | null): EntryRef | null {

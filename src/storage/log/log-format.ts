@@ -18,6 +18,7 @@
  *
  * Source: protocol#log, R16.
  */
+import type { ShardId } from '../../common/domain/erasure-code.ts';
 import { crc32 } from '../../common/encoding/crc32.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { getU64 } from '../../common/encoding/bytes.ts';
@@ -152,4 +153,16 @@ export function computeRecordCrc(record: Buffer): number {
 function patchU64(writer: BinaryWriter, offset: number, value: number): void {
   writer.patchU32(offset, Math.floor(value / 2 ** 32));
   writer.patchU32(offset + 4, value >>> 0);
+}
+
+/** Above every log position. A stored body position at or above it is BODY_IN_FILE, and also identifies a shard. */
+const SHARD_POSITION_BASE = 2 ** 52;
+
+export function encodeBodyPosition(at: number, shard: ShardId | undefined): number {
+  return shard === undefined ? at : SHARD_POSITION_BASE + shard.dataShards * 256 + shard.index;
+}
+
+export function decodeBodyPosition(position: number): { readonly at: number; readonly shard?: ShardId } {
+  const tag = position - SHARD_POSITION_BASE;
+  return tag < 0 ? { at: position } : { at: BODY_IN_FILE, shard: { dataShards: tag >>> 8, index: tag & 255 } };
 }

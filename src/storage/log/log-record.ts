@@ -7,6 +7,7 @@
  * Source: protocol#layouts, protocol#bootstrap, protocol#registers, R16.
  */
 import type { Ballot } from '../../common/domain/ballot.ts';
+import type { ShardId } from '../../common/domain/erasure-code.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { MAX_NAME_BYTES } from '../../common/domain/limits.ts';
@@ -14,10 +15,11 @@ import type { ObjectKey, Position, TokenRange } from '../../common/domain/ring-p
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 import { DecodeError, type BinaryReader } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import { ballot, hex, list, optional, struct, text, u64, type Codec } from '../../common/encoding/field-codecs.ts';
+import { ballot, bool, hex, list, optional, struct, text, u8, u64, type Codec } from '../../common/encoding/field-codecs.ts';
 import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
 import type { LayoutSlot } from '../register-store.ts';
+import { decodeBodyPosition, encodeBodyPosition } from './log-format.ts';
 
 /** Maximum length of any list in a record. */
 const MAX_LIST_LENGTH = 1_000_000;
@@ -38,6 +40,8 @@ export type LogRecord =
       readonly name: string;
       readonly ballot: Ballot;
       readonly bodyAt: number;
+      /** What the body's file holds, unless it is a full copy. */
+      readonly shard?: ShardId | undefined;
       readonly record: ObjectRecord;
     }
   /**
@@ -50,6 +54,8 @@ export type LogRecord =
       readonly name: string;
       readonly ballot: Ballot;
       readonly bodyAt: number;
+      /** What the body's file holds, unless it is a full copy. */
+      readonly shard?: ShardId | undefined;
       readonly record: ObjectRecord;
     }
   /** An uncommitted (staged) object body follows this record. */
@@ -87,13 +93,26 @@ export type LogRecord =
   | { readonly kind: 'move-body'; readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly from: number }
   /** Deletes these tombstones, and atomically raises the watermark (minimum ballot) of their index buckets (R13). */
   | { readonly kind: 'purge'; readonly entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[] }
-  /** The body file is complete, durable and at its final path. */
+  /** Keeps a shard file of `size` bytes until it is released or a record references it (C3). */
+  | {
+      readonly kind: 'pin';
+      readonly key: ObjectKey;
+      readonly name: string;
+      readonly bodyId: BodyId;
+      readonly size: number;
+      readonly shard: ShardId;
+      readonly wasAccepted: boolean;
+    }
+  /** Ends a pin (C4). The shard is deleted, or else becomes an ordinary staged body. */
+  | { readonly kind: 'release-pin'; readonly key: ObjectKey; readonly bodyId: BodyId; readonly isDeleted: boolean }
+  /** The body file is complete, durable and at its final path. `size` excludes its trailer. */
   | {
       readonly kind: 'body-file';
       readonly key: ObjectKey;
       readonly bodyId: BodyId;
       readonly size: number;
       readonly sha256: string;
+      readonly shard?: ShardId | undefined;
     };
 
 type Kind = LogRecord['kind'];
@@ -124,10 +143,26 @@ const accept: Codec<RecordFields<'accept'>> = {
     writer.hex(record.key, 20);
     writer.text(record.name);
     writer.ballot(record.ballot);
-    writer.u64(record.bodyAt);
+    writer.u64(encodeBodyPosition(record.bodyAt, record.shard));
     writeRecord(writer, record.record);
   },
-  read: (r) => ({ key: key.read(r), name: name.read(r), ballot: r.ballot(), bodyAt: r.u64(), record: readRecord(r) }),
+  read: (r) => {
+    const fields = { key: key.read(r), name: name.read(r), ballot: r.ballot(), bodyAt: r.u64(), record: readRecord(r) };
+    const { at, shard } = decodeBodyPosition(fields.bodyAt);
+    return shard === undefined ? fields : { ...fields, bodyAt: at, shard };
+  },
+};
+
+const shardId = struct({ dataShards: u8, index: u8 });
+const fileFields = struct({ key, bodyId, size: u64, sha256: hex(32) });
+
+/** Only the record of a shard file has the last field. */
+const bodyFile: Codec<RecordFields<'body-file'>> = {
+  write: (writer, record) => {
+    fileFields.write(writer, record);
+    if (record.shard !== undefined) shardId.write(writer, record.shard);
+  },
+  read: (r) => ({ ...fileFields.read(r), ...(r.remaining > 0 && { shard: shardId.read(r) }) }),
 };
 
 /** The type number and codec of each record. Fields are stored in declaration order. */
@@ -146,13 +181,15 @@ const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<Reco
   'promised-bootstrap': [9, struct({ bootstrapNode: nodeId })],
   'peer-position': [10, struct({ peer: nodeId, bootCount: u64, position: u64 })],
   'abandon-layout': [11, struct({ clusterId: hex<ClusterId>(16) })],
-  'body-file': [12, struct({ key, bodyId, size: u64, sha256: hex(32) })],
+  'body-file': [12, bodyFile],
   'move-record': [13, struct({ key, name, ballot, from: u64, record: objectRecord })],
   'move-body': [14, struct({ key: optional(key), bodyId, from: u64 })],
   ceiling: [15, struct({ ballot })],
   purge: [25, struct({ entries: list(struct({ key, ballot }), MAX_LIST_LENGTH, 20) })],
   'discard-body': [26, struct({ key, bodyId })],
   'lost-record': [40, accept],
+  pin: [41, struct({ key, name, bodyId, size: u64, shard: shardId, wasAccepted: bool })],
+  'release-pin': [42, struct({ key, bodyId, isDeleted: bool })],
 };
 
 const KINDS = new Map(Object.entries(FORMATS).map(([kind, [type]]) => [type, kind as Kind]));

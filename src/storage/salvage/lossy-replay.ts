@@ -71,16 +71,18 @@ export async function replayLossily(deps: StoreRecoveryDeps, options: StoreRecov
 export function buildLostRecord(
   key: ObjectKey,
   name: string,
-  known: Pick<RegisterSummary, 'accepted' | 'version' | 'bodyId' | 'size' | 'isHidden'>,
+  known: Pick<RegisterSummary, 'accepted' | 'version' | 'bodyId' | 'size' | 'isHidden'> & {
+    readonly dataShards?: number | undefined;
+  },
 ): Extract<LogRecord, { kind: 'lost-record' }> {
-  const { accepted, version, size, isHidden } = known;
+  const { accepted, version, size, isHidden, dataShards = 1 } = known;
   const bodyId = known.bodyId ?? ('0'.repeat(32) as BodyId);
   const record: LiveRecord = {
     kind: 'object',
     version,
     historyWatermark: ZERO_BALLOT,
     ops: [],
-    body: { bodyId, size, sha256: '0'.repeat(64), where: 'inline', chunkCrcs: [] },
+    body: { bodyId, size, sha256: '0'.repeat(64), where: 'inline', chunkCrcs: [], ...(dataShards > 1 && { where: 'file', dataShards }) },
     contentType: '',
     meta: [],
     createdMs: 0,
@@ -186,7 +188,7 @@ class LossyReplay {
     const { key, record: value } = record;
     const body = value.kind === 'object' ? value.body : null;
     const location = body && this.#state.locateBody(key, body.bodyId, this.#deps.clock.monotonicNow());
-    return { ...record, kind: 'accept', bodyAt: location?.at ?? 0 };
+    return { ...record, kind: 'accept', bodyAt: location?.at ?? 0, shard: location?.shard };
   }
 
   /** Marks the key of a damaged record as lost. Returns false if the record may have changed an unknown key. */

@@ -107,7 +107,7 @@ export async function keepTornWrite(
   return { file: `${target}/${name}`, bodyFiles: bodyIds.length };
 }
 
-/** Returns the bodies that have a file, but that no accepted record references. */
+/** Returns the bodies that have a file, but that no accepted record or pin references. */
 export async function findUnexplainedBodies(
   disk: Disk,
   directory: string,
@@ -118,6 +118,7 @@ export async function findUnexplainedBodies(
     state.visitBodyFiles((bodyId, key) => {
       if (key !== null) visit(bodyId, key);
     });
+    for (const { bodyId, key } of state.listPins()) visit(bodyId, key);
   });
   // A record may have outlived the log record that says that its body is stored.
   const unexplained = new Set(unreferenced);

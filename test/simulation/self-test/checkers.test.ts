@@ -40,6 +40,7 @@ const createSummary = (promised: Ballot, accepted: Ballot, bodyId: BodyId | null
   kind: accepted === ZERO_BALLOT ? 'none' : 'object',
   bodyId,
   size: 1,
+  dataShards: 1,
   recordLocation: null,
   hasWork: false,
   isHidden: false,

@@ -9,6 +9,7 @@ import { hash } from 'node:crypto';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { BodyLimits } from '../../../../src/common/domain/body-limits.ts';
+import { getShardSize } from '../../../../src/common/domain/erasure-code.ts';
 import type { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
@@ -19,18 +20,23 @@ import type { Clock } from '../../../../src/common/ports/clock.ts';
 import type { RepairStore } from '../../../../src/kv/repair/repair.ts';
 import type { LogRecord } from '../../../../src/storage/log/log-record.ts';
 import type {
+  BodyBytes,
+  BodyContent,
   BodyWriter,
   LayoutSlot,
   LinkOutcome,
   LoadedRecord,
   NamedPage,
+  PinRelease,
   RegisterSummary,
   RegisterStore,
+  ShardPin,
   StoreTotals,
 } from '../../../../src/storage/register-store.ts';
 import type { VerifyResult } from '../../../../src/storage/scrub.ts';
+import type { BodyLocation } from '../../../../src/storage/bodies/staged-bodies.ts';
 import { PromiseCeiling } from '../../../../src/storage/promise-ceiling.ts';
-import { StoreState, type RecordLocation } from '../../../../src/storage/store-state.ts';
+import { StoreState, type PinRules, type RecordLocation } from '../../../../src/storage/store-state.ts';
 
 /** Position of the first record. Lower positions are reserved. */
 const FIRST_POSITION = 16;
@@ -47,6 +53,8 @@ export class MemoryLog {
   /** Number of synced records. */
   durableCount = 0;
   bootCount = 0;
+  /** The shard files. Only the log tells which of them exist. */
+  readonly shards = new Map<BodyId, BodyContent & { readonly bytes: Buffer }>();
 
   constructor(nodeId: NodeId) {
     this.nodeId = nodeId;
@@ -64,6 +72,7 @@ export interface MemoryStoreOptions {
   readonly bodies: BodyLimits;
   /** Returns the latency of the next sync. */
   readonly syncMs: () => number;
+  readonly rules?: PinRules;
 }
 
 export class MemoryStore implements RepairStore {
@@ -189,8 +198,45 @@ export class MemoryStore implements RepairStore {
   }
 
   accept(key: ObjectKey, name: string, ballot: Ballot, record: ObjectRecord): Promise<void> {
-    const bodyAt = record.kind === 'object' ? this.#findBodyPosition(key, record.body.bodyId) : 0;
-    return this.#appendAndSync({ kind: 'accept', key, name, ballot, bodyAt, record });
+    const { at: bodyAt = 0, shard } = (record.kind === 'object' ? this.#locate(key, record.body.bodyId) : null) ?? {};
+    return this.#appendAndSync({ kind: 'accept', key, name, ballot, bodyAt, shard, record });
+  }
+
+  pinShard(key: ObjectKey, name: string, bodyId: BodyId): Promise<void> | null {
+    const pin = this.#state.buildPin(this.nodeId, key, name, bodyId, this.#clock.monotonicNow());
+    return pin && this.#appendAndSync(pin);
+  }
+
+  async releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void> {
+    if (this.getPin(bodyId)?.key === key)
+      await this.#appendAndSync({ kind: 'release-pin', key, bodyId, isDeleted: release === 'delete' });
+  }
+
+  listPins(): Iterable<ShardPin> {
+    return this.#state.listPins();
+  }
+
+  getPin(bodyId: BodyId): ShardPin | null {
+    return this.#state.getPin(bodyId);
+  }
+
+  getPinnedName(key: ObjectKey): string | null {
+    return this.#state.getPinnedName(key);
+  }
+
+  get pinsMax(): number {
+    return this.#state.pinsMax;
+  }
+
+  setPinListener(listener: () => void): void {
+    this.#state.onPin = listener;
+  }
+
+  #store(key: ObjectKey, bodyId: BodyId, bytes: Buffer, content: BodyContent | undefined): Promise<void> {
+    if (content?.shard === undefined) return this.stage(key, bodyId, bytes);
+    const { size, sha256, shard } = content;
+    this.#log.shards.set(bodyId, { size, sha256, shard, bytes });
+    return this.#appendAndSync({ kind: 'body-file', key, bodyId, size: bytes.length, sha256, shard });
   }
 
   stage(key: ObjectKey, bodyId: BodyId, bytes: Buffer): Promise<void> {
@@ -218,7 +264,7 @@ export class MemoryStore implements RepairStore {
     const bytes = this.#findBody(sourceKey, sourceBodyId);
     if (this.hasBody(key, newBodyId)) await this.whenDurable(key);
     else if (bytes === null) return 'missing';
-    else await this.stage(key, newBodyId, bytes);
+    else await this.#store(key, newBodyId, bytes, this.#log.shards.get(sourceBodyId));
     return 'stored';
   }
 
@@ -226,43 +272,49 @@ export class MemoryStore implements RepairStore {
     if (this.#state.isDiscardable(key, bodyId)) await this.#appendAndSync({ kind: 'discard-body', key, bodyId });
   }
 
-  /** Opens a writer for a missing body. All bodies in this store are inline. */
+  /** Opens a writer for a missing body. All full copies in this store are inline. */
   openBody(key: ObjectKey, bodyId: BodyId): Promise<BodyWriter | 'busy'> {
     const chunks: Buffer[] = [];
     return Promise.resolve({
       length: 0,
       append: (bytes) => {
-        chunks.push(bytes);
+        chunks.push(Buffer.from(bytes));
         return Promise.resolve();
       },
-      finish: async ({ size, sha256 }) => {
+      finish: async (content) => {
+        const { size, sha256, shard } = content;
         const bytes = Buffer.concat(chunks);
-        if (bytes.length !== size || hash('sha256', bytes) !== sha256) return 'mismatch';
-        await this.stage(key, bodyId, bytes);
+        if (bytes.length !== getShardSize(size, shard?.dataShards)) return 'mismatch';
+        if (shard === undefined && hash('sha256', bytes) !== sha256) return 'mismatch';
+        await this.#store(key, bodyId, bytes, content);
         return 'stored';
       },
       abort: () => Promise.resolve(),
     });
   }
 
-  #findBodyPosition(key: ObjectKey, bodyId: BodyId): number {
-    return this.#state.locateBody(key, bodyId, this.#clock.monotonicNow())?.at ?? 0;
+  #locate(key: ObjectKey, bodyId: BodyId): BodyLocation | null {
+    return this.#state.locateBody(key, bodyId, this.#clock.monotonicNow());
   }
 
   #findBody(key: ObjectKey, bodyId: BodyId): Buffer | null {
-    const bytes = this.#log.records[this.#findBodyPosition(key, bodyId) - FIRST_POSITION]?.body;
+    const { at = 0, shard } = this.#locate(key, bodyId) ?? {};
+    const bytes = shard === undefined ? this.#log.records[at - FIRST_POSITION]?.body : this.#log.shards.get(bodyId)?.bytes;
     return bytes ?? (this.#state.hasEmptyBody(key, bodyId) ? Buffer.alloc(0) : null);
   }
 
   async describeBody(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null> {
     const stored = await this.readBody(key, bodyId, 0, Infinity);
     if (stored === null) return null;
+    const { size = 0, sha256 = '', shard } = this.#log.shards.get(bodyId) ?? {};
+    if (shard !== undefined) return { bodyId, size, sha256, where: 'file', chunkCrcs: [], dataShards: shard.dataShards };
     const where = stored.size > this.#options.bodies.inlineBytesMax ? 'file' : 'inline';
     return { bodyId, size: stored.size, sha256: hash('sha256', stored.bytes, 'hex'), where, chunkCrcs: [] };
   }
 
   hasBody(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.#findBody(key, bodyId) !== null;
+    const isForeign = this.#state.isForeignShard(this.nodeId, key, this.#locate(key, bodyId)?.shard);
+    return !isForeign && this.#findBody(key, bodyId) !== null;
   }
 
   readBody(
@@ -270,10 +322,11 @@ export class MemoryStore implements RepairStore {
     bodyId: BodyId,
     offset: number,
     length: number,
-  ): Promise<{ readonly bytes: Buffer; readonly size: number } | null> {
+  ): Promise<BodyBytes | null> {
     const bytes = this.#findBody(key, bodyId);
+    const shard = this.#locate(key, bodyId)?.shard;
     return Promise.resolve(
-      bytes === null ? null : { bytes: bytes.subarray(offset, offset + length), size: bytes.length },
+      bytes === null ? null : { bytes: bytes.subarray(offset, offset + length), size: bytes.length, shard },
     );
   }
 
