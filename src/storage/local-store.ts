@@ -480,13 +480,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#bodies.has(key, bodyId) || this.#state.hasEmptyBody(key, bodyId);
   }
 
-  readBody(
-    key: ObjectKey,
-    bodyId: BodyId,
-    offset: number,
-    length: number,
-    size?: number,
-  ): Promise<BodyBytes | null> {
+  readBody(key: ObjectKey, bodyId: BodyId, offset: number, length: number, size?: number): Promise<BodyBytes | null> {
     return this.#bodies.read(key, bodyId, offset, length, size).catch(throwReadError);
   }
 
@@ -601,7 +595,12 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   ): Promise<void> {
     const location = record.kind === 'object' ? this.#bodies.locate(key, record.body.bodyId) : null;
     const bodyAt = location?.at ?? 0;
-    const commit = this.#commitChange({ kind: 'accept', key, name, ballot, bodyAt, shard: location?.shard, record }, null, key, origin);
+    const commit = this.#commitChange(
+      { kind: 'accept', key, name, ballot, bodyAt, shard: location?.shard, record },
+      null,
+      key,
+      origin,
+    );
     this.#onAccept?.(key, name);
     if (isLostRecord(record)) this.#deps.onCorruption('a rebalance moved a lost record here', key);
     return commit;

@@ -42,6 +42,8 @@ export interface UpdateIntent {
 /** A write-back: re-proposes the current value unchanged (the identity function), so that a quorum accepts it. */
 export interface IdentityIntent {
   readonly kind: 'identity';
+  /** If the quorum has no value, proposes a tombstone, so that no earlier proposal can be chosen later. */
+  readonly writesTombstone?: boolean;
 }
 
 export type WriteIntent = UpdateIntent | IdentityIntent;

@@ -238,7 +238,10 @@ export class WriteOperation {
     const { hasFoundLoss, isLossStored } = this.#corruptCopies;
     if (intent.kind === 'identity' && hasFoundLoss && !this.#replicaSets.isMoving && !isLossStored)
       return this.#finish(LOST);
-    if (intent.kind === 'identity') return this.#finishOnceChosen(unchanged, true);
+    if (intent.kind === 'identity')
+      return intent.writesTombstone === true && this.#highestAccepted === null
+        ? this.#proposeTombstone()
+        : this.#finishOnceChosen(unchanged, true);
     const state = { record: this.#highestAccepted?.record ?? null, watermark: this.#watermark };
     const history = intent.opId !== null && this.#rules.idempotentRetry ? this.#checkHistory(intent.opId, state) : null;
     if (history !== null && history !== 'inconclusive') return history;
@@ -286,6 +289,13 @@ export class WriteOperation {
     const gap = checkEarlierAttempt(ops, record?.historyWatermark ?? watermark, hlc, this.#rules);
     if (canFetchHistories && (gap === 'evicted' || !isFromClient)) return this.#fetchHistories();
     return gap === 'none' ? null : 'inconclusive';
+  }
+
+  /** Replicas reject a ballot that is not above their watermark (R6), and the round is then retried. */
+  #proposeTombstone(): WriteStep {
+    const ballot = this.#ballot;
+    const record: ObjectRecord = { kind: 'tombstone', version: ballot, ops: [], historyWatermark: this.#watermark };
+    return this.#propose(record, [], { kind: 'unchanged', current: { ballot, record }, holders: [] });
   }
 
   #fetchHistories(): WriteStep {

@@ -30,6 +30,7 @@ import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { HybridClock } from '../register/hybrid-clock.ts';
+import type { AcceptedValue } from '../register/read-decision.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { BodyHolds } from '../bodies/body-holds.ts';
 import { ReadAheadBudget } from '../bodies/body-reader.ts';
@@ -72,6 +73,13 @@ export interface CoordinatorOptions extends OperationOptions, BodyStagerOptions,
   readonly listingsMax: number;
   /** Total read-ahead bytes across all client reads. */
   readonly readAheadBytesMax: number;
+}
+
+export interface Settled {
+  /** The epoch in which the round ran. */
+  readonly epoch: Epoch;
+  /** The value, with the ballot at which the round chose it. Null only if no tombstone was to be written. */
+  readonly chosen: AcceptedValue | null;
 }
 
 const OVERLOADED: NotApplied = {
@@ -194,17 +202,25 @@ export class Coordinator implements Registers {
    * Runs a write-back and reports whether the key has a value. Fails if the round ran in a layout epoch other than
    * `epoch`.
    */
-  writeBackInEpoch(name: string, epoch: Epoch): Promise<'chosen' | 'absent' | 'failed'> {
+  async writeBackInEpoch(name: string, epoch: Epoch): Promise<'chosen' | 'absent' | 'failed'> {
+    const settled = await this.settle(name, ZERO_BALLOT, false);
+    if (settled?.epoch !== epoch) return 'failed';
+    return settled.chosen === null ? 'absent' : 'chosen';
+  }
+
+  /**
+   * Runs a write-back above `minBallot`, after which no lower ballot can be chosen. An empty quorum alone would not rule
+   * that out, so the round then writes a tombstone (C4, C6).
+   *
+   * @returns Null if the round failed or found the record to be lost. Never rejects.
+   */
+  settle(name: string, minBallot: Ballot, writesTombstone = true): Promise<Settled | null> {
     return new Promise((resolve) => {
-      this.#writer.runWriteBack(name, ZERO_BALLOT, createDeadline(this.#context), (outcome) => {
-        if (
-          outcome.kind !== 'completed' ||
-          outcome.result.kind !== 'unchanged' ||
-          outcome.round.view.layout.epoch !== epoch
-        )
-          resolve('failed');
-        else resolve(outcome.result.current === null ? 'absent' : 'chosen');
-      });
+      const done = (outcome: QuorumWriteResult): void => {
+        if (outcome.kind !== 'completed' || outcome.result.kind !== 'unchanged') resolve(null);
+        else resolve({ epoch: outcome.round.view.layout.epoch, chosen: outcome.result.current });
+      };
+      this.#writer.runWriteBack(name, minBallot, createDeadline(this.#context), done, writesTombstone);
     });
   }
 

@@ -96,10 +96,11 @@ export class RegisterWriter {
     minBallot: Ballot,
     deadline: MonotonicMs,
     done: (result: QuorumWriteResult) => void,
+    writesTombstone = false,
   ): void {
     const task: WriteTask = {
       name,
-      intent: { kind: 'identity' },
+      intent: { kind: 'identity', writesTombstone },
       body: null,
       origin: 'replica',
       deadline,

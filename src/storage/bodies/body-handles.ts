@@ -100,7 +100,8 @@ export class BodyHandles {
       const end = Math.min(offset + length, size);
       if (end < size) this.#trackPartialRead(bodyId);
       const bytes = end <= offset ? Buffer.alloc(0) : await readVerified(file, metadata, { start: offset, end });
-      if (bytes !== null) return { kind: 'read', bytes, size, shard, isTrailerIntact: metadata.spareTables === undefined };
+      if (bytes !== null)
+        return { kind: 'read', bytes, size, shard, isTrailerIntact: metadata.spareTables === undefined };
       this.#evict(bodyId, handle);
       return { kind: 'corrupt' };
     } catch (error) {

@@ -30,7 +30,15 @@ import { checkBodyFile, DamagedFiles, withFile } from './damaged-files.ts';
 import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
 import type { LogRecord } from '../log/log-record.ts';
-import type { BodyBytes, BodyCheck, BodyContent, BodyIdentity, BodyWriter, DamagedChunk, LinkOutcome } from '../register-store.ts';
+import type {
+  BodyBytes,
+  BodyCheck,
+  BodyContent,
+  BodyIdentity,
+  BodyWriter,
+  DamagedChunk,
+  LinkOutcome,
+} from '../register-store.ts';
 import { SharedFiles } from './shared-files.ts';
 import type { BodyLocation } from './staged-bodies.ts';
 import type { StoreState } from '../store-state.ts';
@@ -110,7 +118,9 @@ export class LocalBodies {
   has(key: ObjectKey, bodyId: BodyId): boolean {
     const { state, self } = this.#deps;
     const location = this.locate(key, bodyId);
-    return location !== null && this.#marks.get(bodyId) === undefined && !state.isForeignShard(self, key, location.shard);
+    return (
+      location !== null && this.#marks.get(bodyId) === undefined && !state.isForeignShard(self, key, location.shard)
+    );
   }
 
   /** Counts the shards of accepted records that are known to be corrupt. */
@@ -333,7 +343,8 @@ export class LocalBodies {
     const onCommit = (): Promise<void> => {
       this.#marks.delete(bodyId);
       if (!isVerified) this.#setVerified(bodyId);
-      if (this.#files.isSettled(sourceId)) this.#sharedFiles.add(sourceId, bodyId, getShardSize(body.size, body.dataShards));
+      if (this.#files.isSettled(sourceId))
+        this.#sharedFiles.add(sourceId, bodyId, getShardSize(body.size, body.dataShards));
       return this.#logFile(key, bodyId, content);
     };
     const isReferenced = (): boolean => this.locate(key, bodyId) !== null || !this.#deps.state.isReplaced(key, bodyId);
@@ -406,7 +417,11 @@ export class LocalBodies {
       if (mark === null) this.#marks.delete(bodyId);
       else this.#marks.add(bodyId, mark);
       // The log needs only the size of the file, so the padding does not matter.
-      return this.#logFile(key, bodyId, { size: size * (shard?.dataShards ?? 1), sha256: sha256 ?? UNKNOWN_SHA256, shard });
+      return this.#logFile(key, bodyId, {
+        size: size * (shard?.dataShards ?? 1),
+        sha256: sha256 ?? UNKNOWN_SHA256,
+        shard,
+      });
     });
     // A file that cannot be opened may not be linkable either.
     const outcome = sha256 === undefined ? ((await catchUnreadable(linking)) ?? 'missing') : await linking;

@@ -15,7 +15,18 @@ import type { ObjectKey, Position, TokenRange } from '../../common/domain/ring-p
 import type { ObjectRecord } from '../../common/domain/stored-object.ts';
 import { DecodeError, type BinaryReader } from '../../common/encoding/binary-reader.ts';
 import type { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import { ballot, bool, hex, list, optional, struct, text, u8, u64, type Codec } from '../../common/encoding/field-codecs.ts';
+import {
+  ballot,
+  bool,
+  hex,
+  list,
+  optional,
+  struct,
+  text,
+  u8,
+  u64,
+  type Codec,
+} from '../../common/encoding/field-codecs.ts';
 import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
 import type { LayoutSlot } from '../register-store.ts';

@@ -299,7 +299,8 @@ export class MemoryStore implements RepairStore {
 
   #findBody(key: ObjectKey, bodyId: BodyId): Buffer | null {
     const { at = 0, shard } = this.#locate(key, bodyId) ?? {};
-    const bytes = shard === undefined ? this.#log.records[at - FIRST_POSITION]?.body : this.#log.shards.get(bodyId)?.bytes;
+    const bytes =
+      shard === undefined ? this.#log.records[at - FIRST_POSITION]?.body : this.#log.shards.get(bodyId)?.bytes;
     return bytes ?? (this.#state.hasEmptyBody(key, bodyId) ? Buffer.alloc(0) : null);
   }
 
@@ -307,7 +308,8 @@ export class MemoryStore implements RepairStore {
     const stored = await this.readBody(key, bodyId, 0, Infinity);
     if (stored === null) return null;
     const { size = 0, sha256 = '', shard } = this.#log.shards.get(bodyId) ?? {};
-    if (shard !== undefined) return { bodyId, size, sha256, where: 'file', chunkCrcs: [], dataShards: shard.dataShards };
+    if (shard !== undefined)
+      return { bodyId, size, sha256, where: 'file', chunkCrcs: [], dataShards: shard.dataShards };
     const where = stored.size > this.#options.bodies.inlineBytesMax ? 'file' : 'inline';
     return { bodyId, size: stored.size, sha256: hash('sha256', stored.bytes, 'hex'), where, chunkCrcs: [] };
   }
@@ -317,12 +319,7 @@ export class MemoryStore implements RepairStore {
     return !isForeign && this.#findBody(key, bodyId) !== null;
   }
 
-  readBody(
-    key: ObjectKey,
-    bodyId: BodyId,
-    offset: number,
-    length: number,
-  ): Promise<BodyBytes | null> {
+  readBody(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
     const bytes = this.#findBody(key, bodyId);
     const shard = this.#locate(key, bodyId)?.shard;
     return Promise.resolve(
