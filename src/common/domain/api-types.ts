@@ -404,6 +404,7 @@ export const HEALTH_CAUSE_CODES = [
   'not-joined',
   'maintenance',
   'no-quorum',
+  'too-few-shards',
   'writes-rejected',
   'split-brain',
   'data-lost',
@@ -415,8 +416,10 @@ export const HEALTH_CAUSE_CODES = [
   'keyring-unreadable',
   'node-full',
   'corrupt-replicas',
+  'shards-missing',
   'rebalance-stuck',
   'catching-up',
+  'shards-unverified',
   'too-few-replicas',
 ] as const;
 
@@ -431,7 +434,7 @@ const healthCauseSchema = z.object({
 const memberStorageSchema = z.object({
   totalBytes: int.describe('Size of the data volume.'),
   freeBytes: int,
-  storedBytes: int.describe('Total size of the object replicas on the member.'),
+  storedBytes: int.describe('Total size of the object replicas and shards on the member.'),
   level: z.enum(SPACE_LEVELS),
   isIndexFull: boolean,
 });
@@ -440,6 +443,23 @@ const usableCapacity = z
   .object({ totalBytes: int, freeBytes: int, limitedBy: string.describe('The node that fills first.') })
   .nullable()
   .describe('Bytes of objects, counted once, that fit until the first node is full. Null if unknown.');
+
+const codingSchema = z.object({
+  code: string.describe('The code for new objects, such as "4+2". "none" during a conversion to copies.'),
+  dataShards: int,
+  parityShards: int,
+  toleratedLosses: int.describe('Further nodes that can be lost without losing data. A lower bound.'),
+  toleratedOutages: int.describe('Further nodes that can be down without failing requests. A lower bound.'),
+  degradedObjects: int.describe('Estimated number of versions and parts with a missing or unreachable shard.'),
+  rebuild: z
+    .object({ shardsLeft: int, bytesLeft: int, estimatedSeconds: number.nullable() })
+    .describe('The shards that running nodes have yet to rebuild, and their stored size. Estimates.'),
+  recoding: z
+    .object({ objectsLeft: int, bytesLeft: int, progress: number.describe('The fraction of bytes that are done.') })
+    .describe('The versions and parts that are stored with another code, and their logical size. Estimates.'),
+  unsweptBytes: int.describe('Stored bytes of the shards that no record references, until the sweeper deletes them.'),
+});
+export type CodingJson = InferJson<typeof codingSchema>;
 
 export const ringSchema = z.object({
   clusterId: string.nullable(),
@@ -476,6 +496,7 @@ export const ringSchema = z.object({
   voters: strings,
   isSettled: boolean.describe('False while a rebalance or a change of voters is running or due.'),
   usableCapacity,
+  coding: codingSchema.optional().describe('Absent unless the cluster uses erasure coding.'),
   ranges: z.object({ total: int, healthy: int, degraded: int, unavailable: int }).describe('Token ranges by health.'),
   moves: z.object({ ranges: int, keysLeft: int, bytesLeft: int, estimatedSeconds: number.nullable() }),
   repair: z.object({

@@ -14,6 +14,7 @@
 import { LRUCache } from 'lru-cache';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids.ts';
+import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
@@ -62,7 +63,15 @@ export interface BodyDownloadTask {
 export type BodyDownloadResult = 'stored' | DownloadFailure;
 type DownloadFailure = 'failed' | 'unavailable' | 'lost';
 
+/** A body that this node needs and does not have yet. */
+export interface AwaitedBody {
+  readonly key: ObjectKey;
+  readonly body: BodyIdentity;
+  readonly since: MonotonicMs;
+}
+
 interface Download {
+  readonly awaited: AwaitedBody;
   holders: readonly NodeId[];
   bytes: number;
   isBackground: boolean;
@@ -101,6 +110,10 @@ export class BodyDownloads {
     return this.#downloads.get(bodyId)?.group[0]?.bytes ?? null;
   }
 
+  listAwaited(): readonly AwaitedBody[] {
+    return Array.from(this.#downloads.values(), ({ awaited }) => awaited);
+  }
+
   /** Downloads the body, or joins a download in progress. Never rejects. */
   download(task: BodyDownloadTask): Promise<BodyDownloadResult> {
     const { bodyId } = task.body;
@@ -117,6 +130,7 @@ export class BodyDownloads {
     const group = this.#groups.get(groupId) ?? [];
     const slot = group.at(-1)?.completion.then(() => this.#acquireSlot()) ?? this.#acquireSlot();
     const download: Download = {
+      awaited: { key: task.key, body: task.body, since: this.#deps.sleeper.clock.monotonicNow() },
       holders: task.holders,
       bytes: 0,
       isBackground: task.isBackground,

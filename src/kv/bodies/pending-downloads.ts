@@ -14,7 +14,7 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { AcceptRequest } from '../../rpc/protocol/message.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
-import type { BodyDownloads } from './download.ts';
+import type { AwaitedBody, BodyDownloads } from './download.ts';
 import type { LostBodies } from './lost-bodies.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { UploadSessions } from './upload-sessions.ts';
@@ -37,6 +37,7 @@ export interface PendingDownloadsOptions {
 }
 
 interface Task {
+  readonly awaited: AwaitedBody;
   request: AcceptRequest;
   readonly completion: Promise<boolean>;
 }
@@ -49,6 +50,10 @@ export class PendingDownloads {
   constructor(deps: PendingDownloadsDeps, options: PendingDownloadsOptions) {
     this.#deps = deps;
     this.#options = options;
+  }
+
+  listAwaited(): readonly AwaitedBody[] {
+    return Array.from(this.#tasks.values(), ({ awaited }) => awaited);
   }
 
   /**
@@ -68,7 +73,8 @@ export class PendingDownloads {
     let task = this.#tasks.get(bodyId);
     if (task === undefined) {
       if (this.#tasks.size >= this.#options.tasksMax) return null;
-      task = { request, completion: this.#download(key, request, body, sourceNodes) };
+      const awaited = { key, body, since: sleeper.clock.monotonicNow() };
+      task = { awaited, request, completion: this.#download(key, request, body, sourceNodes) };
       this.#tasks.set(bodyId, task);
       void this.#finish(bodyId, task);
     } else if (compareBallots(request.ballot, task.request.ballot) > 0) {

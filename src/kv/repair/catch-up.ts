@@ -108,6 +108,11 @@ export class CatchUp {
     this.#progressedAt = this.#deps.clock.monotonicNow();
   }
 
+  /** The end tokens of the ranges that this node has yet to stream. */
+  get pendingEnds(): ReadonlySet<Position> {
+    return new Set(this.#pendingRanges.keys());
+  }
+
   /** Returns null if no ranges remain. */
   progress(): CatchUpProgress | null {
     if (this.#pendingRanges.size === 0 || this.#startedAt === null) return null;

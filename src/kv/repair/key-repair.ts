@@ -64,6 +64,8 @@ interface QueuedKey {
   readonly queuedAt: MonotonicMs;
   delayMs: number;
   dueAt: MonotonicMs;
+  /** Whether the key was reported again after the current attempt had started. */
+  isReportedAgain: boolean;
 }
 
 const WHOLE_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
@@ -78,6 +80,7 @@ export class KeyRepair {
   readonly #delayedKeys = new Set<ObjectKey>();
   #activeCount = 0;
   #timer: Timer | null = null;
+  #overflowedAt: MonotonicMs | null = null;
   #isScanning = false;
   #isStopped = false;
 
@@ -94,6 +97,11 @@ export class KeyRepair {
   get oldestAgeMs(): number | null {
     const [oldest] = this.#queue.values();
     return oldest === undefined ? null : elapsedMs(oldest.queuedAt, this.#deps.clock.monotonicNow());
+  }
+
+  /** When a key was last turned away because the queue was full, or null if none was. */
+  get overflowedAt(): MonotonicMs | null {
+    return this.#overflowedAt;
   }
 
   /** Queues a key whose newest record could not be accepted because its body is missing. */
@@ -159,10 +167,18 @@ export class KeyRepair {
 
   /** Returns false if the queue is full or stopped. */
   #add(key: ObjectKey, cause: RepairCause, delayMs: number): boolean {
-    if (this.#queue.has(key)) return true;
-    if (this.#isStopped || this.#queue.size >= this.#options.pendingMax) return false;
+    const existing = this.#queue.get(key);
+    if (existing !== undefined) {
+      existing.isReportedAgain = true;
+      return true;
+    }
     const now = this.#deps.clock.monotonicNow();
-    this.#queue.set(key, { cause, queuedAt: now, delayMs: this.#options.delayMinMs, dueAt: plusMs(now, delayMs) });
+    if (this.#isStopped || this.#queue.size >= this.#options.pendingMax) {
+      this.#overflowedAt = now;
+      return false;
+    }
+    const dueAt = plusMs(now, delayMs);
+    this.#queue.set(key, { cause, queuedAt: now, delayMs: this.#options.delayMinMs, dueAt, isReportedAgain: false });
     if (delayMs === 0) this.#readyKeys.add(key);
     else this.#delayedKeys.add(key);
     this.#dispatch();
@@ -174,6 +190,8 @@ export class KeyRepair {
       if (this.#activeCount >= this.#options.workersMax) break;
       this.#readyKeys.delete(key);
       this.#activeCount++;
+      const entry = this.#queue.get(key);
+      if (entry !== undefined) entry.isReportedAgain = false;
       void this.#tryRepair(key).then((outcome) => {
         this.#activeCount--;
         this.#finishAttempt(key, outcome);
@@ -203,6 +221,9 @@ export class KeyRepair {
     this.#deps.onAttempt(entry.cause, outcome === 'done' ? 'ok' : 'failed');
     if (outcome === 'done') {
       this.#queue.delete(key);
+      // The attempt may have fetched an older record. A copy can wait for anti-entropy, but a shard is too scarce.
+      if (entry.isReportedAgain && this.#deps.views.current()?.layout.code !== undefined)
+        this.#add(key, entry.cause, 0);
       return;
     }
     const { clock, random } = this.#deps;

@@ -58,7 +58,7 @@ import {
 } from '../../storage/register-store.ts';
 import { isUnreadable, readWithRetry } from '../../storage/unreadable.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
-import type { BodyDownloads } from '../bodies/download.ts';
+import type { AwaitedBody, BodyDownloads } from '../bodies/download.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
@@ -294,6 +294,11 @@ export class Replica {
       accepted.push(isReportable ? (store.getSummary(key)?.accepted ?? ZERO_BALLOT) : null);
     }
     return { kind: 'ballots-reply', epoch, accepted };
+  }
+
+  /** Lists the bodies for which an ACCEPT is waiting. */
+  listAwaitedBodies(): readonly AwaitedBody[] {
+    return this.#pendingDownloads.listAwaited();
   }
 
   /** Returns the recent write operations on a hot key, which are used to deduplicate retries. */

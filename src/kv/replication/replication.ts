@@ -23,6 +23,7 @@ import type { HotKeyHistoryOptions } from './hot-key-history.ts';
 import { Coordinator, type CoordinatorOptions } from './coordinator.ts';
 import { ListSource, type ListSourceOptions } from './list-source.ts';
 import { RETRIED_OPS, WRITE_RESULT_LABELS, type RepairListener } from './operation-context.ts';
+import type { AwaitedBody } from '../bodies/download.ts';
 import { Replica } from './replica.ts';
 
 export interface ReplicationDeps {
@@ -150,6 +151,10 @@ export class Replication {
       { ...options.operations, operationTimeoutMs: OPERATION_DEADLINE_MS, bodies, streams: transfers.readerOptions },
     );
     this.#listSource = new ListSource({ store, views, operations }, options.listing);
+  }
+
+  listAwaitedBodies(): readonly AwaitedBody[] {
+    return this.#replica.listAwaitedBodies();
   }
 
   handle(request: ReplicationRequest, remainingMs: number): PeerReply | Promise<PeerReply> {

@@ -500,7 +500,7 @@ export class DhtNode implements NodeService {
     });
     this.#components.repair.onLayout(layout);
     this.#components.systemRecords.onLayout();
-    this.#components.reporter.onLayout();
+    this.#components.reporter.onLayout(layout);
     this.#components.discovery.onLayoutChanged();
   }
 

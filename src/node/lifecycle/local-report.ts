@@ -1,16 +1,25 @@
 /** Builds this node's status report, from which every node derives the cluster's health. Source: protocol#health. */
+import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import type { FsckResultsJson } from '../../common/domain/api-types.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import { getKeyPosition } from '../../common/domain/ring-position.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import type { AwaitedBody } from '../../kv/bodies/download.ts';
 import type { SystemRecords } from '../../kv/repair/system/system-records.ts';
-import { MAX_REPORT_LIST_LENGTH } from '../../rpc/protocol/health-messages.ts';
+import { MAX_REPORT_LIST_LENGTH, type BodyState } from '../../rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import { sampleLostItems } from '../status/lost-item-pages.ts';
+import { sumRebuildShare } from '../status/shard-health.ts';
 import type { ConfigurationCheck } from './configuration-check.ts';
 import type { NodeCore } from './node-core.ts';
 
-interface Components extends Pick<NodeCore, 'member' | 'clockMonitor' | 'lostItems' | 'repair' | 'transfers'> {
+interface Components extends Pick<
+  NodeCore,
+  'member' | 'clockMonitor' | 'lostItems' | 'repair' | 'replication' | 'transfers'
+> {
   readonly store: LocalStore;
   readonly systemRecords: SystemRecords;
   readonly configuration: ConfigurationCheck;
@@ -23,6 +32,8 @@ export type FsckSource = () => Pick<FsckResultsJson, 'damaged' | 'lastRun'> | nu
 /** Hints and key repairs also arise under normal load, but then they are few and complete well within this time. */
 const REPAIR_GRACE_MS = 5_000;
 const REPAIR_GRACE_KEYS = 1_000;
+/** A rebuild this short is normal: an ACCEPT can overtake the upload or link of its shard. */
+const REBUILD_GRACE_MS = 500;
 /** How long a reply waits for a requested anti-entropy pass or the first read of the fsck results. Both are quick. */
 const REPLY_WAIT_MS = 500;
 const REPLY_POLL_MS = 20;
@@ -32,16 +43,22 @@ export class LocalReporter {
   readonly #components: Components;
   /** When this node started or last adopted a layout. The hints of a removed member are lost with it. */
   #layoutAt: MonotonicMs;
+  /** When this node adopted the first layout of the current rebalance. Null if it started during the rebalance. */
+  #movingSince: MonotonicMs | null = null;
+  #isMoving: boolean;
   #getFsckResults: FsckSource = () => ({ damaged: 0, lastRun: null });
 
   constructor(clock: Clock, components: Components) {
     this.#clock = clock;
     this.#components = components;
     this.#layoutAt = clock.monotonicNow();
+    this.#isMoving = components.store.layout()?.phase === 'moving';
   }
 
-  onLayout(): void {
+  onLayout({ phase }: Layout): void {
     this.#layoutAt = this.#clock.monotonicNow();
+    if (!this.#isMoving) this.#movingSince = this.#layoutAt;
+    this.#isMoving = phase === 'moving';
   }
 
   setFsckSource(getResults: FsckSource): void {
@@ -89,8 +106,55 @@ export class LocalReporter {
         lostCount: this.#components.lostItems.count,
         lostSample: sampleLostItems(this.#components.lostItems),
         stuckDeliveries: this.#components.countStuckDeliveries?.() ?? 0,
+        bodies: this.#describeBodies(view),
       },
     };
+  }
+
+  #describeBodies(view: ClusterView | null): BodyState {
+    const { repair } = this.#components;
+    const isCoded = view?.layout.code !== undefined;
+    const seconds = repair.catchUp.progress()?.estimatedSeconds ?? null;
+    return {
+      byCode: [],
+      pinnedBytes: 0,
+      missingShards: isCoded ? this.#countAwaitedShards(view) : 0,
+      rebuildShare: isCoded ? sumRebuildShare(view.layout, view.self, repair.catchUp.pendingEnds) : 0,
+      rebuildSeconds: seconds === null ? null : Math.ceil(seconds),
+      hasLostRepairs: this.#hasLostRepairs(),
+    };
+  }
+
+  /** No other node tracks these: a replica that replies `body-downloading` gets no hint. */
+  #countAwaitedShards({ layout, self }: ClusterView): number {
+    const { transfers, replication } = this.#components;
+    const now = this.#clock.monotonicNow();
+    const listOverdue = (bodies: readonly AwaitedBody[], graceMs: number): readonly AwaitedBody[] =>
+      bodies.filter(({ body, since }) => (body.dataShards ?? 1) > 1 && elapsedMs(since, now) > graceMs);
+    const overdue = [
+      ...listOverdue(transfers.downloads.listAwaited(), REBUILD_GRACE_MS),
+      ...listOverdue(replication.listAwaitedBodies(), REPAIR_GRACE_MS),
+    ];
+    // A newcomer's shard is still on its predecessor, or else part of `rebuildShare`.
+    const own = overdue.filter(({ key }) =>
+      findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).old.includes(self),
+    );
+    return new Set(own.map(({ body }) => body.bodyId)).size;
+  }
+
+  #hasLostRepairs(): boolean {
+    const { repair } = this.#components;
+    const since = this.#movingSince;
+    const isLoss = (at: MonotonicMs | null): boolean => since === null || (at !== null && at >= since);
+    return this.#isMoving && (isLoss(repair.hintLostAt) || isLoss(repair.keys.overflowedAt));
+  }
+
+  /** With a code, an overflow of the repair queue voids earlier passes, so that a collector asks for another. */
+  get #syncedAt(): MonotonicMs | null {
+    const { member, repair } = this.#components;
+    const { syncedAt } = repair.antiEntropy;
+    const overflowedAt = member.driver.current()?.layout.code === undefined ? null : repair.keys.overflowedAt;
+    return syncedAt !== null && overflowedAt !== null && overflowedAt >= syncedAt ? null : syncedAt;
   }
 
   get #isServing(): boolean {
@@ -103,7 +167,8 @@ export class LocalReporter {
     'overdueKeys' | 'overdueHintTargets' | 'syncAgeMs' | 'hintLossAgeMs' | 'rebalanceIdleMs'
   > {
     const { repair } = this.#components;
-    const { keys, hints, antiEntropy, catchUp } = repair;
+    const { keys, hints, catchUp } = repair;
+    const syncedAt = this.#syncedAt;
     const now = this.#clock.monotonicNow();
     const getAgeMs = (at: MonotonicMs): number => Math.round(elapsedMs(at, now));
     const isBacklog = (count: number, ageMs: number): boolean => count > REPAIR_GRACE_KEYS || ageMs > REPAIR_GRACE_MS;
@@ -114,7 +179,7 @@ export class LocalReporter {
         .nodes()
         .filter((nodeId) => isBacklog(hints.countForNode(nodeId), wallNow - (hints.getOldestAt(nodeId) ?? wallNow)))
         .slice(0, MAX_REPORT_LIST_LENGTH),
-      syncAgeMs: antiEntropy.syncedAt === null ? null : getAgeMs(antiEntropy.syncedAt),
+      syncAgeMs: syncedAt === null ? null : getAgeMs(syncedAt),
       hintLossAgeMs: Math.min(getAgeMs(this.#layoutAt), getAgeMs(repair.hintLostAt ?? this.#layoutAt)),
       rebalanceIdleMs: Math.min(getAgeMs(this.#layoutAt), getAgeMs(catchUp.progressedAt ?? this.#layoutAt)),
     };

@@ -5,6 +5,7 @@
 import { isMajority } from '../../cluster/layout/next-layout.ts';
 import { findMember, findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
 import type { ReplicaSets } from '../../cluster/ring/placement.ts';
+import type { CodingJson } from '../../common/domain/api-types.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
@@ -12,6 +13,7 @@ import { isAtLeast } from '../../common/domain/space-level.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { countLostItems } from './lost-item-pages.ts';
 import type { HealthCause, Liveness, RingView } from './node-service.ts';
+import { buildCodingView, countSpareShards, findMaxDataShards, isRangeAvailable } from './shard-health.ts';
 
 export interface HealthInput {
   /** Null if this node has not joined a cluster. */
@@ -26,17 +28,32 @@ export interface HealthInput {
   readonly hasSecretMismatch: boolean;
 }
 
-export type HealthVerdict = Pick<RingView, 'health' | 'causes' | 'isSafe' | 'safety'>;
+export type HealthVerdict = Pick<RingView, 'health' | 'causes' | 'isSafe' | 'safety' | 'coding'>;
 
 interface Cluster extends HealthInput {
   readonly layout: Layout;
   readonly isUp: (nodeId: NodeId) => boolean;
+  /** The serving members that may lack recent writes. */
+  readonly behind: ReadonlySet<NodeId>;
+  /** The largest k in use. */
+  readonly dataShards: number;
+  readonly coding: CodingJson | null;
 }
 
 /** A rebalance is stuck if no member has received any data for this long. */
 export const REBALANCE_STUCK_MS = 120_000;
 const MAX_LISTED_NAMES = 5;
 const STATUS_LABELS = { degraded: 'Degraded', unavailable: 'Unavailable' } as const;
+const HEALTHY_SUMMARIES = {
+  copies: {
+    stable: 'all nodes are up and all data is fully replicated.',
+    moving: 'a rebalance is in progress. All data remains fully replicated.',
+  },
+  shards: {
+    stable: 'all nodes are up and no shard is missing.',
+    moving: 'a rebalance is in progress. No shard is missing.',
+  },
+} as const;
 
 const NOT_JOINED: HealthCause = {
   code: 'not-joined',
@@ -49,29 +66,54 @@ const NOT_JOINED: HealthCause = {
 };
 
 export function assessHealth(input: HealthInput): HealthVerdict {
-  const { layout, reports, liveness } = input;
-  // A member that is alive but silent is not counted as down: a slow reply must not be reported as an outage.
-  const isUp = (nodeId: NodeId): boolean => reports.get(nodeId)?.isServing ?? liveness(nodeId) === 'alive';
-  const causes = layout === null ? [NOT_JOINED] : CHECKS.flatMap((check) => check({ ...input, layout, isUp }) ?? []);
+  const cluster = input.layout === null ? null : describeCluster(input, input.layout);
+  const causes = cluster === null ? [NOT_JOINED] : CHECKS.flatMap((check) => check(cluster) ?? []);
+  const coding = cluster?.coding ?? null;
+  const details = { causes, ...(coding !== null && { coding }) };
   const [first] = causes;
   if (first === undefined) {
-    const safety =
-      layout?.phase === 'moving'
-        ? 'Healthy: a rebalance is in progress. All data remains fully replicated.'
-        : 'Healthy: all nodes are up and all data is fully replicated.';
-    return { health: 'healthy', causes, isSafe: true, safety };
+    const safety = HEALTHY_SUMMARIES[coding === null ? 'copies' : 'shards'][input.layout?.phase ?? 'stable'];
+    return { health: 'healthy', ...details, isSafe: true, safety: `Healthy: ${safety}` };
   }
-  return { health: first.health, causes, isSafe: false, safety: `${STATUS_LABELS[first.health]}: ${first.summary}` };
+  const safety = `${STATUS_LABELS[first.health]}: ${first.summary}`;
+  return { health: first.health, ...details, isSafe: false, safety };
+}
+
+function describeCluster(input: HealthInput, layout: Layout): Cluster {
+  const { reports, liveness } = input;
+  // A member that is alive but silent is not counted as down: a slow reply must not be reported as an outage.
+  const isUp = (nodeId: NodeId): boolean => reports.get(nodeId)?.isServing ?? liveness(nodeId) === 'alive';
+  const behind = findMembersBehind(layout, reports);
+  const isComplete = (nodeId: NodeId): boolean => {
+    const report = reports.get(nodeId);
+    return report?.isServing === true && !behind.has(nodeId) && report.corruptCount === 0 && !lacksShards(report);
+  };
+  const coding = buildCodingView({ layout, reports, isUp, isComplete });
+  return { ...input, layout, isUp, behind, dataShards: findMaxDataShards(layout, reports), coding };
+}
+
+function findMembersBehind(layout: Layout, reports: HealthInput['reports']): ReadonlySet<NodeId> {
+  const targets = new Set([
+    ...findUnverifiedMembers(layout, reports).map(({ nodeId }) => nodeId),
+    ...[...reports.values()].flatMap(({ overdueHintTargets }) => overdueHintTargets),
+  ]);
+  const behind = [...reports.values()].filter(
+    ({ nodeId, isServing, isCatchingUp, overdueKeys }) =>
+      isServing && (targets.has(nodeId) || isCatchingUp || overdueKeys > 0),
+  );
+  return new Set(behind.map(({ nodeId }) => nodeId));
 }
 
 /**
  * Lists the members that may lack a write without any node knowing: their last anti-entropy pass started before some
  * other member may have lost hints. Empty during an outage or a rebalance, because no pass could cover all ranges.
+ * A cluster with a code has less redundancy to spare, so it verifies at least the ranges that are not moving.
  */
 export function findUnverifiedMembers(layout: Layout, reports: HealthInput['reports']): readonly LayoutMember[] {
   const { members, phase } = layout;
   const isConnected = (report?: MemberReport): boolean => report?.isServing === true && report.unreachable.length === 0;
-  if (phase !== 'stable' || !members.every(({ nodeId }) => isConnected(reports.get(nodeId)))) return [];
+  if (phase !== 'stable' && layout.code === undefined) return [];
+  if (!members.every(({ nodeId }) => isConnected(reports.get(nodeId)))) return [];
   const latestLosses = [...reports.values()].sort((a, b) => a.hintLossAgeMs - b.hintLossAgeMs).slice(0, 2);
   return members.filter(({ nodeId }) => {
     const loss = latestLosses.find((report) => report.nodeId !== nodeId);
@@ -83,6 +125,7 @@ export function findUnverifiedMembers(layout: Layout, reports: HealthInput['repo
 const CHECKS: readonly ((cluster: Cluster) => HealthCause | null)[] = [
   checkMaintenance,
   checkQuorums,
+  checkLiveShards,
   checkWritability,
   checkSplitBrain,
   checkLostItems,
@@ -94,8 +137,10 @@ const CHECKS: readonly ((cluster: Cluster) => HealthCause | null)[] = [
   checkKeyring,
   checkFullMembers,
   checkCorruption,
+  checkMissingShards,
   checkRebalance,
   checkMissingWrites,
+  checkLostRepairs,
   checkReplicaCount,
 ];
 
@@ -122,6 +167,22 @@ function checkQuorums(cluster: Cluster): HealthCause | null {
       `${describeOutage(cluster)}. ${count} of ${ranges.length} token ranges ${count === 1 ? 'has' : 'have'} no ` +
       `quorum. ${impact}`,
     nextStep: adviseOnDownNodes(cluster, 'If the data there is permanently lost, run "dht recover".'),
+  };
+}
+
+function checkLiveShards(cluster: Cluster): HealthCause | null {
+  const { layout, isUp, dataShards } = cluster;
+  const ranges = getAllReplicaSets(layout);
+  const count = ranges.filter((sets) => hasQuorum(sets, isUp) && countSpareShards(sets, dataShards, isUp) < 0).length;
+  if (count === 0) return null;
+  return {
+    code: 'too-few-shards',
+    health: 'unavailable',
+    nodes: listNames(layout, (nodeId) => !isUp(nodeId)),
+    summary:
+      `${describeOutage(cluster)}. ${count} of ${ranges.length} token ranges ${count === 1 ? 'has' : 'have'} fewer ` +
+      `than the ${dataShards} live shards that a read needs. Reads of their large objects fail.`,
+    nextStep: adviseOnDownNodes(cluster, 'Keep their disks, because the other nodes cannot rebuild this data.'),
   };
 }
 
@@ -183,9 +244,10 @@ function checkFsckResults({ reports }: Cluster): HealthCause | null {
 }
 
 function checkDownMembers(cluster: Cluster): HealthCause | null {
-  const { layout, isUp } = cluster;
+  const { layout, isUp, dataShards, coding } = cluster;
   const nodes = listNames(layout, (nodeId) => !isUp(nodeId));
-  if (nodes.length === 0 || !getAllReplicaSets(layout).every((sets) => hasQuorum(sets, isUp))) return null;
+  if (nodes.length === 0 || !getAllReplicaSets(layout).every((sets) => isRangeAvailable(sets, dataShards, isUp)))
+    return null;
   const isBeingRemoved = layout.members.every(({ nodeId, state }) => isUp(nodeId) || state === 'lost');
   return {
     code: 'node-down',
@@ -193,7 +255,7 @@ function checkDownMembers(cluster: Cluster): HealthCause | null {
     nodes,
     summary: `${describeOutage(cluster)}. All data is available with ${formatLiveReplicas(cluster)}.`,
     nextStep: isBeingRemoved
-      ? `Wait until the data of ${formatNames(nodes)} has been re-replicated.`
+      ? `Wait until the data of ${formatNames(nodes)} has been ${coding === null ? 're-replicated' : 'rebuilt'}.`
       : adviseOnDownNodes(cluster, 'Replace a permanently lost node, or run "dht leave HOST:PORT".'),
   };
 }
@@ -223,7 +285,7 @@ function checkSilentMembers({ layout, reports, isUp }: Cluster): HealthCause | n
   };
 }
 
-function checkLinks({ layout, reports, isUp }: Cluster): HealthCause | null {
+function checkLinks({ layout, reports, isUp, dataShards }: Cluster): HealthCause | null {
   const listLostPeers = (nodeId: NodeId): readonly NodeId[] =>
     reports.get(nodeId)?.unreachable.filter((peer) => reports.get(peer)?.isServing === true) ?? [];
   const sources = layout.members.filter(({ nodeId }) => listLostPeers(nodeId).length > 0);
@@ -233,7 +295,7 @@ function checkLinks({ layout, reports, isUp }: Cluster): HealthCause | null {
   if (source === undefined) return null;
   const lostPeers = listLostPeers(source.nodeId);
   const isReached = (nodeId: NodeId): boolean => isUp(nodeId) && !lostPeers.includes(nodeId);
-  const isCutOff = getAllReplicaSets(layout).some((sets) => !hasQuorum(sets, isReached));
+  const isCutOff = getAllReplicaSets(layout).some((sets) => !isRangeAvailable(sets, dataShards, isReached));
   const involved = new Set(sources.flatMap(({ nodeId }) => [nodeId, ...listLostPeers(nodeId)]));
   const nodes = listNames(layout, (nodeId) => involved.has(nodeId));
   const peers = listNames(layout, (nodeId) => lostPeers.includes(nodeId));
@@ -284,6 +346,16 @@ function checkCorruption(cluster: Cluster): HealthCause | null {
   );
 }
 
+function checkMissingShards(cluster: Cluster): HealthCause | null {
+  const count = cluster.coding?.rebuild.shardsLeft;
+  if (count === undefined) return null;
+  const amount = count === 0 ? 'shards' : `about ${count} ${count === 1 ? 'shard' : 'shards'}`;
+  return checkReports(cluster, 'shards-missing', lacksShards, (nodes) => ({
+    summary: `${formatSubject(nodes, 'has', 'have')} yet to rebuild ${amount}.`,
+    nextStep: 'Wait; the rebuild is automatic once the nodes have space. Do not stop another node until then.',
+  }));
+}
+
 function checkRebalance({ layout, reports }: Cluster): HealthCause | null {
   if (layout.phase !== 'moving' || reports.size === 0) return null;
   if ([...reports.values()].some(({ rebalanceIdleMs }) => rebalanceIdleMs < REBALANCE_STUCK_MS)) return null;
@@ -296,15 +368,8 @@ function checkRebalance({ layout, reports }: Cluster): HealthCause | null {
   };
 }
 
-function checkMissingWrites({ layout, reports }: Cluster): HealthCause | null {
-  const behind = new Set([
-    ...findUnverifiedMembers(layout, reports).map(({ nodeId }) => nodeId),
-    ...[...reports.values()].flatMap(({ overdueHintTargets }) => overdueHintTargets),
-  ]);
-  const nodes = listNames(layout, (nodeId) => {
-    const report = reports.get(nodeId);
-    return report?.isServing === true && (behind.has(nodeId) || report.isCatchingUp || report.overdueKeys > 0);
-  });
+function checkMissingWrites({ layout, behind }: Cluster): HealthCause | null {
+  const nodes = listNames(layout, (nodeId) => behind.has(nodeId));
   if (nodes.length === 0) return null;
   return {
     code: 'catching-up',
@@ -313,6 +378,20 @@ function checkMissingWrites({ layout, reports }: Cluster): HealthCause | null {
     summary: `${formatSubject(nodes, 'is', 'are')} catching up and may lack recent writes.`,
     nextStep: 'Wait; repair is automatic once all nodes are up and have space. Do not stop another node until then.',
   };
+}
+
+/** Anti-entropy skips moving ranges, so nothing can show before the end of a rebalance that they are complete. */
+function checkLostRepairs(cluster: Cluster): HealthCause | null {
+  if (cluster.coding === null || cluster.layout.phase !== 'moving') return null;
+  return checkReports(
+    cluster,
+    'shards-unverified',
+    ({ extension }) => extension?.bodies?.hasLostRepairs === true,
+    (nodes) => ({
+      summary: `${formatNames(nodes)} restarted or dropped repairs during the rebalance, so shards may be missing.`,
+      nextStep: 'Wait for the rebalance to finish. Do not stop another node until then.',
+    }),
+  );
 }
 
 function checkReplicaCount({ layout }: Cluster): HealthCause | null {
@@ -359,6 +438,10 @@ function adviseOnDownNodes({ layout, reports, isUp, hasSecretMismatch }: Cluster
   return `Restart or reconnect ${formatNames(stopped)}. ${adviceIfLost}`;
 }
 
+function lacksShards({ extension }: MemberReport): boolean {
+  return extension?.bodies !== undefined && (extension.bodies.missingShards > 0 || extension.bodies.rebuildShare > 0);
+}
+
 function isFull(report: MemberReport | undefined): boolean {
   return report !== undefined && (report.isIndexFull || isAtLeast(report.space, 'full'));
 }
@@ -374,13 +457,13 @@ function describeOutage({ layout, reports, isUp }: Cluster): string {
 }
 
 /** Describes the replica set with the fewest live members, such as "2 of 3 replicas". */
-function formatLiveReplicas({ layout, isUp }: Cluster): string {
+function formatLiveReplicas({ layout, isUp, dataShards }: Cluster): string {
   const counts = getAllReplicaSets(layout)
     .flatMap((sets) => [sets.old, sets.new])
     .map((set) => ({ live: set.filter(isUp).length, total: set.length }));
   const worst = counts.reduce((min, count) => (count.live < min.live ? count : min));
   const qualifier = counts.some(({ live }) => live > worst.live) ? 'at least ' : '';
-  return `${qualifier}${worst.live} of ${worst.total} replicas`;
+  return `${qualifier}${worst.live} of ${worst.total} ${dataShards === 1 ? 'replicas' : 'shards'}`;
 }
 
 function listNames(layout: Layout, isIncluded: (nodeId: NodeId) => boolean): readonly string[] {

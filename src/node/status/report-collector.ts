@@ -115,9 +115,10 @@ export class ReportCollector {
         }),
     );
     // Reversed, so that the first collector's report of a member takes precedence on every node. A collector that runs
-    // release 0.3.0 drops the extensions, so its reports come last.
+    // an older release drops the fields that it does not know, so its reports come last.
     const reports = replies.reverse().flat();
-    const merged = indexReports([...reports, ...reports.filter(({ extension }) => extension !== undefined)]);
+    const extended = reports.filter(({ extension }) => extension !== undefined);
+    const merged = indexReports([...reports, ...extended, ...extended.filter(({ extension }) => extension?.bodies)]);
     return merged.size > 0 ? [...merged.values()] : await this.collect(isScrape);
   }
 

@@ -4,7 +4,7 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import { isMajority, isSettled } from '../../cluster/layout/next-layout.ts';
+import { isSettled } from '../../cluster/layout/next-layout.ts';
 import type { Overload } from '../../cluster/ring/cluster-view.ts';
 import { getAllReplicaSets, getEffectiveReplicas, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { computeRingShares } from '../../cluster/ring/shares.ts';
@@ -16,6 +16,7 @@ import { listFailureDomainWarnings } from '../../cluster/ring/single-points-of-f
 import { countLostItems } from './lost-item-pages.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
 import type { Liveness, MemberView, RepairView, RingView } from './node-service.ts';
+import { findMaxDataShards, isRangeAvailable } from './shard-health.ts';
 import { computeUsableCapacity, listWeightWarnings } from './usable-capacity.ts';
 
 export interface RingReportInput extends HealthInput {
@@ -51,8 +52,10 @@ export function buildRingReport({
   if (layout === null) return buildEmptyReport(keyBits, moves, repair, verdict);
   const isUp = (nodeId: NodeId): boolean => isLive(liveness(nodeId));
   const isRunning = (nodeId: NodeId): boolean => liveness(nodeId) === 'alive';
-  const ranges = countRangesByHealth(layout, isUp, isRunning);
-  const { isRemovable, removal } = assessRemoval(layout, self, isRunning, repair.underReplicatedObjects);
+  const dataShards = findMaxDataShards(layout, reports);
+  const ranges = countRangesByHealth(layout, dataShards, isUp, isRunning);
+  const incompleteObjects = Math.max(repair.underReplicatedObjects, verdict.coding?.rebuild.shardsLeft ?? 0);
+  const { isRemovable, removal } = assessRemoval(layout, self, isRunning, incompleteObjects);
   return {
     clusterId: layout.clusterId,
     epoch: layout.epoch,
@@ -75,7 +78,7 @@ export function buildRingReport({
     warnings: [
       ...[...reports.values()].flatMap(({ nodeId, settingWarnings }) => (nodeId === self ? [] : settingWarnings)),
       ...listClockWarnings(layout, reports),
-      ...listReplicationWarnings(layout),
+      ...listReplicationWarnings(layout, verdict.coding !== undefined),
       ...listFailureDomainWarnings(layout),
       ...listWeightWarnings(layout, reports),
       ...listDeliveryWarnings([...reports.values()]),
@@ -163,32 +166,34 @@ export function isLive(liveness: Liveness): boolean {
 }
 
 /**
- * A token range is healthy if all replicas are running, degraded if each replica set has a quorum, and otherwise
- * unavailable. A restarting replica counts toward the quorum, so that it cannot prevent a scale-down.
+ * A token range is healthy if all replicas are running, degraded if it has its quorums and k live replicas, and
+ * otherwise unavailable. A restarting replica counts as live, so that it cannot prevent a scale-down.
  */
-export function classifyRangeHealth(
+function classifyRangeHealth(
   sets: ReplicaSets,
+  dataShards: number,
   isUp: (nodeId: NodeId) => boolean,
   isRunning: (nodeId: NodeId) => boolean,
 ): TokenRangeHealth {
   if (sets.all.every(isRunning)) return 'healthy';
-  return isMajority(sets.old, isUp) && isMajority(sets.new, isUp) ? 'degraded' : 'unavailable';
+  return isRangeAvailable(sets, dataShards, isUp) ? 'degraded' : 'unavailable';
 }
 
 function countRangesByHealth(
   layout: Layout,
+  dataShards: number,
   isUp: (nodeId: NodeId) => boolean,
   isRunning: (nodeId: NodeId) => boolean,
 ): RingView['ranges'] {
   const count = { total: 0, healthy: 0, degraded: 0, unavailable: 0 };
   for (const sets of getAllReplicaSets(layout)) {
     count.total += 1;
-    count[classifyRangeHealth(sets, isUp, isRunning)] += 1;
+    count[classifyRangeHealth(sets, dataShards, isUp, isRunning)] += 1;
   }
   return count;
 }
 
-function listReplicationWarnings(layout: Layout): string[] {
+function listReplicationWarnings(layout: Layout, isCoded: boolean): string[] {
   const messages: string[] = [];
   const replicas = getEffectiveReplicas(layout);
   if (replicas === 1) messages.push('All data has only one replica. Add two nodes.');
@@ -196,7 +201,7 @@ function listReplicationWarnings(layout: Layout): string[] {
     messages.push(
       'With two replicas, a quorum needs both, so one node failure makes its data unavailable. Add a node.',
     );
-  if (layout.replicas % 2 === 0 && replicas === layout.replicas && replicas > 2)
+  if (!isCoded && layout.replicas % 2 === 0 && replicas === layout.replicas && replicas > 2)
     messages.push('An even replication factor tolerates no more failures than the next lower odd one.');
   return messages;
 }

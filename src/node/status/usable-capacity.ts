@@ -14,13 +14,13 @@ type UsableCapacity = NonNullable<RingJson['usableCapacity']>;
 export interface VolumeUsage {
   readonly totalBytes: number;
   readonly freeBytes: number;
-  /** Total size of the object replicas on the volume. */
+  /** Total size of the object replicas and shards on the volume. */
   readonly storedBytes: number;
 }
 
 /**
  * Returns the bytes of objects, counted once, that fit until the first node rejects uploads. During a rebalance, the
- * result describes the placement after it.
+ * result describes the placement after it. With a code, it assumes that all objects are large enough to be coded.
  *
  * @param volumes - Members without an entry are left out, so the result may then be too high.
  * @returns Null if no volume has a known size.
@@ -43,8 +43,9 @@ export function computeUsableCapacity(
     if (share > 0 && roomBytes / share < (limit?.bytes ?? Infinity)) limit = { bytes: roomBytes / share, name };
   }
   if (limit === null) return null;
-  const totalBytes = Math.floor(limit.bytes);
-  const usedBytes = storedShare === 0 ? 0 : Math.round(storedBytes / storedShare);
+  const dataShards = layout.code?.dataShards ?? 1;
+  const totalBytes = Math.floor(limit.bytes * dataShards);
+  const usedBytes = storedShare === 0 ? 0 : Math.round((storedBytes / storedShare) * dataShards);
   return { totalBytes, freeBytes: Math.max(0, totalBytes - usedBytes), limitedBy: limit.name };
 }
 

@@ -4,6 +4,7 @@
  */
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
+import { MAX_REPLICATION_FACTOR } from '../../common/domain/topology.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { defineMessages } from './message-entry.ts';
@@ -55,7 +56,7 @@ const report = field.struct({
  * The fields that were added after release 0.3.0. They follow the reports in a reply, where 0.3.0 ignores them. Append
  * new fields, and keep the total within MAX_EXTENSION_BYTES.
  */
-const extension = field.struct({
+const extensionFields = field.struct({
   /** By how much this node's clock differs from its peers'. */
   clockSkewMs: field.u64,
   isClockAhead: field.bool,
@@ -66,7 +67,40 @@ const extension = field.struct({
   /** Keys in this node's own ranges that a replication target or webhook rejects, or that are damaged. */
   stuckDeliveries: field.u32,
 });
-export type ReportExtension = field.ValueOf<typeof extension>;
+
+/** The accepted file bodies that have one k. `bytes` is their logical size. */
+const bodyCount = field.struct({ dataShards: field.u8, count: field.u64, bytes: field.u64 });
+export type BodyCount = field.ValueOf<typeof bodyCount>;
+
+/** The fields that protocol version 9 appends. Source: docs/internals/erasure-coding.md#status. */
+const bodyState = field.struct({
+  /** Omits each k that has no bodies. */
+  byCode: field.list(bodyCount, MAX_REPLICATION_FACTOR, 17),
+  /** Stored bytes of the shards that await the sweeper. */
+  pinnedBytes: field.u64,
+  /** Shards that this node knows it lacks, apart from those in `rebuildShare`. */
+  missingShards: field.u64,
+  /** The fraction of the ring whose shards this node has yet to rebuild, because no other node has them. */
+  rebuildShare: field.f64,
+  rebuildSeconds: field.optional(field.u64),
+  /** Whether this node has restarted or dropped a repair during the current rebalance. */
+  hasLostRepairs: field.bool,
+});
+export type BodyState = field.ValueOf<typeof bodyState>;
+
+/** `bodies` is absent if the member, or the collector that relayed the report, runs release 0.4.0. */
+export type ReportExtension = field.ValueOf<typeof extensionFields> & { readonly bodies?: BodyState };
+
+const extension: field.Codec<ReportExtension> = {
+  write: (writer, value) => {
+    extensionFields.write(writer, value);
+    if (value.bodies !== undefined) bodyState.write(writer, value.bodies);
+  },
+  read: (reader) => {
+    const fields = extensionFields.read(reader);
+    return reader.remaining === 0 ? fields : { ...fields, bodies: bodyState.read(reader) };
+  },
+};
 
 /** `extension` is absent if the member, or the collector that relayed the report, runs release 0.3.0. */
 export type MemberReport = field.ValueOf<typeof report> & { readonly extension?: ReportExtension };

@@ -77,7 +77,17 @@ const reportExtension = fc.record({
   lostSample: list(count),
   stuckDeliveries: count,
 });
-const extendedReport = fc.tuple(report, reportExtension).map(([base, extension]) => ({ ...base, extension }));
+const bodyState = fc.record({
+  byCode: list(fc.record({ dataShards: fc.integer({ min: 1, max: 8 }), count: u64, bytes: u64 })),
+  pinnedBytes: u64,
+  missingShards: u64,
+  rebuildShare: fc.double({ min: 0, max: 1, noNaN: true }),
+  rebuildSeconds: fc.option(u64),
+  hasLostRepairs: fc.boolean(),
+});
+const extendedReport = fc
+  .tuple(report, reportExtension, fc.option(bodyState))
+  .map(([base, fields, bodies]) => ({ ...base, extension: bodies === null ? fields : { ...fields, bodies } }));
 const gossip = list(
   fc.record({
     nodeId,

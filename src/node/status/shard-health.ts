@@ -1,0 +1,145 @@
+/**
+ * Derives the state of erasure-coded data from the layout and the members' reports. Counts and sizes are estimates that
+ * assume a uniform distribution of keys. Source: docs/internals/erasure-coding.md#status.
+ */
+import { getAllReplicaSets, getEffectiveReplicas, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { computeRingShares, getRangeShare } from '../../cluster/ring/shares.ts';
+import type { CodingJson } from '../../common/domain/api-types.ts';
+import { formatCode } from '../../common/domain/erasure-code.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
+import type { Position } from '../../common/domain/ring-position.ts';
+import type { BodyCount } from '../../rpc/protocol/health-messages.ts';
+import type { MemberReport } from '../../rpc/protocol/message.ts';
+
+type Reports = ReadonlyMap<NodeId, MemberReport>;
+type NodeFilter = (nodeId: NodeId) => boolean;
+
+export interface CodingInput {
+  readonly layout: Layout;
+  readonly reports: Reports;
+  readonly isUp: NodeFilter;
+  /** Whether the member has reported and nothing suggests that it lacks a shard. */
+  readonly isComplete: NodeFilter;
+}
+
+/** Returns the largest k of any stored or new body. It is 1 if all bodies are full copies. */
+export function findMaxDataShards(layout: Layout, reports: Reports): number {
+  if (layout.code === undefined) return 1;
+  const { dataShards, parityShards } = layout.code;
+  const stored = [...reports.values()].flatMap((report) => listBodies(report).map((bodies) => bodies.dataShards));
+  return Math.max(1, Math.min(dataShards, getEffectiveReplicas(layout) - parityShards), ...stored);
+}
+
+/** Returns how many of the counted replicas a range can do without and still decode. Negative if it cannot. */
+export function countSpareShards({ old }: ReplicaSets, dataShards: number, isCounted: NodeFilter): number {
+  // A recovery can leave fewer than k replicas. Those bodies are lost, which does not make the range unavailable.
+  return old.filter(isCounted).length - Math.min(dataShards, old.length);
+}
+
+/** Returns how many of the counted replicas a range can do without and keep its quorums. Negative if it has none. */
+export function countSpareVotes(sets: ReplicaSets, isCounted: NodeFilter): number {
+  return Math.min(...[sets.old, sets.new].map((set) => set.filter(isCounted).length - Math.floor(set.length / 2) - 1));
+}
+
+/** Whether the counted replicas can serve every request for the range. */
+export function isRangeAvailable(sets: ReplicaSets, dataShards: number, isCounted: NodeFilter): boolean {
+  return countSpareVotes(sets, isCounted) >= 0 && countSpareShards(sets, dataShards, isCounted) >= 0;
+}
+
+/**
+ * Returns the fraction of the ring, among the ranges that a node has yet to receive, in which no other replica stores
+ * the shards of its slot.
+ */
+export function sumRebuildShare(layout: Layout, self: NodeId, pendingEnds: ReadonlySet<Position>): number {
+  const needsRebuild = ({ old, slots }: ReplicaSets): boolean =>
+    old.includes(self) || old.some((nodeId) => slots?.get(nodeId) === slots?.get(self) && isRemoved(layout, nodeId));
+  return sumShare(layout, (sets) => pendingEnds.has(sets.end) && needsRebuild(sets));
+}
+
+/** Returns null unless the cluster writes or stores coded bodies. */
+export function buildCodingView(input: CodingInput): CodingJson | null {
+  const { layout, reports, isUp, isComplete } = input;
+  const maxDataShards = findMaxDataShards(layout, reports);
+  const { code } = layout;
+  if (code === undefined || Math.max(code.dataShards, maxDataShards) === 1) return null;
+  const ranges = getAllReplicaSets(layout);
+  const spareShards = Math.min(...ranges.map((sets) => countSpareShards(sets, maxDataShards, isComplete)));
+  const spareVotes = Math.min(...ranges.map((sets) => countSpareVotes(sets, isUp)));
+  const all = estimateBodies(input, () => true);
+  const pending = estimateBodies(input, ({ dataShards }) => dataShards !== code.dataShards);
+  return {
+    code: code.dataShards === 1 ? 'none' : formatCode(code),
+    ...code,
+    toleratedLosses: Math.max(0, spareShards),
+    toleratedOutages: Math.max(0, Math.min(spareShards, spareVotes)),
+    ...estimateMissingShards(input),
+    recoding: {
+      objectsLeft: pending.count,
+      bytesLeft: pending.bytes,
+      progress: all.bytes === 0 ? 1 : 1 - pending.bytes / all.bytes,
+    },
+    unsweptBytes: sum(reports.values(), ({ extension }) => extension?.bodies?.pinnedBytes ?? 0),
+  };
+}
+
+function estimateMissingShards(input: CodingInput): Pick<CodingJson, 'degradedObjects' | 'rebuild'> {
+  const { layout, reports, isUp } = input;
+  const coded = estimateBodies(input, ({ dataShards }) => dataShards > 1);
+  const states = [...reports.values()].flatMap(({ extension }) => extension?.bodies ?? []);
+  const rebuildShare = sum(states, (state) => state.rebuildShare);
+  const knownCount = sum(states, ({ missingShards }) => missingShards);
+  // A slot that a running newcomer is filling is part of `rebuildShare`.
+  const isSlotDown = ({ all, slots }: ReplicaSets, nodeId: NodeId): boolean =>
+    !isUp(nodeId) &&
+    !(isRemoved(layout, nodeId) && all.some((other) => isUp(other) && slots?.get(other) === slots?.get(nodeId)));
+  const downShare = sumShare(layout, (sets) => sets.old.some((nodeId) => isSlotDown(sets, nodeId)));
+  const shardsLeft = roundNonzero(rebuildShare * coded.count) + knownCount;
+  const seconds = states.flatMap((state) => (state.rebuildShare > 0 ? [state.rebuildSeconds ?? Infinity] : []));
+  const estimatedSeconds = Math.max(...seconds);
+  return {
+    degradedObjects: Math.min(Math.max(coded.count, knownCount), roundNonzero(downShare * coded.count) + shardsLeft),
+    rebuild: {
+      shardsLeft,
+      bytesLeft: coded.count === 0 ? 0 : Math.round((shardsLeft * coded.shardBytes) / coded.count),
+      estimatedSeconds: Number.isFinite(estimatedSeconds) ? estimatedSeconds : null,
+    },
+  };
+}
+
+/** Counts each matching body once. `shardBytes` is the size of one shard of each. */
+function estimateBodies(
+  { layout, reports }: CodingInput,
+  isMatch: (bodies: BodyCount) => boolean,
+): { readonly count: number; readonly bytes: number; readonly shardBytes: number } {
+  const shares = computeRingShares(layout);
+  const replicas = sum(
+    reports.values(),
+    ({ nodeId, extension }) => (shares.get(nodeId)?.heldShare ?? 0) - (extension?.bodies?.rebuildShare ?? 0),
+  );
+  const matches = [...reports.values()].flatMap(listBodies).filter(isMatch);
+  const estimate = (select: (bodies: BodyCount) => number): number =>
+    replicas <= 0 ? 0 : roundNonzero(sum(matches, select) / replicas);
+  return {
+    count: estimate(({ count }) => count),
+    bytes: estimate(({ bytes }) => bytes),
+    shardBytes: estimate(({ bytes, dataShards }) => bytes / dataShards),
+  };
+}
+
+function listBodies({ extension }: MemberReport): readonly BodyCount[] {
+  return extension?.bodies?.byCode ?? [];
+}
+
+function sumShare(layout: Layout, isIncluded: (sets: ReplicaSets) => boolean): number {
+  return sum(getAllReplicaSets(layout).filter(isIncluded), (sets) => getRangeShare(sets, layout.keyBits));
+}
+
+/** Rounds to the nearest integer, but never hides a remainder by returning 0. */
+function roundNonzero(value: number): number {
+  return value > 0 ? Math.max(1, Math.round(value)) : 0;
+}
+
+function sum<T>(items: Iterable<T>, select: (item: T) => number): number {
+  return [...items].reduce((total, item) => total + select(item), 0);
+}
