@@ -22,6 +22,7 @@ import { HEALTHY_NETWORK, SimNetwork } from '../simulation/harness/sim-network.t
 import type { Meter } from '../../src/common/ports/meter.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import type { NodeInstance, SimNode } from '../simulation/harness/sim-node.ts';
+import type { RingOptions } from '../../src/node/lifecycle/node-options.ts';
 import { Simulation } from '../simulation/harness/simulation.ts';
 import { buildPut } from './builders.ts';
 import type { WriteCondition } from './conditional-writes.ts';
@@ -46,7 +47,7 @@ export class Scenario {
   readonly #history = new History();
   #operationCount = 0;
 
-  constructor(rules: Rules, tuning: Partial<NodeTuning> = {}) {
+  constructor(rules: Rules, tuning: Partial<NodeTuning> = {}, ring: Partial<RingOptions> = {}) {
     this.sim = new Simulation({ seed: 1, durationMsMax: 600_000, eventsMax: 5_000_000, linesMax: 10_000 });
     const transit = { latencyMinMs: NETWORK_LATENCY_MS, latencyMaxMs: NETWORK_LATENCY_MS };
     this.network = new SimNetwork(
@@ -54,7 +55,7 @@ export class Scenario {
       { ...HEALTHY_NETWORK, ...transit },
     );
     const startInstance = createDhtInstance({
-      ring: { keyBits: KEY_BITS, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1 },
+      ring: { keyBits: KEY_BITS, replicas: 3, tokensPerNode: 1, candidatesPerToken: 1, ...ring },
       tuning: {
         ...NODE_TUNING,
         scrub: { passDurationMs: 5_000, chunkDelayMs: 1, saveIntervalMs: 1_000 },

@@ -3,6 +3,7 @@
  * by Paxos; see protocol#bootstrap. Tokens are allocated in member order, so the ring is the same as if the nodes had
  * joined one by one.
  */
+import { getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { allocateTokens, isWeighted, type TokenAllocationOptions } from '../ring/token-allocation.ts';
@@ -21,13 +22,21 @@ export interface JoiningNode {
   readonly weight: number;
 }
 
-export interface InitialLayoutOptions extends TokenAllocationOptions {
+/** The parameters of a new cluster. */
+export interface BootstrapRingOptions extends TokenAllocationOptions {
+  /** If set, its width overrides `replicas`. The cluster may start with fewer members than that. */
+  readonly code?: ErasureCode;
+}
+
+export interface InitialLayoutOptions extends BootstrapRingOptions {
   readonly clusterId: ClusterId;
   /** At least one node, in the order of the initial node list. */
   readonly members: readonly JoiningNode[];
 }
 
-export function createInitialLayout(options: InitialLayoutOptions): Layout {
+export function createInitialLayout(requested: InitialLayoutOptions): Layout {
+  const { code } = requested;
+  const options = code === undefined ? requested : { ...requested, replicas: getCodeWidth(code) };
   const { clusterId, keyBits, replicas, tokensPerNode, candidatesPerToken } = options;
   const joined: LayoutMember[] = [];
   for (const joiningNode of options.members)
@@ -38,6 +47,7 @@ export function createInitialLayout(options: InitialLayoutOptions): Layout {
     epoch: 1,
     keyBits,
     replicas,
+    ...(code && { code }),
     tokensPerNode,
     candidatesPerToken,
     members,

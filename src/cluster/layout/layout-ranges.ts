@@ -5,7 +5,8 @@
  * rule L10).
  *
  * The ring is first split at every token, around the system position, and at every current range boundary, so that each
- * subrange lies within one current range. Adjacent subranges are then merged if all three fields are equal.
+ * subrange lies within one current range. Adjacent subranges are then merged if all three fields are equal, and in a
+ * coded layout also their slots (slots.ts).
  *
  * Cost: one preference-list walk per token.
  */
@@ -13,10 +14,12 @@ import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember } from '../../common/domain/layout.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
+import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
 import { findReplicaSets, type ReplicaSets } from '../ring/placement.ts';
 import { buildPreferenceList } from '../ring/preference-list.ts';
 import { buildSystemReplicas, getSystemRange } from '../ring/system-range.ts';
 import { buildTokenRing } from '../ring/token-ring.ts';
+import { chooseCodedReplicas, inheritSlots, listSlotHolders, numberSlots } from './slots.ts';
 
 /** The placement that a set of members should have. */
 interface WantedPlacement {
@@ -37,13 +40,15 @@ export function computeTransitionalRanges(
   current: Layout,
   members: readonly LayoutMember[],
   persistedEpochs: ReadonlyMap<NodeId, Epoch>,
+  rules: Pick<Rules, 'inheritSlot'> = ALL_RULES,
 ): LayoutRange[] {
-  const wanted = computeWantedPlacement(members, current);
+  const wanted = computeNextPlacement(members, current);
   return buildRanges(
     current,
     [...wanted.boundaries, ...listRangeEnds(current)],
     (end) => ({ old: findReplicaSets(current, end).old, new: wanted.getReplicas(end) }),
     persistedEpochs,
+    rules,
   );
 }
 
@@ -89,6 +94,7 @@ export function buildRanges(
   boundaries: readonly Position[],
   getSets: (end: Position) => Pick<LayoutRange, 'old' | 'new'>,
   persistedEpochs: ReadonlyMap<NodeId, Epoch>,
+  { inheritSlot }: Pick<Rules, 'inheritSlot'> = ALL_RULES,
 ): LayoutRange[] {
   const getReplicaStartEpochs = createStartEpochLookup(current);
   return mergeAdjacentRanges(
@@ -102,7 +108,7 @@ export function buildRanges(
           : current.epoch + 1;
         if (startEpoch > (persistedEpochs.get(nodeId) ?? 0)) replicaStartEpochs.set(nodeId, startEpoch);
       }
-      return { end, ...sets, replicaStartEpochs };
+      return withSlots({ end, ...sets, replicaStartEpochs }, current, inheritSlot);
     }),
   );
 }
@@ -123,7 +129,7 @@ export function computeRecoveryRanges(
   epoch: Epoch,
   getOldSet: (sets: ReplicaSets) => RecoveredSets,
 ): LayoutRange[] {
-  const wanted = computeWantedPlacement(survivors, current);
+  const wanted = computeNextPlacement(survivors, current);
   const getReplicaStartEpochs = createStartEpochLookup(current);
   return mergeAdjacentRanges(
     sortUnique([...wanted.boundaries, ...listRangeEnds(current)]).map((end): LayoutRange => {
@@ -135,7 +141,7 @@ export function computeRecoveryRanges(
         const startEpoch = sets.all.includes(nodeId) ? (getReplicaStartEpochs(end).get(nodeId) ?? 0) : epoch;
         if (!skipsDiscard && startEpoch > 0) replicaStartEpochs.set(nodeId, startEpoch);
       }
-      return { end, old, new: next, replicaStartEpochs };
+      return withSlots({ end, old, new: next, replicaStartEpochs }, current);
     }),
   );
 }
@@ -143,33 +149,66 @@ export function computeRecoveryRanges(
 /**
  * Computes the ranges of a restore layout. If a range was moving to entirely different nodes, its present replicas stay
  * in the set until a rebalance removes them. The merge would otherwise take them for previous replicas, and ignore
- * their records below the tombstone watermark.
+ * their records below the tombstone watermark. A coded range keeps all its present replicas, so that no shard moves.
  */
 export function computeRestoreRanges(newest: Layout, members: readonly LayoutMember[]): LayoutRange[] {
   const wanted = computeWantedPlacement(members, newest);
   const memberIds = new Set(members.map(({ nodeId }) => nodeId));
   return mergeAdjacentRanges(
     sortUnique([...wanted.boundaries, ...listRangeEnds(newest)]).map((end) => {
-      const present = findReplicaSets(newest, end).old.filter((nodeId) => memberIds.has(nodeId));
-      const next = wanted.getReplicas(end);
-      const replicaSet = next.some((nodeId) => present.includes(nodeId)) ? next : [...next, ...present];
-      return { end, old: replicaSet, new: replicaSet, replicaStartEpochs: new Map() };
+      const replicaSet = chooseRestoredReplicas(findReplicaSets(newest, end), wanted.getReplicas(end), memberIds);
+      return withSlots({ end, old: replicaSet, new: replicaSet, replicaStartEpochs: new Map() }, newest);
     }),
   );
+}
+
+function chooseRestoredReplicas(
+  sets: ReplicaSets,
+  wanted: readonly NodeId[],
+  members: ReadonlySet<NodeId>,
+): readonly NodeId[] {
+  if (sets.slots !== undefined) {
+    const holders = listSlotHolders(sets, members);
+    const added = wanted.filter((nodeId) => !sets.all.includes(nodeId));
+    return [...holders, ...added].slice(0, Math.max(holders.length, wanted.length));
+  }
+  const present = sets.old.filter((nodeId) => members.has(nodeId));
+  return wanted.some((nodeId) => present.includes(nodeId)) ? wanted : [...wanted, ...present];
 }
 
 /** Computes the ranges of the initial layout. */
 export function computeInitialRanges(
   members: readonly LayoutMember[],
-  options: Pick<Layout, 'replicas' | 'keyBits'>,
+  options: Pick<Layout, 'replicas' | 'keyBits' | 'code'>,
 ): LayoutRange[] {
   const { boundaries, getReplicas } = computeWantedPlacement(members, options);
   return mergeAdjacentRanges(
     sortUnique(boundaries).map((end) => {
       const replicaSet = getReplicas(end);
-      return { end, old: replicaSet, new: replicaSet, replicaStartEpochs: new Map() };
+      const slots = options.code && { slots: numberSlots(replicaSet) };
+      return { end, old: replicaSet, new: replicaSet, replicaStartEpochs: new Map(), ...slots };
     }),
   );
+}
+
+/** Adds the slots to a range of the layout that follows `current`, if that is coded. */
+function withSlots(range: LayoutRange, current: Layout, inheritSlot = true): LayoutRange {
+  const { slots } = findReplicaSets(current, range.end);
+  if (slots === undefined) return range;
+  // Without the rule, a newcomer takes its place in the preference list as its slot.
+  return { ...range, slots: inheritSlots(inheritSlot ? slots : new Map([...numberSlots(range.new), ...slots]), range) };
+}
+
+/** Returns the placement that one rebalance from `current` can reach. */
+function computeNextPlacement(members: readonly LayoutMember[], current: Layout): WantedPlacement {
+  const wanted = computeWantedPlacement(members, current);
+  if (current.code === undefined) return wanted;
+  const memberIds = new Set(members.map(({ nodeId }) => nodeId));
+  return {
+    boundaries: wanted.boundaries,
+    getReplicas: (position) =>
+      chooseCodedReplicas(findReplicaSets(current, position), wanted.getReplicas(position), memberIds),
+  };
 }
 
 function computeWantedPlacement(
@@ -209,9 +248,13 @@ function isEqualRange(a: LayoutRange, b: LayoutRange): boolean {
   return (
     isEqualList(a.old, b.old) &&
     isEqualList(a.new, b.new) &&
-    a.replicaStartEpochs.size === b.replicaStartEpochs.size &&
-    [...a.replicaStartEpochs].every(([nodeId, epoch]) => b.replicaStartEpochs.get(nodeId) === epoch)
+    isEqualMap(a.replicaStartEpochs, b.replicaStartEpochs) &&
+    isEqualMap(a.slots, b.slots)
   );
+}
+
+function isEqualMap(a?: ReadonlyMap<NodeId, number>, b?: ReadonlyMap<NodeId, number>): boolean {
+  return a?.size === b?.size && [...(a ?? [])].every(([nodeId, value]) => b?.get(nodeId) === value);
 }
 
 function isEqualList(a: readonly NodeId[], b: readonly NodeId[]): boolean {

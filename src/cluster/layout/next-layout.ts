@@ -22,12 +22,14 @@
  * The effective replication factor is the configured one, capped at the number of members. A rebalance also starts
  * without a membership change if the present replica lists differ from the wanted ones, as they may after an update
  * (layout-update.ts). Source: protocol L3, L4, L5, L6, L11, L13.
+ *
+ * In a coded layout, a majority of `new` is not enough; see `canTakeOver`.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember, LayoutRange, MemberState } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
-import { getAllReplicaSets, isRemoved, type ReplicaSets } from '../ring/placement.ts';
+import { getAllReplicaSets, isRemoved, isShardRecipient, type ReplicaSets } from '../ring/placement.ts';
 import { allocateTokens, isWeighted } from '../ring/token-allocation.ts';
 import { balanceTokens } from '../ring/token-balancing.ts';
 import { isRecoveryLayout } from './lineage.ts';
@@ -87,7 +89,7 @@ export function planNextLayout(
 ): Layout | null {
   if (layout.phase === 'moving') return planRebalanceEnd(layout, input, options, rules);
   const updated = input.update ? applyUpdate(layout, input.update) : null;
-  return updated ?? planRebalanceStart(layout, input) ?? planVoterChange(layout, input);
+  return updated ?? planRebalanceStart(layout, input, rules) ?? planVoterChange(layout, input);
 }
 
 /** Whether the layout is stable and neither its replica sets nor its voters need to change. */
@@ -99,14 +101,40 @@ export function isSettled(layout: Layout): boolean {
 export function getRebalanceProgress(
   layout: Layout,
   input: Pick<LayoutPlanInput, 'live' | 'caughtUp'>,
+  rules: Rules = ALL_RULES,
 ): RebalanceProgress {
   const hasCaughtUp = (nodeId: NodeId, end: Position): boolean => input.caughtUp.get(nodeId)?.has(end) === true;
   const movingRanges = getMovingRanges(layout);
-  if (!movingRanges.every((sets) => isMajority(sets.new, (nodeId) => hasCaughtUp(nodeId, sets.end)))) return 'waiting';
+  if (!movingRanges.every((sets) => canTakeOver(layout, sets, (nodeId) => hasCaughtUp(nodeId, sets.end), rules)))
+    return 'waiting';
   const isComplete = movingRanges.every((sets) =>
     sets.new.every((nodeId) => hasCaughtUp(nodeId, sets.end) || !input.live.has(nodeId)),
   );
   return isComplete ? 'complete' : 'quorum';
+}
+
+/**
+ * Whether enough members of `new` are ready, that is, up or caught up, for them to take over a range.
+ *
+ * Copies need a majority. Shards also need every recipient (C5), except the successor of a lost replica, which repair
+ * can fill later. That exception requires all others to be ready. They then hold n - 1 shards, enough for any k, so a
+ * member that was removed by mistake cannot have had an indispensable one.
+ */
+export function canTakeOver(
+  layout: Layout,
+  sets: ReplicaSets,
+  isReady: (nodeId: NodeId) => boolean,
+  { awaitNewcomer }: Pick<Rules, 'awaitNewcomer'> = ALL_RULES,
+): boolean {
+  if (!isMajority(sets.new, isReady)) return false;
+  const { slots } = sets;
+  if (slots === undefined || !awaitNewcomer) return true;
+  const pending = sets.new.filter((nodeId) => !isReady(nodeId));
+  const succeedsLostReplica = (nodeId: NodeId): boolean =>
+    sets.new.length >= sets.old.length &&
+    sets.old.every((id) => slots.get(id) !== slots.get(nodeId) || isRemoved(layout, id)) &&
+    sets.old.some((id) => slots.get(id) === slots.get(nodeId));
+  return pending.every((id) => !isShardRecipient(sets, id) || (pending.length === 1 && succeedsLostReplica(id)));
 }
 
 /** Whether more than half of the nodes satisfy the condition. */
@@ -132,7 +160,7 @@ interface Changes {
   readonly removals: readonly NodeId[];
 }
 
-function planRebalanceStart(layout: Layout, input: LayoutPlanInput): Layout | null {
+function planRebalanceStart(layout: Layout, input: LayoutPlanInput, rules: Rules): Layout | null {
   const { live } = input;
   const isMember = (nodeId: NodeId): boolean => layout.members.some((member) => member.nodeId === nodeId);
   const joins = input.joins.filter(
@@ -156,11 +184,14 @@ function planRebalanceStart(layout: Layout, input: LayoutPlanInput): Layout | nu
     if (isMember(nodeId)) candidates.push({ joins: [], leaves: [nodeId], removals: [] });
   if (!isPlacedAsWanted(layout)) candidates.push({ joins: [], leaves: [], removals: [] });
   for (const changes of candidates) {
-    const moving = buildTransitionalLayout(layout, changes, input);
+    const moving = buildTransitionalLayout(layout, changes, input, rules);
     if (moving === null) continue;
-    const isForced = [...changes.leaves, ...changes.removals].every((nodeId) => input.leaves.has(nodeId));
+    // A coded cluster ignores forcing, because a smaller replica set cannot hold all shards.
+    const isForced = [...changes.leaves, ...changes.removals].every(
+      (nodeId) => input.leaves.has(nodeId) && layout.code === undefined,
+    );
     if (!isForced && countRemainingMembers(moving) < layout.replicas) continue;
-    if (getMovingRanges(moving).every((sets) => hasLiveMajorities(sets, live))) return moving;
+    if (canComplete(moving, live, rules)) return moving;
   }
   return null;
 }
@@ -173,6 +204,7 @@ function buildTransitionalLayout(
   layout: Layout,
   changes: Changes,
   { live, reportedEpochs }: LayoutPlanInput,
+  rules: Rules,
 ): Layout | null {
   const joining: LayoutMember[] = [];
   let remaining = layout.members.filter(
@@ -197,7 +229,7 @@ function buildTransitionalLayout(
     epoch: layout.epoch + 1,
     phase: 'moving',
     members: [...after, ...departing].sort(compareByNodeId),
-    ranges: computeTransitionalRanges(layout, after, reportedEpochs),
+    ranges: computeTransitionalRanges(layout, after, reportedEpochs, rules),
   };
 }
 
@@ -245,7 +277,7 @@ function planRebalanceEnd(
   options: NextLayoutOptions,
   rules: Rules,
 ): Layout | null {
-  const progress = getRebalanceProgress(layout, input);
+  const progress = getRebalanceProgress(layout, input, rules);
   // A joining node that has not persisted the transitional layout may have died after sending its join request, so
   // do not promote it to a member yet.
   const hasJoined = layout.members.every(
@@ -270,7 +302,7 @@ function planRebalanceEnd(
 function isBlocked(layout: Layout, live: ReadonlySet<NodeId>, rules: Rules): boolean {
   return (
     layout.members.some((member) => member.state === 'joining' && !live.has(member.nodeId)) ||
-    (rules.abortsWithoutMajority && getMovingRanges(layout).some((sets) => !hasLiveMajorities(sets, live)))
+    (rules.abortsWithoutMajority && !canComplete(layout, live, rules))
   );
 }
 
@@ -301,6 +333,14 @@ function buildStableLayout(
 
 function getMovingRanges(layout: Layout): ReplicaSets[] {
   return getAllReplicaSets(layout).filter((sets) => sets.isMoving);
+}
+
+/** Whether the nodes that a transitional layout's rebalance needs are up. */
+function canComplete(layout: Layout, live: ReadonlySet<NodeId>, rules: Rules): boolean {
+  const isLive = (nodeId: NodeId): boolean => live.has(nodeId);
+  return getMovingRanges(layout).every(
+    (sets) => isMajority(sets.old, isLive) && canTakeOver(layout, sets, isLive, rules),
+  );
 }
 
 /** Whether both the old and the new replica set have a live majority. */

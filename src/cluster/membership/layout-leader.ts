@@ -344,11 +344,8 @@ export class LayoutLeader {
   }
 
   #updateProgress(layout: Layout, now: MonotonicMs): void {
-    if (
-      getRebalanceProgress(layout, { live: this.#getLiveNodes(layout), caughtUp: this.#caughtUpRangeEnds }) ===
-      'waiting'
-    )
-      this.#caughtUpSince = null;
+    const input = { live: this.#getLiveNodes(layout), caughtUp: this.#caughtUpRangeEnds };
+    if (getRebalanceProgress(layout, input, this.#deps.rules) === 'waiting') this.#caughtUpSince = null;
     else this.#caughtUpSince ??= now;
   }
 

@@ -4,9 +4,9 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
+import type { BootstrapRingOptions } from '../layout/initial-layout.ts';
 import type { LayoutSlot } from '../layout/layout-paxos-acceptor.ts';
 import type { NodeRef } from '../../rpc/protocol/message.ts';
-import type { TokenAllocationOptions } from '../ring/token-allocation.ts';
 
 /** State loaded from disk at startup. */
 export interface DurableState {
@@ -25,7 +25,7 @@ export interface MembershipOptions {
   readonly machine: string;
   readonly weight: number;
   /** Ring parameters for a cluster that this node bootstraps. To join a cluster, `keyBits` must match the cluster's. */
-  readonly ring: TokenAllocationOptions;
+  readonly ring: BootstrapRingOptions;
   readonly needsBootstrapAuthorization: boolean;
   readonly times: MembershipTimes;
   readonly rules: Rules;

@@ -90,6 +90,18 @@ export function getEffectiveReplicas(layout: Layout): number {
   return Math.min(layout.replicas, memberCount, getIndex(layout).placedReplicas);
 }
 
+/**
+ * Whether a coded rebalance relies on this member of `new` to store the shard of every chosen value (C5, C6). That
+ * holds for a new replica, and for all of `new` if a replica departs without a successor in its slot.
+ */
+export function isShardRecipient(sets: ReplicaSets, nodeId: NodeId): boolean {
+  const { old, slots } = sets;
+  if (slots === undefined || !sets.new.includes(nodeId)) return false;
+  if (!old.includes(nodeId)) return true;
+  const inherited = new Set(sets.new.filter((id) => !old.includes(id)).map((id) => slots.get(id)));
+  return old.some((id) => !sets.new.includes(id) && !inherited.has(slots.get(id)));
+}
+
 /** Whether the replica sets before and after the rebalance have different members. */
 function isMovingRange(range: Pick<LayoutRange, 'old' | 'new'>): boolean {
   return range.old.length !== range.new.length || range.old.some((nodeId) => !range.new.includes(nodeId));

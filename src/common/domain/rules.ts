@@ -18,6 +18,10 @@ export interface Rules {
   readonly catchUpResetsOnNewEpoch: boolean;
   /** L6: a rebalance is also aborted when a range loses its majority, not only when a joining node is down. */
   readonly abortsWithoutMajority: boolean;
+  /** C5: a new replica of a coded range takes a slot that no retained replica has. */
+  readonly inheritSlot: boolean;
+  /** C5: a coded range needs its new replicas to be up, and to catch up before the rebalance completes. */
+  readonly awaitNewcomer: boolean;
   /** L9: a leaving node exits only after a majority of the voters has persisted its latest layout. */
   readonly leavingNodeAwaitsQuorum: boolean;
   /** R1: a reply is sent only after the state it reports is fsynced. */
@@ -102,6 +106,8 @@ export const ALL_RULES: Rules = {
   rebalanceWaitsForCatchUp: true,
   catchUpResetsOnNewEpoch: true,
   abortsWithoutMajority: true,
+  inheritSlot: true,
+  awaitNewcomer: true,
   leavingNodeAwaitsQuorum: true,
   replyAfterFsync: true,
   enforcesPromiseCeiling: true,

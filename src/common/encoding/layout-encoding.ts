@@ -3,16 +3,21 @@
  * to members by index, so 30 nodes with 16 tokens each take about 20 KB.
  *
  * In a range, `old` and `new` are the replica sets before and after a rebalance, and `replicaStartEpochs` maps a
- * replica to the epoch in which it gained the range.
+ * replica to the epoch in which it gained the range. A coded layout has its own encoding version, which adds the code
+ * and one byte for each slot.
  */
+import { getCodeWidth, type ErasureCode } from '../domain/erasure-code.ts';
 import type { ClusterId, NodeId } from '../domain/ids.ts';
 import type { Layout, LayoutRange, LayoutMember, MemberState, RecoveryRecord } from '../domain/layout.ts';
 import { MAX_MEMBERS, MAX_RECOVERIES } from '../domain/limits.ts';
 import { MAX_KEY_BITS, MIN_KEY_BITS, type Position } from '../domain/ring-position.ts';
+import { MAX_REPLICATION_FACTOR } from '../domain/topology.ts';
 import { DecodeError, type BinaryReader } from './binary-reader.ts';
 import type { BinaryWriter } from './binary-writer.ts';
+import type { Codec } from './field-codecs.ts';
 
 const LAYOUT_ENCODING_VERSION = 1;
+const CODED_LAYOUT_ENCODING_VERSION = 2;
 export const MEMBER_STATES: readonly MemberState[] = ['joining', 'member', 'leaving', 'lost'];
 /**
  * Flags in the phase byte: a rebalance is running (phase `moving`), disaster recovery records follow the ranges, and
@@ -27,6 +32,42 @@ const MACHINE_FLAG = 0x80;
 const LOST_SHARES_FLAG = 64;
 export const MAX_LAYOUT_LIST_LENGTH = 100_000;
 
+export const erasureCode: Codec<ErasureCode> = {
+  write: (writer, { dataShards, parityShards }) => {
+    writer.u8(dataShards);
+    writer.u8(parityShards);
+  },
+  read: (reader) => {
+    const code = { dataShards: reader.u8(), parityShards: reader.u8() };
+    if (code.dataShards === 0 || getCodeWidth(code) > MAX_REPLICATION_FACTOR) throw new DecodeError('invalid code');
+    return code;
+  },
+};
+
+/**
+ * Writes the slot of each replica, in the order of `old` and then `new`.
+ *
+ * @throws RangeError if a replica has no slot.
+ */
+export function writeSlots(writer: BinaryWriter, range: LayoutRange): void {
+  for (const nodeId of new Set([...range.old, ...range.new])) {
+    const slot = range.slots?.get(nodeId);
+    if (slot === undefined) throw new RangeError(`replica ${nodeId} has no slot`);
+    writer.u8(slot);
+  }
+}
+
+/** Returns the range with the slots that `writeSlots` wrote. */
+export function readSlots(reader: BinaryReader, range: LayoutRange): LayoutRange {
+  const slots = new Map<NodeId, number>();
+  for (const nodeId of new Set([...range.old, ...range.new])) {
+    const slot = reader.u8();
+    if (slot >= MAX_REPLICATION_FACTOR) throw new DecodeError(`invalid slot ${slot}`);
+    slots.set(nodeId, slot);
+  }
+  return { ...range, slots };
+}
+
 export function writeLayout(writer: BinaryWriter, layout: Layout): void {
   const memberIndexes = new Map<NodeId, number>(layout.members.map((m, i) => [m.nodeId, i]));
   const writeIndex = (w: BinaryWriter, id: NodeId): void => {
@@ -35,7 +76,8 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
     w.u16(index);
   };
   const hasLostShares = layout.recoveries.some(({ lostShare }) => lostShare !== undefined);
-  writer.u8(LAYOUT_ENCODING_VERSION);
+  writer.u8(layout.code === undefined ? LAYOUT_ENCODING_VERSION : CODED_LAYOUT_ENCODING_VERSION);
+  if (layout.code !== undefined) erasureCode.write(writer, layout.code);
   writer.hex(layout.clusterId, 16);
   writer.u64(layout.epoch);
   writer.u8(layout.keyBits);
@@ -69,6 +111,7 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
       writeIndex(v, id);
       v.u64(epoch);
     });
+    if (layout.code !== undefined) writeSlots(w, range);
   });
   if (layout.recoveries.length === 0) return;
   writer.list(layout.recoveries, (w, recovery) => {
@@ -84,9 +127,7 @@ export function writeLayout(writer: BinaryWriter, layout: Layout): void {
 }
 
 export function readLayout(reader: BinaryReader): Layout {
-  const encodingVersion = reader.u8();
-  if (encodingVersion !== LAYOUT_ENCODING_VERSION)
-    throw new DecodeError(`unsupported layout encoding version ${encodingVersion}`);
+  const code = readVersionAndCode(reader);
   const clusterId = reader.hex(16) as ClusterId;
   const epoch = reader.epoch();
   const keyBits = reader.u8();
@@ -122,37 +163,49 @@ export function readLayout(reader: BinaryReader): Layout {
     return member.nodeId;
   };
   const voters = reader.list(MAX_MEMBERS, 2, readMember);
-  const ranges = reader.list(MAX_LAYOUT_LIST_LENGTH, 20, (r): LayoutRange => ({
-    end: readPosition(r),
-    old: r.list(MAX_MEMBERS, 2, readMember),
-    new: r.list(MAX_MEMBERS, 2, readMember),
-    replicaStartEpochs: new Map(r.list(MAX_MEMBERS, 10, (v) => [readMember(v), v.u64()] as const)),
-  }));
-  const recoveries =
-    (phase & RECOVERIES_FLAG) === 0
-      ? []
-      : reader.list(MAX_RECOVERIES, 30, (r): RecoveryRecord => ({
-          epoch: r.u64(),
-          fromEpoch: r.u64(),
-          atMs: r.u64(),
-          by: r.text(),
-          lost: r.list(MAX_MEMBERS, 2, (v) => v.text()),
-          ...((phase & LOST_SHARES_FLAG) !== 0 && readLostShare(r)),
-        }));
+  const ranges = reader.list(MAX_LAYOUT_LIST_LENGTH, 20, (r): LayoutRange => {
+    const range = {
+      end: readPosition(r),
+      old: r.list(MAX_MEMBERS, 2, readMember),
+      new: r.list(MAX_MEMBERS, 2, readMember),
+      replicaStartEpochs: new Map(r.list(MAX_MEMBERS, 10, (v) => [readMember(v), v.u64()] as const)),
+    };
+    return code === undefined ? range : readSlots(r, range);
+  });
   return {
     clusterId,
     epoch,
     keyBits,
     replicas,
+    ...(code && { code }),
     tokensPerNode,
     candidatesPerToken,
     members,
     voters,
     phase: (phase & REBALANCING_FLAG) === 0 ? 'stable' : 'moving',
     ranges,
-    recoveries,
+    recoveries: readRecoveries(reader, phase),
     ...((phase & SYSTEM_RESTORE_FLAG) !== 0 && { restoresSystemRecords: true }),
   };
+}
+
+function readVersionAndCode(reader: BinaryReader): ErasureCode | undefined {
+  const version = reader.u8();
+  if (version === CODED_LAYOUT_ENCODING_VERSION) return erasureCode.read(reader);
+  if (version !== LAYOUT_ENCODING_VERSION) throw new DecodeError(`unsupported layout encoding version ${version}`);
+  return undefined;
+}
+
+function readRecoveries(reader: BinaryReader, phase: number): readonly RecoveryRecord[] {
+  if ((phase & RECOVERIES_FLAG) === 0) return [];
+  return reader.list(MAX_RECOVERIES, 30, (r): RecoveryRecord => ({
+    epoch: r.u64(),
+    fromEpoch: r.u64(),
+    atMs: r.u64(),
+    by: r.text(),
+    lost: r.list(MAX_MEMBERS, 2, (v) => v.text()),
+    ...((phase & LOST_SHARES_FLAG) !== 0 && readLostShare(r)),
+  }));
 }
 
 function readLostShare(reader: BinaryReader): Pick<RecoveryRecord, 'lostShare'> {

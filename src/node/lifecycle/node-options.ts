@@ -6,6 +6,7 @@ import type { NodeActivity } from '../../common/domain/activity.ts';
 import type { ChangeReader } from '../../common/domain/change-feed.ts';
 import type { DownloadCheck } from '../../common/ports/download-probe.ts';
 import type { WeightSetting } from '../../common/domain/topology.ts';
+import type { ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { NodeAddress } from '../../common/domain/node-address.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -47,6 +48,8 @@ export interface RingOptions {
   readonly keyBits: number;
   /** Replication factor. */
   readonly replicas: number;
+  /** The erasure code of a cluster that this node bootstraps. Its width overrides `replicas`. */
+  readonly code?: ErasureCode;
   readonly tokensPerNode: number;
   /** Number of ring positions evaluated for each new token. */
   readonly candidatesPerToken: number;

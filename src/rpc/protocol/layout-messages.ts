@@ -5,7 +5,13 @@ import type { Layout, LayoutDelta } from '../../common/domain/layout.ts';
 import { MAX_FRAME_BODY_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
-import { MAX_LAYOUT_LIST_LENGTH, MEMBER_STATES, readLayout } from '../../common/encoding/layout-encoding.ts';
+import {
+  MAX_LAYOUT_LIST_LENGTH,
+  MEMBER_STATES,
+  readLayout,
+  readSlots,
+  writeSlots,
+} from '../../common/encoding/layout-encoding.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 
@@ -58,14 +64,21 @@ const deltaFields = field.struct({
   members: field.struct({ changed: field.list(member, MAX_MEMBERS, 36), removed: field.nodeIds }),
   ranges: field.struct({ changed: field.list(range, MAX_LAYOUT_LIST_LENGTH, 20), removed: positions }),
 });
+/** The delta of a coded layout ends with the slots of the changed ranges. */
 const layoutDelta: field.BodyCodec<LayoutDelta> = {
   isBody: true,
   write: (_, delta) => {
     const writer = new BinaryWriter(4096);
     deltaFields.write(writer, delta);
+    for (const changed of delta.ranges.changed) if (changed.slots !== undefined) writeSlots(writer, changed);
     return writer.finish();
   },
-  read: (_, body) => deltaFields.read(new BinaryReader(body)),
+  read: (_, body) => {
+    const reader = new BinaryReader(body);
+    const delta = deltaFields.read(reader);
+    if (reader.remaining === 0) return delta;
+    return { ...delta, ranges: { ...delta.ranges, changed: delta.ranges.changed.map((r) => readSlots(reader, r)) } };
+  },
 };
 
 export const LAYOUT_MESSAGES = defineMessages({
