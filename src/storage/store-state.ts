@@ -7,13 +7,13 @@
  *
  * Source: protocol#registers, L10, R6, R7, R14.
  */
-import { findReplicaSets } from '../cluster/ring/placement.ts';
 import { assertNever } from '../common/domain/assert.ts';
 import type { BodyLimits } from '../common/domain/body-limits.ts';
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
 import { getShardSize, type ShardId } from '../common/domain/erasure-code.ts';
 import type { MonotonicMs } from '../common/domain/instant.ts';
 import type { BodyId, NodeId } from '../common/domain/ids.ts';
+import { findLayoutRange } from '../common/domain/layout.ts';
 import { isLostRecord } from '../common/domain/lost-record.ts';
 import { getKeyPosition, type ObjectKey, type TokenRange } from '../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../common/domain/rules.ts';
@@ -267,7 +267,7 @@ export class StoreState {
   /** Returns the number of the shard that the node must store for the key, if any. */
   findSlot(self: NodeId, key: ObjectKey): number | undefined {
     const { layout } = this.node;
-    return layout === null ? undefined : findReplicaSets(layout, getKeyPosition(key, this.#keyBits)).slots?.get(self);
+    return layout === null ? undefined : findLayoutRange(layout, getKeyPosition(key, this.#keyBits))?.slots?.get(self);
   }
 
   /** Returns whether the file is a shard of another slot. To a previous replica, which has no slot, none is. */

@@ -115,7 +115,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   pacing: ['domain', 'ports'],
   s3Client: ['domain', 'ports'],
   membership: ['domain', 'ports', 'protocol', 'liveness', 'layout', 'ring'],
-  storage: ['domain', 'encoding', 'ports', 'ring'],
+  storage: ['domain', 'encoding', 'ports'],
   peer: ['domain', 'encoding', 'ports', 'protocol'],
   bodies: KV_DEPENDENCIES,
   driver: ['domain', 'ports', 'protocol', 'ring', 'membership', 'storage', 'peer'],

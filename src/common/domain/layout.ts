@@ -108,3 +108,14 @@ export interface LayoutDelta extends Pick<Layout, 'phase' | 'voters'> {
   /** Ranges are identified by their end tokens. */
   readonly ranges: { readonly changed: readonly LayoutRange[]; readonly removed: readonly Position[] };
 }
+
+/** Returns the range that contains the position. Layers that may import `findReplicaSets` use that instead. */
+export function findLayoutRange({ ranges }: Layout, position: Position): LayoutRange | undefined {
+  let [low, high] = [0, ranges.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((ranges[middle] as LayoutRange).end < position) low = middle + 1;
+    else high = middle;
+  }
+  return ranges[low] ?? ranges[0];
+}

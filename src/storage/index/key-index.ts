@@ -353,6 +353,7 @@ export class KeyIndex {
   }
 
   #updateBodyTotals({ table: { format }, bytes, offset: at }: EntryRef, sign: 1 | -1): void {
+    if (readEntryKind(format, bytes, at) !== 'object') return;
     const size = readEntrySize(format, bytes, at);
     const dataShards = readEntryShard(format, bytes, at)?.dataShards ?? 1;
     const storedBytes = getShardSize(size, dataShards);
