@@ -90,6 +90,7 @@ const OVERLOADED: NotApplied = {
 
 export class Coordinator implements Registers {
   readonly holds: BodyHolds;
+  readonly acceptedBallots: AcceptedBallots;
   readonly #context: OperationContext;
   readonly #options: CoordinatorOptions;
   readonly #writer: RegisterWriter;
@@ -104,10 +105,11 @@ export class Coordinator implements Registers {
       readAheadBudget: new ReadAheadBudget(options.readAheadBytesMax),
       isBodyLost: (name: string, bodyId: BodyId) => this.#isBodyLost(name, bodyId),
     };
+    this.acceptedBallots = new AcceptedBallots(deps.clock, deps.caller, options.callTimeoutMs);
     this.#context = {
       ...deps,
       ballots: new HybridClock(),
-      acceptedBallots: new AcceptedBallots(deps.clock, deps.caller, options.callTimeoutMs),
+      acceptedBallots: this.acceptedBallots,
       timers,
       largeBodies,
       retries: new RetryBudget(deps.clock.monotonicNow(), options.retries),

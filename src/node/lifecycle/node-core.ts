@@ -17,6 +17,7 @@ import {
 } from '../../cluster/membership/driver/ring-member.ts';
 import { Repair, type RepairDeps, type RepairStore } from '../../kv/repair/repair.ts';
 import type { SystemRecordService } from '../../kv/repair/system/system-records.ts';
+import { ShardSweeper } from '../../kv/replication/shard-sweeper.ts';
 import { Replication } from '../../kv/replication/replication.ts';
 import type { CapacityReply, PeersReply } from '../../rpc/protocol/message.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
@@ -113,6 +114,8 @@ export function buildCore(
     },
     tuning,
   );
+  const { sleeper } = transfers;
+  new ShardSweeper({ ...sharedDeps, coordinator, sleeper, isRestoring }, tuning.shardSweeper).start();
   const router = new RequestRouter({
     clockMonitor,
     member,
@@ -129,7 +132,7 @@ export function buildCore(
     listPeers: deps.listPeers,
   });
   const halt = (): void => {
-    transfers.sleeper.stop();
+    sleeper.stop();
     for (const component of [clockMonitor, repair, member, replication]) component.stop();
   };
   return { member, clockMonitor, transfers, replication, repair, lostItems, router, halt };

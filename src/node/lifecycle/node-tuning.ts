@@ -15,6 +15,7 @@ import type { HintSenderOptions } from '../../kv/repair/hint-sender.ts';
 import type { KeyRepairOptions } from '../../kv/repair/key-repair.ts';
 import type { SystemCopyOptions } from '../../kv/repair/system/system-records.ts';
 import type { TombstoneGcOptions } from '../../kv/repair/tombstone-gc.ts';
+import type { ShardSweeperOptions } from '../../kv/replication/shard-sweeper.ts';
 import type { BodySweeperOptions } from '../../kv/bodies/body-sweeper.ts';
 import type { UploadSessionsOptions } from '../../kv/bodies/upload-sessions.ts';
 import type { CoordinatorOptions } from '../../kv/replication/coordinator.ts';
@@ -48,6 +49,7 @@ export interface NodeTuning extends BackgroundRateOptions {
   readonly staging: Omit<UploadSessionsOptions, 'chunkBytes' | 'progressTimeoutMs'>;
   readonly downloads: Omit<BodyDownloadOptions, keyof RemoteBodyReaderOptions>;
   readonly bodySweeper: BodySweeperOptions;
+  readonly shardSweeper: ShardSweeperOptions;
   readonly pendingDownloads: PendingDownloadsOptions;
   readonly keyRepair: Omit<KeyRepairOptions, keyof RangeSyncOptions>;
   readonly hints: HintStoreOptions & Pick<HintSenderOptions, 'intervalMs'>;
@@ -168,6 +170,8 @@ export const NODE_TUNING: NodeTuning = {
   staging: { sessionsMax: 1_024, contendedIdleTimeoutMs: 2_000 },
   downloads: { downloadsMax: 8, maxQueuedDownloads: 10_000 },
   bodySweeper: { intervalMs: 5_000, intervalMaxMs: 20_000, callTimeoutMs: 60_000 },
+  // A replaced shard is kept as long as the parts of a replaced multipart object.
+  shardSweeper: { intervalMs: 2_000, ageMinMs: 5_000, retentionMs: 480_000, retryMaxMs: 60_000 },
   pendingDownloads: { tasksMax: 1_024, waitMs: 1_000 },
   // The maximum backoff equals the anti-entropy interval, because anti-entropy would retry the repair by then.
   keyRepair: { pendingMax: 100_000, workersMax: 8, delayMinMs: 1_000, delayMaxMs: 600_000, scanEntries: 512 },

@@ -64,6 +64,7 @@ export class MemoryNode {
     const store = new MemoryStore(this.log, clock, {
       keyBits: ring.keyBits,
       bodies: tuning.bodies,
+      rules,
       syncMs: () => 1 + syncRandom.intBelow(syncMsMax),
     });
     const { nodeId } = store;
