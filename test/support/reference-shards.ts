@@ -17,10 +17,13 @@ export function computeReferenceShard(body: Buffer, dataShards: number, index: n
   for (let offset = 0; offset < body.length; offset += dataShards * chunkBytes) {
     const stripe = body.subarray(offset, offset + dataShards * chunkBytes);
     const piece = Buffer.alloc(Math.ceil(stripe.length / dataShards));
-    for (let at = 0; at < stripe.length; at++) {
-      const [shard, column, byte] = [Math.floor(at / piece.length), at % piece.length, stripe[at] as number];
-      if (index >= dataShards) piece[column] = (piece[column] as number) ^ divide(byte, index ^ shard);
-      else if (shard === index) piece[column] = byte;
+    for (let shard = 0; shard < dataShards; shard++) {
+      const data = stripe.subarray(shard * piece.length, (shard + 1) * piece.length);
+      if (shard === index) data.copy(piece);
+      if (index < dataShards) continue;
+      const quotients = Uint8Array.from(LOGARITHMS, (_, byte) => divide(byte, index ^ shard));
+      for (let at = 0; at < data.length; at++)
+        piece[at] = (piece[at] as number) ^ (quotients[data[at] as number] as number);
     }
     pieces.push(piece);
   }

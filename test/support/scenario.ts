@@ -19,10 +19,11 @@ import { createDhtInstance } from '../simulation/harness/dht-program.ts';
 import { History } from '../simulation/harness/history.ts';
 import { SimCluster } from '../simulation/harness/sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../simulation/harness/sim-network.ts';
+import type { ByteNetwork } from '../../src/common/ports/byte-network.ts';
+import type { RingOptions } from '../../src/node/lifecycle/node-options.ts';
 import type { Meter } from '../../src/common/ports/meter.ts';
 import { SIM_METER } from '../simulation/harness/sim-meter.ts';
 import type { NodeInstance, SimNode } from '../simulation/harness/sim-node.ts';
-import type { RingOptions } from '../../src/node/lifecycle/node-options.ts';
 import { Simulation } from '../simulation/harness/simulation.ts';
 import { buildPut } from './builders.ts';
 import type { WriteCondition } from './conditional-writes.ts';
@@ -44,6 +45,8 @@ export class Scenario {
   readonly locations = new Map<string, { readonly zone: string | null; readonly machine: string }>();
   /** Creates the metrics registry each time a node starts. */
   createMeter: (name: string) => Meter = () => SIM_METER;
+  /** Wraps a node's network interface each time it starts. */
+  wrapNetwork: (endpoint: ByteNetwork, name: string) => ByteNetwork = (endpoint) => endpoint;
   readonly #history = new History();
   #operationCount = 0;
 
@@ -76,8 +79,11 @@ export class Scenario {
       {
         sim: this.sim,
         network: this.network,
-        startInstance: (adapters, address) =>
-          startInstance({ ...adapters, meter: this.createMeter(`${address.host}:${address.port}`) }, address),
+        startInstance: (adapters, address) => {
+          const name = `${address.host}:${address.port}`;
+          const network = this.wrapNetwork(adapters.network, name);
+          return startInstance({ ...adapters, network, meter: this.createMeter(name) }, address);
+        },
       },
       { disk: { capacityBytes: 2 ** 30, syncLatency: sync, otherLatency: { minMs: 0, maxMs: 0 } } },
     );
@@ -191,7 +197,7 @@ export class Scenario {
       buildPut(name, bytes, { contentType: 'text/plain', condition, opId }),
     );
     return outcome.then((result) => {
-      this.sim.note('client', `put ${name} "${body}" through ${coordinator.name}: ${result.kind}`);
+      this.sim.note('client', `put ${name} "${body.slice(0, 100)}" through ${coordinator.name}: ${result.kind}`);
       if (result.kind === 'stored')
         this.#history.recordResult(operationIndex, { kind: 'stored', isCreated: result.isCreated });
       if (result.kind === 'not-applied') this.#history.drop(operationIndex);
@@ -233,7 +239,12 @@ export class Scenario {
       throw new Error(`Cannot read "${name}" through ${coordinator.name}: ${result.detail}`);
     const writeId = result.kind === 'found' ? getWriteId(result.record) : null;
     this.#history.recordResult(operationIndex, { kind: 'value', writeId });
-    return result.kind === 'found' ? String(result.body) : null;
+    if (result.kind !== 'found') return null;
+    if (result.body !== null) return String(result.body);
+    const reader = result.open({ offset: 0, length: result.record.body.size });
+    const chunks: Buffer[] = [];
+    for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) chunks.push(Buffer.from(chunk));
+    return String(Buffer.concat(chunks));
   }
 
   /** Fails the scenario if the node has an object's metadata without its data. */

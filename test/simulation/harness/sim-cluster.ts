@@ -1,6 +1,6 @@
 /**
  * A simulated cluster on one event queue. Every 100 virtual milliseconds, it checks the invariants of each node's
- * layout (cluster configuration) and per-key Paxos state, and stops nodes that have left the cluster.
+ * layout (cluster configuration), per-key Paxos state and shards, and stops nodes that have left the cluster.
  */
 import { isPlacedAsWanted } from '../../../src/cluster/layout/layout-ranges.ts';
 import { hash } from 'node:crypto';
@@ -13,6 +13,7 @@ import type { Timer } from '../../../src/common/ports/clock.ts';
 import { LayoutChecker } from './checkers/layouts.ts';
 import { RegisterChecker } from './checkers/registers.ts';
 import { checkReplicaSets } from './checkers/replica-sets.ts';
+import { ShardChecker } from './checkers/shards.ts';
 import type { SimDiskOptions } from './sim-disk.ts';
 import { SimDisk } from './sim-disk.ts';
 import type { SimNetwork } from './sim-network.ts';
@@ -37,6 +38,7 @@ export interface SimClusterOptions {
 
 export class SimCluster {
   readonly layouts: LayoutChecker;
+  readonly shards: ShardChecker;
   /** The member count of each layout so far. */
   readonly layoutSizes: number[] = [];
   readonly #registerChecker: RegisterChecker;
@@ -55,6 +57,7 @@ export class SimCluster {
     this.#deps = deps;
     this.#options = options;
     this.layouts = new LayoutChecker((violation) => deps.sim.fail(violation));
+    this.shards = new ShardChecker((violation) => deps.sim.fail(violation));
     this.#registerChecker = new RegisterChecker((violation) => deps.sim.fail(violation));
     this.#scheduleCheck();
   }
@@ -141,6 +144,12 @@ export class SimCluster {
       .reduce<Layout | null>((a, b) => (a === null || b.epoch > a.epoch ? b : a), null);
   }
 
+  /** Checks the shard invariants now. They are also checked periodically. */
+  checkShards(): void {
+    const layout = this.newestLayout();
+    if (layout?.code !== undefined) this.shards.observe(this.#nodes, layout);
+  }
+
   stopChecks(): void {
     this.#checkTimer?.cancel();
     this.#checkTimer = null;
@@ -150,6 +159,7 @@ export class SimCluster {
     this.#checkTimer = this.#deps.sim.clock.after(CHECK_INTERVAL_MS, () => {
       this.#scheduleCheck();
       for (const node of this.#nodes) this.#checkNode(node);
+      this.checkShards();
     });
   }
 

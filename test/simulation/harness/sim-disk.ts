@@ -90,6 +90,8 @@ export class SimDisk {
   #capacityBytes: number;
   /** Maximum number of files and directories; 0 means unlimited. */
   totalInodes = 0;
+  /** Increases whenever the contents are wiped or replaced. */
+  generation = 0;
   #faultCount = 0;
   readonly #fileIds = new WeakMap<SimFile, number>();
   #nextFileId = 1;
@@ -137,6 +139,7 @@ export class SimDisk {
   /** Replaces the disk with an empty one. */
   wipe(): void {
     this.crash();
+    this.generation++;
     this.#durableEntries.clear();
     this.#entries.clear();
     this.#directories.clear();

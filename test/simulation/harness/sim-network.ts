@@ -115,7 +115,7 @@ export class SimNetwork {
       .filter(({ frames }) => frames.length > 0);
     for (const { from, frames } of replays)
       clock.after(delayMs, () => {
-        this.#replay(from, to, frames);
+        this.replay(from, to, frames);
       });
     return replays.length;
   }
@@ -174,7 +174,8 @@ export class SimNetwork {
     return this.#streams.get(node)?.size ?? 0;
   }
 
-  #replay(from: string, to: string, frames: readonly Buffer[]): void {
+  /** Sends a HELLO frame and requests on a new connection, and discards the replies. */
+  replay(from: string, to: string, frames: readonly Buffer[]): void {
     const [host = '', port = ''] = to.split(':');
     const ignore = (): void => {};
     this.#dial(from, { host, port: Number(port) }, REPLAY_DIAL_TIMEOUT_MS).then((stream) => {

@@ -14,18 +14,9 @@ import { createDhtInstance } from './dht-program.ts';
 import { addTopologyChanges } from './fault-plan.ts';
 import { MixedVersions } from './mixed-versions.ts';
 import { SimRandom, pick } from './sim-random.ts';
+import { FAST_SWEEPERS, SIM_BODIES } from './sim-tuning.ts';
 import { FullNodeRun } from './full-node-run.ts';
 
-/** Bodies of a few kilobytes count as large, and a replica is dropped from an upload when it lags by a few chunks. */
-const SIM_BODIES: BodyLimits = {
-  inlineBytesMax: 8192,
-  chunkBytes: 16_384,
-  lagBytesMax: 49_152,
-  progressTimeoutMs: 5_000,
-  lingerMs: 1_000,
-  stagingTtlMs: STAGING_TTL_MS,
-  handlesMax: 64,
-};
 /** Expiry time for uploaded but uncommitted bodies that is shorter than one Paxos round on the slowest network. */
 const SHORT_STAGING_TTL_MS = 400;
 
@@ -103,8 +94,7 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
         maintenance: { checkpointBytes: 2 ** 14, minLiveFraction: 0.5, bytesPerSecond: 2 ** 24 },
         space: SIM_SPACE,
       },
-      // Sweeps race with writes and faults.
-      bodySweeper: { intervalMs: 500, intervalMaxMs: 2_000, callTimeoutMs: 3_000 },
+      ...FAST_SWEEPERS,
       pageEntriesMax: 3,
       recordKeysMax: 2,
       listing: { entriesMax: 3, scanLimit: 5 },

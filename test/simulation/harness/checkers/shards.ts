@@ -1,0 +1,185 @@
+/**
+ * Checks erasure-coded bodies, by sampling the disks of all nodes, including those that are down.
+ *
+ * I33: Every body that a later Paxos round could adopt has k + 1 distinct shards on its current replicas, less those
+ * that faults have destroyed and repair has not yet replaced.
+ *
+ * I34: Every shard equals an independent encoding of the bytes that have its body's SHA-256.
+ *
+ * Source: docs/internals/erasure-coding.md, C1 to C6.
+ */
+import { hash } from 'node:crypto';
+import { findReplicaSets, isRemoved, type ReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { compareBallots, formatBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import { getKeyPosition, type Position, type TokenRange } from '../../../../src/common/domain/ring-position.ts';
+import type { RegisterStore, ScanEntry } from '../../../../src/storage/register-store.ts';
+import { computeReferenceShard } from '../../../support/reference-shards.ts';
+import { findShardFile, type ShardFile } from '../shard-files.ts';
+import type { SimFile } from '../sim-file.ts';
+import type { SimNode } from '../sim-node.ts';
+
+const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
+const MAX_KEYS = 1_000_000;
+
+interface TrackedBody {
+  readonly entry: ScanEntry;
+  /** The slots whose shard a fault may have destroyed. */
+  readonly lostSlots: Set<number>;
+  isReported: boolean;
+}
+
+export class ShardChecker {
+  readonly #report: (violation: string) => void;
+  readonly #machines = new Map<NodeId, { readonly node: SimNode; readonly diskGeneration: number }>();
+  readonly #bodies = new Map<BodyId, TrackedBody>();
+  readonly #contentsBySha256 = new Map<string, Buffer>();
+  readonly #verifiedFiles = new WeakSet<SimFile>();
+  #layout: Layout | null = null;
+
+  constructor(report: (violation: string) => void) {
+    this.#report = report;
+  }
+
+  /** The number of coded bodies that any replica has accepted. */
+  get bodyCount(): number {
+    return this.#bodies.size;
+  }
+
+  /** @param newest - The newest layout on any running node. */
+  observe(nodes: readonly SimNode[], newest: Layout): void {
+    const previous = this.#layout ?? newest;
+    const layout = newest.epoch < previous.epoch ? previous : newest;
+    this.#layout = layout;
+    const stores = new Map<NodeId, RegisterStore>();
+    for (const node of nodes) {
+      const [nodeId, instance] = [node.currentId(), node.instance()];
+      if (nodeId === null || instance === null) continue;
+      this.#machines.set(nodeId, { node, diskGeneration: node.disk.generation });
+      // A node in an earlier epoch may have stale registers that it will discard.
+      if (instance.layout()?.epoch === layout.epoch) stores.set(nodeId, instance.store);
+    }
+    const entries = this.#listCodedEntries(stores);
+    if (layout.epoch > previous.epoch) this.#recordRemovals(previous, layout);
+    for (const entry of entries) {
+      const sets = findReplicaSets(layout, getKeyPosition(entry.key, layout.keyBits));
+      const shards = this.#inspectReplicas(entry, layout, stores);
+      if (isAdoptable(entry, sets, stores)) this.#checkCount(entry, sets, shards);
+      this.#checkBytes(entry, shards, stores);
+    }
+  }
+
+  /** Returns one entry for each ballot that has a coded body. */
+  #listCodedEntries(stores: ReadonlyMap<NodeId, RegisterStore>): ScanEntry[] {
+    const entries = new Map<string, ScanEntry>();
+    for (const store of stores.values()) {
+      for (const entry of store.scan(FULL_RING, null, MAX_KEYS).entries) {
+        if (entry.bodyId === null || entry.dataShards < 2) continue;
+        entries.set(`${entry.bodyId} ${formatBallot(entry.accepted)}`, entry);
+        if (!this.#bodies.has(entry.bodyId))
+          this.#bodies.set(entry.bodyId, { entry, lostSlots: new Set(), isReported: false });
+      }
+    }
+    return [...entries.values()];
+  }
+
+  /** A member that has vanished took its shards with it, unless it was seen to leave in an ordinary rebalance. */
+  #recordRemovals(previous: Layout, layout: Layout): void {
+    const isOrdinary = layout.epoch === previous.epoch + 1 && layout.recoveries.length === previous.recoveries.length;
+    const isLost = (id: NodeId): boolean =>
+      isRemoved(previous, id) || (!isOrdinary && !layout.members.some(({ nodeId }) => nodeId === id));
+    for (const { entry, lostSlots } of this.#bodies.values()) {
+      const { all, slots } = findReplicaSets(previous, getKeyPosition(entry.key, layout.keyBits));
+      for (const id of all.filter(isLost)) lostSlots.add(slots?.get(id) ?? -1);
+    }
+  }
+
+  /** Returns the shard of each replica that has one, and updates the body's lost slots. */
+  #inspectReplicas(
+    { key, bodyId }: ScanEntry,
+    layout: Layout,
+    stores: ReadonlyMap<NodeId, RegisterStore>,
+  ): Map<NodeId, ShardFile> {
+    const { all, old, slots } = findReplicaSets(layout, getKeyPosition(key, layout.keyBits));
+    const { lostSlots } = this.#bodies.get(bodyId as BodyId) as TrackedBody;
+    const shards = new Map<NodeId, ShardFile>();
+    for (const id of all) {
+      const node = isRemoved(layout, id) ? null : this.#findMachine(id);
+      const shard = node && findShardFile(node.disk, bodyId as BodyId);
+      const slot = slots?.get(id) ?? -1;
+      if (shard !== null) shards.set(id, shard);
+      if (shard === null && (node === null || node.mayHaveLostBody(bodyId as BodyId))) lostSlots.add(slot);
+      else if (shard !== null && old.includes(id) && stores.get(id)?.getSummary(key)?.bodyId === bodyId)
+        lostSlots.delete(slot);
+    }
+    return shards;
+  }
+
+  /** Returns null if the disk of the node ID has been wiped or rolled back. */
+  #findMachine(id: NodeId): SimNode | null {
+    const { node, diskGeneration } = this.#machines.get(id) ?? {};
+    if (node === undefined || node.disk.generation !== diskGeneration || node.isRolledBack()) return null;
+    return (node.currentId() ?? id) === id ? node : null;
+  }
+
+  #checkCount(entry: ScanEntry, { old }: ReplicaSets, shards: ReadonlyMap<NodeId, ShardFile>): void {
+    const body = this.#bodies.get(entry.bodyId as BodyId) as TrackedBody;
+    const stored = new Set(old.flatMap((id) => shards.get(id)?.index ?? []));
+    if (body.isReported || new Set([...stored, ...body.lostSlots]).size > entry.dataShards) return;
+    body.isReported = true;
+    this.#report(
+      `I33: ballot ${formatBallot(entry.accepted)} of ${entry.key} can be adopted, but its body ${entry.bodyId} with ` +
+        `k = ${entry.dataShards} has only shards [${[...stored].sort().join(', ')}], and faults explain ` +
+        `[${[...body.lostSlots].sort().join(', ')}]`,
+    );
+  }
+
+  /** A file that the store does not vouch for may be torn by a power failure. */
+  #checkBytes(
+    entry: ScanEntry,
+    shards: ReadonlyMap<NodeId, ShardFile>,
+    stores: ReadonlyMap<NodeId, RegisterStore>,
+  ): void {
+    const trusted = [...shards].flatMap(([id, shard]) =>
+      stores.get(id)?.hasBody(entry.key, shard.bodyId) === true ? [shard] : [],
+    );
+    for (const shard of trusted) {
+      if (this.#verifiedFiles.has(shard.file)) continue;
+      const content = this.#contentsBySha256.get(shard.sha256) ?? joinDataShards(trusted, entry);
+      if (content === null) return;
+      this.#verifiedFiles.add(shard.file);
+      this.#contentsBySha256.set(hash('sha256', content), content);
+      const expected = computeReferenceShard(content, entry.dataShards, shard.index, shard.chunkBytes);
+      if (!this.#contentsBySha256.has(shard.sha256))
+        this.#report(`I34: the data shards of body ${shard.bodyId} do not have its SHA-256`);
+      else if (shard.dataShards !== entry.dataShards || !expected.equals(shard.file.read(0, shard.length)))
+        this.#report(`I34: shard ${shard.index} of body ${shard.bodyId} has the wrong bytes`);
+    }
+  }
+}
+
+/** Whether some quorum has no higher ballot. Replicas that cannot be observed may have one. */
+function isAdoptable(entry: ScanEntry, sets: ReplicaSets, stores: ReadonlyMap<NodeId, RegisterStore>): boolean {
+  const compare = (id: NodeId): number => {
+    const store = stores.get(id);
+    return store === undefined
+      ? 1
+      : compareBallots(store.getSummary(entry.key)?.accepted ?? ZERO_BALLOT, entry.accepted);
+  };
+  return (
+    sets.all.some((id) => compare(id) === 0) &&
+    [sets.old, sets.new].every((set) => 2 * set.filter((id) => compare(id) <= 0).length > set.length)
+  );
+}
+
+/** Returns the body, or null if a data shard is missing. */
+function joinDataShards(shards: readonly ShardFile[], { dataShards, size }: ScanEntry): Buffer | null {
+  const data = Array.from({ length: dataShards }, (_, i) => shards.find(({ index }) => index === i) ?? []).flat();
+  if (data[0] === undefined || data.length < dataShards) return null;
+  const { length, chunkBytes } = data[0];
+  const pieces: Buffer[] = [];
+  for (let offset = 0; offset < length; offset += chunkBytes)
+    pieces.push(...data.map(({ file }) => file.read(offset, Math.min(chunkBytes, length - offset))));
+  return Buffer.concat(pieces, size);
+}

@@ -1,0 +1,38 @@
+/** Reads shard files directly from a simulated disk, so that it works on stopped nodes and changes no timing. */
+import type { ShardId } from '../../../src/common/domain/erasure-code.ts';
+import type { BodyId } from '../../../src/common/domain/ids.ts';
+import { BODY_FOOTER_BYTES, getBodyPath } from '../../../src/storage/bodies/body-format.ts';
+import type { SimDisk } from './sim-disk.ts';
+import type { SimFile } from './sim-file.ts';
+
+export interface ShardFile extends ShardId {
+  readonly bodyId: BodyId;
+  readonly path: string;
+  readonly file: SimFile;
+  /** Bytes of the shard, without its checksums and footer. */
+  readonly length: number;
+  readonly chunkBytes: number;
+  /** Of the whole body. */
+  readonly sha256: string;
+}
+
+/** Returns null if the body's file is missing, unfinished, corrupt or a full copy. */
+export function findShardFile(disk: SimDisk, bodyId: BodyId): ShardFile | null {
+  const path = getBodyPath('/data', bodyId);
+  if (!disk.isIntact(path)) return null;
+  const file = disk.open(path, 'read');
+  const footer = file.read(Math.max(0, file.size - BODY_FOOTER_BYTES), BODY_FOOTER_BYTES);
+  if (footer.length < BODY_FOOTER_BYTES || footer.toString('latin1', 0, 8) !== 'dhtbody\n') return null;
+  const [dataShards = 0, index = 0] = footer.subarray(13);
+  if (dataShards < 2) return null;
+  const [length, chunkBytes] = [footer.readUInt32BE(20), footer.readUInt32BE(24)];
+  return { bodyId, path, file, dataShards, index, length, chunkBytes, sha256: footer.toString('hex', 48) };
+}
+
+/** Returns every intact shard on the disk, whether it is accepted, pinned or only staged. */
+export function listShardFiles(disk: SimDisk): ShardFile[] {
+  return disk
+    .files()
+    .filter(([path]) => path.includes('/bodies/'))
+    .flatMap(([path]) => findShardFile(disk, path.slice(path.lastIndexOf('/') + 1) as BodyId) ?? []);
+}
