@@ -59,8 +59,9 @@ export const KEEP: RegisterChange = { kind: 'keep' };
  */
 export interface StagedBody {
   readonly name: string;
+  /** Its ID and k change if an update restages a coded body, so do not keep them across an update. */
   readonly descriptor: RecordBody;
-  /** The bytes of an inline body, or the IDs of the nodes that store a large one. Opaque outside the coordinator. */
+  /** The bytes of an inline body, or the nodes that store a large one. Opaque outside the coordinator. */
   readonly location: unknown;
 }
 
@@ -114,6 +115,13 @@ export interface CopyBodyRequest {
   readonly bytes: Buffer | null;
   readonly name: string;
   readonly freesSpace: boolean;
+  /** Rewrites a large body instead of linking it. Verifies its SHA-256 and parity, and needs every replica. */
+  readonly recode?: {
+    /** 1 for full copies. */
+    readonly dataShards: number;
+    /** Awaited after each chunk that is read. The recode fails if it rejects. */
+    readonly throttle?: (bytes: number) => Promise<void>;
+  };
 }
 
 export interface Registers {

@@ -98,6 +98,18 @@ export interface Rules {
   readonly sweepTombstone: boolean;
   /** R8: a record is lost only if every replica has replied without a readable copy. */
   readonly lossNeedsEveryReplica: boolean;
+  /** C1: a replica reports its shard only once the promise and the pin are durable. */
+  readonly durablePromise: boolean;
+  /** C1: a new coded body needs k + 1 shards, not just k. */
+  readonly spareShard: boolean;
+  /** C1: shards are counted in the promises of the proposing round, not only at the end of the upload. */
+  readonly countInPromise: boolean;
+  /** C1: during a rebalance, shards are counted in both the old and the new replica set. */
+  readonly jointCount: boolean;
+  /** C1: the shards of a hard link are counted like those of an upload. */
+  readonly countLinks: boolean;
+  /** C4: a hard link has its own body ID, so it is pinned and swept under its own register. */
+  readonly ownLink: boolean;
 }
 
 export const ALL_RULES: Rules = {
@@ -146,4 +158,10 @@ export const ALL_RULES: Rules = {
   sweepPromise: true,
   sweepTombstone: true,
   lossNeedsEveryReplica: true,
+  durablePromise: true,
+  spareShard: true,
+  countInPromise: true,
+  jointCount: true,
+  countLinks: true,
+  ownLink: true,
 };

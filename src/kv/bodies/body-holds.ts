@@ -18,17 +18,28 @@ export class BodyHolds {
     this.#clock = clock;
   }
 
-  /** Holds the body while `work` runs, and afterward unless `isFinal` returns true for its result. */
+  /**
+   * Holds the body while `work` runs, and afterward unless `isFinal` returns true for its result.
+   *
+   * @param body - `work` may change its ID, and must then call `transfer`.
+   */
   async holdDuring<T>(
     name: string,
-    bodyId: BodyId,
+    body: { readonly bodyId: BodyId },
     work: () => Promise<T>,
     isFinal: (result: T) => boolean,
   ): Promise<T> {
-    this.#holds.set(bodyId, { name, idleSince: null });
-    const result = await work().finally(() => this.release(bodyId));
-    if (!isFinal(result)) this.#holds.set(bodyId, { name, idleSince: this.#clock.monotonicNow() });
+    this.#holds.set(body.bodyId, { name, idleSince: null });
+    const result = await work().finally(() => this.release(body.bodyId));
+    if (!isFinal(result)) this.#holds.set(body.bodyId, { name, idleSince: this.#clock.monotonicNow() });
     return result;
+  }
+
+  /** Moves a hold to the body that replaces the held one. */
+  transfer(from: BodyId, to: BodyId): void {
+    const hold = this.#holds.get(from);
+    if (hold !== undefined) this.#holds.set(to, hold);
+    this.release(from);
   }
 
   release(bodyId: BodyId): void {

@@ -1,7 +1,9 @@
 /**
  * Asks every replica to stage a hard link to a large body that it already stores. One link is enough to proceed,
  * because the other replicas can download the body from that node when they receive the ACCEPT (R6).
- * Source: protocol#large-bodies.
+ *
+ * Of a coded body, each replica links its shard. The round counts these links, and restages the body if they are too
+ * few (C1). Source: protocol#large-bodies.
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -9,6 +11,7 @@ import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import { findMember, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { LinkRequest } from '../../rpc/protocol/message.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
+import { createShardQuorum } from '../register/shard-count.ts';
 import { buildOutOfSpaceRejection, parseOutOfSpace, type WriteRejection } from './rejection.ts';
 import type { UploadFanOutDeps } from './upload-fan-out.ts';
 
@@ -39,13 +42,14 @@ export class LinkFanOut {
     layout: Layout,
     sets: ReplicaSets,
     request: LinkRequest,
+    dataShards = 1,
   ) {
     this.#deps = deps;
     this.#options = options;
     this.#layout = layout;
     this.#sets = sets;
     this.#request = request;
-    this.#linked = new JointQuorum(sets);
+    this.#linked = dataShards === 1 ? new JointQuorum(sets) : createShardQuorum(sets, dataShards, deps.rules);
     this.#withSpace = new JointQuorum(sets);
   }
 

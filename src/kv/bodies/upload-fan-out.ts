@@ -1,57 +1,98 @@
 /**
  * Uploads a large body from the coordinator to all replicas, before the Paxos round that commits it. Splits the source
- * into chunks, hashes it unless the source does, and passes each chunk to one sender per replica, including this node.
+ * into stripes, hashes it unless the source does, and passes each replica's piece to its sender, including this node's.
+ * Full copies are the case k = 1, in which every replica gets the same piece.
  *
  * Flow control: the source is read only while a quorum of replicas each have fewer than `windowBytes` unacknowledged.
- * With three replicas, the second fastest therefore sets the rate. A replica more than `lagBytes` behind is dropped and
+ * With three copies, the second fastest therefore sets the rate. A replica more than `lagBytes` behind is dropped and
  * downloads the rest later, which bounds memory. That download is expensive, so the coordinator first waits briefly for
  * a lagging replica that still makes progress.
  *
  * The upload succeeds once a quorum holds the verified body; slower replicas finish in the background. It is aborted on
  * all replicas if the source fails or no quorum remains.
  *
+ * For a coded body, the quorum has at least k + 1 replicas. If only k remain, the upload finishes on them, because the
+ * source cannot be replayed but k shards can. The caller must then restage the body.
+ *
  * The replica set is fixed at the start. A replica that is added later downloads the body when it receives the ACCEPT
- * (R6). Source: protocol#large-bodies, R4.
+ * (R6). Source: protocol#large-bodies, R4; docs/internals/erasure-coding.md#writes.
  */
 import { createHash } from 'node:crypto';
-import { assert } from '../../common/domain/assert.ts';
+import { assert, assertDefined } from '../../common/domain/assert.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
-import { freeBody } from '../../common/domain/body-memory.ts';
+import { allocateChunk, freeBody } from '../../common/domain/body-memory.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { Layout } from '../../common/domain/layout.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
+import type { Rules } from '../../common/domain/rules.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
+import { computePiece, type Piece } from '../../common/encoding/reed-solomon.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
-import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { createShardQuorum } from '../register/shard-count.ts';
 import { findMember, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { UploadSender, type UploadSenderOptions } from './upload-sender.ts';
-import { ChunkSplitter } from './chunk-splitter.ts';
+import { StripeSplitter } from './stripe-splitter.ts';
 import { buildOutOfSpaceRejection, type WriteRejection } from './rejection.ts';
 
 export interface UploadFanOutDeps {
   readonly caller: PeerCaller;
   readonly sleeper: Sleeper;
+  readonly rules: Rules;
 }
 
 export interface UploadFanOutOptions extends UploadSenderOptions {
   readonly chunkBytes: number;
-  /** Maximum bytes by which the fastest quorum may trail the source. */
+  /** Maximum bytes of its shard by which the fastest quorum may trail the source. */
   readonly windowBytes: number;
-  /** Maximum bytes by which a replica may trail the source before it is dropped from the upload. */
+  /** Maximum bytes of its shard by which a replica may trail the source before it is dropped from the upload. */
   readonly lagBytes: number;
 }
 
+export interface UploadTask {
+  readonly layout: Layout;
+  readonly sets: ReplicaSets;
+  readonly name: string;
+  readonly bodyId: BodyId;
+  /** 1 for full copies. */
+  readonly dataShards: number;
+  /** Whether `dataShards` was chosen on the assumption that the replica stores its shard. */
+  readonly isUsable: (nodeId: NodeId) => boolean;
+  /** The upload is a step of freeing space, so a nearly full replica accepts it. */
+  readonly freesSpace: boolean;
+  /** The body replaces the only other form of its data, so every replica must store it, and its parity is checked. */
+  readonly isRecode: boolean;
+}
+
 export type FanOutResult =
-  /** `holders` lists the replicas that store the verified body. It grows as slower replicas finish. */
-  | { readonly kind: 'staged'; readonly body: RecordBody; readonly holders: readonly NodeId[] }
+  | {
+      readonly kind: 'staged';
+      readonly body: RecordBody;
+      /** The replicas that store the verified body. It grows as slower replicas finish. */
+      readonly holders: readonly NodeId[];
+      /** False if the body is readable, but has too few shards to be committed (C1). */
+      readonly hasSpareShard: boolean;
+    }
   /** Nothing was proposed, and the upload was aborted on all replicas. */
   | ({ readonly kind: 'rejected' } & WriteRejection);
 
-/** Initial time budget for waiting on lagging replicas, and also the longest single wait without progress. */
-const BASE_GRACE_MS = 250;
-/** Fraction of the elapsed upload time that may be spent waiting for replicas outside the quorum. */
-const MAX_WAIT_FRACTION = 0.25;
+/** How long to wait for replicas outside the quorum. */
+interface Grace {
+  /** The initial time budget, and also the longest single wait without progress. */
+  readonly baseMs: number;
+  /** Fraction of the elapsed upload time that is added to the budget. */
+  readonly fraction: number;
+}
+
+const COPY_GRACE: Grace = { baseMs: 250, fraction: 0.25 };
+/** Longer, because rebuilding a shard reads k others, and restaging rewrites all of them. */
+const SHARD_GRACE: Grace = { baseMs: 2_000, fraction: 0.5 };
+
+const PARITY_MISMATCH: WriteRejection = {
+  code: 'DHT_ERR_INTERNAL',
+  detail: 'the computed parity does not decode to the data',
+};
 
 interface Replica {
   readonly nodeId: NodeId;
@@ -59,87 +100,106 @@ interface Replica {
   readonly sender: UploadSender;
 }
 
+/** The replicas that receive the same bytes: all for full copies, and otherwise a replica and its successor. */
+interface Shard {
+  readonly index: number;
+  readonly senders: readonly UploadSender[];
+  /** Pieces not yet written by every sender, each with its end offset. */
+  pieces: { readonly bytes: Buffer; readonly endBytes: number }[];
+}
+
+type SenderPredicate = (sender: UploadSender) => boolean;
+
 export class UploadFanOut {
-  readonly #sleeper: Sleeper;
+  readonly #deps: UploadFanOutDeps;
   readonly #options: UploadFanOutOptions;
-  readonly #replicaSets: ReplicaSets;
-  readonly #bodyId: BodyId;
+  readonly #task: UploadTask;
   readonly #replicas: readonly Replica[];
+  readonly #shards: readonly Shard[];
   readonly #holders: NodeId[] = [];
-  /** Chunks not yet written by every replica, each with its end offset. */
-  #chunks: { readonly bytes: Buffer; readonly endBytes: number }[] = [];
-  #readBytes = 0;
+  /** The length of each shard so far. */
+  #pushedBytes = 0;
   #wake: (() => void) | null = null;
   readonly #startedAt: MonotonicMs;
   #waitedMs = 0;
 
-  constructor(
-    deps: UploadFanOutDeps,
-    options: UploadFanOutOptions,
-    view: ClusterView,
-    sets: ReplicaSets,
-    name: string,
-    bodyId: BodyId,
-  ) {
-    this.#sleeper = deps.sleeper;
+  constructor(deps: UploadFanOutDeps, options: UploadFanOutOptions, task: UploadTask) {
+    const { layout, sets, name, bodyId, dataShards, freesSpace } = task;
+    this.#deps = deps;
     this.#startedAt = deps.sleeper.clock.monotonicNow();
     this.#options = options;
-    this.#replicaSets = sets;
-    this.#bodyId = bodyId;
+    this.#task = task;
     const onChange = (): void => {
       this.#onChange();
     };
+    const getIndex = (nodeId: NodeId): number =>
+      dataShards === 1 ? 0 : assertDefined(sets.slots?.get(nodeId), 'slot');
     this.#replicas = sets.all.map((nodeId) => {
-      const member = findMember(view.layout, nodeId);
+      const member = findMember(layout, nodeId);
       const target = { nodeId, advertise: member?.advertise ?? '' };
-      return {
-        nodeId,
-        name: member?.name ?? nodeId,
-        sender: new UploadSender({ ...deps, onChange }, options, target, name, bodyId),
-      };
+      const shard = dataShards === 1 ? null : { dataShards, index: getIndex(nodeId) };
+      const sender = new UploadSender({ ...deps, onChange }, options, { target, name, bodyId, shard, freesSpace });
+      return { nodeId, name: member?.name ?? nodeId, sender };
     });
+    this.#shards = [...new Set(sets.all.map(getIndex))].map((index) => ({
+      index,
+      senders: this.#replicas.filter(({ nodeId }) => getIndex(nodeId) === index).map(({ sender }) => sender),
+      pieces: [],
+    }));
   }
 
   /** Stages the body on a quorum. Never rejects. */
   async run(source: BodySource): Promise<FanOutResult> {
-    const { chunkBytes } = this.#options;
-    const splitter = new ChunkSplitter(chunkBytes);
+    const { bodyId, dataShards } = this.#task;
+    const splitter = new StripeSplitter(this.#options.chunkBytes, dataShards);
     const digest = source.getSha256 === undefined ? createHash('sha256') : null;
-    const push = (chunk: Buffer): void => {
-      digest?.update(chunk);
-      for (const { sender } of this.#replicas) sender.push(this.#readBytes, chunk);
-      this.#readBytes += chunk.length;
-      if (!this.#replicas.some(({ sender }) => sender.hasFailed))
-        this.#chunks.push({ bytes: chunk, endBytes: this.#readBytes });
-    };
+    let size = 0;
     for (;;) {
       const buffer = await source.next().catch(() => 'aborted' as const);
       if (buffer === 'aborted')
         return this.#reject({ code: 'DHT_ERR_REQUEST_INVALID', detail: 'the client aborted the upload' });
       if (buffer === null) break;
-      for (const chunk of splitter.split(buffer)) {
-        push(chunk);
+      digest?.update(buffer);
+      size += buffer.length;
+      for (const stripe of splitter.split(buffer)) {
+        if (!this.#push(stripe)) return this.#reject(PARITY_MISMATCH);
         if (!(await this.#waitForWindow())) return this.#rejectWithoutQuorum();
       }
       source.free?.(buffer);
     }
-    const finalChunk = splitter.flush();
-    if (finalChunk !== null) push(finalChunk);
-    const size = this.#readBytes;
+    const lastStripe = splitter.flush();
+    if (lastStripe !== null && !this.#push(lastStripe)) return this.#reject(PARITY_MISMATCH);
     const sha256 = source.getSha256?.() ?? digest?.digest('hex');
     assert(sha256 !== undefined, 'the body was not hashed');
     for (const { sender } of this.#replicas) sender.end(size, sha256);
-    if (!(await this.#waitForQuorum(({ state }) => state === 'stored'))) return this.#rejectWithoutQuorum();
+    if (!(await this.#waitForQuorum(isStored))) return this.#rejectWithoutQuorum();
     return {
       kind: 'staged',
-      body: { bodyId: this.#bodyId, size, sha256, where: 'file', chunkCrcs: [] },
+      body: { bodyId, size, sha256, where: 'file', chunkCrcs: [], ...(dataShards > 1 && { dataShards }) },
       holders: this.#holders,
+      hasSpareShard: dataShards === 1 || this.#tallyShards(isStored).isReached,
     };
   }
 
   /** Aborts the upload on all replicas, which discard the staged data. */
   abort(): void {
     for (const { sender } of this.#replicas) sender.abort();
+  }
+
+  /** Sends each shard its piece of a stripe. Returns false if a recode's parity does not decode to the data. */
+  #push(stripe: readonly Buffer[]): boolean {
+    const data = stripe.map((bytes, index) => ({ index, bytes }));
+    const offset = this.#pushedBytes;
+    const pieceBytes = (stripe[0] as Buffer).length;
+    this.#pushedBytes += pieceBytes;
+    for (const { index, senders, pieces } of this.#shards) {
+      if (senders.every(({ state }) => state !== 'sending')) continue;
+      const bytes = stripe[index] ?? computePiece(data, index, allocateChunk(pieceBytes));
+      if (this.#task.isRecode && index >= data.length && !isParityValid(data, { index, bytes })) return false;
+      for (const sender of senders) sender.push(offset, bytes);
+      if (!senders.some(({ hasFailed }) => hasFailed)) pieces.push({ bytes, endBytes: this.#pushedBytes });
+    }
+    return true;
   }
 
   #rejectWithoutQuorum(): FanOutResult {
@@ -159,31 +219,31 @@ export class UploadFanOut {
    */
   async #waitForWindow(): Promise<boolean> {
     const { windowBytes, lagBytes } = this.#options;
-    const { clock } = this.#sleeper;
+    const { dataShards, isUsable } = this.#task;
+    const { sleeper } = this.#deps;
     for (;;) {
-      if (!(await this.#waitForQuorum(({ ackedBytes }) => this.#readBytes - ackedBytes < windowBytes))) return false;
+      if (!(await this.#waitForQuorum(({ ackedBytes }) => this.#pushedBytes - ackedBytes < windowBytes))) return false;
       const laggingReplicas = this.#replicas.filter(
-        ({ sender }) => sender.state === 'sending' && this.#readBytes - sender.ackedBytes > lagBytes,
+        ({ sender }) => sender.state === 'sending' && this.#pushedBytes - sender.ackedBytes > lagBytes,
       );
       if (laggingReplicas.length === 0) return true;
-      const now = clock.monotonicNow();
-      const graceMs = Math.min(
-        BASE_GRACE_MS,
-        BASE_GRACE_MS + MAX_WAIT_FRACTION * elapsedMs(this.#startedAt, now) - this.#waitedMs,
-      );
-      const change = graceMs <= 0 ? null : await this.#sleeper.withTimeout(this.#waitForChange(), graceMs);
-      this.#waitedMs += elapsedMs(now, clock.monotonicNow());
+      const needsRebuild = dataShards > 1 && laggingReplicas.some(({ nodeId }) => isUsable(nodeId));
+      const { baseMs, fraction } = needsRebuild ? SHARD_GRACE : COPY_GRACE;
+      const now = sleeper.clock.monotonicNow();
+      const graceMs = Math.min(baseMs, baseMs + fraction * elapsedMs(this.#startedAt, now) - this.#waitedMs);
+      const change = graceMs <= 0 ? null : await sleeper.withTimeout(this.#waitForChange(), graceMs);
+      this.#waitedMs += elapsedMs(now, sleeper.clock.monotonicNow());
       if (change === null) for (const { sender } of laggingReplicas) sender.drop();
     }
   }
 
-  /** Frees chunks that all replicas have written. After any send failure, they are left to the garbage collector. */
-  #freeChunks(): void {
-    if (this.#replicas.some(({ sender }) => sender.hasFailed)) this.#chunks = [];
-    const writtenBytes = Math.min(...this.#replicas.map(({ sender }) => sender.ackedBytes));
-    while (this.#chunks[0] !== undefined && this.#chunks[0].endBytes <= writtenBytes) {
-      freeBody(this.#chunks[0].bytes);
-      this.#chunks.shift();
+  /** Frees pieces that their replicas have written. After a send failure, they are left to the garbage collector. */
+  #freePieces(shard: Shard): void {
+    if (shard.senders.some(({ hasFailed }) => hasFailed)) shard.pieces = [];
+    const writtenBytes = Math.min(...shard.senders.map(({ ackedBytes }) => ackedBytes));
+    while (shard.pieces[0] !== undefined && shard.pieces[0].endBytes <= writtenBytes) {
+      freeBody(shard.pieces[0].bytes);
+      shard.pieces.shift();
     }
   }
 
@@ -197,23 +257,39 @@ export class UploadFanOut {
 
   /**
    * Waits until a quorum of senders satisfies the predicate (during a rebalance, in both the old and the new replica
-   * set). Returns false if too many senders were dropped.
+   * set). Settles for k shards if the others fail or stall. Returns false if too many senders were dropped.
    */
-  async #waitForQuorum(predicate: (sender: UploadSender) => boolean): Promise<boolean> {
+  async #waitForQuorum(predicate: SenderPredicate): Promise<boolean> {
+    const { sets, dataShards, isRecode } = this.#task;
     for (;;) {
-      const quorum = new JointQuorum(this.#replicaSets);
-      for (const { nodeId, sender } of this.#replicas) {
-        if (sender.state === 'dropped') quorum.recordFailure(nodeId);
-        else if (predicate(sender)) quorum.recordVote(nodeId);
+      const readable = this.#tally(new JointQuorum(sets, dataShards), predicate);
+      const isMissingOne = isRecode && this.#replicas.some(({ sender }) => sender.state === 'dropped');
+      if (isMissingOne || readable.isImpossible()) return false;
+      if (!readable.isReached || (isRecode && readable.voters.length < sets.all.length)) {
+        await this.#waitForChange();
+        continue;
       }
-      if (quorum.isReached) return true;
-      if (quorum.isImpossible()) return false;
-      await this.#waitForChange();
+      const spare = dataShards === 1 ? readable : this.#tallyShards(predicate);
+      if (spare.isReached || spare.isImpossible()) return true;
+      if ((await this.#deps.sleeper.withTimeout(this.#waitForChange(), SHARD_GRACE.baseMs)) === null)
+        for (const { sender } of this.#replicas) if (!predicate(sender)) sender.drop();
     }
   }
 
+  #tallyShards(predicate: SenderPredicate): JointQuorum {
+    return this.#tally(createShardQuorum(this.#task.sets, this.#task.dataShards, this.#deps.rules), predicate);
+  }
+
+  #tally(quorum: JointQuorum, predicate: SenderPredicate): JointQuorum {
+    for (const { nodeId, sender } of this.#replicas) {
+      if (sender.state === 'dropped') quorum.recordFailure(nodeId);
+      else if (predicate(sender)) quorum.recordVote(nodeId);
+    }
+    return quorum;
+  }
+
   #onChange(): void {
-    this.#freeChunks();
+    for (const shard of this.#shards) this.#freePieces(shard);
     for (const { nodeId, sender } of this.#replicas) {
       if (sender.state === 'stored' && !this.#holders.includes(nodeId)) this.#holders.push(nodeId);
     }
@@ -221,4 +297,16 @@ export class UploadFanOut {
     this.#wake = null;
     wake?.();
   }
+}
+
+function isStored({ state }: UploadSender): boolean {
+  return state === 'stored';
+}
+
+/** Whether the first data piece can be decoded from this parity piece and the other data pieces. */
+function isParityValid(data: readonly Piece[], parity: Piece): boolean {
+  const decoded = computePiece([...data.slice(1), parity], 0, allocateChunk(parity.bytes.length));
+  const isValid = decoded.equals((data[0] as Piece).bytes);
+  freeBody(decoded);
+  return isValid;
 }

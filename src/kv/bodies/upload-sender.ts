@@ -6,13 +6,14 @@
  * chunk. If the probe succeeds, it resends the rest. The replica is dropped from the upload, and repaired later, if it
  * rejects the body, is out of space, lags too far, or makes no progress before the retry timeout.
  *
- * Chunk buffers are shared by all senders of the body and must not be modified. Source: protocol#large-bodies.
+ * Chunk buffers are shared by all senders of the same bytes and must not be modified. Source: protocol#large-bodies.
  */
+import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { CallOutcome, PeerCaller } from '../../rpc/peer/peer-caller.ts';
-import type { StageReply } from '../../rpc/protocol/message.ts';
+import type { RequestOf, StageReply } from '../../rpc/protocol/message.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { parseOutOfSpace, type WriteRejection } from './rejection.ts';
 
@@ -31,6 +32,18 @@ export interface UploadSenderOptions {
   readonly retryMs: number;
 }
 
+export interface UploadSenderTask {
+  readonly target: PeerTarget;
+  readonly name: string;
+  readonly bodyId: BodyId;
+  /** Null for a full copy. Otherwise, all offsets refer to this shard. */
+  readonly shard: ShardId | null;
+  readonly freesSpace: boolean;
+}
+
+type ChunkKind = 'stage' | 'stage-freeing';
+type EndKind = 'stage-end' | 'shard-end';
+
 interface Chunk {
   readonly offset: number;
   readonly bytes: Buffer;
@@ -42,11 +55,9 @@ interface Trailer {
 }
 
 export class UploadSender {
-  readonly target: PeerTarget;
   readonly #deps: UploadSenderDeps;
   readonly #options: UploadSenderOptions;
-  readonly #name: string;
-  readonly #bodyId: BodyId;
+  readonly #task: UploadSenderTask;
   #state: 'sending' | 'stored' | 'dropped' = 'sending';
   #flowState: 'open' | 'draining' | 'probing' = 'open';
   /** In offset order, including chunks not yet sent. */
@@ -59,12 +70,10 @@ export class UploadSender {
   #outOfSpaceRejection: WriteRejection | null = null;
   #hasFailed = false;
 
-  constructor(deps: UploadSenderDeps, options: UploadSenderOptions, target: PeerTarget, name: string, bodyId: BodyId) {
+  constructor(deps: UploadSenderDeps, options: UploadSenderOptions, task: UploadSenderTask) {
     this.#deps = deps;
     this.#options = options;
-    this.target = target;
-    this.#name = name;
-    this.#bodyId = bodyId;
+    this.#task = task;
   }
 
   get state(): 'sending' | 'stored' | 'dropped' {
@@ -116,18 +125,16 @@ export class UploadSender {
   /** Aborts the upload. The replica discards its partial data. */
   abort(): void {
     this.drop();
-    const { caller } = this.#deps;
-    void caller.call<'stage-abort'>(
-      this.target,
-      { kind: 'stage-abort', name: this.#name, bodyId: this.#bodyId },
-      this.#options.callTimeoutMs,
-    );
+    const { target, name, bodyId } = this.#task;
+    const request = { kind: 'stage-abort', name, bodyId } as const;
+    void this.#deps.caller.call<'stage-abort'>(target, request, this.#options.callTimeoutMs);
   }
 
   #send({ offset, bytes }: Chunk): void {
     this.#inFlight++;
-    const request = { kind: 'stage', name: this.#name, bodyId: this.#bodyId, offset, body: bytes } as const;
-    void this.#deps.caller.call<'stage'>(this.target, request, this.#options.callTimeoutMs).then((outcome) => {
+    const { target, name, bodyId, freesSpace } = this.#task;
+    const request = { kind: freesSpace ? 'stage-freeing' : 'stage', name, bodyId, offset, body: bytes } as const;
+    void this.#deps.caller.call<ChunkKind>(target, request, this.#options.callTimeoutMs).then((outcome) => {
       this.#inFlight--;
       if (this.#state !== 'sending') return;
       if (this.#dropIfOutOfSpace(outcome)) return;
@@ -136,7 +143,7 @@ export class UploadSender {
   }
 
   /** Drops a replica that is out of space, because retrying cannot help. Returns whether it was dropped. */
-  #dropIfOutOfSpace(outcome: CallOutcome<'stage' | 'stage-end'>): boolean {
+  #dropIfOutOfSpace(outcome: CallOutcome<ChunkKind | EndKind>): boolean {
     this.#outOfSpaceRejection = parseOutOfSpace(outcome.kind === 'reply' ? outcome.reply : null);
     if (this.#outOfSpaceRejection !== null) this.drop();
     return this.#outOfSpaceRejection !== null;
@@ -181,15 +188,18 @@ export class UploadSender {
 
   #sendEnd({ size, sha256 }: Trailer): void {
     this.#inFlight++;
-    const request = { kind: 'stage-end', name: this.#name, bodyId: this.#bodyId, size, sha256 } as const;
-    void this.#deps.caller.call<'stage-end'>(this.target, request, this.#options.callTimeoutMs).then((outcome) => {
+    const { target, name, bodyId, shard } = this.#task;
+    const fields = { name, bodyId, size, sha256 };
+    const request: RequestOf<EndKind> =
+      shard === null ? { kind: 'stage-end', ...fields } : { kind: 'shard-end', ...fields, shard };
+    void this.#deps.caller.call<EndKind>(target, request, this.#options.callTimeoutMs).then((outcome) => {
       this.#inFlight--;
       if (this.#state !== 'sending') return;
       if (this.#dropIfOutOfSpace(outcome)) return;
       const reply = outcome.kind === 'reply' && outcome.reply.kind === 'stage-end-reply' ? outcome.reply : null;
       if (reply?.state === 'stored') {
         this.#state = 'stored';
-        this.#ackedBytes = size;
+        this.#ackedBytes = getShardSize(size, shard?.dataShards);
         this.#unackedChunks = [];
         this.#deps.onChange();
       } else if (reply?.state === 'mismatch') {

@@ -8,6 +8,7 @@
  * Uploads are accepted regardless of the sender's layout epoch, because a body is immutable and has no effect until an
  * object record references it. Source: protocol#large-bodies, protocol#connections, R3, R6.
  */
+import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -26,7 +27,7 @@ import type {
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
-import type { BodyWriter, RegisterStore } from '../../storage/register-store.ts';
+import type { BodyWriter, RegisterStore, WriteOrigin } from '../../storage/register-store.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { LostBodies } from './lost-bodies.ts';
 import { toFaultReply } from './rejection.ts';
@@ -83,10 +84,11 @@ export class UploadSessions {
   }
 
   /** Appends a chunk. Resolves once it is written. */
-  stage({ name, bodyId, offset, body }: StageRequest): Promise<StageReply | FaultReply> {
+  stage(request: StageRequest): Promise<StageReply | FaultReply> {
+    const { bodyId, offset, body } = request;
     const { chunkBytes } = this.#options;
     const rejection: StageReply | FaultReply = { kind: 'stage-reply', state: 'rejected', length: 0 };
-    return this.#enqueue(name, bodyId, rejection, 'overlap', async (session) => {
+    return this.#enqueue(request, rejection, 'overlap', async (session) => {
       const { writer } = session;
       if (writer === 'stored') return { kind: 'stage-reply', state: 'out-of-order', length: offset + body.length };
       if (writer instanceof DhtError) return toFaultReply(writer);
@@ -107,18 +109,20 @@ export class UploadSessions {
   }
 
   /** Verifies the body. Replies `stored` only after the file, its directories and the log record are durable (R1). */
-  stageEnd({ name, bodyId, size, sha256 }: StageEndRequest): Promise<StageEndReply | FaultReply> {
+  stageEnd(request: StageEndRequest): Promise<StageEndReply | FaultReply> {
+    const { bodyId, size, sha256 } = request;
+    const shard = request.kind === 'shard-end' ? request.shard : undefined;
     const rejection: StageEndReply | FaultReply = { kind: 'stage-end-reply', state: 'rejected' };
-    return this.#enqueue(name, bodyId, rejection, 'exclusive', async (session) => {
+    return this.#enqueue(request, rejection, 'exclusive', async (session) => {
       const { writer } = session;
       if (writer === 'stored') {
         await this.#deps.store.whenDurable(session.key);
         return { kind: 'stage-end-reply', state: 'stored' };
       }
       if (writer instanceof DhtError) return toFaultReply(writer);
-      if (writer === 'busy' || session.length !== size) return rejection;
+      if (writer === 'busy' || session.length !== getShardSize(size, shard?.dataShards)) return rejection;
       session.writer = 'busy';
-      const state = await writer.finish({ size, sha256 });
+      const state = await writer.finish({ size, sha256, ...(shard && { shard }) });
       this.#removeSession(bodyId, session);
       return { kind: 'stage-end-reply', state };
     });
@@ -189,15 +193,15 @@ export class UploadSessions {
    * mode, the next step may start before this one completes.
    */
   #enqueue<R>(
-    name: string,
-    bodyId: BodyId,
+    { kind, name, bodyId }: StageRequest | StageEndRequest,
     rejection: R,
     mode: 'overlap' | 'exclusive',
     step: (session: Session) => Promise<R>,
   ): Promise<R> {
     const layout = this.#deps.views.current()?.layout;
     if (layout === undefined || this.#deps.sleeper.isStopped) return Promise.resolve(rejection);
-    const session = this.#sessions.get(bodyId) ?? this.#createSession(objectKey(name, layout.keyBits), bodyId);
+    const origin = kind === 'stage-freeing' ? 'frees-space' : 'client';
+    const session = this.#sessions.get(bodyId) ?? this.#createSession(objectKey(name, layout.keyBits), bodyId, origin);
     if (session === null) return Promise.resolve(rejection);
     session.pendingCount++;
     const started = session.tail.then(() => ({
@@ -217,7 +221,7 @@ export class UploadSessions {
       });
   }
 
-  #createSession(key: ObjectKey, bodyId: BodyId): Session | null {
+  #createSession(key: ObjectKey, bodyId: BodyId, origin: WriteOrigin): Session | null {
     if (this.#sessions.size >= this.#options.sessionsMax) return null;
     const { store, sleeper } = this.#deps;
     const { promise: whenClosed, resolve: resolveClosed } = Promise.withResolvers<void>();
@@ -234,19 +238,21 @@ export class UploadSessions {
       resolveClosed,
     };
     this.#sessions.set(bodyId, session);
-    session.tail = this.#openWriter(store, bodyId, session);
+    session.tail = this.#openWriter(store, bodyId, session, origin);
     this.#idleTimer ??= sleeper.clock.after(IDLE_CHECK_INTERVAL_MS, () => {
       this.#closeIdleSessions();
     });
     return session;
   }
 
-  async #openWriter(store: RegisterStore, bodyId: BodyId, session: Session): Promise<void> {
+  async #openWriter(store: RegisterStore, bodyId: BodyId, session: Session, origin: WriteOrigin): Promise<void> {
+    // A body that was admitted must not fail because it has filled the disk itself.
+    const writeOrigin = origin === 'client' ? 'replica' : origin;
     if (store.hasBody(session.key, bodyId)) session.writer = 'stored';
     else
       session.writer =
-        store.checkCapacity(session.key, 'client') ??
-        (await store.openBody(session.key, bodyId, 'size').catch(requireDhtError));
+        store.checkCapacity(session.key, origin) ??
+        (await store.openBody(session.key, bodyId, 'size', writeOrigin).catch(requireDhtError));
     if (isOpen(session.writer)) session.length = session.writer.length;
   }
 

@@ -33,11 +33,14 @@ export function getVotingSets(sets: ReplicaSets, rules: Rules): ReplicaSets {
 
 export class JointQuorum {
   readonly #sets: ReplicaSets;
+  readonly #minVotes: number;
   readonly #voters: NodeId[] = [];
   readonly #failedNodes: NodeId[] = [];
 
-  constructor(sets: ReplicaSets) {
+  /** @param minVotes - The votes needed in each set, if that is more than its majority. */
+  constructor(sets: ReplicaSets, minVotes = 0) {
     this.#sets = sets;
+    this.#minVotes = minVotes;
   }
 
   /** Records a vote in favor. A node that failed earlier may still vote on a retry. */
@@ -57,19 +60,23 @@ export class JointQuorum {
   get isReached(): boolean {
     const { old, new: newSet, isMoving } = this.#sets;
     return (
-      this.#countVotes(old) >= majoritySize(old.length) &&
-      (!isMoving || this.#countVotes(newSet) >= majoritySize(newSet.length))
+      this.#countVotes(old) >= this.#getThreshold(old) &&
+      (!isMoving || this.#countVotes(newSet) >= this.#getThreshold(newSet))
     );
   }
 
   /** Returns whether a quorum can no longer be reached. `suspected` nodes that have not voted count as failed. */
   isImpossible(suspected: ReadonlySet<NodeId> | null = null): boolean {
-    if (this.#failedNodes.length === 0 && suspected === null) return false;
+    if (this.#failedNodes.length === 0 && suspected === null && this.#minVotes <= 1) return false;
     const { old, new: newSet, isMoving } = this.#sets;
     return (
-      this.#countPossibleVotes(old, suspected) < majoritySize(old.length) ||
-      (isMoving && this.#countPossibleVotes(newSet, suspected) < majoritySize(newSet.length))
+      this.#countPossibleVotes(old, suspected) < this.#getThreshold(old) ||
+      (isMoving && this.#countPossibleVotes(newSet, suspected) < this.#getThreshold(newSet))
     );
+  }
+
+  #getThreshold(set: readonly NodeId[]): number {
+    return Math.max(majoritySize(set.length), this.#minVotes);
   }
 
   #countVotes(set: readonly NodeId[]): number {

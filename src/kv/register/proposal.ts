@@ -33,6 +33,8 @@ export interface UpdateIntent {
   readonly change: UpdateRequest['change'];
   /** The staged body, if there is one. */
   readonly body: RecordBody | null;
+  /** The body is a link to a lost one, so C1 cannot be met, and must not block new versions of the key. */
+  readonly skipsShardCount?: boolean;
   /** The (epoch, clock) of the new version must be above that of this ballot. */
   readonly above: Ballot;
   /** @see UpdateRequest.replacesLost */

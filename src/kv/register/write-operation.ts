@@ -11,6 +11,9 @@
  * Each record lists the key's recent operations (its "history") to deduplicate retries. A possible retry is applied
  * only if that history reaches back to the client's first attempt.
  *
+ * A round introduces a coded body only once enough promises report a pinned shard of it (C1). That is usually more than
+ * a quorum, so the proposal may have to wait for further replies.
+ *
  * Source: [CASPaxos] "The protocol"; protocol#writes, R4 to R9.
  */
 import { compareBallots, maxBallot, toUpperBoundBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
@@ -31,11 +34,12 @@ import {
 import { getBodyId, type AcceptedValue } from './read-decision.ts';
 import { findLongestHistory } from './operation-history.ts';
 import { decideRetry, checkEarlierAttempt, isHistoryFull, type SentProposal } from './retry-decision.ts';
+import { createShardQuorum } from './shard-count.ts';
 import { CorruptCopies, type CopyReport } from './corrupt-copies.ts';
 
 /**
  * A replica's reply to PREPARE. `watermark` is the highest ballot among the tombstones that the replica has purged.
- * `isStaged` is true if the replica has already received the new object's body.
+ * `isStaged` is true if the replica has already received the new object's inline body, or has pinned its shard.
  */
 export interface PromiseReport {
   readonly state: 'promised' | 'rejected';
@@ -64,6 +68,8 @@ export type WriteStep =
   | { readonly kind: 'accept'; readonly record: ObjectRecord; readonly holders: readonly NodeId[] }
   /** The record's history is too short. Fetch the replicas' longer histories, then call `onHistories`. */
   | { readonly kind: 'fetch-history' }
+  /** The round ended without a proposal, because the staged body has too few shards. Restage it, or try again. */
+  | { readonly kind: 'too-few-shards'; readonly unresponsive: readonly NodeId[] }
   /** The round failed. Start another with a ballot above `conflictingBallot`. */
   | { readonly kind: 'retry'; readonly conflictingBallot: Ballot }
   | { readonly kind: 'finished'; readonly result: WriteResult };
@@ -89,10 +95,17 @@ interface ReplicaReport {
   readonly isStaged: boolean;
 }
 
+interface ShardCount {
+  readonly quorum: JointQuorum;
+  readonly unresponsive: NodeId[];
+  /** Makes the proposal that is waiting for the count. */
+  propose: (() => WriteStep) | null;
+}
+
 export class WriteOperation {
-  readonly intent: WriteIntent;
+  #intent: WriteIntent;
   readonly #rules: Rules;
-  #phase: 'idle' | 'preparing' | 'fetching-history' | 'accepting' | 'finished' = 'idle';
+  #phase: 'idle' | 'preparing' | 'fetching-history' | 'counting-shards' | 'accepting' | 'finished' = 'idle';
   #ballot: Ballot = ZERO_BALLOT;
   #suspected = NO_NODES;
   #firstSent: FirstAttemptTime | null = null;
@@ -109,10 +122,21 @@ export class WriteOperation {
   #sentProposal: SentProposal | null = null;
   #resultWhenChosen: WriteResult | null = null;
   #proposedBody: RecordBody | null = null;
+  /** Null unless the staged body is coded. */
+  #shardCount: ShardCount | null = null;
 
   constructor(intent: WriteIntent, rules: Rules) {
-    this.intent = intent;
+    this.#intent = intent;
     this.#rules = rules;
+  }
+
+  get intent(): WriteIntent {
+    return this.#intent;
+  }
+
+  /** Offers a restaged body from the next round on. The operation remembers its earlier proposals. */
+  replaceBody(body: RecordBody, skipsShardCount: boolean): void {
+    if (this.#intent.kind === 'update') this.#intent = { ...this.#intent, body, skipsShardCount };
   }
 
   /** Whether an ACCEPT for this operation was sent or observed. If so, reporting "not applied" requires proof. */
@@ -160,11 +184,24 @@ export class WriteOperation {
     this.#conflictingBallot = ZERO_BALLOT;
     this.#replicaReports = [];
     this.#resultWhenChosen = null;
+    const { intent } = this;
+    const isCounted = intent.kind === 'update' && intent.skipsShardCount !== true && this.#rules.countInPromise;
+    const dataShards = isCounted ? intent.body?.dataShards : undefined;
+    this.#shardCount =
+      dataShards === undefined
+        ? null
+        : { quorum: createShardQuorum(sets, dataShards, this.#rules), unresponsive: [], propose: null };
   }
 
   onPrepareReply(nodeId: NodeId, report: PromiseReport): WriteStep {
-    if (this.#phase !== 'preparing') return WAIT;
-    this.#replicaReports.push({ nodeId, accepted: report.accepted, isStaged: report.isStaged });
+    if (this.#phase === 'preparing' || this.#phase === 'counting-shards')
+      this.#replicaReports.push({ nodeId, accepted: report.accepted, isStaged: report.isStaged });
+    if (this.#shardCount !== null) {
+      if (report.state === 'promised' && report.isStaged) this.#shardCount.quorum.recordVote(nodeId);
+      else this.#shardCount.quorum.recordFailure(nodeId);
+      if (report.state === 'rejected') this.#conflictingBallot = maxBallot(this.#conflictingBallot, report.promised);
+    }
+    if (this.#phase !== 'preparing') return this.#checkShardCount();
     if (report.state === 'rejected') return this.#countReports(nodeId, 'failed', report.promised);
     this.#watermark = maxBallot(this.#watermark, report.watermark);
     return this.#countReports(nodeId, report.accepted, ZERO_BALLOT);
@@ -210,7 +247,22 @@ export class WriteOperation {
   }
 
   onPrepareFailure(nodeId: NodeId): WriteStep {
-    return this.#phase === 'preparing' ? this.#countReports(nodeId, 'failed', ZERO_BALLOT) : WAIT;
+    this.#shardCount?.quorum.recordFailure(nodeId);
+    this.#shardCount?.unresponsive.push(nodeId);
+    return this.#phase === 'preparing' ? this.#countReports(nodeId, 'failed', ZERO_BALLOT) : this.#checkShardCount();
+  }
+
+  /** Makes the waiting proposal once C1 holds. Suspected replicas are not waited for. */
+  #checkShardCount(): WriteStep {
+    if (this.#phase !== 'counting-shards' || !this.#shardCount?.propose) return WAIT;
+    const { quorum, unresponsive, propose } = this.#shardCount;
+    if (quorum.isReached) return propose();
+    if (!quorum.isImpossible(this.#suspected)) return WAIT;
+    this.#phase = 'idle';
+    // A replica that rejected the ballot has not reported its shard.
+    if (compareBallots(this.#conflictingBallot, this.#ballot) >= 0)
+      return { kind: 'retry', conflictingBallot: this.#conflictingBallot };
+    return { kind: 'too-few-shards', unresponsive };
   }
 
   onAcceptFailure(nodeId: NodeId): WriteStep {
@@ -315,6 +367,15 @@ export class WriteOperation {
 
   #proposeChange(intent: UpdateIntent, change: RecordChange, state: RegisterState): WriteStep {
     const record = buildRecord(intent, change, state, this.#ballot);
+    const propose = (): WriteStep => this.#proposeRecord(intent, record, getOpKind(change, state.record), state);
+    const isNewBody = getBodyId(record) === intent.body?.bodyId && getBodyId(record) !== getBodyId(state.record);
+    if (this.#shardCount === null || !isNewBody) return propose();
+    this.#phase = 'counting-shards';
+    this.#shardCount.propose = propose;
+    return this.#checkShardCount();
+  }
+
+  #proposeRecord(intent: UpdateIntent, record: ObjectRecord, kind: OpResult['kind'], state: RegisterState): WriteStep {
     this.#sentProposal = {
       firstBallot: this.#sentProposal?.firstBallot ?? this.#ballot,
       baseVersion: state.record?.version ?? null,
@@ -324,8 +385,7 @@ export class WriteOperation {
     const hasBody = ({ isStaged, accepted }: ReplicaReport): boolean =>
       (isStaged && bodyId === intent.body?.bodyId) || getBodyId(accepted?.record) === bodyId;
     const holders = bodyId === null ? [] : this.#replicaReports.filter(hasBody).map((h) => h.nodeId);
-    const op = { version: this.#ballot, kind: getOpKind(change, state.record) };
-    return this.#propose(record, holders, { kind: 'applied', op });
+    return this.#propose(record, holders, { kind: 'applied', op: { version: this.#ballot, kind } });
   }
 
   /** Finishes with `result` once the highest accepted value is chosen, writing it back first if no quorum holds it. */

@@ -9,15 +9,19 @@ import { hash } from 'node:crypto';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import { createFileBodyId, deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import type { CopyBodyRequest, NotApplied, StagedBody, StageOutcome } from '../../common/domain/register-update.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import { findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { BodyHolds } from '../bodies/body-holds.ts';
 import { readInline } from '../bodies/inline-body.ts';
 import { LinkFanOut } from '../bodies/link-fan-out.ts';
+import type { WriteRejection } from '../bodies/rejection.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
 import { UploadFanOut, type UploadFanOutOptions } from '../bodies/upload-fan-out.ts';
+import { chooseDataShards } from '../register/shard-count.ts';
 import { checkCapacity, getBodySourceDeps, rankReplicas, type OperationContext } from './operation-context.ts';
+import { stageAgain, StagedFile, type StagedFileDeps, type Upload, type UploadPlan } from './staged-file.ts';
 
 export interface BodyStagerOptions {
   /** Maximum concurrent uploads. Further ones are rejected with DHT_ERR_OVERLOADED. */
@@ -33,9 +37,10 @@ export interface BodyStagerOptions {
 /** The `location` of a StagedBody. */
 export type BodyLocation =
   /** `isSent` is true once a PREPARE may have staged the bytes on the replicas. */
-  | { readonly kind: 'inline'; readonly bytes: Buffer; isSent: boolean }
-  /** `holders` grows as slower replicas finish. */
-  | { readonly kind: 'replicas'; readonly holders: readonly NodeId[]; readonly discard: () => void };
+  { readonly kind: 'inline'; readonly bytes: Buffer; isSent: boolean } | StagedFile;
+
+/** A coded upload buffers at least one chunk per replica, and an upload of copies about this many in total. */
+const MIN_CHUNKS_PER_UPLOAD = 3;
 
 const NOT_READY: NotApplied = {
   kind: 'not-applied',
@@ -51,12 +56,15 @@ export class BodyStager {
   readonly #context: OperationContext;
   readonly #options: BodyStagerOptions;
   readonly #holds: BodyHolds;
+  readonly #fileDeps: StagedFileDeps;
+  /** An upload with a wide code counts as several. */
   #uploadCount = 0;
 
   constructor(context: OperationContext, options: BodyStagerOptions, holds: BodyHolds) {
     this.#holds = holds;
     this.#context = context;
     this.#options = options;
+    this.#fileDeps = { context, holds, upload: (plan, source) => this.#upload(plan, source) };
   }
 
   /** See `Registers.stage`. */
@@ -66,12 +74,12 @@ export class BodyStager {
     if (Buffer.isBuffer(data) && data.length <= inlineBytesMax) return this.#stageInline(name, data);
     const rejection = checkCapacity(this.#context, name);
     if (rejection !== null) return rejection;
-    if (Buffer.isBuffer(data)) return await this.#upload(name, toSource(data));
+    if (Buffer.isBuffer(data)) return await this.#stageFile(name, toSource(data));
     const collected = await readInline(data, inlineBytesMax);
     if (collected.kind === 'aborted')
       return { kind: 'not-applied', code: 'DHT_ERR_REQUEST_INVALID', detail: 'the client aborted the upload' };
     if (collected.kind === 'small') return this.#stageInline(name, collected.bytes, data.getSha256?.());
-    return await this.#upload(name, collected.source);
+    return await this.#stageFile(name, collected.source);
   }
 
   /** See `Registers.copyBody`. */
@@ -81,6 +89,7 @@ export class BodyStager {
     const view = this.#context.views.current();
     if (view === null) return NOT_READY;
     const sets = findSets(view, sourceName);
+    if (body.where === 'file' && request.recode !== undefined) return await this.#recode(request, request.recode);
     if (body.where === 'file') return await this.#link(request, view, sets);
     let missCount = 0;
     const deps = { ...getBodySourceDeps(this.#context), onMissing: () => missCount++ };
@@ -116,32 +125,78 @@ export class BodyStager {
     return { kind: 'staged', body: { name, descriptor, location } };
   }
 
-  async #upload(name: string, source: BodySource): Promise<StageOutcome> {
-    const { views, caller, largeBodies, random } = this.#context;
+  async #stageFile(name: string, source: BodySource): Promise<StageOutcome> {
+    const plan = {
+      name,
+      purpose: 'upload',
+      maxDataShards: Infinity,
+      isExcluded: () => false,
+      freesSpace: false,
+    } as const;
+    const upload = await this.#upload(plan, source);
+    if ('code' in upload) return { ...upload, kind: 'not-applied' };
+    const file = new StagedFile(this.#fileDeps, upload);
+    if (upload.hasSpareShard) return toStaged(name, file);
+    const rejection = await this.#holds.holdDuring(name, file, () => file.ensureSpareShard(), isRejection);
+    if (rejection === null) return toStaged(name, file);
+    file.discard();
+    return { ...rejection, kind: 'not-applied' };
+  }
+
+  async #recode(
+    { sourceName, source, name, freesSpace }: CopyBodyRequest,
+    { dataShards, throttle }: NonNullable<CopyBodyRequest['recode']>,
+  ): Promise<StageOutcome> {
+    const plan = { name, purpose: 'recode', maxDataShards: dataShards, isExcluded: () => false, freesSpace } as const;
+    const upload = await stageAgain(
+      this.#fileDeps,
+      { name: sourceName, body: source.body, holders: [] },
+      plan,
+      throttle,
+    );
+    if ('code' in upload) return { ...upload, kind: 'not-applied' };
+    return toStaged(name, new StagedFile(this.#fileDeps, upload, { isRecode: true }));
+  }
+
+  async #upload(plan: UploadPlan, source: BodySource): Promise<Upload | WriteRejection> {
+    const { views, caller, largeBodies, random, rules } = this.#context;
+    const { name, purpose, freesSpace } = plan;
     const view = views.current();
     if (view === null) return NOT_READY;
-    if (this.#uploadCount >= this.#options.fanOutsMax)
-      return { kind: 'not-applied', code: 'DHT_ERR_OVERLOADED', detail: 'too many concurrent large uploads' };
-    this.#uploadCount++;
-    const deps = { caller, sleeper: largeBodies.sleeper };
+    // Restaging completes a request that was already admitted.
+    if (this.#uploadCount >= this.#options.fanOutsMax * (purpose === 'restage' ? 2 : 1))
+      return { code: 'DHT_ERR_OVERLOADED', detail: 'too many concurrent large uploads' };
+    const { layout } = view;
+    const sets = findSets(view, name);
+    const isUsable = (nodeId: NodeId): boolean => !plan.isExcluded(nodeId) && isHealthy(view, nodeId, freesSpace);
+    const isCoded = layout.code !== undefined && getNamePosition(name, layout.keyBits) !== SYSTEM_POSITION;
+    const dataShards = Math.min(plan.maxDataShards, isCoded ? chooseDataShards(layout.code, sets, isUsable) : 1);
+    const isRecode = purpose === 'recode';
+    if (isRecode && dataShards !== plan.maxDataShards)
+      return { code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas are available for the code' };
+    const weight = dataShards === 1 ? 1 : Math.ceil(sets.old.length / MIN_CHUNKS_PER_UPLOAD);
+    this.#uploadCount += weight;
     const bodyId = createFileBodyId(largeBodies.sleeper.clock.wallNow(), random.hex(16));
-    const fanOut = new UploadFanOut(deps, this.#getUploadOptions(), view, findSets(view, name), name, bodyId);
+    const fanOut = new UploadFanOut(
+      { caller, sleeper: largeBodies.sleeper, rules },
+      this.#getUploadOptions(dataShards, weight),
+      { layout, sets, name, bodyId, dataShards, isUsable, freesSpace, isRecode },
+    );
     const result = await this.#holds.holdDuring(
       name,
-      bodyId,
+      { bodyId },
       () => fanOut.run(source),
       ({ kind }) => kind === 'rejected',
     );
-    this.#uploadCount--;
-    if (result.kind === 'rejected') return { ...result, kind: 'not-applied' };
-    const location: BodyLocation = { kind: 'replicas', holders: result.holders, discard: () => fanOut.abort() };
-    return { kind: 'staged', body: { name, descriptor: result.body, location } };
+    this.#uploadCount -= weight;
+    return result.kind === 'rejected' ? result : { ...result, name, discard: () => fanOut.abort() };
   }
 
-  #getUploadOptions(): UploadFanOutOptions {
+  #getUploadOptions(dataShards: number, weight: number): UploadFanOutOptions {
     const { chunkBytes, lagBytesMax, progressTimeoutMs } = this.#context.options.bodies;
     const { fanOutBytesMax, senderRetryTimeoutMs, senderRetryMs } = this.#options;
-    const lagBytes = Math.max(2 * chunkBytes, Math.min(lagBytesMax, Math.floor(fanOutBytesMax / this.#uploadCount)));
+    const budgetBytes = Math.min(lagBytesMax, (weight * fanOutBytesMax) / this.#uploadCount);
+    const lagBytes = Math.max(2 * chunkBytes, Math.floor(budgetBytes / dataShards));
     return {
       chunkBytes,
       lagBytes,
@@ -154,26 +209,52 @@ export class BodyStager {
 
   async #link(request: CopyBodyRequest, view: ClusterView, sets: ReplicaSets): Promise<StageOutcome> {
     const { sourceName, source, name, freesSpace } = request;
-    const { caller, largeBodies, random, options } = this.#context;
+    const { caller, largeBodies, random, options, rules } = this.#context;
     const sourceBodyId = source.body.bodyId;
-    const bodyId = deriveLinkId(sourceBodyId, random.hex(8));
+    const bodyId = rules.ownLink ? deriveLinkId(sourceBodyId, random.hex(8)) : sourceBodyId;
     const fanOut = new LinkFanOut(
-      { caller, sleeper: largeBodies.sleeper },
+      { caller, sleeper: largeBodies.sleeper, rules },
       { callTimeoutMs: options.bodies.progressTimeoutMs, graceMs: options.callTimeoutMs },
       view.layout,
       sets,
       { kind: 'link', name, bodyId, sourceName, sourceBodyId, freesSpace },
+      source.body.dataShards,
     );
-    const rejection = await this.#holds.holdDuring(
-      name,
-      bodyId,
-      () => fanOut.run(),
-      (result) => result !== null,
-    );
+    const rejection = await this.#holds.holdDuring(name, { bodyId }, () => fanOut.run(), isRejection);
     if (rejection !== null) return { kind: 'not-applied', ...rejection };
-    const location: BodyLocation = { kind: 'replicas', holders: fanOut.holders, discard: () => fanOut.abort() };
-    return { kind: 'staged', body: { name, descriptor: { ...source.body, bodyId }, location } };
+    const { holders } = fanOut;
+    const link = {
+      name,
+      body: { ...source.body, bodyId },
+      holders,
+      hasSpareShard: true,
+      discard: () => fanOut.abort(),
+    };
+    const linkSource = { name: sourceName, body: source.body, holders };
+    return toStaged(name, new StagedFile(this.#fileDeps, link, { linkSource, freesSpace }));
   }
+}
+
+function toStaged(name: string, location: StagedFile): StageOutcome {
+  return {
+    kind: 'staged',
+    body: {
+      name,
+      location,
+      get descriptor() {
+        return location.descriptor;
+      },
+    },
+  };
+}
+
+function isRejection(result: WriteRejection | null): boolean {
+  return result !== null;
+}
+
+function isHealthy({ layout, unreachable, overload }: ClusterView, nodeId: NodeId, freesSpace: boolean): boolean {
+  if (unreachable.has(nodeId) || overload.slow.has(nodeId) || isRemoved(layout, nodeId)) return false;
+  return freesSpace || !overload.full.has(nodeId);
 }
 
 function findSets({ layout }: ClusterView, name: string): ReplicaSets {

@@ -36,7 +36,7 @@ import { BodyHolds } from '../bodies/body-holds.ts';
 import { ReadAheadBudget } from '../bodies/body-reader.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
 import { AcceptedBallots } from './accepted-ballots.ts';
-import { BodyStager, type BodyStagerOptions } from './body-stager.ts';
+import { BodyStager, getBodyLocation, type BodyStagerOptions } from './body-stager.ts';
 import type { ReadRecordByName } from './listed-records.ts';
 import { Lister } from './list-run.ts';
 import { readNearest } from './nearest-read.ts';
@@ -243,9 +243,10 @@ export class Coordinator implements Registers {
   /** Keeps a large body from being swept until no further update can offer it. Each PREPARE resends an inline one. */
   #holdBody({ body, isIdempotent }: UpdateRequest, update: () => Promise<UpdateOutcome>): Promise<UpdateOutcome> {
     if (body?.descriptor.where !== 'file') return update();
+    const location = getBodyLocation(body);
     const isFinal = ({ kind }: UpdateOutcome): boolean =>
       isIdempotent === true || kind === 'written' || kind === 'unknown';
-    return this.holds.holdDuring(body.name, body.descriptor.bodyId, update, isFinal);
+    return this.holds.holdDuring(body.name, location.kind === 'replicas' ? location : body.descriptor, update, isFinal);
   }
 
   async #admit<T>(operation: () => Promise<T>): Promise<T | NotApplied> {

@@ -8,10 +8,12 @@
  *
  * If a replica is still downloading a large body, the coordinator polls it and extends the deadline as long as it makes
  * progress. The write aborts if no replica has the body, or if the client disconnects before anything is proposed.
+ *
+ * If the rounds find too few shards of a coded body (C1), the body is restaged, and the same operation continues.
  * Source: protocol#writes, R2, R3, R9.
  */
 import { assertNever } from '../../common/domain/assert.ts';
-import type { Ballot } from '../../common/domain/ballot.ts';
+import { ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { IsClientWaiting } from '../../common/domain/object-operation.ts';
@@ -33,6 +35,7 @@ import {
 import { DownloadProgress } from '../bodies/download-progress.ts';
 import { exchangeLayouts } from './layout-exchange.ts';
 import {
+  createDeadline,
   rankReplicas,
   takeBackoffDelayMs,
   shortenDeadlineIfUnreachable,
@@ -41,6 +44,7 @@ import {
   type OperationContext,
 } from './operation-context.ts';
 import { buildOutOfSpaceRejection, parseOutOfSpace, type WriteRejection } from '../bodies/rejection.ts';
+import type { StagedFile } from './staged-file.ts';
 
 /** The cluster view and the accepting replicas (`chosenBy`) of the final round, which are reported to the client. */
 export interface FinalRound {
@@ -78,11 +82,11 @@ export type QuorumWriteResult =
       readonly isProposed: boolean;
       readonly reason: 'no-quorum' | 'no-layout' | 'body-lost' | 'client-disconnected';
     }
-  /** Too many replicas are out of space. Nothing was proposed. */
+  /** Too many replicas are out of space, or the body could not be restaged. Nothing was proposed. */
   | { readonly kind: 'rejected'; readonly rejection: WriteRejection };
 
-/** The bytes of an inline body, the nodes that already hold a large body (this list may grow), or null for no body. */
-export type WriteBody = Buffer | readonly NodeId[] | null;
+/** The bytes of an inline body, a large body on its replicas, or null for no body. */
+export type WriteBody = Buffer | StagedFile | null;
 
 interface Round {
   /** Whether no earlier round of this run sent an ACCEPT. */
@@ -111,7 +115,7 @@ export class QuorumWrite {
   readonly #context: OperationContext;
   readonly #name: string;
   readonly #body: WriteBody;
-  readonly #startedAt: MonotonicMs;
+  #startedAt: MonotonicMs;
   #deadline: MonotonicMs;
   readonly #operation: WriteOperation;
   readonly #task: WriteTask;
@@ -120,6 +124,9 @@ export class QuorumWrite {
   /** Null until a replica reports the body missing. */
   #downloadProgress: DownloadProgress | null = null;
   #attempt = 0;
+  /** Whether a round has found too few shards of the present body. */
+  #wasShortOfShards = false;
+  #isRestaging = false;
   #isDone = false;
   #isApplied = false;
 
@@ -174,12 +181,15 @@ export class QuorumWrite {
     this.#round = round;
     this.#attempt++;
     this.#operation.begin(ballot, sets, view.unreachable, this.#task.firstSent, (id) => isRemoved(layout, id));
-    const { name, intent, origin } = this.#task;
+    const { name, origin } = this.#task;
+    const { intent } = this.#operation;
     const body = Buffer.isBuffer(this.#body) && this.#body.length > 0 ? this.#body : null;
     const descriptor = intent.kind === 'update' && body !== null ? intent.body : null;
     const staged = descriptor && { bodyId: descriptor.bodyId, sha256: descriptor.sha256 };
     const request: PrepareRequest = { kind: 'prepare', epoch: layout.epoch, name, ballot, origin, staged, body };
-    for (const id of rankReplicas(view, sets)) this.#prepare(round, id, request);
+    const coded = intent.kind === 'update' && intent.body?.dataShards !== undefined ? intent.body : null;
+    const sent = coded === null ? request : { ...request, codedBodyId: coded.bodyId };
+    for (const id of rankReplicas(view, sets)) this.#prepare(round, id, sent);
   }
 
   #prepare(round: Round, id: NodeId, request: PrepareRequest): void {
@@ -287,6 +297,12 @@ export class QuorumWrite {
       case 'retry':
         this.#retry(round, step.conflictingBallot);
         return;
+      case 'too-few-shards':
+        // Restaging rewrites the body, so a lost message or a shard that is just being synced gets a second chance.
+        if (this.#wasShortOfShards) void this.#restage(step.unresponsive);
+        else this.#retry(round, round.ballot);
+        this.#wasShortOfShards = !this.#wasShortOfShards;
+        return;
       case 'finished': {
         const { view, sets, position } = round;
         const { intent, chosenBy, proposedBody } = this.#operation;
@@ -334,6 +350,26 @@ export class QuorumWrite {
     else backOff();
   }
 
+  /** The copy has its own progress timeouts, and the rounds that follow get a new deadline. */
+  async #restage(unresponsive: readonly NodeId[]): Promise<void> {
+    const file = this.#body as StagedFile;
+    const isProposed = this.#operation.hasProposed;
+    this.#round = null;
+    this.#isRestaging = true;
+    const rejection = await file.restage(unresponsive, isProposed);
+    this.#isRestaging = false;
+    if (rejection !== null) {
+      this.#finish(isProposed ? { kind: 'aborted', isProposed, reason: 'no-quorum' } : { kind: 'rejected', rejection });
+      return;
+    }
+    this.#operation.replaceBody(file.descriptor, file.skipsShardCount);
+    this.#downloadProgress = null;
+    this.#attempt = 0;
+    this.#startedAt = this.#context.clock.monotonicNow();
+    this.#deadline = createDeadline(this.#context);
+    this.begin(ZERO_BALLOT);
+  }
+
   /**
    * Collects the key's history of applied operation IDs, which shows whether a retried write already took effect. Waits
    * for a quorum, or for fewer replicas if the rest fail.
@@ -367,7 +403,7 @@ export class QuorumWrite {
     const isBodyFromThisWrite =
       intent.kind === 'update' && record.kind === 'object' && record.body.bodyId === intent.body?.bodyId;
     if (!isBodyFromThisWrite || this.#body === null || Buffer.isBuffer(this.#body)) return reportedHolders;
-    return [...this.#body, ...reportedHolders];
+    return [...this.#body.holders, ...reportedHolders];
   }
 
   /** Stores a hint that the replica missed this write, or defers that until the value is chosen. */
@@ -410,9 +446,9 @@ export class QuorumWrite {
 
   /** Aborts the run if its body is missing from every node that staged it and from every current replica. */
   #abortIfBodyLost(round: Round): void {
-    if (this.#isDone || this.#body === null || Buffer.isBuffer(this.#body)) return;
+    if (this.#isDone || this.#isRestaging || this.#body === null || Buffer.isBuffer(this.#body)) return;
     if (
-      this.#downloadProgress?.isMissingOnAll(this.#body) === true &&
+      this.#downloadProgress?.isMissingOnAll(this.#body.holders) === true &&
       this.#downloadProgress.isMissingOnAll(round.sets.all)
     ) {
       this.#finish({ kind: 'aborted', isProposed: this.#operation.hasProposed, reason: 'body-lost' });

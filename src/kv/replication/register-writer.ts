@@ -146,13 +146,21 @@ export class RegisterWriter {
     const { name, change, body = null, above = ZERO_BALLOT, isClientWaiting = CLIENT_ALWAYS_WAITING } = request;
     const { replacesLost = false } = request;
     const opId = this.#assignOpId(request);
-    const intent: UpdateIntent = { kind: 'update', opId, change, body: body?.descriptor ?? null, above, replacesLost };
     const location = body && getBodyLocation(body);
+    const intent: UpdateIntent = {
+      kind: 'update',
+      opId,
+      change,
+      body: body?.descriptor ?? null,
+      skipsShardCount: location?.kind === 'replicas' && location.skipsShardCount,
+      above,
+      replacesLost,
+    };
     if (location?.kind === 'inline') location.isSent = true;
     const task: WriteTask = {
       name,
       intent,
-      body: location && (location.kind === 'inline' ? location.bytes : location.holders),
+      body: location && (location.kind === 'inline' ? location.bytes : location),
       origin: getOrigin(request),
       deadline,
       firstSent,

@@ -134,7 +134,7 @@ export class Replica {
   }
 
   /**
-   * Paxos phase 1. Stages the inline body in the same log batch as the promise.
+   * Paxos phase 1. Stages the inline body in the same log batch as the promise, or pins the shard of a coded one.
    *
    * @param remainingMs - The caller's remaining timeout, as in the other handlers.
    */
@@ -157,7 +157,13 @@ export class Replica {
       : stagedBody === null
         ? store.whenDurable(key)
         : store.stage(key, stagedBody.bodyId, stagedBody.bytes, origin);
-    const accepted = await this.#loadAccepted(key, request.name, summary, logWrite);
+    // No await separates the pin from the promise, so the sweeper sees both or neither (C1, C4).
+    const { codedBodyId } = request;
+    const pin = isPromised && codedBodyId !== undefined ? store.pinShard(key, request.name, codedBodyId) : null;
+    if (!rules.durablePromise) pin?.catch(() => undefined);
+    const durable =
+      pin === null || !rules.durablePromise ? logWrite : Promise.all([logWrite, pin]).then(() => undefined);
+    const accepted = await this.#loadAccepted(key, request.name, summary, durable);
     if (typeof accepted === 'string') return buildReadFault(accepted);
     return {
       kind: 'prepare-reply',
@@ -166,7 +172,7 @@ export class Replica {
       promised: isPromised ? request.ballot : state.promised,
       accepted,
       watermark: state.watermark,
-      isStaged: stagedBody !== null,
+      isStaged: stagedBody !== null || pin !== null,
       isContended: this.#turns.isContended(request.name, request.ballot.nodeId),
     };
   }

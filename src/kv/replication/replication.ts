@@ -64,7 +64,9 @@ export type ReplicationRequest = RequestOf<
   | 'body-states'
   | 'body-chunk'
   | 'stage'
+  | 'stage-freeing'
   | 'stage-end'
+  | 'shard-end'
   | 'stage-abort'
   | 'link'
   | 'turn'
@@ -178,8 +180,10 @@ export class Replication {
       case 'inspect':
         return this.#replica.inspect(request, remainingMs);
       case 'stage':
+      case 'stage-freeing':
         return this.#uploadSessions.stage(request);
       case 'stage-end':
+      case 'shard-end':
         return this.#uploadSessions.stageEnd(request);
       case 'stage-abort':
         return this.#uploadSessions.stageAbort(request);

@@ -140,7 +140,9 @@ export class RequestRouter implements RequestHandler {
       case 'body-states':
       case 'body-chunk':
       case 'stage':
+      case 'stage-freeing':
       case 'stage-end':
+      case 'shard-end':
       case 'stage-abort':
       case 'link':
       case 'turn':

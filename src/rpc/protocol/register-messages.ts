@@ -30,6 +30,8 @@ export interface PrepareRequest {
   /** Describes `body`. Null if the request has no body, as in a delete. */
   readonly staged: StagedBody | null;
   readonly body: Buffer | null;
+  /** A staged coded body, whose shard the replica pins with its promise (C1). Only if `staged` is null. */
+  readonly codedBodyId?: BodyId;
 }
 
 export interface PrepareReply {
@@ -39,7 +41,7 @@ export interface PrepareReply {
   readonly promised: Ballot;
   readonly accepted: { readonly ballot: Ballot; readonly record: ObjectRecord } | null;
   readonly watermark: Ballot;
-  /** Whether the request's staged body is durable on the replica. */
+  /** Whether the request's inline body is durable on the replica, or its shard of the coded body is pinned. */
   readonly isStaged: boolean;
   /** Other nodes are taking turns on this key, and the coordinator should join them. Only the owner reports this. */
   readonly isContended: boolean;
@@ -90,6 +92,8 @@ export interface ReadReply {
 export const MAX_BALLOT_KEYS = 1024;
 
 const writeOrigin = field.oneOf(['client', 'replica', 'frees-space']);
+/** `coded` occurs only in a coded cluster, whose members all support protocol version 9. */
+const prepareBody = field.oneOf(['none', 'inline', 'coded']);
 const prepareState = field.oneOf(['promised', 'rejected']);
 const acceptState = field.oneOf(['accepted', 'rejected', 'body-missing', 'body-downloading']);
 
@@ -104,7 +108,12 @@ export const REGISTER_MESSAGES = defineMessages({
       writer.text(message.name);
       writer.ballot(message.ballot);
       writeOrigin.write(writer, message.origin);
-      writer.bool(message.staged !== null);
+      if (message.codedBodyId !== undefined) {
+        prepareBody.write(writer, 'coded');
+        writer.hex(message.codedBodyId, 16);
+        return field.NO_BODY;
+      }
+      prepareBody.write(writer, message.staged === null ? 'none' : 'inline');
       if (message.staged === null) return field.NO_BODY;
       writer.hex(message.staged.bodyId, 16);
       writer.hex(message.staged.sha256, 32);
@@ -115,7 +124,8 @@ export const REGISTER_MESSAGES = defineMessages({
       const name = field.name.read(reader);
       const ballot = reader.ballot();
       const origin = writeOrigin.read(reader);
-      if (reader.bool())
+      const bodyKind = prepareBody.read(reader);
+      if (bodyKind === 'inline')
         return {
           kind: 'prepare',
           epoch,
@@ -126,7 +136,8 @@ export const REGISTER_MESSAGES = defineMessages({
           body,
         };
       if (body.length > 0) throw new DecodeError('PREPARE has a body but no staging information');
-      return { kind: 'prepare', epoch, name, ballot, origin, staged: null, body: null };
+      const request = { kind: 'prepare', epoch, name, ballot, origin, staged: null, body: null } as const;
+      return bodyKind === 'none' ? request : { ...request, codedBodyId: reader.hex(16) as BodyId };
     },
   },
   'prepare-reply': {

@@ -1,22 +1,33 @@
 /** Messages that upload a large body to a replica's staging file. The codecs do not copy the body chunks. */
+import { MAX_REPLICATION_FACTOR } from '../../common/domain/topology.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 
 /** All messages of one body share a connection, so they arrive in order. */
 const ORDERED_BY_BODY = { channel: 'body', orderingKey: ({ bodyId }: { bodyId: string }) => bodyId } as const;
 
+const CHUNK = {
+  ...ORDERED_BY_BODY,
+  replies: ['stage-reply'],
+  freesBody: true,
+  fields: { name: field.name, bodyId: field.bodyId, offset: field.u64, body: field.rawBody },
+} as const;
+
+const END_FIELDS = { name: field.name, bodyId: field.bodyId, size: field.u64, sha256: field.sha256 };
+
+const shard = field.struct({
+  dataShards: field.checked(field.u8, 'number of data shards', (k) => k >= 2 && k < MAX_REPLICATION_FACTOR),
+  index: field.checked(field.u8, 'shard number', (index) => index < MAX_REPLICATION_FACTOR),
+});
+
 /** Bodies per `claims` request. */
 export const MAX_CLAIM_BODIES = 8192;
 
 export const STAGE_MESSAGES = defineMessages({
   /** One chunk of a large body. An upload starts at offset 0 or resumes where an earlier attempt ended. */
-  stage: {
-    type: 0x60,
-    ...ORDERED_BY_BODY,
-    replies: ['stage-reply'],
-    freesBody: true,
-    fields: { name: field.name, bodyId: field.bodyId, offset: field.u64, body: field.rawBody },
-  },
+  stage: { type: 0x60, ...CHUNK },
+  /** Like `stage`, for a body that a delete must restage. It may use the replica's reserved capacity. */
+  'stage-freeing': { type: 0x6d, minVersion: 9, ...CHUNK },
   'stage-reply': {
     type: 0x61,
     fields: {
@@ -34,7 +45,15 @@ export const STAGE_MESSAGES = defineMessages({
     type: 0x62,
     ...ORDERED_BY_BODY,
     replies: ['stage-end-reply'],
-    fields: { name: field.name, bodyId: field.bodyId, size: field.u64, sha256: field.sha256 },
+    fields: END_FIELDS,
+  },
+  /** Like `stage-end`, if the chunks were one shard. `size` and `sha256` are those of the whole body. */
+  'shard-end': {
+    type: 0x6c,
+    minVersion: 9,
+    ...ORDERED_BY_BODY,
+    replies: ['stage-end-reply'],
+    fields: { ...END_FIELDS, shard },
   },
   'stage-end-reply': { type: 0x63, fields: { state: field.oneOf(['stored', 'mismatch', 'rejected']) } },
   /** Discards a body that will not be committed, whether it is partial, complete, inline or a link. */

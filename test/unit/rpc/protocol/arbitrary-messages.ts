@@ -321,6 +321,16 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
       staged: fc.constant(null),
       body: fc.constant(null),
     }),
+    fc.record({
+      kind: literal('prepare'),
+      epoch,
+      name,
+      ballot,
+      origin,
+      staged: fc.constant(null),
+      body: fc.constant(null),
+      codedBodyId: bodyId,
+    }),
   ),
   'prepare-reply': fc.record({
     kind: literal('prepare-reply'),
@@ -410,6 +420,15 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     kind: literal('stage-reply'),
     state: fc.constantFrom('ok' as const, 'out-of-order' as const, 'rejected' as const, 'full' as const),
     length: u64,
+  }),
+  'stage-freeing': fc.record({ kind: literal('stage-freeing'), name, bodyId, offset: u64, body }),
+  'shard-end': fc.record({
+    kind: literal('shard-end'),
+    name,
+    bodyId,
+    size: u64,
+    sha256,
+    shard: fc.record({ dataShards: fc.integer({ min: 2, max: 8 }), index: fc.nat(8) }),
   }),
   'stage-end': fc.record({ kind: literal('stage-end'), name, bodyId, size: u64, sha256 }),
   'stage-end-reply': fc.record({

@@ -1,0 +1,26 @@
+/** How many shards a new coded body is given, and how many it needs before a round may propose it (C1). */
+import type { ErasureCode } from '../../common/domain/erasure-code.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import { JointQuorum, type ReplicaSets } from './joint-quorum.ts';
+
+/**
+ * Returns the k of a new body. Each unusable replica lowers it by one, so that the others still store all the parity
+ * of the code. 1 means full copies.
+ */
+export function chooseDataShards(code: ErasureCode, sets: ReplicaSets, isUsable: (nodeId: NodeId) => boolean): number {
+  const countUsable = (set: readonly NodeId[]): number => set.filter(isUsable).length;
+  const usableCount = Math.min(countUsable(sets.old), sets.isMoving ? countUsable(sets.new) : Infinity);
+  return Math.max(1, Math.min(code.dataShards, usableCount - code.parityShards));
+}
+
+/** Returns the number of shards with which a body survives the loss of one more. */
+export function getRequiredShards(dataShards: number, rules: Rules): number {
+  return rules.spareShard ? dataShards + 1 : dataShards;
+}
+
+/** Returns the quorum of replicas that must hold a shard. Their shards are distinct, because their slots are (C5). */
+export function createShardQuorum(sets: ReplicaSets, dataShards: number, rules: Rules): JointQuorum {
+  const counted = rules.jointCount ? sets : { ...sets, isMoving: false };
+  return new JointQuorum(counted, getRequiredShards(dataShards, rules));
+}
