@@ -164,6 +164,7 @@ export class ListingCluster {
         sleeper: new Sleeper(clock),
         readAheadBudget: new ReadAheadBudget(0),
         isBodyLost: () => Promise.resolve(false),
+        findRecoded: () => Promise.resolve(null),
       },
       options: OPTIONS,
       repair: { onMissedWrite: () => undefined, onReadRepair: () => undefined },

@@ -367,6 +367,8 @@ async function dispatch(node: ReplicaNode, request: PeerRequest): Promise<PeerRe
       return node.replica.readBallots(request, 2_000);
     case 'body-fetch':
       return node.replica.readBody(request);
+    case 'shard-fetch':
+      return node.replica.readShard(request);
     case 'body-states':
       return node.lostBodies.handle(request);
     case 'inspect':

@@ -6,8 +6,10 @@
  * object was replaced or is lost, and the stream fails. Unresponsive replicas are retried for up to
  * `progressTimeoutMs`.
  *
- * Memory: at most `readAheadWindowBytes` plus one chunk per stream. A shared budget bounds the total read-ahead, so
- * many slow readers cannot exhaust memory. Source: protocol#reads, R8.
+ * A coded body has a `ChunkSource` in place of replicas, and shares everything else.
+ *
+ * Memory: at most `readAheadWindowBytes` (or two stripes) plus one chunk per stream. A shared budget bounds the total
+ * read-ahead, so many slow readers cannot exhaust memory. Source: protocol#reads, R8.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
@@ -58,15 +60,45 @@ export interface RemoteBodyReaderOptions {
   readonly progressTimeoutMs: number;
 }
 
-export interface RemoteBodyReaderTask {
-  readonly name: string;
-  readonly bodyId: BodyId;
+/** Why one attempt to fetch has failed. */
+export interface FetchMiss {
+  /** Every source has replied. */
+  readonly isMissingEverywhere: boolean;
+  /** A source that has not replied may still supply the bytes. */
+  readonly shouldWait: boolean;
+  /** Ends the stream at once. */
+  readonly error?: DhtError;
+}
+
+export interface ChunkSource {
+  /** Returns the lengths of the next chunks in [offset, end) that should be fetched together. At least one. */
+  plan(offset: number, end: number): readonly number[];
+  /** Makes one attempt to fetch planned chunks, or only the first of them. Never rejects. */
+  fetch(offset: number, lengths: readonly number[], isCanceled: () => boolean): Promise<Buffer[] | FetchMiss>;
+  /** Keeps the files open. Never rejects. */
+  keepAlive?(): Promise<void>;
+}
+
+export type RemoteBodyReaderTask = StreamTask & (CopyTask | { readonly source: ChunkSource });
+
+interface StreamTask {
   readonly size: number;
   readonly range: ByteRange;
   /**
    * True for a body stored in its own file. Chunks of other bodies may be shared with a cache and must not be freed.
    */
   readonly isInFile: boolean;
+  /** Called if every replica lacks the body, to tell data loss from an overwrite. Never rejects. */
+  readonly isLost?: () => Promise<boolean>;
+  /** Called if the stream fails. Opens the rest of the range if another file now has the same data. Never rejects. */
+  readonly reopen?: ((rest: ByteRange) => Promise<BodyReader | null>) | undefined;
+}
+
+/** A body of which each replica has a full copy. */
+interface CopyTask {
+  readonly name: string;
+  readonly bodyId: BodyId;
+  readonly size: number;
   /** Returns the replicas to fetch from, in preference order. Called for every chunk. */
   readonly getReplicas: () => readonly PeerTarget[];
   /** Tried before the replicas. Resolves to null if this node lacks the bytes, and rejects if that is unknown. */
@@ -75,8 +107,6 @@ export interface RemoteBodyReaderTask {
   readonly readUnverified?: (offset: number, length: number, isMissingEverywhere: boolean) => Promise<Buffer | null>;
   /** Whether to wait for a replica that has not replied. The default is to wait for all of them. */
   readonly shouldWaitFor?: (replica: PeerTarget) => boolean;
-  /** Called if every replica lacks the body, to tell data loss from an overwrite. Never rejects. */
-  readonly isLost?: () => Promise<boolean>;
 }
 
 const RETRY_DELAY_MS = 200;
@@ -85,6 +115,7 @@ const KEEP_ALIVE_INTERVAL_MS = BODY_LINGER_MS / 3;
 const MAX_IDLE_MS = 600_000;
 
 interface PendingChunk {
+  readonly offset: number;
   readonly bytes: Promise<Buffer | null>;
   readonly budgetBytes: number;
 }
@@ -100,7 +131,10 @@ export class RemoteBodyReader implements BodyReader {
   /** Replicas whose last fetch failed. They are tried last. */
   readonly #failedReplicas = new Set<NodeId | null>();
   #failure: DhtError | null = null;
+  #isStopped = false;
   #isCanceled = false;
+  /** Continues the stream after a failure. */
+  #successor: BodyReader | null = null;
   /** The replica that served the latest fetch. */
   #source: PeerTarget | null = null;
   /** Null until the keep-alive starts. */
@@ -123,18 +157,15 @@ export class RemoteBodyReader implements BodyReader {
    *   other can supply it.
    */
   async next(): Promise<Buffer | null> {
-    if (this.#isCanceled) return null;
+    if (this.#isStopped) return this.#successor && (await this.#successor.next());
     this.#fillWindow({ isReaderWaiting: true });
     const chunk = this.#window.shift();
     if (chunk === undefined) return null;
     const bytes = await chunk.bytes;
     // Release the budget even after cancellation: `cancel` only releases the chunks that are still in the window.
     this.#releaseBudget(chunk);
-    if (this.#isCanceled) return this.#discard(bytes);
-    if (bytes === null) {
-      this.cancel();
-      throw await this.#diagnoseFailure();
-    }
+    if (this.#isStopped) return this.#discard(bytes);
+    if (bytes === null) return await this.#recover(chunk.offset);
     this.#fillWindow({ isReaderWaiting: false });
     this.#readAt = this.#deps.sleeper.clock.monotonicNow();
     if (this.#offset === this.#end) this.#endKeepAlive?.();
@@ -148,6 +179,21 @@ export class RemoteBodyReader implements BodyReader {
 
   cancel(): void {
     this.#isCanceled = true;
+    this.#successor?.cancel();
+    this.#stop();
+  }
+
+  async #recover(offset: number): Promise<Buffer | null> {
+    this.#stop();
+    const { reopen } = this.#task;
+    if (reopen !== undefined) this.#successor = await reopen({ offset, length: this.#end - offset });
+    if (this.#successor === null) throw await this.#diagnoseFailure();
+    if (this.#isCanceled) this.#successor.cancel();
+    return await this.#successor.next();
+  }
+
+  #stop(): void {
+    this.#isStopped = true;
     this.#endKeepAlive?.();
     for (const chunk of this.#window) {
       this.#releaseBudget(chunk);
@@ -159,13 +205,16 @@ export class RemoteBodyReader implements BodyReader {
   /** A replica closes a deleted file once it is idle (R7), and a slow client can leave it idle for longer than that. */
   async #keepAlive(): Promise<void> {
     const { caller, sleeper } = this.#deps;
-    const { name, bodyId } = this.#task;
+    const task = this.#task;
     const { promise: ended, resolve } = Promise.withResolvers<true>();
     this.#endKeepAlive = () => resolve(true);
     while ((await sleeper.withTimeout(ended, KEEP_ALIVE_INTERVAL_MS)) === null && !sleeper.isStopped) {
       if (elapsedMs(this.#readAt, sleeper.clock.monotonicNow()) >= MAX_IDLE_MS) return;
-      const request = { kind: 'body-fetch', bodyId, name, offset: 0, length: 0 } as const;
-      if (this.#source !== null) await caller.call<'body-fetch'>(this.#source, request, this.#options.callTimeoutMs);
+      if ('source' in task) await task.source.keepAlive?.();
+      else if (this.#source !== null) {
+        const request = { kind: 'body-fetch', bodyId: task.bodyId, name: task.name, offset: 0, length: 0 } as const;
+        await caller.call<'body-fetch'>(this.#source, request, this.#options.callTimeoutMs);
+      }
     }
   }
 
@@ -193,15 +242,22 @@ export class RemoteBodyReader implements BodyReader {
    */
   #fillWindow({ isReaderWaiting }: { readonly isReaderWaiting: boolean }): void {
     const { chunkBytes, fetchBytes, readAheadWindowBytes } = this.#options;
-    while (!this.#isCanceled && this.#offset < this.#end) {
-      const bytes = this.#nextFetchLength(fetchBytes);
-      const isReadAhead =
-        this.#reservedBytes + bytes <= readAheadWindowBytes && this.#deps.readAheadBudget.tryAcquire(bytes);
+    const source = 'source' in this.#task ? this.#task.source : null;
+    while (!this.#isStopped && this.#offset < this.#end) {
+      const planned = source?.plan(this.#offset, this.#end) ?? [this.#nextFetchLength(fetchBytes)];
+      const bytes = planned.reduce((sum, length) => sum + length);
+      // One stripe is fetched while the previous one is consumed.
+      const windowBytes = planned.length > 1 ? Math.max(readAheadWindowBytes, 2 * bytes) : readAheadWindowBytes;
+      const isReadAhead = this.#reservedBytes + bytes <= windowBytes && this.#deps.readAheadBudget.tryAcquire(bytes);
       if (isReadAhead) this.#reservedBytes += bytes;
       else if (!isReaderWaiting || this.#window.length > 0) return;
-      const length = isReadAhead ? bytes : this.#nextFetchLength(chunkBytes);
-      this.#window.push({ bytes: this.#fetch(this.#offset, length), budgetBytes: isReadAhead ? bytes : 0 });
-      this.#offset += length;
+      const lengths = isReadAhead ? planned : source ? planned.slice(0, 1) : [this.#nextFetchLength(chunkBytes)];
+      const fetched = this.#fetch(this.#offset, lengths);
+      for (const [i, length] of lengths.entries()) {
+        const chunk = fetched.then((chunks) => chunks?.[i] ?? null);
+        this.#window.push({ offset: this.#offset, bytes: chunk, budgetBytes: isReadAhead ? length : 0 });
+        this.#offset += length;
+      }
     }
   }
 
@@ -212,76 +268,91 @@ export class RemoteBodyReader implements BodyReader {
     return Math.min(boundary, this.#end) - this.#offset;
   }
 
-  /** Resolves to null if no replica can supply the range. Never rejects. */
-  async #fetch(offset: number, length: number): Promise<Buffer | null> {
-    const { caller, sleeper } = this.#deps;
-    const { callTimeoutMs, progressTimeoutMs, chunkBytes } = this.#options;
-    const { name, bodyId, size, readLocal, readUnverified } = this.#task;
+  /** Resolves to null if the chunks cannot be supplied. Never rejects. */
+  async #fetch(offset: number, lengths: readonly number[]): Promise<readonly Buffer[] | null> {
+    const { sleeper } = this.#deps;
+    const task = this.#task;
     const startedAt = sleeper.clock.monotonicNow();
     for (;;) {
-      const local = readLocal === undefined ? null : await readLocal(offset, length).catch(() => undefined);
-      if (local?.length === length) return local;
-      let isMissingEverywhere = local !== undefined;
-      let isMissingSomewhere = false;
-      let shouldWait = local === undefined;
-      for (const target of this.#rankReplicas()) {
-        const outcome = await caller.call<'body-fetch'>(
-          target,
-          { kind: 'body-fetch', bodyId, name, offset, length },
-          callTimeoutMs,
-        );
-        const reply = outcome.kind === 'reply' && outcome.reply.kind === 'body-fetch-reply' ? outcome.reply : null;
-        if (this.#isCanceled) return this.#discard(reply?.body ?? null);
-        if (reply?.hasBody === true && reply.size === size && reply.body?.length === length) {
-          this.#failedReplicas.delete(target.nodeId);
-          this.#source = target;
-          return reply.body;
-        }
-        if (reply?.hasBody === false) isMissingSomewhere = true;
-        else {
-          isMissingEverywhere = false;
-          shouldWait ||= this.#task.shouldWaitFor?.(target) ?? true;
-        }
-        this.#failedReplicas.add(target.nodeId);
-      }
-      if (isMissingSomewhere && (offset % chunkBytes) + length > chunkBytes) return this.#fetchChunks(offset, length);
-      const unverified =
-        readUnverified === undefined
-          ? null
-          : await readUnverified(offset, length, isMissingEverywhere).catch(() => undefined);
-      if (unverified?.length === length) return unverified;
-      shouldWait ||= unverified === undefined;
-      if (isMissingEverywhere && unverified !== undefined)
+      const result = await ('source' in task
+        ? task.source.fetch(offset, lengths, () => this.#isStopped)
+        : this.#fetchFromReplicas(task, offset, lengths[0] ?? 0));
+      if (result === null || Array.isArray(result)) return result;
+      if (this.#isStopped) return null;
+      if (result.error !== undefined) this.#failure = result.error;
+      else if (result.isMissingEverywhere)
         this.#failure = new DhtError(
           'DHT_ERR_BODY_GONE',
           'no replica has the object data any longer; it was probably replaced or deleted during the read',
         );
-      else if (!shouldWait || elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= progressTimeoutMs)
+      else if (
+        !result.shouldWait ||
+        elapsedMs(startedAt, sleeper.clock.monotonicNow()) >= this.#options.progressTimeoutMs
+      )
         this.#failure = new DhtError('DHT_ERR_NO_QUORUM', 'no replica that holds the object data responded');
       else if (sleeper.isStopped) this.#failure = new DhtError('DHT_ERR_NO_QUORUM', 'the node is shutting down');
       if (this.#failure !== null) return null;
       await sleeper.wait(RETRY_DELAY_MS);
-      if (this.#isCanceled) return null;
+      if (this.#isStopped) return null;
     }
   }
 
+  /** Asks each replica once for a range of its full copy. Resolves to null if the stream has ended. */
+  async #fetchFromReplicas(task: CopyTask, offset: number, length: number): Promise<Buffer[] | FetchMiss | null> {
+    const { callTimeoutMs, chunkBytes } = this.#options;
+    const { name, bodyId, size, readLocal, readUnverified } = task;
+    const local = readLocal === undefined ? null : await readLocal(offset, length).catch(() => undefined);
+    if (local?.length === length) return [local];
+    let isMissingEverywhere = local !== undefined;
+    let isMissingSomewhere = false;
+    let shouldWait = local === undefined;
+    for (const target of this.#rankReplicas(task.getReplicas())) {
+      const outcome = await this.#deps.caller.call<'body-fetch'>(
+        target,
+        { kind: 'body-fetch', bodyId, name, offset, length },
+        callTimeoutMs,
+      );
+      const reply = outcome.kind === 'reply' && outcome.reply.kind === 'body-fetch-reply' ? outcome.reply : null;
+      if (this.#isStopped) return this.#discard(reply?.body ?? null);
+      if (reply?.hasBody === true && reply.size === size && reply.body?.length === length) {
+        this.#failedReplicas.delete(target.nodeId);
+        this.#source = target;
+        return [reply.body];
+      }
+      if (reply?.hasBody === false) isMissingSomewhere = true;
+      else {
+        isMissingEverywhere = false;
+        shouldWait ||= task.shouldWaitFor?.(target) ?? true;
+      }
+      this.#failedReplicas.add(target.nodeId);
+    }
+    if (isMissingSomewhere && (offset % chunkBytes) + length > chunkBytes) return this.#fetchChunks(offset, length);
+    const unverified =
+      readUnverified === undefined
+        ? null
+        : await readUnverified(offset, length, isMissingEverywhere).catch(() => undefined);
+    if (unverified?.length === length) return [unverified];
+    return unverified === undefined
+      ? { isMissingEverywhere: false, shouldWait: true }
+      : { isMissingEverywhere, shouldWait };
+  }
+
   /** Fetches a range one chunk at a time, because its replicas may be corrupt in different chunks. */
-  async #fetchChunks(offset: number, length: number): Promise<Buffer | null> {
+  async #fetchChunks(offset: number, length: number): Promise<Buffer[] | null> {
     const { chunkBytes } = this.#options;
     const bytes = Buffer.alloc(length);
     for (let start = offset; start < offset + length;) {
       const end = Math.min(start - (start % chunkBytes) + chunkBytes, offset + length);
-      const chunk = await this.#fetch(start, end - start);
-      if (chunk === null) return null;
+      const chunk = (await this.#fetch(start, [end - start]))?.[0];
+      if (chunk === undefined) return null;
       chunk.copy(bytes, start - offset);
       this.free(chunk);
       start = end;
     }
-    return bytes;
+    return [bytes];
   }
 
-  #rankReplicas(): readonly PeerTarget[] {
-    const replicas = this.#task.getReplicas();
+  #rankReplicas(replicas: readonly PeerTarget[]): readonly PeerTarget[] {
     if (this.#failedReplicas.size === 0) return replicas;
     return [
       ...replicas.filter((replica) => !this.#failedReplicas.has(replica.nodeId)),

@@ -26,6 +26,7 @@ import type {
   UpdateRequest,
 } from '../../common/domain/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
+import { UNKNOWN_SHA256, type RecordBody } from '../../common/domain/stored-object.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -63,6 +64,7 @@ export interface CoordinatorDeps {
   readonly rules: Rules;
   readonly repair: RepairListener;
   readonly onRetry: (op: RetriedOp) => void;
+  readonly onDegradedRead?: () => void;
   readonly onWrite: (result: WriteResultLabel) => void;
 }
 
@@ -104,6 +106,7 @@ export class Coordinator implements Registers {
       sleeper: new Sleeper(deps.clock),
       readAheadBudget: new ReadAheadBudget(options.readAheadBytesMax),
       isBodyLost: (name: string, bodyId: BodyId) => this.#isBodyLost(name, bodyId),
+      findRecoded: (name: string, body: RecordBody) => this.#findRecoded(name, body),
     };
     this.acceptedBallots = new AcceptedBallots(deps.clock, deps.caller, options.callTimeoutMs);
     this.#context = {
@@ -231,6 +234,13 @@ export class Coordinator implements Registers {
       this.#writer.runWriteBack(name, ZERO_BALLOT, deadline, onDone);
     };
     new QuorumRead(this.#context, name, options, deadline, writeBack, done).begin();
+  }
+
+  async #findRecoded(name: string, { bodyId, size, sha256 }: RecordBody): Promise<RecordBody | null> {
+    const outcome = await this.get({ name, consistency: 'linearizable', wantBody: false });
+    const body = outcome.kind === 'found' ? outcome.record.body : null;
+    const isSameData = body?.size === size && body.sha256 === sha256 && sha256 !== UNKNOWN_SHA256;
+    return isSameData && body.where === 'file' && body.bodyId !== bodyId ? body : null;
   }
 
   async #isBodyLost(name: string, bodyId: BodyId): Promise<boolean> {

@@ -2,18 +2,23 @@
  * Reads large object bodies for clients. Before the response starts, the coordinator locates a replica that stores the
  * body (a holder), and then streams from the nearest holder. Replicas verify each chunk's checksum before sending it.
  *
+ * A coded body needs k shards in place of one holder.
+ *
  * If no replica has the body, the object was replaced after its metadata was read, and the caller must read the
  * metadata again. Source: protocol#reads, R8.
  */
+import { assertDefined } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
-import { getNamePosition } from '../../common/domain/hasher.ts';
+import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
 import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
-import { RemoteBodyReader } from '../bodies/body-reader.ts';
+import { RemoteBodyReader, type ChunkSource } from '../bodies/body-reader.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
+import { PieceFetcher } from '../bodies/piece-fetcher.ts';
+import { StripeSource } from '../bodies/stripe-source.ts';
 import type { OperationContext } from './operation-context.ts';
 
 export type BodyOpener = (range: ByteRange) => BodyReader;
@@ -35,28 +40,82 @@ export function createMemoryBodyOpener(bytes: Buffer): BodyOpener {
   };
 }
 
-/** Opens a body stored on its replicas, preferring this node and then reachable `holders`. */
+/**
+ * Opens a body stored on its replicas, preferring this node and then reachable `holders`. It may be merely staged.
+ *
+ * @param checksParity - For a coded body, see `StripeSourceOptions`.
+ */
 export function createReplicaBodyOpener(
   context: OperationContext,
   name: string,
   body: RecordBody,
   holders: readonly NodeId[],
+  { checksParity = false }: { readonly checksParity?: boolean } = {},
 ): BodyOpener {
-  const { largeBodies, caller, options } = context;
-  return (range) =>
-    new RemoteBodyReader(
-      { caller, sleeper: largeBodies.sleeper, readAheadBudget: largeBodies.readAheadBudget },
-      options.streams,
-      {
-        name,
-        bodyId: body.bodyId,
-        size: body.size,
-        range,
-        isInFile: body.where === 'file',
-        getReplicas: () => rankTargets(context, name, holders),
-        isLost: () => largeBodies.isBodyLost(name, body.bodyId),
-      },
-    );
+  if (body.dataShards !== undefined)
+    return (range) =>
+      openStripes(context, name, body, createFetcher(context, name, body, holders), checksParity)(range);
+  const getReplicas = (): readonly PeerTarget[] => rankTargets(context, name, holders);
+  return (range) => openReader(context, name, body, range, { getReplicas });
+}
+
+function createFetcher(
+  { caller, views, largeBodies }: OperationContext,
+  name: string,
+  body: RecordBody,
+  holders: readonly NodeId[],
+): PieceFetcher {
+  const key = objectKey(name, assertDefined(views.current(), 'the layout of a record').layout.keyBits);
+  return new PieceFetcher({ caller, views, sleeper: largeBodies.sleeper }, { key, body, holders });
+}
+
+function openStripes(
+  context: OperationContext,
+  name: string,
+  body: RecordBody,
+  fetcher: PieceFetcher,
+  checksParity = false,
+): BodyOpener {
+  return (range) => {
+    let isDegraded = false;
+    const onFetched = (_: unknown, isDecoded: boolean): void => {
+      if (isDecoded && !isDegraded) context.onDegradedRead?.();
+      isDegraded ||= isDecoded;
+    };
+    const source = new StripeSource(fetcher, { ...context.options.streams, checksParity, onFetched });
+    return openReader(context, name, body, range, { source }, !checksParity);
+  };
+}
+
+function openReader(
+  context: OperationContext,
+  name: string,
+  body: RecordBody,
+  range: ByteRange,
+  origin: { readonly source: ChunkSource } | { readonly getReplicas: () => readonly PeerTarget[] },
+  followsRecoding = true,
+): BodyReader {
+  const { largeBodies, caller, options, views } = context;
+  const { bodyId, size } = body;
+  const isInFile = body.where === 'file';
+  const reopen = async (rest: ByteRange): Promise<BodyReader | null> => {
+    const recoded = views.current()?.layout.code === undefined ? null : await largeBodies.findRecoded(name, body);
+    return recoded && createReplicaBodyOpener(context, name, recoded, [])(rest);
+  };
+  return new RemoteBodyReader(
+    { caller, sleeper: largeBodies.sleeper, readAheadBudget: largeBodies.readAheadBudget },
+    options.streams,
+    {
+      name,
+      bodyId,
+      size,
+      range,
+      isInFile,
+      isLost: () => largeBodies.isBodyLost(name, bodyId),
+      reopen: isInFile && followsRecoding ? reopen : undefined,
+      ...origin,
+    },
+  );
 }
 
 export interface LocatedBody {
@@ -68,7 +127,8 @@ export interface LocatedBody {
  * Finds a replica that has the body, preferably without known damage. Returns null if none is found. The probe is an
  * empty read: it opens the file without reading data, and keeps it readable if the object is overwritten.
  *
- * @param onMissing - Called for each replica that replies that it lacks the body.
+ * @param onMissing - Called for each replica that replies that it lacks the body, or if there are too few shards,
+ *   for each that replies.
  */
 export async function locateBody(
   context: OperationContext,
@@ -79,6 +139,7 @@ export async function locateBody(
   onMissing?: (nodeId: NodeId) => void,
 ): Promise<LocatedBody | null> {
   const { body } = record;
+  if (body.dataShards !== undefined) return await locateShards(context, name, body, callTimeoutMs, onMissing);
   const { timers, options } = context;
   const damaged: NodeId[] = [];
   const targets = rankTargets(context, name, holders);
@@ -95,6 +156,25 @@ export async function locateBody(
   if (first === undefined) return null;
   const ranked = [first, ...holders.filter((id) => id !== first)];
   return { open: createReplicaBodyOpener(context, name, body, ranked), isDamaged: intact === null };
+}
+
+async function locateShards(
+  context: OperationContext,
+  name: string,
+  body: RecordBody,
+  timeoutMs: number,
+  onMissing?: (nodeId: NodeId) => void,
+): Promise<LocatedBody | null> {
+  // The reader shares the fetcher, and so avoids the nodes that have failed the probe.
+  const fetcher = createFetcher(context, name, body, []);
+  const open = openStripes(context, name, body, fetcher);
+  const probe = { wanted: [...Array(fetcher.dataShards).keys()], offset: 0, length: 0, timeoutMs };
+  if ((await fetcher.fetch(probe)).pieces !== null) return { open, isDamaged: false };
+  const { pieces, silent } = await fetcher.fetch({ ...probe, acceptsUnverified: true });
+  if (pieces !== null) return { open, isDamaged: true };
+  for (const { nodeId } of rankTargets(context, name, []))
+    if (nodeId !== null && !silent.includes(nodeId)) onMissing?.(nodeId);
+  return null;
 }
 
 /** Ranks the replicas: this node, known holders, other replicas, slow nodes, and finally unreachable nodes. */

@@ -9,6 +9,7 @@ import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { getNamePosition } from '../../common/domain/hasher.ts';
 import type { NotApplied } from '../../common/domain/register-update.ts';
 import type { Rules } from '../../common/domain/rules.ts';
+import type { RecordBody } from '../../common/domain/stored-object.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -65,6 +66,8 @@ export interface LargeBodies {
   readonly readAheadBudget: ReadAheadBudget;
   /** Rereads the key and returns whether a body that no replica could supply is lost, not replaced. Never rejects. */
   readonly isBodyLost: (name: string, bodyId: BodyId) => Promise<boolean>;
+  /** Rereads the key and returns its body if that is another file with the same data. Never rejects. */
+  readonly findRecoded: (name: string, body: RecordBody) => Promise<RecordBody | null>;
 }
 
 /** Callbacks that report replica divergence to the repair subsystem. They must be fast and must not throw. */
@@ -88,6 +91,8 @@ export interface OperationContext {
   readonly largeBodies: LargeBodies;
   readonly retries: RetryBudget;
   readonly onRetry: (op: RetriedOp) => void;
+  /** Called once for each stream that has to decode. */
+  readonly onDegradedRead?: () => void;
   /** Called once for each client write. */
   readonly onWrite: (result: WriteResultLabel) => void;
   readonly options: OperationOptions;

@@ -38,6 +38,7 @@ import type {
   PrepareRequest,
   ReadReply,
   ReadRequest,
+  RequestOf,
   StaleEpochReply,
   TurnReleaseReply,
   TurnReleaseRequest,
@@ -61,6 +62,7 @@ import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { AwaitedBody, BodyDownloads } from '../bodies/download.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import { NO_SHARD_REPLY, serveShardFetch, type ShardFetchReply } from '../bodies/shard-fetch.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
 import type { UploadSessions } from '../bodies/upload-sessions.ts';
 import { HotKeyHistory, type HotKeyHistoryOptions } from './hot-key-history.ts';
@@ -343,6 +345,7 @@ export class Replica {
         () => store.readBody(key, request.bodyId, request.offset, Math.min(request.length, MAX_FRAME_BODY_BYTES)),
         () => sleeper.wait(READ_RETRY_DELAY_MS),
       );
+      if (stored?.shard !== undefined) return NO_BODY_REPLY;
       const isDamaged = request.length === 0 && lostBodies.isDamaged({ key, bodyId: request.bodyId });
       return {
         kind: 'body-fetch-reply',
@@ -353,6 +356,12 @@ export class Replica {
     } catch {
       return buildReadFault('read-failed');
     }
+  }
+
+  /** Like `readBody`, for this node's shard of a coded body. */
+  async readShard(request: RequestOf<'shard-fetch'>): Promise<ShardFetchReply | FaultReply> {
+    if (request.length === 0 && this.#deps.lostBodies.isLost(request.key, request.bodyId)) return NO_SHARD_REPLY;
+    return await serveShardFetch(this.#deps, request).catch(() => buildReadFault('read-failed'));
   }
 
   /**

@@ -61,6 +61,7 @@ export type ReplicationRequest = RequestOf<
   | 'ballots'
   | 'history'
   | 'body-fetch'
+  | 'shard-fetch'
   | 'body-states'
   | 'body-chunk'
   | 'stage'
@@ -98,6 +99,10 @@ export class Replication {
         'Client writes by result: acknowledged by all replicas, acknowledged by a quorum, not applied, or ' +
         'unknown.',
       ...declareLabels({ result: WRITE_RESULT_LABELS }),
+    });
+    const degradedReads = meter.counter({
+      name: 'dht_degraded_reads_total',
+      help: 'Reads of erasure-coded data that were decoded from parity, because a shard was missing, corrupt or slow.',
     });
     this.#lostBodies = transfers.lostBodies;
     this.#partialCopies = transfers.partialCopies;
@@ -146,6 +151,9 @@ export class Replication {
         onRetry: (op) => {
           retries.add(1, { op });
         },
+        onDegradedRead: () => {
+          degradedReads.add(1);
+        },
         onWrite: (result) => {
           writes.add(1, { result });
         },
@@ -173,6 +181,8 @@ export class Replication {
         return this.#replica.readHistory(request);
       case 'body-fetch':
         return this.#replica.readBody(request);
+      case 'shard-fetch':
+        return this.#replica.readShard(request);
       case 'body-chunk':
         return this.#partialCopies.readChunk(request);
       case 'body-states':

@@ -137,6 +137,7 @@ export class RequestRouter implements RequestHandler {
       case 'ballots':
       case 'history':
       case 'body-fetch':
+      case 'shard-fetch':
       case 'body-states':
       case 'body-chunk':
       case 'stage':

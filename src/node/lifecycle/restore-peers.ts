@@ -9,6 +9,7 @@ import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Random } from '../../common/ports/random.ts';
 import { NO_OVERLOAD, type ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { BodyDownloads } from '../../kv/bodies/download.ts';
+import { serveShardFetch } from '../../kv/bodies/shard-fetch.ts';
 import { getDownloadOptions } from '../../kv/bodies/transfers.ts';
 import { SyncSource } from '../../kv/repair/sync-source.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
@@ -55,7 +56,7 @@ export function createRestorePeers(
     layoutBarrier: () => null,
     adopt: () => Promise.resolve(),
   };
-  const handler = createHandler(context, views, getStatus);
+  const handler = createHandler(context, views, sleeper, getStatus);
   // Calls use a temporary ID, so that a running original of this cluster does not mistake this node for its member.
   const client = createDetachedNode({ ...names, nodeId: random.hex(16) as NodeId }, versions, layout?.clusterId);
   const caller = new PeerClient({ ...deps, random, meters, local: client, handler }, tuning.peer);
@@ -80,6 +81,7 @@ export function createRestorePeers(
 function createHandler(
   { store, deps, options }: RestorePeersDeps,
   views: ViewSource,
+  sleeper: Sleeper,
   getStatus: (from: PeerIdentity) => RestoreStatus,
 ): RequestHandler {
   const source = new SyncSource({ ...UNTHROTTLED, store, views, rules: deps.rules }, options.tuning);
@@ -87,6 +89,7 @@ function createHandler(
     if (request.kind === 'restore-status') return getStatus(from);
     if (request.kind === 'page') return await source.servePage(request);
     if (request.kind === 'records') return await source.serveRecords(request);
+    if (request.kind === 'shard-fetch') return await serveShardFetch({ store, sleeper }, request);
     if (request.kind !== 'body-fetch') throw new DhtError('DHT_ERR_NOT_READY', 'this node is restoring a snapshot');
     const { name, bodyId, offset, length } = request;
     const key = objectKey(name, options.ring.keyBits);

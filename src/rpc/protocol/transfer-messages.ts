@@ -69,6 +69,38 @@ export const TRANSFER_MESSAGES = defineMessages({
       body: field.optionalBody,
     },
   },
+  /** Requests bytes [offset, offset + length) of the receiver's shard file. An empty read probes for the file. */
+  'shard-fetch': {
+    type: 0x74,
+    minVersion: 9,
+    channel: 'body',
+    replies: ['shard-fetch-reply'],
+    fields: {
+      key: field.key,
+      bodyId: field.bodyId,
+      /** The size of a shard. */
+      fileBytes: field.u64,
+      offset: field.u64,
+      length: field.u32,
+      /** Also returns bytes that fail verification. The range must be one chunk. */
+      wantsDamaged: field.bool,
+    },
+  },
+  'shard-fetch-reply': {
+    type: 0x75,
+    minVersion: 9,
+    freesBody: true,
+    fields: {
+      /** In reply to a probe, `damaged` means that only some of the file's chunks may be intact. */
+      state: field.oneOf(['absent', 'damaged', 'intact']),
+      /** What the file holds. Null if `absent`, which includes a file whose shard number is unknown. */
+      shard: field.optional(field.struct({ dataShards: field.u8, index: field.u8 })),
+      /** See `DamagedChunk`. */
+      checksum: field.optional(field.u32),
+      recoveredChecksums: field.list(field.u32, 3, 4),
+      body: field.rawBody,
+    },
+  },
   /** Requests the Paxos state of the keys in the token range (from, to], in key order. */
   page: {
     type: 0x52,

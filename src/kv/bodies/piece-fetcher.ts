@@ -1,0 +1,261 @@
+/**
+ * Fetches the same byte range of several shards of one body: the wanted shards if they respond in time, and otherwise
+ * any k. Every range is fetched independently, so a damaged file still supplies its intact pieces.
+ *
+ * A slot only predicts which shard a node has; the reply decides. Members without a slot, such as previous replicas,
+ * are asked when the replicas do not suffice. A node that fails or is slow is avoided for a while, so it delays one
+ * read-ahead window instead of every stripe. Source: docs/internals/erasure-coding.md#reads.
+ */
+import { freeBody } from '../../common/domain/body-memory.ts';
+import { getShardSize } from '../../common/domain/erasure-code.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import type { Piece } from '../../common/encoding/reed-solomon.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { Timer } from '../../common/ports/clock.ts';
+import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
+import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { BodyIdentity } from '../../storage/register-store.ts';
+import type { ShardFetchReply } from './shard-fetch.ts';
+
+export interface PieceFetcherDeps {
+  readonly caller: PeerCaller;
+  readonly sleeper: Sleeper;
+  readonly views: ViewSource;
+}
+
+export interface PieceFetcherTask {
+  readonly key: ObjectKey;
+  readonly body: BodyIdentity;
+  /** Nodes that may have a shard. Unless they are replicas, they need not reply. */
+  readonly holders?: readonly NodeId[];
+  /** If set, no other nodes are asked. */
+  readonly isEligible?: (nodeId: NodeId) => boolean;
+}
+
+export interface PieceRequest {
+  /** Shard numbers. */
+  readonly wanted: readonly number[];
+  /** In the shard files. A length of 0 only probes for them. */
+  readonly offset: number;
+  readonly length: number;
+  readonly timeoutMs: number;
+  /** Other shards are no substitute for the wanted ones. */
+  readonly isExact?: boolean;
+  /** Also accepts bytes whose checksum is lost, or for a probe, a damaged file. */
+  readonly acceptsUnverified?: boolean;
+  readonly isCanceled?: () => boolean;
+}
+
+export interface FetchedPiece extends Piece {
+  readonly nodeId: NodeId;
+}
+
+export interface PieceResult {
+  /** Includes the wanted shards, or else k distinct ones. The caller must free them. Null if there are too few. */
+  readonly pieces: readonly FetchedPiece[] | null;
+  /** The number of distinct shards that supplied the range. */
+  readonly foundCount: number;
+  /** The nodes that may have the range but did not reply. Complete only if `pieces` is null. */
+  readonly silent: readonly NodeId[];
+}
+
+interface Candidate {
+  readonly nodeId: NodeId;
+  /** The expected shard number. */
+  readonly index: number | undefined;
+  readonly rank: number;
+  /** Whether its silence leaves the existence of a piece in doubt. */
+  readonly mustReply: boolean;
+}
+
+interface Round {
+  readonly request: PieceRequest;
+  /** Best first. */
+  readonly untried: Candidate[];
+  /** The hedge timer of each call in flight, or null once the call is overdue. */
+  readonly calls: Map<Candidate, Timer | null>;
+  readonly pieces: Map<number, FetchedPiece>;
+  readonly silent: NodeId[];
+  /** Null once the round has ended. */
+  resolve: ((result: PieceResult) => void) | null;
+}
+
+const RANKS = { healthy: 0, suspect: 1, withoutSlot: 2, unreachable: 3 } as const;
+/** Longer than the hedge delay for records, because a piece queues behind the reader's own read-ahead. */
+const HEDGE_DELAY_MS = 200;
+const SUSPICION_MS = 10_000;
+
+export class PieceFetcher {
+  readonly body: BodyIdentity;
+  readonly dataShards: number;
+  readonly #deps: PieceFetcherDeps;
+  readonly #task: PieceFetcherTask;
+  /** The shard number in each node's latest reply. */
+  readonly #indexes = new Map<NodeId, number>();
+  readonly #suspectedAt = new Map<NodeId, MonotonicMs>();
+
+  constructor(deps: PieceFetcherDeps, task: PieceFetcherTask) {
+    this.body = task.body;
+    this.dataShards = task.body.dataShards ?? 1;
+    this.#deps = deps;
+    this.#task = task;
+  }
+
+  /** Never rejects. */
+  fetch(request: PieceRequest): Promise<PieceResult> {
+    const isUnwanted = ({ index }: Candidate): number => Number(!request.wanted.includes(index ?? -1));
+    const untried = this.#listCandidates().sort((a, b) => a.rank - b.rank || isUnwanted(a) - isUnwanted(b));
+    return new Promise((resolve) => {
+      this.#advance({ request, untried, calls: new Map(), pieces: new Map(), silent: [], resolve });
+    });
+  }
+
+  /** Lists the distinct slots of the body's replicas. */
+  listSlots(): readonly number[] {
+    const view = this.#deps.views.current();
+    return [...new Set(view === null ? [] : this.#findSets(view).slots?.values())];
+  }
+
+  /** Estimates how many distinct shards exist. A new replica counts only once it has supplied a piece. */
+  countShards(): number {
+    const view = this.#deps.views.current();
+    const old = view === null ? [] : this.#findSets(view).old;
+    const holders = this.#listCandidates().filter(
+      ({ nodeId, rank }) =>
+        rank === RANKS.healthy && nodeId !== view?.self && (this.#indexes.has(nodeId) || old.includes(nodeId)),
+    );
+    return new Set(holders.map(({ index }) => index)).size;
+  }
+
+  /** Probes every shard, so that none of the files is closed if the body has been replaced. */
+  async keepAlive(timeoutMs: number): Promise<void> {
+    const holders = this.#listCandidates().filter(({ rank }) => rank <= RANKS.suspect);
+    await Promise.all(holders.map(({ nodeId }) => this.#call(nodeId, { wanted: [], offset: 0, length: 0, timeoutMs })));
+  }
+
+  #findSets({ layout }: ClusterView): ReplicaSets {
+    return findReplicaSets(layout, getKeyPosition(this.#task.key, layout.keyBits));
+  }
+
+  #listCandidates(): Candidate[] {
+    const view = this.#deps.views.current();
+    if (view === null) return [];
+    const { layout, self, unreachable } = view;
+    const { all, slots } = this.#findSets(view);
+    const { holders = [], isEligible } = this.#task;
+    const members = layout.members.map(({ nodeId }) => nodeId);
+    return [...new Set([self, ...all, ...holders, ...members])].flatMap((nodeId) => {
+      const isGone = isRemoved(layout, nodeId);
+      const isReplica = all.includes(nodeId);
+      if (isEligible?.(nodeId) === false || !members.includes(nodeId)) return [];
+      if (unreachable.has(nodeId) && (isGone || !isReplica)) return [];
+      const index = this.#indexes.get(nodeId) ?? (isGone ? undefined : slots?.get(nodeId));
+      return { nodeId, index, rank: this.#rank(view, nodeId, index), mustReply: !isGone };
+    });
+  }
+
+  #rank({ unreachable, overload }: ClusterView, nodeId: NodeId, index: number | undefined): number {
+    if (unreachable.has(nodeId)) return RANKS.unreachable;
+    if (index === undefined) return RANKS.withoutSlot;
+    const since = this.#suspectedAt.get(nodeId);
+    const isSuspect = since !== undefined && elapsedMs(since, this.#deps.sleeper.clock.monotonicNow()) < SUSPICION_MS;
+    return isSuspect || overload.slow.has(nodeId) ? RANKS.suspect : RANKS.healthy;
+  }
+
+  #advance(round: Round): void {
+    const { request, pieces, calls, untried } = round;
+    const needed = request.isExact === true ? Infinity : this.dataShards;
+    if (pieces.size >= needed || request.wanted.every((index) => pieces.has(index))) return this.#end(round, true);
+    if (request.isCanceled?.() === true) return this.#end(round, false);
+    for (const candidate of selectCandidates(round, needed)) {
+      untried.splice(untried.indexOf(candidate), 1);
+      this.#start(round, candidate);
+    }
+    if (calls.size === 0) this.#end(round, false);
+  }
+
+  #start(round: Round, candidate: Candidate): void {
+    const { clock } = this.#deps.sleeper;
+    const { nodeId } = candidate;
+    const onOverdue = (): void => {
+      this.#suspectedAt.set(nodeId, clock.monotonicNow());
+      round.calls.set(candidate, null);
+      this.#advance(round);
+    };
+    round.calls.set(candidate, clock.after(HEDGE_DELAY_MS, onOverdue));
+    void this.#call(nodeId, round.request).then((reply) => {
+      round.calls.get(candidate)?.cancel();
+      round.calls.delete(candidate);
+      const index = this.#validate(reply, round.request);
+      if (index === null) this.#suspectedAt.set(nodeId, clock.monotonicNow());
+      else this.#indexes.set(nodeId, index);
+      if (reply === null) {
+        if (candidate.mustReply) round.silent.push(nodeId);
+      } else if (index === null || round.resolve === null || round.pieces.has(index)) freeBody(reply.body);
+      else round.pieces.set(index, { index, bytes: reply.body, nodeId });
+      if (round.resolve !== null) this.#advance(round);
+    });
+  }
+
+  /** Returns the shard number if the reply has usable bytes. */
+  #validate(reply: ShardFetchReply | null, { length, acceptsUnverified = false }: PieceRequest): number | null {
+    if (reply?.shard?.dataShards !== this.dataShards || reply.body.length !== length) return null;
+    const isUsable = reply.state === 'intact' || (acceptsUnverified && reply.checksum === null);
+    return isUsable ? reply.shard.index : null;
+  }
+
+  async #call(nodeId: NodeId, request: PieceRequest): Promise<ShardFetchReply | null> {
+    const { caller, views } = this.#deps;
+    const { offset, length, timeoutMs, acceptsUnverified = false } = request;
+    const layout = views.current()?.layout;
+    const outcome = await caller.call<'shard-fetch'>(
+      { nodeId, advertise: (layout && findMember(layout, nodeId)?.advertise) ?? '' },
+      {
+        kind: 'shard-fetch',
+        key: this.#task.key,
+        bodyId: this.body.bodyId,
+        fileBytes: getShardSize(this.body.size, this.dataShards),
+        offset,
+        length,
+        wantsDamaged: acceptsUnverified && length > 0,
+      },
+      timeoutMs,
+    );
+    return outcome.kind === 'reply' && outcome.reply.kind === 'shard-fetch-reply' ? outcome.reply : null;
+  }
+
+  #end(round: Round, isComplete: boolean): void {
+    const pieces = [...round.pieces.values()];
+    for (const timer of round.calls.values()) timer?.cancel();
+    if (!isComplete) freePieces(pieces);
+    round.resolve?.({ pieces: isComplete ? pieces : null, foundCount: pieces.length, silent: round.silent });
+    round.resolve = null;
+  }
+}
+
+/** Selects the nodes to ask now, assuming that every call that is not overdue will succeed. */
+function selectCandidates({ request, untried, calls, pieces }: Round, needed: number): readonly Candidate[] {
+  const expected = new Set<number | NodeId>(pieces.keys());
+  for (const [{ index, nodeId }, timer] of calls) if (timer !== null) expected.add(index ?? nodeId);
+  if (expected.size >= needed) return [];
+  const direct = request.wanted
+    .filter((index) => !expected.has(index))
+    .map((index) => untried.find((candidate) => candidate.index === index && candidate.rank === RANKS.healthy));
+  if (direct.every((candidate) => candidate !== undefined)) return direct;
+  const selected: Candidate[] = [];
+  for (const candidate of untried) {
+    const id = candidate.index ?? candidate.nodeId;
+    if (expected.has(id)) continue;
+    selected.push(candidate);
+    if (expected.add(id).size >= needed) return selected;
+  }
+  // The remaining nodes are expected to have duplicates, but one of them may have another shard than its slot's.
+  return selected.length === 0 && expected.size === pieces.size ? [...untried] : selected;
+}
+
+export function freePieces(pieces: readonly Piece[]): void {
+  for (const { bytes } of pieces) freeBody(bytes);
+}

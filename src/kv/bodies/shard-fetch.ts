@@ -1,0 +1,42 @@
+/** Serves the bytes of this node's shard files. Source: docs/internals/erasure-coding.md#reads. */
+import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
+import type { RegisterStore } from '../../storage/register-store.ts';
+import { readWithRetry } from '../../storage/unreadable.ts';
+
+export type ShardFetchReply = ReplyOf<'shard-fetch'> & { readonly kind: 'shard-fetch-reply' };
+
+export const NO_SHARD_REPLY: ShardFetchReply = {
+  kind: 'shard-fetch-reply',
+  state: 'absent',
+  shard: null,
+  checksum: null,
+  recoveredChecksums: [],
+  body: Buffer.alloc(0),
+};
+
+const READ_RETRY_DELAY_MS = 50;
+
+/**
+ * Needs no epoch check, because the reply states the shard's number. Rejects if a read fails but the data may be
+ * intact, because callers conclude from `absent` that it is lost.
+ */
+export async function serveShardFetch(
+  { store, sleeper }: { readonly store: RegisterStore; readonly sleeper: Sleeper },
+  { key, bodyId, fileBytes, offset, length, wantsDamaged }: Omit<RequestOf<'shard-fetch'>, 'kind'>,
+): Promise<ShardFetchReply> {
+  const boundedLength = Math.min(length, MAX_FRAME_BODY_BYTES);
+  const stored = await readWithRetry(
+    () => store.readBody(key, bodyId, offset, boundedLength, fileBytes),
+    () => sleeper.wait(READ_RETRY_DELAY_MS),
+  );
+  if (stored?.shard !== undefined && stored.size === fileBytes) {
+    const state = length > 0 || store.hasBody(key, bodyId) ? 'intact' : 'damaged';
+    return { ...NO_SHARD_REPLY, state, shard: stored.shard, body: stored.bytes };
+  }
+  const damaged = wantsDamaged ? await store.readDamagedChunk(key, bodyId, offset, boundedLength) : null;
+  if (damaged?.shard === undefined) return NO_SHARD_REPLY;
+  const { shard, checksum, recoveredChecksums, bytes } = damaged;
+  return { kind: 'shard-fetch-reply', state: 'damaged', shard, checksum, recoveredChecksums, body: bytes };
+}
