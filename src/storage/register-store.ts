@@ -129,7 +129,7 @@ export interface UnreferencedBody {
   readonly key: ObjectKey | null;
 }
 
-/** A shard that no local record references, but that a Paxos round may have counted (erasure-coding.md#pins). */
+/** A shard that no local record references, but that a Paxos round may have counted (erasure-coding.md#c3). */
 export interface ShardPin {
   readonly key: ObjectKey;
   readonly name: string;

@@ -6,7 +6,7 @@
  * Usually this node's own accepted ballot qualifies, and a batched query shows that a quorum has it. Otherwise the
  * sweeper settles the key with a write-back.
  *
- * Cost: nothing while there are no pins. Source: erasure-coding.md#the-shard-sweeper.
+ * Cost: nothing while there are no pins. Source: erasure-coding.md#c4.
  */
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
@@ -20,11 +20,12 @@ import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { RegisterStore, RegisterSummary, ShardPin } from '../../storage/register-store.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import { getBodyId } from '../register/read-decision.ts';
+import type { AcceptedBallots } from './accepted-ballots.ts';
 import type { Coordinator } from './coordinator.ts';
 
 export interface ShardSweeperDeps {
   readonly store: RegisterStore & { spaceView(): { readonly level: SpaceLevel } };
-  readonly coordinator: Pick<Coordinator, 'settle' | 'acceptedBallots'>;
+  readonly coordinator: Pick<Coordinator, 'settle'> & { readonly acceptedBallots: Pick<AcceptedBallots, 'query'> };
   readonly views: ViewSource;
   readonly sleeper: Sleeper;
   readonly rules: Rules;

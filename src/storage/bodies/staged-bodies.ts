@@ -9,7 +9,7 @@
  * That does not hold for a shard that a Paxos round has counted, so such a shard is *pinned*: it is exempt from the TTL
  * and from eviction, and cannot be discarded.
  *
- * Source: protocol R6, R7, R14; erasure-coding.md#pins.
+ * Source: protocol R6, R7, R14; erasure-coding.md#c3.
  */
 import type { ShardId } from '../../common/domain/erasure-code.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';

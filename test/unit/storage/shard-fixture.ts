@@ -1,0 +1,60 @@
+/** Helpers to store shards of one small 2+1 body in a store. */
+import { hash } from 'node:crypto';
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import type { BodyId } from '../../../src/common/domain/ids.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
+import type { LiveRecord } from '../../../src/common/domain/stored-object.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
+import type { BodyCheck, RegisterStore } from '../../../src/storage/register-store.ts';
+import { computeReferenceShard } from '../../support/reference-shards.ts';
+import { ballot, buildLiveRecord, makeSingleNodeLayout } from './store-fixture.ts';
+
+export const CHUNK_BYTES = 16;
+export const SHARD_OPTIONS = { bodies: { ...BODY_LIMITS, inlineBytesMax: 8, chunkBytes: CHUNK_BYTES } };
+/** Its odd length needs padding. */
+export const BODY = Buffer.from('a body of two stripes, the second one short');
+export const CONTENT = { size: BODY.length, sha256: hash('sha256', BODY) };
+export const SHARD_BYTES = 22;
+export const SLOT = 2;
+
+export const getShard = (index = SLOT): Buffer => computeReferenceShard(BODY, 2, index, CHUNK_BYTES);
+
+export function buildCodedRecord(hlc: number, bodyId: BodyId): LiveRecord {
+  const record = buildLiveRecord(ballot(hlc), bodyId, BODY.length);
+  return { ...record, body: { ...record.body, ...CONTENT, where: 'file', dataShards: 2 } };
+}
+
+export function assignSlot(
+  store: LocalStore,
+  slot = SLOT,
+  discards: Parameters<LocalStore['adoptLayout']>[1] = [],
+): Promise<void> {
+  const layout = makeSingleNodeLayout((store.layout()?.epoch ?? 0) + 1, null);
+  const { nodeId } = store;
+  const members = layout.members.map((member) => ({ ...member, nodeId }));
+  const replicas = { old: [nodeId], new: [nodeId], slots: new Map([[nodeId, slot]]) };
+  const ranges = layout.ranges.map((range) => ({ ...range, ...replicas }));
+  const code = { dataShards: 2, parityShards: 1 };
+  return store.adoptLayout({ ...layout, members, voters: [nodeId], code, ranges }, discards);
+}
+
+export async function stageShard(
+  store: RegisterStore,
+  key: ObjectKey,
+  bodyId: BodyId,
+  index = SLOT,
+  check: BodyCheck = 'size',
+): Promise<void> {
+  const writer = await store.openBody(key, bodyId, check);
+  if (writer === 'busy') throw new Error(writer);
+  const shard = getShard(index);
+  for (let at = writer.length; at < shard.length; at += CHUNK_BYTES)
+    await writer.append(shard.subarray(at, at + CHUNK_BYTES));
+  if ((await writer.finish({ ...CONTENT, shard: { dataShards: 2, index } })) !== 'stored') throw new Error('mismatch');
+}
+
+/** Stages a shard and accepts its record at ballot `hlc`, under the key as its name. */
+export async function putShard(store: RegisterStore, key: ObjectKey, bodyId: BodyId, hlc: number): Promise<void> {
+  await stageShard(store, key, bodyId);
+  await store.accept(key, key, ballot(hlc), buildCodedRecord(hlc, bodyId));
+}
