@@ -39,6 +39,9 @@ cluster:
   existingSecret: ""
   # -- Replicas per object, capped at the number of nodes. For an existing cluster, run `dht topology replicas` first.
   replicationFactor: 3
+  # -- Erasure code K+M, such as `4+2`, in place of replicationFactor. Needs at least K + M nodes. Applies only at
+  # bootstrap; for an existing cluster, run `dht topology code` first. See docs/operations/erasure-coding.md.
+  code: ""
   # -- Weight with which a node joins: a number, or `auto` for the usable GiB of its volume. Empty means 1.
   weight: ""
   # -- Tokens (virtual nodes) per node on the hash ring.
@@ -46,7 +49,7 @@ cluster:
   # -- Candidate positions evaluated per token. The one that gives the best balance is used.
   candidates: 8
   # -- Nodes required to bootstrap the cluster. Applies only with kubernetes.enabled=false; otherwise min(3, replicas)
-  # is used.
+  # is used. A code raises it, and seedCount, to K + M.
   bootstrapExpect: 3
   # -- Number of pods, starting at ordinal 0, that serve as seeds.
   seedCount: 3
@@ -360,7 +363,7 @@ networkPolicy:
 podDisruptionBudget:
   # -- Creates a PodDisruptionBudget if there is more than one node.
   enabled: true
-  # -- Maximum pods evicted at a time. Keep it at 1 for a replication factor of 3; 5 allows 2.
+  # -- Maximum pods evicted at a time. Keep it at 1 for a replication factor of 3; 5 replicas and the code 4+2 allow 2.
   maxUnavailable: 1
   # -- Minimum available pods. Mutually exclusive with maxUnavailable.
   minAvailable: null

@@ -131,9 +131,48 @@ imagePullSecrets:
 {{- tpl (join "," (concat $names (default list .Values.gateway.allowedHosts) | compact)) . -}}
 {{- end -}}
 
+{{/* The code's width (K + M), its M, and how many nodes may be down, as a JSON object. All are 0 without a code. */}}
+{{- define "dht.code" -}}
+{{- $parts := splitList "+" (default "0+0" .Values.cluster.code) -}}
+{{- $parity := int (last $parts) -}}
+{{- $width := add (int (first $parts)) $parity -}}
+{{- dict "width" $width "parity" $parity "tolerance" (min $parity (div (sub $width 1) 2)) | toJson -}}
+{{- end -}}
+
+{{/* Converts a disruption budget's number or percentage to pods. Takes a dict with value and total. */}}
+{{- define "dht.countPods" -}}
+{{- $text := toString .value -}}
+{{- ternary (div (add (mul (int (trimSuffix "%" $text)) .total) 99) 100) (int $text) (hasSuffix "%" $text) -}}
+{{- end -}}
+
+{{/* The errors of cluster.code in combination with other values, as a JSON array. */}}
+{{- define "dht.codeErrors" -}}
+{{- $errors := list -}}
+{{- with .Values.cluster.code -}}
+{{- $code := include "dht.code" $ | fromJson -}}
+{{- $nodes := int (default 0 $.Values.replicaCount) -}}
+{{- if and (gt $nodes 0) (lt $nodes (int $code.width)) -}}
+{{- $errors = append $errors (printf "cluster.code %s needs at least %d nodes, but replicaCount is %d" . (int $code.width) $nodes) -}}
+{{- end -}}
+{{- if not (has (int $.Values.cluster.replicationFactor) (list 3 (int $code.width))) -}}
+{{- $errors = append $errors (printf "cluster.code %s sets the replication factor to %d: remove cluster.replicationFactor" . (int $code.width)) -}}
+{{- end -}}
+{{- $budget := $.Values.podDisruptionBudget -}}
+{{- $total := max $nodes (int $code.width) -}}
+{{- $evicted := int (include "dht.countPods" (dict "value" $budget.maxUnavailable "total" $total)) -}}
+{{- if not (kindIs "invalid" $budget.minAvailable) -}}
+{{- $evicted = sub $total (int (include "dht.countPods" (dict "value" $budget.minAvailable "total" $total))) -}}
+{{- end -}}
+{{- if and $budget.enabled (gt (int $evicted) (int $code.tolerance)) -}}
+{{- $errors = append $errors (printf "podDisruptionBudget allows %d evictions at a time, but with cluster.code %s only %d may be down" $evicted . (int $code.tolerance)) -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $errors -}}
+{{- end -}}
+
 {{- define "dht.seeds" -}}
 {{- $seeds := list -}}
-{{- range $i := until (int .Values.cluster.seedCount) -}}
+{{- range $i := until (int (max .Values.cluster.seedCount (include "dht.code" . | fromJson).width)) -}}
 {{- $seeds = append $seeds (printf "%s-%d.%s:%d" (include "dht.fullname" $) $i (include "dht.peerDomain" $) (int $.Values.peer.port)) -}}
 {{- end -}}
 {{- join "," $seeds -}}
@@ -185,7 +224,7 @@ true
 
 {{/* Validates combinations of values and reports all errors together. */}}
 {{- define "dht.validate" -}}
-{{- $errors := include "dht.removedValueErrors" . | fromJsonArray -}}
+{{- $errors := concat (include "dht.removedValueErrors" . | fromJsonArray) (include "dht.codeErrors" . | fromJsonArray) -}}
 {{- if ne .Values.podManagementPolicy "Parallel" -}}
 {{- $errors = append $errors "podManagementPolicy must be Parallel: OrderedReady deadlocks because the first pod is not ready until its peers start" -}}
 {{- end -}}

@@ -127,7 +127,7 @@ spec:
             - name: DHT_JOIN
               value: {{ include "dht.seeds" . }}
             - name: DHT_BOOTSTRAP_EXPECT
-              value: {{ .Values.cluster.bootstrapExpect | quote }}
+              value: {{ max .Values.cluster.bootstrapExpect (include "dht.code" . | fromJson).width | quote }}
             {{- with .Values.restore.id }}
             - name: DHT_RESTORE
               value: {{ . | quote }}
@@ -196,8 +196,13 @@ spec:
               value: {{ $probesPort | quote }}
             - name: DHT_DATA_DIR
               value: /var/lib/dht
+            {{- if .Values.cluster.code }}
+            - name: DHT_CODE
+              value: {{ .Values.cluster.code | quote }}
+            {{- else }}
             - name: DHT_REPLICAS
               value: {{ .Values.cluster.replicationFactor | quote }}
+            {{- end }}
             {{- with .Values.cluster.weight }}
             - name: DHT_WEIGHT
               value: {{ toJson . | trimAll "\"" | quote }}

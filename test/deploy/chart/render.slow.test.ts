@@ -150,6 +150,25 @@ describeIfHelm('rendering', () => {
     ).toBe(false);
   });
 
+  test('a code replaces the replication factor, and makes K + M pods bootstrap the cluster', () => {
+    const text = renderOrThrow(['--set', 'cluster.code=4+2,replicaCount=7,podDisruptionBudget.maxUnavailable=2']);
+    expect(text).toMatch(/DHT_CODE\s+value: "4\+2"/);
+    expect(text).toMatch(/DHT_BOOTSTRAP_EXPECT\s+value: "6"/);
+    expect(/DHT_JOIN\s+value: (.*)/.exec(text)?.[1]?.split(',')).toHaveLength(6);
+    expect(text).not.toContain('DHT_REPLICAS');
+    expect(renderOrThrow(['--set', 'cluster.code=2+1,replicaCount=0'])).toContain('DHT_CODE');
+  });
+
+  test.each([
+    ['cluster.code=4+2', 'needs at least 6 nodes'],
+    ['cluster.code=2+1,cluster.replicationFactor=5', 'remove cluster.replicationFactor'],
+    ['cluster.code=2+2,replicaCount=4,podDisruptionBudget.maxUnavailable=2', 'only 1 may be down'],
+    ['cluster.code=2+1,podDisruptionBudget.maxUnavailable=34%', 'allows 2 evictions'],
+    ['cluster.code=2+1,podDisruptionBudget.maxUnavailable=null,podDisruptionBudget.minAvailable=1', 'allows 2'],
+  ])('rejects %s', (values, message) => {
+    expect(() => renderOrThrow(['--set', values])).toThrow(message);
+  });
+
   test('installs dashboards unmodified, labeled for the Grafana sidecar', () => {
     const directory = path.join(CHART, 'files/dashboards');
     const installed = parseManifests(
