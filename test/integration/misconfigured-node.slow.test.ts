@@ -88,3 +88,17 @@ test('joining nodes and members report a wrong secret and ignored bootstrap-only
     () => seed.stderr,
   );
 }, 90_000);
+
+test('--code needs K + M nodes at bootstrap, and does not convert an existing cluster', async () => {
+  const refused = spawnNode('0', SECRET, '--code', '2+1');
+  expect(await refused.exit).toBe(2);
+  expect(refused.stderr).toContain('--code 2+1 needs 3 nodes, but the cluster would start with 1');
+
+  const port = await getPort(refused);
+  const node = spawnNode(port, SECRET);
+  await node.waitForLog('Ready');
+  await kill(node);
+  const restarted = spawnNode(port, SECRET, '--code', '2+1');
+  const warning = '--code 2+1, but the cluster uses --replicas 3';
+  await expectReport(restarted, 'Bootstrap-only setting is ignored', 'warn', warning);
+}, 60_000);

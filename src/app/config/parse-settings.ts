@@ -4,6 +4,7 @@
  */
 import { parseArgs } from 'node:util';
 import { isLoopback, type NodeAddress } from '../../common/domain/node-address.ts';
+import { CODING_PROTOCOL_VERSION } from '../../common/domain/protocol-versions.ts';
 import { describeRemovedSetting } from '../../common/domain/removed-settings.ts';
 import { findDirectoryOverlap, listDataDirectories } from './data-directories.ts';
 import { findPortConflict } from './port-conflict.ts';
@@ -33,6 +34,7 @@ export function parseSettings(args: readonly string[], environment: Environment)
     rejectUnknownVariables(environment);
     const settings = parseValues(flags, environment);
     checkCombinations(settings);
+    checkCode(settings);
     checkDrives(settings);
     checkListeners(settings);
     return { kind: 'settings', settings };
@@ -143,6 +145,14 @@ function checkCombinations(settings: NodeSettings): void {
   if (settings.noJoin && join.length > 0) fail('--no-join and --join are mutually exclusive');
   if (bootstrapExpect > 1 && bootstrapExpect > join.length)
     fail(`--bootstrap-expect is ${bootstrapExpect}, which exceeds the number of --join addresses (${join.length})`);
+}
+
+function checkCode({ code, explicitKeys, protocolMax }: NodeSettings): void {
+  if (code === null) return;
+  if (explicitKeys?.includes('replicas') === true)
+    fail('--code and --replicas are mutually exclusive; the code K+M has K + M replicas');
+  if (protocolMax < CODING_PROTOCOL_VERSION)
+    fail(`--code requires a --protocol-max of at least ${CODING_PROTOCOL_VERSION}`);
 }
 
 function checkDrives(settings: NodeSettings): void {

@@ -13,6 +13,7 @@ import {
   ADDRESS,
   BOOLEAN,
   BUCKET_NAMES,
+  CODE,
   DIRECTORIES,
   FILE,
   HOST,
@@ -135,6 +136,11 @@ export const settingsSchema = z.object({
   }),
   replicas: setting(integer(1, MAX_REPLICATION_FACTOR), 3, {
     help: 'Replication factor. Applies only at bootstrap; change it later with "dht topology replicas".',
+  }),
+  code: setting(CODE, null, {
+    help:
+      'Erasure code, in place of --replicas: K data shards and M parity shards, of which any M may be lost. At least ' +
+      'K + M nodes must bootstrap the cluster. Applies only at bootstrap; change it later with "dht topology code".',
   }),
   keyBits: setting(integer(MIN_KEY_BITS, MAX_KEY_BITS, 'M'), MAX_KEY_BITS, {
     help: 'Size of the hash space in bits (M); the hash ring has 2^M positions. Applies only at bootstrap.',

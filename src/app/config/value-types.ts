@@ -1,5 +1,6 @@
 /** The types of setting values. Each is a zod schema that parses the text of a flag or environment variable. */
 import { z } from 'zod';
+import { CODE_SYNTAX, parseCode, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import { MIN_CLUSTER_SECRET_BYTES } from '../../common/domain/limits.ts';
 import { formatAddress, isSameAddress, parseAddress, type NodeAddress } from '../../common/domain/node-address.ts';
 import { parseWeight, WEIGHT_VALUES, type WeightSetting } from '../../common/domain/topology.ts';
@@ -34,6 +35,15 @@ export const WEIGHT: ValueType<WeightSetting> = {
     .pipe(z.union([z.number(), z.literal('auto')])),
   placeholder: 'WEIGHT',
   allowedValues: WEIGHT_VALUES,
+};
+
+export const CODE: ValueType<ErasureCode> = {
+  schema: z
+    .string()
+    .transform(parseCode)
+    .pipe(z.object({ dataShards: z.number(), parityShards: z.number() })),
+  placeholder: 'K+M',
+  allowedValues: CODE_SYNTAX,
 };
 
 export function seconds(min: number, max: number): ValueType<number> {

@@ -1,5 +1,4 @@
 /** Derives from the settings who can reach a node, and keeps a reachable node from running without authentication. */
-import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isLoopback } from '../../common/domain/node-address.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -7,6 +6,7 @@ import { needsClusterKey, type AuthModeTracker, type NodeAccess } from '../../ia
 import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import { getBindInterfaces } from '../config/parse-settings.ts';
 import type { NodeSettings } from '../config/settings.ts';
+import { RefusalError } from './refusal.ts';
 
 /** For a node that has no peers yet. Its reads are local, and it must store the mode as soon as another node joins. */
 const FAST_POLL_MS = 100;
@@ -25,11 +25,10 @@ export function getNodeAccess(settings: NodeSettings, consoleListen: string | nu
   };
 }
 
-export class MissingRootKeyError extends DhtError {
+export class MissingRootKeyError extends RefusalError {
   /** @param situation - What the node was about to do, such as "bootstrap a cluster". */
   constructor(situation: string) {
     super(
-      'DHT_ERR_SETTING_INVALID',
       `refusing to ${situation} without authentication on a non-loopback address. Set a root key with ` +
         'DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY (generate the secret with: openssl rand -hex 32) or with ' +
         '--root-key-file. To let everyone who can reach this node read and write all objects, pass --anonymous',

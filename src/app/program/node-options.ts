@@ -15,7 +15,7 @@ export function toNodeOptions(
   transport: 'tls-psk' | 'plaintext',
   acceptedConnectionsMax: number,
 ): NodeOptions {
-  const { host, port, replicas, keyBits, tokens, candidates } = settings;
+  const { host, port, replicas, code, keyBits, tokens, candidates } = settings;
   const isExplicit = (key: keyof NodeSettings): boolean => settings.explicitKeys?.includes(key) === true;
   return {
     address: { host, port },
@@ -28,8 +28,9 @@ export function toNodeOptions(
     ...(settings.restore !== null && {
       restore: { id: settings.restore, without: settings.restoreWithout.map(formatAddress) },
     }),
-    ring: { keyBits, replicas, tokensPerNode: tokens, candidatesPerToken: candidates },
+    ring: { keyBits, replicas, tokensPerNode: tokens, candidatesPerToken: candidates, ...(code && { code }) },
     explicitRing: {
+      ...(code && { code }),
       ...(isExplicit('replicas') && { replicas }),
       ...(isExplicit('keyBits') && { keyBits }),
       ...(isExplicit('tokens') && { tokensPerNode: tokens }),

@@ -12,7 +12,7 @@ import { onHangUp } from '../../platform/runtime/process-signals.ts';
 import { needsSupervisor, supervise } from './drives/supervise.ts';
 import type { SupervisorLink } from './drives/supervisor-link.ts';
 import { rejectForeignVolumes } from './foreign-volume.ts';
-import { MissingRootKeyError } from './node-access.ts';
+import { RefusalError } from './refusal.ts';
 import { serve } from './serve.ts';
 
 /** Runs a node or, for several drives, their supervisor. */
@@ -30,10 +30,7 @@ export async function runDriveNode(link: SupervisorLink): Promise<void> {
   const { settings } = link;
   await runProcess(settings, { node: formatAddress(settings), drive: settings.dataDir }, (log) =>
     serve(settings, log, link).catch((error: unknown) => {
-      link.reportStartupFailure(
-        error instanceof Error ? error.message : String(error),
-        error instanceof MissingRootKeyError,
-      );
+      link.reportStartupFailure(error instanceof Error ? error.message : String(error), error instanceof RefusalError);
       throw error;
     }),
   );

@@ -51,6 +51,7 @@ import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
 import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
+import { checkInitialNodes, type RefusalError } from './refusal.ts';
 import { toNodeOptions } from './node-options.ts';
 import { watchOidcProviders } from './oidc-providers.ts';
 import { loadDeclaredWebhooks } from './declared-webhooks.ts';
@@ -154,7 +155,7 @@ export async function serve(
   secret = await loadClusterSecret(settings, { files, clock, random, log }, installation);
   state.waitReason = null;
   if (secret !== null) state.operatorToken = deriveAdminToken(secret);
-  const bootstrapExpect = (await installation?.readBootstrapCount()) ?? settings.bootstrapExpect;
+  const bootstrapExpect = (await installation?.readBootstrapCount(settings.code)) ?? settings.bootstrapExpect;
   warnIfInsecure(settings, log, tls !== null);
 
   const network = new NodeNetwork({
@@ -163,7 +164,7 @@ export async function serve(
     handshakesMax: connections.handshakes,
   });
   const disk = supervisor === null ? new NodeDisk() : new DriveDisk(settings.dataDir, supervisor.directoryId);
-  const { promise: whenRefused, resolve: refuse } = Promise.withResolvers<MissingRootKeyError>();
+  const { promise: whenRefused, resolve: refuse } = Promise.withResolvers<RefusalError>();
   const node = await startNode(
     { ...settings, bootstrapExpect },
     { clock, random, log, meter, connections, installation, secret, services, network, disk, minio, refuse },
@@ -207,7 +208,7 @@ interface Provisioning {
   readonly migrateToken?: InstallationRootKey['migrateToken'];
   readonly onProvisioned?: () => void;
   /** Exits the process. */
-  readonly refuse: (error: MissingRootKeyError) => void;
+  readonly refuse: (error: RefusalError) => void;
 }
 
 /** Starts background work, and stores the root key and the configured buckets once the node is ready. */
@@ -302,7 +303,9 @@ async function startNode(
   const transportSecret = settings.insecureTransport ? null : secret;
   const loopDelay = new LoopDelayMonitor(HEALTH_SAMPLE_MS);
   const { peers: acceptedConnectionsMax } = connections;
-  const error = needsClusterKey(services.authMode.access) ? new MissingRootKeyError('bootstrap a cluster') : null;
+  const error = needsClusterKey(services.authMode.access)
+    ? new MissingRootKeyError('bootstrap a cluster')
+    : checkInitialNodes(settings);
   const refusal = error && {
     onBootstrapAlone: () => refuse(error),
     authorizeBootstrap: (): Promise<BootstrapAuthorization> => {

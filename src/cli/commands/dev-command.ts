@@ -7,6 +7,7 @@
  * A node that exits is deliberately not restarted, so that failover and repair can be observed.
  */
 import type { Command } from 'commander';
+import { getCodeWidth } from '../../common/domain/erasure-code.ts';
 import type { BusyPort } from '../../common/ports/local-ports.ts';
 import type { CommandContext } from './command-context.ts';
 import {
@@ -22,7 +23,7 @@ import {
 import { DevProcesses, formatShellCommand } from './dev-processes.ts';
 import { fetchSignInLink, READY_TIMEOUT_MS, waitUntilReady } from './dev-readiness.ts';
 import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
-import { createIntegerParser, MAX_PORT } from './option-parsers.ts';
+import { createIntegerParser, MAX_PORT, parseCodeOption } from './option-parsers.ts';
 import { formatTable, printNotice } from './output.ts';
 
 const SECRET_BYTES = 32;
@@ -37,18 +38,22 @@ export function registerDevCommand(program: Command, context: CommandContext): v
     .usage('[options] [-- settings...]')
     .argument('[settings...]', 'additional "dht node" settings for every node')
     .option('--nodes <count>', 'number of nodes', createIntegerParser(1, MAX_DEV_NODES), 5)
+    .option('--code <k+m>', 'erasure code of a new cluster, such as 4+2', parseCodeOption)
     .option('--port <port>', 'first peer port', parsePort, 7400)
     .option('--http-port <port>', 'first gateway port', parsePort, 8080)
     .option('--admin-port <port>', 'first admin port', parsePort, 9464)
     .option('--console-port <port>', 'first console port', parsePort, 9080)
     .option('--data-dir <directory>', 'directory for data, logs and the cluster secret', './data')
-    .action((nodeArgs: string[], flags: DevFlags) => {
+    .action((nodeArgs: string[], flags: DevFlags, command: Command) => {
       if (nodeArgs[0]?.startsWith('--') === false)
         throw createUsageError(`unexpected argument "${nodeArgs[0]}"; put node settings after "--"`);
       // Each node would take the path for a list of drives.
       if (flags.dataDir.includes(','))
         throw createUsageError('--data-dir must not contain a comma; for several drives, use "dht node"');
-      return runDevCluster({ ...context, dev: flags, nodeArgs });
+      const width = flags.code === undefined ? 0 : getCodeWidth(flags.code);
+      if (flags.nodes < width && command.getOptionValueSource('nodes') !== 'default')
+        throw createUsageError(`this --code needs at least ${width} nodes, but --nodes is ${flags.nodes}`);
+      return runDevCluster({ ...context, dev: { ...flags, nodes: Math.max(flags.nodes, width) }, nodeArgs });
     });
 }
 

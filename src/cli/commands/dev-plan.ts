@@ -1,4 +1,5 @@
 /** Determines which nodes `dht dev` starts, and their ports and arguments. */
+import { formatCode, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError } from './exit-code.ts';
 import { MAX_PORT } from './option-parsers.ts';
@@ -8,6 +9,7 @@ export const MAX_DEV_NODES = 50;
 /** The port flags apply to the first node. The other nodes use consecutive ports. */
 export interface DevFlags {
   readonly nodes: number;
+  readonly code?: ErasureCode;
   readonly port: number;
   readonly httpPort: number;
   readonly adminPort: number;
@@ -61,6 +63,7 @@ export function planNodes(context: DevContext, count: number): readonly DevNode[
       'cluster-secret-file': getSecretPath(context),
       join: names.join(','),
       'bootstrap-expect': count,
+      ...(dev.code && { code: formatCode(dev.code) }),
     };
     const args = Object.entries(flags).flatMap(([flag, value]) => [`--${flag}`, String(value)]);
     return {

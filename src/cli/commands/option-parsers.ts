@@ -1,4 +1,5 @@
 import { InvalidArgumentError } from 'commander';
+import { CODE_SYNTAX, parseCode, type ErasureCode } from '../../common/domain/erasure-code.ts';
 
 export const MAX_PORT = 65_535;
 
@@ -27,4 +28,10 @@ export function parseByteSize(text: string): number {
   if (amount === undefined) throw new InvalidArgumentError('Expected a size such as 500MB or 10GiB.');
   const base = /i/i.test(suffix) ? 1024 : 1000;
   return Math.round(Number(amount) * base ** ['', 'K', 'M', 'G', 'T', 'P'].indexOf(unit.toUpperCase()));
+}
+
+export function parseCodeOption(text: string): ErasureCode {
+  const code = parseCode(text);
+  if (code === null) throw new InvalidArgumentError(`Expected ${CODE_SYNTAX}.`);
+  return code;
 }

@@ -43,6 +43,11 @@ export function getCodeWidth({ dataShards, parityShards }: ErasureCode): number 
   return dataShards + parityShards;
 }
 
+/** Returns a layout's code. Plain replication is the code with one data shard. */
+export function getLayoutCode(layout: { readonly code?: ErasureCode; readonly replicas: number }): ErasureCode {
+  return layout.code ?? { dataShards: 1, parityShards: layout.replicas - 1 };
+}
+
 /** Returns the bytes that one replica stores of a body of `size` bytes. */
 export function getShardSize(size: number, dataShards = 1): number {
   return Math.ceil(size / dataShards);

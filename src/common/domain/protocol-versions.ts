@@ -20,3 +20,6 @@ export interface VersionSpan {
 
 /** The versions that this build supports. */
 export const PROTOCOL_VERSIONS: VersionSpan = { min: 7, max: 9 };
+
+/** The first version that supports erasure coding. */
+export const CODING_PROTOCOL_VERSION = 9;

@@ -4,13 +4,13 @@
  * None of them terminates the node. It cannot tell whether its own secret or its peer's is wrong, and without the
  * keyring it can still serve unencrypted objects.
  */
+import { formatCode, getCodeWidth, getLayoutCode, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { NodeOptions } from './node-options.ts';
 
 const BOOTSTRAP_FLAGS = [
-  ['replicas', '--replicas'],
   ['keyBits', '--key-bits'],
   ['tokensPerNode', '--tokens'],
   ['candidatesPerToken', '--candidates'],
@@ -129,11 +129,28 @@ export class ConfigurationCheck {
       if (layout === null || value === undefined || value === layout[key]) return [];
       const detail =
         `${this.#name} was started with ${flag} ${value}, but the cluster uses ${layout[key]}. ` +
-        `The setting applies only at bootstrap; remove it or set it to ${layout[key]}.` +
-        (key === 'replicas' ? ` To change the cluster instead, run "dht topology replicas ${value}".` : '');
+        `The setting applies only at bootstrap; remove it or set it to ${layout[key]}.`;
       return [{ level: 'warn', message: 'Bootstrap-only setting is ignored', detail }];
     });
-    return [...problems, ...this.#findIgnoredWeight(layout)];
+    return [...this.#findIgnoredRedundancy(layout), ...problems, ...this.#findIgnoredWeight(layout)];
+  }
+
+  #findIgnoredRedundancy(layout: Layout | null): readonly Problem[] {
+    const { replicas, code } = this.#explicitRing;
+    const given = code ?? (replicas === undefined ? null : { dataShards: 1, parityShards: replicas - 1 });
+    if (layout === null || given === null) return [];
+    const [wanted, actual] = [toSetting(given), toSetting(getLayoutCode(layout))];
+    if (wanted.value === actual.value) return [];
+    const current = wanted.name === actual.name ? actual.value : `--${actual.name} ${actual.value}`;
+    const command =
+      wanted.name === 'replicas' && actual.name === 'code'
+        ? `code none --replicas ${wanted.value}`
+        : `${wanted.name} ${wanted.value}`;
+    const detail =
+      `${this.#name} was started with --${wanted.name} ${wanted.value}, but the cluster uses ${current}. ` +
+      `The setting applies only at bootstrap; remove it or set it to ${current}. ` +
+      `To change the cluster instead, run "dht topology ${command}".`;
+    return [{ level: 'warn', message: 'Bootstrap-only setting is ignored', detail }];
   }
 
   #findIgnoredWeight(layout: Layout | null): readonly Problem[] {
@@ -145,4 +162,10 @@ export class ConfigurationCheck {
       `when a node joins; update it, or run "dht topology weights ${this.#name}=${weight}".`;
     return [{ level: 'warn', message: 'Bootstrap-only setting is ignored', detail }];
   }
+}
+
+function toSetting(code: ErasureCode): { readonly name: 'replicas' | 'code'; readonly value: string } {
+  return code.dataShards === 1
+    ? { name: 'replicas', value: String(getCodeWidth(code)) }
+    : { name: 'code', value: formatCode(code) };
 }

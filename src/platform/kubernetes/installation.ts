@@ -6,6 +6,7 @@
  * None of this is on the data path. During a Kubernetes API outage a running cluster keeps serving. Only the initial
  * secret fetch, bootstrap and decommissioning are delayed or skipped.
  */
+import { getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { ClusterInfo, DesiredNodes, HostZone, BootstrapAuthorization } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -70,12 +71,15 @@ export class Installation {
     this.#deps.scope.run('token-retirement', () => this.#agreement.retireToken());
   }
 
-  /** Returns the initial cluster size (the desired replica count, at most three), or null if it cannot be read. */
-  async readBootstrapCount(): Promise<number | null> {
+  /**
+   * Returns the initial cluster size, or null if it cannot be read. It is the desired replica count, at most three, or
+   * the width of the code.
+   */
+  async readBootstrapCount(code: ErasureCode | null = null): Promise<number | null> {
     const desiredNodes = await this.#readDesiredWithRetry(MAX_STARTUP_READ_ATTEMPTS);
     if (desiredNodes.kind !== 'known') return null;
     this.#uidAtStart = desiredNodes.uid;
-    return Math.max(1, Math.min(MAX_BOOTSTRAP_NODES, desiredNodes.replicas));
+    return code === null ? Math.max(1, Math.min(MAX_BOOTSTRAP_NODES, desiredNodes.replicas)) : getCodeWidth(code);
   }
 
   /** Returns the zone of a Kubernetes node, or null if it cannot be read. */

@@ -123,8 +123,8 @@ export function selectDirectory(directories: readonly string[]): string {
     );
   if (directories.length > 1 || /\{.*\.\.\..*\}/.test(directory))
     rejectSetting(
-      'several drives are not supported, because dht has no erasure coding. One directory provides every feature, ' +
-        'including versioning and Object Lock. To replicate across drives, run "dht node --data-dir A,B,C" on empty ' +
+      'several drives are not supported by "dht server". One directory provides every feature, including versioning ' +
+        'and Object Lock. For erasure coding across drives, run "dht node --data-dir A,B,C,D --code 2+2" on empty ' +
         `directories. Copy MinIO's data with "${IMPORT_COMMAND}"; see ${GUIDE}`,
     );
   if (directory.includes(',')) rejectSetting(`the directory "${directory}" must not contain a comma`);

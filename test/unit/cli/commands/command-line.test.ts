@@ -139,6 +139,7 @@ describe('dht', () => {
     [['dev', '--nodes', '0'], 'Expected an integer from 1 to 50'],
     [['dev', '--port', '8078'], 'peer ports 8078-8082 overlap the http ports starting at 8080'],
     [['dev', 'five'], 'unexpected argument "five"'],
+    [['dev', '--nodes', '5', '--code', '4+2'], 'needs at least 6 nodes'],
     [['dev', '--data-dir', 'a,b'], '--data-dir must not contain a comma'],
   ])('rejects %j with a usage error', async (args, message) => {
     expect(await run(args)).toBe(EXIT.USAGE);
