@@ -9,6 +9,7 @@ import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
+import type { BodyReport } from '../../rpc/protocol/lost-body-messages.ts';
 import type { BodyHolds } from '../bodies/body-holds.ts';
 import type { WriteRejection } from '../bodies/rejection.ts';
 import { createReplicaBodyOpener } from './large-body.ts';
@@ -130,13 +131,16 @@ export class StagedFile {
     source: StoredBody,
     copy: (from: StoredBody) => Promise<Upload | WriteRejection>,
   ): Promise<Upload | WriteRejection | 'lost'> {
-    const states = await fetchBodyStates(this.#deps.context, source);
-    if (states.includes('lost')) return 'lost';
+    const { context } = this.#deps;
+    if ((await fetchBodyStates(context, source)).includes('lost')) return 'lost';
     const fromLink = await copy(this.#upload);
     if (!isUnreadable(fromLink)) return fromLink;
     // A replica that failed to make the link may still have the source.
     const fromSource = await copy(source);
-    return isUnreadable(fromSource) && !states.includes(null) ? 'lost' : fromSource;
+    if (!isUnreadable(fromSource)) return fromSource;
+    // A source that was merely replaced is unreadable too, but no replica reports it as damaged.
+    const states = await fetchBodyStates(context, source);
+    return states.includes('lost') || (states.includes('damaged') && !states.includes(null)) ? 'lost' : fromSource;
   }
 
   #copy(
@@ -174,7 +178,11 @@ export async function stageAgain(
   throttle?: (bytes: number) => Promise<void>,
 ): Promise<Upload | WriteRejection> {
   // Rereading the record may need a write-back, which would queue behind the write that is waiting for this copy.
-  const largeBodies = { ...context.largeBodies, isBodyLost: () => Promise.resolve(true) };
+  const largeBodies = {
+    ...context.largeBodies,
+    isBodyLost: () => Promise.resolve(true),
+    findRecoded: () => Promise.resolve(null),
+  };
   const reader = createReplicaBodyOpener(
     { ...context, largeBodies },
     name,
@@ -218,12 +226,12 @@ function toRetriable(rejection: WriteRejection): WriteRejection {
 async function fetchBodyStates(
   { views, caller, options }: OperationContext,
   { name, body }: StoredBody,
-): Promise<(string | null)[]> {
+): Promise<(BodyReport['state'] | null)[]> {
   const view = views.current();
   if (view === null) return [null];
   const { layout, unreachable } = view;
   const entries = [{ key: objectKey(name, layout.keyBits), bodyId: body.bodyId }];
-  const fetchState = async (nodeId: NodeId): Promise<string | null> => {
+  const fetchState = async (nodeId: NodeId): Promise<BodyReport['state'] | null> => {
     if (unreachable.has(nodeId)) return null;
     const target = { nodeId, advertise: findMember(layout, nodeId)?.advertise ?? '' };
     const outcome = await caller.call<'body-states'>(target, { kind: 'body-states', entries }, options.callTimeoutMs);
