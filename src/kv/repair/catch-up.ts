@@ -19,7 +19,7 @@ import { isInTokenRange, type Position, type TokenRange } from '../../common/dom
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { NodeStateStore } from '../../storage/register-store.ts';
-import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicaSets, getAllReplicaSets } from '../../cluster/ring/placement.ts';
 import { RangeSync, type RangeSyncDeps, type RangeSyncOptions } from './range-sync.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
@@ -68,6 +68,9 @@ export class CatchUp {
   /** Ranges still to stream in the current layout, by end token. */
   #pendingRanges = new Map<Position, RangeTask>();
   #epoch: Epoch = 0;
+  #layout: Layout | null = null;
+  /** The latest layout in which this node had all its ranges, and the replica set that says which those were. */
+  #baseline: { readonly layout: Layout; readonly set: 'old' | 'new' } | null = null;
   /** Set if the layout changed before catch-up finished. Cleared once all of this node's ranges are merged. */
   #isBehind = false;
   /** Incremented to invalidate the run in progress. */
@@ -108,9 +111,12 @@ export class CatchUp {
     this.#progressedAt = this.#deps.clock.monotonicNow();
   }
 
-  /** The end tokens of the ranges that this node has yet to stream. */
-  get pendingEnds(): ReadonlySet<Position> {
-    return new Set(this.#pendingRanges.keys());
+  /** Returns the end tokens of the pending ranges that are new to this node. The others are only compared. */
+  findGainedRanges(self: NodeId): ReadonlySet<Position> {
+    const baseline = this.#baseline;
+    if (baseline === null) return new Set();
+    const isGained = (end: Position): boolean => !findReplicaSets(baseline.layout, end)[baseline.set].includes(self);
+    return new Set([...this.#pendingRanges.keys()].filter(isGained));
   }
 
   /** Returns null if no ranges remain. */
@@ -129,6 +135,8 @@ export class CatchUp {
     const wasUnfinished = this.#pendingRanges.size > 0;
     this.#epoch = layout.epoch;
     if (wasUnfinished) this.#isBehind = true;
+    else this.#baseline = this.#layout === null ? { layout, set: 'old' } : { layout: this.#layout, set: 'new' };
+    this.#layout = layout;
     this.#planRanges();
   }
 

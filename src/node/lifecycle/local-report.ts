@@ -112,14 +112,16 @@ export class LocalReporter {
   }
 
   #describeBodies(view: ClusterView | null): BodyState {
-    const { repair } = this.#components;
+    const { store, repair } = this.#components;
+    const { fileBodies, pinnedBytes, missingShards } = store.totals();
     const isCoded = view?.layout.code !== undefined;
     const seconds = repair.catchUp.progress()?.estimatedSeconds ?? null;
     return {
-      byCode: [],
-      pinnedBytes: 0,
-      missingShards: isCoded ? this.#countAwaitedShards(view) : 0,
-      rebuildShare: isCoded ? sumRebuildShare(view.layout, view.self, repair.catchUp.pendingEnds) : 0,
+      byCode: fileBodies.flatMap(({ count, bytes }, dataShards) => (count > 0 ? [{ dataShards, count, bytes }] : [])),
+      pinnedBytes,
+      // The two counts overlap while a corrupt shard is being rebuilt.
+      missingShards: isCoded ? Math.max(missingShards, this.#countAwaitedShards(view)) : 0,
+      rebuildShare: isCoded ? sumRebuildShare(view.layout, view.self, repair.catchUp.findGainedRanges(view.self)) : 0,
       rebuildSeconds: seconds === null ? null : Math.ceil(seconds),
       hasLostRepairs: this.#hasLostRepairs(),
     };

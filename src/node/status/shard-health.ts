@@ -51,10 +51,10 @@ export function isRangeAvailable(sets: ReplicaSets, dataShards: number, isCounte
  * Returns the fraction of the ring, among the ranges that a node has yet to receive, in which no other replica stores
  * the shards of its slot.
  */
-export function sumRebuildShare(layout: Layout, self: NodeId, pendingEnds: ReadonlySet<Position>): number {
+export function sumRebuildShare(layout: Layout, self: NodeId, gainedEnds: ReadonlySet<Position>): number {
   const needsRebuild = ({ old, slots }: ReplicaSets): boolean =>
     old.includes(self) || old.some((nodeId) => slots?.get(nodeId) === slots?.get(self) && isRemoved(layout, nodeId));
-  return sumShare(layout, (sets) => pendingEnds.has(sets.end) && needsRebuild(sets));
+  return sumShare(layout, (sets) => gainedEnds.has(sets.end) && needsRebuild(sets));
 }
 
 /** Returns null unless the cluster writes or stores coded bodies. */
@@ -88,7 +88,10 @@ function estimateMissingShards(input: CodingInput): Pick<CodingJson, 'degradedOb
   const coded = estimateBodies(input, ({ dataShards }) => dataShards > 1);
   const states = [...reports.values()].flatMap(({ extension }) => extension?.bodies ?? []);
   const rebuildShare = sum(states, (state) => state.rebuildShare);
-  const knownCount = sum(states, ({ missingShards }) => missingShards);
+  // The repair queue does not know which of its keys have coded bodies.
+  const knownCount = sum(reports.values(), ({ overdueKeys, extension }) =>
+    Math.max(extension?.bodies?.missingShards ?? 0, Math.min(overdueKeys, coded.count)),
+  );
   // A slot that a running newcomer is filling is part of `rebuildShare`.
   const isSlotDown = ({ all, slots }: ReplicaSets, nodeId: NodeId): boolean =>
     !isUp(nodeId) &&

@@ -1,5 +1,5 @@
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
-import type { ReportExtension } from '../../../../src/rpc/protocol/health-messages.ts';
+import type { BodyState, ReportExtension } from '../../../../src/rpc/protocol/health-messages.ts';
 import type { MemberReport } from '../../../../src/rpc/protocol/message.ts';
 
 /** Builds the report of a member without any problem, except for the overrides. */
@@ -35,6 +35,18 @@ export function buildReportExtension(overrides: Partial<ReportExtension> = {}): 
     lostCount: 0,
     lostSample: [],
     stuckDeliveries: 0,
+    ...overrides,
+  };
+}
+
+export function buildBodyState(overrides: Partial<BodyState> = {}): BodyState {
+  return {
+    byCode: [],
+    pinnedBytes: 0,
+    missingShards: 0,
+    rebuildShare: 0,
+    rebuildSeconds: null,
+    hasLostRepairs: false,
     ...overrides,
   };
 }

@@ -1,0 +1,173 @@
+/** Tests the status of erasure-coded clusters. */
+import { describe, expect, test } from '@jest/globals';
+import { parseCode, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { RingView } from '../../../../src/node/status/node-service.ts';
+import { indexReports } from '../../../../src/node/status/report-collector.ts';
+import { buildRingReport } from '../../../../src/node/status/ring-report.ts';
+import { sumRebuildShare } from '../../../../src/node/status/shard-health.ts';
+import type { BodyState } from '../../../../src/rpc/protocol/health-messages.ts';
+import type { MemberReport } from '../../../../src/rpc/protocol/message.ts';
+import { buildInitialLayout, buildJoiningNode, toHashedNodeId } from '../../cluster/ring/ring-fixture.ts';
+import { buildBodyState, buildMemberReport, buildReportExtension } from './member-report-fixture.ts';
+
+/** A member's deviations from a report without problems. Null means that it is down. */
+type Deviation = (Partial<MemberReport> & { readonly bodies?: Partial<BodyState> }) | null;
+
+const getId = (index: number): NodeId => toHashedNodeId(`n${index}:1`);
+
+function buildLayout(text: string, getMachine: (index: number) => string = () => ''): Layout {
+  const code = parseCode(text) as ErasureCode;
+  const replicas = code.dataShards + code.parityShards;
+  const nodes = Array.from({ length: replicas }, (_, i) => ({
+    ...buildJoiningNode(`n${i}:1`),
+    machine: getMachine(i),
+  }));
+  const layout = buildInitialLayout(nodes, { replicas });
+  const ranges = layout.ranges.map((range) => ({ ...range, slots: new Map(range.old.map((id, slot) => [id, slot])) }));
+  return { ...layout, code, ranges };
+}
+
+/** Moves the slots of n0 to a new member. */
+function replaceFirst(layout: Layout, state: 'lost' | 'leaving'): Layout {
+  const [from, to] = [getId(0), getId(layout.members.length)];
+  const members = layout.members.flatMap((member) =>
+    member.nodeId === from
+      ? [
+          { ...member, state },
+          { ...member, nodeId: to, name: `n${layout.members.length}:1`, state: 'joining' as const },
+        ]
+      : [member],
+  );
+  const ranges = layout.ranges.map((range) => ({
+    ...range,
+    new: range.old.map((id) => (id === from ? to : id)),
+    slots: new Map([...(range.slots ?? []), [to, range.slots?.get(from) ?? 0]]),
+  }));
+  return { ...layout, phase: 'moving', members, ranges };
+}
+
+/** By default, every member has a shard of each of 100 bodies of 1,200 bytes. */
+function getStatus(layout: Layout, deviations: readonly Deviation[] = [], shared: Partial<BodyState> = {}): RingView {
+  const byCode = [{ dataShards: layout.code?.dataShards ?? 1, count: 100, bytes: 120_000 }];
+  const reports = indexReports(
+    layout.members.flatMap((_, i) => {
+      if (deviations[i] === null) return [];
+      const { bodies, ...fields } = deviations[i] ?? {};
+      const extension = buildReportExtension({ bodies: buildBodyState({ byCode, ...shared, ...bodies }) });
+      return [buildMemberReport(getId(i), { totalBytes: 2 ** 40, freeBytes: 2 ** 39, extension, ...fields })];
+    }),
+  );
+  return buildRingReport({
+    ...{ layout, reports, maintenanceReason: null, hasSecretMismatch: false, keyBits: 16, self: getId(2) },
+    liveness: (nodeId) => (reports.has(nodeId) ? 'alive' : 'down'),
+    ...{ down: new Map(), fork: null, overload: { full: new Set(), slow: new Set() }, storageProblem: null },
+    moves: { ranges: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
+    repair: { underReplicatedObjects: 0 } as RingView['repair'],
+  });
+}
+
+const summarize = ({ health, causes, coding }: RingView): string =>
+  [health, ...causes.map(({ code }) => code), `${coding?.toleratedLosses}/${coding?.toleratedOutages}`].join(' ');
+
+describe('verdict and tolerated losses/outages', () => {
+  test.each<[string, string, readonly Deviation[], string]>([
+    ['2+1', 'no problem', [], 'healthy 1/1'],
+    ['2+2', 'no problem', [], 'healthy 2/1'],
+    ['4+2', 'no problem', [], 'healthy 2/2'],
+    ['6+3', 'no problem', [], 'healthy 3/3'],
+    ['2+1', 'one node down', [null], 'degraded node-down 0/0'],
+    ['2+2', 'one node down', [null], 'degraded node-down 1/0'],
+    ['4+2', 'two nodes down', [null, null], 'degraded node-down 0/0'],
+    ['4+1', 'a quorum but three shards', [null, null], 'unavailable too-few-shards 0/0'],
+    ['4+2', 'a missing shard', [{ bodies: { missingShards: 1 } }], 'degraded shards-missing 1/1'],
+    ['4+2', 'ranges to rebuild', [{ bodies: { rebuildShare: 0.001 } }], 'degraded shards-missing 1/1'],
+    ['4+2', 'a restarted node and one down', [{ isCatchingUp: true }, null], 'degraded node-down catching-up 0/0'],
+    ['4+2', 'overdue hints', [{ overdueHintTargets: [getId(1)] }], 'degraded catching-up 1/1'],
+    ['4+2', 'unswept shards', [{ bodies: { pinnedBytes: 9 } }], 'healthy 2/2'],
+  ])('%s with %s', (code, _, deviations, expected) => {
+    expect(summarize(getStatus(buildLayout(code), deviations))).toBe(expected);
+  });
+
+  test('counts the ranges with too few shards as unavailable', () => {
+    const { ranges } = getStatus(buildLayout('4+1'), [null, null]);
+    expect(ranges.unavailable).toBe(ranges.total);
+  });
+
+  test('uses the k of the stored bodies until a conversion has recoded them', () => {
+    const layout = { ...buildLayout('4+1'), code: { dataShards: 1, parityShards: 2 } };
+    const stored = { byCode: [{ dataShards: 4, count: 1, bytes: 1_000 }] };
+    expect(getStatus(layout, [], stored).coding).toMatchObject({ code: 'none', toleratedLosses: 1 });
+    expect(getStatus(layout, [null, null], stored).health).toBe('unavailable');
+    expect(getStatus(layout, [null, null]).health).toBe('degraded');
+    expect(getStatus(layout)).not.toHaveProperty('coding');
+  });
+
+  test('does not require the shards of a wider code before its replicas exist', () => {
+    const layout = { ...buildLayout('2+1'), replicas: 6, code: { dataShards: 4, parityShards: 2 } };
+    const stored = { byCode: [{ dataShards: 1, count: 1, bytes: 1_000 }] };
+    expect(getStatus(layout, [null], stored).health).toBe('degraded');
+  });
+
+  test('is healthy during a rebalance only while no repair may have been lost', () => {
+    const layout = replaceFirst(buildLayout('4+2'), 'leaving');
+    expect(summarize(getStatus(layout))).toBe('healthy 2/2');
+    expect(summarize(getStatus(layout, [{ hintLossAgeMs: 500 }]))).toBe('degraded catching-up 0/0');
+    expect(getStatus(layout, [{ bodies: { hasLostRepairs: true } }]).causes[0]?.code).toBe('shards-unverified');
+  });
+});
+
+test('counts every object of a down node as degraded, with nothing to rebuild yet', () => {
+  expect(getStatus(buildLayout('4+2'), [null]).coding).toMatchObject({
+    degradedObjects: 100,
+    rebuild: { shardsLeft: 0, bytesLeft: 0, estimatedSeconds: null },
+  });
+});
+
+test('shows the progress of a replacement in stored bytes', () => {
+  const byCode = [{ dataShards: 4, count: 75, bytes: 90_000 }];
+  const newcomer = { bodies: { byCode, rebuildShare: 0.25, rebuildSeconds: 7 } };
+  expect(getStatus(replaceFirst(buildLayout('4+2'), 'lost'), [null, {}, {}, {}, {}, {}, newcomer]).coding).toMatchObject(
+    { degradedObjects: 25, rebuild: { shardsLeft: 25, bytesLeft: 25 * 300, estimatedSeconds: 7 } },
+  );
+});
+
+test('counts a pending range as a rebuild only if no predecessor has its shards', () => {
+  const layout = buildLayout('2+1');
+  const ends = new Set(layout.ranges.map(({ end }) => end));
+  expect(sumRebuildShare(replaceFirst(layout, 'leaving'), getId(3), ends)).toBe(0);
+  expect(sumRebuildShare(replaceFirst(layout, 'lost'), getId(3), ends)).toBeCloseTo(1);
+  expect(sumRebuildShare(layout, getId(0), ends)).toBeCloseTo(1);
+  expect(sumRebuildShare(layout, getId(0), new Set())).toBe(0);
+});
+
+test('is healthy while bodies with a lower k await recoding', () => {
+  const byCode = [
+    { dataShards: 3, count: 10, bytes: 1_000 },
+    { dataShards: 4, count: 30, bytes: 3_000 },
+  ];
+  expect(getStatus(buildLayout('4+2'), [], { byCode, pinnedBytes: 5 })).toMatchObject({
+    safety: 'Healthy: all nodes are up and no shard is missing.',
+    coding: { recoding: { objectsLeft: 10, bytesLeft: 1_000, progress: 0.75 }, unsweptBytes: 30 },
+    warnings: [],
+  });
+});
+
+test('has k times the usable capacity of as many copies', () => {
+  const { code: _, ...copies } = buildLayout('4+2');
+  const getTotal = (layout: Layout): number => getStatus(layout).usableCapacity?.totalBytes ?? 0;
+  expect(getTotal(buildLayout('4+2')) / getTotal(copies)).toBeCloseTo(4);
+});
+
+test('advises against removing a node that the code needs', () => {
+  expect(getStatus(buildLayout('4+2')).removal).toMatch(/^No: the code needs 6 nodes/);
+});
+
+test('warns of a machine with more than m slots', () => {
+  const getMachine = (index: number): string => (index < 2 ? 'a' : `m${index}`);
+  expect(getStatus(buildLayout('4+2', getMachine)).warnings).toEqual([]);
+  expect(getStatus(buildLayout('6+1', getMachine)).warnings).toEqual([
+    expect.stringContaining('Losing machine a would lose data: 6+1 does not survive the loss of more than 1 shard.'),
+  ]);
+});
