@@ -2,6 +2,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { MemberView, NodeView, RingEvent, RingView } from '../../src/node/status/node-service.ts';
+import type { CodingJson } from '../../src/common/domain/api-types.ts';
 import { RING_EVENT_KINDS } from '../../src/common/domain/ring-events.ts';
 import { GetCluster, GetNode, StreamEvents } from '../../src/common/operations/cluster.ts';
 import { api, PORT_PREFIXES, formatError } from './api.ts';
@@ -71,6 +72,7 @@ export function Cluster({ isOperator }: { readonly isOperator: boolean }): JSX.E
           actions={isOperator ? { add: () => setAdding(true), remove: setNodeToRemove } : null}
         />
         <Capacity />
+        {ring.coding !== undefined && <CodingStatus coding={ring.coding} />}
         <RepairStatus ring={ring} />
         <Events events={events} />
       </div>
@@ -188,7 +190,7 @@ function NodeTable({
 }
 
 function RepairStatus({ ring: { moves, repair } }: { readonly ring: RingView }): JSX.Element {
-  const rows: readonly (readonly [string, string])[] = [
+  const rows: FigureRows = [
     ['Token ranges in catch-up', String(moves.ranges)],
     ['Data remaining', moves.ranges > 0 && moves.bytesLeft === 0 ? '–' : formatBytes(moves.bytesLeft)],
     ['Time remaining', moves.estimatedSeconds === null ? '–' : formatDuration(moves.estimatedSeconds)],
@@ -200,15 +202,45 @@ function RepairStatus({ ring: { moves, repair } }: { readonly ring: RingView }):
     <section class="card" aria-labelledby="repair">
       <h2 id="repair">Rebalance and repair</h2>
       <p>{repair.summary}</p>
-      <dl>
-        {rows.map(([name, value]) => (
-          <div key={name}>
-            <dt>{name}</dt>
-            <dd>{value}</dd>
-          </div>
-        ))}
-      </dl>
+      <Figures rows={rows} />
     </section>
+  );
+}
+
+function CodingStatus({ coding }: { readonly coding: CodingJson }): JSX.Element {
+  const { rebuild, recoding } = coding;
+  const eta = rebuild.estimatedSeconds === null ? '' : `, ${formatDuration(rebuild.estimatedSeconds)}`;
+  const rebuildLeft = `${formatCount(rebuild.shardsLeft, 'shard')}, ${formatBytes(rebuild.bytesLeft)}${eta}`;
+  const recodingLeft = `${formatBytes(recoding.bytesLeft)} (${formatPercent(recoding.progress)} done)`;
+  const rows: FigureRows = [
+    ['Code', coding.code],
+    ['Further losses survived', formatCount(coding.toleratedLosses, 'node')],
+    ['Further outages tolerated', formatCount(coding.toleratedOutages, 'node')],
+    ['Objects with missing shards', String(coding.degradedObjects)],
+    ['Left to rebuild', rebuild.shardsLeft === 0 ? '–' : rebuildLeft],
+    ['Left to recode', recoding.objectsLeft === 0 ? '–' : recodingLeft],
+    ['Awaiting the sweeper', formatBytes(coding.unsweptBytes)],
+  ];
+  return (
+    <section class="card" aria-labelledby="coding">
+      <h2 id="coding">Erasure coding</h2>
+      <Figures rows={rows} />
+    </section>
+  );
+}
+
+type FigureRows = readonly (readonly [string, string])[];
+
+function Figures({ rows }: { readonly rows: FigureRows }): JSX.Element {
+  return (
+    <dl>
+      {rows.map(([name, value]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+    </dl>
   );
 }
 

@@ -2,7 +2,7 @@
 import { Option, type Command } from 'commander';
 import { z } from 'zod';
 import { nodeSchema, previewSchema, ringSchema } from '../../common/domain/api-types.ts';
-import type { ExplanationJson, PreviewJson, RingJson } from '../../common/domain/api-types.ts';
+import type { CodingJson, ExplanationJson, PreviewJson, RingJson } from '../../common/domain/api-types.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import {
   ExplainPlacement,
@@ -19,7 +19,7 @@ import { CommandFailure, createUsageError, EXIT, ReportedFailure } from './exit-
 import { runFsck } from './fsck-command.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser } from './option-parsers.ts';
-import { formatBytes, formatRemainingWork, formatTable, printNotice, printResult } from './output.ts';
+import { formatBytes, formatObjectCount, formatRemainingWork, formatTable, printNotice, printResult } from './output.ts';
 
 // Only the displayed fields are required, so that the CLI also works with nodes of other versions.
 const nodeStateSchema = nodeSchema.pick({ host: true, port: true, state: true, epoch: true });
@@ -40,6 +40,7 @@ const statusSchema = ringSchema
     safety: z.string(),
     causes: z.array(z.object({ summary: z.string(), nextStep: z.string() })).optional(),
     usableCapacity: ringSchema.shape.usableCapacity.optional(),
+    coding: ringSchema.shape.coding,
     removal: z.string().optional(),
     offsiteCopies: ringSchema.shape.offsiteCopies,
     warnings: z.array(z.string()),
@@ -206,7 +207,11 @@ const formatAddress = ({ host, port }: { readonly host: string; readonly port: n
 export const formatPercent = (fraction: number): string => `${(fraction * 100).toFixed(1)}%`;
 
 function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
-  const { members, ranges, moves } = ring;
+  const { members, ranges, moves, coding } = ring;
+  const redundancy =
+    coding === undefined || coding.dataShards === 1
+      ? `replication factor ${ring.replicationFactor}`
+      : `erasure code ${coding.code}`;
   const rows = members
     .toSorted((a, b) => a.key - b.key)
     .map((member) => [
@@ -230,10 +235,11 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
     ...formatTable([['NODE', 'STATE', 'LIVENESS', 'KEY', 'OWNS', 'STORES', 'VOTER', 'ZONE', 'MACHINE'], ...rows]),
     '',
     `Layout ${ring.epoch} (${ring.phase}), ${members.length} ${members.length === 1 ? 'node' : 'nodes'}, ` +
-      `replication factor ${ring.replicationFactor}, M = ${ring.M}.`,
+      `${redundancy}, M = ${ring.M}.`,
     `Token ranges: ${ranges.healthy} of ${ranges.total} healthy, ${ranges.degraded} degraded, ` +
       `${ranges.unavailable} unavailable.`,
     ...formatUsableCapacity(ring.usableCapacity ?? null),
+    ...(coding === undefined ? [] : formatCoding(coding)),
   ];
   if (moves.ranges > 0) {
     const eta = moves.estimatedSeconds === null ? '' : `, about ${Math.ceil(moves.estimatedSeconds)} s`;
@@ -247,6 +253,28 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
   }
   if (ring.removal !== undefined) lines.push(`Can this node be removed? ${ring.removal}`);
   return [...lines, ...ring.warnings.map((warning) => `Warning: ${warning}`)];
+}
+
+function formatCoding(coding: CodingJson): string[] {
+  const { code, toleratedLosses, toleratedOutages, degradedObjects, rebuild, recoding, unsweptBytes } = coding;
+  const formatNodes = (count: number): string => `${count} more ${count === 1 ? 'node' : 'nodes'}`;
+  const lines = [
+    `Tolerance: data survives the loss of ${formatNodes(toleratedLosses)}; ` +
+      `${formatNodes(toleratedOutages)} may be down.`,
+  ];
+  if (degradedObjects > 0) lines.push(`Missing shards: about ${formatObjectCount(degradedObjects)} affected.`);
+  if (rebuild.shardsLeft > 0) {
+    const eta = rebuild.estimatedSeconds === null ? '' : `, about ${Math.ceil(rebuild.estimatedSeconds)} s`;
+    const remaining = formatRemainingWork({ shards: rebuild.shardsLeft }, rebuild.bytesLeft);
+    lines.push(`Rebuilding: ${remaining ?? ''} remaining${eta}.`);
+  }
+  if (recoding.objectsLeft > 0) {
+    const remaining = formatRemainingWork({ objects: recoding.objectsLeft }, recoding.bytesLeft);
+    const target = code === 'none' ? 'copies' : code;
+    lines.push(`Recoding to ${target}: ${formatPercent(recoding.progress)} done, ${remaining ?? ''} remaining.`);
+  }
+  if (unsweptBytes > 0) lines.push(`Unreferenced shards: ${formatBytes(unsweptBytes)} awaiting the sweeper.`);
+  return lines;
 }
 
 function formatExplanation(explanation: ExplanationJson): string[] {

@@ -17,7 +17,7 @@ export interface AdminServices {
   readonly version: string;
   /** Of this node. */
   readonly getUptimeSeconds: () => number;
-  readonly fetchCluster: () => Promise<Pick<RingView, 'clusterId' | 'members'>>;
+  readonly fetchCluster: () => Promise<Pick<RingView, 'clusterId' | 'members' | 'coding'>>;
 }
 
 export interface CallRequest<Query = unknown> {

@@ -1,5 +1,6 @@
 /** `mc admin info`. Each node is a server with one drive, and has the version and uptime of the responding node. */
 import { z } from 'zod';
+import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
 import { ALL_BUCKETS, findDeniedEffect } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { RingView } from '../../../node/status/node-service.ts';
@@ -48,12 +49,13 @@ async function describeServer(request: CallRequest): Promise<object> {
   const { fetchCluster, region, version, getUptimeSeconds } = request.services;
   const caller = { principal: request.caller, conditionValues: request.conditionValues };
   const mayCountBuckets = findDeniedEffect(caller, ['s3:ListAllMyBuckets'], ALL_BUCKETS) === null;
-  const [{ clusterId, members }, usage] = await Promise.all([
+  const [{ clusterId, members, coding }, usage] = await Promise.all([
     fetchCluster(),
     mayCountBuckets ? describeUsage(request).catch(() => null) : null,
   ]);
   const network = Object.fromEntries(members.map((member) => [member.advertise, toState(member)]));
   const onlineDisks = members.filter((member) => toState(member) === 'online').length;
+  const code = coding !== undefined && coding.dataShards > 1 ? coding : null;
   const error = usage === null ? 'Usage is unavailable.' : undefined;
   return {
     mode: 'online',
@@ -62,17 +64,34 @@ async function describeServer(request: CallRequest): Promise<object> {
     buckets: { count: usage?.bucketsCount, error },
     objects: { count: usage?.objectsCount, error },
     usage: { size: usage?.objectsTotalSize, error },
-    // `mc` would derive parity and capacity from the type "Erasure", which is wrong for replication.
-    backend: { backendType: 'FS', onlineDisks, offlineDisks: members.length - onlineDisks },
-    servers: members.map((member) => ({
+    backend: { ...describeBackend(code, members.length), onlineDisks, offlineDisks: members.length - onlineDisks },
+    servers: members.map((member, i) => ({
       state: toState(member),
       endpoint: member.advertise,
       version: `dht ${version}`,
       uptime: getUptimeSeconds(),
       network,
-      drives: describeDrives(member),
+      drives: [{ ...describeDrive(member), ...(code !== null && locateDrive(code, i)) }],
     })),
   };
+}
+
+/** `mc` derives parity and capacity from the type "Erasure", which would be wrong for replication. */
+function describeBackend(code: ErasureCode | null, driveCount: number): object {
+  if (code === null) return { backendType: 'FS' };
+  return {
+    backendType: 'Erasure',
+    standardSCParity: code.parityShards,
+    rrSCParity: code.parityShards,
+    totalSets: [Math.ceil(driveCount / getCodeWidth(code))],
+    totalDrivesPerSet: [getCodeWidth(code)],
+  };
+}
+
+/** dht has no fixed erasure sets, but `mc` adds up the first k drives of each set to get the capacity. */
+function locateDrive(code: ErasureCode, index: number): object {
+  const width = getCodeWidth(code);
+  return { pool_index: 0, set_index: Math.floor(index / width), disk_index: index % width };
 }
 
 type Member = RingView['members'][number];
@@ -81,10 +100,8 @@ function toState({ liveness }: Member): string {
   return liveness === 'alive' ? 'online' : 'offline';
 }
 
-function describeDrives({ name, storage }: Member): readonly object[] {
-  if (storage === null) return [{ endpoint: name, state: 'offline' }];
+function describeDrive({ name, storage }: Member): object {
+  if (storage === null) return { endpoint: name, state: 'offline' };
   const { totalBytes, freeBytes } = storage;
-  return [
-    { endpoint: name, state: 'ok', totalspace: totalBytes, usedspace: totalBytes - freeBytes, availspace: freeBytes },
-  ];
+  return { endpoint: name, state: 'ok', totalspace: totalBytes, usedspace: totalBytes - freeBytes, availspace: freeBytes };
 }

@@ -11,7 +11,11 @@ beforeEach(() => {
 const run = (...args: string[]): Promise<number> => runCommandLine(args, adapters.createDeps(), PROGRAM_OPTIONS);
 
 function buildRing(...summaries: string[]): FakeResponse {
-  return jsonResponse(200, {
+  return jsonResponse(200, describeRing(summaries));
+}
+
+function describeRing(summaries: readonly string[]): object {
+  return {
     epoch: 2,
     phase: 'stable',
     M: 32,
@@ -23,7 +27,7 @@ function buildRing(...summaries: string[]): FakeResponse {
     isSafe: summaries.length === 0,
     safety: summaries.length === 0 ? 'Healthy.' : `Degraded: ${summaries[0]}`,
     causes: summaries.map((summary) => ({ summary, nextStep: `Fix ${summary}` })),
-  });
+  };
 }
 
 test('dht status prints every cause with its next step', async () => {
@@ -43,4 +47,23 @@ test('dht status --wait prints the last status and fails on timeout', async () =
   adapters.responses = [buildRing('A.')];
   expect(await run('status', '--wait', '0', '--json')).toBe(EXIT.UNAVAILABLE);
   expect(JSON.parse(adapters.stdout)).toMatchObject({ isSafe: false });
+});
+
+test('dht status shows the code, the tolerance and the pending shard work', async () => {
+  const coding = {
+    ...{ code: '4+2', dataShards: 4, parityShards: 2, toleratedLosses: 1, toleratedOutages: 0, degradedObjects: 7 },
+    rebuild: { shardsLeft: 5, bytesLeft: 500, estimatedSeconds: 9 },
+    recoding: { objectsLeft: 3, bytesLeft: 300, progress: 0.25 },
+    unsweptBytes: 100,
+  };
+  adapters.responses = [jsonResponse(200, { ...describeRing([]), coding })];
+  expect(await run('status')).toBe(EXIT.OK);
+  expect(adapters.stdout).toContain('erasure code 4+2, M = 32.');
+  expect(adapters.stdout).toContain(
+    'Tolerance: data survives the loss of 1 more node; 0 more nodes may be down.\n' +
+      'Missing shards: about 7 objects affected.\n' +
+      'Rebuilding: 5 shards and 500 B remaining, about 9 s.\n' +
+      'Recoding to 4+2: 25.0% done, 3 objects and 300 B remaining.\n' +
+      'Unreferenced shards: 100 B awaiting the sweeper.\n',
+  );
 });
