@@ -1,5 +1,6 @@
 /** The `dht / Ring` dashboard: membership, peer RPC, repair and rebalancing. */
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
+import { buildCodingRow } from './coding-row.ts';
 import { buildDashboard, type Row } from './dashboard.ts';
 import { barGauge, timeSeries, EXPECT_ONE, stat, stateTimeline } from './panels.ts';
 import { increase, selector, quantile, query, rate, stateNumber } from './queries.ts';
@@ -9,7 +10,14 @@ export function buildRingDashboard(): Dashboard {
     uid: 'dht-ring',
     title: 'dht / Ring',
     description: 'Membership, failure detection, peer RPC, repair and rebalancing.',
-    rows: [buildMembershipRow(), buildFailureDetectionRow(), buildPeersRow(), buildRepairRow(), buildRebalancingRow()],
+    rows: [
+      buildMembershipRow(),
+      buildFailureDetectionRow(),
+      buildPeersRow(),
+      buildRepairRow(),
+      buildCodingRow(),
+      buildRebalancingRow(),
+    ],
   });
 }
 

@@ -123,8 +123,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Some token ranges have no quorum."
-          description: "{{ $value }} token ranges of {{ $labels.job }} have no quorum of live replicas. Requests for their keys return 503."
+          summary: "Some token ranges are unavailable."
+          description: "{{ $value }} token ranges of {{ $labels.job }} have no quorum or too few live shards. Requests for their keys return 503."
           runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRangesUnavailable.md
       - alert: DhtRangesDegraded
         expr: |
@@ -188,6 +188,36 @@ groups:
           summary: "Under-replicated objects are not being repaired."
           description: "{{ $labels.job }} has {{ $value }} under-replicated objects, and the count is not decreasing."
           runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtUnderReplicatedNotRecovering.md
+      - alert: DhtShardToleranceExhausted
+        expr: |
+          max by (namespace, job) (dht_coding_tolerated_losses{job="dht"}) == 0 and max by (namespace, job) (dht_coding_data_shards{job="dht"}) > 0
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: "One more lost node may lose coded data."
+          description: "{{ $labels.job }} has had no spare shard in some token range for 15 minutes. Do not stop any node."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtShardToleranceExhausted.md
+      - alert: DhtShardRebuildStalled
+        expr: |
+          max by (namespace, job) (dht_coding_rebuild_pending_shards{job="dht"}) > 0 and max by (namespace, job) (dht_coding_rebuild_pending_shards{job="dht"} offset 30m) <= max by (namespace, job) (dht_coding_rebuild_pending_shards{job="dht"})
+        for: 45m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Missing shards are not being rebuilt."
+          description: "{{ $labels.job }} has about {{ $value }} shards to rebuild, and the count is not decreasing."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtShardRebuildStalled.md
+      - alert: DhtRecodingStalled
+        expr: |
+          max by (namespace, job) (dht_coding_recode_pending_bytes{job="dht"}) > 0 and max by (namespace, job) (dht_coding_recode_pending_bytes{job="dht"} offset 6h) <= max by (namespace, job) (dht_coding_recode_pending_bytes{job="dht"}) and max by (namespace, job) (dht_ring_safe{job="dht"}) == 1
+        for: 12h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Objects are not being recoded."
+          description: "{{ $labels.job }} is healthy, but {{ $value | humanize1024 }}B of objects remain stored with another code."
+          runbook_url: https://github.com/dht/dht/blob/main/docs/operations/runbooks/DhtRecodingStalled.md
       - alert: DhtRepairStale
         expr: |
           max by (namespace, job, instance) (dht_resync_oldest_seconds{job="dht"}) > 3600

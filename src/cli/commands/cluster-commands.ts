@@ -19,7 +19,14 @@ import { CommandFailure, createUsageError, EXIT, ReportedFailure } from './exit-
 import { runFsck } from './fsck-command.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser } from './option-parsers.ts';
-import { formatBytes, formatObjectCount, formatRemainingWork, formatTable, printNotice, printResult } from './output.ts';
+import {
+  formatBytes,
+  formatObjectCount,
+  formatRemainingWork,
+  formatTable,
+  printNotice,
+  printResult,
+} from './output.ts';
 
 // Only the displayed fields are required, so that the CLI also works with nodes of other versions.
 const nodeStateSchema = nodeSchema.pick({ host: true, port: true, state: true, epoch: true });

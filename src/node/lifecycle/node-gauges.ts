@@ -65,6 +65,55 @@ const RING_GAUGES: readonly Gauge[] = [
   },
 ];
 
+/** Cluster-wide values, which are 0 without erasure coding. */
+const CODING_GAUGES: readonly Gauge[] = [
+  {
+    name: 'dht_coding_data_shards',
+    help: 'Data shards (k) of the code for new objects. Cluster-wide.',
+    value: ({ ring }) => ring.coding?.dataShards ?? 0,
+  },
+  {
+    name: 'dht_coding_parity_shards',
+    help: 'Parity shards (m) of the code for new objects. Cluster-wide.',
+    value: ({ ring }) => ring.coding?.parityShards ?? 0,
+  },
+  {
+    name: 'dht_coding_tolerated_losses',
+    help: 'Further nodes that can be lost without losing coded data. Cluster-wide.',
+    value: ({ ring }) => ring.coding?.toleratedLosses ?? 0,
+  },
+  {
+    name: 'dht_coding_tolerated_outages',
+    help: 'Further nodes that can be down without failing requests. Cluster-wide.',
+    value: ({ ring }) => ring.coding?.toleratedOutages ?? 0,
+  },
+  {
+    name: 'dht_coding_degraded_objects',
+    help: 'Estimated versions and parts with a missing or unreachable shard. Cluster-wide.',
+    value: ({ ring }) => ring.coding?.degradedObjects ?? 0,
+  },
+  {
+    name: 'dht_coding_rebuild_pending_shards',
+    help: 'Estimated shards that running nodes have yet to rebuild. Cluster-wide.',
+    value: ({ ring }) => ring.coding?.rebuild.shardsLeft ?? 0,
+  },
+  {
+    name: 'dht_coding_rebuild_pending_bytes',
+    help: 'Estimated size of the shards that running nodes have yet to rebuild. Cluster-wide.',
+    value: ({ ring }) => ring.coding?.rebuild.bytesLeft ?? 0,
+  },
+  {
+    name: 'dht_coding_recode_pending_bytes',
+    help: 'Estimated logical size of the objects that are stored with another code. Cluster-wide.',
+    value: ({ ring }) => ring.coding?.recoding.bytesLeft ?? 0,
+  },
+  {
+    name: 'dht_coding_unswept_bytes',
+    help: 'Size of the unreferenced shards that await the sweeper. Cluster-wide.',
+    value: ({ ring }) => ring.coding?.unsweptBytes ?? 0,
+  },
+];
+
 const STORE_GAUGES: readonly Gauge[] = [
   {
     name: 'dht_storage_objects',
@@ -83,7 +132,7 @@ const STORE_GAUGES: readonly Gauge[] = [
   },
   {
     name: 'dht_storage_objects_bytes',
-    help: 'Total size of the live objects in the local store.',
+    help: 'Total size of the live objects in the local store. A coded object counts with the size of its shard.',
     value: ({ totals }) => totals.bodyBytes,
   },
   {
@@ -181,7 +230,9 @@ const QUORUM_GAUGE: LabeledGauge<'read' | 'write'> = {
 /** @param getSnapshot - Returns null until the node is assembled. */
 export function registerNodeGauges(meter: Meter, getSnapshot: () => NodeGaugeSnapshot | null): void {
   const refreshers = [
-    ...[...RING_GAUGES, ...STORE_GAUGES, ...VOLUME_GAUGES].map((gauge) => registerGauge(meter, gauge)),
+    ...[...RING_GAUGES, ...CODING_GAUGES, ...STORE_GAUGES, ...VOLUME_GAUGES].map((gauge) =>
+      registerGauge(meter, gauge),
+    ),
     registerLabeledGauge(meter, STATE_GAUGE),
     registerLabeledGauge(meter, MEMBERS_GAUGE),
     registerLabeledGauge(meter, RANGES_GAUGE),

@@ -243,6 +243,54 @@ tests:
       - { series: 'dht_replication_under_replicated_objects{namespace="s",job="dht",instance="a"}', values: '1000-5x120' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="DhtUnderReplicatedNotRecovering",alertstate="firing"}) or vector(0)', eval_time: 90m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtShardToleranceExhausted fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_coding_tolerated_losses{namespace="s",job="dht",instance="a"}', values: '0x30' }
+      - { series: 'dht_coding_data_shards{namespace="s",job="dht",instance="a"}', values: '4x30' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtShardToleranceExhausted",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtShardToleranceExhausted does not fire without a code
+    interval: 1m
+    input_series:
+      - { series: 'dht_coding_tolerated_losses{namespace="s",job="dht",instance="a"}', values: '0x30' }
+      - { series: 'dht_coding_data_shards{namespace="s",job="dht",instance="a"}', values: '0x30' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtShardToleranceExhausted",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtShardToleranceExhausted does not fire for the view of an isolated node
+    interval: 1m
+    input_series:
+      - { series: 'dht_coding_tolerated_losses{namespace="s",job="dht",instance="a"}', values: '0x30' }
+      - { series: 'dht_coding_tolerated_losses{namespace="s",job="dht",instance="b"}', values: '1x30' }
+      - { series: 'dht_coding_data_shards{namespace="s",job="dht",instance="a"}', values: '4x30' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtShardToleranceExhausted",alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtShardRebuildStalled fires
+    interval: 1m
+    input_series:
+      - { series: 'dht_coding_rebuild_pending_shards{namespace="s",job="dht",instance="a"}', values: '0x30 500x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtShardRebuildStalled",alertstate="firing"}) or vector(0)', eval_time: 85m, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtShardRebuildStalled does not fire
+    interval: 1m
+    input_series:
+      - { series: 'dht_coding_rebuild_pending_shards{namespace="s",job="dht",instance="a"}', values: '0x30 500-1x60' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtShardRebuildStalled",alertstate="firing"}) or vector(0)', eval_time: 85m, exp_samples: [{ labels: '{}', value: 0 }] }
+  - name: DhtRecodingStalled fires
+    interval: 5m
+    input_series:
+      - { series: 'dht_coding_recode_pending_bytes{namespace="s",job="dht",instance="a"}', values: '1000x230' }
+      - { series: 'dht_ring_safe{namespace="s",job="dht",instance="a"}', values: '1x230' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRecodingStalled",alertstate="firing"}) or vector(0)', eval_time: 19h, exp_samples: [{ labels: '{}', value: 1 }] }
+  - name: DhtRecodingStalled does not fire
+    interval: 5m
+    input_series:
+      - { series: 'dht_coding_recode_pending_bytes{namespace="s",job="dht",instance="a"}', values: '1000-1x230' }
+      - { series: 'dht_ring_safe{namespace="s",job="dht",instance="a"}', values: '1x230' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="DhtRecodingStalled",alertstate="firing"}) or vector(0)', eval_time: 19h, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: DhtRepairStale fires
     interval: 1m
     input_series:

@@ -103,5 +103,11 @@ function toState({ liveness }: Member): string {
 function describeDrive({ name, storage }: Member): object {
   if (storage === null) return { endpoint: name, state: 'offline' };
   const { totalBytes, freeBytes } = storage;
-  return { endpoint: name, state: 'ok', totalspace: totalBytes, usedspace: totalBytes - freeBytes, availspace: freeBytes };
+  return {
+    endpoint: name,
+    state: 'ok',
+    totalspace: totalBytes,
+    usedspace: totalBytes - freeBytes,
+    availspace: freeBytes,
+  };
 }

@@ -128,9 +128,9 @@ test('counts every object of a down node as degraded, with nothing to rebuild ye
 test('shows the progress of a replacement in stored bytes', () => {
   const byCode = [{ dataShards: 4, count: 75, bytes: 90_000 }];
   const newcomer = { bodies: { byCode, rebuildShare: 0.25, rebuildSeconds: 7 } };
-  expect(getStatus(replaceFirst(buildLayout('4+2'), 'lost'), [null, {}, {}, {}, {}, {}, newcomer]).coding).toMatchObject(
-    { degradedObjects: 25, rebuild: { shardsLeft: 25, bytesLeft: 25 * 300, estimatedSeconds: 7 } },
-  );
+  expect(
+    getStatus(replaceFirst(buildLayout('4+2'), 'lost'), [null, {}, {}, {}, {}, {}, newcomer]).coding,
+  ).toMatchObject({ degradedObjects: 25, rebuild: { shardsLeft: 25, bytesLeft: 25 * 300, estimatedSeconds: 7 } });
 });
 
 test('counts a pending range as a rebuild only if no predecessor has its shards', () => {
