@@ -25,13 +25,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/kv/bodies/lost-bodies.ts',
     [SEEDED_RUNS],
-    [
-      [
-        'a lost body stops rebalancing',
-        'if (isLossProven(states, evidence, this.#isSourceLost({ key, bodyId })))',
-        'if (false)',
-      ],
-    ],
+    [['a lost body stops rebalancing', 'if (isProven)', 'if (false)']],
   ),
   ...createMutants(
     'src/kv/bodies/download.ts',

@@ -230,7 +230,10 @@ export class ReplicaCluster {
         { ...streams, downloadsMax: 2, maxQueuedDownloads: 10 },
       );
       const lostItems = new LostItems();
-      const partialCopies = new PartialCopies({ caller, store, sleeper, throttle: () => Promise.resolve() }, streams);
+      const partialCopies = new PartialCopies(
+        { caller, store, views, sleeper, throttle: () => Promise.resolve() },
+        streams,
+      );
       const lostBodies = new LostBodies({
         caller,
         clock: this.clock,

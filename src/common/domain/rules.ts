@@ -50,6 +50,8 @@ export interface Rules {
   readonly discardWithLayout: boolean;
   /** R6: a replica accepts a record only if it has durably stored the body. */
   readonly acceptNeedsBody: boolean;
+  /** C2: a replica accepts a record with a coded body only if it has durably stored its own shard. */
+  readonly acceptNeedsShard: boolean;
   /** R3, L7: messages from another epoch are rejected. */
   readonly epochFence: boolean;
   /** R4, L7: a moving range requires a quorum in both its old and new replica sets. */
@@ -134,6 +136,7 @@ export const ALL_RULES: Rules = {
   discardsStaleRanges: true,
   discardWithLayout: true,
   acceptNeedsBody: true,
+  acceptNeedsShard: true,
   epochFence: true,
   jointQuorum: true,
   requiresNewSetQuorum: true,

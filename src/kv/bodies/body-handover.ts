@@ -46,7 +46,7 @@ export class BodyHandover {
     const loaded = await loadUnlessCorrupt(store, key, summary, () => Promise.resolve());
     const record = loaded === 'corrupt' ? await describeCorruptRecord(store, key, summary) : loaded?.record;
     if (record?.kind !== 'object' || record.body.bodyId !== bodyId) return false;
-    const task = { key, body: record.body, sources: [{ nodeId, advertise }], isBackground: true };
+    const task = { key, body: record.body, sources: [{ nodeId, advertise }], isBackground: true, isHandover: true };
     if ((await partialCopies.merge(task)) === 'failed') return false;
     await store.whenDurable(key);
     return store.getSummary(key)?.bodyId === bodyId;

@@ -7,23 +7,38 @@
  * from any replica that has it. A body whose data this node already stores, for another version or copy, is linked
  * instead of downloaded. Downloads of the same data therefore run one after another.
  *
+ * Of a coded body, this node rebuilds only its own shard (shard-rebuild.ts). A rebuild is never resumed.
+ *
  * Concurrent requests for the same body share one download and may add source nodes to it. At most `downloadsMax`
  * downloads run at a time, each buffering `readAheadWindowBytes` plus the chunks being written. Source:
  * protocol#catch-up, R6, R10.
  */
 import { LRUCache } from 'lru-cache';
+import { freeBody } from '../../common/domain/body-memory.ts';
+import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
-import type { ByteRange } from '../../common/domain/object-operation.ts';
+import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
-import type { BodyIdentity, BodyWriter, RegisterStore } from '../../storage/register-store.ts';
+import type { BodyIdentity, BodyWriter, RegisterStore, WriteOrigin } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
-import { ReadAheadBudget, RemoteBodyReader, type RemoteBodyReaderOptions } from './body-reader.ts';
+import { ReadAheadBudget, RemoteBodyReader, type ChunkSource, type RemoteBodyReaderOptions } from './body-reader.ts';
+import { PieceFetcher } from './piece-fetcher.ts';
+import {
+  createShardSource,
+  findOwnShard,
+  getPaddedSize,
+  listSlotPeers,
+  searchSubsets,
+  ShardEncoder,
+  type RebuildOutcome,
+} from './shard-rebuild.ts';
+import { StripeSource } from './stripe-source.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
 export interface BodyDownloadDeps {
@@ -34,7 +49,12 @@ export interface BodyDownloadDeps {
   /** Charges transferred bytes to the background rate limit. Resolves when the transfer may continue. */
   readonly throttle: (bytes: number) => Promise<void>;
   readonly onBytes: (bytes: number) => void;
+  /** Called after each attempt to rebuild a shard. */
+  readonly onRebuild?: (result: RebuildResult) => void;
 }
+
+export const REBUILD_RESULTS = ['linked', 'copied', 'decoded', 'failed', 'lost'] as const;
+type RebuildResult = (typeof REBUILD_RESULTS)[number];
 
 export interface BodyDownloadOptions extends RemoteBodyReaderOptions {
   /** Maximum concurrent downloads. Higher values finish sooner but compete with client requests. */
@@ -57,7 +77,8 @@ export interface BodyDownloadTask {
 
 /**
  * `lost`: this node, the holders, the key's replicas and all reachable members replied, and some chunk is intact on
- * none of them. That is also the case after the body was replaced. `unavailable`: the same, except that a source
+ * none of them, or some stripe has fewer than k intact pieces.
+ * That is also the case after the body was replaced. `unavailable`: the same, except that a source
  * did not reply. `failed`: the disk is full or another writer has the body open. Retry later.
  */
 export type BodyDownloadResult = 'stored' | DownloadFailure;
@@ -80,6 +101,21 @@ interface Download {
   /** The unfinished downloads of the same data, oldest first. Includes this one. */
   readonly group: Download[];
   readonly completion: Promise<BodyDownloadResult>;
+}
+
+/** The nodes that one attempt to decode must not use, and those that it has used. */
+interface Subset {
+  readonly excluded: readonly NodeId[];
+  readonly used: Set<NodeId>;
+}
+
+/** The bytes for a body file, and what receiving them costs. */
+interface Transfer {
+  readonly stream: BodyReader;
+  /** Bytes received for each byte that is written. */
+  readonly amplification?: number;
+  /** Whether to bypass the throttle, because one more loss would destroy the body. */
+  readonly isUrgent?: () => boolean;
 }
 
 /** Maximum disk writes in flight per download. */
@@ -173,9 +209,11 @@ export class BodyDownloads {
     const { store, sleeper } = this.#deps;
     const { key, body } = task;
     if (sleeper.isStopped) return 'failed';
-    const origin = task.freesSpace === true ? 'frees-space' : 'replica';
+    const origin = getOrigin(task);
     const isStored = store.hasBody(key, body.bodyId) || (await store.linkIdenticalBody(key, body, origin));
+    if (isStored === true && body.dataShards !== undefined) this.#deps.onRebuild?.('linked');
     if (isStored !== false) return isStored === 'busy' ? 'failed' : 'stored';
+    if (body.dataShards !== undefined) return await this.#rebuild(task, download);
     const failure = await this.#probeLostChunk(task, download);
     if (failure !== null) return failure;
     // An I/O error fails only this attempt. The store decides whether the disk itself has failed.
@@ -184,7 +222,7 @@ export class BodyDownloads {
     const offset = writer.length;
     download.bytes = offset;
     const stream = this.#openStream(task, download, { offset, length: Math.max(0, body.size - offset) });
-    const outcome = await this.#copy(stream, writer, download);
+    const outcome = await this.#copy({ stream }, writer, download, classifyFailure);
     if (outcome !== 'copied') {
       if (outcome === 'lost') this.#lostOffsets.set(body.bodyId, writer.length);
       // A resumed attempt would trust the unverified chunks.
@@ -197,21 +235,127 @@ export class BodyDownloads {
     return download.isLostOnMismatch ? 'lost' : 'unavailable';
   }
 
+  async #rebuild(task: BodyDownloadTask, download: Download): Promise<BodyDownloadResult> {
+    const { views, onRebuild } = this.#deps;
+    const shard = findOwnShard(views.current(), task.key, task.body);
+    if (shard === null) return 'failed';
+    const isCopied = await this.#copyShard(task, download, shard);
+    const result = isCopied
+      ? 'stored'
+      : ((await this.#probeLostChunk(task, download)) ??
+        (await searchSubsets((excluded, used) => this.#decodeShard(task, download, shard, { excluded, used }))));
+    if (result === 'stored') onRebuild?.(isCopied ? 'copied' : 'decoded');
+    else onRebuild?.(result === 'lost' ? result : 'failed');
+    return result;
+  }
+
+  /** Copies the shard from the slot's other holder and the local file. That transfers 1/k of what decoding does. */
+  async #copyShard(task: BodyDownloadTask, download: Download, shard: ShardId): Promise<boolean> {
+    const { key, body } = task;
+    const view = this.#deps.views.current();
+    const peers = view === null ? [] : listSlotPeers(view, key, shard.index);
+    if (peers.length === 0) return false;
+    const isEligible = (nodeId: NodeId): boolean => nodeId === view?.self || peers.includes(nodeId);
+    const source = createShardSource(
+      new PieceFetcher(this.#deps, { key, body, isEligible }),
+      shard.index,
+      this.#options,
+    );
+    const size = getShardSize(body.size, shard.dataShards);
+    const stream = this.#openSource(source, size, { offset: 0, length: size });
+    return (await this.#writeShard(task, download, shard, { stream })) === 'stored';
+  }
+
+  async #decodeShard(
+    task: BodyDownloadTask,
+    download: Download,
+    shard: ShardId,
+    subset: Subset,
+  ): Promise<RebuildOutcome> {
+    const { dataShards } = shard;
+    const { stream, fetcher } = this.#openStripes(task, download, { offset: 0, length: Infinity }, subset);
+    const outcome = await this.#writeShard(task, download, shard, {
+      stream: new ShardEncoder(stream, task.body, shard),
+      amplification: dataShards,
+      isUrgent: () => fetcher.countShards() <= dataShards,
+    });
+    if (outcome === 'lost' && subset.excluded.length === 0)
+      this.#lostOffsets.set(task.body.bodyId, download.bytes * dataShards);
+    return outcome;
+  }
+
+  async #writeShard(
+    task: BodyDownloadTask,
+    download: Download,
+    shard: ShardId,
+    transfer: Transfer,
+  ): Promise<RebuildOutcome> {
+    const { store } = this.#deps;
+    const { bodyId, size, sha256 } = task.body;
+    const writer = await store.openBody(task.key, bodyId, 'shard', getOrigin(task)).catch(() => 'busy' as const);
+    if (writer === 'busy') return 'failed';
+    download.bytes = 0;
+    const outcome = await this.#copy(transfer, writer, download, classifyRebuildFailure);
+    if (outcome !== 'copied') {
+      const { length } = writer;
+      await writer.abort('drop');
+      download.bytes = length;
+      return outcome;
+    }
+    const result = await writer.finish({ size, sha256, shard }).catch(() => 'failed');
+    // This node's slot may have changed meanwhile.
+    return result === 'stored' && store.hasBody(task.key, bodyId) ? 'stored' : 'failed';
+  }
+
+  /** Opens a range of a coded body, including its padding. */
+  #openStripes(
+    { key, body }: BodyDownloadTask,
+    download: Download,
+    range: ByteRange,
+    { excluded, used }: Subset = { excluded: [], used: new Set() },
+  ): { readonly stream: BodyReader; readonly fetcher: PieceFetcher } {
+    const fetcher = new PieceFetcher(this.#deps, { key, body, isEligible: (nodeId) => !excluded.includes(nodeId) });
+    const source = new StripeSource(fetcher, {
+      ...this.#options,
+      acceptsUnverified: body.sha256 !== UNKNOWN_SHA256,
+      shouldWaitFor: (nodeId) => excluded.length === 0 && this.#shouldWaitFor(download, nodeId),
+      onFetched: (pieces) => pieces.forEach(({ nodeId }) => used.add(nodeId)),
+    });
+    return { stream: this.#openSource(source, getPaddedSize(body), range), fetcher };
+  }
+
+  #openSource(source: ChunkSource, size: number, range: ByteRange): BodyReader {
+    const deps = { ...this.#deps, readAheadBudget: this.#readAheadBudget };
+    return new RemoteBodyReader(deps, this.#options, { source, size, range, isInFile: true });
+  }
+
+  /** Repair retries later. Waiting would hold up the intact bodies behind this one. */
+  #shouldWaitFor(download: Download, nodeId: NodeId | null): boolean {
+    return !download.isBackground || nodeId === null || this.#deps.views.current()?.unreachable.has(nodeId) !== true;
+  }
+
   /** Returns null if no chunk was lost in the last attempt, or if that chunk is back. */
   async #probeLostChunk(task: BodyDownloadTask, download: Download): Promise<DownloadFailure | null> {
     const offset = this.#lostOffsets.get(task.body.bodyId);
     if (offset === undefined) return null;
+    const { dataShards } = task.body;
+    const range = { offset, length: this.#options.chunkBytes * (dataShards ?? 1) };
+    const stream =
+      dataShards === undefined
+        ? this.#openStream(task, download, range)
+        : this.#openStripes(task, download, range).stream;
     try {
-      await this.#openStream(task, download, { offset, length: this.#options.chunkBytes }).next();
+      await stream.next();
     } catch (error) {
       return classifyFailure(error);
     }
+    stream.cancel();
     this.#lostOffsets.delete(task.body.bodyId);
     return null;
   }
 
   #openStream({ key, name, body }: BodyDownloadTask, download: Download, range: ByteRange): RemoteBodyReader {
-    const { store, caller, sleeper, views } = this.#deps;
+    const { store, caller, sleeper } = this.#deps;
     const { bodyId, size } = body;
     return new RemoteBodyReader({ caller, sleeper, readAheadBudget: this.#readAheadBudget }, this.#options, {
       name,
@@ -220,9 +364,7 @@ export class BodyDownloads {
       range,
       isInFile: true,
       getReplicas: () => this.#addOtherMembers(this.#resolveTargets(key, download.holders)),
-      // Repair retries later. Waiting would hold up the intact bodies behind this one.
-      shouldWaitFor: ({ nodeId }) =>
-        !download.isBackground || nodeId === null || views.current()?.unreachable.has(nodeId) !== true,
+      shouldWaitFor: ({ nodeId }) => this.#shouldWaitFor(download, nodeId),
       readLocal: async (offset, length) => {
         const read = (): ReturnType<RegisterStore['readBody']> => store.readBody(key, bodyId, offset, length, size);
         return (await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS)))?.bytes ?? null;
@@ -248,32 +390,37 @@ export class BodyDownloads {
     return [...targets, ...others.map(({ nodeId, advertise }) => ({ nodeId, advertise }))];
   }
 
-  async #copy(stream: RemoteBodyReader, writer: BodyWriter, download: Download): Promise<'copied' | DownloadFailure> {
+  async #copy<Failure>(
+    { stream, amplification = 1, isUrgent }: Transfer,
+    writer: BodyWriter,
+    download: Download,
+    classify: (error: unknown) => Failure,
+  ): Promise<'copied' | Failure> {
     const writes: Promise<void>[] = [];
     try {
       for (let chunk = await stream.next(); chunk !== null; chunk = await stream.next()) {
-        const { length } = chunk;
-        const write = this.#write(chunk, stream, writer, download);
+        const receivedBytes = chunk.length * amplification;
+        const write = this.#write(chunk, receivedBytes, writer, download);
         // Awaited below; avoid an unhandled rejection until then.
         write.catch(() => undefined);
         writes.push(write);
         if (writes.length >= MAX_CONCURRENT_WRITES) await writes.shift();
-        if (download.isBackground) await this.#deps.throttle(length);
+        if (download.isBackground && isUrgent?.() !== true) await this.#deps.throttle(receivedBytes);
       }
       await Promise.all(writes);
       return 'copied';
     } catch (error) {
       stream.cancel();
-      return classifyFailure(error);
+      return classify(error);
     }
   }
 
-  async #write(chunk: Buffer, stream: RemoteBodyReader, writer: BodyWriter, download: Download): Promise<void> {
+  async #write(chunk: Buffer, receivedBytes: number, writer: BodyWriter, download: Download): Promise<void> {
     const { length } = chunk;
     await writer.append(chunk);
-    stream.free(chunk);
+    freeBody(chunk);
     download.bytes += length;
-    this.#deps.onBytes(length);
+    this.#deps.onBytes(receivedBytes);
   }
 
   #resolveTargets(key: ObjectKey, holders: readonly NodeId[]): readonly PeerTarget[] {
@@ -289,6 +436,14 @@ export class BodyDownloads {
     }
     return targets;
   }
+}
+
+function getOrigin({ freesSpace }: BodyDownloadTask): WriteOrigin {
+  return freesSpace === true ? 'frees-space' : 'replica';
+}
+
+function classifyRebuildFailure(error: unknown): DownloadFailure | 'mismatch' {
+  return error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED' ? 'mismatch' : classifyFailure(error);
 }
 
 function classifyFailure(error: unknown): DownloadFailure {

@@ -6,10 +6,13 @@
  * must have an accepted record whose body is damaged. That replica stored the body when it accepted the record, so the
  * first acceptance of new data always needs its bytes. Before a replica accepts a lost body, it copies what remains.
  *
- * Source: protocol#lost-bodies, R6.
+ * A coded body can be lost although some shards are intact, or none is damaged. What tells it from a swept one is that
+ * the newest accepted record references it.
+ *
+ * Source: protocol#lost-bodies, R6; docs/internals/erasure-coding.md#lost-bodies.
  */
 import { LRUCache } from 'lru-cache';
-import { ZERO_BALLOT } from '../../common/domain/ballot.ts';
+import { equalBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { LostItems } from '../../common/domain/lost-items.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
@@ -19,7 +22,7 @@ import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/place
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { BodyReport } from '../../rpc/protocol/lost-body-messages.ts';
 import type { BodyStatesReply, BodyStatesRequest } from '../../rpc/protocol/message.ts';
-import type { RegisterStore } from '../../storage/register-store.ts';
+import type { BodyIdentity, RegisterStore } from '../../storage/register-store.ts';
 import type { BodyDownloadResult, BodyDownloads, BodyDownloadTask } from './download.ts';
 import type { PartialCopies } from './partial-copies.ts';
 
@@ -68,6 +71,27 @@ export function isLossProven(states: readonly (BodyState | null)[], evidence: Ev
   if (evidence !== 'lost' || (states.includes(null) && !isSourceLost)) return false;
   // A replica that missed the link may have the source's chunk, and would delete it with the source.
   return states.includes('damaged') || (states.includes('linked-to-damaged') && !states.includes('absent'));
+}
+
+/** Like `isLossProven`, for a coded body, whose `lost` evidence is a stripe with fewer than k pieces. */
+export function isShardLossProven(
+  reports: readonly (BodyReport | null)[],
+  evidence: Evidence,
+  isSourceLost = false,
+): boolean {
+  const newest = reports.reduce((max, report) => maxBallot(max, report?.accepted ?? ZERO_BALLOT), ZERO_BALLOT);
+  const states = reports.map((report): BodyState | null => {
+    if (report === null) return null;
+    const { state, accepted } = report;
+    if (state === 'absent' || state === 'linked-to-damaged') return state;
+    // Only a body that a later round could adopt is safe from the sweeper (C4), so only its shards must exist.
+    if (state === 'intact' || state === 'linked' || !equalBallots(accepted, newest)) return 'linked';
+    return state === 'shard' ? 'damaged' : state;
+  });
+  // A replica that has missed a write-back still knows of the loss.
+  if (states.includes('damaged'))
+    for (const [i, report] of reports.entries()) if (report?.state === 'lost') states[i] = 'lost';
+  return isLossProven(states, evidence, isSourceLost);
 }
 
 export class LostBodies {
@@ -126,7 +150,7 @@ export class LostBodies {
   async keepRemains(task: BodyDownloadTask, evidence: Evidence): Promise<boolean> {
     const { key, name, body } = task;
     const { bodyId } = body;
-    if (!(await this.confirm(key, name, bodyId, evidence))) return false;
+    if (!(await this.#confirm(key, name, body, evidence))) return false;
     const view = this.#deps.views.current();
     const isDue = task.isBackground && this.#lost.get(bodyId) === 'pending';
     if (view !== null && (isDue || !this.canAcceptWithout(key, bodyId))) {
@@ -143,21 +167,27 @@ export class LostBodies {
   }
 
   /** Asks every replica about a body that could not be fetched, and returns whether it is lost. Never rejects. */
-  async confirm(key: ObjectKey, name: string, bodyId: BodyId, evidence: Evidence): Promise<boolean> {
+  async #confirm(key: ObjectKey, name: string, body: BodyIdentity, evidence: Evidence): Promise<boolean> {
+    const { bodyId } = body;
     const view = this.#deps.views.current();
     if (view === null) return false;
     const { layout, self, unreachable } = view;
     const peers = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.filter((id) => id !== self);
-    const ask = async (id: NodeId): Promise<(BodyState | null)[]> => {
+    const ask = async (id: NodeId): Promise<(BodyReport | null)[]> => {
       // A removed member stays in `old` until the rebalance ends, which may depend on this result.
       const isOptional = isRemoved(layout, id);
       const reports = isOptional && unreachable.has(id) ? null : await this.query(id, [{ key, bodyId }]);
-      return isOptional && reports === null ? [] : [reports?.[0]?.state ?? null];
+      return isOptional && reports === null ? [] : [reports?.[0] ?? null];
     };
     const replies = await Promise.all(peers.map(ask));
-    const states = [this.#getState({ key, bodyId }), ...replies.flat()];
-    if (isLossProven(states, evidence, this.#isSourceLost({ key, bodyId })))
-      this.#lost.set(bodyId, this.#lost.get(bodyId) ?? 'pending');
+    const reports = [this.#report({ key, bodyId }), ...replies.flat()];
+    const isSourceLost = this.#isSourceLost({ key, bodyId });
+    const states = reports.map((report) => report?.state ?? null);
+    const isProven =
+      body.dataShards === undefined
+        ? isLossProven(states, evidence, isSourceLost)
+        : isShardLossProven(reports, evidence, isSourceLost);
+    if (isProven) this.#lost.set(bodyId, this.#lost.get(bodyId) ?? 'pending');
     else this.#lost.delete(bodyId);
     this.refresh(key, name);
     return this.isLost(key, bodyId);
@@ -183,12 +213,16 @@ export class LostBodies {
 
   async handle({ entries }: BodyStatesRequest): Promise<BodyStatesReply> {
     const { store } = this.#deps;
-    const reports = entries.map((entry) => ({
-      state: this.#getState(entry),
-      accepted: store.getSummary(entry.key)?.accepted ?? ZERO_BALLOT,
-    }));
+    const reports = entries.map((entry) => this.#report(entry));
     await Promise.all(entries.map(({ key }) => store.whenDurable(key)));
     return { kind: 'body-states-reply', reports };
+  }
+
+  #report(body: BodyRef): BodyReport {
+    const summary = this.#deps.store.getSummary(body.key);
+    const state = this.#getState(body);
+    const isOwnShard = state === 'intact' && summary?.bodyId === body.bodyId && summary.dataShards > 1;
+    return { state: isOwnShard ? 'shard' : state, accepted: summary?.accepted ?? ZERO_BALLOT };
   }
 
   #isSourceLost(link: BodyRef): boolean {

@@ -5,21 +5,30 @@
  * source. For each other chunk it has the best damaged bytes, with a checksum that they do not match. The local copy is
  * replaced only if that gains something, and it is the first source of the new one.
  *
+ * Of a coded body it is a partial copy of this node's shard. Its chunks come from files of the same shard, or are
+ * decoded if their stripe still has k pieces.
+ *
  * Cost: one read of the local copy, and another if it is replaced. Source: protocol#lost-bodies.
  */
+import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { BodyId } from '../../common/domain/ids.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import { selectChunk } from '../../storage/bodies/damaged-chunks.ts';
 import type { BodyIdentity, BodyWriter, RegisterStore } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
+import { freePieces, PieceFetcher } from './piece-fetcher.ts';
+import { findOwnShard } from './shard-rebuild.ts';
+import { computePiece } from '../../common/encoding/reed-solomon.ts';
 
 export interface PartialCopiesDeps {
   readonly caller: PeerCaller;
   readonly store: RegisterStore;
+  readonly views: ViewSource;
   readonly sleeper: Sleeper;
   readonly throttle: (bytes: number) => Promise<void>;
 }
@@ -36,12 +45,23 @@ export interface MergeTask {
   readonly isBackground: boolean;
   /** The body is needed for a step of freeing space, so a nearly full volume accepts it. */
   readonly freesSpace?: boolean;
+  /** The sources will delete their copies, so the merge fails unless it can take over their bytes. */
+  readonly isHandover?: boolean;
+}
+
+interface Merge extends MergeTask {
+  /** Null for a full copy. */
+  readonly shard: ShardId | null;
+  readonly fileBytes: number;
+  /** Null if chunks must not be decoded. */
+  readonly fetcher: PieceFetcher | null;
 }
 
 /** `empty`: no source has any bytes. `failed`: a source did not reply or the file cannot be written. Retry later. */
 export type MergeResult = 'merged' | 'empty' | 'failed';
 
-type Chunk = ReplyOf<'body-chunk'> & { readonly kind: 'body-chunk-reply' };
+type ChunkReply = ReplyOf<'body-chunk'> & { readonly kind: 'body-chunk-reply' };
+type Chunk = Omit<ChunkReply, 'kind'> & { readonly isDecoded?: boolean };
 
 /** Links share a lane, so that the second finds the file of the first. */
 const LANE_COUNT = 4;
@@ -65,7 +85,11 @@ export class PartialCopies {
     const lane = Number.parseInt(task.body.sha256.slice(0, 2), 16) % LANE_COUNT;
     this.#queuedCount++;
     const result = (this.#lanes.get(lane) ?? Promise.resolve())
-      .then(() => this.#merge(task))
+      .then(() =>
+        task.body.dataShards === undefined
+          ? this.#merge({ ...task, shard: null, fileBytes: task.body.size, fetcher: null })
+          : this.#mergeShard(task),
+      )
       .catch(() => 'failed' as const)
       .finally(() => this.#queuedCount--);
     this.#lanes.set(lane, result);
@@ -76,7 +100,7 @@ export class PartialCopies {
   async readChunk(
     { key, bodyId, offset, length }: Omit<RequestOf<'body-chunk'>, 'kind'>,
     size?: number,
-  ): Promise<Chunk> {
+  ): Promise<ChunkReply> {
     const { store, sleeper } = this.#deps;
     const kind = 'body-chunk-reply';
     const boundedLength = Math.min(length, this.#options.chunkBytes);
@@ -90,7 +114,20 @@ export class PartialCopies {
     return { kind, state: 'damaged', ...checksums, body: bytes };
   }
 
-  async #merge(task: MergeTask): Promise<MergeResult> {
+  async #mergeShard(task: MergeTask): Promise<MergeResult> {
+    const { store, views } = this.#deps;
+    const { key, body } = task;
+    const shard = findOwnShard(views.current(), key, body);
+    if (shard === null) return 'failed';
+    // A file of another shard also holds remains, which replacing it would destroy.
+    const stored = (await store.readDamagedChunk(key, body.bodyId, 0, 1))?.shard ?? shard;
+    if (stored.index !== shard.index) return task.isHandover === true ? 'failed' : 'empty';
+    const isEligible = (nodeId: NodeId): boolean => views.current()?.unreachable.has(nodeId) === false;
+    const fetcher = new PieceFetcher(this.#deps, { key, body, isEligible });
+    return await this.#merge({ ...task, shard, fileBytes: getShardSize(body.size, shard.dataShards), fetcher });
+  }
+
+  async #merge(task: Merge): Promise<MergeResult> {
     const { store } = this.#deps;
     const { key, body } = task;
     const origin = task.freesSpace === true ? 'frees-space' : 'replica';
@@ -101,58 +138,71 @@ export class PartialCopies {
     const writer = await store.openBody(key, body.bodyId, 'partial', origin);
     if (writer === 'busy') return 'failed';
     try {
-      const gaps = await this.#copy(task, sources, writer);
+      const { gaps, isDecoded } = await this.#copy(task, sources, writer);
+      // Without a gap the file would pass for an intact shard, which only a rebuild can verify.
+      if (isDecoded && gaps.length === 0) {
+        await writer.abort('drop');
+        return await this.#merge({ ...task, fetcher: null });
+      }
       // An operator may have restored the file meanwhile.
       for (const offset of gaps)
-        if ((await this.readChunk(this.#describeChunk(task, offset), body.size)).state === 'intact') return 'failed';
+        if ((await this.readChunk(this.#describeChunk(task, offset), task.fileBytes)).state === 'intact')
+          return 'failed';
       if (store.hasBody(key, body.bodyId)) return 'merged';
-      return (await writer.finish(body)) === 'stored' ? 'merged' : 'failed';
+      return (await writer.finish({ ...body, shard: task.shard ?? undefined })) === 'stored' ? 'merged' : 'failed';
     } finally {
       await writer.abort('drop');
     }
   }
 
-  async #canImprove(task: MergeTask, sources: Set<PeerTarget>): Promise<boolean> {
+  async #canImprove(task: Merge, sources: Set<PeerTarget>): Promise<boolean> {
     // A file that the log does not name would not outlive a link to it.
     const isLogged = this.#deps.store.hasPartialBody(task.key, task.body.bodyId);
-    for (let offset = 0; offset < task.body.size; offset += this.#options.chunkBytes) {
-      if (isLogged && sources.size === 0) break;
+    const isExhausted = (): boolean => sources.size === 0 && task.fetcher === null;
+    for (let offset = 0; offset < task.fileBytes; offset += this.#options.chunkBytes) {
+      if (isLogged && isExhausted()) break;
       const { local, best } = await this.#findBestChunk(task, sources, offset);
       const isIntact = best.state === 'intact';
       if (isLogged && (best.body !== local.body || (isIntact && local.state !== 'intact'))) return true;
       if (!isLogged && (isIntact || best.body.some((byte) => byte !== 0))) return true;
-      if (local.state === 'absent' && sources.size === 0) break;
+      if (local.state === 'absent' && isExhausted()) break;
     }
     return false;
   }
 
-  /** Returns the offsets of the chunks that are intact nowhere. */
-  async #copy(task: MergeTask, sources: Set<PeerTarget>, writer: BodyWriter): Promise<readonly number[]> {
+  /** Returns the offsets of the chunks that are intact nowhere, and whether any other was decoded. */
+  async #copy(
+    task: Merge,
+    sources: Set<PeerTarget>,
+    writer: BodyWriter,
+  ): Promise<{ readonly gaps: readonly number[]; readonly isDecoded: boolean }> {
+    let isDecoded = false;
     const gaps: number[] = [];
-    while (writer.length < task.body.size) {
+    while (writer.length < task.fileBytes) {
       const { offset, length } = this.#describeChunk(task, writer.length);
-      const { state, checksum, body } = (await this.#findBestChunk(task, sources, offset)).best;
+      const { best } = await this.#findBestChunk(task, sources, offset);
+      const { state, checksum, body } = best;
+      isDecoded ||= best.isDecoded === true;
       if (state !== 'intact') gaps.push(offset);
       await (state === 'intact' ? writer.append(body) : writer.append(Buffer.concat([body], length), { checksum }));
     }
-    return gaps;
+    return { gaps, isDecoded };
   }
 
   /** Removes the sources that have no copy at all. */
   async #findBestChunk(
-    task: MergeTask,
+    task: Merge,
     sources: Set<PeerTarget>,
     offset: number,
   ): Promise<{ readonly local: Chunk; readonly best: Chunk }> {
-    const { caller, sleeper, throttle } = this.#deps;
+    const { sleeper, throttle } = this.#deps;
     if (sleeper.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'the node is shutting down');
     const request = { kind: 'body-chunk', ...this.#describeChunk(task, offset) } as const;
-    const local = await this.readChunk(request, task.body.size);
+    const local = await this.readChunk(request, task.fileBytes);
     if (local.state === 'intact') return { local, best: local };
-    const chunks = [local];
+    const chunks: Chunk[] = [local];
     for (const source of sources) {
-      const outcome = await caller.call<'body-chunk'>(source, request, this.#options.callTimeoutMs);
-      const chunk = outcome.kind === 'reply' && outcome.reply.kind === 'body-chunk-reply' ? outcome.reply : null;
+      const chunk = await this.#fetchChunk(task, source, request);
       if (chunk === null || (chunk.state === 'intact' && chunk.body.length !== request.length))
         throw new DhtError('DHT_ERR_NO_QUORUM', 'a source did not return the chunk');
       if (task.isBackground) await throttle(chunk.body.length);
@@ -160,15 +210,53 @@ export class PartialCopies {
       if (chunk.state === 'absent') sources.delete(source);
       else chunks.push(chunk);
     }
+    const decoded = task.fetcher && (await this.#decodeChunk(task, task.fetcher, request));
+    if (decoded !== null) return { local, best: { ...local, state: 'intact', body: decoded, isDecoded: true } };
     const damaged = chunks.map((chunk) => ({ ...chunk, bytes: chunk.body }));
     const { index, state, checksum } = selectChunk(damaged, request.length);
     return { local, best: { ...(chunks[index] ?? local), state: state === 'intact' ? state : 'damaged', checksum } };
   }
 
+  /** Returns null if the source does not reply. A file of another shard counts as absent. */
+  async #fetchChunk(
+    { shard, fileBytes }: Merge,
+    source: PeerTarget,
+    request: RequestOf<'body-chunk'>,
+  ): Promise<Chunk | null> {
+    const { caller } = this.#deps;
+    const { callTimeoutMs } = this.#options;
+    if (shard === null) {
+      const outcome = await caller.call<'body-chunk'>(source, request, callTimeoutMs);
+      return outcome.kind === 'reply' && outcome.reply.kind === 'body-chunk-reply' ? outcome.reply : null;
+    }
+    const fetch = { ...request, kind: 'shard-fetch', fileBytes, wantsDamaged: true } as const;
+    const outcome = await caller.call<'shard-fetch'>(source, fetch, callTimeoutMs);
+    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'shard-fetch-reply') return null;
+    const { reply } = outcome;
+    const isSameShard = reply.shard?.index === shard.index && reply.shard.dataShards === shard.dataShards;
+    return isSameShard ? reply : { ...reply, state: 'absent' };
+  }
+
+  async #decodeChunk(
+    { shard, isBackground }: Merge,
+    fetcher: PieceFetcher,
+    { offset, length }: RequestOf<'body-chunk'>,
+  ): Promise<Buffer | null> {
+    const index = shard?.index ?? 0;
+    const timeoutMs = this.#options.callTimeoutMs;
+    const { pieces, foundCount } = await fetcher.fetch({ wanted: [index], offset, length, timeoutMs });
+    if (isBackground) await this.#deps.throttle(foundCount * length);
+    if (pieces === null) return null;
+    const found = pieces.find((piece) => piece.index === index);
+    const bytes = found ? Buffer.from(found.bytes) : computePiece(pieces, index, Buffer.alloc(length));
+    freePieces(pieces);
+    return bytes;
+  }
+
   #describeChunk(
-    { key, body: { bodyId, size } }: MergeTask,
+    { key, body: { bodyId }, fileBytes }: Merge,
     offset: number,
   ): { readonly key: ObjectKey; readonly bodyId: BodyId; readonly offset: number; readonly length: number } {
-    return { key, bodyId, offset, length: Math.min(this.#options.chunkBytes, size - offset) };
+    return { key, bodyId, offset, length: Math.min(this.#options.chunkBytes, fileBytes - offset) };
   }
 }

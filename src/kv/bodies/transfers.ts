@@ -10,7 +10,7 @@ import { declareLabels, type Counter, type Meter } from '../../common/ports/mete
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import type { RemoteBodyReaderOptions } from './body-reader.ts';
-import { BodyDownloads, type BodyDownloadOptions } from './download.ts';
+import { BodyDownloads, REBUILD_RESULTS, type BodyDownloadOptions } from './download.ts';
 import { LostBodies } from './lost-bodies.ts';
 import { PartialCopies } from './partial-copies.ts';
 
@@ -63,6 +63,13 @@ export class Transfers {
         'fetches are indistinguishable from client reads.',
       ...declareLabels({ direction: ['in', 'out'] }),
     });
+    const rebuilds = meter.counter({
+      name: 'dht_shard_rebuilds_total',
+      help:
+        "Attempts to rebuild this node's shard of erasure-coded data. linked: shared with another version. copied: " +
+        "from the slot's previous holder. decoded: from other shards.",
+      ...declareLabels({ result: REBUILD_RESULTS }),
+    });
     this.sleeper = new Sleeper(clock);
     this.rate = new BackgroundThrottle(this.sleeper, options);
     this.readerOptions = getReaderOptions(options);
@@ -73,12 +80,13 @@ export class Transfers {
         views,
         sleeper: this.sleeper,
         onBytes: this.recordReceived,
+        onRebuild: (result) => rebuilds.add(1, { result }),
         throttle: this.rate.throttleReceive,
       },
       getDownloadOptions(options),
     );
     this.partialCopies = new PartialCopies(
-      { caller, store, sleeper: this.sleeper, throttle: this.rate.throttleReceive },
+      { caller, store, views, sleeper: this.sleeper, throttle: this.rate.throttleReceive },
       this.readerOptions,
     );
     const { downloads, partialCopies } = this;

@@ -24,6 +24,7 @@ import {
   ZERO_BALLOT,
   type Ballot,
 } from '../../common/domain/ballot.ts';
+import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { isCorruptCopy } from '../../common/domain/lost-record.ts';
@@ -389,7 +390,7 @@ export class RangeSync {
       const result = await lostBodies.download(task);
       // A full disk would fail every other key too.
       if (result === 'failed') return store.checkCapacity(key, 'replica') === null ? 'partial' : 'failed';
-      this.#deps.onDownloaded?.(body.size);
+      this.#deps.onDownloaded?.(getShardSize(body.size, body.dataShards));
       // The epoch and the key's Paxos state may have changed during the download.
       if (!this.#isEpochCurrent()) return 'superseded';
     }

@@ -8,6 +8,7 @@
  * hash bucket and a single report may refer to another key.
  *
  * No replica acknowledges a lost body. Instead, each must confirm that it has copied whatever this node has of it.
+ * A shard of a lost body whose slot no longer exists has no successor, so it is kept.
  * The replicas have only a placeholder for a lost record, so a corrupt record is set aside before it is deleted.
  *
  * A record that no majority holds even though all replicas replied is a "minority record"; minority-record.ts resolves
@@ -56,9 +57,9 @@ export interface ReplicaCleanupOptions {
 
 /**
  * `all`: every replica acknowledged the record. `minority`: all replied, but no majority holds it. `pending`: some
- * replicas did not reply or are still catching up.
+ * replicas did not reply or are still catching up. `kept`: the remains of a lost body that no replica can take over.
  */
-type AckStatus = 'all' | 'minority' | 'pending';
+type AckStatus = 'all' | 'minority' | 'pending' | 'kept';
 
 /** Stands for the body of a tombstone, which every replica reports as absent. */
 const NO_BODY_ID = '0'.repeat(ID_HEX_LENGTH) as BodyId;
@@ -200,22 +201,35 @@ export class ReplicaCleanup {
     ackStatuses: readonly AckStatus[],
   ): Promise<readonly AckStatus[]> {
     const { lostBodies } = this.#deps;
+    // A majority may have intact shards of a lost body.
+    const isSuspect = (status?: AckStatus): boolean =>
+      range.slots === undefined ? status === 'minority' : status !== 'all';
     const suspects = entries.flatMap((entry, index) =>
-      ackStatuses[index] === 'minority' ? [{ ...entry, bodyId: entry.bodyId ?? NO_BODY_ID, index }] : [],
+      isSuspect(ackStatuses[index]) ? [{ ...entry, bodyId: entry.bodyId ?? NO_BODY_ID, index }] : [],
     );
     if (suspects.length === 0) return ackStatuses;
     const refs = suspects.map(({ key, bodyId }) => ({ key, bodyId }));
     const replies = await Promise.all(range.new.map((nodeId) => lostBodies.query(nodeId, refs)));
     const statuses = [...ackStatuses];
     await Promise.all(
-      suspects.map(async ({ key, bodyId, accepted, index }, i) => {
+      suspects.map(async ({ key, bodyId, accepted, dataShards, index }, i) => {
         const reports = replies.map((reply) => reply?.[i]);
         if (!reports.every((report) => report !== undefined && compareBallots(report.accepted, accepted) >= 0)) return;
         const isReplaced = reports.every((report) => report?.state === 'absent');
-        statuses[index] = isReplaced || (await this.#handOver(layout, range, { key, bodyId })) ? 'all' : 'pending';
+        const isCoded = dataShards > 1 && !isReplaced;
+        // A shard that can be rebuilt must be: only then is it verified.
+        if (isCoded && !reports.some((report) => report?.state === 'lost')) statuses[index] = 'pending';
+        else if (isCoded && !(await this.#hasSuccessor(range, { key, bodyId }))) statuses[index] = 'kept';
+        else statuses[index] = isReplaced || (await this.#handOver(layout, range, { key, bodyId })) ? 'all' : 'pending';
       }),
     );
     return statuses;
+  }
+
+  /** Returns whether a replica stores the shard that this node has of the body, if it has any. */
+  async #hasSuccessor(range: ReplicaSets, { key, bodyId }: BodyRef): Promise<boolean> {
+    const chunk = await this.#deps.store.readDamagedChunk(key, bodyId, 0, 1);
+    return chunk === null || range.new.some((nodeId) => range.slots?.get(nodeId) === chunk.shard?.index);
   }
 
   /** Returns whether every replica has copied whatever this node has of the body. */
@@ -243,7 +257,7 @@ export class ReplicaCleanup {
     ackStatuses: readonly AckStatus[],
     isDeletable: boolean[],
   ): Promise<readonly boolean[]> {
-    const isKept = entries.map(() => false);
+    const isKept = ackStatuses.map((status) => status === 'kept');
     await Promise.all(
       entries.map(async (entry, i) => {
         if (ackStatuses[i] !== 'minority' || this.#writeBacksLeft === 0 || this.#failedKeys.has(entry.key)) return;

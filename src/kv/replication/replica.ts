@@ -193,6 +193,7 @@ export class Replica {
       const hasBody =
         body === null ||
         !rules.acceptNeedsBody ||
+        (!rules.acceptNeedsShard && body.dataShards !== undefined) ||
         isBodyStored(store, key, body) ||
         lostBodies.canAcceptWithout(key, body.bodyId) ||
         this.#defersRepair(register, request);

@@ -534,7 +534,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     kind: literal('body-states-reply'),
     reports: fc.array(
       fc.record({
-        state: fc.constantFrom('absent', 'intact', 'damaged', 'lost', 'linked', 'linked-to-damaged'),
+        state: fc.constantFrom('absent', 'intact', 'damaged', 'lost', 'linked', 'linked-to-damaged', 'shard'),
         accepted: ballot,
       }),
       { maxLength: 3 },

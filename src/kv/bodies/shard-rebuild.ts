@@ -1,0 +1,139 @@
+/**
+ * Produces the bytes of this node's shard for a download, as a copy of the same shard or from any k others.
+ *
+ * A shard has no digest of its own. Decoding therefore reads the whole body and verifies its SHA-256, so that a shard
+ * that is wrong despite its checksums never spreads to another. Source: docs/internals/erasure-coding.md#rebuild.
+ */
+import { createHash } from 'node:crypto';
+import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
+import type { BodyReader } from '../../common/domain/object-operation.ts';
+import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
+import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
+import type { Piece } from '../../common/encoding/reed-solomon.ts';
+import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
+import type { BodyIdentity } from '../../storage/register-store.ts';
+import type { ChunkSource, RemoteBodyReaderOptions } from './body-reader.ts';
+import { freePieces, type PieceFetcher } from './piece-fetcher.ts';
+import { derivePiece } from './stripe-source.ts';
+
+/** How a download ended. `mismatch`: the pieces were intact by their checksums, but are not the body. */
+export type RebuildOutcome = 'stored' | 'failed' | 'unavailable' | 'lost' | 'mismatch';
+
+/** Enough for every subset of 4+2. Each attempt reads the whole body. */
+const MAX_MISMATCHES = 32;
+
+/** Returns the shard that this node must store of a body, or null if it is not coded or this node has no slot. */
+export function findOwnShard(view: ClusterView | null, key: ObjectKey, { dataShards }: BodyIdentity): ShardId | null {
+  if (view === null || dataShards === undefined) return null;
+  const index = findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits)).slots?.get(view.self);
+  return index === undefined ? null : { dataShards, index };
+}
+
+/** Lists the other live replicas with this slot: during a rebalance, its previous or next holder. */
+export function listSlotPeers({ layout, self, unreachable }: ClusterView, key: ObjectKey, slot: number): NodeId[] {
+  const { all, slots } = findReplicaSets(layout, getKeyPosition(key, layout.keyBits));
+  return all.filter((id) => id !== self && slots?.get(id) === slot && !unreachable.has(id) && !isRemoved(layout, id));
+}
+
+/** Supplies one shard's file. It never waits for a node, because decoding is the alternative. */
+export function createShardSource(
+  fetcher: PieceFetcher,
+  index: number,
+  { chunkBytes, callTimeoutMs }: RemoteBodyReaderOptions,
+): ChunkSource {
+  return {
+    plan: (offset, end) => [Math.min(chunkBytes, end - offset)],
+    fetch: async (offset, [length = 0], isCanceled) => {
+      const request = { wanted: [index], offset, length, timeoutMs: callTimeoutMs, isExact: true, isCanceled };
+      const { pieces } = await fetcher.fetch(request);
+      if (pieces === null) return { isMissingEverywhere: false, shouldWait: false };
+      freePieces(pieces.filter((piece) => piece.index !== index));
+      return pieces.filter((piece) => piece.index === index).map(({ bytes }) => bytes);
+    },
+  };
+}
+
+/** Returns the size of a coded body with the padding of its last stripe. */
+export function getPaddedSize({ size, dataShards = 1 }: BodyIdentity): number {
+  return getShardSize(size, dataShards) * dataShards;
+}
+
+/** Turns the pieces of a padded body into the pieces of one shard. The caller must free them with `freeBody`. */
+export class ShardEncoder implements BodyReader {
+  readonly #pieces: BodyReader;
+  readonly #body: BodyIdentity;
+  readonly #shard: ShardId;
+  readonly #digest = createHash('sha256');
+  #offset = 0;
+
+  constructor(pieces: BodyReader, body: BodyIdentity, shard: ShardId) {
+    this.#pieces = pieces;
+    this.#body = body;
+    this.#shard = shard;
+  }
+
+  /** @throws DhtError DHT_ERR_DATA_DAMAGED, in place of the end, if the pieces were not the body. */
+  async next(): Promise<Buffer | null> {
+    const { dataShards, index } = this.#shard;
+    const stripe: Piece[] = [];
+    let output: Buffer | undefined;
+    try {
+      while (stripe.length < dataShards) {
+        const bytes = await this.#pieces.next();
+        if (bytes === null) return this.#verify();
+        stripe.push({ index: stripe.length, bytes });
+        const dataBytes = Math.max(0, this.#body.size - this.#offset);
+        this.#digest.update(bytes.subarray(0, dataBytes));
+        this.#offset += bytes.length;
+        if (bytes.subarray(dataBytes).some((byte) => byte !== 0)) throw createMismatchError();
+      }
+      return (output = stripe[index]?.bytes ?? derivePiece(stripe, index));
+    } finally {
+      freePieces(stripe.filter(({ bytes }) => bytes !== output));
+    }
+  }
+
+  cancel(): void {
+    this.#pieces.cancel();
+  }
+
+  #verify(): null {
+    const { sha256 } = this.#body;
+    if (sha256 !== UNKNOWN_SHA256 && this.#digest.digest('hex') !== sha256) throw createMismatchError();
+    return null;
+  }
+}
+
+function createMismatchError(): DhtError {
+  return new DhtError('DHT_ERR_DATA_DAMAGED', 'the shards do not decode to the object data');
+}
+
+/**
+ * Repeats a rebuild that ends in a mismatch without each of the nodes that it used, then without each pair, and so on.
+ *
+ * @param attempt - Must not use the `excluded` nodes, and adds those that it uses to `used`.
+ * @returns `lost` only if every subset has failed and every node has replied.
+ */
+export async function searchSubsets(
+  attempt: (excluded: readonly NodeId[], used: Set<NodeId>) => Promise<RebuildOutcome>,
+): Promise<Exclude<RebuildOutcome, 'mismatch'>> {
+  const exclusions = new Map<string, readonly NodeId[]>([['', []]]);
+  let mismatchCount = 0;
+  let failure: 'lost' | 'unavailable' = 'lost';
+  for (const excluded of exclusions.values()) {
+    const used = new Set<NodeId>();
+    const outcome = await attempt(excluded, used);
+    if (outcome === 'stored' || outcome === 'failed') return outcome;
+    if (outcome === 'unavailable') failure = outcome;
+    if (outcome !== 'mismatch') continue;
+    if (++mismatchCount === MAX_MISMATCHES) return 'unavailable';
+    for (const nodeId of used) {
+      const wider = [...excluded, nodeId].sort();
+      exclusions.set(wider.join(), wider);
+    }
+  }
+  return failure;
+}
