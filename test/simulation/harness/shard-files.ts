@@ -18,7 +18,7 @@ export interface ShardFile extends ShardId {
 
 /** Returns null if the body's file is missing, unfinished, corrupt or a full copy. */
 export function findShardFile(disk: SimDisk, bodyId: BodyId): ShardFile | null {
-  const path = getBodyPath('/data', bodyId);
+  const path = getBodyPath(disk.findNodeDirectory(), bodyId);
   if (!disk.isIntact(path)) return null;
   const file = disk.open(path, 'read');
   const footer = file.read(Math.max(0, file.size - BODY_FOOTER_BYTES), BODY_FOOTER_BYTES);

@@ -252,6 +252,16 @@ export class SimDisk {
     return file !== undefined && !this.#corruptFiles.has(file);
   }
 
+  /** Returns the parent of the `bodies` directory, or an empty string if there is none. */
+  findNodeDirectory(): string {
+    return (
+      this.#directories
+        .values()
+        .find((path) => path.endsWith('/bodies'))
+        ?.slice(0, -'/bodies'.length) ?? ''
+    );
+  }
+
   /** Whether a corrupt file with this suffix still exists. */
   hasCorruptFile(suffix: string): boolean {
     return [...this.#entries].some(([path, file]) => path.endsWith(suffix) && this.#corruptFiles.has(file));

@@ -19,6 +19,7 @@ export const SIM_BODIES: BodyLimits = {
 /** Makes sweeps race with writes and faults. */
 export const FAST_SWEEPERS = {
   bodySweeper: { intervalMs: 500, intervalMaxMs: 2_000, callTimeoutMs: 3_000 },
+  shardSweeper: { intervalMs: 250, ageMinMs: 500, retentionMs: 1_000, retryMaxMs: 2_000 },
 } satisfies Partial<NodeTuning>;
 
 /** Returns the options that bootstrap a cluster with the code, or with three copies if it is null. */
