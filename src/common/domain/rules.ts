@@ -62,6 +62,10 @@ export interface Rules {
   readonly repairRespectsPromise: boolean;
   /** R11: catch-up transfers promises as well as records. A record with a ballot below the promise is re-proposed. */
   readonly catchUpKeepsPromises: boolean;
+  /** C6: a newcomer has caught up on a key only once it holds its shard of a chosen value. */
+  readonly newcomerChosen: boolean;
+  /** C6: a newcomer writes a tombstone for a key that has a promise and a pinned shard, but no value. */
+  readonly newcomerTombstone: boolean;
   /** R12: for a key that a replica does not store, anti-entropy skips records at or below the watermark. */
   readonly watermarkStopsRepair: boolean;
   /** R7: a replaced body is deleted only after the new record is durable. */
@@ -142,6 +146,8 @@ export const ALL_RULES: Rules = {
   requiresNewSetQuorum: true,
   repairRespectsPromise: true,
   catchUpKeepsPromises: true,
+  newcomerChosen: true,
+  newcomerTombstone: true,
   watermarkStopsRepair: true,
   unlinkAfterAccept: true,
   cleanupRequiresAllAcks: true,

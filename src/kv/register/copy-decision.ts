@@ -79,3 +79,19 @@ export function decideCatchUp(
   const decision = decideCopy(local, remote.accepted, rules);
   return decision === 'blocked-by-promise' ? { kind: 'write-back', above: local.promised } : { kind: decision };
 }
+
+/**
+ * Whether the merged state of a majority of the old replica set proves that no lower ballot can be adopted, and that
+ * every higher one belongs to this epoch (C6). A higher promise may hide a round of an earlier epoch, unless the ballot
+ * itself is of this epoch.
+ *
+ * @param remote - `holderCount` is the number of old replicas that have accepted exactly `accepted`.
+ */
+export function isFinalBallot(
+  remote: Omit<AcceptorState, 'watermark'> & { readonly holderCount: number },
+  oldReplicaCount: number,
+  epoch: Epoch,
+): boolean {
+  const { accepted, promised, holderCount } = remote;
+  return 2 * holderCount > oldReplicaCount && (accepted.epoch === epoch || compareBallots(promised, accepted) <= 0);
+}

@@ -4,7 +4,7 @@
  * During a rebalance, every member of a range's new replica set merges the data of a majority of the old replica set,
  * even if that member belongs to both sets. The node persists and reports each finished range. The rebalance completes
  * once a majority of every new replica set has reported (L5, L8). A node that has not finished by then streams from a
- * majority of the current replicas instead.
+ * majority of the current replicas instead. An erasure-coded layout requires more (shard-catch-up.ts).
  *
  * Failed ranges are retried after `retryMs`. Writes missed during an outage are repaired by anti-entropy, not here.
  * Source: protocol#anti-entropy, protocol#catch-up, L4, L5, L8, R11.
@@ -19,11 +19,12 @@ import { isInTokenRange, type Position, type TokenRange } from '../../common/dom
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { NodeStateStore } from '../../storage/register-store.ts';
-import { findReplicaSets, getAllReplicaSets } from '../../cluster/ring/placement.ts';
-import { RangeSync, type RangeSyncDeps, type RangeSyncOptions } from './range-sync.ts';
+import { findReplicaSets, getAllReplicaSets, isShardRecipient } from '../../cluster/ring/placement.ts';
+import { RangeSync, type RangeSyncOptions } from './range-sync.ts';
+import { ShardCatchUp, type ShardCatchUpDeps, type ShardCatchUpTask } from './shard-catch-up.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
-export interface CatchUpDeps extends RangeSyncDeps {
+export interface CatchUpDeps extends ShardCatchUpDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly state: NodeStateStore;
@@ -60,6 +61,8 @@ interface RangeTask {
   readonly requiredReplies: number;
   readonly isRangeMoving: boolean;
   readonly isLayoutMoving: boolean;
+  /** Null unless the rebalance relies on this node's shards (C6). */
+  readonly shards: ShardCatchUpTask | null;
 }
 
 export class CatchUp {
@@ -174,6 +177,10 @@ export class CatchUp {
         requiredReplies: Math.floor(range.old.length / 2) + 1 - (range.old.includes(self) ? 1 : 0),
         isRangeMoving,
         isLayoutMoving: layout.phase === 'moving',
+        shards:
+          isRangeMoving && isShardRecipient(range, self)
+            ? { layout, sets: range, callTimeoutMs: this.#options.callTimeoutMs }
+            : null,
       });
     }
     if (this.#pendingRanges.size === 0) this.#isBehind = false;
@@ -260,12 +267,15 @@ export class CatchUp {
     if (hasSystemRecords && this.#deps.isRestorePending()) return;
     let isComplete = true;
     for (const range of task.subranges) {
-      const outcome = await new RangeSync(this.#deps, this.#options, {
+      const shards = task.shards && new ShardCatchUp(this.#deps, task.shards);
+      const deps = shards === null ? this.#deps : { ...this.#deps, writeBack: shards.writeBack };
+      const outcome = await new RangeSync(deps, this.#options, {
         epoch: this.#epoch,
         isRebalancing: task.isLayoutMoving,
         range,
         sources,
         requiredReplies,
+        confirm: shards?.confirm.bind(shards),
       }).run();
       if (runId !== this.#currentRunId) return;
       if (outcome === 'superseded') return;

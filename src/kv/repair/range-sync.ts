@@ -80,6 +80,8 @@ export interface RangeSyncTask {
   readonly sources: readonly PeerTarget[];
   /** Number of sources that must reply at each step. 0 if this node alone is a quorum. */
   readonly requiredReplies: number;
+  /** A further condition for each page that was copied from `sources`. If it fails, the sync is partial. */
+  readonly confirm?: ((entries: readonly MergedEntry[], sources: readonly PeerTarget[]) => Promise<boolean>) | undefined;
 }
 
 /**
@@ -98,7 +100,7 @@ interface SourcePage {
  * Merged state of a key across the sources: the highest accepted ballot, the replica that has it, and the highest
  * promise.
  */
-interface MergedEntry {
+export interface MergedEntry {
   readonly key: ObjectKey;
   readonly accepted: Ballot;
   readonly promised: Ballot;
@@ -145,8 +147,12 @@ export class RangeSync {
       for (const { page } of pages) this.#watermark = maxBallot(this.#watermark, page.watermark);
       const merged = isOldReplica ? [...pages, this.#readLocalPage(after)] : pages;
       const end = onlyKey ?? findLastCoveredKey(merged.map(({ page }) => page));
-      const outcome = await this.#copyAll(this.#mergePages(merged, end));
+      const entries = this.#mergePages(merged, end);
+      const outcome = await this.#copyAll(entries);
       if (outcome !== 'done') return outcome;
+      // A partial sync is repeated anyway, and the keys that it skipped would each cost a Paxos round.
+      const sources = pages.flatMap(({ source }) => source ?? []);
+      if (this.#task.confirm !== undefined) this.#isPartial ||= !(await this.#task.confirm(entries, sources));
       if (end === null || end === onlyKey) break;
       after = end;
     }

@@ -10,7 +10,7 @@ import { SyncSource, type SyncSourceDeps, type SyncSourceOptions } from './sync-
 import { DigestSource } from './digest-source.ts';
 import { TombstoneSource, type TombstoneSourceDeps, type TombstoneSourceOptions } from './tombstone-source.ts';
 
-export type SourceRequest = RequestOf<'page' | 'records' | 'receipts' | 'digests' | 'tombstones' | 'erase'>;
+export type SourceRequest = RequestOf<'page' | 'records' | 'key-names' | 'receipts' | 'digests' | 'tombstones' | 'erase'>;
 
 /** Routes repair requests from other replicas to their handlers. */
 export class RepairSource {
@@ -30,6 +30,8 @@ export class RepairSource {
         return this.#syncSource.servePage(request);
       case 'records':
         return this.#syncSource.serveRecords(request);
+      case 'key-names':
+        return this.#syncSource.serveNames(request);
       case 'receipts':
         return this.#syncSource.serveAcknowledgments(request);
       case 'digests':

@@ -28,7 +28,9 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
 import type { VerifyResult } from '../../storage/scrub.ts';
 import { AntiEntropy, type AntiEntropyOptions } from './anti-entropy.ts';
-import type { RangeSyncDeps, RangeSyncOptions } from './range-sync.ts';
+import type { RangeSyncOptions } from './range-sync.ts';
+import type { ShardCatchUpDeps } from './shard-catch-up.ts';
+import type { AcceptedValue } from '../register/read-decision.ts';
 import { BodyHandover } from '../bodies/body-handover.ts';
 import { RecordHandover } from './record-handover.ts';
 import { restoreFromPreviousReplica } from './restore-record.ts';
@@ -69,6 +71,7 @@ export interface RepairDeps {
     /** Re-proposes the key's current value with a ballot higher than `above`. Resolves to true on success. */
     writeBack(name: string, above: Ballot): Promise<boolean>;
     writeBackInEpoch: WriteBackKeyFn;
+    settle(name: string, above: Ballot): Promise<{ readonly chosen: AcceptedValue | null } | null>;
   };
   /** Reports the end tokens of all ranges that this node has finished streaming in this epoch. */
   readonly onCaughtUp: (epoch: Epoch, rangeEnds: readonly Position[]) => void;
@@ -269,7 +272,7 @@ function buildSyncDeps({
   rules,
   transfers,
   coordinator,
-}: RepairDeps): RangeSyncDeps & Pick<RepairDeps, 'clock'> & { readonly sleeper: Transfers['sleeper'] } {
+}: RepairDeps): ShardCatchUpDeps & Pick<RepairDeps, 'clock'> & { readonly sleeper: Transfers['sleeper'] } {
   return {
     caller,
     clock,
@@ -282,6 +285,7 @@ function buildSyncDeps({
     onBytes: transfers.recordReceived,
     onRecordsStreamed: () => undefined,
     writeBack: (name, above) => coordinator.writeBack(name, rules.antiEntropyRaisesBallot ? above : ZERO_BALLOT),
+    settle: async (name, above) => (await coordinator.settle(name, above))?.chosen ?? null,
   };
 }
 

@@ -17,6 +17,8 @@ import type {
   AcknowledgmentsRequest,
   RecordsReply,
   RecordsRequest,
+  ReplyOf,
+  RequestOf,
   StaleEpochReply,
   TransferredRecord,
 } from '../../rpc/protocol/message.ts';
@@ -124,6 +126,13 @@ export class SyncSource {
       coveredKeys: processedCount,
       body: bodies.length === 0 ? null : Buffer.concat(bodies),
     };
+  }
+
+  /** Returns the name of each key that has a record or a pinned shard. The index has no name for a mere promise. */
+  async serveNames({ keys }: RequestOf<'key-names'>): Promise<ReplyOf<'key-names'>> {
+    const { store } = this.#deps;
+    const names = await Promise.all(keys.map(async (key) => store.getPinnedName(key) ?? (await store.findName(key))));
+    return { kind: 'key-names-reply', names };
   }
 
   /**

@@ -156,6 +156,7 @@ export class RequestRouter implements RequestHandler {
           : replication.handle(request, remainingMs);
       case 'page':
       case 'records':
+      case 'key-names':
       case 'receipts':
       case 'digests':
       case 'missed':

@@ -42,6 +42,8 @@ const RECEIPT_ENTRY_BYTES = field.KEY_BYTES + field.BALLOT_BYTES;
 export const MAX_PAGE_ENTRIES = 8192;
 export const MAX_RECORD_KEYS = 8192;
 export const MAX_RECEIPTS = 16_384;
+/** Names of the maximum length must fit in the metadata of a frame. */
+export const MAX_KEY_NAMES = 64;
 
 /** Maximum total size of the records in the metadata of a `records-reply`. */
 export const MAX_RECORDS_METADATA_BYTES = MAX_FRAME_METADATA_BYTES - 64;
@@ -148,6 +150,20 @@ export const TRANSFER_MESSAGES = defineMessages({
       if (records.some(({ bodyOffset, bodyLength }) => bodyOffset + bodyLength > (body?.length ?? 0)))
         throw new DecodeError('record body extends beyond the frame');
     },
+  },
+  /** Requests the names of keys, which a Paxos round needs. Sent during the catch-up of an erasure-coded range (C6). */
+  'key-names': {
+    type: 0x7c,
+    minVersion: 9,
+    channel: 'data',
+    replies: ['key-names-reply'],
+    fields: { keys: field.list(field.key, MAX_KEY_NAMES, field.KEY_BYTES) },
+  },
+  /** One entry per key, which is null if the replica has neither a record nor a pinned shard. */
+  'key-names-reply': {
+    type: 0x7d,
+    minVersion: 9,
+    fields: { names: field.list(field.optional(field.name), MAX_KEY_NAMES, 1) },
   },
   /**
    * Sent by a node before it deletes records that it no longer replicates. Verifies that the receiver holds these

@@ -74,6 +74,7 @@ function createFixture() {
       log: { ...silentLog, debug },
       state,
       writeBack: () => Promise.resolve(true),
+      settle: () => Promise.resolve(null),
       onCaughtUp: () => undefined,
       isRestorePending: () => false,
       onTransfer: (result) => {

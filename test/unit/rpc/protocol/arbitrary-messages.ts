@@ -396,6 +396,8 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   }),
   records: fc.record({ kind: literal('records'), epoch, keys: list(key) }),
   'records-reply': records,
+  'key-names': fc.record({ kind: literal('key-names'), keys: list(key) }),
+  'key-names-reply': fc.record({ kind: literal('key-names-reply'), names: list(fc.option(name, { nil: null })) }),
   receipts: fc.record({ kind: literal('receipts'), epoch, entries: list(fc.record({ key, accepted: ballot })) }),
   'receipts-reply': fc.record({
     kind: literal('receipts-reply'),
