@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { requireProgram } from '../test/e2e/clients/installed.ts';
 import { requireOldCommit } from '../test/e2e/upgrade/old-build.ts';
-import type { Component } from '../test/simulation/harness/component-swarm.ts';
+import { CODED_COMPONENTS, type Component } from '../test/simulation/harness/component-swarm.ts';
 import { exitWithUsage, parseToolArguments } from '../test/support/tool-arguments.ts';
 
 interface Suite {
@@ -74,6 +74,8 @@ const SUITES: Readonly<Record<string, Suite>> = {
     description: 'every deterministic simulation, with thousands of new seeds; -- --from N fixes the first seed',
     commands: [
       [...SWARM, '--seeds', '1000'],
+      [...SWARM, '--code', 'random', '--seeds', '1000'],
+      ...CODED_COMPONENTS.map((part) => [...SWARM, '--part', part, '--code', 'random', '--seeds', String(COMPONENT_SEEDS[part])]),
       ...Object.entries(COMPONENT_SEEDS).map(([part, seeds]) => [...SWARM, '--part', part, '--seeds', String(seeds)]),
     ],
   },

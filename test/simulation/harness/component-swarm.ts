@@ -17,6 +17,7 @@ import { runNotificationSimulation } from './s3/notification-run.ts';
 import { runOffsiteSimulation } from './s3/offsite-run.ts';
 import { runS3Simulation } from './s3/s3-run.ts';
 import { runSessionSimulation } from './s3/session-run.ts';
+import { selectCode } from './sim-tuning.ts';
 
 export const COMPONENTS = [
   'registers',
@@ -32,13 +33,16 @@ export const COMPONENTS = [
 ] as const;
 export type Component = (typeof COMPONENTS)[number];
 
+/** The components that have body files and accept `--code`. */
+export const CODED_COMPONENTS: readonly Component[] = ['s3-ring'];
+
 export interface ComponentRun {
   /** Null if the run passed. */
   readonly violation: string | null;
   readonly counts: Readonly<Record<string, number>>;
 }
 
-export async function runComponent(component: Component, seed: number): Promise<ComponentRun> {
+export async function runComponent(component: Component, seed: number, code?: string): Promise<ComponentRun> {
   switch (component) {
     case 'registers':
       return runRegisters(seed, ALL_RULES);
@@ -55,7 +59,7 @@ export async function runComponent(component: Component, seed: number): Promise<
     case 'damage':
       return runDamageSimulation(seed);
     case 's3-ring':
-      return runS3Cluster(seed);
+      return runS3Cluster(seed, {}, selectCode(code, seed));
     case 'restore':
       return runRestoreSimulation(seed);
     case 'membership': {
@@ -86,10 +90,11 @@ export async function runComponentSeeds(
   seeds: number,
   maxFailures: number,
   onFailed: (seed: number, violation: string) => void,
+  code?: string,
 ): Promise<ComponentTotals> {
   let totals = NO_COMPONENT_TOTALS;
   for (let seed = firstSeed; seed < firstSeed + seeds && totals.failed < maxFailures; seed++) {
-    const { violation, counts } = await runComponent(component, seed);
+    const { violation, counts } = await runComponent(component, seed, code);
     totals = addComponentTotals(totals, { seeds: 1, failed: violation === null ? 0 : 1, counts });
     if (violation !== null) onFailed(seed, violation);
   }

@@ -22,6 +22,7 @@ import { checkDurability } from './checkers/durability.ts';
 import { generateBody } from './client-body.ts';
 import type { Disaster } from './fault-plan.ts';
 import type { History } from './history.ts';
+import { findShardFile } from './shard-files.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import { SEGMENT_SUFFIX } from './sim-disk.ts';
 import type { SimNode } from './sim-node.ts';
@@ -49,7 +50,7 @@ const START_TIMEOUT_MS = 30_000;
 
 /**
  * The newest value of a key on the surviving nodes. `isCertain`
- * is false if disk faults may have destroyed the value's data.
+ * is false if disk faults may have destroyed the value's data, or fewer than k of its shards survive.
  */
 interface SurvivingValue {
   readonly writeId: string | null;
@@ -191,6 +192,9 @@ export class DisasterRun {
     if (newest === null) return { writeId: null, isCertain: true };
     const { node, store, summary } = newest;
     const record = (await store.load(key, summary))?.record;
+    const { bodyId, dataShards } = summary;
+    const shards = sourceNodes.flatMap(({ disk }) => (bodyId && findShardFile(disk, bodyId)?.index) ?? []);
+    if (dataShards > 1 && new Set(shards).size < dataShards) return { writeId: null, isCertain: false };
     return {
       writeId: record?.kind === 'object' ? getWriteId(record) : null,
       isCertain: summary.bodyId === null || !node.mayHaveLostBody(summary.bodyId),

@@ -2,6 +2,7 @@
  * Injects faults that destroy disk contents. The cluster tolerates one lost or corrupt disk per replica set, so each
  * fault waits until the previous loss is repaired and all nodes serve in the same layout. A corrupt body file counts as
  * repaired once it is rewritten. A corrupt log segment is never rewritten, so log corruption is the last loss of a run.
+ * In a coded cluster, each fault also waits until every body has a spare shard.
  *
  * Nodes gossip how far their logs extend. Peers detect that a disk was rolled back to a snapshot only if they have
  * recorded a later log position for that node (R16). A snapshot is therefore restored only after the log has grown and
@@ -83,8 +84,10 @@ export class DiskLossInjector {
       case 'log-corruption':
         return await this.#corruptLog(fault, onInject);
       case 'loss': {
-        const isReady = (): boolean =>
-          this.#isIntact() && this.#deps.cluster.nodes().length >= MIN_MEMBERS_FOR_NODE_LOSS;
+        const { cluster } = this.#deps;
+        const { code, replicas = 0 } = cluster.shards.layout ?? {};
+        const membersMin = code === undefined ? MIN_MEMBERS_FOR_NODE_LOSS : replicas + 1;
+        const isReady = (): boolean => this.#isIntact() && cluster.nodes().length >= membersMin;
         return await this.#injectLoss(isReady, fault.victim, onInject, (node) => {
           node.destroyPermanently();
           return Promise.resolve(true);
@@ -220,7 +223,7 @@ export class DiskLossInjector {
 
   #isIntact(): boolean {
     const { cluster, isSuspended } = this.#deps;
-    if (isSuspended()) return false;
+    if (isSuspended() || !cluster.shards.hasSpareShards) return false;
     return !this.#hasUnrepairedLoss && cluster.nodes().length >= MIN_MEMBERS_FOR_DISK_LOSS && cluster.isQuiescent();
   }
 
@@ -231,7 +234,7 @@ export class DiskLossInjector {
    */
   #isRebalancing(): boolean {
     const { cluster, isSuspended } = this.#deps;
-    if (this.#hasUnrepairedLoss || isSuspended()) return false;
+    if (this.#hasUnrepairedLoss || isSuspended() || !cluster.shards.hasSpareShards) return false;
     const nodes = cluster.nodes();
     const layouts = cluster.programs().flatMap((instance) => instance.layout() ?? []);
     const firstLayout = layouts[0];

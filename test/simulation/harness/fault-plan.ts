@@ -71,6 +71,8 @@ export interface FaultPlanOptions {
   readonly removesLostNodes: boolean;
   readonly initialNodesMin: number;
   readonly initialNodesMax: number;
+  /** See `FaultPlan`. Random by default. */
+  readonly membersMin?: number;
   readonly durationMs: number;
   /** Maximum faults in addition to the mandatory crash and layout change. */
   readonly extraFaultsMax: number;
@@ -106,7 +108,7 @@ const RESTORE_MS = 4_000;
 export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit<FaultPlan, 'disaster'> {
   const { durationMs } = options;
   const initialNodes = options.initialNodesMin + random.intBelow(options.initialNodesMax - options.initialNodesMin + 1);
-  const membersMin = Math.min(initialNodes, pick(random, [1, 2, 3, 3, 3]));
+  const membersMin = options.membersMin ?? Math.min(initialNodes, pick(random, [1, 2, 3, 3, 3]));
   const possibleKinds = FAULT_KINDS.filter((kind) => kind !== 'loss' || options.removesLostNodes);
   const enabledKinds = shuffled(random, possibleKinds).slice(0, 1 + random.intBelow(possibleKinds.length));
   const extraCount = random.intBelow(options.extraFaultsMax + 1);

@@ -27,6 +27,7 @@ import { checkListing } from './checkers/listings.ts';
 import { OBJECT_MODEL } from './checkers/object-model.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { checkNeighbors } from './checkers/neighbors.ts';
+import { findMissingShards } from './checkers/shards.ts';
 import { LivenessCore } from './liveness-core.ts';
 import { DisasterRun } from './disaster.ts';
 import type { LivenessPlan, Disaster, FaultPlan, FaultPlanOptions } from './fault-plan.ts';
@@ -184,6 +185,7 @@ export class FullNodeRun {
       ['disasters', this.#disasters],
       ['upgrades at the end', this.#upgrades],
     ]);
+    if (this.#cluster.shards.bodyCount > 0) counts.set('coded bodies', this.#cluster.shards.bodyCount);
     if (faults.has('crash') || faults.has('crash-all')) counts.set('runs with a crash', 1);
     if (faults.has('join') || faults.has('leave')) counts.set('runs with a layout change', 1);
     return { ...result, counts };
@@ -407,9 +409,9 @@ export class FullNodeRun {
     if (violation !== null) this.#sim.fail(violation);
   }
 
-  /** Checks that unreferenced files are deleted (I20). */
+  /** Checks that unreferenced files are deleted, and that every replica has its shard (I20). */
   async #checkOrphanedFiles(): Promise<void> {
-    const findOrphans = (): readonly string[] => findGarbage(this.#cluster.nodes());
+    const findOrphans = (): readonly string[] => [...findGarbage(this.#cluster.nodes()), ...findMissingShards(this.#cluster.nodes())];
     await this.#sim.waitUntil(() => findOrphans().length === 0, ORPHAN_GRACE_MS, 100);
     for (const violation of findOrphans()) this.#sim.fail(violation);
   }

@@ -9,7 +9,7 @@
  */
 import type { NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
-import { getNamePosition } from '../../../src/common/domain/hasher.ts';
+import { getNamePosition, objectKey } from '../../../src/common/domain/hasher.ts';
 import { getAllReplicaSets, findReplicaSets, type ReplicaSets } from '../../../src/cluster/ring/placement.ts';
 import type { PermanentFault, LivenessPlan } from './fault-plan.ts';
 import type { SimCluster } from './sim-cluster.ts';
@@ -91,11 +91,12 @@ export class LivenessCore {
     }
   }
 
-  /** Whether the core contains a majority of each of the key's active replica sets. */
+  /** Whether the core contains a majority of each of the key's active replica sets, and k of its shards. */
   hasQuorumFor(name: string): boolean {
     const layout = this.#deps.cluster.newestLayout();
     if (layout === null) return false;
     const coreIds = this.#getCoreNodeIds();
+    if (this.#deps.cluster.shards.findUnreadableKeys(coreIds).has(objectKey(name, layout.keyBits))) return false;
     const { old, new: newSet } = findReplicaSets(layout, getNamePosition(name, layout.keyBits));
     return [old, newSet].every((set) => isMajority(set.filter((id) => coreIds.has(id)).length, set.length));
   }
@@ -109,7 +110,8 @@ export class LivenessCore {
       [old, newSet].every((set) => isMajority(set.filter((id) => coreIds.has(id)).length, set.length));
     return (
       layout.members.filter(({ nodeId }) => !coreIds.has(nodeId)).length <= 1 &&
-      getAllReplicaSets(layout).every(hasQuorum)
+      getAllReplicaSets(layout).every(hasQuorum) &&
+      this.#deps.cluster.shards.findUnreadableKeys(coreIds).size === 0
     );
   }
 

@@ -22,6 +22,7 @@ const USAGE = `Usage: npm run sim -- [--seed 1] [OPTION...]
 
 Deterministically replays one full-node run. Exits with code 1 on a violation.
   --seed 1          seed to run
+  --code K+M        erasure-code the cluster; "random" lets the seed choose the code
   --case FILE       run a case file instead of a seed
   --lines 20000     maximum transcript lines to print
   --drop RULE,...   disable these protocol rules
@@ -32,6 +33,7 @@ Deterministically replays one full-node run. Exits with code 1 on a violation.
 const { values } = parseToolArguments(USAGE, {
   options: {
     seed: { type: 'string', default: '1' },
+    code: { type: 'string' },
     case: { type: 'string' },
     lines: { type: 'string', default: '20000' },
     drop: { type: 'string', default: '' },
@@ -54,7 +56,7 @@ function loadCase(): RunCase | null {
   if (values.case !== undefined) return parseCase(readFileSync(values.case, 'utf8'));
   const seed = Number(values.seed);
   if (!values.shrink) return null;
-  return seedToCase(seed, disabledRules);
+  return seedToCase(seed, disabledRules, values.code);
 }
 
 /** Executes and prints the run. Returns whether it passed. */
@@ -101,7 +103,7 @@ if (values.shrink && initialCase !== null) {
   const chart = values.chart === undefined ? null : new MessageChart(Number(values.chart));
   hasPassed = await runAndPrint(
     initialCase === null
-      ? createSwarmRun({ seed: Number(values.seed), linesMax, rules: getCaseRules({ dropped: disabledRules }) })
+      ? createSwarmRun({ seed: Number(values.seed), linesMax, rules: getCaseRules({ dropped: disabledRules }), code: values.code })
       : createCaseRun(initialCase, linesMax),
     chart,
   );

@@ -16,6 +16,8 @@ export type OperationId = `${number}/${number}`;
 export interface RunCase {
   readonly seed: number;
   readonly salt: number;
+  /** The `--code` option. Absent for copies. */
+  readonly code?: string | undefined;
   readonly plan: FaultPlan;
   /** Null means all operations. */
   readonly operations: readonly OperationId[] | null;

@@ -1,9 +1,13 @@
 /** Settings that the simulations of complete nodes share. */
 import type { BodyLimits } from '../../../src/common/domain/body-limits.ts';
-import { getCodeWidth, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
+import { CODE_SYNTAX, getCodeWidth, parseCode, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
 import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
 import type { RingOptions } from '../../../src/node/lifecycle/node-options.ts';
 import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
+import { pick, SimRandom } from './sim-random.ts';
+
+/** Small codes are drawn more often, because they run faster and have the least to spare. */
+const RANDOM_CODES = ['2+1', '2+1', '2+1', '2+2', '2+2', '3+2', '3+2', '4+2', '4+2', '6+2', '6+3'];
 
 /** Bodies of a few kilobytes count as large, and a replica is dropped from an upload when it lags by a few chunks. */
 export const SIM_BODIES: BodyLimits = {
@@ -25,4 +29,17 @@ export const FAST_SWEEPERS = {
 /** Returns the options that bootstrap a cluster with the code, or with three copies if it is null. */
 export function toRingOptions(code: ErasureCode | null): Pick<RingOptions, 'replicas' | 'code'> {
   return code === null ? { replicas: 3 } : { replicas: getCodeWidth(code), code };
+}
+
+/**
+ * Returns the code that a `--code` option selects for a seed, or null for copies.
+ *
+ * @param option - `K+M`, `random`, or undefined for copies.
+ * @throws Error if the option is invalid.
+ */
+export function selectCode(option: string | undefined, seed: number): ErasureCode | null {
+  if (option === undefined) return null;
+  const code = parseCode(option === 'random' ? pick(new SimRandom(`seed ${seed}`).fork('code'), RANDOM_CODES) : option);
+  if (code === null) throw new Error(`--code must be "random" or ${CODE_SYNTAX}`);
+  return code;
 }

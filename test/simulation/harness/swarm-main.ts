@@ -10,6 +10,7 @@ import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import {
   addComponentTotals,
+  CODED_COMPONENTS,
   COMPONENTS,
   NO_COMPONENT_TOTALS,
   runComponentSeeds,
@@ -47,11 +48,11 @@ async function runSeeds(from: number, seeds: number, rerunInterval: number): Pro
   let currentRun: FullNodeRun | null = null;
   process.on('unhandledRejection', (error) => currentRun?.abort(`unhandled rejection: ${formatErrorStack(error)}`));
   for (let seed = from; seed < from + seeds && failed < MAX_FAILED_SEEDS; seed++) {
-    currentRun = createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES });
+    currentRun = createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES, code });
     const result = await currentRun.run();
     const violations = [...result.violations];
     if (rerunInterval > 0 && seed % rerunInterval === 0) {
-      currentRun = createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES });
+      currentRun = createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES, code });
       const rerun = await currentRun.run();
       if (rerun.digest !== result.digest)
         violations.push(`nondeterministic run: digests ${result.digest} and ${rerun.digest} differ`);
@@ -59,10 +60,8 @@ async function runSeeds(from: number, seeds: number, rerunInterval: number): Pro
     totals = addRun(totals, result);
     if (violations.length > 0) {
       failed++;
-      console.log(
-        `seed ${seed} FAILED (replay: npm run sim -- --seed ${seed}; minimize: npm run sim -- --seed ${seed} ` +
-          '--shrink)',
-      );
+      const replay = ['npm run sim -- --seed', seed, ...codeArgs].join(' ');
+      console.log(`seed ${seed} FAILED (replay: ${replay}; minimize: ${replay} --shrink)`);
       for (const violation of violations) console.log(`  ${violation}`);
     }
     if (totals.seeds % SEEDS_PER_PROGRESS_LINE === 0)
@@ -80,9 +79,10 @@ async function runComponentBatch(component: Component, from: number, seeds: numb
       Math.min(COMPONENT_BATCH_SIZE, seeds - done),
       MAX_FAILED_SEEDS,
       (seed, violation) => {
-        const replay = `npm run sim:swarm -- --part ${component} --from ${seed} --seeds 1`;
+        const replay = [`npm run sim:swarm -- --part ${component} --from ${seed} --seeds 1`, ...codeArgs].join(' ');
         console.log(`seed ${seed} of ${component} FAILED (replay: ${replay})\n  ${violation}`);
       },
+      code,
     );
     totals = addComponentTotals(totals, chunk);
     console.log(`${totals.seeds} of ${seeds} seeds of ${component} from ${from} done, ${totals.failed} failed`);
@@ -149,6 +149,7 @@ Runs many seeds, each with its own fault mix, and prints the failures. Exits wit
   --from 1          first seed, or "random"
   --jobs 1          number of parallel processes
   --part NAME       simulate one component: ${COMPONENTS.join(', ')}
+  --code K+M        erasure-code full nodes or ${CODED_COMPONENTS.join(', ')}; "random" lets each seed choose
   --twice 0         rerun every Nth seed and compare digests (0 disables)
   --json            print the totals as JSON on the last line`;
 
@@ -157,6 +158,7 @@ const { values } = parseToolArguments(USAGE, {
     seeds: { type: 'string', default: '100' },
     from: { type: 'string' },
     jobs: { type: 'string', default: '1' },
+    code: { type: 'string' },
     part: { type: 'string' },
     twice: { type: 'string', default: '0' },
     json: { type: 'boolean', default: false },
@@ -165,6 +167,10 @@ const { values } = parseToolArguments(USAGE, {
 const component = values.part === undefined ? null : COMPONENTS.find((name) => name === values.part);
 if (component === undefined)
   exitWithUsage(USAGE, `unknown component "${String(values.part)}"; expected one of: ${COMPONENTS.join(', ')}`);
+const { code } = values;
+const codeArgs = code === undefined ? [] : ['--code', code];
+if (code !== undefined && component !== null && !CODED_COMPONENTS.includes(component))
+  exitWithUsage(USAGE, `"${component}" cannot run with a code`);
 const [from, seeds, jobs, twice] = [
   values.from === 'random' ? randomInt(RANDOM_SEED_MIN, RANDOM_SEED_MAX) : Number(values.from ?? 1),
   Number(values.seeds),
@@ -179,6 +185,7 @@ async function runAll(): Promise<BatchResult> {
   if (jobs > 1)
     return await runJobs(from, seeds, jobs, [
       ...(component === null ? [] : ['--part', component as string]),
+      ...codeArgs,
       '--twice',
       String(twice),
     ]);

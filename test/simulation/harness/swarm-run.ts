@@ -4,6 +4,8 @@
  * may expire before its write commits.
  */
 import type { BodyLimits } from '../../../src/common/domain/body-limits.ts';
+import { getCodeWidth, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
+import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import type { RunCase } from './run-case.ts';
@@ -11,10 +13,10 @@ import { getCaseRules } from './run-case.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { SpaceTuning } from '../../../src/storage/volume/space-guard.ts';
 import { createDhtInstance } from './dht-program.ts';
-import { addTopologyChanges } from './fault-plan.ts';
+import { addTopologyChanges, type FaultPlanOptions } from './fault-plan.ts';
 import { MixedVersions } from './mixed-versions.ts';
 import { SimRandom, pick } from './sim-random.ts';
-import { FAST_SWEEPERS, SIM_BODIES } from './sim-tuning.ts';
+import { FAST_SWEEPERS, selectCode, SIM_BODIES, toRingOptions } from './sim-tuning.ts';
 import { FullNodeRun } from './full-node-run.ts';
 
 /** Expiry time for uploaded but uncommitted bodies that is shorter than one Paxos round on the slowest network. */
@@ -42,16 +44,19 @@ export interface SwarmRunOptions {
   /** Maximum transcript lines to keep. */
   readonly linesMax: number;
   readonly rules: Rules;
+  /** `K+M` or `random`. Absent for copies. */
+  readonly code?: string | undefined;
 }
 
 /** Builds the reproducible test case for a seed. `dropped` names the protocol rules to disable. */
-export function seedToCase(seed: number, dropped: RunCase['dropped']): RunCase {
+export function seedToCase(seed: number, dropped: RunCase['dropped'], code?: string): RunCase {
   return {
     seed,
     salt: 0,
+    ...(code !== undefined && { code }),
     operations: null,
     dropped,
-    plan: createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES }).plan,
+    plan: createSwarmRun({ seed, linesMax: 0, rules: ALL_RULES, code }).plan,
   };
 }
 
@@ -62,14 +67,22 @@ export function seedToTopologyCase(seed: number): RunCase {
 }
 
 export function createCaseRun(runCase: RunCase, linesMax: number): FullNodeRun {
-  return buildRun({ seed: runCase.seed, linesMax, rules: getCaseRules(runCase) }, runCase);
+  return buildRun({ seed: runCase.seed, linesMax, rules: getCaseRules(runCase), code: runCase.code }, runCase);
 }
 
 export function createSwarmRun(options: SwarmRunOptions): FullNodeRun {
   return buildRun(options, null);
 }
 
-function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase | null): FullNodeRun {
+/** A coded cluster has at least as many members as its code has shards. */
+function getClusterSizes(code: ErasureCode | null): Pick<FaultPlanOptions, 'initialNodesMin' | 'initialNodesMax' | 'membersMin'> {
+  if (code === null) return { initialNodesMin: 1, initialNodesMax: 5 };
+  const width = getCodeWidth(code);
+  return { initialNodesMin: width, initialNodesMax: width + (width > 5 ? 1 : 2), membersMin: width };
+}
+
+function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCase: RunCase | null): FullNodeRun {
+  const code = selectCode(options.code, seed);
   const random = new SimRandom(`seed ${seed}`).fork('shape of the ring');
   const tokensPerNode = pick(random, [1, 2, 4]);
   const bodies: BodyLimits = {
@@ -79,9 +92,9 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
   const removalDelayMs = pick(random, REMOVAL_DELAYS_MS);
   const keyBits = pick(random, [16, 48]);
   const tombstoneAgeMs = pick(random, TOMBSTONE_AGES_MS);
-  const versions = new MixedVersions(new SimRandom(`seed ${seed}`).fork('versions'));
+  const versions = code === null ? new MixedVersions(new SimRandom(`seed ${seed}`).fork('versions')) : null;
   const instance = createDhtInstance({
-    ring: { keyBits, replicas: 3, tokensPerNode, candidatesPerToken: tokensPerNode === 1 ? 1 : 2 },
+    ring: { keyBits, ...toRingOptions(code), tokensPerNode, candidatesPerToken: tokensPerNode === 1 ? 1 : 2 },
     tuning: {
       ...NODE_TUNING,
       bodies,
@@ -104,22 +117,21 @@ function buildRun({ seed, linesMax, rules }: SwarmRunOptions, runCase: RunCase |
       tombstoneGc: { ...NODE_TUNING.tombstoneGc, ...FAST_TOMBSTONE_GC, ageMs: tombstoneAgeMs },
     },
     outAfterMs: removalDelayMs,
-    getVersions: (_name, processRandom) => versions.drawVersions(processRandom),
+    getVersions: (_name, processRandom) => versions?.drawVersions(processRandom) ?? PROTOCOL_VERSIONS,
     rules,
   });
   return new FullNodeRun(instance, {
-    simulation: { seed, linesMax, durationMsMax: 600_000, eventsMax: 3_000_000 },
+    simulation: { seed, linesMax, durationMsMax: 600_000, eventsMax: code === null ? 3_000_000 : 10_000_000 },
     disk: { capacityBytes: 2 ** 30, syncLatency: { minMs: 0.2, maxMs: 3 }, otherLatency: { minMs: 0, maxMs: 0 } },
     faults: {
       removesLostNodes: removalDelayMs <= SHORT_REMOVAL_DELAY_MS,
-      initialNodesMin: 1,
-      initialNodesMax: 5,
+      ...getClusterSizes(code),
       durationMs: 20_000,
       extraFaultsMax: 14,
       livenessModeShare: 0.3,
       disasterShare: 0.15,
     },
-    workload: { clients: 5, operationsPerClient: 40, durationMsMax: 60_000, thinkMsMax: 1000, attemptsMax: 6, bodies },
+    workload: { clients: 5, operationsPerClient: 40, durationMsMax: 60_000, thinkMsMax: 1000, attemptsMax: 6, bodies, code },
     namesMin: 4,
     namesMax: 8,
     bootMsMax: 30_000,

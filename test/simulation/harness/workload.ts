@@ -10,6 +10,7 @@ import { hash } from 'node:crypto';
 import { assertNever } from '../../../src/common/domain/assert.ts';
 import type { Ballot } from '../../../src/common/domain/ballot.ts';
 import type { BodyLimits } from '../../../src/common/domain/body-limits.ts';
+import type { ErasureCode } from '../../../src/common/domain/erasure-code.ts';
 import { getOperationPrefix, type BodyId, type OpId } from '../../../src/common/domain/ids.ts';
 import type { WallMs } from '../../../src/common/domain/instant.ts';
 import type { ByteRange, GetOutcome, ListOutcome } from '../../../src/common/domain/object-operation.ts';
@@ -25,11 +26,9 @@ import { chance, pick } from './sim-random.ts';
 import type { DeleteOutcome, ObjectService, PutOutcome, WriteCondition } from '../../support/conditional-writes.ts';
 
 /** Returns weighted body sizes, concentrated around the size limits at which the storage path changes. */
-function getBodySizes({
-  inlineBytesMax,
-  chunkBytes,
-  lagBytesMax,
-}: BodyLimits): readonly (readonly [bytes: number, weight: number])[] {
+function getBodySizes(options: WorkloadOptions): readonly (readonly [bytes: number, weight: number])[] {
+  const { inlineBytesMax, chunkBytes, lagBytesMax } = options.bodies;
+  const stripeBytes = (options.code?.dataShards ?? 0) * chunkBytes;
   return [
     [0, 2],
     [1, 2],
@@ -41,6 +40,8 @@ function getBodySizes({
     [chunkBytes + 1, 1],
     [3 * chunkBytes + 7, 3],
     [2 * lagBytesMax, 2],
+    [stripeBytes, stripeBytes === 0 ? 0 : 2],
+    [2 * stripeBytes + 1, stripeBytes === 0 ? 0 : 3],
   ];
 }
 
@@ -91,6 +92,8 @@ export interface WorkloadOptions {
   /** Maximum attempts per operation. Each write picks a random limit up to this value. */
   readonly attemptsMax: number;
   readonly bodies: BodyLimits;
+  /** Adds body sizes around the code's stripe boundaries. */
+  readonly code?: ErasureCode | null;
 }
 
 /** Counts by operation kind and outcome. */
@@ -279,7 +282,7 @@ export class Workload {
 
   async put(clientName: string, name: string, random: Random): Promise<void> {
     const { writeId, initialKey } = this.#createOperation(random);
-    const body = generateBody(writeId, drawSize(random, this.#options.bodies));
+    const body = generateBody(writeId, drawSize(random, this.#options));
     const isLarge = body.length > this.#options.bodies.inlineBytesMax;
     if (body.length > 0 && chance(random, 0.1))
       return await this.#performFailingUpload(clientName, name, random, writeId, body);
@@ -608,8 +611,8 @@ export function getWriteId({ meta, ops }: LiveRecord): string {
 
 const formatBodyId = (bodyId: BodyId): string => bodyId.slice(-8);
 
-function drawSize(random: Random, bodies: BodyLimits): number {
-  const sizes = getBodySizes(bodies);
+function drawSize(random: Random, options: WorkloadOptions): number {
+  const sizes = getBodySizes(options);
   let roll = random.intBelow(sizes.reduce((sum, [, weight]) => sum + weight, 0));
   for (const [bytes, weight] of sizes) {
     roll -= weight;

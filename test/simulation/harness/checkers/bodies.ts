@@ -1,5 +1,5 @@
 /**
- * Checks that every record accepted by a replica has its complete body (object data) on the same disk. The check runs
+ * Checks that every record accepted by a replica has its body (object data) or shard on the same disk. The check runs
  * at the end of a simulation and after each restart, before repair can hide a loss. Failed reads are inconclusive and
  * skipped. Injected corruption is tolerated once the node has marked the body as missing.
  *
@@ -7,6 +7,7 @@
  */
 import { hash } from 'node:crypto';
 import { UNKNOWN_SHA256 } from '../../../../src/common/domain/stored-object.ts';
+import { getShardSize } from '../../../../src/common/domain/erasure-code.ts';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { BodyId } from '../../../../src/common/domain/ids.ts';
 import type { ObjectKey, Position, TokenRange } from '../../../../src/common/domain/ring-position.ts';
@@ -46,8 +47,9 @@ export async function checkBodies(
         continue;
       }
       const { body } = stored.record;
+      const storedBytes = getShardSize(body.size, body.dataShards);
       let hasFailed = false;
-      const storedBody = await store.readBody(key, body.bodyId, 0, Math.max(1, body.size)).catch((error: unknown) => {
+      const storedBody = await store.readBody(key, body.bodyId, 0, Math.max(1, storedBytes)).catch((error: unknown) => {
         hasFailed = true;
         return ignoreDiskError(error);
       });
@@ -55,8 +57,11 @@ export async function checkBodies(
       if (mayBeLost(body.bodyId) && !store.hasBody(key, body.bodyId)) continue;
       const isIntact =
         storedBody !== null &&
-        storedBody.size === body.size &&
-        [hash('sha256', storedBody.bytes), UNKNOWN_SHA256].includes(body.sha256);
+        storedBody.size === storedBytes &&
+        // shards.ts checks the bytes of a shard.
+        (body.dataShards === undefined
+          ? [hash('sha256', storedBody.bytes), UNKNOWN_SHA256].includes(body.sha256)
+          : store.hasBody(key, body.bodyId));
       // A concurrently replaced record no longer needs its body.
       if (!isIntact && store.getSummary(key)?.bodyId === body.bodyId)
         violations.push(

@@ -11,7 +11,7 @@ import type { SimNode } from '../sim-node.ts';
 const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
 const MAX_KEYS = 1_000_000;
 
-/** Returns one violation per unreferenced file, and per unreferenced body in the log, on the running nodes. */
+/** Returns one violation per unreferenced file, pin and unreferenced body in the log, on the running nodes. */
 export function findGarbage(nodes: readonly SimNode[]): readonly string[] {
   return nodes.flatMap((node) => {
     const store = node.instance()?.store;
@@ -20,6 +20,7 @@ export function findGarbage(nodes: readonly SimNode[]): readonly string[] {
     const staged = (store as Partial<LocalStore>).listUnreferenced?.(0) ?? [];
     return [
       ...checkOrphanedFiles(node.name, paths, store),
+      ...Array.from(store.listPins(), ({ bodyId }) => `${node.name} has pinned shard ${bodyId}`),
       ...staged.map(({ bodyId }) => `${node.name} has unreferenced body ${bodyId}`),
     ];
   });

@@ -13,7 +13,7 @@ import { findReplicaSets, isRemoved, type ReplicaSets } from '../../../../src/cl
 import { compareBallots, formatBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { getKeyPosition, type Position, type TokenRange } from '../../../../src/common/domain/ring-position.ts';
+import { getKeyPosition, type ObjectKey, type Position, type TokenRange } from '../../../../src/common/domain/ring-position.ts';
 import type { RegisterStore, ScanEntry } from '../../../../src/storage/register-store.ts';
 import { computeReferenceShard } from '../../../support/reference-shards.ts';
 import { findShardFile, type ShardFile } from '../shard-files.ts';
@@ -37,14 +37,33 @@ export class ShardChecker {
   readonly #contentsBySha256 = new Map<string, Buffer>();
   readonly #verifiedFiles = new WeakSet<SimFile>();
   #layout: Layout | null = null;
+  #adoptable: readonly { readonly entry: ScanEntry; readonly shards: ReadonlyMap<NodeId, ShardFile> }[] = [];
 
   constructor(report: (violation: string) => void) {
     this.#report = report;
   }
 
+  /** The newest coded layout so far. */
+  get layout(): Layout | null {
+    return this.#layout;
+  }
+
   /** The number of coded bodies that any replica has accepted. */
   get bodyCount(): number {
     return this.#bodies.size;
+  }
+
+  /** Whether every body of the last sample survives the loss of any replica. */
+  get hasSpareShards(): boolean {
+    return this.#adoptable.every(({ entry, shards }) => countDistinct(shards.values()) > entry.dataShards);
+  }
+
+  /** Returns the keys of the last sample that have a body with fewer than k shards on these nodes. */
+  findUnreadableKeys(nodeIds: ReadonlySet<NodeId>): ReadonlySet<ObjectKey> {
+    const unreadable = this.#adoptable.filter(
+      ({ entry, shards }) => countDistinct([...nodeIds].flatMap((id) => shards.get(id) ?? [])) < entry.dataShards,
+    );
+    return new Set(unreadable.map(({ entry }) => entry.key));
   }
 
   /** @param newest - The newest layout on any running node. */
@@ -62,12 +81,14 @@ export class ShardChecker {
     }
     const entries = this.#listCodedEntries(stores);
     if (layout.epoch > previous.epoch) this.#recordRemovals(previous, layout);
-    for (const entry of entries) {
+    this.#adoptable = entries.flatMap((entry) => {
       const sets = findReplicaSets(layout, getKeyPosition(entry.key, layout.keyBits));
       const shards = this.#inspectReplicas(entry, layout, stores);
-      if (isAdoptable(entry, sets, stores)) this.#checkCount(entry, sets, shards);
       this.#checkBytes(entry, shards, stores);
-    }
+      if (!isAdoptable(entry, sets, stores)) return [];
+      this.#checkCount(entry, sets, shards);
+      return [{ entry, shards }];
+    });
   }
 
   /** Returns one entry for each ballot that has a coded body. */
@@ -157,6 +178,25 @@ export class ShardChecker {
         this.#report(`I34: shard ${shard.index} of body ${shard.bodyId} has the wrong bytes`);
     }
   }
+}
+
+/** Returns one violation per accepted record whose replica lacks its own intact shard. For a quiescent cluster. */
+export function findMissingShards(nodes: readonly SimNode[]): readonly string[] {
+  return nodes.flatMap((node) => {
+    const [nodeId, instance] = [node.currentId(), node.instance()];
+    const layout = instance?.layout() ?? null;
+    if (nodeId === null || instance === null || layout?.code === undefined) return [];
+    return instance.store.scan(FULL_RING, null, MAX_KEYS).entries.flatMap(({ key, bodyId, dataShards }) => {
+      const slot = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).slots?.get(nodeId);
+      if (bodyId === null || dataShards < 2 || slot === undefined) return [];
+      const shard = findShardFile(node.disk, bodyId);
+      return shard?.index === slot ? [] : [`${node.name} lacks shard ${slot} of body ${bodyId}`];
+    });
+  });
+}
+
+function countDistinct(shards: Iterable<ShardFile>): number {
+  return new Set(Array.from(shards, ({ index }) => index)).size;
 }
 
 /** Whether some quorum has no higher ballot. Replicas that cannot be observed may have one. */

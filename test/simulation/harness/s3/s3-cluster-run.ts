@@ -1,10 +1,12 @@
 /** Runs the S3 workload and the background jobs on full nodes, under node, network, disk and clock faults. */
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
+import type { ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { findGarbage } from '../checkers/orphaned-files.ts';
+import { findMissingShards } from '../checkers/shards.ts';
 import { createDhtInstance } from '../dht-program.ts';
 import type { SeedReport } from '../memory/register-run.ts';
 import { ProcessGate } from '../process-gate.ts';
@@ -12,12 +14,14 @@ import { SimCluster } from '../sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
 import type { SimNode } from '../sim-node.ts';
 import { between, pick, type SimRandom } from '../sim-random.ts';
+import { FAST_SWEEPERS, toRingOptions } from '../sim-tuning.ts';
 import { Simulation } from '../simulation.ts';
 import { countEvents, runFinalChecks } from './final-checks.ts';
 import type { Endpoint } from './s3-client.ts';
 import { CLOCK_ROUND_MS, S3Workload, type Profile } from './s3-workload.ts';
 
-const SEEDS = ['node:1', 'node:2', 'node:3', 'node:4'];
+/** With a code, most bodies should be large enough to be coded. */
+const CODED_PROFILE: Partial<Profile> = { largeBodyRate: 0.6 };
 const CLOCK_JUMPS_MS = [5_000, 3_600_000, 730 * 86_400_000];
 const MAX_JOINS = 2;
 const QUIESCE_TIMEOUT_MS = 120_000;
@@ -26,9 +30,9 @@ const SETTLE_MS = 5_000;
 /** Covers the idle timeout of an upload whose coordinator crashed, and the sweep that follows. */
 const GARBAGE_TIMEOUT_MS = 120_000;
 
-export async function runS3Cluster(seed: number, profile: Partial<Profile> = {}): Promise<SeedReport> {
-  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: 5_000_000 });
-  const run = new S3ClusterRun(sim, profile);
+export async function runS3Cluster(seed: number, profile: Partial<Profile> = {}, code: ErasureCode | null = null): Promise<SeedReport> {
+  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: code === null ? 5_000_000 : 15_000_000 });
+  const run = new S3ClusterRun(sim, code === null ? profile : { ...CODED_PROFILE, ...profile }, code);
   const { violations } = await sim.run(() => run.main());
   run.workload.history.context.disable();
   return { seed, violation: violations[0] ?? null, counts: { ...run.faultCounts, ...countEvents(run.workload) } };
@@ -38,6 +42,8 @@ class S3ClusterRun {
   readonly workload: S3Workload;
   readonly faultCounts = { crashes: 0, partitions: 0, joins: 0, leaves: 0, 'full disks': 0, 'clock jumps': 0 };
   readonly #sim: Simulation;
+  /** One more than the replicas, so that a node can leave. */
+  readonly #seeds: readonly string[];
   readonly #random: SimRandom;
   readonly #network: SimNetwork;
   readonly #cluster: SimCluster;
@@ -45,16 +51,17 @@ class S3ClusterRun {
   readonly #endpoints = new Map<Promise<void>, Endpoint>();
   #isWorkloadDone = false;
 
-  constructor(sim: Simulation, profile: Partial<Profile>) {
+  constructor(sim: Simulation, profile: Partial<Profile>, code: ErasureCode | null) {
+    this.#seeds = Array.from({ length: toRingOptions(code).replicas + 1 }, (_, i) => `node:${i + 1}`);
     this.#sim = sim;
     this.#random = sim.random.fork('faults');
     this.#network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
-    this.#cluster = createCluster(sim, this.#network);
+    this.#cluster = createCluster(sim, this.#network, code);
     this.workload = new S3Workload(sim, () => this.#listEndpoints(), profile);
   }
 
   async main(): Promise<void> {
-    for (let port = 1; port <= SEEDS.length; port++) this.#addNode(port);
+    for (let port = 1; port <= this.#seeds.length; port++) this.#addNode(port);
     await this.#waitForQuiescence();
     await this.workload.createBucket();
     await Promise.all([
@@ -65,7 +72,7 @@ class S3ClusterRun {
     await this.#waitForQuiescence();
     await this.#sim.clock.sleep(SETTLE_MS);
     await runFinalChecks(this.#sim, this.workload, this.#listEndpoints());
-    const listGarbage = (): readonly string[] => findGarbage(this.#cluster.nodes());
+    const listGarbage = (): readonly string[] => [...findGarbage(this.#cluster.nodes()), ...findMissingShards(this.#cluster.nodes())];
     if (!(await this.#sim.waitUntil(() => listGarbage().length === 0, GARBAGE_TIMEOUT_MS, 1_000)))
       this.#sim.fail(`I20: ${listGarbage().join(', ')}`);
     this.#cluster.stopChecks();
@@ -90,7 +97,7 @@ class S3ClusterRun {
   }
 
   #addNode(port: number): void {
-    this.#cluster.add({ host: 'node', port, seeds: SEEDS, bootstrapExpect: SEEDS.length });
+    this.#cluster.add({ host: 'node', port, seeds: this.#seeds, bootstrapExpect: this.#seeds.length });
   }
 
   /** Crashes and partitions occur one at a time, but can overlap with a rebalance. */
@@ -126,7 +133,7 @@ class S3ClusterRun {
       } else if (counts.leaves === 0 && this.#cluster.isQuiescent() && this.#random.intBelow(2) === 0) {
         counts.leaves++;
         void node.instance()?.service.leave();
-      } else if (counts.joins < MAX_JOINS) this.#addNode(SEEDS.length + ++counts.joins);
+      } else if (counts.joins < MAX_JOINS) this.#addNode(this.#seeds.length + ++counts.joins);
     }
   }
 
@@ -151,14 +158,15 @@ class S3ClusterRun {
   }
 }
 
-export function createCluster(sim: Simulation, network: SimNetwork): SimCluster {
+export function createCluster(sim: Simulation, network: SimNetwork, code: ErasureCode | null = null): SimCluster {
   const { space } = NODE_TUNING.store;
   const startInstance = createDhtInstance({
-    ring: { keyBits: 48, replicas: 3, tokensPerNode: 2, candidatesPerToken: 2 },
+    ring: { keyBits: 48, ...toRingOptions(code), tokensPerNode: 2, candidatesPerToken: 2 },
     tuning: {
       ...NODE_TUNING,
       bodies: BODY_LIMITS,
       bodySweeper: { ...NODE_TUNING.bodySweeper, intervalMs: 1_000, intervalMaxMs: 4_000 },
+      shardSweeper: FAST_SWEEPERS.shardSweeper,
       store: {
         ...NODE_TUNING.store,
         segmentBytes: 2 ** 20,
