@@ -75,7 +75,15 @@ const SUITES: Readonly<Record<string, Suite>> = {
     commands: [
       [...SWARM, '--seeds', '1000'],
       [...SWARM, '--code', 'random', '--seeds', '1000'],
-      ...CODED_COMPONENTS.map((part) => [...SWARM, '--part', part, '--code', 'random', '--seeds', String(COMPONENT_SEEDS[part])]),
+      ...CODED_COMPONENTS.map((part) => [
+        ...SWARM,
+        '--part',
+        part,
+        '--code',
+        'random',
+        '--seeds',
+        String(COMPONENT_SEEDS[part]),
+      ]),
       ...Object.entries(COMPONENT_SEEDS).map(([part, seeds]) => [...SWARM, '--part', part, '--seeds', String(seeds)]),
     ],
   },

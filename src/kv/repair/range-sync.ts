@@ -81,7 +81,8 @@ export interface RangeSyncTask {
   /** Number of sources that must reply at each step. 0 if this node alone is a quorum. */
   readonly requiredReplies: number;
   /** A further condition for each page that was copied from `sources`. If it fails, the sync is partial. */
-  readonly confirm?: ((entries: readonly MergedEntry[], sources: readonly PeerTarget[]) => Promise<boolean>) | undefined;
+  readonly confirm?:
+    ((entries: readonly MergedEntry[], sources: readonly PeerTarget[]) => Promise<boolean>) | undefined;
 }
 
 /**

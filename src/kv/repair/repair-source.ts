@@ -10,7 +10,9 @@ import { SyncSource, type SyncSourceDeps, type SyncSourceOptions } from './sync-
 import { DigestSource } from './digest-source.ts';
 import { TombstoneSource, type TombstoneSourceDeps, type TombstoneSourceOptions } from './tombstone-source.ts';
 
-export type SourceRequest = RequestOf<'page' | 'records' | 'key-names' | 'receipts' | 'digests' | 'tombstones' | 'erase'>;
+export type SourceRequest = RequestOf<
+  'page' | 'records' | 'key-names' | 'receipts' | 'digests' | 'tombstones' | 'erase'
+>;
 
 /** Routes repair requests from other replicas to their handlers. */
 export class RepairSource {

@@ -411,7 +411,10 @@ export class FullNodeRun {
 
   /** Checks that unreferenced files are deleted, and that every replica has its shard (I20). */
   async #checkOrphanedFiles(): Promise<void> {
-    const findOrphans = (): readonly string[] => [...findGarbage(this.#cluster.nodes()), ...findMissingShards(this.#cluster.nodes())];
+    const findOrphans = (): readonly string[] => [
+      ...findGarbage(this.#cluster.nodes()),
+      ...findMissingShards(this.#cluster.nodes()),
+    ];
     await this.#sim.waitUntil(() => findOrphans().length === 0, ORPHAN_GRACE_MS, 100);
     for (const violation of findOrphans()) this.#sim.fail(violation);
   }

@@ -103,7 +103,12 @@ if (values.shrink && initialCase !== null) {
   const chart = values.chart === undefined ? null : new MessageChart(Number(values.chart));
   hasPassed = await runAndPrint(
     initialCase === null
-      ? createSwarmRun({ seed: Number(values.seed), linesMax, rules: getCaseRules({ dropped: disabledRules }), code: values.code })
+      ? createSwarmRun({
+          seed: Number(values.seed),
+          linesMax,
+          rules: getCaseRules({ dropped: disabledRules }),
+          code: values.code,
+        })
       : createCaseRun(initialCase, linesMax),
     chart,
   );

@@ -75,7 +75,9 @@ export function createSwarmRun(options: SwarmRunOptions): FullNodeRun {
 }
 
 /** A coded cluster has at least as many members as its code has shards. */
-function getClusterSizes(code: ErasureCode | null): Pick<FaultPlanOptions, 'initialNodesMin' | 'initialNodesMax' | 'membersMin'> {
+function getClusterSizes(
+  code: ErasureCode | null,
+): Pick<FaultPlanOptions, 'initialNodesMin' | 'initialNodesMax' | 'membersMin'> {
   if (code === null) return { initialNodesMin: 1, initialNodesMax: 5 };
   const width = getCodeWidth(code);
   return { initialNodesMin: width, initialNodesMax: width + (width > 5 ? 1 : 2), membersMin: width };
@@ -131,7 +133,15 @@ function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCas
       livenessModeShare: 0.3,
       disasterShare: 0.15,
     },
-    workload: { clients: 5, operationsPerClient: 40, durationMsMax: 60_000, thinkMsMax: 1000, attemptsMax: 6, bodies, code },
+    workload: {
+      clients: 5,
+      operationsPerClient: 40,
+      durationMsMax: 60_000,
+      thinkMsMax: 1000,
+      attemptsMax: 6,
+      bodies,
+      code,
+    },
     namesMin: 4,
     namesMax: 8,
     bootMsMax: 30_000,

@@ -13,7 +13,12 @@ import { findReplicaSets, isRemoved, type ReplicaSets } from '../../../../src/cl
 import { compareBallots, formatBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import { getKeyPosition, type ObjectKey, type Position, type TokenRange } from '../../../../src/common/domain/ring-position.ts';
+import {
+  getKeyPosition,
+  type ObjectKey,
+  type Position,
+  type TokenRange,
+} from '../../../../src/common/domain/ring-position.ts';
 import type { RegisterStore, ScanEntry } from '../../../../src/storage/register-store.ts';
 import { computeReferenceShard } from '../../../support/reference-shards.ts';
 import { findShardFile, type ShardFile } from '../shard-files.ts';

@@ -30,8 +30,17 @@ const SETTLE_MS = 5_000;
 /** Covers the idle timeout of an upload whose coordinator crashed, and the sweep that follows. */
 const GARBAGE_TIMEOUT_MS = 120_000;
 
-export async function runS3Cluster(seed: number, profile: Partial<Profile> = {}, code: ErasureCode | null = null): Promise<SeedReport> {
-  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: code === null ? 5_000_000 : 15_000_000 });
+export async function runS3Cluster(
+  seed: number,
+  profile: Partial<Profile> = {},
+  code: ErasureCode | null = null,
+): Promise<SeedReport> {
+  const sim = new Simulation({
+    seed,
+    linesMax: 0,
+    durationMsMax: 900_000,
+    eventsMax: code === null ? 5_000_000 : 15_000_000,
+  });
   const run = new S3ClusterRun(sim, code === null ? profile : { ...CODED_PROFILE, ...profile }, code);
   const { violations } = await sim.run(() => run.main());
   run.workload.history.context.disable();
@@ -72,7 +81,10 @@ class S3ClusterRun {
     await this.#waitForQuiescence();
     await this.#sim.clock.sleep(SETTLE_MS);
     await runFinalChecks(this.#sim, this.workload, this.#listEndpoints());
-    const listGarbage = (): readonly string[] => [...findGarbage(this.#cluster.nodes()), ...findMissingShards(this.#cluster.nodes())];
+    const listGarbage = (): readonly string[] => [
+      ...findGarbage(this.#cluster.nodes()),
+      ...findMissingShards(this.#cluster.nodes()),
+    ];
     if (!(await this.#sim.waitUntil(() => listGarbage().length === 0, GARBAGE_TIMEOUT_MS, 1_000)))
       this.#sim.fail(`I20: ${listGarbage().join(', ')}`);
     this.#cluster.stopChecks();
