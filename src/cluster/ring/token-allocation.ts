@@ -17,6 +17,7 @@
  */
 import { assertDefined } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
 import { getRingSize, type Position } from '../../common/domain/ring-position.ts';
 import { hasher, computeNodeKey } from '../../common/domain/hasher.ts';
@@ -36,7 +37,8 @@ export interface TokenRequest {
   readonly weight: number;
 }
 
-export interface TokenAllocationOptions {
+/** Usually the current layout. */
+export interface TokenAllocationOptions extends Partial<Pick<Layout, 'code' | 'ranges'>> {
   readonly keyBits: number;
   /** The replication factor. */
   readonly replicas: number;
@@ -55,6 +57,9 @@ const OWNERSHIP_WEIGHT = 0.2;
 const ATTEMPTS_PER_CANDIDATE = 8;
 /** Below this many key bits, members can have too few tokens because the ring is full. */
 const MIN_KEY_BITS_FOR_ALL_TOKENS = 20;
+
+/** Twice the most tokens that a joining node gets by default, so that each of them has a choice. */
+const MIN_RETIRED_BOUNDARIES = 128;
 
 export const MAX_TOKENS_PER_MEMBER = 256;
 /** Weights add no tokens beyond this total, so that a layout and its successor fit in one frame. */
@@ -80,6 +85,22 @@ function getTokenCount(weight: number, members: readonly WeightedMember[], optio
   return Math.max(1, Math.min(Math.round((weight * tokenCount) / weightSum), Math.max(limit, options.tokensPerNode)));
 }
 
+/**
+ * Returns a function that maps a label to a candidate position.
+ *
+ * Ranges with different slots cannot merge, so the boundary at a departed member's token remains in a coded layout.
+ * Once there are enough of these to choose from, they are the candidates, and the layout stops growing.
+ */
+export function createCandidateSource(
+  members: readonly TokenOwner[],
+  { keyBits, code, ranges = [] }: TokenAllocationOptions,
+): (label: string) => Position {
+  const tokens = new Set(code === undefined ? [] : members.flatMap((member) => member.tokens));
+  const retired = code === undefined ? [] : ranges.filter(({ end }) => !tokens.has(end));
+  if (retired.length < MIN_RETIRED_BOUNDARIES) return (label) => hasher(label, keyBits);
+  return (label) => assertDefined(retired[hasher(label, keyBits) % retired.length], 'retired boundary').end;
+}
+
 export function allocateTokens(
   joiningNode: TokenRequest,
   existingMembers: readonly WeightedMember[],
@@ -98,12 +119,13 @@ export function allocateTokens(
     weight: joiningNode.weight,
   };
   const score = new BalanceScore([...existingMembers, self], options);
+  const getCandidate = createCandidateSource(existingMembers, options);
   const passes = tokenCount > options.tokensPerNode ? 1 : PASSES;
   for (let pass = 0; pass < passes; pass++) {
     for (let i = 1; i < tokenCount; i++) {
       const previous = tokens[i];
       if (previous !== undefined) score.remove(previous, self.nodeId);
-      const best = findBestCandidate(score, joiningNode, i, options);
+      const best = findBestCandidate(score, joiningNode, (c) => getCandidate(`${joiningNode.name}#${i}.${c}`), options);
       // No free candidate means that the ring is too small, so the remaining tokens are omitted.
       if (best === null) return tokens;
       score.insert(best, self.nodeId);
@@ -115,17 +137,15 @@ export function allocateTokens(
 
 function findBestCandidate(
   score: BalanceScore,
-  joiningNode: TokenRequest,
-  tokenIndex: number,
-  options: TokenAllocationOptions,
+  { nodeId }: TokenRequest,
+  getCandidate: (attempt: number) => Position,
+  { candidatesPerToken }: TokenAllocationOptions,
 ): Position | null {
-  const { keyBits, candidatesPerToken } = options;
-  const { nodeId, name } = joiningNode;
   let best: Position | null = null;
   let bestScore = Infinity;
   let freeCandidates = 0;
   for (let c = 0; c < candidatesPerToken * ATTEMPTS_PER_CANDIDATE && freeCandidates < candidatesPerToken; c++) {
-    const candidate = hasher(`${name}#${tokenIndex}.${c}`, keyBits);
+    const candidate = getCandidate(c);
     if (score.isTaken(candidate)) continue;
     freeCandidates++;
     score.insert(candidate, nodeId);

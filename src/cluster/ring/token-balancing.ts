@@ -9,10 +9,10 @@
  * Invariants: the result is deterministic, and every member keeps its first token (its Chord key).
  * Cost: bounded by `MAX_WALK_STEPS`, because the search runs on the event loop.
  */
-import { hasher } from '../../common/domain/hasher.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import {
   BalanceScore,
+  createCandidateSource,
   MAX_TOKENS_PER_MEMBER,
   MAX_WEIGHTED_TOKENS,
   type TokenAllocationOptions,
@@ -53,7 +53,7 @@ export function balanceTokens<T extends NamedMember>(members: readonly T[], opti
 class TokenSearch<T extends NamedMember> {
   readonly #states: readonly MemberState<T>[];
   readonly #score: BalanceScore;
-  readonly #keyBits: number;
+  readonly #getCandidate: (label: string) => Position;
   /** Load per unit of weight if the load were proportional. */
   readonly #meanUtilization: number;
   readonly #firstTokens: ReadonlySet<Position | undefined>;
@@ -63,7 +63,7 @@ class TokenSearch<T extends NamedMember> {
       .toSorted((a, b) => (a.nodeId < b.nodeId ? -1 : 1))
       .map((member, index) => ({ member, index, tokens: [...member.tokens], attempts: 0, failures: 0 }));
     this.#score = new BalanceScore(members, options);
-    this.#keyBits = options.keyBits;
+    this.#getCandidate = createCandidateSource(members, options);
     this.#meanUtilization = sum(this.#score.storedLoad) / sum(members.map(({ weight }) => weight));
     this.#firstTokens = new Set(members.map(({ tokens }) => tokens[0]));
   }
@@ -138,7 +138,7 @@ class TokenSearch<T extends NamedMember> {
     const total = sum(this.#states.map((other) => other.tokens.length));
     if (tokens.length >= MAX_TOKENS_PER_MEMBER || total >= MAX_WEIGHTED_TOKENS) return [];
     return Array.from({ length: CANDIDATES_PER_STEP }, (_, i) =>
-      hasher(`${member.name}#${total}.${attempts}.${i}`, this.#keyBits),
+      this.#getCandidate(`${member.name}#${total}.${attempts}.${i}`),
     )
       .filter((position) => !this.#score.isTaken(position))
       .map((position) => ({ position, kind: 'insert' }));
