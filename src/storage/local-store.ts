@@ -159,6 +159,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   readonly #promiseCeiling: PromiseCeiling;
   /** The last update of the identity file. Never rejects. */
   #identityUpdate = Promise.resolve();
+  #formatUpdate: Promise<void> | null = null;
   #isHasLogRequested = false;
   /** The last layout whose members were passed to the identity file. */
   #persistedLayout: Layout | null = null;
@@ -804,10 +805,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   adoptLayout(layout: Layout, discards: readonly TokenRange[]): Promise<void> {
-    return this.#commitChange({ kind: 'adopt-layout', layout, discards }, null, 'all');
+    return this.#commitLayoutChange({ kind: 'adopt-layout', layout, discards }, layout);
   }
   saveLayoutPaxosState(slot: LayoutSlot): Promise<void> {
-    return this.#commitChange({ kind: 'layout-paxos-state', slot }, null, 'none');
+    return this.#commitLayoutChange({ kind: 'layout-paxos-state', slot }, slot.accepted?.value);
   }
   saveCaughtUpRanges(epoch: Epoch, rangeEnds: ReadonlySet<Position>): Promise<void> {
     return this.#commitChange({ kind: 'caught-up', epoch, rangeEnds: [...rangeEnds] }, null, 'none');
@@ -820,6 +821,14 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
   recordPeerPosition(peer: NodeId, bootCount: number, position: number): void {
     if (this.#state.node.recordPeerPosition(peer, bootCount, position)) this.#dirtyPeers.add(peer);
+  }
+
+  /** Raises the data format before the first coded layout. Later layout changes queue behind it, to keep their order. */
+  #commitLayoutChange(record: LogRecord, layout: Layout | undefined): Promise<void> {
+    const commit = (): Promise<void> => this.#commitChange(record, null, record.kind === 'adopt-layout' ? 'all' : 'none');
+    if (layout?.code !== undefined && !this.#identity.isCoded)
+      this.#formatUpdate ??= this.#updateIdentity({ isCoded: true });
+    return this.#formatUpdate === null ? commit() : this.#formatUpdate.then(commit);
   }
 
   /** Appends, applies and commits a record. If it cannot be stored, rejects without side effects. */

@@ -25,6 +25,8 @@ import { parseSegmentName } from '../log/log-format.ts';
  * migrate the objects of an older directory. It writes version 3 at once, with `legacyFormat` until it has finished.
  */
 export const IDENTITY_FORMAT_VERSION = 3;
+/** Adds coded layouts, shard files and pins. A directory gets it only when needed, because it ends rollback. */
+const CODED_FORMAT_VERSION = 4;
 /** Initial name of the log directory. It changes if the node gets a new ID after data loss (identity-renewal.ts). */
 export const INITIAL_LOG_NAME = 'log';
 const LOG_NAME_PATTERN = /^log(-[0-9a-f]{32})?$/;
@@ -51,6 +53,8 @@ export interface Identity {
   readonly rejoinSeeds: readonly string[];
   /** Addresses of the members, because a damaged log may have lost the layouts. Release 0.3.0 omits them. */
   readonly members?: readonly string[] | undefined;
+  /** Set before the log first holds a coded layout, which an older release would mistake for corruption. */
+  readonly isCoded?: true;
   /** The log position at the last clean shutdown. A shorter log is corrupt. */
   readonly logEnd?: number | undefined;
   /** Set while a restore from snapshots is unfinished. */
@@ -131,7 +135,7 @@ async function overwrite(disk: Disk, path: string, bytes: Buffer): Promise<void>
 export function formatIdentity(identity: Identity): string {
   const { name, keyBits, nodeId, bootCount, logSalt, logName, hasLog, rejoinSeeds } = identity;
   const line = JSON.stringify({
-    format: IDENTITY_FORMAT_VERSION,
+    format: identity.isCoded ? CODED_FORMAT_VERSION : IDENTITY_FORMAT_VERSION,
     name,
     keyBits,
     nodeId,
@@ -178,7 +182,7 @@ export function parseIdentity(text: string): IdentityOutcome {
     rolledBackAfter,
   } = value as Record<string, unknown>;
   // Check the version first, because a newer format may use a different checksum.
-  if (typeof format === 'number' && format > IDENTITY_FORMAT_VERSION)
+  if (typeof format === 'number' && format > CODED_FORMAT_VERSION)
     return { kind: 'unsupported-version', version: format };
   if (crcLine !== `crc32 ${computeChecksum(line)}`) return toCorruption('checksum mismatch');
   if (typeof format !== 'number') return toCorruption('missing or invalid field');
@@ -214,6 +218,7 @@ export function parseIdentity(text: string): IdentityOutcome {
       logName,
       hasLog,
       rejoinSeeds,
+      ...(format === CODED_FORMAT_VERSION && { isCoded: true }),
       ...(members !== undefined && { members }),
       ...(logEnd !== undefined && { logEnd }),
       ...(restore !== undefined && { restore }),

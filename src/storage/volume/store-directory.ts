@@ -173,7 +173,9 @@ async function openLocked(
   }
   // An empty segment does not count as a log, because its file may exist only in the page cache and vanish in a crash.
   const hasLog = previousIdentity.hasLog || recovered.checkpoint !== null || recovered.lastBatch !== null;
-  const identity: Identity = { ...previousIdentity, bootCount: previousIdentity.bootCount + 1, hasLog };
+  // A salvage may have reconstructed the identity file without its format.
+  const format = recovered.state.node.layout?.code && ({ isCoded: true } as const);
+  const identity: Identity = { ...previousIdentity, ...format, bootCount: previousIdentity.bootCount + 1, hasLog };
   try {
     if (recovered.truncateTo !== null && recovered.state.node.layout?.members.length === 1)
       await keepTornTail(deps, directory, recovered);

@@ -525,10 +525,10 @@ describe('opening a store', () => {
     const diskHandle = disk.boot();
     await (await openStoreOrThrow(diskHandle)).close();
     const file = await diskHandle.open(`${DIRECTORY}/node.json`, 'update');
-    await file.write(0, [Buffer.from('{"format":4}\n')]);
+    await file.write(0, [Buffer.from('{"format":5}\n')]);
     await file.truncate(13);
     await file.close();
-    expect(await openStore(diskHandle)).toEqual({ kind: 'unsupported-version', version: 4 });
+    expect(await openStore(diskHandle)).toEqual({ kind: 'unsupported-version', version: 5 });
   });
 });
 
