@@ -825,7 +825,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   /** Raises the data format before the first coded layout. Later layout changes queue behind it, to keep their order. */
   #commitLayoutChange(record: LogRecord, layout: Layout | undefined): Promise<void> {
-    const commit = (): Promise<void> => this.#commitChange(record, null, record.kind === 'adopt-layout' ? 'all' : 'none');
+    const commit = (): Promise<void> =>
+      this.#commitChange(record, null, record.kind === 'adopt-layout' ? 'all' : 'none');
     if (layout?.code !== undefined && !this.#identity.isCoded)
       this.#formatUpdate ??= this.#updateIdentity({ isCoded: true });
     return this.#formatUpdate === null ? commit() : this.#formatUpdate.then(commit);

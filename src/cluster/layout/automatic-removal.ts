@@ -8,6 +8,7 @@
  * - At most max(1, machines / 4) machines have an unavailable member. More suggests a partition or an outage, not a
  *   lost disk or host. With fewer machines than replicas, members are counted instead. Five replicas raise the
  *   minimum to 2.
+ * - With an erasure code, no token range has more than m replicas down, because its shards could not be rebuilt.
  * - The member's zone is not entirely down, which also suggests an outage.
  *
  * The decision uses one node's local view and may be wrong. It is only a proposal that needs a majority of the voters,
@@ -17,6 +18,7 @@
 import { assertNever } from '../../common/domain/assert.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
+import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { countMachines, describeZone } from '../ring/failure-domains.ts';
 import { isRemoved } from '../ring/placement.ts';
 
@@ -56,6 +58,7 @@ export type RemovalGuard =
       readonly total: number;
       readonly unit: 'members' | 'machines';
     }
+  | { readonly kind: 'too-few-shards' }
   | { readonly kind: 'whole-zone'; readonly zone: string };
 
 /** Returns a removal decision for each down member. */
@@ -116,11 +119,21 @@ function findBlockingGuard(
   const outage = measureOutage(members, unavailable, layout.replicas);
   const toleratedFailures = Math.floor((layout.replicas - 1) / 2);
   if (outage.down > Math.max(1, toleratedFailures, Math.floor(outage.total / 4))) return outage;
+  if (hasTooFewShards(layout, unavailableMembers)) return { kind: 'too-few-shards' };
   if (!up.some((other) => other.zone === member.zone)) return { kind: 'whole-zone', zone: member.zone };
   const upMachines = countMachines(up);
   if (upMachines < layout.replicas && countMachines([...up, member]) > upMachines)
     return { kind: 'no-spare-machine', machine: member.machine || member.name };
   return null;
+}
+
+function hasTooFewShards({ code, ranges }: Layout, unavailable: ReadonlySet<NodeId>): boolean {
+  return (
+    code !== undefined &&
+    ranges.some(
+      ({ end, old }) => end !== SYSTEM_POSITION && old.filter((id) => unavailable.has(id)).length > code.parityShards,
+    )
+  );
 }
 
 function measureOutage(
@@ -149,6 +162,8 @@ export function describeRemovalGuard(guard: RemovalGuard): string {
       const state = guard.unit === 'members' ? 'down' : 'affected';
       return `${guard.down} of ${guard.total} ${guard.unit} are ${state}: too many for automatic removal`;
     }
+    case 'too-few-shards':
+      return 'too few shards are available to rebuild its data';
     case 'whole-zone':
       return `${describeZone(guard.zone)} is entirely down, which is treated as an outage`;
     default:

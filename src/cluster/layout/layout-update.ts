@@ -1,15 +1,21 @@
 /**
- * Changes the replication factor and the attributes of members.
+ * Changes the replication factor, the erasure code and the attributes of members.
  *
  * An update produces a stable layout with the same token ranges, so it moves no data and needs only the voters. If the
  * ranges then differ from the wanted placement, the leader starts an ordinary rebalance (next-layout.ts). An aborted
- * rebalance keeps the update and is retried. Source: protocol L13.
+ * rebalance keeps the update and is retried.
+ *
+ * A wider code raises the replication factor with it. A narrower one does not, because the existing bodies still need
+ * their shards; a second update lowers the factor once they are recoded. Source: protocol L13.
  */
+import { isDeepStrictEqual } from 'node:util';
+import { formatCode, getCodeWidth, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { isWeighted } from '../ring/token-allocation.ts';
 import { balanceTokens } from '../ring/token-balancing.ts';
 import { inheritRecoveries } from './lineage.ts';
+import { numberSlots } from './slots.ts';
 
 /** The attributes that follow a node's settings on every start. */
 export type MemberLocation = Pick<LayoutMember, 'advertise' | 'zone' | 'machine'>;
@@ -17,6 +23,8 @@ export type MemberLocation = Pick<LayoutMember, 'advertise' | 'zone' | 'machine'
 export interface LayoutUpdate {
   /** The new replication factor, or null to keep it. */
   readonly replicas: number | null;
+  /** The new code. One data shard means full copies. */
+  readonly code?: ErasureCode;
   readonly weights: readonly { readonly nodeId: NodeId; readonly weight: number }[];
   readonly locations: readonly (MemberLocation & { readonly nodeId: NodeId })[];
   /** Starts a new epoch even if nothing changes. Not sent to other voters, so only a voter can request it. */
@@ -34,8 +42,10 @@ export function mergeUpdates(earlier: LayoutUpdate, later: LayoutUpdate): Layout
   const keepLatest = <T extends { readonly nodeId: NodeId }>(entries: readonly T[]): T[] => [
     ...new Map(entries.map((entry) => [entry.nodeId, entry])).values(),
   ];
+  const code = later.code ?? earlier.code;
   return {
     replicas: later.replicas ?? earlier.replicas,
+    ...(code && { code }),
     weights: keepLatest([...earlier.weights, ...later.weights]),
     locations: keepLatest([...earlier.locations, ...later.locations]),
     ...((earlier.isForced ?? later.isForced) && { isForced: true }),
@@ -44,15 +54,47 @@ export function mergeUpdates(earlier: LayoutUpdate, later: LayoutUpdate): Layout
 
 /** Returns the part of the update that would change the layout, or null if there is none. Non-members are ignored. */
 export function findUnappliedUpdate(layout: Layout, update: LayoutUpdate): LayoutUpdate | null {
-  const replicas = update.replicas === layout.replicas ? null : update.replicas;
+  const target = resolveRedundancy(layout, update);
+  const replicas = target.replicas === layout.replicas ? null : target.replicas;
+  const code = isDeepStrictEqual(target.code, layout.code) ? undefined : target.code;
   const weights = update.weights.filter(({ nodeId, weight }) =>
     layout.members.some((member) => member.nodeId === nodeId && member.weight !== weight),
   );
   const locations = update.locations.filter((location) =>
     layout.members.some((member) => member.nodeId === location.nodeId && !isSameLocation(member, location)),
   );
-  if (update.isForced) return { replicas, weights, locations, isForced: true };
-  return replicas === null && weights.length + locations.length === 0 ? null : { replicas, weights, locations };
+  const unapplied = { replicas, ...(code && { code }), weights, locations };
+  if (update.isForced) return { ...unapplied, isForced: true };
+  return replicas === null && code === undefined && weights.length + locations.length === 0 ? null : unapplied;
+}
+
+/** Explains why the layout would ignore the update's replication factor, or returns null. */
+export function describeUpdateRefusal(layout: Layout, { replicas, code = layout.code }: LayoutUpdate): string | null {
+  if (replicas === null || code === undefined || code.dataShards === 1 || replicas === getCodeWidth(code)) return null;
+  return `The code ${formatCode(code)} determines the replication factor. Change it with "dht topology code".`;
+}
+
+/** Returns the code and the replication factor after the update. The factor never falls below the code's width. */
+function resolveRedundancy(
+  layout: Layout,
+  update: LayoutUpdate,
+): { readonly replicas: number; readonly code: ErasureCode | undefined } {
+  const { replicas } = update;
+  const isCopyCount = layout.code?.dataShards === 1 && replicas !== null;
+  const code = update.code ?? (isCopyCount ? { dataShards: 1, parityShards: replicas - 1 } : layout.code);
+  if (code === undefined) return { replicas: replicas ?? layout.replicas, code };
+  const width = getCodeWidth(code);
+  // A cluster that has never been coded needs no slots, and keeps its format.
+  if (layout.code === undefined && code.dataShards === 1) return { replicas: width, code: undefined };
+  const mayNarrow = replicas === width && isDeepStrictEqual(code, layout.code);
+  return { replicas: mayNarrow ? width : Math.max(width, layout.replicas), code };
+}
+
+/** Sets the code. The first one numbers the slots, which is safe because no shard exists yet. */
+function withCode(layout: Layout, code: ErasureCode | undefined): Layout {
+  if (code === undefined) return layout;
+  const ranges = layout.ranges.map((range) => ({ ...range, slots: range.slots ?? numberSlots(range.old) }));
+  return { ...layout, code, ranges };
 }
 
 /** Returns the layout that follows the stable layout `layout`, or null if the update changes nothing. */
@@ -66,7 +108,7 @@ export function applyUpdate(layout: Layout, requested: LayoutUpdate): Layout | n
   }));
   const recoveries = inheritRecoveries(layout, members);
   const replicas = update.replicas ?? layout.replicas;
-  const next = { ...layout, epoch: layout.epoch + 1, replicas, members, recoveries };
+  const next = { ...withCode(layout, update.code), epoch: layout.epoch + 1, replicas, members, recoveries };
   const hasNewDomain = members.some(
     ({ zone, machine }, i) => zone !== layout.members[i]?.zone || machine !== layout.members[i].machine,
   );

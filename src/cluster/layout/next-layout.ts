@@ -29,7 +29,7 @@ import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember, LayoutRange, MemberState } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
-import { getAllReplicaSets, isRemoved, isShardRecipient, type ReplicaSets } from '../ring/placement.ts';
+import { findMember, getAllReplicaSets, isRemoved, isShardRecipient, type ReplicaSets } from '../ring/placement.ts';
 import { allocateTokens, isWeighted } from '../ring/token-allocation.ts';
 import { balanceTokens } from '../ring/token-balancing.ts';
 import { isRecoveryLayout } from './lineage.ts';
@@ -97,6 +97,11 @@ export function isSettled(layout: Layout): boolean {
   return isPlacedAsWanted(layout) && hasWantedVoters(layout);
 }
 
+/** Whether even a forced leave is possible. A smaller replica set cannot hold all shards of a coded body. */
+export function canSpareMember({ code, members, replicas }: Layout): boolean {
+  return code === undefined || members.length > replicas;
+}
+
 /** Returns the catch-up progress of a transitional layout. */
 export function getRebalanceProgress(
   layout: Layout,
@@ -117,8 +122,8 @@ export function getRebalanceProgress(
  * Whether enough members of `new` are ready, that is, up or caught up, for them to take over a range.
  *
  * Copies need a majority. Shards also need every recipient (C5), except the successor of a lost replica, which repair
- * can fill later. That exception requires all others to be ready. They then hold n - 1 shards, enough for any k, so a
- * member that was removed by mistake cannot have had an indispensable one.
+ * can fill later. The ready members must then hold k shards by themselves, so that a member that was removed by mistake
+ * cannot have had an indispensable one.
  */
 export function canTakeOver(
   layout: Layout,
@@ -128,13 +133,14 @@ export function canTakeOver(
 ): boolean {
   if (!isMajority(sets.new, isReady)) return false;
   const { slots } = sets;
-  if (slots === undefined || !awaitNewcomer) return true;
+  if (slots === undefined || layout.code === undefined || !awaitNewcomer) return true;
   const pending = sets.new.filter((nodeId) => !isReady(nodeId));
+  if (pending.length > layout.code.parityShards) return false;
   const succeedsLostReplica = (nodeId: NodeId): boolean =>
     sets.new.length >= sets.old.length &&
     sets.old.every((id) => slots.get(id) !== slots.get(nodeId) || isRemoved(layout, id)) &&
     sets.old.some((id) => slots.get(id) === slots.get(nodeId));
-  return pending.every((id) => !isShardRecipient(sets, id) || (pending.length === 1 && succeedsLostReplica(id)));
+  return pending.every((id) => !isShardRecipient(sets, id) || succeedsLostReplica(id));
 }
 
 /** Whether more than half of the nodes satisfy the condition. */
@@ -174,7 +180,7 @@ function planRebalanceStart(layout: Layout, input: LayoutPlanInput, rules: Rules
     .map((member) => member.nodeId)
     .filter((nodeId) => input.removals.has(nodeId) && !input.leaves.has(nodeId));
   const changeCount = joins.length + leaves.length + removals.length;
-  const candidates: Changes[] = changeCount === 0 ? [] : [{ joins, leaves, removals }];
+  const candidates: Changes[] = changeCount === 0 ? [] : [limitLosses(layout, { joins, leaves, removals }, live)];
   if (changeCount > 1) {
     for (const joiningNode of joins) candidates.push({ joins: [joiningNode], leaves: [], removals: [] });
     for (const nodeId of leaves) candidates.push({ joins: [], leaves: [nodeId], removals: [] });
@@ -194,6 +200,20 @@ function planRebalanceStart(layout: Layout, input: LayoutPlanInput, rules: Rules
     if (canComplete(moving, live, rules)) return moving;
   }
   return null;
+}
+
+/**
+ * A coded rebalance gives up at most one down member without a replacement. A body may have only k + 1 shards, and
+ * would be declared lost if two of them were given up at once, although both nodes might return.
+ */
+function limitLosses(layout: Layout, changes: Changes, live: ReadonlySet<NodeId>): Changes {
+  if (layout.code === undefined) return changes;
+  const { joins, leaves, removals } = changes;
+  const deferred = [...leaves.filter((nodeId) => !live.has(nodeId)), ...removals]
+    .filter((nodeId) => !joins.some(({ name }) => name === findMember(layout, nodeId)?.name))
+    .slice(1);
+  const isIncluded = (nodeId: NodeId): boolean => !deferred.includes(nodeId);
+  return { joins, leaves: leaves.filter(isIncluded), removals: removals.filter(isIncluded) };
 }
 
 function countRemainingMembers({ members }: Layout): number {
@@ -312,8 +332,10 @@ function isBlocked(layout: Layout, live: ReadonlySet<NodeId>, rules: Rules): boo
  */
 function isMemberGone(layout: Layout, { joins, removals, live }: LayoutPlanInput): boolean {
   const down = layout.members.filter(({ nodeId }) => !live.has(nodeId) && !isRemoved(layout, nodeId));
+  // An abort would only restart this rebalance if it has given up a member already (`limitLosses`).
+  const mayRemove = layout.code === undefined || layout.members.every(({ state }) => state !== 'lost');
   const isGone = ({ nodeId, name }: LayoutMember): boolean =>
-    removals.has(nodeId) || joins.some((node) => node.name === name && live.has(node.nodeId));
+    (mayRemove && removals.has(nodeId)) || joins.some((node) => node.name === name && live.has(node.nodeId));
   return (
     down.length > 0 && down.every(isGone) && getAllReplicaSets(layout).every((sets) => hasLiveMajorities(sets, live))
   );

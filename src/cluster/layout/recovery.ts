@@ -28,7 +28,7 @@ import { getAllReplicaSets, findMember, findReplicaSets, type ReplicaSets } from
 import { getRingSize } from '../../common/domain/ring-position.ts';
 import { isRecoveryLayout } from './lineage.ts';
 import { computeRecoveryRanges } from './layout-ranges.ts';
-import { isMajority } from './next-layout.ts';
+import { canTakeOver, isMajority } from './next-layout.ts';
 import { chooseInitialVoters } from './voter-selection.ts';
 
 /**
@@ -158,17 +158,25 @@ function needsRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): boolean {
   return (
     countLostRestoreSources(layout, lostIds) > 0 ||
     !isMajority(layout.voters, (nodeId) => !lostIds.has(nodeId)) ||
-    !getAllReplicaSets(layout).every((sets) => hasMajorities(sets, lostIds, isRecoveryLayout(layout)))
+    !getAllReplicaSets(layout).every((sets) => hasMajorities(layout, sets, lostIds))
   );
 }
 
-/**
- * @param mustComplete - True for a recovery layout, whose rebalance cannot be aborted. The target replica set then
- *   needs a majority as well.
- */
-function hasMajorities(sets: ReplicaSets, lostIds: ReadonlySet<NodeId>, mustComplete: boolean): boolean {
+/** The rebalance of a recovery layout cannot be aborted, so it must also be able to complete. */
+function hasMajorities(layout: Layout, sets: ReplicaSets, lostIds: ReadonlySet<NodeId>): boolean {
   const isSurvivor = (nodeId: NodeId): boolean => !lostIds.has(nodeId);
-  return isMajority(sets.old, isSurvivor) && (!mustComplete || isMajority(sets.new, isSurvivor));
+  if (!isMajority(sets.old, isSurvivor)) return false;
+  if (!isRecoveryLayout(layout)) return true;
+  return sets.isMoving ? canTakeOver(layout, sets, isSurvivor) : isMajority(sets.new, isSurvivor);
+}
+
+/** Returns the fraction of the ring in which fewer than k shards survive. */
+function measureUndecodableShare(layout: Layout, lostIds: ReadonlySet<NodeId>): number {
+  const dataShards = layout.code?.dataShards ?? 1;
+  if (dataShards === 1) return 0;
+  return getAllReplicaSets(layout)
+    .filter(({ old }) => old.filter((nodeId) => !lostIds.has(nodeId)).length < dataShards)
+    .reduce((share, sets) => share + getRingFraction(sets, layout), 0);
 }
 
 function getRingFraction(sets: ReplicaSets, layout: Layout): number {
@@ -181,7 +189,7 @@ function getRingFraction(sets: ReplicaSets, layout: Layout): number {
  */
 function findMembersToRestart(layout: Layout, lostIds: ReadonlySet<NodeId>): readonly NodeId[] {
   const countLostQuorums = (missing: ReadonlySet<NodeId>): number =>
-    getAllReplicaSets(layout).filter((sets) => !hasMajorities(sets, missing, isRecoveryLayout(layout))).length +
+    getAllReplicaSets(layout).filter((sets) => !hasMajorities(layout, sets, missing)).length +
     countLostRestoreSources(layout, missing) +
     (isMajority(layout.voters, (id) => !missing.has(id)) ? 0 : 1);
   const without = (set: ReadonlySet<NodeId>, nodeId: NodeId): ReadonlySet<NodeId> =>
@@ -220,7 +228,15 @@ export function describeRecoveryCost(layout: Layout, lostIds: ReadonlySet<NodeId
       `Only a minority of replicas survives for ${formatPercent(atRiskShare)} of the key space; recent ` +
         'acknowledged writes and deletes there may be lost, and older versions may reappear.',
     );
-  if (lostShare + atRiskShare === 0)
+  const undecodableShare = measureUndecodableShare(layout, lostIds);
+  if (undecodableShare > 0)
+    sentences.push(
+      `Too few shards survive for ${formatPercent(undecodableShare)} of the key space; the erasure-coded objects ` +
+        'there are lost.',
+    );
+  else if (layout.code !== undefined)
+    sentences.push('An erasure-coded object that was already missing shards may be lost.');
+  else if (lostShare + atRiskShare === 0)
     sentences.push('No object is lost: every token range has a majority of its replicas.');
   if (needsSystemRestore(layout, lostIds))
     sentences.push(

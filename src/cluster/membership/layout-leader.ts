@@ -23,7 +23,13 @@ import {
   type RemovalDecision,
 } from '../layout/automatic-removal.ts';
 import { EMPTY_UPDATE, findUnappliedUpdate, mergeUpdates, type LayoutUpdate } from '../layout/layout-update.ts';
-import { getRebalanceProgress, isSettled, planNextLayout, type LayoutPlanInput } from '../layout/next-layout.ts';
+import {
+  canSpareMember,
+  getRebalanceProgress,
+  isSettled,
+  planNextLayout,
+  type LayoutPlanInput,
+} from '../layout/next-layout.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type {
   CaughtUpRequest,
@@ -79,6 +85,8 @@ export class LayoutLeader {
   readonly #checkedLeaves = new Map<NodeId, MonotonicMs>();
   /** The updates requested in the current epoch, merged. */
   #update: { readonly value: LayoutUpdate; readonly lastRequestAt: MonotonicMs } | null = null;
+  /** When each member last proved that it supports erasure coding. */
+  readonly #codingCheckedAt = new Map<NodeId, MonotonicMs>();
   readonly #caughtUpRangeEnds = new Map<NodeId, Set<Position>>();
   #caughtUpSince: MonotonicMs | null = null;
   /** When this node takes over if the leader has not completed the pending work. */
@@ -152,7 +160,8 @@ export class LayoutLeader {
     const { layout } = this.#deps.layoutState;
     if (layout === null) return { kind: 'leave-reply', state: 'rejected' };
     if (findMember(layout, request.nodeId) === undefined) return { kind: 'leave-reply', state: 'gone' };
-    if (layout.members.length === 1 || from.epoch < layout.epoch) return { kind: 'leave-reply', state: 'rejected' };
+    if (layout.members.length === 1 || !canSpareMember(layout) || from.epoch < layout.epoch)
+      return { kind: 'leave-reply', state: 'rejected' };
     if ((request.checkedEpoch ?? layout.epoch) !== layout.epoch) return { kind: 'leave-reply', state: 'rejected' };
     const leaves = request.checkedEpoch === null ? this.#leaves : this.#checkedLeaves;
     if (!leaves.has(request.nodeId)) this.#nextPlanAt = now;
@@ -168,7 +177,7 @@ export class LayoutLeader {
   removeOrphans(names: readonly string[], now: MonotonicMs): void {
     const { effectTracker, layoutState, table } = this.#deps;
     const { layout } = layoutState;
-    if (layout === null) return;
+    if (layout === null || !canSpareMember(layout)) return;
     for (const { nodeId, name } of layout.members) {
       if (!names.includes(name) || !table.downMembers.has(nodeId)) continue;
       effectTracker.emit({
@@ -215,9 +224,12 @@ export class LayoutLeader {
     const { layout } = layoutState;
     if (layout?.epoch !== epoch || layout.phase !== 'stable') return;
     this.serveUpdate(epoch, update, now);
-    const request = { kind: 'layout-update', epoch, ...update } as const;
+    const { code } = update;
+    const request = code
+      ? ({ kind: 'code-update', epoch, ...update, code } as const)
+      : ({ kind: 'layout-update', epoch, ...update } as const);
     for (const voter of this.#getOtherVoters(layout))
-      effectTracker.request<'layout-update'>(voter, request, times.requestTimeoutMs, () => undefined);
+      effectTracker.request<'layout-update' | 'code-update'>(voter, request, times.requestTimeoutMs, () => undefined);
   }
 
   /**
@@ -228,8 +240,26 @@ export class LayoutLeader {
     const { layout } = this.#deps.layoutState;
     if (layout?.epoch !== epoch || layout.phase !== 'stable') return;
     const value = findUnappliedUpdate(layout, mergeUpdates(this.#update?.value ?? EMPTY_UPDATE, update));
+    if (value?.code !== undefined && layout.code === undefined && !this.#checkCodingSupport(layout, now)) return;
     this.#update = value === null ? null : { value, lastRequestAt: now };
     this.#nextPlanAt = now;
+  }
+
+  /**
+   * Returns whether every member has just proved that it can read a coded layout, and asks those that have not. The
+   * proof expires, because a member can be rolled back.
+   */
+  #checkCodingSupport({ members }: Layout, now: MonotonicMs): boolean {
+    const { effectTracker, self, times } = this.#deps;
+    const unchecked = members.filter(({ nodeId }) => {
+      const checkedAt = nodeId === self.nodeId ? now : this.#codingCheckedAt.get(nodeId);
+      return checkedAt === undefined || elapsedMs(checkedAt, now) > times.pendingChangeTtlMs;
+    });
+    for (const member of unchecked)
+      effectTracker.request<'coding-check'>(member, { kind: 'coding-check' }, times.requestTimeoutMs, (result, at) => {
+        if (result.kind === 'reply') this.#codingCheckedAt.set(member.nodeId, at);
+      });
+    return unchecked.length === 0;
   }
 
   // ---------------------------------------------------------------------------------------------- catch-up reports
@@ -287,6 +317,9 @@ export class LayoutLeader {
     this.#nextPlanAt = null;
     this.#update = null;
     this.#checkedLeaves.clear();
+    // A node that asked to join before the code was set may not support it. One that does will ask again.
+    if (layout?.code !== undefined && this.#codingCheckedAt.size > 0) this.#joins.clear();
+    this.#codingCheckedAt.clear();
     if (layout === null) {
       this.#joins.clear();
       this.#leaves.clear();

@@ -10,14 +10,15 @@
  * stop. The last member stops and keeps its data. A node that becomes a member again before stopping starts over.
  *
  * A leave that this process was not asked for, but found in the layout, is not forced. If its rebalance is aborted and
- * other changes have since left no spare member, the node stays. Source: protocol#cleanup, L9, L14.
+ * other changes have since left no spare member, the node stays. In a coded cluster, that also ends a forced leave.
+ * Source: protocol#cleanup, L9, L14.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { parseAddress } from '../../common/domain/node-address.ts';
 import type { Rules } from '../../common/domain/rules.ts';
-import { isMajority } from '../layout/next-layout.ts';
+import { canSpareMember, isMajority } from '../layout/next-layout.ts';
 import type { NodeRef } from '../../rpc/protocol/message.ts';
 import { computeNodeKey } from '../../common/domain/hasher.ts';
 import { findMember } from '../ring/placement.ts';
@@ -163,9 +164,10 @@ export class LeaveProcedure {
 
   #cancelIfNeeded(layout: Layout): void {
     const { effectTracker, self } = this.#deps;
-    if (this.#stage !== 'requested' || this.#isForced || findMember(layout, self.nodeId)?.state !== 'member') return;
-    if (layout.members.length > layout.replicas) return;
+    if (this.#stage !== 'requested' || findMember(layout, self.nodeId)?.state !== 'member') return;
+    if (this.#isForced ? canSpareMember(layout) : layout.members.length > layout.replicas) return;
     this.#stage = 'none';
+    if (layout.code !== undefined) this.#isForced = false;
     const message = 'Leave canceled: fewer members than the replication factor would remain';
     effectTracker.emit({ kind: 'log', level: 'warn', message, fields: { epoch: layout.epoch } });
   }

@@ -27,6 +27,8 @@ export const MEMBERSHIP_KINDS = [
   'layout-prepare',
   'layout-accept',
   'layout-update',
+  'code-update',
+  'coding-check',
   'recover-prepare',
   'recover-adopt',
   'caught', // Reports the token ranges that a node has finished streaming.

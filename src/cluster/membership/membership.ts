@@ -386,7 +386,10 @@ export class Membership {
       case 'layout-prepare':
       case 'layout-accept':
         return this.#paxos.serve(id, from.nodeId, request, now);
+      case 'coding-check':
+        return this.#reply(id, { kind: 'coding-check-reply' });
       case 'layout-update':
+      case 'code-update':
         this.#leader.serveUpdate(request.epoch, request, now);
         this.#reply(id, { kind: 'layout-update-reply' });
         return this.#leader.maybePropose(now);

@@ -7,9 +7,9 @@
  * to it requires stopping every node. Version 8 (release 0.4.0) adds the messages that handle damaged data and clock
  * skew. Version 9 adds erasure coding.
  *
- * There is no cluster-wide version, because all supported versions encode the cluster layout in the same way
- * (docs/internals/decisions.md). A rollback can still fail if the newer build has upgraded the format of the data
- * directory.
+ * There is no cluster-wide version, because all supported versions encode a layout without a code in the same way
+ * (docs/internals/decisions.md). Once the layout has a code, its nodes reject peers below version 9.
+ * A rollback can still fail if the newer build has upgraded the format of the data directory.
  */
 
 /** An inclusive range of versions. */

@@ -501,6 +501,7 @@ export class DhtNode implements NodeService {
     this.#components.repair.onLayout(layout);
     this.#components.systemRecords.onLayout();
     this.#components.reporter.onLayout(layout);
+    this.#commands.onLayout(layout);
     this.#components.discovery.onLayoutChanged();
   }
 

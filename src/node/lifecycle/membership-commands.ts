@@ -1,3 +1,4 @@
+import { canSpareMember } from '../../cluster/layout/next-layout.ts';
 import { findMember } from '../../cluster/ring/placement.ts';
 import type { TopologyChangeJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -133,6 +134,10 @@ export class MembershipCommands {
     // Leaving could abort the join. If the join replaces a lost node, the lost node would then remain a member.
     if (member.state === 'joining')
       return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail: 'this node is still joining' };
+    if (layout.members.length > 1 && !canSpareMember(layout)) {
+      const detail = `erasure-coded data needs ${layout.replicas} members; add a node or narrow the code first`;
+      return { kind: 'failed', code: 'DHT_ERR_CONFLICT', detail };
+    }
     this.#isLeaving = true;
     this.#node.deps.log.info('Leaving the cluster', { epoch: layout.epoch });
     // Prefer the layout on disk: it may be newer than the driver's layout and already include a joining node.
@@ -210,6 +215,12 @@ export class MembershipCommands {
   onRemovedFromLayout(): void {
     this.#isLeaving = true;
     this.finishLeaveIfDone();
+  }
+
+  /** Another member's leave can use up the spare member of a coded cluster, which cancels this node's forced leave. */
+  onLayout(layout: Layout): void {
+    if (layout.code !== undefined && this.#components.member.membership.state.kind === 'member')
+      this.#isLeaving = false;
   }
 
   finishLeaveIfDone(): void {

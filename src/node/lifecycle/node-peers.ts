@@ -3,6 +3,7 @@ import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import { AddressDiscovery } from '../../cluster/membership/driver/address-discovery.ts';
 import type { RingMember } from '../../cluster/membership/driver/ring-member.ts';
 import type { Layout } from '../../common/domain/layout.ts';
+import { CODING_PROTOCOL_VERSION } from '../../common/domain/protocol-versions.ts';
 import { AddressBook } from '../../rpc/peer/address-book.ts';
 import type { PeersReply } from '../../rpc/protocol/message.ts';
 import type { LocalNode } from '../../rpc/peer/local-node.ts';
@@ -39,8 +40,11 @@ export function createNodePeers(
   const getLayout = (): Layout | null => store.layout();
   const onAddressRejected = (): void => discovery.requestRound();
   const addressBook = new AddressBook({ self: identity, getLayout, onAddressRejected }, join);
+  const codedVersions = { ...versions, min: CODING_PROTOCOL_VERSION };
   const local: LocalNode = {
-    versions,
+    get versions() {
+      return getLayout()?.code === undefined ? versions : codedVersions;
+    },
     addressBook,
     identity: () => identity,
     clusterId: () => store.layout()?.clusterId ?? null,

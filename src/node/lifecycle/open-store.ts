@@ -7,6 +7,7 @@ import { getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { formatAddress, type NodeAddress } from '../../common/domain/node-address.ts';
+import { CODING_PROTOCOL_VERSION } from '../../common/domain/protocol-versions.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerClient } from '../../rpc/peer/peer-client.ts';
@@ -66,6 +67,7 @@ export async function openNodeStore(context: OpenStoreContext): Promise<LocalSto
   });
   if (outcome.kind !== 'corrupt') {
     const store = requireOpened(outcome, directory);
+    if (context.options.versions.max < CODING_PROTOCOL_VERSION) await rejectIfCoded(store, context.options);
     const isRolledBack = store.rolledBackAfter !== null && findPendingRestore(store, context.options) === null;
     return await (isRolledBack ? replaceRolledBackStore(context, store) : waitForPromiseCeiling(store, clock));
   }
@@ -138,6 +140,17 @@ async function openWithStoredKeyBits(context: OpenStoreContext): Promise<OpenOut
   if (stored.store.layout() !== null) return stored;
   await stored.store.close();
   return outcome;
+}
+
+/** @throws DhtError if --protocol-max would keep the node from reaching the other members of a coded cluster. */
+async function rejectIfCoded(store: LocalStore, { versions, ring }: NodeOptions): Promise<void> {
+  const { code } = store.layout() ?? ring;
+  if (code === undefined) return;
+  await store.close();
+  throw new DhtError(
+    'DHT_ERR_PEER_VERSION',
+    `erasure coding needs peer protocol version ${CODING_PROTOCOL_VERSION}; remove --protocol-max ${versions.max}`,
+  );
 }
 
 export function withKeyBits(options: NodeOptions, keyBits: number): NodeOptions {

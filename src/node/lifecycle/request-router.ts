@@ -126,6 +126,8 @@ export class RequestRouter implements RequestHandler {
       case 'layout-prepare':
       case 'layout-accept':
       case 'layout-update':
+      case 'code-update':
+      case 'coding-check':
       case 'recover-prepare':
       case 'recover-adopt':
       case 'caught':

@@ -3,6 +3,7 @@
  *
  * After a node joins a cluster, it resends HELLO before its next frame, and the receiver validates the new HELLO. A
  * connection that was opened before the join is therefore closed if the two nodes end up in different clusters.
+ * Likewise, it is closed once the node requires a higher protocol version than the one that was negotiated.
  *
  * Invariants: no frame is delivered before HELLO is accepted (I23) or after the stream is closed. Malformed input can
  * at worst close this connection. Source: protocol#hello.
@@ -263,6 +264,10 @@ export class FrameStream {
   #handleFrame(frame: Frame): void {
     if (this.#peerHello === null || frame.type === HELLO_TYPE || frame.type === REJECTION_TYPE) {
       this.#handleHelloFrame(frame);
+      return;
+    }
+    if (this.#version < this.#deps.local.versions.min) {
+      this.#validateHello(this.#peerHello);
       return;
     }
     if (frame.epoch !== this.#seenEpoch) {

@@ -13,6 +13,7 @@
 import type { ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { ClusterId, Epoch } from '../../common/domain/ids.ts';
 import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
+import { CODING_PROTOCOL_VERSION } from '../../common/domain/protocol-versions.ts';
 import { BinaryReader, DecodeError } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { readErrorCode } from './transfer-messages.ts';
@@ -135,10 +136,14 @@ export function negotiateHello(local: Hello, remote: Hello): HelloNegotiation {
   const version = Math.min(local.versionMax, remote.versionMax);
   if (version < local.versionMin || version < remote.versionMin) {
     const [older, newer] = version < local.versionMin ? [remote, local] : [local, remote];
+    const advice =
+      newer.versionMin === CODING_PROTOCOL_VERSION
+        ? ' and remove --protocol-max, because the cluster uses erasure coding'
+        : ', through release 0.3.0 if it is older';
     const detail =
       `${older.identity.name} supports peer protocol versions up to ${older.versionMax}, but ${newer.identity.name} ` +
-      `requires at least version ${newer.versionMin}; upgrade ${older.identity.name}, ` +
-      'through release 0.3.0 if it is older, as described in docs/operations/upgrade.md';
+      `requires at least version ${newer.versionMin}; upgrade ${older.identity.name}${advice}, ` +
+      'as described in docs/operations/upgrade.md';
     return { kind: 'rejected', rejection: { code: 'DHT_ERR_PEER_VERSION', detail } };
   }
   if (local.clusterId !== null && remote.clusterId !== null && local.clusterId !== remote.clusterId) {

@@ -1,6 +1,8 @@
 /** Membership messages: pings, gossip, joins and leaves. They use the control connection. */
 import { MAX_FRAME_METADATA_BYTES, MAX_MEMBERS } from '../../common/domain/limits.ts';
+import { CODING_PROTOCOL_VERSION } from '../../common/domain/protocol-versions.ts';
 import { SPACE_LEVELS } from '../../common/domain/space-level.ts';
+import { erasureCode } from '../../common/encoding/layout-encoding.ts';
 import { defineMessages } from './message-entry.ts';
 import * as field from './message-fields.ts';
 
@@ -48,6 +50,17 @@ export type DiskHealth = Pick<NodeHealth, 'diskUsed' | 'space' | 'isDiskSlow'>;
 const MAX_RANGE_ENDS = MAX_FRAME_METADATA_BYTES / 8;
 const gossip = field.list(gossipEntry, MAX_MEMBERS, 41);
 const weight = field.checked(field.f64, 'weight', (value) => value > 0 && value < Infinity);
+
+const layoutUpdateFields = {
+  epoch: field.u64,
+  replicas: field.optional(field.checked(field.u16, 'replication factor', (value) => value > 0)),
+  weights: field.list(field.struct({ nodeId: field.nodeId, weight }), MAX_MEMBERS, 24),
+  locations: field.list(
+    field.struct({ nodeId: field.nodeId, advertise: field.address, zone: field.address, machine: field.address }),
+    MAX_MEMBERS,
+    22,
+  ),
+};
 
 export const MEMBERSHIP_MESSAGES = defineMessages({
   ping: {
@@ -138,18 +151,26 @@ export const MEMBERSHIP_MESSAGES = defineMessages({
     type: 0x37,
     channel: 'control',
     replies: ['layout-update-reply'],
-    fields: {
-      epoch: field.u64,
-      replicas: field.optional(field.checked(field.u16, 'replication factor', (value) => value > 0)),
-      weights: field.list(field.struct({ nodeId: field.nodeId, weight }), MAX_MEMBERS, 24),
-      locations: field.list(
-        field.struct({ nodeId: field.nodeId, advertise: field.address, zone: field.address, machine: field.address }),
-        MAX_MEMBERS,
-        22,
-      ),
-    },
+    fields: layoutUpdateFields,
   },
   'layout-update-reply': { type: 0x38, fields: {} },
+  /** A `layout-update` that also sets the code. */
+  'code-update': {
+    type: 0x94,
+    minVersion: CODING_PROTOCOL_VERSION,
+    channel: 'control',
+    replies: ['layout-update-reply'],
+    fields: { ...layoutUpdateFields, code: erasureCode },
+  },
+  /** Only a node that supports erasure coding can receive this request, so any reply proves that it does. */
+  'coding-check': {
+    type: 0x95,
+    minVersion: CODING_PROTOCOL_VERSION,
+    channel: 'control',
+    replies: ['coding-check-reply'],
+    fields: {},
+  },
+  'coding-check-reply': { type: 0x96, minVersion: CODING_PROTOCOL_VERSION, fields: {} },
   /** Sent by a leaving node to its predecessor. Only a hint that speeds up convergence; the layout is authoritative. */
   notify: {
     type: 0x1c,

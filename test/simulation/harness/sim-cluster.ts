@@ -13,6 +13,7 @@ import type { Timer } from '../../../src/common/ports/clock.ts';
 import { LayoutChecker } from './checkers/layouts.ts';
 import { RegisterChecker } from './checkers/registers.ts';
 import { checkReplicaSets } from './checkers/replica-sets.ts';
+import { SlotChecker } from './checkers/slots.ts';
 import { ShardChecker } from './checkers/shards.ts';
 import type { SimDiskOptions } from './sim-disk.ts';
 import { SimDisk } from './sim-disk.ts';
@@ -42,6 +43,7 @@ export class SimCluster {
   /** The member count of each layout so far. */
   readonly layoutSizes: number[] = [];
   readonly #registerChecker: RegisterChecker;
+  readonly #slots = new SlotChecker();
   readonly #replicationFactors = new Set<number>();
   readonly #deps: SimClusterDeps;
   readonly #options: SimClusterOptions;
@@ -180,7 +182,8 @@ export class SimCluster {
       this.#lastSamples.set(node, { instance, layout, changes: changeCount });
       const isNew = this.layouts.observe(nodeId, layout.clusterId, layout.epoch, () => computeFingerprint(layout));
       if (isNew)
-        for (const violation of checkReplicaSets(layout, this.#replicationFactors)) this.#deps.sim.fail(violation);
+        for (const violation of [...checkReplicaSets(layout, this.#replicationFactors), ...this.#slots.check(layout)])
+          this.#deps.sim.fail(violation);
       if (isNew) this.layoutSizes.push(layout.members.length);
       this.#replicationFactors.add(layout.replicas);
       this.#registerChecker.observe(node.name, nodeId as NodeId, layout, instance.store);

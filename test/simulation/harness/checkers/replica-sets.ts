@@ -10,6 +10,9 @@ import { SYSTEM_POSITION, SYSTEM_REPLICAS } from '../../../../src/common/domain/
 export function checkReplicaSets(layout: Layout, earlierFactors: ReadonlySet<number> = new Set()): readonly string[] {
   const violations = findViolations(layout);
   const isEarlier = (replicas: number): boolean => findViolations({ ...layout, replicas }).length === 0;
+  // A recovery or restore cannot keep two replicas that shared a slot. The next rebalance fills the set again.
+  const mayBeShort = layout.code !== undefined && layout.epoch - (layout.recoveries.at(-1)?.epoch ?? -Infinity) <= 1;
+  if (mayBeShort) return violations.filter((violation) => !violation.includes('instead of'));
   return violations.length === 0 || [...earlierFactors].some(isEarlier) ? [] : violations;
 }
 
