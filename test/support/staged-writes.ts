@@ -1,0 +1,55 @@
+/** Runs the two halves of a large write separately, so that a scenario can inject faults between them. */
+import { ROW_PREFIX, PARTITION_KEY_END } from '../../src/common/domain/partition.ts';
+import type { GetOutcome } from '../../src/common/domain/object-operation.ts';
+import type {
+  CopyBodyRequest,
+  Registers,
+  StagedBody,
+  StageOutcome,
+  UpdateOutcome,
+} from '../../src/common/domain/register-update.ts';
+import { readAllBytes } from '../../src/model/uploads/upload-data.ts';
+
+export function requireStaged(outcome: StageOutcome): StagedBody {
+  if (outcome.kind !== 'staged') throw new Error(`${outcome.code}: ${outcome.detail}`);
+  return outcome.body;
+}
+
+export async function stageText(registers: Registers, name: string, text: string): Promise<StagedBody> {
+  return requireStaged(await registers.stage(name, Buffer.from(text)));
+}
+
+export function commitBody(registers: Registers, body: StagedBody, freesSpace = false): Promise<UpdateOutcome> {
+  const write = { value: '', contentType: '', meta: [], body: 'staged', hasWork: false, isHidden: false } as const;
+  return registers.update({ name: body.name, opId: null, body, freesSpace, change: () => ({ kind: 'write', ...write }) });
+}
+
+/** Returns the name of a register on the same replicas as `name`. */
+export function getRowName(name: string): string {
+  return `${ROW_PREFIX}v${name}${PARTITION_KEY_END}1`;
+}
+
+export async function readRegister(registers: Registers, name: string): Promise<Extract<GetOutcome, { kind: 'found' }>> {
+  const outcome = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+  if (outcome.kind !== 'found') throw new Error(`"${name}" is ${outcome.kind}`);
+  return outcome;
+}
+
+/** Returns the register's large body and its k. */
+export async function readText(registers: Registers, name: string): Promise<{ text: string; dataShards: number }> {
+  const outcome = await registers.get({ name, consistency: 'linearizable', wantBody: true });
+  if (outcome.kind !== 'found') throw new Error(`"${name}" is ${outcome.kind}`);
+  const { size, dataShards = 1 } = outcome.record.body;
+  return { text: String(await readAllBytes(outcome.open({ offset: 0, length: size }))), dataShards };
+}
+
+/** Stages the body of `sourceName` for its row, unless `overrides` names another register. */
+export async function copyToRow(
+  registers: Registers,
+  sourceName: string,
+  overrides: Partial<CopyBodyRequest> = {},
+): Promise<StageOutcome> {
+  const { record: source } = await readRegister(registers, sourceName);
+  const name = getRowName(sourceName);
+  return await registers.copyBody({ sourceName, source, bytes: null, name, freesSpace: false, ...overrides });
+}
