@@ -21,7 +21,13 @@ export async function stageText(registers: Registers, name: string, text: string
 
 export function commitBody(registers: Registers, body: StagedBody, freesSpace = false): Promise<UpdateOutcome> {
   const write = { value: '', contentType: '', meta: [], body: 'staged', hasWork: false, isHidden: false } as const;
-  return registers.update({ name: body.name, opId: null, body, freesSpace, change: () => ({ kind: 'write', ...write }) });
+  return registers.update({
+    name: body.name,
+    opId: null,
+    body,
+    freesSpace,
+    change: () => ({ kind: 'write', ...write }),
+  });
 }
 
 /** Returns the name of a register on the same replicas as `name`. */
@@ -29,7 +35,10 @@ export function getRowName(name: string): string {
   return `${ROW_PREFIX}v${name}${PARTITION_KEY_END}1`;
 }
 
-export async function readRegister(registers: Registers, name: string): Promise<Extract<GetOutcome, { kind: 'found' }>> {
+export async function readRegister(
+  registers: Registers,
+  name: string,
+): Promise<Extract<GetOutcome, { kind: 'found' }>> {
   const outcome = await registers.get({ name, consistency: 'linearizable', wantBody: false });
   if (outcome.kind !== 'found') throw new Error(`"${name}" is ${outcome.kind}`);
   return outcome;

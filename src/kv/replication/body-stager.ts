@@ -134,13 +134,13 @@ export class BodyStager {
       freesSpace: false,
     } as const;
     const upload = await this.#upload(plan, source);
-    if ('code' in upload) return { ...upload, kind: 'not-applied' };
+    if ('code' in upload) return { kind: 'not-applied', ...upload };
     const file = new StagedFile(this.#fileDeps, upload);
     if (upload.hasSpareShard) return toStaged(name, file);
     const rejection = await this.#holds.holdDuring(name, file, () => file.ensureSpareShard(), isRejection);
     if (rejection === null) return toStaged(name, file);
     file.discard();
-    return { ...rejection, kind: 'not-applied' };
+    return { kind: 'not-applied', ...rejection };
   }
 
   async #recode(
@@ -154,7 +154,7 @@ export class BodyStager {
       plan,
       throttle,
     );
-    if ('code' in upload) return { ...upload, kind: 'not-applied' };
+    if ('code' in upload) return { kind: 'not-applied', ...upload };
     return toStaged(name, new StagedFile(this.#fileDeps, upload, { isRecode: true }));
   }
 
@@ -189,7 +189,8 @@ export class BodyStager {
       ({ kind }) => kind === 'rejected',
     );
     this.#uploadCount -= weight;
-    return result.kind === 'rejected' ? result : { ...result, name, discard: () => fanOut.abort() };
+    if (result.kind === 'rejected') return { code: result.code, detail: result.detail };
+    return { ...result, name, discard: () => fanOut.abort() };
   }
 
   #getUploadOptions(dataShards: number, weight: number): UploadFanOutOptions {

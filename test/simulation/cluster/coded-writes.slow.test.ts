@@ -1,5 +1,5 @@
 /** Uploads, links and restaging on coded clusters. Source: docs/internals/erasure-coding.md#writes. */
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import type { Registers, StagedBody, StageOutcome } from '../../../src/common/domain/register-update.ts';
 import type { ObjectModel } from '../../../src/model/object-model.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
@@ -62,6 +62,13 @@ async function expectCommit({ registers }: Cast, body: StagedBody, dataShards: n
   const stored = await readText(registers, body.name);
   expect([stored.text === TEXT, stored.dataShards]).toEqual([true, dataShards]);
   expect((await readRegister(registers, body.name)).record.body).toEqual(body.descriptor);
+}
+
+/** Reports large volumes, whose remaining space is too little for clients but exceeds the store's fixed reserve. */
+async function fillVolumes({ scenario }: Cast, nodes: readonly SimNode[]): Promise<void> {
+  for (const { disk } of nodes)
+    jest.spyOn(disk, 'space').mockReturnValue({ ...disk.space(), totalBytes: 2 ** 32, freeBytes: 2 ** 27 });
+  await scenario.sleep(PROPAGATION_MS);
 }
 
 async function createVersionedBucket({ scenario: { sim }, registers }: Cast): Promise<ObjectModel> {
@@ -131,6 +138,16 @@ describe('a coded upload', () => {
     });
   });
 
+  test('is not applied if a replica has died and the others have no space to restage it', async () => {
+    await run('2+1', async (cast) => {
+      const { registers, victim, other } = cast;
+      const body = await stageText(registers, 'x', TEXT);
+      await fillVolumes(cast, [other]);
+      victim.crash();
+      expect(await commitBody(registers, body)).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_DISK_FULL' });
+    });
+  });
+
   test('is not applied if fewer than k replicas remain', async () => {
     await run('2+1', async ({ scenario, registers, coordinator, victim, other }) => {
       const outcome = await stageInterrupted(registers, () => [victim.crash(), other.crash()]);
@@ -156,13 +173,10 @@ describe('a coded upload', () => {
 
   test('writes copies if one volume is full, and fails if two are', async () => {
     await run('2+1', async (cast) => {
-      const { scenario, registers, coordinator, victim, other } = cast;
-      for (let i = 0; i < 30; i++) await scenario.put(coordinator, `filler ${i}`, TEXT);
-      victim.fillVolume(0.93);
-      await scenario.sleep(PROPAGATION_MS);
+      const { registers, victim, other } = cast;
+      await fillVolumes(cast, [victim]);
       await expectCommit(cast, await stageText(registers, 'x', TEXT), 1);
-      other.fillVolume(0.93);
-      await scenario.sleep(PROPAGATION_MS);
+      await fillVolumes(cast, [other]);
       expect(await registers.stage('y', Buffer.from(TEXT))).toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
     });
   });
@@ -228,16 +242,16 @@ describe('a link of a coded body', () => {
   });
 
   test.each(['up', 'down'])('frees space on full volumes while the third replica is %s', async (state) => {
-    await run('2+1', async ({ scenario, nodes, registers, coordinator, victim }) => {
-      for (let i = 0; i < 30; i++) await scenario.put(coordinator, `filler ${i}`, TEXT);
-      await scenario.put(coordinator, 'x', TEXT);
-      for (const node of nodes) node.fillVolume(0.92);
+    await run('2+1', async (cast) => {
+      const { scenario, nodes, registers, coordinator, victim } = cast;
+      const text = generateText('small', chunkBytes);
+      await scenario.put(coordinator, 'x', text);
+      await fillVolumes(cast, nodes);
       if (state === 'down') victim.crash();
-      await scenario.sleep(PROPAGATION_MS);
       expect(await copyToRow(registers, 'x')).toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
       const link = requireStaged(await copyToRow(registers, 'x', { freesSpace: true }));
-      expect((await commitBody(registers, link, true)).kind).toBe('written');
-      expect((await readText(registers, getRowName('x'))).text === TEXT).toBe(true);
+      expect(await commitBody(registers, link, true)).toMatchObject({ kind: 'written' });
+      expect((await readText(registers, getRowName('x'))).text === text).toBe(true);
     });
   });
 
@@ -251,7 +265,11 @@ describe('a link of a coded body', () => {
     });
   });
 
-  test.each([2, 3])('does not block new versions if its source is lost on %d replicas', async (count) => {
+  test.each([
+    [2, false],
+    [2, true],
+    [3, true],
+  ])('does not block new versions if %d of 3 shards are damaged (established: %s)', async (count, isEstablished) => {
     await run('2+1', async (cast) => {
       const { scenario, nodes, registers } = cast;
       const { objects } = await createVersionedBucket(cast);
@@ -260,7 +278,9 @@ describe('a link of a coded body', () => {
       await scenario.waitUntilComplete(`${BUCKET}/a`);
       for (const node of nodes) node.expectLostBodies();
       flipEverywhere(nodes.slice(0, count), (await readRegister(registers, `${BUCKET}/a`)).record.body.bodyId, 5);
-      await scenario.waitUntil(() => nodes.some((node) => scenario.getInstance(node).lostItems.count > 0), 'a loss');
+      await expect(readText(registers, `${BUCKET}/a`)).rejects.toThrow();
+      if (isEstablished)
+        await scenario.waitUntil(() => nodes.some((node) => scenario.getInstance(node).lostItems.count > 0), 'a loss');
       const newer = await objects.put(authz, buildPut(TEXT));
       await objects.deleteVersion(authz, newer.version.id, { bypassesGovernance: false });
       expect((await objects.delete(authz, {})).marker).not.toBeNull();
