@@ -4,7 +4,9 @@
  * Where a node would fail to start, it corrects what it can in memory and skips the rest (protocol#salvage).
  */
 import { BODY_LIMITS } from '../common/domain/body-limits.ts';
+import { getShardSize, type ShardId } from '../common/domain/erasure-code.ts';
 import { DhtError } from '../common/domain/error-catalog.ts';
+import type { BodyId } from '../common/domain/ids.ts';
 import type { ObjectKey } from '../common/domain/ring-position.ts';
 import type { ObjectRecord, RecordBody } from '../common/domain/stored-object.ts';
 import type { Clock } from '../common/ports/clock.ts';
@@ -13,10 +15,12 @@ import type { Log } from '../common/ports/log.ts';
 import type { SkippedRange } from '../common/ports/offline-salvage.ts';
 import {
   getBodyPath,
+  getWholeSize,
   listFallbackPaths,
   readBodyMetadata,
   recoverBodyChecksums,
   verifyChunks,
+  type BodyFileMetadata,
 } from './bodies/body-format.ts';
 import { checkBodyFile, readDamagedChunk } from './bodies/damaged-files.ts';
 import { openIfExists } from './bodies/disk-errors.ts';
@@ -49,8 +53,9 @@ export type ReadOnlyOutcome =
   | { readonly kind: 'unsupported-version'; readonly version: number }
   | { readonly kind: 'corrupt'; readonly file: string; readonly detail: string };
 
-/** One replica's copy of a body. */
+/** One replica's copy of a body, or its shard. Offsets are those of the file. */
 export interface BodyCopy {
+  readonly shard?: { readonly index: number; readonly chunkBytes: number; readonly path: string };
   /** Returns the verified bytes from `offset` to the end of their chunk. Rejects if they are corrupt. */
   read(offset: number): Promise<Buffer>;
   /** Returns the chunk that starts at `offset` in whatever state it is, and the length that it should have. */
@@ -148,6 +153,11 @@ export class ReadOnlyStore {
     return (this.state.index.find(key)?.recordAt ?? 0) < this.gapEnd;
   }
 
+  /** Returns the number of this node's shard of a body according to the index, or null if it has none. */
+  findShardNumber(key: ObjectKey, bodyId: BodyId): number | null {
+    return this.state.locateBody(key, bodyId, this.#deps.clock.monotonicNow())?.shard?.index ?? null;
+  }
+
   /** Returns the body of the key's accepted record, or null unless it is intact and stored in the log. */
   async readInlineBody(key: ObjectKey): Promise<Buffer | null> {
     const { bodyAt = 0, size = 0 } = this.state.index.find(key) ?? {};
@@ -166,9 +176,9 @@ export class ReadOnlyStore {
   /** Returns null if this node does not store the body. Rejects if it is corrupt, or its file cannot be opened. */
   async openBody(key: ObjectKey, body: RecordBody): Promise<BodyCopy | null> {
     const location = this.state.locateBody(key, body.bodyId, this.#deps.clock.monotonicNow());
-    if (location === null) return body.where === 'file' ? await this.#openBodyFile(body) : null;
+    if (location === null) return body.where === 'file' ? await this.#openBodyFile(body, undefined) : null;
     if (location.at === BODY_IN_FILE) {
-      const copy = await this.#openBodyFile(body);
+      const copy = await this.#openBodyFile(body, location.shard);
       if (copy === null) throw createDamageError(`${getBodyPath(this.directory, body.bodyId)} is missing`);
       return copy;
     }
@@ -194,12 +204,13 @@ export class ReadOnlyStore {
     return (await catchUnreadable(this.#segments.read(position, length))) ?? Buffer.alloc(0);
   }
 
-  /** Returns null if there is no file. */
-  async #openBodyFile({ bodyId, size, sha256 }: RecordBody): Promise<BodyCopy | null> {
+  /** Returns null if there is no file. @param indexed - The shard that the index expects in the body's own place. */
+  async #openBodyFile(body: RecordBody, indexed: ShardId | undefined): Promise<BodyCopy | null> {
+    const { bodyId } = body;
     const bodyPath = getBodyPath(this.directory, bodyId);
     for (const path of [bodyPath, ...listFallbackPaths(this.directory, bodyId)]) {
       const file = await openIfExists(this.#deps.disk, path, 'read');
-      if (file !== null) return await this.#toBodyCopy(file, path, path === bodyPath, { bodyId, size, sha256 });
+      if (file !== null) return await this.#toBodyCopy(file, path, path === bodyPath, body, indexed);
     }
     return null;
   }
@@ -208,17 +219,23 @@ export class ReadOnlyStore {
     file: DiskFile,
     path: string,
     isInPlace: boolean,
-    { bodyId, size, sha256 }: BodyIdentity,
+    body: BodyIdentity,
+    indexed: ShardId | undefined,
   ): Promise<BodyCopy> {
+    const { bodyId, dataShards } = body;
+    const size = getShardSize(body.size, dataShards);
     const metadata = await readBodyMetadata(file, bodyId).catch(() => null);
     const isMismatch = !isInPlace && (await checkBodyFile(file, bodyId).catch(() => null)) === 'mismatch';
-    if (isMismatch || (metadata !== null && (metadata.size !== size || metadata.sha256 !== sha256))) {
+    const shard = metadata === null && isInPlace ? indexed : metadata?.shard;
+    const isOtherBody = isMismatch || (metadata !== null && !describesBody(metadata, body));
+    if (isOtherBody || shard?.dataShards !== dataShards) {
       await file.close();
-      throw createDamageError(`SHA-256 mismatch in ${path}`);
+      throw createDamageError(`${isOtherBody ? 'SHA-256 mismatch' : 'unknown shard number'} in ${path}`);
     }
     const chunkBytes = metadata?.chunkBytes ?? this.#deps.chunkBytes ?? BODY_LIMITS.chunkBytes;
     const checksums = metadata ?? (await recoverBodyChecksums(file, bodyId, size, chunkBytes).catch(() => null));
     return {
+      ...(shard && { shard: { index: shard.index, chunkBytes, path } }),
       read: async (offset) => {
         const chunk = Math.floor(offset / chunkBytes);
         const start = chunk * chunkBytes;
@@ -235,6 +252,10 @@ export class ReadOnlyStore {
       close: () => file.close(),
     };
   }
+}
+
+function describesBody(metadata: BodyFileMetadata, { size, sha256 }: BodyIdentity): boolean {
+  return getWholeSize(metadata) === size && metadata.sha256 === sha256;
 }
 
 function createDamageError(detail: string): DhtError {

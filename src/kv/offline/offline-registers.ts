@@ -11,6 +11,7 @@ import {
 } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
 import { encodeCursor, getResumeBound, parseCursor } from '../../common/domain/list-cursor.ts';
 import { describeUnreadableRecord, isLostRecord } from '../../common/domain/lost-record.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
@@ -35,6 +36,8 @@ import type { StoppedNodes } from './stopped-nodes.ts';
 
 /** What one replica, or one copy of the system records, holds for a register. */
 interface Candidate extends Pick<RegisterSummary, 'accepted' | 'version' | 'kind' | 'size' | 'isHidden'> {
+  readonly bodyId?: BodyId | null;
+  readonly dataShards?: number;
   readonly load: () => Promise<ObjectRecord>;
   /** Set for a copy of the system records, which includes the body. */
   readonly openBody?: OpenCopy;
@@ -72,7 +75,7 @@ class MergedStores {
 
   async get({ name, wantBody }: GetRequest): Promise<GetOutcome> {
     const copies = isSystemName(name) ? await this.#readSystemCopies(name) : [];
-    const winners = selectWinners([...this.#findCandidates(name), ...copies]);
+    const winners = this.#selectReadable(name, [...this.#findCandidates(name), ...copies]);
     if (winners[0]?.kind !== 'object') return { kind: 'absent' };
     const record = await this.#load(name, winners);
     if (record === null) {
@@ -101,7 +104,7 @@ class MergedStores {
     const names = allNames.slice(0, limit);
     const objects: ListedObject[] = [];
     for (const name of names) {
-      const winners = selectWinners(this.#findCandidates(name));
+      const winners = this.#selectReadable(name, this.#findCandidates(name));
       const [winner] = winners;
       if (winner?.kind !== 'object' || (winner.isHidden && options.includesHidden !== true)) continue;
       const record = options.records === 'all' ? await this.#load(name, winners) : undefined;
@@ -114,6 +117,23 @@ class MergedStores {
     const isLast = allNames.length <= limit && pages.every((page) => page.isLast);
     const next = isLast ? null : encodeCursor({ kind: 'name', text: names.at(-1) ?? '' });
     return { kind: 'page', objects, commonPrefixes: [], cursor: next };
+  }
+
+  /**
+   * Like `selectWinners`, but omits a write that was in flight if these directories have too few of its shards. A write
+   * that may have been acknowledged always wins, and then fails, so that an outdated version cannot pass for current.
+   */
+  #selectReadable(name: string, candidates: readonly Candidate[]): readonly Candidate[] {
+    const winners = selectWinners(candidates);
+    const { bodyId = null, dataShards = 1, version = ZERO_BALLOT } = winners[0] ?? {};
+    // The version is the lowest ballot under which the record was ever proposed.
+    if (bodyId === null || dataShards === 1 || !this.#nodes.isUnchosen(name, version)) return winners;
+    const key = objectKey(name, this.#nodes.layout.keyBits);
+    const shards = new Set(this.#nodes.bodyStores.flatMap((store) => store.findShardNumber(key, bodyId) ?? []));
+    if (shards.size >= dataShards) return winners;
+    const rest = candidates.filter((candidate) => !winners.includes(candidate));
+    // A previous replica, which has no ballot here, must not win.
+    return rest.every(({ accepted }) => equalBallots(accepted, ZERO_BALLOT)) ? [] : this.#selectReadable(name, rest);
   }
 
   /**
@@ -180,7 +200,8 @@ class MergedStores {
       ...this.#nodes.bodyStores.map((store) => () => store.openBody(key, body)),
       ...winners.flatMap(({ openBody }) => openBody ?? []),
     ];
-    return new FailoverReader(body, range, sources, this.#warn(name));
+    const { missingNodes } = this.#nodes.getReplicas(getNamePosition(name, this.#nodes.layout.keyBits));
+    return new FailoverReader({ onDamage: this.#warn(name), missingNodes }, body, range, sources);
   }
 
   #warn(name: string): (error: unknown) => undefined {

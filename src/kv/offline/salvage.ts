@@ -173,6 +173,7 @@ class NodeSalvage {
     for (const record of state.node.toLogRecords()) await this.#output.append(record);
     await this.#output.appendWatermarks(state.watermarks);
     await this.#copyRegisters(soleLayout === null ? new Set() : await this.#restoreSystemRecords(soleLayout));
+    for (const pin of state.snapshotPins()) await this.#output.append(pin);
     const logEnd = await this.#output.commit();
     const bodyIds = await findUnexplainedBodies(disk, directory, state);
     for (const bodyId of bodyIds) this.#report({ status: 'set-aside', bodyId });
@@ -217,15 +218,16 @@ class NodeSalvage {
   async #copyRegister(entry: NamedEntry): Promise<void> {
     const { key, name, accepted: ballot } = entry;
     const store = this.#store;
-    const { bodyId = null, bodyAt: storedAt = 0 } = store.state.index.find(key) ?? {};
+    const { bodyId = null, bodyAt: storedAt = 0, shard: indexed } = store.state.index.find(key) ?? {};
     const record = entry.kind === 'tombstone' ? await this.#loadTombstone(entry) : await this.#load(key);
     let bodyAt = storedAt === BODY_IN_FILE ? BODY_IN_FILE : 0;
+    const shard = storedAt === BODY_IN_FILE ? indexed : undefined;
     const bytes = await store.readInlineBody(key);
     if (bodyId !== null && bytes !== null) bodyAt = await this.#output.append({ kind: 'stage', key, bodyId }, bytes);
     const copy: LogRecord =
       record === null
-        ? { ...buildLostRecord(key, name, { ...entry, bodyId }), bodyAt }
-        : { kind: 'accept', key, name, ballot, bodyAt, record };
+        ? { ...buildLostRecord(key, name, { ...entry, bodyId, dataShards: indexed?.dataShards }), bodyAt, shard }
+        : { kind: 'accept', key, name, ballot, bodyAt, shard, record };
     await this.#output.append(copy);
     if (record === null) this.#report({ status: 'lost', name });
     else if (entry.size > 0 && bytes === null && bodyAt === 0) this.#report({ status: 'body-lost', name });

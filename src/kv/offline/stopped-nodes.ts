@@ -2,6 +2,7 @@
 import { compareLineage, isRecoveryLayout } from '../../cluster/layout/lineage.ts';
 import { findReplicaSets, getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { getRangeShare } from '../../cluster/ring/shares.ts';
+import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -26,6 +27,8 @@ export interface RangeReplicas {
   readonly previous: readonly ReadOnlyStore[];
   /** Whether `current` intersects every write quorum. */
   readonly hasQuorum: boolean;
+  /** The names of the replicas whose directories are missing. */
+  readonly missingNodes: readonly string[];
 }
 
 export class StoppedNodes {
@@ -84,6 +87,20 @@ export class StoppedNodes {
     return !hasQuorum && current.some((store) => store.mayBeOutdated(objectKey(name, keyBits)));
   }
 
+  /** Whether so many replicas have accepted only lower ballots that no quorum can have accepted this one (R4). */
+  isUnchosen(name: string, ballot: Ballot): boolean {
+    const { keyBits } = this.layout;
+    const [key, position] = [objectKey(name, keyBits), getNamePosition(name, keyBits)];
+    const { old } = findReplicaSets(this.layout, position);
+    const behind = this.getReplicas(position).current.filter(
+      (store) =>
+        isComplete(store) &&
+        old.includes(store.identity.nodeId) &&
+        compareBallots(store.state.getSummary(key)?.accepted ?? ZERO_BALLOT, ballot) < 0,
+    );
+    return !isRecoveryLayout(this.layout) && behind.length >= majoritySize(old.length);
+  }
+
   measureCoverage(): RingCoverage {
     const sumShares = (matches: (replicas: RangeReplicas) => boolean): number =>
       [...this.#replicas]
@@ -124,6 +141,9 @@ export class StoppedNodes {
       current,
       previous: this.stores.filter((store) => !current.includes(store)),
       hasQuorum: isQuorum(current),
+      missingNodes: this.layout.members
+        .filter(({ nodeId }) => all.includes(nodeId) && !this.stores.some(({ identity }) => identity.nodeId === nodeId))
+        .map(({ name }) => name),
     };
   }
 }
