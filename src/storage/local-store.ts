@@ -489,6 +489,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#bodies.hasPartial(key, bodyId);
   }
 
+  markWrongShard(key: ObjectKey, bodyId: BodyId): void {
+    this.#bodies.markWrongShard(key, bodyId);
+  }
+
   readDamagedChunk(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<DamagedChunk | null> {
     return this.#bodies.readDamaged(key, bodyId, offset, length).catch(throwReadError);
   }

@@ -224,6 +224,10 @@ export class FakeNode implements NodeService {
     return Promise.resolve();
   }
 
+  checkShards(): ReturnType<NodeService['checkShards']> {
+    return Promise.reject(new Error('No body is coded.'));
+  }
+
   checkReplicas(...[, record]: Parameters<NodeService['checkReplicas']>): ReturnType<NodeService['checkReplicas']> {
     return Promise.resolve([
       { node: 'localhost:7400', isReachable: true, hasRecord: true, sha256: record.body.sha256 },

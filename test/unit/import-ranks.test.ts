@@ -122,7 +122,7 @@ const MAY_IMPORT: Readonly<Record<Module, readonly Module[]>> = {
   replication: [...KV_DEPENDENCIES, 'bodies'],
   repair: [...KV_DEPENDENCIES, 'bodies'],
   offline: [...COMMON, 'ring', 'layout', 'register', 'storage'],
-  status: ['domain', 'ports', 'protocol', 'ring', 'layout', 'membership', 'storage', 'peer'],
+  status: ['domain', 'encoding', 'ports', 'protocol', 'ring', 'layout', 'membership', 'storage', 'peer'],
   documents: ['domain', 'ports'],
   encryption: ['domain', 'ports', 'documents', 'identity'],
   identity: ['domain', 'ports', 'pacing', 'access', 'documents'],
@@ -185,6 +185,7 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
   'lru-cache': [
     'storage',
     'bodies',
+    'status',
     'documents',
     'identity',
     'sts',

@@ -311,5 +311,8 @@ function formatReplica(replica: ExplanationJson['preferenceList'][number]['holds
   const shortVersion = replica.version?.split('-', 2).join('-') ?? '?';
   const version = `version ${shortVersion}${replica.durable ? '' : ', not durable yet'}`;
   if (replica.kind === 'tombstone') return `tombstone, ${version}`;
-  return `${formatBytes(replica.size)}, sha256 ${replica.sha256?.slice(0, 12) ?? '?'}, ${version}`;
+  const { size, sha256, shard } = replica;
+  if (shard?.index === null) return `missing shard of ${formatBytes(size)}, ${version}`;
+  const share = shard === undefined ? '' : `shard ${shard.index} (${formatBytes(shard.size)}) of `;
+  return `${share}${formatBytes(size)}, sha256 ${sha256?.slice(0, 12) ?? '?'}, ${version}`;
 }

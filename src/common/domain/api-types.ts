@@ -600,8 +600,12 @@ export const explanationSchema = z.object({
           version: string.nullable(),
           kind: z.enum(['object', 'tombstone', 'none']),
           size: int,
-          sha256: string.nullable(),
+          sha256: string.nullable().describe('Of the bytes on its disk: the whole body, or one shard.'),
           durable: boolean,
+          shard: z
+            .object({ index: int.nullable(), dataShards: int, size: int })
+            .optional()
+            .describe('Present if the body is erasure-coded. The index is null if the shard is missing or unreadable.'),
         })
         .nullable(),
     }),

@@ -12,6 +12,22 @@ export interface ReplicaReport {
   readonly sha256: string | null;
 }
 
+export interface ShardReport extends Omit<ReplicaReport, 'sha256'> {
+  /**
+   * `missing`: some requested bytes of its slot's shard are missing or fail their checksums. `wrong`: they pass them,
+   * but do not belong to the body. `rejected`: they were wrong, and the replica now rebuilds the shard.
+   */
+  readonly state: 'intact' | 'missing' | 'wrong' | 'rejected';
+}
+
+export interface ShardCheck {
+  readonly reports: readonly ShardReport[];
+  /** The fewest distinct shards that any stripe had. */
+  readonly shardCount: number;
+  /** Whether no choice of shards decodes to the body's SHA-256. */
+  readonly isCorrupt: boolean;
+}
+
 export interface ReplicaChecker {
   /**
    * Reads a range of the record's body from every replica. Omits a node that has yet to receive it in a rebalance.
@@ -19,4 +35,10 @@ export interface ReplicaChecker {
    * @throws DhtError if this node is not in a cluster.
    */
   checkReplicas(name: string, record: LiveRecord, range: ByteRange): Promise<readonly ReplicaReport[]>;
+  /**
+   * Like `checkReplicas`, for a coded body. Reads the end of every shard, and every stripe that starts in the range.
+   * The range with the last stripe reports on the SHA-256 and parity of the whole body. Check the ranges of a body in
+   * order, or the earlier ones are read again.
+   */
+  checkShards(name: string, record: LiveRecord, range: ByteRange | null): Promise<ShardCheck>;
 }

@@ -13,6 +13,7 @@
 import { createHash } from 'node:crypto';
 import { assertNever } from '../../common/domain/assert.ts';
 import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
@@ -38,6 +39,7 @@ import type {
   PrepareRequest,
   ReadReply,
   ReadRequest,
+  ReplyOf,
   RequestOf,
   StaleEpochReply,
   TurnReleaseReply,
@@ -389,7 +391,20 @@ export class Replica {
     };
   }
 
-  async #computeDigest(key: ObjectKey, { bodyId, size }: RecordBody, remainingMs: number): Promise<string | null> {
+  /** The report may predate a rebuild, so it counts only for the bytes that it names. */
+  async rejectShard(request: RequestOf<'shard-mismatch'>): Promise<ReplyOf<'shard-mismatch'>> {
+    const { store } = this.#deps;
+    const { key, bodyId, offset, length, sha256 } = request;
+    const stored = await store.readBody(key, bodyId, offset, Math.min(length, MAX_FRAME_BODY_BYTES));
+    if (stored?.shard !== undefined && createHash('sha256').update(stored.bytes).digest('hex') === sha256)
+      store.markWrongShard(key, bodyId);
+    return { kind: 'shard-mismatch-reply' };
+  }
+
+  /** Of a coded body, hashes this node's shard. */
+  async #computeDigest(key: ObjectKey, body: RecordBody, remainingMs: number): Promise<string | null> {
+    const { bodyId } = body;
+    const size = getShardSize(body.size, body.dataShards);
     const {
       store,
       sleeper: { clock },

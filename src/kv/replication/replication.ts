@@ -73,6 +73,7 @@ export type ReplicationRequest = RequestOf<
   | 'turn'
   | 'turn-release'
   | 'inspect'
+  | 'shard-mismatch'
   | 'list'
   | 'describe'
 >;
@@ -187,6 +188,8 @@ export class Replication {
         return this.#partialCopies.readChunk(request);
       case 'body-states':
         return this.#lostBodies.handle(request);
+      case 'shard-mismatch':
+        return this.#replica.rejectShard(request);
       case 'inspect':
         return this.#replica.inspect(request, remainingMs);
       case 'stage':

@@ -2,7 +2,7 @@
 import { FSCK_STATUSES, type FsckFindingJson } from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
-import type { ReplicaReport } from '../../common/ports/replica-checker.ts';
+import type { ReplicaReport, ShardCheck, ShardReport } from '../../common/ports/replica-checker.ts';
 
 const STATUS_BY_CAUSE = {
   'data-lost': 'damaged',
@@ -18,6 +18,7 @@ const STATUS_BY_CAUSE = {
   'kms-key-disabled': 'unverifiable',
   'secret-missing': 'unverifiable',
   'sse-c': 'unverifiable',
+  'shard-mismatch': 'under-replicated',
   'replica-missing': 'under-replicated',
   'replica-unreachable': 'under-replicated',
 } as const satisfies Record<string, FsckFindingJson['status']>;
@@ -66,7 +67,6 @@ export function judgeReplicas(label: string, reports: readonly ReplicaReport[], 
   const intact = reports.filter((report) => report.sha256 !== null && report.sha256 === (sha256 ?? report.sha256));
   const unreachable = reports.filter(({ isReachable }) => !isReachable);
   const lacking = reports.filter((report) => report.isReachable && !(report.hasRecord && intact.includes(report)));
-  const list = (replicas: readonly ReplicaReport[]): string => replicas.map(({ node }) => node).join(', ');
   if (intact.length === 0 && unreachable.length > 0)
     return { cause: 'no-quorum', detail: `No reachable replica has ${label}. No reply from ${list(unreachable)}.` };
   if (intact.length === 0)
@@ -79,4 +79,29 @@ export function judgeReplicas(label: string, reports: readonly ReplicaReport[], 
     return { cause: 'replica-missing', detail: `No intact replica of ${label} on ${list(lacking)}.` };
   if (unreachable.length === 0) return null;
   return { cause: 'replica-unreachable', detail: `No reply from ${list(unreachable)} for ${label}.` };
+}
+
+/** Like `judgeReplicas`, for a body that needs `dataShards` shards. */
+export function judgeShards(label: string, dataShards: number, check: ShardCheck): Problem | null {
+  const { reports, shardCount, isCorrupt } = check;
+  const unreachable = reports.filter(({ isReachable }) => !isReachable);
+  const select = (state: ShardReport['state']): ShardReport[] => reports.filter((report) => report.state === state);
+  const [wrong, rejected] = [select('wrong'), select('rejected')];
+  const lacking = reports.filter(({ isReachable, hasRecord, state }) => isReachable && !(hasRecord && state === 'intact'));
+  const counts = `Intact shards: ${shardCount}, needed: ${dataShards}.`;
+  const noReply = `No reply from ${list(unreachable)} for ${label}. ${counts}`;
+  const noShard = `No intact shard of ${label} on ${list(lacking)}. ${counts}`;
+  const describeWrong = (replicas: readonly ShardReport[]): string =>
+    `The shard of ${label} on ${list(replicas)} passes its checksums, but is wrong`;
+  if (shardCount + unreachable.length < dataShards) return { cause: 'data-missing', detail: noShard };
+  if (shardCount < dataShards || (isCorrupt && unreachable.length > 0)) return { cause: 'no-quorum', detail: noReply };
+  if (isCorrupt) return { cause: 'data-corrupt', detail: `The shards of ${label} do not match its SHA-256.` };
+  if (wrong.length > 0) return { cause: 'data-corrupt', detail: `${describeWrong(wrong)}, and cannot be rebuilt now.` };
+  if (rejected.length > 0) return { cause: 'shard-mismatch', detail: `${describeWrong(rejected)}, and is being rebuilt.` };
+  if (lacking.length > 0) return { cause: 'replica-missing', detail: noShard };
+  return unreachable.length === 0 ? null : { cause: 'replica-unreachable', detail: noReply };
+}
+
+function list(replicas: readonly { readonly node: string }[]): string {
+  return replicas.map(({ node }) => node).join(', ');
 }

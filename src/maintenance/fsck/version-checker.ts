@@ -24,7 +24,7 @@ import type { Seq } from '../../model/records/seq.ts';
 import { KeyRegisters, type FoundRegister } from '../../model/transaction/key-registers.ts';
 import type { MultipartData, UploadData } from '../../model/uploads/upload-data.ts';
 import { formatManifestName, formatPartName, type ManifestPart } from '../../model/uploads/upload-records.ts';
-import { getStatus, judgeReplicas, pickWorse, toProblem, type Problem } from './problems.ts';
+import { getStatus, judgeReplicas, judgeShards, pickWorse, toProblem, type Problem } from './problems.ts';
 
 export interface VersionCheckerDeps {
   readonly registers: Registers;
@@ -38,7 +38,7 @@ export interface VersionCheckerDeps {
 
 export interface VersionCheckerOptions {
   readonly isDeep: boolean;
-  /** Bytes that one deep check reads. A hash cannot span requests, so only bodies up to this size are hashed whole. */
+  /** Bytes that one deep check reads. A full copy is hashed whole only up to this size. */
   readonly windowBytes: number;
 }
 
@@ -179,11 +179,19 @@ export class VersionChecker {
   *#listBodyChecks(target: Target, content: ObjectContent, body: Body): Generator<Check, void, void> {
     const { isDeep, windowBytes } = this.#options;
     let offset = 0;
+    let lastRun: Promise<unknown> = Promise.resolve();
     do {
       const window = { offset, length: isDeep ? Math.min(windowBytes, body.size - offset) : body.size };
-      const check = (register: Register): Promise<Problem | null> =>
-        this.#checkWindow(target, register, content, body, window);
-      yield this.#createCheck(window.length, () => this.#observe(target, check));
+      yield this.#createCheck(window.length, () => {
+        const previous = lastRun;
+        const run = this.#observe(target, async (register) => {
+          // The SHA-256 of a coded body continues from one window to the next.
+          if (register.found.record.body.dataShards !== undefined) await previous;
+          return await this.#checkWindow(target, register, content, body, window);
+        });
+        lastRun = run.catch(() => null);
+        return run;
+      });
       offset += window.length;
     } while (offset < body.size);
   }
@@ -221,12 +229,18 @@ export class VersionChecker {
     from: number,
     to: number,
   ): Promise<Problem | null> {
-    const { size, sha256 } = found.record.body;
-    const offset = this.#options.isDeep ? from : Math.max(0, size - 1);
-    const length = Math.min(to, size) - offset;
-    const reports = await this.#deps.replicas.checkReplicas(name, found.record, { offset, length });
-    const problem = judgeReplicas(label, reports, size > 0 && length === size ? sha256 : null);
-    if (this.#options.isDeep || this.#deps.lostNames?.has(name) !== true) return problem;
+    const { replicas } = this.#deps;
+    const { isDeep } = this.#options;
+    const { record } = found;
+    const { size, sha256, dataShards } = record.body;
+    const offset = isDeep ? from : Math.max(0, size - 1);
+    const range = { offset, length: Math.min(to, size) - offset };
+    const expected = size > 0 && range.length === size ? sha256 : null;
+    const problem =
+      dataShards === undefined
+        ? judgeReplicas(label, await replicas.checkReplicas(name, record, range), expected)
+        : judgeShards(label, dataShards, await replicas.checkShards(name, record, isDeep ? range : null));
+    if (isDeep || this.#deps.lostNames?.has(name) !== true) return problem;
     const whole = found.open({ offset: 0, length: size });
     return await drain(whole).then(
       () => problem,

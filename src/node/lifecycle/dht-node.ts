@@ -20,7 +20,7 @@ import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
-import type { ReplicaReport } from '../../common/ports/replica-checker.ts';
+import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
 import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
 import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
 import type {
@@ -356,6 +356,10 @@ export class DhtNode implements NodeService {
 
   checkReplicas(name: string, record: LiveRecord, range: ByteRange): Promise<readonly ReplicaReport[]> {
     return this.#status.checkReplicas({ name, record, range });
+  }
+
+  checkShards(name: string, record: LiveRecord, range: ByteRange | null): Promise<ShardCheck> {
+    return this.#status.checkShards({ name, record, range });
   }
 
   async fetchActivity(): Promise<ClusterActivity> {

@@ -151,6 +151,7 @@ export class RequestRouter implements RequestHandler {
       case 'turn':
       case 'turn-release':
       case 'inspect':
+      case 'shard-mismatch':
       case 'list':
       case 'describe':
         return accessesSystemRecords(request)

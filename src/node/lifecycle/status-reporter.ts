@@ -7,7 +7,7 @@ import { getNamePosition, computeNodeKey } from '../../common/domain/hasher.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { MAX_FILES_PAGE_SIZE, OPERATION_DEADLINE_MS } from '../../common/domain/limits.ts';
 import { getRingSize } from '../../common/domain/ring-position.ts';
-import type { ReplicaReport } from '../../common/ports/replica-checker.ts';
+import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
 import { toAddressView } from '../status/address-view.ts';
 import { fetchCapacity, buildCapacityView } from '../status/capacity.ts';
 import { planChange, previewChange, type ChangePreviewInput } from '../status/change-preview.ts';
@@ -32,6 +32,7 @@ import { buildRepairReport } from '../status/repair-report.ts';
 import { checkReplicas, type ReplicaQuery } from '../status/replica-check.ts';
 import { indexReports } from '../status/report-collector.ts';
 import { isLive, buildRingReport } from '../status/ring-report.ts';
+import { checkShards, createScanCache, type ShardQuery } from '../status/shard-check.ts';
 import { buildStorageView } from '../status/storage-view.ts';
 import type { NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
@@ -46,6 +47,7 @@ import { formatLogSummary } from './maintenance-metrics.ts';
 export class StatusReporter {
   readonly #node: NodeContext;
   readonly #isLeaving: () => boolean;
+  readonly #scans = createScanCache();
   #maintenanceReason: string | null = null;
 
   constructor(node: NodeContext, isLeaving: () => boolean) {
@@ -165,6 +167,12 @@ export class StatusReporter {
 
   async checkReplicas(query: ReplicaQuery): Promise<readonly ReplicaReport[]> {
     return await checkReplicas(this.#components.caller, this.requireClusterView(), query);
+  }
+
+  async checkShards(query: ShardQuery): Promise<ShardCheck> {
+    const { caller } = this.#components;
+    const { chunkBytes } = this.#node.options.tuning.bodies;
+    return await checkShards({ caller, view: this.requireClusterView(), chunkBytes, scans: this.#scans }, query);
   }
 
   async capacity(): Promise<CapacityView> {

@@ -1,13 +1,16 @@
 /** Reports which nodes replicate an object, why they were chosen, and what each of them has on disk. */
 import type { NodeId } from '../../common/domain/ids.ts';
 import { formatBallot } from '../../common/domain/ballot.ts';
+import { getShardSize } from '../../common/domain/erasure-code.ts';
+import { objectKey } from '../../common/domain/hasher.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { InspectReply } from '../../rpc/protocol/message.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findNextOwner, findOwner } from '../../cluster/ring/owner.ts';
 import { findMember, findOrdinaryReplicas, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { ExplainView, Liveness } from './node-service.ts';
+import { fetchPiece } from './shard-check.ts';
 
 export interface ExplainDeps {
   readonly caller: PeerCaller;
@@ -22,6 +25,8 @@ export interface ExplainOptions {
   readonly callTimeoutMs: number;
 }
 
+type ReplicaState = NonNullable<ExplainView['preferenceList'][number]['holds']>;
+
 export async function explain(deps: ExplainDeps, options: ExplainOptions, name: string): Promise<ExplainView> {
   const { view, caller, position } = deps;
   const sets = findReplicaSets(view.layout, position);
@@ -31,18 +36,15 @@ export async function explain(deps: ExplainDeps, options: ExplainOptions, name: 
   const preferenceList = await Promise.all(
     sets.all.map(async (nodeId) => {
       const member = findMember(view.layout, nodeId);
-      const outcome = await caller.call<'inspect'>(
-        { nodeId, advertise: member?.advertise ?? '' },
-        { kind: 'inspect', name },
-        options.callTimeoutMs,
-      );
+      const target = { nodeId, advertise: member?.advertise ?? '' };
+      const outcome = await caller.call<'inspect'>(target, { kind: 'inspect', name }, options.callTimeoutMs);
       const reply = outcome.kind === 'reply' && outcome.reply.kind === 'inspect-reply' ? outcome.reply : null;
       return {
         node: member?.name ?? nodeId,
         nodeId,
         reason: explainPlacement(sets, ordinaryCount, nodeId, deps.liveness(nodeId)),
         liveness: deps.liveness(nodeId),
-        holds: reply === null ? null : toReplicaState(reply),
+        holds: reply === null ? null : { ...toReplicaState(reply), ...(await findShard(deps, target, name, reply)) },
       };
     }),
   );
@@ -59,7 +61,22 @@ export async function explain(deps: ExplainDeps, options: ExplainOptions, name: 
   };
 }
 
-function toReplicaState(reply: InspectReply): NonNullable<ExplainView['preferenceList'][number]['holds']> {
+/** Asks a replica of a coded body which shard it has. */
+async function findShard(
+  { caller, view }: ExplainDeps,
+  target: PeerTarget,
+  name: string,
+  { accepted }: InspectReply,
+): Promise<Pick<ReplicaState, 'shard'> | null> {
+  const body = accepted?.record.kind === 'object' ? accepted.record.body : null;
+  if (body?.dataShards === undefined) return null;
+  const { size, dataShards } = body;
+  const piece = await fetchPiece(caller, target, objectKey(name, view.layout.keyBits), body);
+  const index = typeof piece === 'string' ? null : piece.index;
+  return { shard: { index, dataShards, size: getShardSize(size, dataShards) } };
+}
+
+function toReplicaState(reply: InspectReply): ReplicaState {
   const record = reply.accepted?.record ?? null;
   return {
     version: record === null ? null : formatBallot(record.version),
@@ -70,15 +87,13 @@ function toReplicaState(reply: InspectReply): NonNullable<ExplainView['preferenc
   };
 }
 
-/** Counts the responding replicas whose version differs from the most common one. */
+/** Counts the responding replicas whose version differs from the most common one, or that lack their shard. */
 function countPendingRepairs(list: ExplainView['preferenceList']): number {
-  const versions = list
-    .map((replica) => replica.holds)
-    .filter((holds) => holds !== null)
-    .map((holds) => holds.version ?? '');
+  const states = list.map((replica) => replica.holds).filter((holds) => holds !== null);
+  const versions = states.filter(({ shard }) => shard?.index !== null).map(({ version }) => version ?? '');
   const counts = new Map<string, number>();
   for (const version of versions) counts.set(version, (counts.get(version) ?? 0) + 1);
-  return versions.length - Math.max(0, ...counts.values());
+  return states.length - Math.max(0, ...counts.values());
 }
 
 function describeRank(rank: number, ordinaryCount: number): string {

@@ -18,7 +18,7 @@ export interface ReplicaQuery {
 
 type Contents = Pick<ReplicaReport, 'hasRecord' | 'sha256'>;
 
-const CALL_TIMEOUT_MS = 10_000;
+export const CALL_TIMEOUT_MS = 10_000;
 
 export async function checkReplicas(
   caller: PeerCaller,
@@ -37,13 +37,24 @@ export async function checkReplicas(
   return (await Promise.all(reports)).flat();
 }
 
+/** Returns whether the replica stores this version of the record, or null if it does not reply. */
+export async function checkRecord(
+  caller: PeerCaller,
+  target: PeerTarget,
+  name: string,
+  { version }: LiveRecord,
+): Promise<boolean | null> {
+  const request = { kind: 'describe', entries: [{ name, version }] } as const;
+  const described = await caller.call<'describe'>(target, request, CALL_TIMEOUT_MS);
+  if (described.kind !== 'reply' || described.reply.kind !== 'describe-reply') return null;
+  return described.reply.records[0]?.kind === 'object';
+}
+
 /** Returns null if the replica does not reply. */
 async function readReplica(caller: PeerCaller, target: PeerTarget, query: ReplicaQuery): Promise<Contents | null> {
   const { name, record, range } = query;
-  const entries = [{ name, version: record.version }];
-  const described = await caller.call<'describe'>(target, { kind: 'describe', entries }, CALL_TIMEOUT_MS);
-  if (described.kind !== 'reply' || described.reply.kind !== 'describe-reply') return null;
-  const hasRecord = described.reply.records[0]?.kind === 'object';
+  const hasRecord = await checkRecord(caller, target, name, record);
+  if (hasRecord === null) return null;
   const { bodyId, size, where } = record.body;
   const digest = createHash('sha256');
   const end = range.offset + range.length;

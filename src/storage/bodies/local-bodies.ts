@@ -575,6 +575,10 @@ export class LocalBodies {
     return isSameShard(before?.shard, this.locate(key, bodyId)?.shard) ? before?.shard : undefined;
   }
 
+  markWrongShard(key: ObjectKey, bodyId: BodyId): void {
+    this.#markCorrupt(key, bodyId, { kind: 'mismatch', offset: 0 }, 'does not match the other shards');
+  }
+
   /** Reads the whole body from disk and checks its SHA-256, or a shard's CRCs. Decides whether it counts as stored. */
   async verify(key: ObjectKey, recordBody: RecordBody, throttle: () => Promise<void>): Promise<boolean> {
     const { bodyId, size, sha256 } = recordBody;
@@ -611,6 +615,8 @@ export class LocalBodies {
       return read?.kind === 'read' && read.isTrailerIntact && isSameShard(read.shard, shard) ? read.bytes : null;
     };
     const mark = this.#marks.get(bodyId);
+    // Only the other shards can verify this one.
+    if (shard !== undefined && mark?.kind === 'mismatch') return false;
     // A cached handle would hide a deleted file or a damaged footer.
     this.#files.invalidateHandle(bodyId);
     // Repair verifies a corrupt file before every attempt, so start where it failed.

@@ -256,6 +256,10 @@ export class MemoryStore implements RepairStore {
     return false;
   }
 
+  markWrongShard(): void {
+    throw new Error('The in-memory store has no wrong shards');
+  }
+
   readDamagedChunk(): Promise<null> {
     return Promise.resolve(null);
   }

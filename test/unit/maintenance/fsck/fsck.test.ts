@@ -33,6 +33,7 @@ const CUSTOMER_KEY = { key: Buffer.alloc(32, 7), md5: hash('md5', Buffer.alloc(3
 
 function createReplicas({ registers }: StoreFixture, third: Options['third']): ReplicaChecker {
   return {
+    checkShards: () => Promise.reject(new Error('No body is coded.')),
     checkReplicas: async (name, record, { offset, length }) => {
       await registers.beforeOperation('checkReplicas', name);
       const entry = registers.entries.get(name);

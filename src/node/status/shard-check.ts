@@ -1,0 +1,200 @@
+/** Checks the shards of a coded body for `dht fsck`. Source: docs/internals/erasure-coding.md#verification. */
+import { LRUCache } from 'lru-cache';
+import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { findMember, findReplicaSets } from '../../cluster/ring/placement.ts';
+import { freeBody } from '../../common/domain/body-memory.ts';
+import { findStripe, getShardSize } from '../../common/domain/erasure-code.ts';
+import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import type { ByteRange } from '../../common/domain/object-operation.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.ts';
+import type { Piece } from '../../common/encoding/reed-solomon.ts';
+import { auditStripe, finishAudit, startAudit, type ShardAudit } from '../../common/encoding/shard-audit.ts';
+import type { ShardCheck, ShardReport } from '../../common/ports/replica-checker.ts';
+import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
+import { CALL_TIMEOUT_MS, checkRecord } from './replica-check.ts';
+
+export interface ShardCheckDeps {
+  readonly caller: PeerCaller;
+  readonly view: ClusterView;
+  readonly chunkBytes: number;
+  readonly scans: ScanCache;
+}
+
+export interface ShardQuery {
+  readonly name: string;
+  readonly record: LiveRecord;
+  /** See `ReplicaChecker.checkShards`. */
+  readonly range: ByteRange | null;
+}
+
+/** What a deep check has found in the stripes before `offset`. */
+interface Scan {
+  readonly bodyId: BodyId;
+  readonly offset: number;
+  readonly audit: ShardAudit<NodeId>;
+  /** The replicas that did not supply every piece. */
+  readonly incomplete: ReadonlySet<NodeId>;
+  readonly isDecodable: boolean;
+}
+
+/** Carries the SHA-256 of a large body from one page of a check to the next. */
+export type ScanCache = LRUCache<string, Scan>;
+
+interface Replica extends PeerTarget {
+  readonly nodeId: NodeId;
+  isReachable: boolean;
+  hasRecord: boolean;
+  state: ShardReport['state'];
+  /** The number in its last reply. */
+  index: number | null;
+}
+
+const MAX_SCANS = 256;
+
+export function createScanCache(): ScanCache {
+  return new LRUCache({ max: MAX_SCANS });
+}
+
+/** Implements `ReplicaChecker.checkShards`. */
+export function checkShards(deps: ShardCheckDeps, query: ShardQuery): Promise<ShardCheck> {
+  return new ShardChecker(deps, query).run();
+}
+
+/** Reads a range of a replica's shard. The default, its last byte, shows that it is present and not truncated. */
+export async function fetchPiece(
+  caller: PeerCaller,
+  target: PeerTarget,
+  key: ObjectKey,
+  { bodyId, size, dataShards }: RecordBody,
+  range?: ByteRange,
+): Promise<Piece | 'missing' | 'unreachable'> {
+  const fileBytes = getShardSize(size, dataShards);
+  const { offset, length } = range ?? { offset: fileBytes - 1, length: 1 };
+  const request = { kind: 'shard-fetch', key, bodyId, fileBytes, offset, length, wantsDamaged: false } as const;
+  const outcome = await caller.call<'shard-fetch'>(target, request, CALL_TIMEOUT_MS);
+  if (outcome.kind !== 'reply' || outcome.reply.kind !== 'shard-fetch-reply') return 'unreachable';
+  const { state, shard, body: bytes } = outcome.reply;
+  const isIntact = state === 'intact' && shard !== null && shard.dataShards === dataShards && bytes.length === length;
+  return isIntact ? { index: shard.index, bytes } : 'missing';
+}
+
+class ShardChecker {
+  readonly #deps: ShardCheckDeps;
+  readonly #query: ShardQuery;
+  readonly #key: ObjectKey;
+  readonly #sets: ReturnType<typeof findReplicaSets>;
+  readonly #replicas: readonly Replica[];
+  readonly #dataShards: number;
+  #shardCount = Infinity;
+
+  constructor(deps: ShardCheckDeps, query: ShardQuery) {
+    const { layout, unreachable } = deps.view;
+    this.#deps = deps;
+    this.#query = query;
+    this.#key = objectKey(query.name, layout.keyBits);
+    this.#sets = findReplicaSets(layout, getNamePosition(query.name, layout.keyBits));
+    this.#dataShards = query.record.body.dataShards ?? 1;
+    this.#replicas = this.#sets.all.map((nodeId) => ({
+      nodeId,
+      advertise: findMember(layout, nodeId)?.advertise ?? '',
+      isReachable: !unreachable.has(nodeId),
+      hasRecord: false,
+      state: 'intact',
+      index: null,
+    }));
+  }
+
+  async run(): Promise<ShardCheck> {
+    const { caller, view } = this.#deps;
+    const { name, record, range } = this.#query;
+    const describe = async (replica: Replica): Promise<void> => {
+      const found = replica.isReachable ? await checkRecord(caller, replica, name, record) : null;
+      replica.isReachable = found !== null;
+      replica.hasRecord = found === true;
+    };
+    await Promise.all(this.#replicas.map(describe));
+    await this.#fetchPieces();
+    const isCorrupt = range !== null && !(await this.#scan(range));
+    const reports = this.#replicas.flatMap(({ nodeId, isReachable, hasRecord, state }) => {
+      const isExpected = this.#sets.old.includes(nodeId);
+      if (isReachable && !isExpected && state === 'missing') return [];
+      const node = findMember(view.layout, nodeId)?.name ?? nodeId;
+      return [{ node, isReachable, hasRecord: hasRecord || !isExpected, state }];
+    });
+    return { reports, shardCount: this.#shardCount, isCorrupt };
+  }
+
+  /** Reads the same range from every replica, and records the results. */
+  async #fetchPieces(range?: ByteRange): Promise<(Piece & { readonly holder: NodeId })[]> {
+    const fetches = this.#replicas.map(async (replica) => {
+      const { nodeId: holder, isReachable } = replica;
+      const { body } = this.#query.record;
+      const piece = isReachable ? await fetchPiece(this.#deps.caller, replica, this.#key, body, range) : 'unreachable';
+      if (piece === 'unreachable') replica.isReachable = false;
+      // The shard of another slot can be decoded, but leaves this slot empty.
+      if (typeof piece === 'string' || piece.index !== this.#sets.slots?.get(holder)) replica.state = 'missing';
+      if (typeof piece === 'string') return [];
+      replica.index = piece.index;
+      return [{ ...piece, holder }];
+    });
+    const pieces = (await Promise.all(fetches)).flat();
+    this.#shardCount = Math.min(this.#shardCount, countShards(pieces));
+    return pieces;
+  }
+
+  /** Audits the stripes that start in the range. Returns false if they end the body, and it is corrupt. */
+  async #scan({ offset, length }: ByteRange): Promise<boolean> {
+    const { scans, chunkBytes } = this.#deps;
+    const { bodyId, size } = this.#query.record.body;
+    const stripeBytes = this.#dataShards * chunkBytes;
+    const start = Math.ceil(offset / stripeBytes) * stripeBytes;
+    if (start >= offset + length) return true;
+    const initial = { bodyId, offset: 0, audit: startAudit<NodeId>(), incomplete: new Set<NodeId>(), isDecodable: true };
+    // If another node has served the previous page, this one catches up.
+    const earlier = [...scans.values()].filter((scan) => scan.bodyId === bodyId && scan.offset <= start);
+    let scan = earlier.reduce<Scan>((latest, next) => (next.offset > latest.offset ? next : latest), initial);
+    while (scan.offset < offset + length) scan = await this.#scanStripe(scan);
+    if (scan.offset === size) return await this.#finish(scan);
+    scans.set(`${bodyId} ${scan.offset}`, scan);
+    return true;
+  }
+
+  async #scanStripe(scan: Scan): Promise<Scan> {
+    const stripe = findStripe(this.#query.record.body.size, this.#dataShards, this.#deps.chunkBytes, scan.offset);
+    const pieces = await this.#fetchPieces({ offset: stripe.pieceOffset, length: stripe.pieceBytes });
+    const audit = auditStripe(scan.audit, this.#dataShards, stripe, pieces);
+    for (const { bytes } of pieces) freeBody(bytes);
+    const lacking = this.#sets.all.filter((nodeId) => !pieces.some(({ holder }) => holder === nodeId));
+    return {
+      bodyId: scan.bodyId,
+      offset: scan.offset + stripe.length,
+      audit,
+      incomplete: new Set([...scan.incomplete, ...lacking]),
+      isDecodable: scan.isDecodable && countShards(pieces) >= this.#dataShards,
+    };
+  }
+
+  /** Has each wrong shard rebuilt. That makes its whole file unreadable, so k other files must be complete. */
+  async #finish({ bodyId, audit, incomplete, isDecodable }: Scan): Promise<boolean> {
+    const wrong = finishAudit(audit, this.#query.record.body.sha256);
+    // An earlier range has reported the missing pieces.
+    if (wrong === null) return !isDecodable;
+    const others = this.#replicas.filter(({ nodeId }) => !wrong.has(nodeId) && !incomplete.has(nodeId));
+    for (const replica of this.#replicas) {
+      const piece = wrong.get(replica.nodeId);
+      if (piece === undefined) continue;
+      replica.state = 'wrong';
+      if (countShards(others) < this.#dataShards) continue;
+      const request = { kind: 'shard-mismatch', key: this.#key, bodyId, ...piece } as const;
+      const outcome = await this.#deps.caller.call<'shard-mismatch'>(replica, request, CALL_TIMEOUT_MS);
+      if (outcome.kind === 'reply' && outcome.reply.kind === 'shard-mismatch-reply') replica.state = 'rejected';
+    }
+    return true;
+  }
+}
+
+function countShards(pieces: readonly { readonly index: number | null }[]): number {
+  return new Set(pieces.flatMap(({ index }) => index ?? [])).size;
+}
