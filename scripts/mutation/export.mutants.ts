@@ -2,6 +2,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/offline-export.slow.test.ts'];
+const CODED_TESTS = ['test/simulation/cluster/coded-export.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
@@ -22,6 +23,13 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/kv/offline/offline-registers.ts', TESTS, [
     ['a previous replica resurrects a key', 'if (hasQuorum) return candidates;', ''],
+  ]),
+  ...createMutants('src/kv/offline/stopped-nodes.ts', CODED_TESTS, [
+    ['an acknowledged coded write is skipped', 'behind.length >= majoritySize(old.length)', 'behind.length > 0'],
+  ]),
+  ...createMutants('src/kv/offline/salvage.ts', CODED_TESTS, [
+    ['salvage drops the pins', 'of state.snapshotPins()', 'of []'],
+    ['salvage drops the shard numbers', 'storedAt === BODY_IN_FILE ? indexed : undefined', 'undefined'],
   ]),
   ...createMutants('src/platform/runtime/export-directory.ts', TESTS, [
     ['the output may have files', "names.some((name) => name !== 'lost+found')", 'false'],

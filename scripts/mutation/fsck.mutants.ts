@@ -52,6 +52,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['any large copy is adopted', "this.#digest.digest('hex') !== this.#body.sha256", 'false'],
   ]),
   ...createMutants(
+    'src/node/status/shard-check.ts',
+    ['test/simulation/cluster/coded-fsck.test.ts'],
+    [['a shard that is still needed is rejected', 'countShards(others) < this.#dataShards', 'false']],
+  ),
+  ...createMutants(
     'src/kv/replication/list-run.ts',
     ['test/unit/kv/replication/listing.test.ts'],
     [['every listing skips unavailable ranges', 'from, skipsUnavailable);', 'from, true);']],

@@ -6,7 +6,6 @@
 import { BODY_LIMITS } from '../common/domain/body-limits.ts';
 import { getShardSize, type ShardId } from '../common/domain/erasure-code.ts';
 import { DhtError } from '../common/domain/error-catalog.ts';
-import type { BodyId } from '../common/domain/ids.ts';
 import type { ObjectKey } from '../common/domain/ring-position.ts';
 import type { ObjectRecord, RecordBody } from '../common/domain/stored-object.ts';
 import type { Clock } from '../common/ports/clock.ts';
@@ -151,11 +150,6 @@ export class ReadOnlyStore {
   /** Whether a gap in the log may have held a later change of the key. */
   mayBeOutdated(key: ObjectKey): boolean {
     return (this.state.index.find(key)?.recordAt ?? 0) < this.gapEnd;
-  }
-
-  /** Returns the number of this node's shard of a body according to the index, or null if it has none. */
-  findShardNumber(key: ObjectKey, bodyId: BodyId): number | null {
-    return this.state.locateBody(key, bodyId, this.#deps.clock.monotonicNow())?.shard?.index ?? null;
   }
 
   /** Returns the body of the key's accepted record, or null unless it is intact and stored in the log. */

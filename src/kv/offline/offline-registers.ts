@@ -11,7 +11,6 @@ import {
 } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
-import type { BodyId } from '../../common/domain/ids.ts';
 import { encodeCursor, getResumeBound, parseCursor } from '../../common/domain/list-cursor.ts';
 import { describeUnreadableRecord, isLostRecord } from '../../common/domain/lost-record.ts';
 import { compareNames } from '../../common/domain/name-order.ts';
@@ -36,7 +35,6 @@ import type { StoppedNodes } from './stopped-nodes.ts';
 
 /** What one replica, or one copy of the system records, holds for a register. */
 interface Candidate extends Pick<RegisterSummary, 'accepted' | 'version' | 'kind' | 'size' | 'isHidden'> {
-  readonly bodyId?: BodyId | null;
   readonly dataShards?: number;
   readonly load: () => Promise<ObjectRecord>;
   /** Set for a copy of the system records, which includes the body. */
@@ -120,17 +118,14 @@ class MergedStores {
   }
 
   /**
-   * Like `selectWinners`, but omits a write that was in flight if these directories have too few of its shards. A write
-   * that may have been acknowledged always wins, and then fails, so that an outdated version cannot pass for current.
+   * Like `selectWinners`, but omits a coded write that was never chosen, because these directories may have too few of
+   * its shards. One that may have been acknowledged always wins, so that an outdated version cannot pass for current.
    */
   #selectReadable(name: string, candidates: readonly Candidate[]): readonly Candidate[] {
     const winners = selectWinners(candidates);
-    const { bodyId = null, dataShards = 1, version = ZERO_BALLOT } = winners[0] ?? {};
+    const { dataShards = 1, version = ZERO_BALLOT } = winners[0] ?? {};
     // The version is the lowest ballot under which the record was ever proposed.
-    if (bodyId === null || dataShards === 1 || !this.#nodes.isUnchosen(name, version)) return winners;
-    const key = objectKey(name, this.#nodes.layout.keyBits);
-    const shards = new Set(this.#nodes.bodyStores.flatMap((store) => store.findShardNumber(key, bodyId) ?? []));
-    if (shards.size >= dataShards) return winners;
+    if (dataShards === 1 || !this.#nodes.isUnchosen(name, version)) return winners;
     const rest = candidates.filter((candidate) => !winners.includes(candidate));
     // A previous replica, which has no ballot here, must not win.
     return rest.every(({ accepted }) => equalBallots(accepted, ZERO_BALLOT)) ? [] : this.#selectReadable(name, rest);

@@ -172,7 +172,8 @@ export class StatusReporter {
   async checkShards(query: ShardQuery): Promise<ShardCheck> {
     const { caller } = this.#components;
     const { chunkBytes } = this.#node.options.tuning.bodies;
-    return await checkShards({ caller, view: this.requireClusterView(), chunkBytes, scans: this.#scans }, query);
+    const { clock } = this.#node.deps;
+    return await checkShards({ caller, clock, view: this.requireClusterView(), chunkBytes, scans: this.#scans }, query);
   }
 
   async capacity(): Promise<CapacityView> {

@@ -6,17 +6,20 @@ import { freeBody } from '../../common/domain/body-memory.ts';
 import { findStripe, getShardSize } from '../../common/domain/erasure-code.ts';
 import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.ts';
 import type { Piece } from '../../common/encoding/reed-solomon.ts';
 import { auditStripe, finishAudit, startAudit, type ShardAudit } from '../../common/encoding/shard-audit.ts';
+import type { Clock } from '../../common/ports/clock.ts';
 import type { ShardCheck, ShardReport } from '../../common/ports/replica-checker.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import { CALL_TIMEOUT_MS, checkRecord } from './replica-check.ts';
 
 export interface ShardCheckDeps {
   readonly caller: PeerCaller;
+  readonly clock: Clock;
   readonly view: ClusterView;
   readonly chunkBytes: number;
   readonly scans: ScanCache;
@@ -40,7 +43,7 @@ interface Scan {
 }
 
 /** Carries the SHA-256 of a large body from one page of a check to the next. */
-export type ScanCache = LRUCache<string, Scan>;
+export type ScanCache = LRUCache<string, Scan & { readonly savedAt: MonotonicMs }>;
 
 interface Replica extends PeerTarget {
   readonly nodeId: NodeId;
@@ -52,6 +55,8 @@ interface Replica extends PeerTarget {
 }
 
 const MAX_SCANS = 256;
+/** An older scan probably belongs to another run, and says nothing about the files as they are now. */
+const MAX_SCAN_AGE_MS = 60_000;
 
 export function createScanCache(): ScanCache {
   return new LRUCache({ max: MAX_SCANS });
@@ -146,18 +151,20 @@ class ShardChecker {
 
   /** Audits the stripes that start in the range. Returns false if they end the body, and it is corrupt. */
   async #scan({ offset, length }: ByteRange): Promise<boolean> {
-    const { scans, chunkBytes } = this.#deps;
+    const { scans, chunkBytes, clock } = this.#deps;
     const { bodyId, size } = this.#query.record.body;
     const stripeBytes = this.#dataShards * chunkBytes;
     const start = Math.ceil(offset / stripeBytes) * stripeBytes;
     if (start >= offset + length) return true;
     const initial = { bodyId, offset: 0, audit: startAudit<NodeId>(), incomplete: new Set<NodeId>(), isDecodable: true };
     // If another node has served the previous page, this one catches up.
-    const earlier = [...scans.values()].filter((scan) => scan.bodyId === bodyId && scan.offset <= start);
+    const earlier = [...scans.values()]
+      .filter((scan) => scan.bodyId === bodyId && scan.offset <= start)
+      .filter(({ savedAt }) => elapsedMs(savedAt, clock.monotonicNow()) < MAX_SCAN_AGE_MS);
     let scan = earlier.reduce<Scan>((latest, next) => (next.offset > latest.offset ? next : latest), initial);
     while (scan.offset < offset + length) scan = await this.#scanStripe(scan);
     if (scan.offset === size) return await this.#finish(scan);
-    scans.set(`${bodyId} ${scan.offset}`, scan);
+    scans.set(`${bodyId} ${scan.offset}`, { ...scan, savedAt: clock.monotonicNow() });
     return true;
   }
 

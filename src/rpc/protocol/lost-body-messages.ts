@@ -65,13 +65,13 @@ export const LOST_BODY_MESSAGES = defineMessages({
   'body-handover-reply': { type: 0xef, minVersion: 8, fields: { isDone: field.bool } },
   /** Reports a piece that passes its checksum but is wrong. If the receiver still has it, it rebuilds its shard. */
   'shard-mismatch': {
-    type: 0xfc,
+    type: 0xf8,
     minVersion: 9,
     channel: 'data',
     replies: ['shard-mismatch-reply'],
     fields: { key: field.key, bodyId: field.bodyId, offset: field.u64, length: field.u32, sha256: field.sha256 },
   },
-  'shard-mismatch-reply': { type: 0xfd, minVersion: 9, fields: {} },
+  'shard-mismatch-reply': { type: 0xf9, minVersion: 9, fields: {} },
   /** Lists the keys whose record is lost or that await repair, in order. Only the last page is not full. */
   'corrupt-keys': {
     type: 0xea,

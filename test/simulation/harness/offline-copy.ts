@@ -13,6 +13,8 @@ import type { Simulation } from './simulation.ts';
 export interface ExportResult {
   /** By name, for each listed register: its verified body, or null if the export reports it as damaged. */
   readonly bodies: ReadonlyMap<string, Buffer | null>;
+  /** By name, why a body could not be read. */
+  readonly reasons: ReadonlyMap<string, string>;
   /** Whether the export warns that the register may have had a later change. */
   readonly mayBeOutdated: (name: string) => boolean;
   /** Whether the export reports a range of a log that it could not interpret. */
@@ -44,23 +46,25 @@ export async function exportCopy(
   const page = await registers.list({ prefix, delimiter: null, limit: 1000, cursor: null });
   if (page.kind !== 'page') throw new Error(`The export cannot list: ${page.detail}`);
   const bodies = new Map<string, Buffer | null>();
+  const reasons = new Map<string, string>();
   for (const { name } of page.objects) {
+    const recordDamage = (error: unknown): null => {
+      if (!(error instanceof DhtError) || error.code !== 'DHT_ERR_DATA_DAMAGED') throw error;
+      reasons.set(name, error.message);
+      return null;
+    };
     const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
     const reader =
       found.kind === 'found' && !isLostRecord(found.record)
         ? found.open({ offset: 0, length: found.record.body.size })
         : null;
-    bodies.set(name, reader && (await readAllBytes(reader).catch(ignoreDamage)));
+    bodies.set(name, reader && (await readAllBytes(reader).catch(recordDamage)));
   }
   await stopped.close();
   return {
     bodies,
+    reasons,
     mayBeOutdated: (name) => stopped.mayBeOutdated(name),
     hasGap: stopped.stores.some(({ skipped }) => skipped.some(({ isGap }) => isGap)),
   };
-}
-
-function ignoreDamage(error: unknown): null {
-  if (error instanceof DhtError && error.code === 'DHT_ERR_DATA_DAMAGED') return null;
-  throw error;
 }

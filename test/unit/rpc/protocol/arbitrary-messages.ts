@@ -532,7 +532,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     recoveredChecksums: fc.array(count, { maxLength: 3 }),
     body,
   }),
-  'shard-mismatch': fc.record({ kind: literal('shard-mismatch'), key, bodyId, offset: u64, length: u32, sha256 }),
+  'shard-mismatch': fc.record({ kind: literal('shard-mismatch'), key, bodyId, offset: u64, length: count, sha256 }),
   'shard-mismatch-reply': fc.record({ kind: literal('shard-mismatch-reply') }),
   'body-handover': fc.record({ kind: literal('body-handover'), epoch, key, bodyId }),
   'body-handover-reply': fc.record({ kind: literal('body-handover-reply'), isDone: fc.boolean() }),

@@ -1,0 +1,16 @@
+/** Damages the shard files of simulated nodes. */
+import type { ShardFile } from '../simulation/harness/shard-files.ts';
+import type { SimNode } from '../simulation/harness/sim-node.ts';
+
+/** The generator polynomial of CRC32, least significant bit first. Adding it to a message keeps the CRC. */
+const CRC_POLYNOMIAL = 0x1db710641n;
+
+/** Changes five bytes from `offset` on, so that every checksum of the file still matches. */
+export function forgeShard({ disk }: SimNode, { path }: ShardFile, offset: number): void {
+  for (let bit = 0; bit <= 32; bit++)
+    if ((CRC_POLYNOMIAL >> BigInt(bit)) & 1n) disk.flipBit(path, offset + (bit >> 3), bit & 7);
+}
+
+export function corruptPiece({ disk }: SimNode, { path, chunkBytes }: ShardFile, stripe: number): void {
+  disk.flipBit(path, stripe * chunkBytes, 0);
+}
