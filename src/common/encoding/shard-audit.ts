@@ -58,7 +58,9 @@ export function auditStripe<Holder>(
     if (wrong.length === 0) break;
   }
   return [...choices.values()]
-    .flatMap(({ sources, found }) => audit.map(({ digest, wrong }) => ({ sources, digest, wrong: new Map([...found, ...wrong]) })))
+    .flatMap(({ sources, found }) =>
+      audit.map(({ digest, wrong }) => ({ sources, digest, wrong: new Map([...found, ...wrong]) })),
+    )
     .sort((a, b) => a.wrong.size - b.wrong.size)
     .slice(0, MAX_DECODINGS)
     .map(({ sources, digest, wrong }) => ({

@@ -161,6 +161,8 @@ class NodeSalvage {
       logName: `log-${this.#id}`,
       logSalt: random.hex(SALT_BYTES),
       hasLog: true,
+      // A reconstructed identity has lost its format.
+      ...(state.node.layout?.code && { isCoded: true }),
       ...(soleLayout === null && { rolledBackAfter: store.identity.rolledBackAfter ?? '', restore: undefined }),
     };
     for (const range of store.skipped) this.#report({ status: 'skipped', ...range });

@@ -87,7 +87,9 @@ export function judgeShards(label: string, dataShards: number, check: ShardCheck
   const unreachable = reports.filter(({ isReachable }) => !isReachable);
   const select = (state: ShardReport['state']): ShardReport[] => reports.filter((report) => report.state === state);
   const [wrong, rejected] = [select('wrong'), select('rejected')];
-  const lacking = reports.filter(({ isReachable, hasRecord, state }) => isReachable && !(hasRecord && state === 'intact'));
+  const lacking = reports.filter(
+    ({ isReachable, hasRecord, state }) => isReachable && !(hasRecord && state === 'intact'),
+  );
   const counts = `Intact shards: ${shardCount}, needed: ${dataShards}.`;
   const noReply = `No reply from ${list(unreachable)} for ${label}. ${counts}`;
   const noShard = `No intact shard of ${label} on ${list(lacking)}. ${counts}`;
@@ -97,7 +99,8 @@ export function judgeShards(label: string, dataShards: number, check: ShardCheck
   if (shardCount < dataShards || (isCorrupt && unreachable.length > 0)) return { cause: 'no-quorum', detail: noReply };
   if (isCorrupt) return { cause: 'data-corrupt', detail: `The shards of ${label} do not match its SHA-256.` };
   if (wrong.length > 0) return { cause: 'data-corrupt', detail: `${describeWrong(wrong)}, and cannot be rebuilt now.` };
-  if (rejected.length > 0) return { cause: 'shard-mismatch', detail: `${describeWrong(rejected)}, and is being rebuilt.` };
+  if (rejected.length > 0)
+    return { cause: 'shard-mismatch', detail: `${describeWrong(rejected)}, and is being rebuilt.` };
   if (lacking.length > 0) return { cause: 'replica-missing', detail: noShard };
   return unreachable.length === 0 ? null : { cause: 'replica-unreachable', detail: noReply };
 }

@@ -156,7 +156,13 @@ class ShardChecker {
     const stripeBytes = this.#dataShards * chunkBytes;
     const start = Math.ceil(offset / stripeBytes) * stripeBytes;
     if (start >= offset + length) return true;
-    const initial = { bodyId, offset: 0, audit: startAudit<NodeId>(), incomplete: new Set<NodeId>(), isDecodable: true };
+    const initial = {
+      bodyId,
+      offset: 0,
+      audit: startAudit<NodeId>(),
+      incomplete: new Set<NodeId>(),
+      isDecodable: true,
+    };
     // If another node has served the previous page, this one catches up.
     const earlier = [...scans.values()]
       .filter((scan) => scan.bodyId === bodyId && scan.offset <= start)

@@ -150,7 +150,7 @@ test('uses the pinned shards of replicas that have not accepted the record', () 
     expect(await cluster.exportFrom(cluster.nodes.slice(0, 2))).toBe('second');
   }));
 
-test('salvage keeps shards and pins', () =>
+test('salvage keeps shards, pins and the data format', () =>
   runWithObject('2+1', async (cluster) => {
     const { scenario, get } = cluster;
     const [node, replaced] = get(0);
@@ -158,15 +158,17 @@ test('salvage keeps shards and pins', () =>
     await overwrite(cluster, [0, 1, 2], [0]);
     const [path = '', log = Buffer.alloc(0)] = [...node.disk.snapshot()].find(([name]) => name.endsWith('.seg')) ?? [];
     for (const bit of [0, 3, 5]) node.disk.flipBit(path, log.lastIndexOf('damaged record') + bit, bit);
-    const deps = { disk: node.disk.boot(), clock: scenario.sim.clock, log: silentLog, random: createTestRandom('id') };
     const directory = path.slice(0, path.indexOf('/log/'));
+    node.disk.loseFile(`${directory}/node.json`);
+    const deps = { disk: node.disk.boot(), clock: scenario.sim.clock, log: silentLog, random: createTestRandom('id') };
     const findings: SalvageFinding[] = [];
 
     const result = await salvageNode(deps, directory, { isDryRun: false, onFinding: (found) => findings.push(found) });
 
     expect([result.outcome, findings.filter(({ status }) => status === 'set-aside')]).toEqual(['rewritten', []]);
     const opened = await ReadOnlyStore.open(deps, directory);
-    const { state } = assertDefined(opened.kind === 'opened' ? opened.store : null, 'the store');
+    const { state, identity } = assertDefined(opened.kind === 'opened' ? opened.store : null, 'the store');
+    expect(identity.isCoded).toBe(true);
     expect(state.snapshotPins()).toMatchObject([{ name: 'x', bodyId: replaced.bodyId, shard: { index: 0 } }]);
     expect(state.getTotals()).toMatchObject({ missingShards: 0 });
     expect(state.index.find(objectKey('x', KEY_BITS))?.shard).toEqual({ dataShards: 2, index: 0 });

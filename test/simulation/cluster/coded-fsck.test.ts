@@ -39,13 +39,19 @@ async function setUp(scenario: CodedScenario, coordinator: SimNode) {
   await model.objects.put(authorizeOwner(BUCKET, 'x'), buildPut(Buffer.from(BODY)));
   await scenario.waitUntilComplete(NAME);
   await clock.sleep(SETTLE_MS);
-  const shards = scenario.listReplicas(NAME).map((node) => [node, scenario.findShard(node, NAME) as ShardFile] as const);
+  const shards = scenario
+    .listReplicas(NAME)
+    .map((node) => [node, scenario.findShard(node, NAME) as ShardFile] as const);
   /** @param servers - The nodes that serve the pages in turn. */
   const fsck = async (isDeep: boolean, servers = [coordinator]): Promise<string[]> => {
     const findings: string[] = [];
     for (let cursor: string | null = null, count = 0; count === 0 || cursor !== null; count++) {
       const replicas = scenario.getInstance(servers[count % servers.length] as SimNode).service;
-      const page: Awaited<ReturnType<typeof checkPage>> = await checkPage({ ...deps, replicas }, { prefix: '', isDeep, cursor }, LIMITS);
+      const page: Awaited<ReturnType<typeof checkPage>> = await checkPage(
+        { ...deps, replicas },
+        { prefix: '', isDeep, cursor },
+        LIMITS,
+      );
       findings.push(...page.findings.map(({ status, cause, detail }) => `${status} ${cause}: ${detail}`));
       ({ cursor } = page);
     }
@@ -54,7 +60,9 @@ async function setUp(scenario: CodedScenario, coordinator: SimNode) {
   const read = async (): Promise<boolean | null> => {
     const found = await registers.get({ name: NAME, consistency: 'linearizable', wantBody: true });
     if (found.kind === 'unavailable') throw new Error(found.code);
-    return found.kind === 'found' ? (await readAllBytes(found.open({ offset: 0, length: BODY.length }))).equals(BODY) : null;
+    return found.kind === 'found'
+      ? (await readAllBytes(found.open({ offset: 0, length: BODY.length }))).equals(BODY)
+      : null;
   };
   const get = (index: number): readonly [SimNode, ShardFile] => assertDefined(shards[index], 'a shard');
   return { scenario, service, coordinator, deps, fsck, read, get, nodes: shards.map(([node]) => node) };

@@ -51,7 +51,16 @@ test('blames the data shard whose padding is wrong, not the parity', () => {
 });
 
 test('locates different wrong shards in different stripes', () => {
-  expect(findWrong(2, [0, 1, 2], [[0, 0], [2, CHUNK_BYTES]])).toEqual([0, 2]);
+  expect(
+    findWrong(
+      2,
+      [0, 1, 2],
+      [
+        [0, 0],
+        [2, CHUNK_BYTES],
+      ],
+    ),
+  ).toEqual([0, 2]);
 });
 
 test('tells two holders of one shard apart', () => {
