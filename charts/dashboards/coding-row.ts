@@ -1,7 +1,7 @@
 /** The erasure coding row of the `dht / Ring` dashboard. Its gauges are cluster-wide, and 0 without a code. */
 import type { Row } from './dashboard.ts';
 import { timeSeries } from './panels.ts';
-import { query, selector } from './queries.ts';
+import { increase, query, selector } from './queries.ts';
 
 const clusterWide = (metric: string, legend: string): ReturnType<typeof query> =>
   query(`max by (job) (${selector(metric)})`, `{{job}}: ${legend}`);
@@ -39,6 +39,17 @@ export function buildCodingRow(): Row {
         queries: [
           clusterWide('dht_coding_degraded_objects', 'objects'),
           clusterWide('dht_coding_rebuild_pending_shards', 'shards to rebuild'),
+        ],
+      }),
+      timeSeries({
+        title: 'Rebuilds and degraded reads',
+        unit: 'short',
+        description:
+          'Rebuilt shards by result, and reads that had to decode. Failed rebuilds are retried. A sustained rate ' +
+          'with all nodes up indicates a slow or failing disk.',
+        queries: [
+          query(`sum by (result) (${increase('dht_shard_rebuilds_total')})`, 'rebuild: {{result}}'),
+          query(`sum(${increase('dht_degraded_reads_total')})`, 'degraded reads'),
         ],
       }),
       timeSeries({
