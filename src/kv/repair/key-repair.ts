@@ -79,6 +79,7 @@ export class KeyRepair {
   readonly #readyKeys = new Set<ObjectKey>();
   readonly #delayedKeys = new Set<ObjectKey>();
   #activeCount = 0;
+  #missingBodyCount = 0;
   #timer: Timer | null = null;
   #overflowedAt: MonotonicMs | null = null;
   #isScanning = false;
@@ -91,6 +92,11 @@ export class KeyRepair {
 
   get pendingCount(): number {
     return this.#queue.size;
+  }
+
+  /** Queued keys whose body is known to be missing, for example because its download has failed. */
+  get missingBodyCount(): number {
+    return this.#missingBodyCount;
   }
 
   /** Age of the oldest queued key in milliseconds, or null if the queue is empty. */
@@ -156,6 +162,7 @@ export class KeyRepair {
     this.#timer?.cancel();
     this.#timer = null;
     for (const keys of [this.#queue, this.#readyKeys, this.#delayedKeys]) keys.clear();
+    this.#missingBodyCount = 0;
   }
 
   #isStale(key: ObjectKey, accepted: Ballot): boolean {
@@ -179,6 +186,7 @@ export class KeyRepair {
     }
     const dueAt = plusMs(now, delayMs);
     this.#queue.set(key, { cause, queuedAt: now, delayMs: this.#options.delayMinMs, dueAt, isReportedAgain: false });
+    if (cause === 'body') this.#missingBodyCount++;
     if (delayMs === 0) this.#readyKeys.add(key);
     else this.#delayedKeys.add(key);
     this.#dispatch();
@@ -221,6 +229,7 @@ export class KeyRepair {
     this.#deps.onAttempt(entry.cause, outcome === 'done' ? 'ok' : 'failed');
     if (outcome === 'done') {
       this.#queue.delete(key);
+      if (entry.cause === 'body') this.#missingBodyCount--;
       // The attempt may have fetched an older record. A copy can wait for anti-entropy, but a shard is too scarce.
       if (entry.isReportedAgain && this.#deps.views.current()?.layout.code !== undefined)
         this.#add(key, entry.cause, 0);

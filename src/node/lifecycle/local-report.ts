@@ -119,8 +119,10 @@ export class LocalReporter {
     return {
       byCode: fileBodies.flatMap(({ count, bytes }, dataShards) => (count > 0 ? [{ dataShards, count, bytes }] : [])),
       pinnedBytes,
-      // The two counts overlap while a corrupt shard is being rebuilt.
-      missingShards: isCoded ? Math.max(missingShards, this.#countAwaitedShards(view)) : 0,
+      // The counts overlap, for example while a corrupt shard is being rebuilt.
+      missingShards: isCoded
+        ? Math.max(missingShards, repair.keys.missingBodyCount, this.#countAwaitedShards(view))
+        : 0,
       rebuildShare: isCoded ? sumRebuildShare(view.layout, view.self, repair.catchUp.findGainedRanges(view.self)) : 0,
       rebuildSeconds: seconds === null ? null : Math.ceil(seconds),
       hasLostRepairs: this.#hasLostRepairs(),

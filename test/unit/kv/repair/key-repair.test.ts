@@ -1,4 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import { KeyRepair } from '../../../../src/kv/repair/key-repair.ts';
 import { SimRandom } from '../../../simulation/harness/sim-random.ts';
@@ -146,10 +148,37 @@ describe('key repair', () => {
     await advanceUntil(cluster, () => repair.pendingCount === 0);
   });
 
+  test('with a code, repairs a write that is hinted while the repair of its key is finishing', async () => {
+    const cluster = await createClusterWithStaleReplica();
+    const { injectFault } = cluster;
+    const [source, target] = [cluster.node(0), cluster.node(2)];
+    const repair = createKeyRepair(cluster);
+    const getBallot = ({ store }: typeof source): Ballot => store.getSummary(KEY)?.accepted ?? ZERO_BALLOT;
+    const hint = (): unknown =>
+      repair.handleHints({ kind: 'missed', cause: 'write', entries: [{ key: KEY, accepted: getBallot(source) }] });
+    const flushed = Promise.withResolvers<undefined>();
+    target.store.waitForFlush = () => (target.store.getSummary(KEY) === null ? Promise.resolve() : flushed.promise);
+    hint();
+    await advanceUntil(cluster, () => target.store.getSummary(KEY) !== null);
+    cluster.injectFault = injectFault;
+    expect((await putBytes(cluster, source, BYTES)).kind).toBe('stored');
+    await flushMicrotasks();
+    cluster.injectFault = () => undefined;
+    hint();
+    const view = assertDefined(target.views.current(), 'a view');
+    const code = { dataShards: 1, parityShards: 2 };
+    target.views.current = () => ({ ...view, layout: { ...view.layout, code } });
+    flushed.resolve(undefined);
+    await advanceUntil(cluster, () => repair.pendingCount === 0);
+    expect(getBallot(target)).toEqual(getBallot(source));
+  });
+
   test('bounds its queue and clears it on shutdown', async () => {
     const cluster = await createClusterWithStaleReplica();
     const repair = createKeyRepair(cluster);
+    expect(repair.overflowedAt).toBe(null);
     for (const name of ['x', 'y', 'z', 'x']) repair.addMissingBody(name);
+    expect(repair.overflowedAt).not.toBe(null);
     expect(repair.pendingCount).toBe(2);
     repair.stop();
     expect(repair.pendingCount).toBe(0);
