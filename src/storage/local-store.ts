@@ -100,7 +100,7 @@ export interface LocalStoreOptions {
   /** Cache sizes for records and for inline bodies. */
   readonly recordCacheBytes: number;
   readonly bodyCacheBytes: number;
-  /** Maximum number of staged (stored but not yet accepted) bodies. Each uses about 200 bytes of memory. Also limits pins. */
+  /** Limit on staged (stored but not yet accepted) bodies, at about 200 bytes of memory each, and on pins. */
   readonly stagedBodiesMax: number;
   /** Memory budget of the index. Bounds the number of objects. */
   readonly indexBytesMax: number;
@@ -827,7 +827,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     if (this.#state.node.recordPeerPosition(peer, bootCount, position)) this.#dirtyPeers.add(peer);
   }
 
-  /** Raises the data format before the first coded layout. Later layout changes queue behind it, to keep their order. */
+  /** Raises the data format before the first coded layout. Later layout changes queue behind it, in order. */
   #commitLayoutChange(record: LogRecord, layout: Layout | undefined): Promise<void> {
     const commit = (): Promise<void> =>
       this.#commitChange(record, null, record.kind === 'adopt-layout' ? 'all' : 'none');

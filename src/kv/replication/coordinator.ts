@@ -214,8 +214,8 @@ export class Coordinator implements Registers {
   }
 
   /**
-   * Runs a write-back above `minBallot`, after which no lower ballot can be chosen. An empty quorum alone would not rule
-   * that out, so the round then writes a tombstone (C4, C6).
+   * Runs a write-back above `minBallot`, after which no lower ballot can be chosen. An empty quorum alone would not
+   * rule that out, so the round then writes a tombstone (C4, C6).
    *
    * @returns Null if the round failed or found the record to be lost. Never rejects.
    */

@@ -48,7 +48,7 @@ test('with the default delays, a replaced shard is kept until the disk is full, 
     }
     await s.sleep(5_000);
     expect(nodes.map((node) => s.listShards(node).length)).toEqual([1, 1, 1]);
-    expect([s.getInstance(a).store.spaceView().level, await s.remove(a, 'x')]).toEqual(['read-only', 'deleted']);
+    expect([await s.put(a, 'y', generateText('v1')), await s.remove(a, 'x')]).toEqual(['not-applied', 'deleted']);
     await s.sleep(10_000);
     expect(nodes.flatMap((node) => s.listShards(node))).toEqual([]);
   });

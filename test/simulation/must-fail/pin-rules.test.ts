@@ -55,7 +55,10 @@ function run(script: Script, rules: Partial<Rules>): Promise<readonly string[]> 
   return s.runOnCluster(async (nodes) => {
     const replicas = s.listReplicas(NAME);
     const [acceptor, ...others] = replicas as [SimNode, ...SimNode[]];
-    const coordinator = assertDefined(nodes.find((node) => !replicas.includes(node)), 'a node that is no replica');
+    const coordinator = assertDefined(
+      nodes.find((node) => !replicas.includes(node)),
+      'a node that is no replica',
+    );
     if (script.hasOldValue) {
       await s.put(coordinator, NAME, generateText('old'));
       await s.waitUntilComplete(NAME);
