@@ -19,7 +19,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a copy of a node counts twice', 'checkDistinct(stores);', ''],
     ['a replica that missed its return counts', '>= (startEpochs?.get(nodeId) ?? 0)', '>= 0'],
     ['a majority suffices during a recovery', 'isRecoveryLayout(this.layout) ?', 'false ?'],
-    ['new replicas count toward the quorum', 'old.includes(store.identity.nodeId)', 'true'],
+    ['new replicas count toward the quorum', 'old.includes(store.identity.nodeId)).length', 'true).length'],
   ]),
   ...createMutants('src/kv/offline/offline-registers.ts', TESTS, [
     ['a previous replica resurrects a key', 'if (hasQuorum) return candidates;', ''],

@@ -53,7 +53,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(
     'src/node/status/shard-check.ts',
-    ['test/simulation/cluster/coded-fsck.test.ts'],
+    ['test/simulation/cluster/coded-fsck.slow.test.ts'],
     [['a shard that is still needed is rejected', 'countShards(others) < this.#dataShards', 'false']],
   ),
   ...createMutants(

@@ -25,8 +25,8 @@ import {
   createNotLostError,
   findBucket,
   findSeq,
+  probeForAdoption,
   probeRecord,
-  probeRegister,
   type LostVersionRequest,
   type RegisterHealth,
 } from './lost-version.ts';
@@ -118,7 +118,7 @@ class Adoption {
     const { registers } = this.#deps;
     await this.#restore(holder, plaintext, expected);
     if (holder === row) return;
-    const spare = await probeRegister(registers, row, this.#request.assumesLost);
+    const spare = await probeForAdoption(registers, row, this.#request.assumesLost);
     if (spare.kind !== 'body-lost') return;
     this.restoredBytes ??= plaintext.size;
     if (this.#request.isDryRun) return;
@@ -132,7 +132,7 @@ class Adoption {
   /** Consumes the register's share of the copy. */
   async #restore(name: string, { size, salt = '' }: Plaintext, expected: RecordBody | null): Promise<void> {
     const { registers } = this.#deps;
-    const health = await probeRegister(registers, name, this.#request.assumesLost);
+    const health = await probeForAdoption(registers, name, this.#request.assumesLost);
     rejectLostRecord(health);
     if (health.kind === 'absent') throw createUnverifiableError('a record of the version is missing');
     const plaintext = this.#copy.slice(size);

@@ -1,4 +1,5 @@
 /** Establishes which registers of a version are lost right now, by reading them. Source: protocol#adopt-and-discard. */
+import { createHash } from 'node:crypto';
 import { equalBallots } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isDataLost, isLostRecord } from '../../common/domain/lost-record.ts';
@@ -50,6 +51,23 @@ export async function probeRegister(registers: Registers, name: string, assumesL
     'DHT_ERR_NO_QUORUM',
     `The data is unavailable, but not known to be lost (${failure.message}). Restart the nodes that are down.`,
   );
+}
+
+/**
+ * Like `probeRegister`, but a coded body that decodes to another SHA-256 counts as lost. No replica can establish that,
+ * and other shards might still decode correctly, so it justifies only a replacement with a verified copy.
+ */
+export async function probeForAdoption(
+  registers: Registers,
+  name: string,
+  assumesLost: boolean,
+): Promise<RegisterHealth> {
+  const health = await probeRegister(registers, name, assumesLost);
+  if (health.kind !== 'intact' || health.found.record.body.dataShards === undefined) return health;
+  const { record, open } = health.found;
+  const digest = createHash('sha256');
+  await drain(open({ offset: 0, length: record.body.size }), (chunk) => digest.update(chunk));
+  return digest.digest('hex') === record.body.sha256 ? health : { ...health, kind: 'body-lost' };
 }
 
 async function readBody(registers: Registers, name: string, { body }: LiveRecord): Promise<null> {

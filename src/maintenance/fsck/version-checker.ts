@@ -296,9 +296,12 @@ function getStoredSize({ encryption }: ObjectContent, { size, salt = '' }: Body)
   return hasTags ? getCiphertextSize(size) : size;
 }
 
-export async function drain(reader: BodyReader): Promise<void> {
+export async function drain(reader: BodyReader, onChunk?: (chunk: Buffer) => void): Promise<void> {
   try {
-    for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) reader.free?.(chunk);
+    for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) {
+      onChunk?.(chunk);
+      reader.free?.(chunk);
+    }
   } finally {
     reader.cancel();
   }

@@ -121,6 +121,7 @@ class ShardChecker {
     };
     await Promise.all(this.#replicas.map(describe));
     await this.#fetchPieces();
+    await Promise.all(this.#replicas.map((replica) => this.#probe(replica)));
     const isCorrupt = range !== null && !(await this.#scan(range));
     const reports = this.#replicas.flatMap(({ nodeId, isReachable, hasRecord, state }) => {
       const isExpected = this.#sets.old.includes(nodeId);
@@ -129,6 +130,14 @@ class ShardChecker {
       return [{ node, isReachable, hasRecord: hasRecord || !isExpected, state }];
     });
     return { reports, shardCount: this.#shardCount, isCorrupt };
+  }
+
+  /** An empty read fails if the replica knows of damage anywhere in the file. Its other pieces still count. */
+  async #probe(replica: Replica): Promise<void> {
+    if (!replica.isReachable || replica.state !== 'intact') return;
+    const { body } = this.#query.record;
+    const piece = await fetchPiece(this.#deps.caller, replica, this.#key, body, { offset: 0, length: 0 });
+    if (piece === 'missing') replica.state = 'missing';
   }
 
   /** Reads the same range from every replica, and records the results. */

@@ -1,6 +1,7 @@
 /** `dht fsck`, `dht explain` and `dht lost` on an erasure-coded cluster. */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
+import type { BodySource } from '../../../src/common/domain/object-operation.ts';
 import { adoptCopy, createCheckedCopies } from '../../../src/maintenance/fsck/adopt.ts';
 import { discardLost } from '../../../src/maintenance/fsck/discard.ts';
 import { checkPage, FSCK_LIMITS } from '../../../src/maintenance/fsck/fsck.ts';
@@ -23,8 +24,14 @@ const BODY = Buffer.from(generateText('body', 11 * chunkBytes + 7));
 /** Windows that are not aligned with stripes, and several pages. */
 const LIMITS = { ...FSCK_LIMITS, windowBytes: 3 * chunkBytes + 1, steps: 3 };
 const REQUEST = { name: NAME, versionId: null, assumesLost: false, isDryRun: false };
+const CONFLICT = { code: 'DHT_ERR_CONFLICT' };
 /** Longer than the time for which fsck lets a replica catch up with a write. */
 const SETTLE_MS = 6_000;
+
+function openCopy(): BodySource {
+  const chunks = [Buffer.from(BODY)];
+  return { size: BODY.length, next: () => Promise.resolve(chunks.shift() ?? null) };
+}
 
 async function setUp(scenario: CodedScenario, coordinator: SimNode) {
   const { service } = scenario.getInstance(coordinator);
@@ -132,26 +139,32 @@ test('--deep keeps a wrong shard that has a piece which the others need', () =>
     expect(get(0)[0].instance()?.store.totals().missingShards).toBe(0);
   }));
 
-test('--deep reports shards that do not decode to the SHA-256 of a body larger than a window', () =>
-  run('2+1', async ({ fsck, get }) => {
+test('--deep reports shards that do not decode to the SHA-256, and a copy can replace them', () =>
+  run('2+1', async ({ deps, fsck, read, get }) => {
+    await expect(adoptCopy(deps, REQUEST, openCopy())).rejects.toMatchObject(CONFLICT);
     forgeShard(...get(0), 100);
     forgeShard(...get(1), 200);
     expect(await fsck(true)).toEqual(['damaged data-corrupt: The shards of the object do not match its SHA-256.']);
+    await expect(discardLost(deps, REQUEST)).rejects.toMatchObject(CONFLICT);
+
+    await adoptCopy(deps, REQUEST, openCopy());
+
+    expect([await fsck(true), await read()]).toEqual([[], true]);
   }));
 
 test.each(['adopt', 'discard'])('an object with fewer than k shards is reported, and %s resolves it', (remedy) =>
   run('2+1', async ({ scenario, service, coordinator, deps, fsck, read, get, nodes }) => {
-    await expect(discardLost(deps, REQUEST)).rejects.toMatchObject({ code: 'DHT_ERR_CONFLICT' });
+    await expect(discardLost(deps, REQUEST)).rejects.toMatchObject(CONFLICT);
     for (const node of nodes) node.expectLostBodies();
     for (const index of [0, 2]) corruptPiece(...get(index), 1);
     expect(await fsck(true)).toEqual([expect.stringMatching(/^damaged data-missing.*Intact shards: 1, needed: 2/)]);
     await scenario.sleep(15_000);
     await service.refreshReports();
     expect(service.ring().lostItems).toBe(1);
+    // The end of every shard is intact, but the replicas now know of the damage.
+    expect(await fsck(false)).toEqual([expect.stringMatching('replica-missing')]);
 
-    const chunks = [Buffer.from(BODY)];
-    const copy = { size: BODY.length, next: () => Promise.resolve(chunks.shift() ?? null) };
-    await (remedy === 'adopt' ? adoptCopy(deps, REQUEST, copy) : discardLost(deps, REQUEST));
+    await (remedy === 'adopt' ? adoptCopy(deps, REQUEST, openCopy()) : discardLost(deps, REQUEST));
 
     await scenario.waitUntilHealthy(coordinator);
     if (remedy === 'adopt') await scenario.waitUntilComplete(NAME);
@@ -159,3 +172,17 @@ test.each(['adopt', 'discard'])('an object with fewer than k shards is reported,
     await scenario.waitUntilSwept();
   }),
 );
+
+test('an object is not discarded while a node that is down may have the missing shard', () =>
+  run('2+1', async ({ scenario, coordinator, deps, fsck, read, get, nodes }) => {
+    const [down = 0, damaged = 0] = [0, 1, 2].filter((index) => nodes[index] !== coordinator);
+    get(down)[0].crash();
+    corruptPiece(...get(damaged), 1);
+
+    expect(await fsck(true)).toEqual([expect.stringMatching(/^unavailable no-quorum/)]);
+    await expect(discardLost(deps, REQUEST)).rejects.toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });
+
+    get(down)[0].start();
+    await scenario.waitUntilComplete(NAME);
+    expect(await read()).toBe(true);
+  }));
