@@ -29,7 +29,7 @@ import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember, LayoutRange, MemberState } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
-import { findMember, getAllReplicaSets, isRemoved, isShardRecipient, type ReplicaSets } from '../ring/placement.ts';
+import { findMember, getAllReplicaSets, isRemoved, type ReplicaSets } from '../ring/placement.ts';
 import { allocateTokens, isWeighted } from '../ring/token-allocation.ts';
 import { balanceTokens } from '../ring/token-balancing.ts';
 import { isRecoveryLayout } from './lineage.ts';
@@ -121,9 +121,10 @@ export function getRebalanceProgress(
 /**
  * Whether enough members of `new` are ready, that is, up or caught up, for them to take over a range.
  *
- * Copies need a majority. Shards also need every recipient (C5), except the successor of a lost replica, which repair
- * can fill later. The ready members must then hold k shards by themselves, so that a member that was removed by mistake
- * cannot have had an indispensable one.
+ * Copies need a majority. Shards need two more conditions (C5). The shard of a departing replica that is not lost must
+ * have a ready successor; otherwise every member must be ready, and thus hold a shard. And the ready members must hold
+ * k shards by themselves, so that a member that was removed by mistake cannot have had an indispensable one. Repair
+ * fills the remaining slots later.
  */
 export function canTakeOver(
   layout: Layout,
@@ -134,13 +135,12 @@ export function canTakeOver(
   if (!isMajority(sets.new, isReady)) return false;
   const { slots } = sets;
   if (slots === undefined || layout.code === undefined || !awaitNewcomer) return true;
-  const pending = sets.new.filter((nodeId) => !isReady(nodeId));
-  if (pending.length > layout.code.parityShards) return false;
-  const succeedsLostReplica = (nodeId: NodeId): boolean =>
-    sets.new.length >= sets.old.length &&
-    sets.old.every((id) => slots.get(id) !== slots.get(nodeId) || isRemoved(layout, id)) &&
-    sets.old.some((id) => slots.get(id) === slots.get(nodeId));
-  return pending.every((id) => !isShardRecipient(sets, id) || succeedsLostReplica(id));
+  const pendingCount = sets.new.filter((nodeId) => !isReady(nodeId)).length;
+  const inherited = new Set(sets.new.filter((id) => !sets.old.includes(id) && isReady(id)).map((id) => slots.get(id)));
+  const isHandedOver = sets.old.every(
+    (id) => sets.new.includes(id) || isRemoved(layout, id) || inherited.has(slots.get(id)),
+  );
+  return pendingCount <= (isHandedOver ? layout.code.parityShards : 0);
 }
 
 /** Whether more than half of the nodes satisfy the condition. */

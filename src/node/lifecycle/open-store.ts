@@ -143,9 +143,8 @@ async function openWithStoredKeyBits(context: OpenStoreContext): Promise<OpenOut
 }
 
 /** @throws DhtError if --protocol-max would keep the node from reaching the other members of a coded cluster. */
-async function rejectIfCoded(store: LocalStore, { versions, ring }: NodeOptions): Promise<void> {
-  const { code } = store.layout() ?? ring;
-  if (code === undefined) return;
+async function rejectIfCoded(store: LocalStore, { versions }: NodeOptions): Promise<void> {
+  if (store.layout()?.code === undefined) return;
   await store.close();
   throw new DhtError(
     'DHT_ERR_PEER_VERSION',
