@@ -136,7 +136,7 @@ export class SlotChurn {
     for (const { old, new: next, end } of getAllReplicaSets(layout)) {
       const before = old.filter((nodeId) => !isRemoved(layout, nodeId)).length;
       const after = next.filter((nodeId) => old.includes(nodeId) || caughtUp.has(nodeId)).length;
-      const isProved = next.length >= old.length || next.every((nodeId) => caughtUp.has(nodeId));
+      const isProved = next.length >= before || next.every((nodeId) => caughtUp.has(nodeId));
       if (after < Math.min(before, next.length) || !isProved)
         this.violations.push(`epoch ${layout.epoch}: the range ending at ${end} was handed over with an empty slot`);
     }

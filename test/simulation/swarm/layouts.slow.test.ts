@@ -2,9 +2,11 @@
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { runLayouts } from '../harness/memory/layout-run.ts';
+import { FIRST_CODED_LAYOUT_SEED } from '../harness/sim-tuning.ts';
 import { runSeeds } from '../../support/seed-search.ts';
 
 const SEEDS = 80;
+const CODED_SEEDS = 12;
 
 test("nodes agree on each epoch's layout, no data is lost or resurrected, and the cluster converges", async () => {
   const { failures, totals } = await runSeeds(runLayouts, SEEDS);
@@ -22,6 +24,13 @@ test("nodes agree on each epoch's layout, no data is lost or resurrected, and th
     ['operations', 20],
   ] as const)
     expect(totals.get(name)).toBeGreaterThan(minPerSeed * SEEDS);
+}, 300_000);
+
+test('the same holds with an erasure code, and no replica changes its slot', async () => {
+  const run = (index: number): ReturnType<typeof runLayouts> => runLayouts(FIRST_CODED_LAYOUT_SEED + 2 * index, ALL_RULES);
+  const { failures, totals } = await runSeeds(run, CODED_SEEDS);
+  expect(failures).toEqual([]);
+  expect(totals.get('epochs')).toBeGreaterThan(5 * CODED_SEEDS);
 }, 300_000);
 
 test('the same seed produces the same result', async () => {

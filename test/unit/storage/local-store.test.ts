@@ -1,4 +1,6 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
+import { applyUpdate, EMPTY_UPDATE } from '../../../src/cluster/layout/layout-update.ts';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { ZERO_BALLOT } from '../../../src/common/domain/ballot.ts';
 import type { ClusterId } from '../../../src/common/domain/ids.ts';
 import { MAX_INLINE_BODY_BYTES, STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
@@ -22,6 +24,7 @@ import {
 } from './store-fixture.ts';
 import { createTestClock, createTestRandom, createTestDisk } from './test-disk.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
+import { buildInitialLayout, buildJoiningNode } from '../cluster/ring/ring-fixture.ts';
 import { buildMember } from '../../support/builders.ts';
 
 const key = buildKeyAt(0x123456789abc, 7);
@@ -519,6 +522,24 @@ describe('opening a store', () => {
     const diskHandle = disk.boot();
     await diskHandle.remove(`${DIRECTORY}/log-${store.nodeId}/000003.seg`);
     expect(await openStore(diskHandle)).toMatchObject({ kind: 'corrupt', addresses: ['a.example:7001'] });
+  });
+
+  test('raises the format before it logs a coded layout, and keeps the order of the changes', async () => {
+    const readFormat = (): string | undefined =>
+      /"format":(\d)/.exec(String(disk.snapshot('node.json').get(`${DIRECTORY}/node.json`)))?.[1];
+    const store = await openStoreOrThrow(disk.boot());
+    const plain = buildInitialLayout([buildJoiningNode('a.example:7001')], { keyBits: 48 });
+    await store.adoptLayout(plain, []);
+    expect(readFormat()).toBe('3');
+    const coded = assertDefined(applyUpdate(plain, { ...EMPTY_UPDATE, code: { dataShards: 2, parityShards: 1 } }), '');
+    const vote = store.saveLayoutPaxosState({ promised: ballot(1), accepted: { ballot: ballot(1), value: coded } });
+    const adoption = store.adoptLayout({ ...plain, epoch: 2 }, []);
+    expect(store.getLayoutSlot().accepted).toBeNull();
+    await Promise.all([vote, adoption]);
+    expect(store.getLayoutSlot().accepted).toBeNull();
+    await store.adoptLayout({ ...coded, epoch: 3 }, []);
+    expect((await restart(store, disk)).layout()).toEqual({ ...coded, epoch: 3 });
+    expect(readFormat()).toBe('4');
   });
 
   test('rejects a directory in a newer format', async () => {

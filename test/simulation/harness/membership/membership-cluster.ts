@@ -12,6 +12,7 @@ import { assert, assertNever, assertDefined } from '../../../../src/common/domai
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { BootstrapRingOptions } from '../../../../src/cluster/layout/initial-layout.ts';
 import type { Membership } from '../../../../src/cluster/membership/membership.ts';
 import type { MembershipEffect } from '../../../../src/cluster/membership/membership-effect.ts';
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
@@ -19,8 +20,8 @@ import { MEMBERSHIP_TIMES } from '../../../../src/cluster/membership/membership-
 import type { PeerReply } from '../../../../src/rpc/protocol/message.ts';
 import { findMember, getAllReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { computeNeighbors } from '../../../../src/cluster/ring/neighbors.ts';
-import type { TokenAllocationOptions } from '../../../../src/cluster/ring/token-allocation.ts';
 import { encodeLayouts } from '../../../../src/rpc/protocol/message-fields.ts';
+import { SlotChecker } from '../checkers/slots.ts';
 import { EventQueue } from '../event-queue.ts';
 import { SimRandom, between, chance } from '../sim-random.ts';
 import { MembershipNode, type WriteEffect } from './membership-node.ts';
@@ -35,7 +36,7 @@ export interface NetworkFaultRates {
 }
 
 export interface MembershipClusterOptions {
-  readonly ring: TokenAllocationOptions;
+  readonly ring: BootstrapRingOptions;
   readonly latencyMs: readonly [number, number];
   readonly writeMs: readonly [number, number];
   readonly catchUpMs: readonly [number, number];
@@ -55,6 +56,7 @@ export class MembershipCluster {
   readonly random: SimRandom;
   readonly #options: MembershipClusterOptions;
   readonly #queue = new EventQueue();
+  readonly #slots = new SlotChecker();
   readonly #layouts = new Map<string, string>();
   readonly clusters = new Set<ClusterId>();
   readonly #replies = new Map<number, (reply: PeerReply) => void>();
@@ -185,6 +187,8 @@ export class MembershipCluster {
     const existing = this.#layouts.get(key);
     assert(existing === undefined || existing === text, `I1: two layouts of epoch ${key}`);
     this.#layouts.set(key, text);
+    const [violation] = existing === undefined ? this.#slots.check(layout) : [];
+    assert(violation === undefined, violation ?? '');
   }
 
   #now(): MonotonicMs {

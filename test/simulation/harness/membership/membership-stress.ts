@@ -9,6 +9,7 @@
  */
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { between, chance, pick } from '../sim-random.ts';
+import { getLayoutSeedCode, toRingOptions } from '../sim-tuning.ts';
 import { MembershipCluster } from './membership-cluster.ts';
 import type { MembershipDisk } from './membership-node.ts';
 
@@ -43,6 +44,7 @@ class MembershipStress {
   readonly #expectedMembers = new Set<string>();
   readonly #leavingNodes = new Set<string>();
   readonly #initialNames: readonly string[];
+  readonly #isCoded: boolean;
   #lastWipedNode: string | null = null;
   /** The disks that members had before being wiped. */
   readonly #detachedDisks = new Map<string, MembershipDisk>();
@@ -51,8 +53,10 @@ class MembershipStress {
   readonly #counts = { crashes: 0, wipes: 0, reattachments: 0, losses: 0, joins: 0, leaves: 0, partitions: 0 };
 
   constructor(seed: number) {
+    const code = getLayoutSeedCode(seed);
+    this.#isCoded = code !== null;
     this.#cluster = new MembershipCluster(seed, {
-      ring: { keyBits: 16, replicas: 3, tokensPerNode: 1 + (seed % 3), candidatesPerToken: 2 },
+      ring: { keyBits: 16, ...toRingOptions(code), tokensPerNode: 1 + (seed % 3), candidatesPerToken: 2 },
       latencyMs: [0.2, 20],
       writeMs: [0.2, 30],
       catchUpMs: [5, 2000],
@@ -233,8 +237,8 @@ class MembershipStress {
   }
 
   #leave(): void {
-    // Keep enough members to replace a lost one.
-    if (this.#lostNodes.size > 0 && this.#expectedMembers.size - this.#leavingNodes.size <= 3) return;
+    // Keep enough members to replace a lost one, or to hold all shards.
+    if ((this.#isCoded || this.#lostNodes.size > 0) && this.#expectedMembers.size - this.#leavingNodes.size <= 3) return;
     const candidates = [...this.#expectedMembers].filter(
       (name) => this.#cluster.node(name).outcome.joined && !this.#initialNames.includes(name),
     );
@@ -249,6 +253,9 @@ class MembershipStress {
   #stopAfterLeave(name: string): void {
     this.#cluster.schedule(50, () => {
       if (!this.#cluster.node(name).outcome.left) {
+        // A coded cluster cancels the leave while it has no spare member.
+        if (this.#isCoded && this.#cluster.node(name).machine?.state.kind === 'member')
+          this.#cluster.dispatch(name, { kind: 'leave' });
         this.#stopAfterLeave(name);
         return;
       }

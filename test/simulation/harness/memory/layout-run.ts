@@ -8,6 +8,7 @@
  * one lost disk at a time, so a disk is lost only after a majority of the other voters has adopted a stable layout.
  * Source: protocol#layouts, protocol#tests; [VOPR] "Liveness".
  */
+import type { ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
@@ -15,7 +16,9 @@ import { createInitialLayout } from '../../../../src/cluster/layout/initial-layo
 import { isMajority } from '../../../../src/cluster/layout/next-layout.ts';
 import { MEMBERSHIP_TIMES } from '../../../../src/cluster/membership/membership-options.ts';
 import { findMember } from '../../../../src/cluster/ring/placement.ts';
+import { SlotChecker } from '../checkers/slots.ts';
 import { between, chance, pick, shuffled, type SimRandom } from '../sim-random.ts';
+import { getLayoutSeedCode, toRingOptions } from '../sim-tuning.ts';
 import { Simulation } from '../simulation.ts';
 import { KEY_BITS, REPLICAS } from './layout-oracle.ts';
 import { MemoryClients } from './memory-clients.ts';
@@ -75,6 +78,8 @@ class LayoutRun {
   readonly #clientCount: number;
   readonly #layoutsByEpoch = new Map<number, { readonly layout: Layout; readonly text: string }>();
   readonly #counts = { epochs: 0, crashes: 0, wipes: 0, losses: 0, removals: 0, joins: 0, leaves: 0, partitions: 0 };
+  readonly #code: ErasureCode | null;
+  readonly #slots = new SlotChecker();
   #isFaultPhase = true;
 
   constructor(seed: number, rules: Rules) {
@@ -87,6 +92,7 @@ class LayoutRun {
     const random = sim.random.fork('faults');
     this.#sim = sim;
     this.#random = random;
+    this.#code = getLayoutSeedCode(seed);
     this.#network = new MemoryNetwork(sim.clock, sim.random.fork('network'), {
       lossRate: chance(random, 0.5) ? between(random, 0, 0.2) : 0,
       duplicateRate: chance(random, 0.5) ? 0.1 : 0,
@@ -168,7 +174,7 @@ class LayoutRun {
     const layout = createInitialLayout({
       clusterId: this.#random.hex(16) as ClusterId,
       keyBits: KEY_BITS,
-      replicas: REPLICAS,
+      ...toRingOptions(this.#code),
       tokensPerNode: 1,
       candidatesPerToken: 1,
       members: initialHosts.map(({ node: { name, log } }) => ({
@@ -300,9 +306,9 @@ class LayoutRun {
       .filter(({ state }) => state === 'member')
       .flatMap(({ nodeId }) => this.#findHost(nodeId) ?? [])
       .filter(({ isLeaving }) => !isLeaving);
-    // Keep enough members to take over the replicas of a lost node.
+    // Keep enough members to take over the replicas of a lost node, or to hold all shards.
     const areAllPresent = members.every(({ nodeId }) => this.#findHost(nodeId) !== null);
-    if (remainingHosts.length < 2 || (remainingHosts.length <= 3 && !areAllPresent)) return;
+    if (remainingHosts.length < 2 || (remainingHosts.length <= 3 && (!areAllPresent || this.#code !== null))) return;
     const host = pick(this.#random, remainingHosts);
     host.isLeaving = true;
     host.node.process?.core.member.driver.dispatch({ kind: 'leave' });
@@ -321,6 +327,9 @@ class LayoutRun {
         const core = host.node.process?.core;
         if (host.isLeaving && core?.member.membership.hasLeft === true && core.repair.cleanup.isDone)
           this.#clearHost(host);
+        // A coded cluster cancels the leave while it has no spare member.
+        else if (host.isLeaving && this.#code !== null && core?.member.membership.state.kind === 'member')
+          core.member.driver.dispatch({ kind: 'leave' });
       }
       this.#stopDepartedNodes();
     });
@@ -347,6 +356,7 @@ class LayoutRun {
     if (existing?.layout === layout) return;
     const text = JSON.stringify(layout, (_key, value: unknown) => (value instanceof Map ? [...value] : value));
     if (existing !== undefined && existing.text !== text) this.#sim.abort(`fork at epoch ${layout.epoch}`);
+    if (existing === undefined) for (const violation of this.#slots.check(layout)) this.#sim.fail(violation);
     this.#layoutsByEpoch.set(layout.epoch, { layout, text });
     if (layout.members.some(({ state }) => state === 'lost')) this.#counts.removals++;
     this.#counts.epochs = Math.max(this.#counts.epochs, layout.epoch);

@@ -21,6 +21,18 @@ test('over 1,000 random changes, slots are distinct and no retained replica chan
   expect(Math.min(...Object.values(totals))).toBeGreaterThan(25);
 }, 120_000);
 
+test.each([
+  ['inheritSlot', /duplicate slot/],
+  ['awaitNewcomer', /empty slot/],
+])('the random changes find a violation without the rule %s', (rule, expected) => {
+  const violations = [1, 2, 3].flatMap((seed) => {
+    const churn = new SlotChurn(seed, { ...ALL_RULES, [rule]: false });
+    for (let i = 0; i < 25; i++) churn.step();
+    return churn.violations;
+  });
+  expect(violations.join()).toMatch(expected);
+});
+
 test('with 12 members, the layout stays balanced and below 100 KB although their names keep changing', () => {
   const random = new SimRandom('1');
   const nodes = Array.from({ length: 12 }, (_, i) => buildJoiningNode(`first-${i}:7000`));

@@ -79,3 +79,23 @@ test('five members with five replicas and three voters gain two voters without a
   expect(getLayout().voters).toHaveLength(5);
   expect(getLayout().epoch).toBe(legacy.epoch + 1);
 });
+
+test('the first code is adopted only after every member has proved that it supports coding', () => {
+  const { cluster, names, getLayout } = startCluster(4);
+  const code = { dataShards: 2, parityShards: 1 };
+  const requestRepeatedly = (): void => {
+    const { epoch } = getLayout();
+    for (let i = 0; i < 10; i++) {
+      cluster.dispatch(FIRST, { kind: 'update', epoch, update: { ...EMPTY_UPDATE, code } });
+      cluster.run(cluster.nowMs + 200);
+    }
+  };
+  // Like an older node, one that is down cannot reply to the check.
+  const silent = assertDefined(names.at(-1), 'a name');
+  cluster.crash(silent);
+  requestRepeatedly();
+  expect(getLayout().code).toBeUndefined();
+  cluster.start(silent, null);
+  requestRepeatedly();
+  expect(names.map((name) => cluster.node(name).disk.layout?.code)).toEqual([code, code, code, code]);
+});

@@ -88,6 +88,18 @@ describe('mixed protocol versions', () => {
     });
   });
 
+  test('closes an open connection once the node requires a higher version than it has negotiated', async () => {
+    await runPeerSimulation(33, {}, async ({ startNode: node }) => {
+      const [a, b] = [await node(A, '1'), await node(B, '2')];
+      a.self.versions = { min: OLD_VERSION, max: OLD_VERSION };
+      expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 1000)).toMatchObject({ kind: 'reply' });
+      b.self.versions = { min: max, max };
+      expect(await a.client.call(toTarget(B), FIND_SUCCESSOR, 1000)).toMatchObject({
+        detail: expect.stringContaining(`requires at least version ${max}`),
+      });
+    });
+  });
+
   test('replies to an unsupported request with an error and keeps the connection open', async () => {
     await runPeerSimulation(32, {}, async ({ startNode: node, network, sleep }) => {
       (await node(B, '2')).self.versions = { min: OLD_VERSION, max: max + 1 };
