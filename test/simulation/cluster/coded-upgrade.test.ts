@@ -19,7 +19,9 @@ test('an older node cannot join, and reports why', async () => {
   const violations = await scenario.runOnCluster(async () => {
     const node = scenario.join('node:4');
     await scenario.sleep(3_000);
-    expect(JSON.stringify(scenario.getInstance(node).service.readiness())).toContain('because the cluster uses erasure coding');
+    expect(JSON.stringify(scenario.getInstance(node).service.readiness())).toContain(
+      'because the cluster uses erasure coding',
+    );
     expect(scenario.cluster.newestLayout()?.epoch).toBe(1);
   });
   expect(violations).toEqual([]);

@@ -27,7 +27,8 @@ test("nodes agree on each epoch's layout, no data is lost or resurrected, and th
 }, 300_000);
 
 test('the same holds with an erasure code, and no replica changes its slot', async () => {
-  const run = (index: number): ReturnType<typeof runLayouts> => runLayouts(FIRST_CODED_LAYOUT_SEED + 2 * index, ALL_RULES);
+  const run = (index: number): ReturnType<typeof runLayouts> =>
+    runLayouts(FIRST_CODED_LAYOUT_SEED + 2 * index, ALL_RULES);
   const { failures, totals } = await runSeeds(run, CODED_SEEDS);
   expect(failures).toEqual([]);
   expect(totals.get('epochs')).toBeGreaterThan(5 * CODED_SEEDS);

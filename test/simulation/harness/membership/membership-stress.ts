@@ -238,7 +238,8 @@ class MembershipStress {
 
   #leave(): void {
     // Keep enough members to replace a lost one, or to hold all shards.
-    if ((this.#isCoded || this.#lostNodes.size > 0) && this.#expectedMembers.size - this.#leavingNodes.size <= 3) return;
+    if ((this.#isCoded || this.#lostNodes.size > 0) && this.#expectedMembers.size - this.#leavingNodes.size <= 3)
+      return;
     const candidates = [...this.#expectedMembers].filter(
       (name) => this.#cluster.node(name).outcome.joined && !this.#initialNames.includes(name),
     );

@@ -27,7 +27,11 @@ const toIds = (...indexes: number[]): Set<NodeId> => new Set(indexes.map(toId));
 
 function createLayout(size: number, code?: string): Layout {
   const nodes = Array.from({ length: size }, (_, i) => buildJoiningNode(toName(i)));
-  return buildInitialLayout(nodes, { keyBits: 32, tokensPerNode: 4, ...(code !== undefined && { code: toCode(code) }) });
+  return buildInitialLayout(nodes, {
+    keyBits: 32,
+    tokensPerNode: 4,
+    ...(code !== undefined && { code: toCode(code) }),
+  });
 }
 
 function plan(layout: Layout, change: Partial<LayoutPlanInput> = {}, down: ReadonlySet<NodeId> = new Set()) {
@@ -47,7 +51,8 @@ function finish(layout: Layout, behind: ReadonlySet<NodeId> = new Set()): Layout
   return plan(layout, { caughtUp: new Map(done.map(({ nodeId }) => [nodeId, ends])) });
 }
 
-const rebalance = (...args: Parameters<typeof plan>): Layout => assertDefined(finish(start(...args)), 'a stable layout');
+const rebalance = (...args: Parameters<typeof plan>): Layout =>
+  assertDefined(finish(start(...args)), 'a stable layout');
 
 function update(layout: Layout, change: Partial<LayoutUpdate>): Layout {
   return assertDefined(applyUpdate(layout, { ...EMPTY_UPDATE, ...change }), 'an updated layout');
@@ -56,7 +61,16 @@ function update(layout: Layout, change: Partial<LayoutUpdate>): Layout {
 /** Returns the distinct sets of slots of the ranges, apart from the system range. */
 function listSlotSets(layout: Layout): string[] {
   const ranges = layout.ranges.filter(({ end }) => end !== 0);
-  return [...new Set(ranges.map(({ old, slots }) => old.map((id) => slots?.get(id)).sort().join('')))];
+  return [
+    ...new Set(
+      ranges.map(({ old, slots }) =>
+        old
+          .map((id) => slots?.get(id))
+          .sort()
+          .join(''),
+      ),
+    ),
+  ];
 }
 
 describe('bootstrap', () => {
@@ -148,7 +162,13 @@ describe('recovery', () => {
 
   test('can be repeated if further losses leave a majority, but too few shards for it to complete', () => {
     const layout = createLayout(9, '7+1');
-    const recovering = buildRecoveryLayout(layout, toIds(0), { epoch: 99, fromEpoch: 1, atMs: 0, by: 'test', lost: [] });
+    const recovering = buildRecoveryLayout(layout, toIds(0), {
+      epoch: 99,
+      fromEpoch: 1,
+      atMs: 0,
+      by: 'test',
+      lost: [],
+    });
     expect(assessRecovery(recovering, toIds(0, 1)).isNeeded).toBe(false);
     expect(assessRecovery(recovering, toIds(0, 1, 2)).isNeeded).toBe(true);
   });
