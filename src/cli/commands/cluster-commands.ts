@@ -272,13 +272,13 @@ function formatCoding(coding: CodingJson): string[] {
   if (degradedObjects > 0) lines.push(`Missing shards: about ${formatObjectCount(degradedObjects)} affected.`);
   if (rebuild.shardsLeft > 0) {
     const eta = rebuild.estimatedSeconds === null ? '' : `, about ${Math.ceil(rebuild.estimatedSeconds)} s`;
-    const remaining = formatRemainingWork({ shards: rebuild.shardsLeft }, rebuild.bytesLeft);
-    lines.push(`Rebuilding: ${remaining ?? ''} remaining${eta}.`);
+    const shards = `${rebuild.shardsLeft} ${rebuild.shardsLeft === 1 ? 'shard' : 'shards'}`;
+    lines.push(`Rebuilding: ${shards} and ${formatBytes(rebuild.bytesLeft)} remaining${eta}.`);
   }
   if (recoding.objectsLeft > 0) {
-    const remaining = formatRemainingWork({ objects: recoding.objectsLeft }, recoding.bytesLeft);
+    const remaining = `${formatObjectCount(recoding.objectsLeft)} and ${formatBytes(recoding.bytesLeft)}`;
     const target = code === 'none' ? 'copies' : code;
-    lines.push(`Recoding to ${target}: ${formatPercent(recoding.progress)} done, ${remaining ?? ''} remaining.`);
+    lines.push(`Recoding to ${target}: ${formatPercent(recoding.progress)} done, ${remaining} remaining.`);
   }
   if (unsweptBytes > 0) lines.push(`Unreferenced shards: ${formatBytes(unsweptBytes)} awaiting the sweeper.`);
   return lines;
