@@ -94,11 +94,15 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
       (path) => `GET /v1/${path}`,
     ),
   },
-  { port: 'admin', allowed: OPERATORS, routes: ['GET /v1/ring/preview', 'POST /v1/ring/remove'] },
+  {
+    port: 'admin',
+    allowed: OPERATORS,
+    routes: ['GET /v1/ring/preview', 'POST /v1/ring/remove', 'POST /v1/ring/topology'],
+  },
   {
     port: 'admin',
     allowed: [...DIRECT_ADMINS, 'session', 'OIDC session', 'operator'],
-    routes: ['node/join', 'node/leave', 'ring/topology', 'ring/recover'].map((path) => `POST /v1/${path}`),
+    routes: ['node/join', 'node/leave', 'ring/recover'].map((path) => `POST /v1/${path}`),
   },
   {
     port: 'admin',

@@ -839,6 +839,18 @@ export const previewSchema = z.object({
 });
 export type PreviewJson = InferJson<typeof previewSchema>;
 
+const conversionSchema = z.object({
+  code: string.describe('Such as "4+2", or "none" for full copies.'),
+  overhead: number.describe('Stored bytes per byte of an object above 128 KiB.'),
+  toleratedLosses: int.describe('Nodes that can be lost without losing data.'),
+  toleratedOutages: int.describe('Nodes that can be down without failing requests.'),
+  bytesToRewrite: int.describe('Size of the objects that must be recoded, counted once.'),
+  nodes: z
+    .array(z.object({ name: string, totalBytes: int, usedBytes: int, peakBytes: int, finalBytes: int }))
+    .describe('The size of each volume, and its estimated use now, at the peak and after the conversion.'),
+});
+export type ConversionJson = InferJson<typeof conversionSchema>;
+
 /** Apart from `outcome` and `epoch`, describes the cluster after the change, or as it is if the change is rejected. */
 export const topologyChangeSchema = previewSchema.omit({ name: true, command: true, isElsewhere: true }).extend({
   outcome: z.enum(['applied', 'previewed', 'unchanged']),
@@ -846,5 +858,6 @@ export const topologyChangeSchema = previewSchema.omit({ name: true, command: tr
   replicationFactor: int,
   members: z.array(z.object({ name: string, weight: number, heldShare: number })),
   usableCapacity,
+  conversion: conversionSchema.optional().describe('Present for a change of the code, if every member has reported.'),
 });
 export type TopologyChangeJson = InferJson<typeof topologyChangeSchema>;

@@ -116,6 +116,8 @@ export interface Rules {
   readonly countLinks: boolean;
   /** C4: a hard link has its own body ID, so it is pinned and swept under its own register. */
   readonly ownLink: boolean;
+  /** C7: a recoded body replaces only the body that it was made from. */
+  readonly recodeCas: boolean;
 }
 
 export const ALL_RULES: Rules = {
@@ -173,4 +175,5 @@ export const ALL_RULES: Rules = {
   jointCount: true,
   countLinks: true,
   ownLink: true,
+  recodeCas: true,
 };

@@ -1,6 +1,7 @@
 /** Node and cluster management. As in Chord, the routes call the cluster a "ring". */
 import { z } from 'zod';
 import * as api from '../domain/api-types.ts';
+import { CODE_SYNTAX, parseCode } from '../domain/erasure-code.ts';
 import { MAX_FILES_PAGE_SIZE, MAX_OBJECT_NAME_BYTES } from '../domain/limits.ts';
 import { parseAddress } from '../domain/node-address.ts';
 import { MAX_REPLICATION_FACTOR, MAX_WEIGHT, MIN_WEIGHT } from '../domain/topology.ts';
@@ -116,22 +117,39 @@ export const RemoveMember = defineOperation({
 export const ChangeTopology = defineOperation({
   name: 'ChangeTopology',
   route: 'POST /v1/ring/topology',
-  summary: 'Change the replication factor or the weights of members. Done once the cluster status has isSettled',
+  summary:
+    'Change the replication factor, the erasure code or the weights of members. Done once the cluster status has ' +
+    'isSettled, the new replicationFactor and nothing left in coding.recoding',
   ...MANAGEMENT,
+  credentials: AUTHENTICATED,
   body: z
     .strictObject({
       replicationFactor: z.int().min(1).max(MAX_REPLICATION_FACTOR).optional(),
+      code: z
+        .string()
+        .refine((code) => code === 'none' || parseCode(code) !== null, `Expected "none" or ${CODE_SYNTAX}`)
+        .optional()
+        .describe('K+M, or "none" for full copies: as many as replicationFactor, by default 3.'),
       weights: z
         .record(z.string(), z.union([z.number().min(MIN_WEIGHT).max(MAX_WEIGHT), z.literal('auto')]))
         .optional()
         .describe('By member (host:port). "auto" is the usable GiB of the volume.'),
       dryRun: z.boolean().default(false),
-      acceptFewerReplicas: z.boolean().default(false).describe('Required to lower the replication factor.'),
+      acceptFewerReplicas: z
+        .boolean()
+        .default(false)
+        .describe('Required if data will survive fewer losses, and for a code with M = 1.'),
     })
     .refine(
-      ({ replicationFactor, weights = {} }) => replicationFactor !== undefined || Object.keys(weights).length > 0,
-      'Specify replicationFactor or weights',
-    ),
+      ({ replicationFactor, code, weights = {} }) =>
+        (replicationFactor ?? code ?? Object.keys(weights)[0]) !== undefined,
+      'Specify replicationFactor, code or weights',
+    )
+    .refine(
+      ({ replicationFactor, code = 'none' }) => code === 'none' || replicationFactor === undefined,
+      'A code determines the replication factor',
+    )
+    .refine(({ code, weights }) => code === undefined || weights === undefined, 'Change code and weights separately'),
   output: api.topologyChangeSchema,
   errors: {
     DHT_ERR_REQUEST_INVALID: 'A member does not exist.',

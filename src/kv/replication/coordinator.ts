@@ -159,7 +159,14 @@ export class Coordinator implements Registers {
   }
 
   copyBody(request: CopyBodyRequest): Promise<StageOutcome> {
-    return this.#admit(() => this.#stager.copy(request));
+    const outcome = this.#admit(() => this.#stager.copy(request));
+    const mayBeRecoded = this.#context.views.current()?.layout.code !== undefined && request.recode === undefined;
+    if (!mayBeRecoded || request.source.body.where !== 'file') return outcome;
+    return outcome.then(async (first) => {
+      const body = first.kind === 'staged' ? null : await this.#findRecoded(request.sourceName, request.source.body);
+      if (body === null) return first;
+      return await this.#admit(() => this.#stager.copy({ ...request, source: { ...request.source, body } }));
+    });
   }
 
   discardBody(body: StagedBody): void {

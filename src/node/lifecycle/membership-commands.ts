@@ -163,9 +163,15 @@ export class MembershipCommands {
   }
 
   async changeTopology(request: TopologyRequest): Promise<TopologyChangeJson> {
-    const result = await changeTopology(this.#getLayoutChangeDeps(), request, await this.#status.fetchPreviewInput());
-    const { outcome, epoch, replicationFactor } = result;
-    if (outcome === 'applied') this.#node.deps.log.info('Topology changed', { epoch, replicationFactor });
+    const input = await this.#status.fetchPreviewInput((request.code ?? 'none') !== 'none');
+    const result = await changeTopology(this.#getLayoutChangeDeps(), request, input);
+    const { outcome, epoch, replicationFactor, conversion } = result;
+    if (outcome === 'applied')
+      this.#node.deps.log.info('Topology changed', {
+        epoch,
+        replicationFactor,
+        ...(conversion && { erasureCode: conversion.code }),
+      });
     return result;
   }
 

@@ -14,6 +14,7 @@ import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerMeters } from '../../rpc/peer/peer-meters.ts';
 import type { CapacityReply, CapacitySample } from '../../rpc/protocol/message.ts';
 import { BodySweeper } from '../../kv/bodies/body-sweeper.ts';
+import { Recoder, type RecoderDeps } from '../../kv/repair/recoder.ts';
 import { SystemRecords, type SystemRecordsDeps } from '../../kv/repair/system/system-records.ts';
 import type { Coordinator } from '../../kv/replication/coordinator.ts';
 import { buildCapacityReply } from '../status/capacity.ts';
@@ -47,6 +48,7 @@ export interface NodeComponents
   readonly diskMonitor: DiskMonitor;
   readonly scrub: Scrub;
   readonly lostKeys: LostKeys;
+  readonly recoder: Recoder;
   readonly systemRecords: SystemRecords;
   readonly coordinator: Coordinator;
   readonly caller: PeerCaller;
@@ -186,6 +188,7 @@ export async function assembleNode(
     scrub,
     systemRecords,
     lostKeys,
+    recoder: createRecoder({ ...deps, store, isRestoring }, core, options),
     caller,
     addressBook,
     discovery,
@@ -217,6 +220,18 @@ function createSystemRecords(
   };
   const views = member.driver;
   return new SystemRecords({ ...deps, views, lostItems, queueRepair: repair.onCorruption, onRepaired }, tuning);
+}
+
+function createRecoder(
+  deps: Pick<RecoderDeps, 'store' | 'log' | 'rules' | 'isRestoring'>,
+  { member, replication, lostItems, transfers: { sleeper, rate } }: NodeCore,
+  { tuning }: NodeOptions,
+): Recoder {
+  const throttle = rate.throttleReceive;
+  return new Recoder(
+    { ...deps, registers: replication.coordinator, views: member.driver, lostItems, sleeper, throttle },
+    { ...tuning.recoder, inlineBytesMax: tuning.bodies.inlineBytesMax },
+  );
 }
 
 function createConfigurationCheck(

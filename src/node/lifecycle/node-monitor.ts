@@ -8,6 +8,7 @@ import { NO_CONFIRMED_TIME } from '../../common/ports/cluster-time.ts';
 import type { DiskHealth } from '../../rpc/protocol/message.ts';
 import { EMPTY_CLUSTER_SNAPSHOT, diffSnapshots, type ClusterSnapshot } from '../status/ring-events.ts';
 import { isLive } from '../status/ring-report.ts';
+import { narrowIfRecoded } from './narrowing.ts';
 import type { NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
 import type { NodeCounters } from './node-counters.ts';
@@ -18,7 +19,8 @@ const TICK_INTERVAL_MS = 1_000;
 
 /**
  * Runs the node's periodic tasks: adjusts the background rate limit, resends member removal requests, samples disk
- * usage, starts anti-entropy after an outage, publishes cluster events, and reports local health for gossip.
+ * usage, starts anti-entropy after an outage, drives conversions, publishes cluster events, and reports local health
+ * for gossip.
  */
 export class NodeMonitor {
   readonly #node: NodeContext;
@@ -95,6 +97,8 @@ export class NodeMonitor {
     this.#wasPartitioned = isPartitioned;
     this.#retryRepairsIfSpaceFreed();
     this.#endEpochIfBallotsAreAhead();
+    this.#components.recoder.runIfDue();
+    void narrowIfRecoded(this.#components.member.driver, this.#components.collector);
     this.publishChanges();
     this.#components.member.driver.dispatch({
       kind: 'health',

@@ -13,6 +13,7 @@ import type { RangeSyncOptions } from '../../kv/repair/range-sync.ts';
 import type { HintStoreOptions } from '../../kv/repair/hint-store.ts';
 import type { HintSenderOptions } from '../../kv/repair/hint-sender.ts';
 import type { KeyRepairOptions } from '../../kv/repair/key-repair.ts';
+import type { RecoderOptions } from '../../kv/repair/recoder.ts';
 import type { SystemCopyOptions } from '../../kv/repair/system/system-records.ts';
 import type { TombstoneGcOptions } from '../../kv/repair/tombstone-gc.ts';
 import type { ShardSweeperOptions } from '../../kv/replication/shard-sweeper.ts';
@@ -52,6 +53,7 @@ export interface NodeTuning extends BackgroundRateOptions {
   readonly shardSweeper: ShardSweeperOptions;
   readonly pendingDownloads: PendingDownloadsOptions;
   readonly keyRepair: Omit<KeyRepairOptions, keyof RangeSyncOptions>;
+  readonly recoder: Omit<RecoderOptions, 'inlineBytesMax'>;
   readonly hints: HintStoreOptions & Pick<HintSenderOptions, 'intervalMs'>;
   /** Tick interval of the membership state machine. Must be a fraction of the ping interval. */
   readonly tickMs: number;
@@ -175,6 +177,7 @@ export const NODE_TUNING: NodeTuning = {
   pendingDownloads: { tasksMax: 1_024, waitMs: 1_000 },
   // The maximum backoff equals the anti-entropy interval, because anti-entropy would retry the repair by then.
   keyRepair: { pendingMax: 100_000, workersMax: 8, delayMinMs: 1_000, delayMaxMs: 600_000, scanEntries: 512 },
+  recoder: { intervalMs: 5_000, intervalMaxMs: 600_000, concurrency: 4 },
   // Hints use at most 50 MiB. Beyond these limits, anti-entropy is cheaper than hinted handoff.
   hints: { entriesMax: 200_000, ageMaxMs: 3_600_000, intervalMs: 500 },
   tickMs: 100,

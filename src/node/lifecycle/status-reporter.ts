@@ -9,7 +9,7 @@ import { MAX_FILES_PAGE_SIZE, OPERATION_DEADLINE_MS } from '../../common/domain/
 import { getRingSize } from '../../common/domain/ring-position.ts';
 import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
 import { toAddressView } from '../status/address-view.ts';
-import { fetchCapacity, buildCapacityView } from '../status/capacity.ts';
+import { fetchCapacity, findOutdatedMembers, buildCapacityView } from '../status/capacity.ts';
 import { planChange, previewChange, type ChangePreviewInput } from '../status/change-preview.ts';
 import { explain } from '../status/explain.ts';
 import { listFilesPage } from '../status/files-listing.ts';
@@ -186,10 +186,16 @@ export class StatusReporter {
     return previewChange(change, await this.fetchPreviewInput());
   }
 
-  async fetchPreviewInput(): Promise<ChangePreviewInput> {
+  /** @param setsCode - Whether the change sets an erasure code. */
+  async fetchPreviewInput(setsCode = false): Promise<ChangePreviewInput> {
+    const { caller, collector } = this.#components;
     const view = this.requireClusterView();
-    const capacity = await fetchCapacity(this.#components.caller, view);
+    const capacity = await fetchCapacity(caller, view);
+    const hasCode = view.layout.code !== undefined;
+    if (hasCode || setsCode) await collector.refresh();
     return {
+      ...((hasCode || setsCode) && { reports: indexReports(collector.reports) }),
+      ...(!hasCode && setsCode && { outdated: await findOutdatedMembers(caller, view) }),
       layout: view.layout,
       isUp: (nodeId) => isLive(this.liveness(nodeId)),
       isRestarting: (nodeId) => this.liveness(nodeId) === 'restarting',

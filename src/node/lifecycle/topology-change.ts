@@ -1,7 +1,9 @@
-/** Changes the replication factor or the weights on an operator's request. Source: protocol L13. */
-import { findUnappliedUpdate } from '../../cluster/layout/layout-update.ts';
+/** Changes the replication factor, the erasure code or the weights on an operator's request. Source: protocol L13. */
+import { findUnappliedUpdate, type LayoutUpdate } from '../../cluster/layout/layout-update.ts';
 import type { TopologyChangeJson } from '../../common/domain/api-types.ts';
+import { formatCode, getLayoutCode } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Layout } from '../../common/domain/layout.ts';
 import type { ChangePreviewInput } from '../status/change-preview.ts';
 import type { TopologyRequest } from '../status/node-service.ts';
 import { planUpdate, previewUpdate } from '../status/topology-preview.ts';
@@ -21,13 +23,9 @@ export async function changeTopology(
   const preview = previewUpdate(update, input);
   if (findUnappliedUpdate(layout, update) === null) return { ...preview, outcome: 'unchanged', epoch: layout.epoch };
   if (request.dryRun === true) return { ...preview, outcome: 'previewed', epoch: layout.epoch };
-  const isUnconfirmed = preview.replicationFactor < layout.replicas && request.acceptFewerReplicas !== true;
-  const rejection =
-    preview.refusal ??
-    (isUnconfirmed
-      ? `Lowering the replication factor from ${layout.replicas} to ${preview.replicationFactor} deletes replicas. ` +
-        'Confirm with --accept-fewer-replicas.'
-      : null);
+  const loss = describeLossOfRedundancy(layout, update);
+  const isUnconfirmed = loss !== null && request.acceptFewerReplicas !== true;
+  const rejection = preview.refusal ?? (isUnconfirmed ? `${loss} Confirm with --accept-fewer-replicas.` : null);
   if (rejection !== null) throw new DhtError('DHT_ERR_CONFLICT', rejection);
   const { epoch } = layout;
   const next = (await requestLayoutChange(deps, epoch, { kind: 'update', epoch, update }, TIMES)) ?? layout;
@@ -39,4 +37,16 @@ export async function changeTopology(
     'DHT_ERR_OUTCOME_UNKNOWN',
     'The voters have not confirmed the change. Check "dht status"; repeating the command is safe.',
   );
+}
+
+/** Returns why the update needs a confirmation, or null. */
+function describeLossOfRedundancy(layout: Layout, { replicas, code }: LayoutUpdate): string | null {
+  if (replicas !== null && replicas < layout.replicas)
+    return `Lowering the replication factor from ${layout.replicas} to ${replicas} deletes replicas.`;
+  if (code === undefined) return null;
+  if (code.dataShards > 1 && code.parityShards === 1) return `${formatCode(code)} survives only one loss.`;
+  const before = getLayoutCode(layout).parityShards;
+  return code.parityShards < before
+    ? `The number of losses that data survives would go from ${before} to ${code.parityShards}.`
+    : null;
 }

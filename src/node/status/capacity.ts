@@ -72,3 +72,12 @@ export async function fetchCapacity(
   );
   return new Map(replies.flatMap(([nodeId, reply]) => (reply === null ? [] : [[nodeId, reply]])));
 }
+
+/** Returns the members that do not reply to a request that needs the peer protocol version of erasure coding. */
+export async function findOutdatedMembers(caller: PeerCaller, { layout }: ClusterView): Promise<ReadonlySet<NodeId>> {
+  const outcomes = await Promise.all(
+    layout.members.map((member) => caller.call<'coding-check'>(member, { kind: 'coding-check' }, CAPACITY_TIMEOUT_MS)),
+  );
+  const isOutdated = outcomes.map((each) => each.kind !== 'reply' || each.reply.kind !== 'coding-check-reply');
+  return new Set(layout.members.filter((_, i) => isOutdated[i]).map(({ nodeId }) => nodeId));
+}

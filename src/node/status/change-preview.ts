@@ -13,7 +13,7 @@ import { parseAddress } from '../../common/domain/node-address.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { isAtLeast, computeSpaceLevel } from '../../common/domain/space-level.ts';
 import type { JoiningNode } from '../../cluster/layout/initial-layout.ts';
-import { hasLiveMajorities, planNextLayout, type LayoutPlanInput } from '../../cluster/layout/next-layout.ts';
+import { planNextLayout, type LayoutPlanInput } from '../../cluster/layout/next-layout.ts';
 import {
   findReplicaSets,
   getAllReplicaSets,
@@ -21,7 +21,9 @@ import {
   type ReplicaSets,
 } from '../../cluster/ring/placement.ts';
 import { getRangeShare, computeRingShares } from '../../cluster/ring/shares.ts';
+import type { MemberReport } from '../../rpc/protocol/message.ts';
 import type { ChangePreview, MemberCapacity, ChangeRequest } from './node-service.ts';
+import { findMaxDataShards, isRangeAvailable } from './shard-health.ts';
 import { sumShares } from './usable-capacity.ts';
 
 /** Assumed streaming rate until one has been measured. Typical of a slow disk or a shared gigabit link. */
@@ -47,6 +49,10 @@ export interface ChangePreviewInput {
   readonly isRestarting?: (nodeId: NodeId) => boolean;
   /** Capacity of the members that replied. */
   readonly capacity: ReadonlyMap<NodeId, MemberCapacity>;
+  /** The status reports of the members that replied. Present only if the cluster has or is to get a code. */
+  readonly reports?: ReadonlyMap<NodeId, MemberReport>;
+  /** The members that did not confirm their support for erasure coding. Present only before the first code. */
+  readonly outdated?: ReadonlySet<NodeId>;
 }
 
 /** ID of the hypothetical node to be added. */
@@ -105,7 +111,7 @@ export function previewRebalance(change: RebalanceCause, input: ChangePreviewInp
     return reject('Too many replicas are down for some token ranges. Restart those nodes first.');
 
   const { capacity } = input;
-  const { rangeCount, receivers } = computeReceivers(transitionalLayout, estimateLogicalBytes(input));
+  const { rangeCount, receivers } = computeReceivers(transitionalLayout, estimateReplicaBytes(input));
   const [before, after] = [sumShares(transitionalLayout, 'old'), sumShares(transitionalLayout, 'new')];
   const fullNodeNames = receivers.flatMap(({ nodeId, name: receiver, bytes }) => {
     // Lowering the weight of a full node is the remedy, even if the node receives a range in exchange.
@@ -170,7 +176,8 @@ function planTransitionalLayout(change: RebalanceCause, { layout, isUp }: Change
   return next?.phase === 'moving' ? next : null;
 }
 
-function estimateLogicalBytes({ layout, capacity }: ChangePreviewInput): number {
+/** Returns the bytes that one replica of the whole ring stores: with a code, one shard of each large body. */
+function estimateReplicaBytes({ layout, capacity }: ChangePreviewInput): number {
   const sharesByNode = computeRingShares(layout);
   let bytes = 0;
   let replicas = 0;
@@ -191,7 +198,7 @@ interface Receiver {
 /** Counts the token ranges that gain a replica, and the ranges and bytes that each node receives. */
 function computeReceivers(
   transitionalLayout: Layout,
-  logicalBytes: number,
+  replicaBytes: number,
 ): { readonly rangeCount: number; readonly receivers: Receiver[] } {
   const receivers = new Map<NodeId, Receiver>();
   let rangeCount = 0;
@@ -202,7 +209,7 @@ function computeReceivers(
       const name = transitionalLayout.members.find((member) => member.nodeId === nodeId)?.name ?? nodeId;
       const receiver = receivers.get(nodeId) ?? { nodeId, name, ranges: 0, bytes: 0 };
       receiver.ranges += 1;
-      receiver.bytes += getRangeShare(sets, transitionalLayout.keyBits) * logicalBytes;
+      receiver.bytes += getRangeShare(sets, transitionalLayout.keyBits) * replicaBytes;
       receivers.set(nodeId, receiver);
     }
   }
@@ -220,8 +227,9 @@ function wouldBeFull({ totalBytes, freeBytes }: MemberCapacity, bytes: number): 
 function describeRisks(
   change: RebalanceCause,
   transitionalLayout: Layout,
-  { layout, isUp }: ChangePreviewInput,
+  { layout, isUp, reports = new Map() }: ChangePreviewInput,
 ): readonly string[] {
+  const dataShards = findMaxDataShards(layout, reports);
   const sets = getAllReplicaSets(transitionalLayout);
   const replicas = Math.min(...sets.map(({ old }) => old.filter(isUp).length));
   const risks = [
@@ -232,8 +240,8 @@ function describeRisks(
     isUp(nodeId) || (change.kind === 'add' && nodeId === change.joiningNode.nodeId);
   // Almost every request needs the system records, so their outage affects all ranges.
   const isSystemAtRisk =
-    countWorstCaseUnavailable([findReplicaSets(transitionalLayout, SYSTEM_POSITION)], isUpDuringChange) > 0;
-  const worstCase = isSystemAtRisk ? sets.length : countWorstCaseUnavailable(sets, isUpDuringChange);
+    countWorstCaseUnavailable([findReplicaSets(transitionalLayout, SYSTEM_POSITION)], 1, isUpDuringChange) > 0;
+  const worstCase = isSystemAtRisk ? sets.length : countWorstCaseUnavailable(sets, dataShards, isUpDuringChange);
   risks.push(
     worstCase === 0
       ? 'If one more node fails during the rebalance, all data remains available.'
@@ -251,16 +259,20 @@ function describeRisks(
   return risks;
 }
 
-/** Returns the worst-case number of token ranges without a quorum after one more node fails. */
-function countWorstCaseUnavailable(sets: readonly ReplicaSets[], isUp: (nodeId: NodeId) => boolean): number {
+/** Returns the worst-case number of token ranges without a quorum or k shards after one more node fails. */
+function countWorstCaseUnavailable(
+  sets: readonly ReplicaSets[],
+  dataShards: number,
+  isUp: (nodeId: NodeId) => boolean,
+): number {
   const unavailableByFailedNode = new Map<NodeId, number>();
   let unavailableCount = 0;
   for (const range of sets) {
     const live = range.all.filter(isUp);
-    if (!hasLiveMajorities(range, new Set(live))) unavailableCount++;
+    if (!isRangeAvailable(range, dataShards, isUp)) unavailableCount++;
     else
       for (const failedNode of live)
-        if (!hasLiveMajorities(range, new Set(live.filter((nodeId) => nodeId !== failedNode))))
+        if (!isRangeAvailable(range, dataShards, (nodeId) => nodeId !== failedNode && isUp(nodeId)))
           unavailableByFailedNode.set(failedNode, (unavailableByFailedNode.get(failedNode) ?? 0) + 1);
   }
   return unavailableCount + Math.max(0, ...unavailableByFailedNode.values());

@@ -64,13 +64,15 @@ export interface ChangeRequest {
 /** The predicted effect of a membership change. */
 export type ChangePreview = Omit<PreviewJson, 'command' | 'isElsewhere'>;
 
-/** A change to the replication factor or the weights. Omitted values stay as they are. */
+/** A change to the replication factor, the erasure code or the weights. Omitted values stay as they are. */
 export interface TopologyRequest {
   readonly replicationFactor?: number | undefined;
+  /** K+M, or `none` for full copies. */
+  readonly code?: string | undefined;
   /** By member name. */
   readonly weights?: Readonly<Record<string, WeightSetting>> | undefined;
   readonly dryRun?: boolean;
-  /** Required to lower the replication factor. */
+  /** Required if data will survive fewer losses, and for a code with one parity shard. */
   readonly acceptFewerReplicas?: boolean;
 }
 

@@ -1,19 +1,32 @@
-/** Validates and previews a change to the replication factor or the weights. Source: protocol L13. */
+/** Validates and previews a change to the replication factor, the erasure code or the weights. Source: protocol L13. */
 import { isPlacedAsWanted } from '../../cluster/layout/layout-ranges.ts';
-import { applyUpdate, EMPTY_UPDATE, type LayoutUpdate } from '../../cluster/layout/layout-update.ts';
+import {
+  applyUpdate,
+  describeUpdateRefusal,
+  EMPTY_UPDATE,
+  type LayoutUpdate,
+} from '../../cluster/layout/layout-update.ts';
 import type { TopologyChangeJson } from '../../common/domain/api-types.ts';
+import { formatCode, getCodeWidth, parseCode, type ErasureCode } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
+import { CODING_PROTOCOL_VERSION } from '../../common/domain/protocol-versions.ts';
 import { getVolumeWeight } from '../../common/domain/topology.ts';
 import { encodeLayouts } from '../../rpc/protocol/message-fields.ts';
 import { EMPTY_PREVIEW, previewRebalance, type ChangePreviewInput } from './change-preview.ts';
+import { previewConversion } from './conversion-preview.ts';
 import type { TopologyRequest } from './node-service.ts';
 import { computeUsableCapacity, sumShares } from './usable-capacity.ts';
 
 export type TopologyPreview = Omit<TopologyChangeJson, 'outcome' | 'epoch'>;
 
-/** @throws DhtError if a member does not exist, or if the size of its volume is needed and unknown. */
+const DEFAULT_COPIES = 3;
+
+/**
+ * @throws DhtError if a member does not exist, if the size of its volume is needed and unknown, or if the code rules out
+ *   the replication factor.
+ */
 export function planUpdate(request: TopologyRequest, { layout, capacity }: ChangePreviewInput): LayoutUpdate {
   const weights = Object.entries(request.weights ?? {}).map(([name, weight]) => {
     const nodeId = layout.members.find((member) => member.name === name)?.nodeId;
@@ -23,10 +36,69 @@ export function planUpdate(request: TopologyRequest, { layout, capacity }: Chang
     if (totalBytes > 0) return { nodeId, weight: getVolumeWeight(totalBytes) };
     throw new DhtError('DHT_ERR_CONFLICT', `${name} did not report the size of its volume. Restart it if it is down.`);
   });
-  return { ...EMPTY_UPDATE, replicas: request.replicationFactor ?? null, weights };
+  const code = resolveCode(request, layout);
+  if (code !== null) return { ...EMPTY_UPDATE, code, weights };
+  const replicas = request.replicationFactor ?? null;
+  const refusal = describeUpdateRefusal(layout, { ...EMPTY_UPDATE, replicas });
+  if (refusal !== null) throw new DhtError('DHT_ERR_CONFLICT', refusal);
+  // With a code, the factor may fall only after recoding (narrowing.ts).
+  return { ...EMPTY_UPDATE, replicas: layout.code === undefined ? replicas : null, weights };
+}
+
+/** Once a cluster has had a code, its number of copies is a code too, because shards may remain. */
+function resolveCode({ code, replicationFactor }: TopologyRequest, layout: Layout): ErasureCode | null {
+  if (code !== undefined && code !== 'none') return parseCode(code);
+  const current = layout.code;
+  if (current === undefined) return null;
+  const isCoded = current.dataShards > 1;
+  if (code === undefined && (isCoded || replicationFactor === undefined)) return null;
+  const copies = replicationFactor ?? (isCoded ? DEFAULT_COPIES : getCodeWidth(current));
+  return { dataShards: 1, parityShards: copies - 1 };
 }
 
 export function previewUpdate(update: LayoutUpdate, input: ChangePreviewInput): TopologyPreview {
+  const { code } = update;
+  if (code === undefined) return previewPlacement(update, input);
+  const { layout, reports = new Map() } = input;
+  const placement = previewPlacement(update, input);
+  const updated = applyUpdate(layout, update);
+  const rejection = validateCode(code, input) ?? (updated && validateUpdate(updated, input));
+  // Repeating the command must be able to follow a running conversion, whatever the state of the members.
+  if (rejection !== null && updated === null) return { ...placement, replicationFactor: getCodeWidth(code) };
+  if (rejection !== null) return { ...EMPTY_PREVIEW, ...describeResult(layout, input), refusal: rejection };
+  const weighted = applyUpdate(layout, { ...EMPTY_UPDATE, weights: update.weights }) ?? layout;
+  const { conversion, finalLayout, finalVolumes, refusal, risks } = previewConversion(weighted, code, reports);
+  return {
+    ...placement,
+    ...describeResult(finalLayout, input),
+    usableCapacity: computeUsableCapacity(finalLayout, finalVolumes),
+    conversion,
+    refusal: updated && (refusal ?? placement.refusal),
+    seconds: placement.seconds + conversion.bytesToRewrite / layout.members.length / placement.bytesPerSecond,
+    risks: [...risks, ...placement.risks],
+  };
+}
+
+function validateCode(
+  code: ErasureCode,
+  { layout: { members }, reports, outdated, isUp }: ChangePreviewInput,
+): string | null {
+  const width = getCodeWidth(code);
+  if (code.dataShards > 1 && width > members.length)
+    return `${formatCode(code)} needs ${width} nodes, but the cluster has ${members.length}. Add nodes first.`;
+  const silent = members.filter(({ nodeId }) => !isUp(nodeId) || reports?.has(nodeId) !== true);
+  if (silent.length > 0)
+    return `${silent.map(({ name }) => name).join(', ')} did not respond. Restart or remove the down nodes first.`;
+  const names = members
+    .filter(({ nodeId }) => outdated?.has(nodeId) === true || reports?.get(nodeId)?.extension?.bodies === undefined)
+    .map(({ name }) => name);
+  return names.length === 0
+    ? null
+    : `Erasure coding needs peer protocol ${CODING_PROTOCOL_VERSION}, which is not available with ${names.join(', ')}. ` +
+        'Upgrade every node, and remove --protocol-max.';
+}
+
+function previewPlacement(update: LayoutUpdate, input: ChangePreviewInput): TopologyPreview {
   const { layout } = input;
   const reject = (refusal: string): TopologyPreview => ({
     ...EMPTY_PREVIEW,
@@ -37,7 +109,7 @@ export function previewUpdate(update: LayoutUpdate, input: ChangePreviewInput): 
   if (updated === null) return { ...EMPTY_PREVIEW, ...describeResult(layout, input), refusal: null };
   const rejection = validateUpdate(updated, input);
   if (rejection !== null) return reject(rejection);
-  const risks = describeReplicationFactor(layout.replicas, updated.replicas);
+  const risks = update.code ? [] : describeReplicationFactor(layout.replicas, updated.replicas);
   if (isPlacedAsWanted(updated)) return { ...EMPTY_PREVIEW, ...describeResult(updated, input), risks, refusal: null };
   const { preview, transitionalLayout } = previewRebalance({ kind: 'update' }, { ...input, layout: updated });
   if (transitionalLayout === null) return reject(preview.refusal);

@@ -24,6 +24,8 @@ export const SIM_BODIES: BodyLimits = {
 export const FAST_SWEEPERS = {
   bodySweeper: { intervalMs: 500, intervalMaxMs: 2_000, callTimeoutMs: 3_000 },
   shardSweeper: { intervalMs: 250, ageMinMs: 500, retentionMs: 1_000, retryMaxMs: 2_000 },
+  // Recoding advances a register's version, which workloads on plain registers would take for a foreign write.
+  recoder: { intervalMs: 500, intervalMaxMs: 2_000, concurrency: 0 },
 } satisfies Partial<NodeTuning>;
 
 /** Returns the options that bootstrap a cluster with the code, or with three copies if it is null. */
@@ -51,3 +53,5 @@ export const FIRST_CODED_LAYOUT_SEED = 10_001;
 export function getLayoutSeedCode(seed: number): ErasureCode | null {
   return seed >= FIRST_CODED_LAYOUT_SEED && seed % 2 === 1 ? { dataShards: 2, parityShards: 1 } : null;
 }
+
+export const FAST_RECODER = { recoder: { ...FAST_SWEEPERS.recoder, concurrency: 2 } } satisfies Partial<NodeTuning>;

@@ -1,0 +1,275 @@
+/**
+ * Rewrites the file bodies whose k differs from the layout's: after a change of the code, and after writes that
+ * lowered k during an outage. Each node recodes the token ranges that it owns, while all their replicas are usable.
+ *
+ * The index is the only state, so a restart resumes the work. A pass runs only while the store's totals show such a
+ * body. Source: docs/internals/erasure-coding.md#recoding, C7.
+ */
+import { createHash } from 'node:crypto';
+import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
+import { getCodeWidth } from '../../common/domain/erasure-code.ts';
+import { DhtError } from '../../common/domain/error-catalog.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { LostItems } from '../../common/domain/lost-items.ts';
+import { findPartitionKey, SYSTEM_POSITION } from '../../common/domain/partition.ts';
+import { KEEP, type Registers, type StagedBody, type UpdateRequest } from '../../common/domain/register-update.ts';
+import { getKeyPosition, getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
+import type { Rules } from '../../common/domain/rules.ts';
+import { isAtLeast } from '../../common/domain/space-level.ts';
+import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { Log } from '../../common/ports/log.ts';
+import type { ScanEntry } from '../../storage/register-store.ts';
+import type { RepairStore } from './repair.ts';
+
+export interface RecoderDeps {
+  readonly store: Pick<RepairStore, 'scan' | 'load' | 'totals' | 'spaceView'>;
+  readonly registers: Pick<Registers, 'get' | 'copyBody' | 'update' | 'discardBody'>;
+  readonly views: Pick<ViewSource, 'current'>;
+  readonly lostItems: LostItems;
+  readonly sleeper: Sleeper;
+  readonly log: Log;
+  readonly rules: Rules;
+  /** Call after reading that many bytes. Resolves when more may be read. */
+  readonly throttle: (bytes: number) => Promise<void>;
+  /** Whether a restore from snapshots is unfinished. */
+  readonly isRestoring: () => boolean;
+}
+
+export interface RecoderOptions {
+  /** The minimum delay between passes. */
+  readonly intervalMs: number;
+  /** The delay doubles up to this value while passes change nothing, as with a lost body. */
+  readonly intervalMaxMs: number;
+  /** Bodies that one node rewrites at a time. 0 disables recoding. */
+  readonly concurrency: number;
+  readonly inlineBytesMax: number;
+}
+
+/** A page takes less than a millisecond, so a scan that finds nothing uses under a tenth of a core. */
+const PAGE_ENTRIES = 512;
+const PAGE_DELAY_MS = 10;
+/** Bounds the memory of a batch. Beyond it, versions that shared a file may get one each. */
+const MAX_LINK_SOURCES = 10_000;
+
+/** The bodies of one ring position that await recoding. Only they can share a file. */
+interface Batch {
+  readonly position: Position;
+  readonly entries: readonly ScanEntry[];
+  readonly dataShards: number;
+}
+
+/** A register that has some content in the wanted code, so that others with that content can link to it. */
+interface LinkSource {
+  readonly name: string;
+  /** The body that is known to be readable, if any. */
+  verified: RecordBody | null;
+}
+
+export class Recoder {
+  readonly #deps: RecoderDeps;
+  readonly #options: RecoderOptions;
+  #isRunning = false;
+  /** What the last pass started from, when it ended, and how long to wait if nothing changes. */
+  #lastPass: {
+    readonly view: ClusterView;
+    readonly pendingCount: number;
+    readonly endedAt: MonotonicMs;
+    readonly delayMs: number;
+  } | null = null;
+  #counts = { recoded: 0, failed: 0 };
+
+  constructor(deps: RecoderDeps, options: RecoderOptions) {
+    this.#deps = deps;
+    this.#options = options;
+  }
+
+  /** Starts a pass in the background if one is due. Call about once per second. */
+  runIfDue(): void {
+    const { views, store, sleeper, isRestoring } = this.#deps;
+    const { intervalMs, intervalMaxMs, concurrency } = this.#options;
+    const view = views.current();
+    const dataShards = view?.layout.code?.dataShards;
+    if (view === null || dataShards === undefined || concurrency === 0 || this.#isRunning || isRestoring()) return;
+    const { fileBodies } = store.totals();
+    const pendingCount = fileBodies.reduce((sum, { count }, k) => sum + (k === dataShards ? 0 : count), 0);
+    const last = this.#lastPass;
+    const delayMs = last?.view === view && last.pendingCount === pendingCount ? last.delayMs : intervalMs;
+    if (pendingCount === 0) this.#lastPass = null;
+    if (pendingCount === 0 || (last !== null && elapsedMs(last.endedAt, sleeper.clock.monotonicNow()) < delayMs))
+      return;
+    this.#isRunning = true;
+    void this.#runPass(view, dataShards).then(() => {
+      const endedAt = sleeper.clock.monotonicNow();
+      this.#lastPass = { view, pendingCount, endedAt, delayMs: Math.min(2 * delayMs, intervalMaxMs) };
+      this.#isRunning = false;
+    });
+  }
+
+  async #runPass(view: ClusterView, dataShards: number): Promise<void> {
+    const { layout, self } = view;
+    this.#counts = { recoded: 0, failed: 0 };
+    for (const range of filterRanges(layout, ({ old, end }) => old[0] === self && this.#canRecode(end, dataShards)))
+      for await (const page of this.#scan(range)) {
+        if (this.#deps.views.current()?.layout.epoch !== layout.epoch) return;
+        const pending = page.filter((entry) => this.#isFileBody(entry) && entry.dataShards !== dataShards);
+        const batches = Map.groupBy(pending, ({ key }) => getKeyPosition(key, layout.keyBits)).entries();
+        const work = async (): Promise<void> => {
+          for (const [position, entries] of batches)
+            await this.#recodeBatch({ position, entries, dataShards }, layout.keyBits);
+        };
+        await Promise.all(Array.from({ length: this.#options.concurrency }, work));
+      }
+    const { recoded, failed } = this.#counts;
+    if (recoded + failed > 0) this.#deps.log.info('Recoding pass finished', { dataShards, recoded, failed });
+  }
+
+  async *#scan(range: TokenRange): AsyncGenerator<readonly ScanEntry[], void> {
+    const { store, sleeper } = this.#deps;
+    for (let after: ScanEntry | undefined; !sleeper.isStopped; await sleeper.wait(PAGE_DELAY_MS)) {
+      const { entries, isLast } = store.scan(range, after?.key ?? null, PAGE_ENTRIES);
+      yield entries;
+      if (isLast) return;
+      after = entries.at(-1);
+    }
+  }
+
+  #isFileBody({ kind, size }: ScanEntry): boolean {
+    return kind === 'object' && size > this.#options.inlineBytesMax;
+  }
+
+  /** Whether `dataShards` is still wanted at the position, and every replica can store its shard. */
+  #canRecode(position: Position, dataShards: number): boolean {
+    const view = this.#deps.views.current();
+    const code = view?.layout.code;
+    if (view === null || code?.dataShards !== dataShards) return false;
+    if (position === SYSTEM_POSITION || this.#deps.sleeper.isStopped) return false;
+    const sets = findReplicaSets(view.layout, position);
+    // A rebalance goes first, unless it drops replicas: it then waits for any body that still needs them.
+    if (view.layout.phase === 'moving' && sets.new.length >= sets.old.length) return false;
+    const unusable = [view.unreachable, view.overload.slow, view.overload.full];
+    return sets.new.length >= getCodeWidth(code) && !sets.all.some((id) => unusable.some((nodes) => nodes.has(id)));
+  }
+
+  async #recodeBatch(batch: Batch, keyBits: number): Promise<void> {
+    const { store, lostItems, log } = this.#deps;
+    const { position, entries, dataShards } = batch;
+    let sources: Map<string, LinkSource> | undefined;
+    for (const entry of entries) {
+      if (!this.#canRecode(position, dataShards)) return;
+      // A lower k takes more space. What remains of a low volume is for clients.
+      const lacksSpace = dataShards < entry.dataShards && isAtLeast(store.spaceView().level, 'low');
+      if (lacksSpace || lostItems.get(entry.key) !== null) continue;
+      try {
+        sources ??= await this.#findLinkSources(batch, keyBits);
+        const name = (await store.load(entry.key, entry))?.name;
+        if (name !== undefined) await this.#recode(name, dataShards, sources);
+      } catch (error) {
+        if (!(error instanceof DhtError)) throw error;
+        this.#counts.failed++;
+        log.debug('Failed to recode a body', { key: entry.key, code: error.code, detail: error.message });
+      }
+    }
+  }
+
+  /** Finds the bodies that an earlier batch or process has recoded, and that may have shared a file with this batch. */
+  async #findLinkSources({ position, entries, dataShards }: Batch, keyBits: number): Promise<Map<string, LinkSource>> {
+    const sizes = new Set(entries.map(({ size }) => size));
+    const sources = new Map<string, LinkSource>();
+    const from = ((position || getRingSize(keyBits)) - 1) as Position;
+    for await (const page of this.#scan({ from, to: position }))
+      for (const entry of page) {
+        if (entry.dataShards !== dataShards || !sizes.has(entry.size) || sources.size >= MAX_LINK_SOURCES) continue;
+        const loaded = await this.#deps.store.load(entry.key, entry).catch(ignoreDhtError);
+        if (loaded?.record.kind === 'object')
+          sources.set(getContentId(loaded.name, loaded.record.body), { name: loaded.name, verified: null });
+      }
+    return sources;
+  }
+
+  /** @throws DhtError if the body stays as it is, or may. */
+  async #recode(name: string, dataShards: number, sources: Map<string, LinkSource>): Promise<void> {
+    const { registers, throttle, rules } = this.#deps;
+    const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
+    if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
+    if (found.kind === 'absent') return;
+    const { body } = found.record;
+    if (body.where !== 'file' || (body.dataShards ?? 1) === dataShards) return;
+    const contentId = getContentId(name, body);
+    const source = sources.get(contentId);
+    const linkable = source && (await this.#readLinkSource(source, { ...body, dataShards }).catch(ignoreDhtError));
+    const request = { name, bytes: null, freesSpace: false };
+    const staging = await registers.copyBody(
+      source && linkable
+        ? { ...request, sourceName: source.name, source: linkable }
+        : { ...request, sourceName: name, source: found.record, recode: { dataShards, throttle } },
+    );
+    if (staging.kind !== 'staged') {
+      sources.delete(contentId);
+      throw new DhtError(staging.code, staging.detail);
+    }
+    if (!(await replaceBody(registers, body, staging.body, rules))) return;
+    this.#counts.recoded++;
+    if (!linkable) sources.set(contentId, { name, verified: staging.body.descriptor });
+  }
+
+  /** Returns the source's record if its body is the wanted one. Reads it once: a link must not replace good data. */
+  async #readLinkSource(source: LinkSource, wanted: RecordBody): Promise<LiveRecord | null> {
+    const found = await this.#deps.registers.get({ name: source.name, consistency: 'linearizable', wantBody: false });
+    if (found.kind !== 'found') return null;
+    const { body } = found.record;
+    if (body.sha256 !== wanted.sha256 || (body.dataShards ?? 1) !== wanted.dataShards) return null;
+    if (source.verified?.bodyId === body.bodyId) return found.record;
+    const digest = createHash('sha256');
+    const reader = found.open({ offset: 0, length: body.size });
+    for (let chunk = await reader.next(); chunk !== null; chunk = await reader.next()) {
+      const { length } = chunk;
+      digest.update(chunk);
+      reader.free?.(chunk);
+      await this.#deps.throttle(length);
+    }
+    if (digest.digest('hex') !== body.sha256) return null;
+    source.verified = body;
+    return found.record;
+  }
+}
+
+/**
+ * Replaces a register's body and keeps the rest of its record, which may have changed since `expected` was read (C7).
+ * Only the register's version advances, which clients do not see.
+ *
+ * @returns False if the register no longer has the expected body.
+ * @throws DhtError if the update failed or its outcome is unknown.
+ */
+async function replaceBody(
+  registers: Pick<Registers, 'update' | 'discardBody'>,
+  expected: RecordBody,
+  staged: StagedBody,
+  rules: Rules,
+): Promise<boolean> {
+  const state = { isProposed: false, isUsed: false };
+  const change: UpdateRequest['change'] = ({ record }) => {
+    state.isUsed = record?.kind === 'object' && record.body.bodyId === staged.descriptor.bodyId;
+    if (record?.kind !== 'object' || state.isUsed) return KEEP;
+    if (rules.recodeCas && record.body.bodyId !== expected.bodyId) return KEEP;
+    state.isProposed = state.isUsed = true;
+    const { value = '', contentType, meta, hasWork = false, isHidden = false } = record;
+    return { kind: 'write', value, contentType, meta, hasWork, isHidden, body: 'staged' };
+  };
+  const outcome = await registers.update({ name: staged.name, change, body: staged, opId: null, isIdempotent: true });
+  if (!state.isProposed) registers.discardBody(staged);
+  if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
+  return state.isUsed;
+}
+
+/** Equal for the registers of one object key that have the same bytes. */
+function getContentId(name: string, { sha256 }: RecordBody): string {
+  return sha256 + (findPartitionKey(name) ?? name);
+}
+
+function ignoreDhtError(error: unknown): null {
+  if (error instanceof DhtError) return null;
+  throw error;
+}
