@@ -1,7 +1,8 @@
-/** `dht topology`: changes the replication factor and the weights, and follows the rebalance. */
+/** `dht topology`: changes the replication factor, the erasure code and the weights, and follows the change. */
 import type { Command } from 'commander';
 import { z } from 'zod';
-import { ringSchema, type TopologyChangeJson } from '../../common/domain/api-types.ts';
+import { ringSchema, type ConversionJson, type TopologyChangeJson } from '../../common/domain/api-types.ts';
+import { formatCode } from '../../common/domain/erasure-code.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import {
   MAX_REPLICATION_FACTOR,
@@ -16,13 +17,14 @@ import { sleep, type CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage, ReportedFailure } from './exit-code.ts';
 import { ProgressLine } from './fsck-command.ts';
 import { NodeClient } from './node-client.ts';
-import { createIntegerParser } from './option-parsers.ts';
-import { formatRemainingWork, formatTable, printResult } from './output.ts';
+import { createIntegerParser, parseCodeOption } from './option-parsers.ts';
+import { formatBytes, formatRemainingWork, formatTable, printResult } from './output.ts';
 
 interface ChangeOptions {
   readonly dryRun?: boolean;
   readonly acceptFewerReplicas?: boolean;
   readonly auto?: boolean;
+  readonly replicas?: number;
   /** In seconds. */
   readonly wait: number;
 }
@@ -30,12 +32,18 @@ interface ChangeOptions {
 const POLL_INTERVAL_MS = 1000;
 const namesSchema = z.object({ members: z.array(z.object({ name: z.string() })) });
 const settledSchema = ringSchema.pick({ epoch: true, isSettled: true });
+const codeSchema = ringSchema
+  .pick({ epoch: true, isSettled: true, replicationFactor: true, coding: true })
+  .extend({ members: z.array(z.object({ name: z.string(), storage: z.unknown() })) });
+type CodeStatus = z.infer<typeof codeSchema>;
 const transfersSchema = z.object({
   members: z.array(z.object({ capacity: z.object({ rangesLeft: z.number(), bytesLeft: z.number() }).nullable() })),
 });
 
 export function registerTopologyCommands(program: Command, context: CommandContext): void {
-  const topology = program.command('topology').description('change the replication factor or the node weights');
+  const topology = program
+    .command('topology')
+    .description('change the replication factor, the erasure code or the node weights');
   const addCommand = (name: string, description: string): Command =>
     topology
       .command(name)
@@ -43,7 +51,7 @@ export function registerTopologyCommands(program: Command, context: CommandConte
       .option('--dry-run', 'only estimate the data movement, duration and risks')
       .option(
         '--wait <seconds>',
-        'how long to follow the rebalance; 0 returns at once',
+        'how long to follow the change; 0 returns at once',
         createIntegerParser(0, MAX_WAIT_SECONDS),
         600,
       );
@@ -51,12 +59,44 @@ export function registerTopologyCommands(program: Command, context: CommandConte
     .argument('<count>', 'replicas per object', createIntegerParser(1, MAX_REPLICATION_FACTOR))
     .option('--accept-fewer-replicas', 'confirm a lower replication factor')
     .action((replicationFactor: number, options: ChangeOptions) => change(context, { replicationFactor }, options));
+  addCommand('code', 'show or change the erasure code')
+    .argument('[code]', 'K+M, such as 4+2, or "none" for full copies', parseCodeArgument)
+    .option(
+      '--replicas <count>',
+      'number of copies with "none" (default: 3)',
+      createIntegerParser(1, MAX_REPLICATION_FACTOR),
+    )
+    .option('--accept-fewer-replicas', 'confirm that data will survive fewer losses, or only one')
+    .action((code: string | undefined, options: ChangeOptions) => {
+      if (options.replicas !== undefined && code !== 'none') throw createUsageError('--replicas needs the code "none"');
+      return code === undefined
+        ? showCode(context)
+        : change(context, { code, replicationFactor: options.replicas }, options);
+    });
   addCommand('weights', 'set the relative capacities of nodes')
     .argument('[weights...]', 'HOST:PORT=WEIGHT')
     .option('--auto', 'weight all other nodes by the usable GiB of their volumes')
     .action(async (assignments: string[], options: ChangeOptions) =>
       change(context, { weights: await resolveWeights(context, assignments, options) }, options),
     );
+}
+
+function parseCodeArgument(text: string): string {
+  return text === 'none' ? text : formatCode(parseCodeOption(text));
+}
+
+async function showCode(context: CommandContext): Promise<void> {
+  const status = await new NodeClient(context).callFor(codeSchema, GetCluster);
+  const { coding = null, replicationFactor } = status;
+  const width = coding === null ? replicationFactor : coding.dataShards + coding.parityShards;
+  const remainingWork = coding === null ? null : describeConversion(status, width);
+  const code = coding?.code ?? 'none';
+  printResult(context, { code, replicationFactor, isConverting: remainingWork !== null, coding }, [
+    code === 'none'
+      ? `No erasure code; each object has ${width === 1 ? 'one copy' : `${width} copies`}.`
+      : `Erasure code: ${code}.`,
+    ...(remainingWork === null ? [] : [remainingWork]),
+  ]);
 }
 
 async function resolveWeights(
@@ -90,31 +130,59 @@ async function change(
   const result = await new NodeClient(context).call(ChangeTopology, { body });
   printResult(context, result, formatResult(result));
   if (result.outcome === 'previewed' || dryRun === true || wait === 0) return;
-  await followRebalance(context, result.epoch, wait).catch((error: unknown) => {
+  const isConversion = values.code !== undefined || result.conversion !== undefined;
+  await followChange(context, result, isConversion, wait).catch((error: unknown) => {
     if (!(error instanceof CommandFailure)) throw error;
     // The other exit codes would claim that nothing was changed.
     throw new ReportedFailure(EXIT.ERROR, `the change is applied, but ${getErrorMessage(error)}`, error.code);
   });
-  if (result.outcome === 'applied' && !context.flags.json) context.deps.terminal.print('Rebalance complete.\n');
+  if (result.outcome === 'applied' && !context.flags.json)
+    context.deps.terminal.print(`${isConversion ? 'Conversion' : 'Rebalance'} complete.\n`);
 }
 
-async function followRebalance(context: CommandContext, epoch: number, seconds: number): Promise<void> {
+async function followChange(
+  context: CommandContext,
+  { epoch, replicationFactor }: TopologyChangeJson,
+  isConversion: boolean,
+  seconds: number,
+): Promise<void> {
   const { clock } = context.deps;
   const client = new NodeClient(context);
   const progress = new ProgressLine(context.deps);
   const startedAt = clock.monotonicNow();
   try {
     for (;;) {
-      const ring = await client.callFor(settledSchema, GetCluster);
-      if (ring.epoch >= epoch && ring.isSettled) return;
-      if (elapsedMs(startedAt, clock.monotonicNow()) >= seconds * 1000)
-        throw new CommandFailure(EXIT.ERROR, `the rebalance is still running after ${seconds} s; see "dht status"`);
-      progress.show(formatProgress(await client.callFor(transfersSchema, GetCapacity)));
+      const status = isConversion ? await client.callFor(codeSchema, GetCluster) : null;
+      const ring = status ?? (await client.callFor(settledSchema, GetCluster));
+      const isSettled = ring.epoch >= epoch && ring.isSettled;
+      const remainingWork = isSettled && status !== null ? describeConversion(status, replicationFactor) : null;
+      if (isSettled && remainingWork === null) return;
+      if (elapsedMs(startedAt, clock.monotonicNow()) >= seconds * 1000) {
+        const [subject, command] = isConversion ? ['conversion', 'topology code'] : ['rebalance', 'status'];
+        throw new CommandFailure(
+          EXIT.ERROR,
+          `the ${subject} is still running after ${seconds} s; see "dht ${command}"`,
+        );
+      }
+      progress.show(remainingWork ?? formatProgress(await client.callFor(transfersSchema, GetCapacity)));
       await sleep(clock, POLL_INTERVAL_MS);
     }
   } finally {
     progress.clear();
   }
+}
+
+/** Returns what remains to be done for a code with `width` replicas, or null if nothing does. */
+function describeConversion({ coding, members, replicationFactor }: CodeStatus, width: number): string | null {
+  const silent = members.filter(({ storage }) => !storage).map(({ name }) => name);
+  const waiting = silent.length === 0 ? '' : ` Waiting for ${silent.join(', ')}.`;
+  if (coding !== undefined && coding.recoding.objectsLeft > 0) {
+    const { objectsLeft, bytesLeft, progress } = coding.recoding;
+    const work = formatRemainingWork({ objects: objectsLeft }, bytesLeft) ?? '';
+    return `Recoding: ${formatPercent(progress)} done, ${work} remaining.${waiting}`;
+  }
+  if (replicationFactor !== width) return `Changing the replicas from ${replicationFactor} to ${width}.${waiting}`;
+  return silent.length === 0 ? null : `Progress unknown.${waiting}`;
 }
 
 function formatProgress({ members }: z.infer<typeof transfersSchema>): string {
@@ -126,13 +194,17 @@ function formatProgress({ members }: z.infer<typeof transfersSchema>): string {
 
 function formatResult(result: TopologyChangeJson): string[] {
   if (result.outcome === 'unchanged') return ['The cluster already has these values.'];
-  if (result.refusal !== null) return [`This change is not possible now. ${result.refusal}`];
+  const { conversion, refusal } = result;
+  const volumes = conversion === undefined ? [] : ['', ...formatVolumes(conversion)];
+  if (refusal !== null) return [`This change is not possible now. ${refusal}`, ...volumes];
   const rows = result.members
     .toSorted((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
     .map(({ name, weight, heldShare }) => [name, String(weight), formatPercent(heldShare)]);
   const isApplied = result.outcome === 'applied';
+  const headline = isApplied ? `Applied in layout ${result.epoch}.` : 'Dry run; nothing was changed.';
+  if (conversion !== undefined) return [headline, ...volumes, '', ...formatConversion(conversion, result)];
   return [
-    isApplied ? `Applied in layout ${result.epoch}.` : 'Dry run; nothing was changed.',
+    headline,
     '',
     ...formatTable([['NODE', 'WEIGHT', 'STORES'], ...rows]),
     '',
@@ -141,5 +213,26 @@ function formatResult(result: TopologyChangeJson): string[] {
     ...(result.ranges === 0
       ? ['No data is copied.', ...result.risks]
       : formatMovement(isApplied ? 'The rebalance will' : 'The rebalance would', result)),
+  ];
+}
+
+function formatVolumes({ nodes }: ConversionJson): string[] {
+  const rows = nodes
+    .toSorted((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
+    .map((node) => [node.name, ...[node.totalBytes, node.usedBytes, node.peakBytes, node.finalBytes].map(formatBytes)]);
+  return formatTable([['NODE', 'VOLUME', 'USED', 'PEAK', 'AFTERWARD'], ...rows]);
+}
+
+function formatConversion(conversion: ConversionJson, result: TopologyChangeJson): string[] {
+  const { code, overhead, toleratedLosses, toleratedOutages, bytesToRewrite } = conversion;
+  return [
+    code === 'none'
+      ? `No erasure code; replication factor: ${result.replicationFactor}.`
+      : `Erasure code: ${code}, which stores ${Number(overhead.toFixed(2))} bytes per byte.`,
+    `Losses survived: ${toleratedLosses}. Nodes that can be down: ${toleratedOutages}.`,
+    ...formatUsableCapacity(result.usableCapacity),
+    `To copy: ${formatBytes(result.bytes)}. To rewrite: ${formatBytes(bytesToRewrite)}. ` +
+      `Estimated duration: ${Math.ceil(result.seconds)} s.`,
+    ...result.risks,
   ];
 }

@@ -42,12 +42,18 @@ test('--auto applies to the members without an explicit weight', async () => {
   expect(String(adapters.requests[1]?.body)).toBe('{"weights":{"a:1":2.5,"b:1":"auto"},"dryRun":true}');
 });
 
-test.each(['replicas 0', 'replicas 10', 'weights', 'weights a:1', 'weights a:1=0', 'weights a:1=1 a:1=2'])(
-  'rejects "%s" without a request',
-  async (args) => {
-    expect([await run(...args.split(' ')), adapters.requests.length]).toEqual([EXIT.USAGE, 0]);
-  },
-);
+test.each([
+  'replicas 0',
+  'replicas 10',
+  'code 1+2',
+  'code 4+2 --replicas 6',
+  'weights',
+  'weights a:1',
+  'weights a:1=0',
+  'weights a:1=1 a:1=2',
+])('rejects "%s" without a request', async (args) => {
+  expect([await run(...args.split(' ')), adapters.requests.length]).toEqual([EXIT.USAGE, 0]);
+});
 
 test.each([
   [7, 2048, 'Rebalancing: 7 token range replicas and 2.0 KiB remaining.'],
@@ -62,4 +68,40 @@ test.each([
   ];
   await run('replicas', '5');
   expect(adapters.stderr).toContain(line);
+});
+
+const CONVERSION = {
+  code: '2+1',
+  overhead: 1.5,
+  toleratedLosses: 1,
+  toleratedOutages: 1,
+  bytesToRewrite: 2048,
+  nodes: [],
+};
+
+function buildCodeStatus(objectsLeft: number, replicationFactor: number, storage: object | null = {}): object {
+  const coding = {
+    ...{ code: '2+1', dataShards: 2, parityShards: 1, toleratedLosses: 1, toleratedOutages: 1 },
+    ...{ degradedObjects: 0, rebuild: { shardsLeft: 0, bytesLeft: 0, estimatedSeconds: null }, unsweptBytes: 0 },
+    recoding: { objectsLeft, bytesLeft: 1024 * objectsLeft, progress: 0.5 },
+  };
+  return { epoch: 5, isSettled: true, replicationFactor, coding, members: [{ name: 'a:1', storage }] };
+}
+
+test('follows a conversion until every member has recoded its data and the replicas are dropped', async () => {
+  const statuses = [buildCodeStatus(2, 6), buildCodeStatus(0, 6), buildCodeStatus(0, 3, null), buildCodeStatus(0, 3)];
+  adapters.responses = [
+    { ...RESULT, replicationFactor: 3, conversion: CONVERSION, outcome: 'applied' },
+    ...statuses,
+  ].map((body) => jsonResponse(200, body));
+  expect(await run('code', '2+1', '--accept-fewer-replicas')).toBe(EXIT.OK);
+  expect(adapters.requests).toHaveLength(5);
+  expect(adapters.stderr).toContain('Recoding: 50.0% done, 2 objects and 2.0 KiB remaining.');
+  expect(adapters.stdout).toMatch(/Losses survived: 1.*To rewrite: 2\.0 KiB.*Conversion complete/s);
+});
+
+test('without an argument, shows the code and the progress', async () => {
+  adapters.responses = [jsonResponse(200, buildCodeStatus(2, 3))];
+  expect(await run('code')).toBe(EXIT.OK);
+  expect(adapters.stdout).toMatch(/^Erasure code: 2\+1\.\nRecoding: 50\.0% done/);
 });
