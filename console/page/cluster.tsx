@@ -8,7 +8,7 @@ import { GetCluster, GetNode, StreamEvents } from '../../src/common/operations/c
 import { api, PORT_PREFIXES, formatError } from './api.ts';
 import { formatBytes, formatCount, formatPercent, formatDuration } from './formats.ts';
 import { Capacity } from './capacity.tsx';
-import { AddNode, RebalanceProgress, RemoveNode } from './topology-changes.tsx';
+import { AddNode, ChangeCode, RebalanceProgress, RemoveNode } from './topology-changes.tsx';
 import { RingDiagram, getNodeStatus } from './ring-diagram.tsx';
 import { ErrorMessage } from './widgets.tsx';
 
@@ -21,7 +21,7 @@ export function Cluster({ isOperator }: { readonly isOperator: boolean }): JSX.E
   const [error, setError] = useState('');
   const [events, setEvents] = useState<readonly RingEvent[]>([]);
   const [highlightedNodeId, setHighlightedNodeId] = useState<string | null>(null);
-  const [isAdding, setAdding] = useState(false);
+  const [dialog, setDialog] = useState<'add' | 'code' | null>(null);
   const [nodeToRemove, setNodeToRemove] = useState<MemberView | null>(null);
   useEffect(() => {
     let isLoading = false;
@@ -69,14 +69,15 @@ export function Cluster({ isOperator }: { readonly isOperator: boolean }): JSX.E
           ring={ring}
           node={node}
           onHighlight={setHighlightedNodeId}
-          actions={isOperator ? { add: () => setAdding(true), remove: setNodeToRemove } : null}
+          actions={isOperator ? { open: setDialog, remove: setNodeToRemove } : null}
         />
         <Capacity />
         {ring.coding !== undefined && <CodingStatus coding={ring.coding} />}
         <RepairStatus ring={ring} />
         <Events events={events} />
       </div>
-      {isAdding && <AddNode onClose={() => setAdding(false)} />}
+      {dialog === 'add' && <AddNode onClose={() => setDialog(null)} />}
+      {dialog === 'code' && <ChangeCode ring={ring} onClose={() => setDialog(null)} />}
       {nodeToRemove !== null && (
         <RemoveNode
           name={nodeToRemove.name}
@@ -126,7 +127,10 @@ function NodeTable({
   readonly node: NodeView;
   readonly onHighlight: (nodeId: string | null) => void;
   /** Null if the user may not add or remove nodes. */
-  readonly actions: { readonly add: () => void; readonly remove: (member: MemberView) => void } | null;
+  readonly actions: {
+    readonly open: (dialog: 'add' | 'code') => void;
+    readonly remove: (member: MemberView) => void;
+  } | null;
 }): JSX.Element {
   const renderRow = (member: MemberView): JSX.Element => {
     const { name, text } = getNodeStatus(member);
@@ -166,9 +170,14 @@ function NodeTable({
       <header>
         <h2 id="nodes">{formatCount(ring.members.length, 'node')}</h2>
         {actions !== null && (
-          <button type="button" onClick={actions.add}>
-            Add node
-          </button>
+          <>
+            <button type="button" class="plain" onClick={() => actions.open('code')}>
+              Erasure code
+            </button>
+            <button type="button" onClick={() => actions.open('add')}>
+              Add node
+            </button>
+          </>
         )}
       </header>
       <table>

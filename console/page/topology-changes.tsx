@@ -1,13 +1,18 @@
 /**
- * Dialogs that preview adding or removing a node, and the progress of the resulting rebalance.
+ * Dialogs that preview adding or removing a node or changing the erasure code, and the progress of the resulting rebalance.
  *
  * In the preview API, `refusal` is the reason why the change would be rejected, and `isElsewhere` means that the new
  * node runs on another machine.
  */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import type { PreviewJson as Preview } from '../../src/common/domain/api-types.ts';
-import { GetCapacity, PreviewMembershipChange, RemoveMember } from '../../src/common/operations/cluster.ts';
+import type { ConversionJson, PreviewJson as Preview, TopologyChangeJson } from '../../src/common/domain/api-types.ts';
+import {
+  ChangeTopology,
+  GetCapacity,
+  PreviewMembershipChange,
+  RemoveMember,
+} from '../../src/common/operations/cluster.ts';
 import type { CapacityView, MemberView, RingView } from '../../src/node/status/node-service.ts';
 import { api } from './api.ts';
 import { formatBytes, formatCount, formatDuration } from './formats.ts';
@@ -88,7 +93,93 @@ export function RemoveNode({
   );
 }
 
-function ImpactSummary({ preview }: { readonly preview: Preview }): JSX.Element {
+/** The recommended codes, each with the number of nodes that it needs. */
+const CODES = [
+  ['2+1', 3],
+  ['2+2', 4],
+  ['3+2', 5],
+  ['4+2', 6],
+  ['6+2', 8],
+  ['6+3', 9],
+] as const;
+
+export function ChangeCode({ ring, onClose }: { readonly ring: RingView; readonly onClose: () => void }): JSX.Element {
+  const current = ring.coding?.code ?? 'none';
+  const [code, setCode] = useState(current);
+  const { value, error } = useRequest(
+    async () => ({ code, preview: await api.call(ChangeTopology, { body: { code, dryRun: true } }) }),
+    [code],
+  );
+  // Never offer to confirm one code beside the preview of another.
+  const preview = value?.code === code ? value.preview : null;
+  const choices = new Set([
+    'none',
+    ...CODES.flatMap(([name, width]) => (width <= ring.members.length ? [name] : [])),
+    current,
+  ]);
+  const convert = async (): Promise<void> => {
+    await api.call(ChangeTopology, { body: { code, acceptFewerReplicas: true } });
+    showToast('The conversion has started.');
+    onClose();
+  };
+  return (
+    <Dialog title="Erasure code" onClose={onClose}>
+      <label class="field">
+        <span>Code</span>
+        <select value={code} onChange={(event) => setCode(event.currentTarget.value)}>
+          {[...choices].map((name) => (
+            <option key={name} value={name}>
+              {name === 'none' ? 'None (full copies)' : name}
+            </option>
+          ))}
+        </select>
+      </label>
+      <ErrorMessage text={error} />
+      {preview === null && error === '' && <p>Estimating the impact…</p>}
+      {preview?.outcome === 'unchanged' && <p>This is the current setting.</p>}
+      {preview?.outcome === 'previewed' && (
+        <>
+          {preview.conversion && <ConversionSummary conversion={preview.conversion} usable={preview.usableCapacity} />}
+          <ImpactSummary preview={preview} />
+          {preview.refusal === null && <ActionForm action={convert} label="Convert" isDanger />}
+        </>
+      )}
+    </Dialog>
+  );
+}
+
+function ConversionSummary({
+  conversion,
+  usable,
+}: {
+  readonly conversion: ConversionJson;
+  readonly usable: TopologyChangeJson['usableCapacity'];
+}): JSX.Element {
+  const rows = [
+    ['Usable capacity', usable === null ? 'unknown' : formatBytes(usable.totalBytes)],
+    ['Losses survived', String(conversion.toleratedLosses)],
+    ['Nodes that can be down', String(conversion.toleratedOutages)],
+    ['Data to rewrite', `about ${formatBytes(conversion.bytesToRewrite)}`],
+    ...conversion.nodes.map(({ name, peakBytes, totalBytes }) => [
+      `Peak use of ${name}`,
+      `${formatBytes(peakBytes)} of ${formatBytes(totalBytes)}`,
+    ]),
+  ];
+  return (
+    <div class="impact">
+      <dl>
+        {rows.map(([name, text]) => (
+          <div key={name}>
+            <dt>{name}</dt>
+            <dd>{text}</dd>
+          </div>
+        ))}
+      </dl>
+    </div>
+  );
+}
+
+function ImpactSummary({ preview }: { readonly preview: Omit<Preview, 'name' | 'command'> }): JSX.Element {
   const { refusal, ranges: rangeCount, bytes, receivers, seconds, isPaceMeasured, bytesPerSecond, risks } = preview;
   if (refusal !== null) return <ErrorMessage text={`Cannot proceed: ${refusal}`} />;
   const throughput = `${formatBytes(bytesPerSecond)}/s`;
