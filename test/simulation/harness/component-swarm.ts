@@ -59,7 +59,7 @@ export async function runComponent(component: Component, seed: number, code?: st
     case 'damage':
       return runDamageSimulation(seed);
     case 's3-ring':
-      return runS3Cluster(seed, {}, selectCode(code, seed));
+      return runS3Cluster(seed, {}, selectCode(code, seed), code === 'random' && seed % 3 === 0);
     case 'restore':
       return runRestoreSimulation(seed);
     case 'membership': {

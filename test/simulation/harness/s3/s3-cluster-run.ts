@@ -1,6 +1,7 @@
 /** Runs the S3 workload and the background jobs on full nodes, under node, network, disk and clock faults. */
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import type { ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import { PROTOCOL_VERSIONS } from '../../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
@@ -14,7 +15,7 @@ import { SimCluster } from '../sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
 import type { SimNode } from '../sim-node.ts';
 import { between, pick, type SimRandom } from '../sim-random.ts';
-import { FAST_SWEEPERS, toRingOptions } from '../sim-tuning.ts';
+import { FAST_RECODER, FAST_SWEEPERS, toRingOptions } from '../sim-tuning.ts';
 import { Simulation } from '../simulation.ts';
 import { countEvents, runFinalChecks } from './final-checks.ts';
 import type { Endpoint } from './s3-client.ts';
@@ -30,10 +31,12 @@ const SETTLE_MS = 5_000;
 /** Covers the idle timeout of an upload whose coordinator crashed, and the sweep that follows. */
 const GARBAGE_TIMEOUT_MS = 120_000;
 
+/** @param converts - Whether the code changes during the workload. */
 export async function runS3Cluster(
   seed: number,
   profile: Partial<Profile> = {},
   code: ErasureCode | null = null,
+  converts = false,
 ): Promise<SeedReport> {
   const sim = new Simulation({
     seed,
@@ -42,14 +45,22 @@ export async function runS3Cluster(
     eventsMax: code === null ? 5_000_000 : 15_000_000,
   });
   const run = new S3ClusterRun(sim, code === null ? profile : { ...CODED_PROFILE, ...profile }, code);
-  const { violations } = await sim.run(() => run.main());
+  const { violations } = await sim.run(() => run.main(converts));
   run.workload.history.context.disable();
   return { seed, violation: violations[0] ?? null, counts: { ...run.faultCounts, ...countEvents(run.workload) } };
 }
 
 class S3ClusterRun {
   readonly workload: S3Workload;
-  readonly faultCounts = { crashes: 0, partitions: 0, joins: 0, leaves: 0, 'full disks': 0, 'clock jumps': 0 };
+  readonly faultCounts = {
+    crashes: 0,
+    partitions: 0,
+    joins: 0,
+    leaves: 0,
+    'full disks': 0,
+    'clock jumps': 0,
+    conversions: 0,
+  };
   readonly #sim: Simulation;
   /** One more than the replicas, so that a node can leave. */
   readonly #seeds: readonly string[];
@@ -69,7 +80,7 @@ class S3ClusterRun {
     this.workload = new S3Workload(sim, () => this.#listEndpoints(), profile);
   }
 
-  async main(): Promise<void> {
+  async main(converts: boolean): Promise<void> {
     for (let port = 1; port <= this.#seeds.length; port++) this.#addNode(port);
     await this.#waitForQuiescence();
     await this.workload.createBucket();
@@ -77,6 +88,7 @@ class S3ClusterRun {
       this.workload.run().then(() => (this.#isWorkloadDone = true)),
       this.#injectFaults(),
       this.#injectClockJumps(),
+      ...(converts ? [this.#injectConversions()] : []),
     ]);
     await this.#waitForQuiescence();
     await this.#sim.clock.sleep(SETTLE_MS);
@@ -149,6 +161,25 @@ class S3ClusterRun {
     }
   }
 
+  /** Most attempts are refused, because a node is down or a rebalance is running. A conversion may be cut short. */
+  async #injectConversions(): Promise<void> {
+    const random = this.#sim.random.fork('conversions');
+    while (!this.#isWorkloadDone) {
+      const node = pick(random, this.#cluster.nodes());
+      // A leave can remove one of the initial nodes.
+      const code = pick(random, ['none', '2+1', '2+2', '3+2', '4+2'].slice(0, this.#seeds.length - 2));
+      // The call never returns if the node crashes.
+      node
+        .instance()
+        ?.service.changeTopology({ code, acceptFewerReplicas: true })
+        .then(
+          ({ outcome }) => (this.faultCounts.conversions += Number(outcome === 'applied')),
+          (error: unknown) => error instanceof DhtError || this.#sim.fail(String(error)),
+        );
+      await this.#sim.clock.sleep(between(random, 200, 2_000));
+    }
+  }
+
   /** One clock at a time is wrong. The history is checked against the true time. */
   async #injectClockJumps(): Promise<void> {
     const random = this.#sim.random.fork('clock jumps');
@@ -179,6 +210,7 @@ export function createCluster(sim: Simulation, network: SimNetwork, code: Erasur
       bodies: BODY_LIMITS,
       bodySweeper: { ...NODE_TUNING.bodySweeper, intervalMs: 1_000, intervalMaxMs: 4_000 },
       shardSweeper: FAST_SWEEPERS.shardSweeper,
+      ...FAST_RECODER,
       store: {
         ...NODE_TUNING.store,
         segmentBytes: 2 ** 20,
