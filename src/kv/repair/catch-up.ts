@@ -19,9 +19,9 @@ import { isInTokenRange, type Position, type TokenRange } from '../../common/dom
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { NodeStateStore } from '../../storage/register-store.ts';
-import { findReplicaSets, getAllReplicaSets, isShardRecipient } from '../../cluster/ring/placement.ts';
+import { findReplicaSets, getAllReplicaSets } from '../../cluster/ring/placement.ts';
 import { RangeSync, type RangeSyncOptions } from './range-sync.ts';
-import { ShardCatchUp, type ShardCatchUpDeps, type ShardCatchUpTask } from './shard-catch-up.ts';
+import { needsShards, ShardCatchUp, type ShardCatchUpDeps, type ShardCatchUpTask } from './shard-catch-up.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
 export interface CatchUpDeps extends ShardCatchUpDeps {
@@ -178,7 +178,7 @@ export class CatchUp {
         isRangeMoving,
         isLayoutMoving: layout.phase === 'moving',
         shards:
-          isRangeMoving && isShardRecipient(range, self)
+          isRangeMoving && needsShards(layout, range, self)
             ? { layout, sets: range, callTimeoutMs: this.#options.callTimeoutMs }
             : null,
       });

@@ -1,5 +1,5 @@
 /**
- * The stricter catch-up of a replica on whose shards a rebalance relies (C6, `isShardRecipient`).
+ * The stricter catch-up of a replica on whose shards a rebalance relies (C6).
  *
  * With full copies, a replica may finish with any record that is at least as new as a quorum's, because every other
  * holder of an older record has the whole body. With shards, that newer record may never be chosen, and the older body
@@ -10,12 +10,13 @@
  */
 import { compareBallots, equalBallots, isZeroBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import { isRecoveryLayout } from '../../cluster/layout/lineage.ts';
-import type { ReplicaSets } from '../../cluster/ring/placement.ts';
+import { isRemoved, isShardRecipient, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import { MAX_KEY_NAMES } from '../../rpc/protocol/transfer-messages.ts';
 import { isFinalBallot } from '../register/copy-decision.ts';
 import type { AcceptedValue } from '../register/read-decision.ts';
@@ -30,6 +31,14 @@ export interface ShardCatchUpTask {
   readonly layout: Layout;
   readonly sets: ReplicaSets;
   readonly callTimeoutMs: number;
+}
+
+/**
+ * Whether C6 applies to this member of `sets.new`. A rebalance does not wait for the successor of a removed replica, so
+ * the others must then have k shards by themselves (`canTakeOver`).
+ */
+export function needsShards(layout: Layout, sets: ReplicaSets, self: NodeId): boolean {
+  return isShardRecipient(sets, self) || (layout.code !== undefined && sets.old.some((id) => isRemoved(layout, id)));
 }
 
 /** Serves one pass over one token range. */
