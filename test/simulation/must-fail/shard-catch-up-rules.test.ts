@@ -5,7 +5,9 @@ import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { getNamePosition } from '../../../src/common/domain/hasher.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import { buildPut } from '../../support/builders.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
+import { commitPut } from '../../support/conditional-writes.ts';
 import { KEY_BITS } from '../../support/scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 
@@ -112,4 +114,30 @@ test('a join completes while clients overwrite a key without pause', async () =>
     await scenario.waitUntilComplete(name);
   });
   expect(violations).toEqual([]);
+});
+
+/** A body with k = 3 is committed after every member has reported that it stores none. */
+function narrowTooEarly(rules: Partial<Rules>): Promise<readonly string[]> {
+  const scenario = new CodedScenario('3+1', { rules });
+  return scenario.runOnCluster(async ([first]) => {
+    const node = assertDefined(first, 'a node');
+    const { service } = scenario.getInstance(node);
+    const staged = await service.objects.stage('wide', Buffer.from(BODY));
+    if (staged.kind !== 'staged') throw new Error(staged.detail);
+    const proposals = scenario.hold((message) => message.kind === 'layout-accept' && message.value.replicas === 3);
+    await service.changeTopology({ code: '2+1', acceptFewerReplicas: true });
+    await scenario.waitUntil(() => proposals.messages.length > 0, 'the lower factor is proposed');
+    await commitPut(service.objects, buildPut('wide', BODY), staged.body);
+    proposals.release();
+    await scenario.waitUntil(() => scenario.cluster.newestLayout()?.replicas === 3, 'the factor is lowered');
+    await scenario.sleep(REBALANCE_MS);
+    expect(await scenario.get(node, 'wide')).toBe(BODY);
+    await scenario.remove(node, 'wide');
+    await scenario.waitUntilQuiescent();
+  });
+}
+
+test('a replica set shrinks only once no body needs the dropped shard', async () => {
+  expect(await narrowTooEarly({})).toEqual([]);
+  expect(await narrowTooEarly({ newcomerChosen: false })).toEqual([expect.stringMatching(/^I33: .* k = 3 has only/)]);
 });
