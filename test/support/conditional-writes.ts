@@ -145,7 +145,11 @@ export async function remove(registers: Updater, request: DeleteRequest): Promis
   return isConditionMet(condition, current) ? { kind: 'deleted', wasPresent: false } : failPrecondition(current);
 }
 
-export async function commitPut(registers: Updater, request: Omit<PutRequest, 'body'>, body: StagedBody): Promise<PutOutcome> {
+export async function commitPut(
+  registers: Updater,
+  request: Omit<PutRequest, 'body'>,
+  body: StagedBody,
+): Promise<PutOutcome> {
   const { condition, contentType, meta } = request;
   let current = null as ObjectRecord | null;
   const outcome = await registers.update({
