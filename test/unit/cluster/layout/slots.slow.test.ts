@@ -5,8 +5,8 @@ import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import { encodeLayouts, tryDecodeLayout } from '../../../../src/rpc/protocol/message-fields.ts';
 import { pick, SimRandom } from '../../../simulation/harness/sim-random.ts';
-import { SlotChurn } from '../../../simulation/harness/slot-churn.ts';
 import { buildInitialLayout, buildJoiningNode, steadyState } from '../ring/ring-fixture.ts';
+import { SlotChurn } from './slot-churn.ts';
 
 test('over 1,000 random changes, slots are distinct and no retained replica changes its slot', () => {
   const totals: Record<string, number> = {};

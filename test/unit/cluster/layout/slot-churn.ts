@@ -3,21 +3,21 @@
  * and restores, without nodes or messages. Checks the slots of every layout (C5), and that a completed rebalance leaves
  * empty only the slots of lost members.
  */
-import { applyUpdate, EMPTY_UPDATE, type LayoutUpdate } from '../../../src/cluster/layout/layout-update.ts';
-import { isSettled, planNextLayout, type LayoutPlanInput } from '../../../src/cluster/layout/next-layout.ts';
-import { isRecoveryLayout } from '../../../src/cluster/layout/lineage.ts';
-import { buildRecoveryLayout } from '../../../src/cluster/layout/recovery.ts';
-import { buildRestoreLayout } from '../../../src/cluster/layout/restore-plan.ts';
-import type { JoiningNode } from '../../../src/cluster/layout/initial-layout.ts';
-import { getAllReplicaSets, isRemoved } from '../../../src/cluster/ring/placement.ts';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { getCodeWidth, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
-import type { NodeId } from '../../../src/common/domain/ids.ts';
-import type { Layout } from '../../../src/common/domain/layout.ts';
-import type { Rules } from '../../../src/common/domain/rules.ts';
-import { buildInitialLayout, buildJoiningNode, steadyState } from '../../unit/cluster/ring/ring-fixture.ts';
-import { SlotChecker } from './checkers/slots.ts';
-import { chance, pick, shuffled, SimRandom } from './sim-random.ts';
+import { applyUpdate, EMPTY_UPDATE, type LayoutUpdate } from '../../../../src/cluster/layout/layout-update.ts';
+import { isSettled, planNextLayout, type LayoutPlanInput } from '../../../../src/cluster/layout/next-layout.ts';
+import { isRecoveryLayout } from '../../../../src/cluster/layout/lineage.ts';
+import { buildRecoveryLayout } from '../../../../src/cluster/layout/recovery.ts';
+import { buildRestoreLayout } from '../../../../src/cluster/layout/restore-plan.ts';
+import type { JoiningNode } from '../../../../src/cluster/layout/initial-layout.ts';
+import { getAllReplicaSets, isRemoved } from '../../../../src/cluster/ring/placement.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { Rules } from '../../../../src/common/domain/rules.ts';
+import { buildInitialLayout, buildJoiningNode, steadyState } from '../ring/ring-fixture.ts';
+import { SlotChecker } from '../../../simulation/harness/checkers/slots.ts';
+import { chance, pick, shuffled, SimRandom } from '../../../simulation/harness/sim-random.ts';
 
 const CODES: readonly ErasureCode[] = [
   { dataShards: 2, parityShards: 1 },
