@@ -7,6 +7,8 @@ import type { DhtNode } from '../../node/lifecycle/dht-node.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { HttpServer } from '../../platform/runtime/http-server.ts';
 
+const LEAVE_POLL_MS = 1_000;
+
 export interface GracefulShutdownDeps {
   readonly scope: TaskScope;
   readonly log: Log;
@@ -56,8 +58,17 @@ export class GracefulShutdown {
 
   async #executeShutdownAction({ kind, reason }: ReturnType<typeof decideShutdown>): Promise<void> {
     this.#deps.log.info('Shutdown action chosen', { decision: kind, reason });
-    if (kind === 'leave' && (await this.#startLeave())) await this.#closeGateway();
+    if (kind === 'leave' && (await this.#startLeave())) await this.#waitForLeave();
     else await this.stop();
+  }
+
+  /** A completed leave ends the process by itself. Another member's leave can cancel this one instead. */
+  async #waitForLeave(): Promise<void> {
+    const { scope, log, node } = this.#deps;
+    await this.#closeGateway();
+    if (!(await scope.waitUntil(() => node.summary().state === 'serving', LEAVE_POLL_MS))) return;
+    log.warn('Stopping without leaving the cluster', { detail: 'too few members would remain' });
+    await this.stop();
   }
 
   /** A scale-down is forced, because the pod will not return: staying would turn it into a down member. */
