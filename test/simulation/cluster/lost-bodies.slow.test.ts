@@ -1,21 +1,17 @@
 /** A body that is damaged on every replica affects only reads of itself. Source: protocol#lost-bodies. */
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { DhtError } from '../../../src/common/domain/error-catalog.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
 import type { BodyId } from '../../../src/common/domain/ids.ts';
 import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
-import type { ObjectModel } from '../../../src/model/object-model.ts';
-import type { FoundObject } from '../../../src/model/objects/object-reader.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
-import { MemoryObjects } from '../../support/memory-objects.ts';
-import { authorizeOwner, createTestObjectStore } from '../../support/object-model-factory.ts';
+import { authorizeOwner } from '../../support/object-model-factory.ts';
 import { KEY_BITS, Scenario } from '../../support/scenario.ts';
 import { BUCKET, buildPut, LEGAL_HOLD, PLAIN_OBJECT } from '../../support/store-fixture.ts';
-import { createTestEncryption } from '../../support/test-encryption.ts';
 import type { SimNode } from '../harness/sim-node.ts';
+import { Fixture, toCode } from './model-fixture.ts';
 import { runOnNodes } from './run-scenario.ts';
 
 type Damage = 'corrupt file' | 'missing file' | 'truncated file' | 'corrupt inline body';
@@ -51,73 +47,6 @@ async function damageBodies(scenario: Scenario, nodes: readonly SimNode[], damag
   for (const flip of flips) flip();
   // The caches would repair it.
   if (damage === 'corrupt inline body') await scenario.restartAll(nodes);
-}
-
-class Fixture {
-  readonly #scenario: Scenario;
-  readonly #node: SimNode;
-  readonly #models = new Map<unknown, ObjectModel>();
-
-  constructor(scenario: Scenario, node: SimNode | undefined) {
-    this.#scenario = scenario;
-    this.#node = assertDefined(node, 'a node');
-  }
-
-  /** The model on the node's current process. */
-  get model(): ObjectModel {
-    const { sim } = this.#scenario;
-    const registers = this.#scenario.getInstance(this.#node).service.objects;
-    const { ciphers } = createTestEncryption(registers, { clock: sim.clock, random: sim.random.fork('model') });
-    const model =
-      this.#models.get(registers) ??
-      createTestObjectStore(new MemoryObjects(), 'node', sim.clock, { registers, ciphers });
-    this.#models.set(registers, model);
-    return model;
-  }
-
-  async createBucket(versioning: 'off' | 'enabled'): Promise<this> {
-    await this.model.buckets.create(BUCKET, { owner: 'anna', versioning }, true);
-    return this;
-  }
-
-  async put(key: string, body: string): Promise<string> {
-    return (await this.model.objects.put(authorizeOwner(BUCKET, key), buildPut(body))).version.id;
-  }
-
-  async open(key: string, versionId: string | null = null, wantBody = true, isPartial = false): Promise<FoundObject> {
-    const authz = Object.assign(authorizeOwner(BUCKET, key), { bucketId: (await this.model.buckets.get(BUCKET)).id });
-    const found = await this.model.reader.get(authz, {
-      consistency: 'linearizable',
-      wantBody,
-      isPartial,
-      versionId,
-      customerKey: null,
-    });
-    if (found.kind === 'absent') throw new Error(`${key} is absent`);
-    return found;
-  }
-
-  /** Returns the body, or the error code. */
-  read(key: string, versionId: string | null = null): Promise<string> {
-    const readBody = async (found: FoundObject): Promise<string> =>
-      String(await readAllBytes(found.open({ offset: 0, length: found.version.content.size })));
-    return this.open(key, versionId).then(readBody).catch(toCode);
-  }
-
-  /** Returns the number of lost items on each running node. */
-  countLost(): number[] {
-    return this.#scenario.cluster.nodes().flatMap((node) => node.instance()?.lostItems.count ?? []);
-  }
-
-  async waitForLost(counts: readonly number[]): Promise<void> {
-    for (let i = 0; i < 200 && String(this.countLost()) !== String(counts); i++) await this.#scenario.sleep(500);
-    expect(this.countLost()).toEqual(counts);
-  }
-}
-
-function toCode(error: unknown): string {
-  if (error instanceof DhtError) return error.code;
-  throw error;
 }
 
 describe.each([1, 3])('on %d nodes', (count) => {
