@@ -107,9 +107,17 @@ export class LostBodies {
     this.#deps = deps;
   }
 
-  /** Whether this node has established the loss, and has not stored the body since. */
+  /** Whether this node has established the loss, and has not stored the body since, or the loss is certain. */
   isLost(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.#lost.has(bodyId) && !this.#deps.store.hasBody(key, bodyId);
+    return (this.#lost.has(bodyId) && !this.#deps.store.hasBody(key, bodyId)) || this.#outnumbersMembers(key, bodyId);
+  }
+
+  /** After a forced recovery, a body may need more shards than there are members, although none of them lacks one. */
+  #outnumbersMembers(key: ObjectKey, bodyId?: BodyId): boolean {
+    const layout = this.#deps.views.current()?.layout;
+    const summary = layout?.code === undefined ? null : this.#deps.store.getSummary(key);
+    if (layout === undefined || summary === null || summary.dataShards <= layout.members.length) return false;
+    return bodyId === undefined || summary.bodyId === bodyId;
   }
 
   /** Call it when an intact body becomes damaged, because an earlier loss of it is no evidence of another. */
@@ -195,7 +203,7 @@ export class LostBodies {
 
   /** Updates the key's entry in the registry of lost items. Call it after the key's record or body has changed. */
   refresh(key: ObjectKey, name: string): void {
-    if (this.#lost.size === 0 && this.#deps.lostItems.count === 0) return;
+    if (this.#lost.size === 0 && this.#deps.lostItems.count === 0 && !this.#outnumbersMembers(key)) return;
     const { store, lostItems, clock } = this.#deps;
     const bodyId = store.getSummary(key)?.bodyId ?? null;
     if (bodyId === null || !this.isLost(key, bodyId)) lostItems.clear(key, 'body');

@@ -13,6 +13,7 @@
 import type { Ballot } from '../../common/domain/ballot.ts';
 import { compareBallots, ZERO_BALLOT } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
 import { elapsedMs, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { LostItems } from '../../common/domain/lost-items.ts';
 import {
@@ -139,7 +140,7 @@ export class KeyRepair {
     for (let after: ObjectKey | null = null, isLast = false; !isLast && !this.#isStopped;) {
       const page = store.scan(WHOLE_RING, after, this.#options.scanEntries);
       for (const { key, kind, bodyId } of page.entries) {
-        if (kind !== 'object' || bodyId === null || store.hasBody(key, bodyId)) continue;
+        if (kind !== 'object' || bodyId === null || this.#isIntact(key, bodyId)) continue;
         if (lostItems.get(key) === null) this.#add(key, 'body', 0);
       }
       after = page.entries.at(-1)?.key ?? after;
@@ -163,6 +164,11 @@ export class KeyRepair {
     this.#timer = null;
     for (const keys of [this.#queue, this.#readyKeys, this.#delayedKeys]) keys.clear();
     this.#missingBodyCount = 0;
+  }
+
+  /** An intact shard can belong to a lost body. */
+  #isIntact(key: ObjectKey, bodyId: BodyId): boolean {
+    return this.#deps.store.hasBody(key, bodyId) && !this.#deps.lostBodies.isLost(key, bodyId);
   }
 
   #isStale(key: ObjectKey, accepted: Ballot): boolean {
@@ -282,7 +288,7 @@ export class KeyRepair {
   async #downloadBody(key: ObjectKey): Promise<SyncOutcome> {
     const { store, lostBodies } = this.#deps;
     const summary = store.getSummary(key);
-    if (summary?.kind !== 'object' || summary.bodyId === null || store.hasBody(key, summary.bodyId)) return 'done';
+    if (summary?.kind !== 'object' || summary.bodyId === null || this.#isIntact(key, summary.bodyId)) return 'done';
     const loaded = await store.load(key, summary);
     if (loaded?.record.kind !== 'object') return 'failed';
     const task = { key, name: loaded.name, body: loaded.record.body, holders: [], isBackground: true };

@@ -62,7 +62,7 @@ export class LostBodyRecheck {
     const record = summary && (await store.load(key, summary))?.record;
     if (record?.kind !== 'object') return lostItems.clear(key, 'body');
     const result = await lostBodies.download({ key, name, body: record.body, holders: [], isBackground: true });
-    if (result === 'stored') log.info('A lost body is available again', { key });
+    if (result === 'stored' && lostItems.get(key) === null) log.info('A lost body is available again', { key });
     if (result === 'failed') keys.addRecoverable(key);
   }
 }

@@ -228,6 +228,9 @@ export class Repair {
     this.catchUp.onLayout(layout);
     this.antiEntropy.onLayout(layout);
     this.cleanup.onLayout(layout);
+    // A recovery may have left too few members for a coded body.
+    if (layout.members.length < layout.replicas && layout.code !== undefined && layout.recoveries.length > 0)
+      void this.keys.scanBodies();
   }
 
   /** Stores a hint for a replica that missed a chosen write. */
