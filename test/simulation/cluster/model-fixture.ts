@@ -78,4 +78,3 @@ export function toCode(error: unknown): string {
   if (error instanceof DhtError) return error.code;
   throw error;
 }
-

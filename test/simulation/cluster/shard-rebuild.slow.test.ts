@@ -73,7 +73,10 @@ async function replaceDisk(scenario: CodedScenario, node: SimNode): Promise<void
 function isFullyStored(scenario: CodedScenario, name: string): boolean {
   return scenario
     .listReplicas(name)
-    .every((node, slot) => scenario.getSummary(node, name)?.dataShards === 1 || scenario.findShard(node, name)?.index === slot);
+    .every(
+      (node, slot) =>
+        scenario.getSummary(node, name)?.dataShards === 1 || scenario.findShard(node, name)?.index === slot,
+    );
 }
 
 async function waitForLostCount(scenario: CodedScenario, fixture: Fixture, count: number): Promise<void> {
@@ -140,7 +143,11 @@ test('a joining node receives only its own shards, and versions still share them
 test('a body whose shards are all damaged, in different stripes, is readable and is repaired', () =>
   run('2+1', async (scenario, nodes) => {
     const { fixture } = await store(scenario, at(nodes, 0));
-    flipBits(scenario, [[0, 0], [1, 3], [2, 1]]);
+    flipBits(scenario, [
+      [0, 0],
+      [1, 3],
+      [2, 1],
+    ]);
     for (const node of nodes) expect((await new Fixture(scenario, node).read('a')) === TEXT).toBe(true);
     await scenario.waitUntilComplete(NAME);
     expect(fixture.countLost()).toEqual([0, 0, 0]);
@@ -165,7 +172,10 @@ describe('a stripe with fewer than k pieces', () => {
     run('2+1', async (scenario, nodes) => {
       const { fixture, versionId } = await store(scenario, at(nodes, 0));
       const damaged = at(scenario.listReplicas(NAME), 2);
-      await corrupt(scenario, [[0, 1], [2, 1]]);
+      await corrupt(scenario, [
+        [0, 1],
+        [2, 1],
+      ]);
       await waitForLostCount(scenario, fixture, 2);
       expect(await fixture.open('a').catch(toCode)).toBe(DATA_LOST);
       const { open } = await fixture.open('a', null, true, true);
@@ -187,7 +197,10 @@ describe('a stripe with fewer than k pieces', () => {
       await store(scenario, at(nodes, 0));
       const replicas = scenario.listReplicas(NAME);
       const fixture = new Fixture(scenario, at(replicas, 0));
-      await corrupt(scenario, [[0, 0], [1, 0]]);
+      await corrupt(scenario, [
+        [0, 0],
+        [1, 0],
+      ]);
       at(replicas, 5).crash();
       await scenario.sleep(20_000);
       expect([await fixture.read('a'), ...fixture.countLost()]).toEqual(['DHT_ERR_NO_QUORUM', 0, 0, 0, 0, 0]);
@@ -205,7 +218,10 @@ describe('a stripe with fewer than k pieces', () => {
         await store(scenario, at(nodes, 0));
         const replicas = scenario.listReplicas(NAME);
         const fixture = new Fixture(scenario, at(replicas, -2));
-        await corrupt(scenario, slots.map((slot) => [slot, 0]));
+        await corrupt(
+          scenario,
+          slots.map((slot) => [slot, 0]),
+        );
         await waitForLostCount(scenario, fixture, slots.length);
         const leaver = at(replicas, 0);
         await scenario.getInstance(leaver).service.leave();
@@ -223,7 +239,10 @@ describe('a stripe with fewer than k pieces', () => {
   test('does not take the other stripes with it when disks are replaced', () =>
     run('2+1', async (scenario, nodes) => {
       const { fixture } = await store(scenario, at(nodes, 0));
-      await corrupt(scenario, [[0, 0], [1, 0]]);
+      await corrupt(scenario, [
+        [0, 0],
+        [1, 0],
+      ]);
       await waitForLostCount(scenario, fixture, 2);
       for (const node of nodes) await replaceDisk(scenario, node);
       const { open } = await fixture.open('a', null, true, true);
@@ -255,26 +274,23 @@ test('after a recovery leaves fewer than k shards, the body is lost and nodes ca
   }));
 
 test('a reader continues on a new body with the same data, but not on another', () =>
-  run(
-    '2+1',
-    async (scenario, nodes) => {
-      const node = at(nodes, 0);
-      const original = generateText('data', 24 * CHUNK);
-      for (const text of [original, original.replace('data', 'DATA')]) {
-        await scenario.put(node, 'x', original);
-        const request = { name: 'x', consistency: 'linearizable', wantBody: true } as const;
-        const found = await scenario.getInstance(node).service.objects.get(request);
-        if (found.kind !== 'found') throw new Error(found.kind);
-        const reader = found.open({ offset: 7, length: original.length - 7 });
-        const first = String(await reader.next());
-        await scenario.put(node, 'x', text);
-        await scenario.waitUntilSwept();
-        await scenario.restartAll(nodes.slice(1));
-        const result = await readAllBytes(reader).then((rest) => first + String(rest) === original.slice(7), toCode);
-        expect(result).toBe(text === original ? true : 'DHT_ERR_BODY_GONE');
-      }
-    },
-  ));
+  run('2+1', async (scenario, nodes) => {
+    const node = at(nodes, 0);
+    const original = generateText('data', 24 * CHUNK);
+    for (const text of [original, original.replace('data', 'DATA')]) {
+      await scenario.put(node, 'x', original);
+      const request = { name: 'x', consistency: 'linearizable', wantBody: true } as const;
+      const found = await scenario.getInstance(node).service.objects.get(request);
+      if (found.kind !== 'found') throw new Error(found.kind);
+      const reader = found.open({ offset: 7, length: original.length - 7 });
+      const first = String(await reader.next());
+      await scenario.put(node, 'x', text);
+      await scenario.waitUntilSwept();
+      await scenario.restartAll(nodes.slice(1));
+      const result = await readAllBytes(reader).then((rest) => first + String(rest) === original.slice(7), toCode);
+      expect(result).toBe(text === original ? true : 'DHT_ERR_BODY_GONE');
+    }
+  }));
 
 /** Flips a bit in each of the node's body files, but only once for all links. */
 function flipInEveryFile({ disk }: SimNode, offset: number): void {

@@ -1,4 +1,7 @@
-/** Damages the body files of one object on any number of replicas, and says what must remain readable. */
+/**
+ * Damages the body files of one object on any number of replicas, and says what must remain readable. Chunk s of a file
+ * is its piece of stripe s. Full copies are the case k = 1.
+ */
 import { getLinkPrefix, type BodyId } from '../../../src/common/domain/ids.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { BODY_FOOTER_BYTES, countChunks } from '../../../src/storage/bodies/body-format.ts';
@@ -7,8 +10,12 @@ import { chance, pick } from './sim-random.ts';
 
 export interface DamageTarget {
   readonly bodyId: BodyId;
-  readonly size: number;
+  /** The length of each shard. */
+  readonly fileBytes: number;
   readonly chunkBytes: number;
+  readonly dataShards: number;
+  /** The correct contents by shard number, or only the body if it is not coded. */
+  readonly shards: readonly Buffer[];
 }
 
 /** Returns the paths of the body's file and its links on the node. */
@@ -22,14 +29,38 @@ export function findBodyFiles(node: SimNode, bodyId: BodyId): readonly string[] 
   return [...new Map(findBodyPaths(node, bodyId).map((path) => [node.disk.getFileId(path), path])).values()];
 }
 
-/** Returns the indexes of the chunks that are intact in no file on any node, including files that were set aside. */
-export function findDestroyedChunks(nodes: readonly SimNode[], target: DamageTarget, bytes: Buffer): number[] {
-  const { bodyId, size, chunkBytes } = target;
+/** Returns, for each stripe, how many distinct pieces are intact in some file, including files that were set aside. */
+export function countIntactPieces(nodes: readonly SimNode[], target: DamageTarget): number[] {
+  const { bodyId, fileBytes, chunkBytes, shards } = target;
   const files = nodes.flatMap(({ disk }) => [...disk.snapshot(getLinkPrefix(bodyId)).values()]);
-  return Array.from({ length: countChunks(size, chunkBytes) }, (_, chunk) => chunk).filter((chunk) => {
-    const [start, end] = [chunk * chunkBytes, Math.min((chunk + 1) * chunkBytes, size)];
-    return !files.some((file) => file.subarray(start, end).equals(bytes.subarray(start, end)));
+  return Array.from({ length: countChunks(fileBytes, chunkBytes) }, (_, stripe) => {
+    const getPiece = (file: Buffer): Buffer =>
+      file.subarray(stripe * chunkBytes, Math.min((stripe + 1) * chunkBytes, fileBytes));
+    return shards.filter((shard) => files.some((file) => getPiece(file).equals(getPiece(shard)))).length;
   });
+}
+
+/** Returns whether the node has any bytes of the piece at this offset. A partial copy has zeros where it has none. */
+export function hasPieceRemains(node: SimNode, target: DamageTarget, offset: number): boolean {
+  const { bodyId, fileBytes, chunkBytes } = target;
+  const start = offset - (offset % chunkBytes);
+  const files = node.disk.snapshot(getLinkPrefix(bodyId));
+  const getPiece = (path: string): Buffer | undefined =>
+    files.get(path)?.subarray(start, Math.min(start + chunkBytes, fileBytes));
+  return findBodyPaths(node, bodyId).some((path) => getPiece(path)?.some((byte) => byte !== 0));
+}
+
+/** Returns `count` distinct items. */
+export function pickDistinct<T>(random: Random, items: readonly T[], count: number): T[] {
+  const picked: T[] = [];
+  while (picked.length < count)
+    picked.push(
+      pick(
+        random,
+        items.filter((item) => !picked.includes(item)),
+      ),
+    );
+  return picked;
 }
 
 /** Flips the same bit on every node. */
@@ -55,7 +86,7 @@ export function restoreChunk(node: SimNode, { bodyId, chunkBytes }: DamageTarget
 }
 
 /**
- * Damages every replica, but leaves each chunk intact on at least one.
+ * Damages every replica, but leaves k pieces of each stripe intact.
  *
  * @returns Whether some chunk may have no checksum left, so that only a rebuild can verify it.
  */
@@ -66,18 +97,21 @@ export function damageRecoverably(
   mayLoseChecksums: boolean,
   onFault: (kind: string) => void,
 ): boolean {
-  const { bodyId, size, chunkBytes } = target;
-  const keepers = Array.from({ length: countChunks(size, chunkBytes) }, () => pick(random, replicas));
+  const { bodyId, fileBytes: size, chunkBytes, dataShards } = target;
+  const keepers = Array.from({ length: countChunks(size, chunkBytes) }, () =>
+    pickDistinct(random, replicas, dataShards),
+  );
   const withoutChecksums = chance(random, 0.3) && mayLoseChecksums ? pick(random, replicas) : null;
   for (const node of replicas) {
     const { disk } = node;
-    if (!keepers.includes(node) && chance(random, 0.5)) {
+    const isKeeper = keepers.map((nodes) => nodes.includes(node));
+    if (!isKeeper.includes(true) && chance(random, 0.5)) {
       onFault('missing file');
       for (const path of findBodyPaths(node, bodyId)) disk.loseFile(path);
     }
     for (const path of findBodyFiles(node, bodyId)) {
-      for (const [chunk, keeper] of keepers.entries()) {
-        if (keeper === node || chance(random, 0.2)) continue;
+      for (const [chunk, isKept] of isKeeper.entries()) {
+        if (isKept || chance(random, 0.2)) continue;
         const position = Math.min(chunk * chunkBytes + random.intBelow(chunkBytes), size - 1);
         const isFlip = chance(random, 0.75);
         onFault(isFlip ? 'corrupt chunk' : 'unreadable chunk');
@@ -91,7 +125,7 @@ export function damageRecoverably(
         disk.flipBit(path, fileBytes - 1 - random.intBelow(BODY_FOOTER_BYTES), random.intBelow(8));
       } else if (chance(random, 0.5)) {
         onFault('truncated file');
-        disk.truncateFile(path, Math.min((keepers.lastIndexOf(node) + 1) * chunkBytes, size));
+        disk.truncateFile(path, Math.min((isKeeper.lastIndexOf(true) + 1) * chunkBytes, size));
       } else {
         onFault('unreadable trailer');
         disk.addBadSector(path, fileBytes - 1);

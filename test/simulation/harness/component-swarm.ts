@@ -34,7 +34,7 @@ export const COMPONENTS = [
 export type Component = (typeof COMPONENTS)[number];
 
 /** The components that have body files and accept `--code`. */
-export const CODED_COMPONENTS: readonly Component[] = ['s3-ring'];
+export const CODED_COMPONENTS: readonly Component[] = ['s3-ring', 'damage'];
 
 export interface ComponentRun {
   /** Null if the run passed. */
@@ -57,7 +57,7 @@ export async function runComponent(component: Component, seed: number, code?: st
     case 'sessions':
       return runSessionSimulation(seed);
     case 'damage':
-      return runDamageSimulation(seed);
+      return runDamageSimulation(seed, selectCode(code, seed));
     case 's3-ring':
       return runS3Cluster(seed, {}, selectCode(code, seed), code === 'random' && seed % 3 === 0);
     case 'restore':

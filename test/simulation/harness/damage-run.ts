@@ -13,10 +13,14 @@
  * - While a majority of the clocks is right, no node confirms a future time, and no tombstone is purged early.
  * - No garbage remains after quiescence.
  *
+ * With a code k+m, the cluster has k + m nodes or one more, and the invariants hold per stripe: "intact somewhere"
+ * means that k distinct pieces are intact, and the remaining pieces of a stripe that has fewer are never destroyed.
+ *
  * Source: protocol#corruption, protocol#salvage, protocol#time, protocol#sweeping.
  */
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
+import { getShardSize, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
 import { DhtError } from '../../../src/common/domain/error-catalog.ts';
 import { getNamePosition, objectKey } from '../../../src/common/domain/hasher.ts';
 import { getLinkPrefix } from '../../../src/common/domain/ids.ts';
@@ -32,12 +36,15 @@ import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import type { SalvageFinding, SalvageResult } from '../../../src/common/ports/offline-salvage.ts';
 import { decidePut } from '../../support/conditional-writes.ts';
+import { computeReferenceShard } from '../../support/reference-shards.ts';
 import {
+  countIntactPieces,
   damageRecoverably,
   findBodyFiles,
-  findDestroyedChunks,
   findBodyPaths,
   flipEverywhere,
+  hasPieceRemains,
+  pickDistinct,
   restoreChunk,
   type DamageTarget,
 } from './body-damage.ts';
@@ -52,10 +59,10 @@ import { SimCluster } from './sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import { between, chance, pick, type SimRandom } from './sim-random.ts';
+import { FAST_SWEEPERS, toRingOptions } from './sim-tuning.ts';
 import { Simulation } from './simulation.ts';
 
 const KEY_BITS = 48;
-const REPLICAS = 3;
 const OBJECTS = 4;
 const SMALL_KEYS = Array.from({ length: 5 }, (_, i) => `k${i}`);
 const ROUNDS = 2;
@@ -67,6 +74,8 @@ const CLOCK_TOLERANCE_MS = 1_000;
 const BURST_BYTES = 6;
 /** Time for a node to sample its free space, and for the others to learn of it. */
 const SPACE_GOSSIP_MS = 5_000;
+/** Keeps the pieces of the last stripe long enough to be told apart by their bytes. */
+const MIN_PIECE_BYTES = 16;
 const TIMEOUT_MS = 120_000;
 /** Long enough for the scrub to find all damage and for repair to give up on it several times. */
 const LOST_FOR_MS = 8_000;
@@ -76,8 +85,10 @@ interface StoredObject extends DamageTarget {
   /** The object and its copies. */
   readonly names: readonly [string, ...string[]];
   readonly bytes: Buffer;
-  /** The offset of a byte that is corrupt on every replica. */
+  /** The file offset of a byte that is intact in fewer than k shards. */
   lostAt: number | null;
+  /** How many pieces of the lost stripe must remain. */
+  survivorCount: number;
   needsRebuild: boolean;
   /** A file that is restored while one of its links is being rebuilt ends up as two files. */
   readonly restoredNodes: Set<SimNode>;
@@ -86,9 +97,9 @@ interface StoredObject extends DamageTarget {
 /** Ends a run whose logs lost so much that only a restore or the salvage report tells what remains. */
 class UnpredictableLoss extends Error {}
 
-export async function runDamageSimulation(seed: number): Promise<SeedReport> {
+export async function runDamageSimulation(seed: number, code: ErasureCode | null = null): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 1_200_000, eventsMax: 5_000_000 });
-  const run = new DamageRun(sim);
+  const run = new DamageRun(sim, code);
   const { violations } = await sim.run(() => run.main());
   return { seed, violation: violations[0] ?? null, counts: run.counts };
 }
@@ -99,6 +110,8 @@ class DamageRun {
   readonly #random: SimRandom;
   readonly #cluster: SimCluster;
   readonly #chunkBytes: number;
+  readonly #code: ErasureCode | null;
+  readonly #replicaCount: number;
   readonly #objects: StoredObject[] = [];
   /** What a read of each small key must return, unless its record is lost. */
   readonly #values = new Map<string, string>();
@@ -117,13 +130,15 @@ class DamageRun {
   #storedCount = 0;
   #writableAtMs = 0;
 
-  constructor(sim: Simulation) {
+  constructor(sim: Simulation, code: ErasureCode | null) {
     this.#sim = sim;
+    this.#code = code;
+    this.#replicaCount = toRingOptions(code).replicas;
     const random = (this.#random = sim.random.fork('damage'));
     // Only the larger chunks have block checksums.
     this.#chunkBytes = pick(random, [4096, 32_768]);
     this.#enabled = { records: chance(random, 0.6), logs: chance(random, 0.5), clocks: chance(random, 0.6) };
-    this.#cluster = createCluster(sim, this.#chunkBytes, pick(random, [2 ** 13, 2 ** 20]), (...args) =>
+    this.#cluster = createCluster(sim, code, this.#chunkBytes, pick(random, [2 ** 13, 2 ** 20]), (...args) =>
       this.#onSalvaged(...args),
     );
   }
@@ -140,7 +155,9 @@ class DamageRun {
   }
 
   async #runPhases(): Promise<void> {
-    const seeds = Array.from({ length: pick(this.#random, [1, 1, 2, 3, 3, 3, 4]) }, (_, i) => `node:${i + 1}`);
+    const n = this.#replicaCount;
+    const sizes = this.#code === null ? [1, 1, 2, 3, 3, 3, 4] : [n, n, n + 1];
+    const seeds = Array.from({ length: pick(this.#random, sizes) }, (_, i) => `node:${i + 1}`);
     this.#count(`clusters of ${seeds.length}`);
     for (let port = 1; port <= seeds.length; port++)
       this.#cluster.add({ host: 'node', port, seeds, bootstrapExpect: seeds.length }).expectLostBodies();
@@ -151,7 +168,7 @@ class DamageRun {
     for (let round = 0; round < ROUNDS && !this.#sim.hasFailed(); round++) await this.#runRound();
     if (this.#cluster.nodes().length >= 3 && !this.#sim.hasFailed())
       await this.#changeMembers(() => this.#replaceDisk());
-    if (this.#cluster.nodes().length === 4 && !this.#sim.hasFailed()) await this.#changeMembers(() => this.#leave());
+    if (this.#cluster.nodes().length > n && !this.#sim.hasFailed()) await this.#changeMembers(() => this.#leave());
     const listGarbage = (): readonly string[] => findGarbage(this.#cluster.nodes());
     if (!(await this.#sim.waitUntil(() => this.#sim.hasFailed() || listGarbage().length === 0, TIMEOUT_MS, 500)))
       this.#sim.fail(`garbage remains: ${listGarbage().join(', ')}`);
@@ -160,7 +177,7 @@ class DamageRun {
   async #runRound(): Promise<void> {
     const random = this.#random;
     const nodes = this.#cluster.nodes();
-    const hasJoin = nodes.length < 4 && chance(random, 0.3);
+    const hasJoin = nodes.length <= this.#replicaCount && chance(random, 0.3);
     if (this.#enabled.clocks) this.#jumpClock();
     const stale = nodes.length >= 3 && chance(random, 0.4) ? pick(random, nodes) : null;
     stale?.crash();
@@ -229,7 +246,7 @@ class DamageRun {
       damageLog(random, node, isBurst ? BURST_BYTES : 1);
       // Damage before the checkpoint does not stop the node, and can be in any record.
       this.#records.damageAll(node);
-      if (!this.#nodeIds.has(node) && nodes.length > REPLICAS) this.#records.damageMovedCopies();
+      if (!this.#nodeIds.has(node) && nodes.length > this.#replicaCount) this.#records.damageMovedCopies();
       node.start();
     }
   }
@@ -245,11 +262,11 @@ class DamageRun {
     node.expectStateLoss();
     this.#records.damageAll(node);
     this.#lossyNodes.add(nodeName);
-    const memberCount = this.#nodeIds.size;
+    const replicaCount = Math.min(this.#nodeIds.size, this.#replicaCount);
     for (const [other, nodeId] of this.#nodeIds)
       if ((other.currentId() ?? nodeId) !== nodeId) this.#lossyNodes.add(other.name);
     this.#isPredictable &&= needsPeers
-      ? this.#lossyNodes.size < memberCount / 2
+      ? this.#lossyNodes.size < replicaCount / 2
       : !findings.some((finding) => finding.status === 'skipped' && finding.isGap);
   }
 
@@ -264,8 +281,16 @@ class DamageRun {
 
   #loseChunk(object: StoredObject): void {
     this.#count('lost chunk');
-    object.lostAt = this.#random.intBelow(object.size);
-    flipEverywhere(this.#cluster.nodes(), object.bodyId, object.lostAt);
+    const random = this.#random;
+    object.lostAt = random.intBelow(object.fileBytes);
+    // Usually the stripe is only one piece short.
+    object.survivorCount = object.dataShards === 1 ? 0 : object.dataShards - pick(random, [1, 1, 1, 2]);
+    const survivors = pickDistinct(random, this.#findReplicas(object.names[0]), object.survivorCount);
+    flipEverywhere(
+      this.#cluster.nodes().filter((node) => !survivors.includes(node)),
+      object.bodyId,
+      object.lostAt,
+    );
     for (const node of this.#cluster.nodes()) {
       // The partial file of an earlier rebuild would still have the chunk.
       for (const [path] of node.disk.files())
@@ -275,20 +300,30 @@ class DamageRun {
 
   async #restoreLostChunks(): Promise<void> {
     for (const object of this.#objects) {
-      // A new replica has no file of a lost body.
-      const holders = this.#findReplicas(object.names[0]).filter(
-        (node) => findBodyPaths(node, object.bodyId).length > 0,
-      );
-      if (object.lostAt !== null) {
-        const node = pick(this.#random, holders);
-        restoreChunk(node, object, object.bytes, object.lostAt);
-        object.restoredNodes.add(node);
-      }
+      if (object.lostAt !== null) this.#restoreStripe(object, object.lostAt);
       object.lostAt = null;
       object.needsRebuild = false;
     }
     await this.#waitForRepair();
     await this.#checkReads();
+  }
+
+  /** Restores only as many pieces as are needed, so that the cluster must have kept the others. */
+  #restoreStripe(object: StoredObject, lostAt: number): void {
+    const [name] = object.names;
+    const replicas = this.#findReplicas(name);
+    const { slots } = findReplicaSets(assertDefined(this.#layout, 'a layout'), getNamePosition(name, KEY_BITS));
+    const countPieces = (nodes: readonly SimNode[]): number =>
+      countIntactPieces(nodes, object)[Math.floor(lostAt / object.chunkBytes)] ?? 0;
+    do {
+      const isDamaged = (node: SimNode): boolean => object.dataShards === 1 || countPieces([node]) === 0;
+      const holders = replicas.filter((node) => hasPieceRemains(node, object, lostAt) && isDamaged(node));
+      if (holders.length === 0) throw new Error(`Too little remains of the lost stripe of "${name}".`);
+      const node = pick(this.#random, holders);
+      const index = object.dataShards === 1 ? 0 : slots?.get(assertDefined(node.currentId(), 'a node ID'));
+      restoreChunk(node, object, assertDefined(object.shards[index ?? -1], 'a shard'), lostAt);
+      object.restoredNodes.add(node);
+    } while (object.dataShards > 1 && countPieces(replicas) < object.dataShards);
   }
 
   /** Rebalancing with a lost body must complete, and leave the other objects fully replicated. */
@@ -353,6 +388,7 @@ class DamageRun {
     const nodes = this.#cluster.nodes();
     const node = pick(this.#random, nodes);
     this.#records.damageAll(node);
+    for (const object of this.#objects) object.survivorCount--;
     node.wipe(nodes.filter((other) => other !== node).map(({ name }) => name));
     node.start();
   }
@@ -382,7 +418,12 @@ class DamageRun {
   async #store(): Promise<StoredObject> {
     const name = `object ${this.#storedCount++}`;
     const chunkBytes = this.#chunkBytes;
-    const size = chunkBytes + 1 + this.#random.intBelow(5 * chunkBytes);
+    const k = this.#code?.dataShards ?? 1;
+    const size =
+      k === 1
+        ? chunkBytes + 1 + this.#random.intBelow(5 * chunkBytes)
+        : k * (chunkBytes * (1 + this.#random.intBelow(3)) + MIN_PIECE_BYTES) +
+          this.#random.intBelow(k * (chunkBytes - MIN_PIECE_BYTES));
     const bytes = Buffer.alloc(size, this.#random.hex(61));
     const registers = this.#pickRegisters();
     await this.#write(name, await registers.stage(name, Buffer.from(bytes)), registers);
@@ -394,14 +435,19 @@ class DamageRun {
       (_, i) => `${ROW_PREFIX}v${name}${PARTITION_KEY_END}${i}`,
     );
     for (const copy of copies) await this.#write(copy, await registers.copyBody({ ...source, name: copy }), registers);
-    const { bodyId } = found.record.body;
+    const { bodyId, dataShards = 1 } = found.record.body;
+    const computeShard = (_: unknown, index: number): Buffer =>
+      computeReferenceShard(bytes, dataShards, index, chunkBytes);
     return {
       names: [name, ...copies],
       bytes,
       bodyId,
-      size,
+      fileBytes: getShardSize(size, dataShards),
       chunkBytes,
+      dataShards,
+      shards: dataShards === 1 ? [bytes] : Array.from({ length: this.#replicaCount }, computeShard),
       lostAt: null,
+      survivorCount: 0,
       needsRebuild: false,
       restoredNodes: new Set(),
     };
@@ -413,9 +459,11 @@ class DamageRun {
 
   #checkChunks(): void {
     for (const object of this.#objects) {
-      const lostChunk = object.lostAt === null ? null : Math.floor(object.lostAt / object.chunkBytes);
-      const chunks = findDestroyedChunks(this.#cluster.nodes(), object, object.bytes).filter((i) => i !== lostChunk);
-      if (chunks.length > 0) this.#sim.fail(`the last copy of chunk ${chunks.join()} of "${object.names[0]}" is gone`);
+      const lostStripe = object.lostAt === null ? null : Math.floor(object.lostAt / object.chunkBytes);
+      for (const [stripe, count] of countIntactPieces(this.#cluster.nodes(), object).entries()) {
+        if (count < (stripe === lostStripe ? object.survivorCount : object.dataShards))
+          this.#sim.fail(`stripe ${stripe} of "${object.names[0]}" has only ${count} intact pieces left`);
+      }
     }
   }
 
@@ -429,12 +477,14 @@ class DamageRun {
 
   async #checkExport(): Promise<void> {
     this.#noteRebuiltNodes();
-    const { bodies, mayBeOutdated } = await exportCopy(this.#sim, this.#cluster.nodes(), '', this.#chunkBytes);
+    const { bodies, reasons, mayBeOutdated } = await exportCopy(this.#sim, this.#cluster.nodes(), '', this.#chunkBytes);
     const check = (name: string, expected: Buffer | undefined, isBodyLost = false): void => {
       const actual = bodies.get(name);
       if (actual === expected || (actual && expected?.equals(actual))) return;
       if (actual === null ? isBodyLost || this.#records.mayBeLost(name) : mayBeOutdated(name)) return;
-      this.#sim.fail(`the export of "${name}" is ${actual ? 'wrong' : actual === null ? 'damaged' : 'missing'}`);
+      this.#sim.fail(
+        `the export of "${name}" is ${actual ? 'wrong' : actual === null ? `damaged: ${reasons.get(name) ?? 'no record'}` : 'missing'}`,
+      );
     };
     for (const [name, value] of this.#values) check(name, value === ABSENT ? undefined : Buffer.from(value));
     for (const { names, bytes, lostAt } of this.#objects) for (const name of names) check(name, bytes, lostAt !== null);
@@ -468,7 +518,8 @@ class DamageRun {
     this.#checkTime();
     await this.#checkSmallKeys();
     for (const object of this.#objects) {
-      const { names, size, lostAt, chunkBytes } = object;
+      const { names, bytes, lostAt, chunkBytes, dataShards } = object;
+      const [size, stripeBytes] = [bytes.length, dataShards * chunkBytes];
       const name = pick(this.#random, names);
       let failure = await this.#read(object, name, { offset: 0, length: size });
       // A loss is established without a node that is being rebuilt. The next recheck finds the files that it kept.
@@ -484,11 +535,11 @@ class DamageRun {
         continue;
       }
       if (failure !== LOST) this.#sim.fail(`reading the lost "${name}" gave ${failure ?? 'no error'}`);
-      const offset = lostAt < chunkBytes ? chunkBytes : 0;
+      const offset = lostAt < chunkBytes ? stripeBytes : 0;
       const rangeFailure = await this.#read(
         object,
         name,
-        { offset, length: Math.min(chunkBytes, size - offset) },
+        { offset, length: Math.min(stripeBytes, size - offset) },
         false,
       );
       if (rangeFailure !== null) this.#sim.fail(`an intact chunk of "${name}" can't be read: ${rangeFailure}`);
@@ -614,15 +665,17 @@ function describeProblem(node: SimNode, { names, bodyId, restoredNodes }: Stored
 
 function createCluster(
   sim: Simulation,
+  code: ErasureCode | null,
   chunkBytes: number,
   checkpointBytes: number,
   onSalvaged: SalvageListener,
 ): SimCluster {
   const { store, keyRepair, corruptions, tombstoneGc } = NODE_TUNING;
   const startNode = createDhtInstance({
-    ring: { keyBits: KEY_BITS, replicas: REPLICAS, tokensPerNode: 2, candidatesPerToken: 2 },
+    ring: { keyBits: KEY_BITS, ...toRingOptions(code), tokensPerNode: 2, candidatesPerToken: 2 },
     tuning: {
       ...NODE_TUNING,
+      ...FAST_SWEEPERS,
       // A previous replica's unlinked file would still have a chunk that the run has destroyed everywhere else.
       bodies: { ...BODY_LIMITS, inlineBytesMax: 1024, chunkBytes, lingerMs: 50 },
       store: {

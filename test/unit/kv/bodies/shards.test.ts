@@ -111,7 +111,12 @@ class Cluster {
     const old = IDS.slice(0, OUTSIDER);
     const slots = new Map(old.map((id, slot) => [id, slot]));
     if (inheritedSlot !== undefined) slots.set(self, inheritedSlot);
-    const layout = createSingleRangeLayout(1, IDS, old, inheritedSlot === undefined ? old : old.with(inheritedSlot, self));
+    const layout = createSingleRangeLayout(
+      1,
+      IDS,
+      old,
+      inheritedSlot === undefined ? old : old.with(inheritedSlot, self),
+    );
     const views = new FakeViews(self, { ...layout, ranges: layout.ranges.map((range) => ({ ...range, slots })) });
     const caller = { call: this.#call } as PeerCaller;
     const { bytes } = this;
@@ -148,15 +153,18 @@ describe('a read of a coded body', () => {
     ]);
   });
 
-  test.each([17, 127, 128, 129, 131, 255, 300])('returns every range of %i bytes without any two shards', async (size) => {
-    for (const missing of listSubsets(SLOTS, 2)) {
-      const cluster = new Cluster(size);
-      for (const node of missing) cluster.peer(node).state = 'down';
-      for (const offset of [0, 5, size >> 1, size - 1])
-        for (const length of [1, 70, size])
-          expect(await cluster.read(offset, length)).toEqual(cluster.bytes.subarray(offset, offset + length));
-    }
-  });
+  test.each([17, 127, 128, 129, 131, 255, 300])(
+    'returns every range of %i bytes without any two shards',
+    async (size) => {
+      for (const missing of listSubsets(SLOTS, 2)) {
+        const cluster = new Cluster(size);
+        for (const node of missing) cluster.peer(node).state = 'down';
+        for (const offset of [0, 5, size >> 1, size - 1])
+          for (const length of [1, 70, size])
+            expect(await cluster.read(offset, length)).toEqual(cluster.bytes.subarray(offset, offset + length));
+      }
+    },
+  );
 
   test('transfers no more when it is degraded', async () => {
     const cluster = new Cluster(STRIPE_COUNT * K * CHUNK);
