@@ -86,7 +86,7 @@ function findWrongPieces<P extends Piece>(sources: readonly Piece[], pieces: rea
 }
 
 /** Yields every choice of `count` pieces from distinct shards. */
-function* chooseDistinct(pieces: readonly Piece[], count: number): Generator<readonly Piece[]> {
+function* chooseDistinct(pieces: readonly Piece[], count: number): Generator<readonly Piece[], void, void> {
   if (count === 0) return yield [];
   for (const [i, piece] of pieces.entries()) {
     const others = pieces.slice(i + 1).filter(({ index }) => index !== piece.index);

@@ -26,7 +26,7 @@ export class ShardDecoder {
   readonly #body: CodedBody;
   /** In order of preference. */
   readonly #copies: ShardCopy[];
-  /** Whether a spare piece is compared with each stripe. By the final SHA-256, it is too late to avoid a wrong shard. */
+  /** Whether a spare piece is compared with each stripe. The final SHA-256 is too late to avoid a wrong shard. */
   #checksParity: boolean;
 
   constructor(deps: ShardDecoderDeps, body: CodedBody, copies: readonly ShardCopy[]) {

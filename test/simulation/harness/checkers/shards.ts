@@ -156,8 +156,8 @@ export class ShardChecker {
     body.isReported = true;
     this.#report(
       `I33: ballot ${formatBallot(entry.accepted)} of ${entry.key} can be adopted, but its body ${entry.bodyId} with ` +
-        `k = ${entry.dataShards} has only shards [${[...stored].sort().join(', ')}], and faults explain ` +
-        `[${[...body.lostSlots].sort().join(', ')}]`,
+        `k = ${entry.dataShards} has only shards [${formatSlots(stored)}], and faults explain ` +
+        `[${formatSlots(body.lostSlots)}]`,
     );
   }
 
@@ -227,4 +227,8 @@ function joinDataShards(shards: readonly ShardFile[], { dataShards, size }: Scan
   for (let offset = 0; offset < length; offset += chunkBytes)
     pieces.push(...data.map(({ file }) => file.read(offset, Math.min(chunkBytes, length - offset))));
   return Buffer.concat(pieces, size);
+}
+
+function formatSlots(slots: Iterable<number>): string {
+  return [...slots].sort((a, b) => a - b).join(', ');
 }

@@ -65,7 +65,7 @@ function listSlotSets(layout: Layout): string[] {
     ...new Set(
       ranges.map(({ old, slots }) =>
         old
-          .map((id) => slots?.get(id))
+          .map((id) => String(slots?.get(id)))
           .sort()
           .join(''),
       ),
