@@ -8,7 +8,21 @@ import type {
   StageOutcome,
   UpdateOutcome,
 } from '../../src/common/domain/register-update.ts';
+import type { ObjectModel } from '../../src/model/object-model.ts';
 import { readAllBytes } from '../../src/model/uploads/upload-data.ts';
+import type { SimNode } from '../simulation/harness/sim-node.ts';
+import { MemoryObjects } from './memory-objects.ts';
+import { createTestObjectStore } from './object-model-factory.ts';
+import type { Scenario } from './scenario.ts';
+import { createTestEncryption } from './test-encryption.ts';
+
+/** Returns the object model on the node's present process. */
+export function createModel(scenario: Scenario, node: SimNode): ObjectModel {
+  const { clock, random } = scenario.sim;
+  const registers = scenario.getInstance(node).service.objects;
+  const { ciphers } = createTestEncryption(registers, { clock, random: random.fork('model') });
+  return createTestObjectStore(new MemoryObjects(), node.name, clock, { registers, ciphers });
+}
 
 export function requireStaged(outcome: StageOutcome): StagedBody {
   if (outcome.kind !== 'staged') throw new Error(`${outcome.code}: ${outcome.detail}`);

@@ -1,13 +1,12 @@
 /** Uploads, links and restaging on coded clusters. Source: docs/internals/erasure-coding.md#writes. */
 import { describe, expect, jest, test } from '@jest/globals';
 import type { Registers, StagedBody, StageOutcome } from '../../../src/common/domain/register-update.ts';
-import type { ObjectModel } from '../../../src/model/object-model.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
-import { MemoryObjects } from '../../support/memory-objects.ts';
-import { authorizeOwner, createTestObjectStore } from '../../support/object-model-factory.ts';
+import { authorizeOwner } from '../../support/object-model-factory.ts';
 import {
   commitBody,
   copyToRow,
+  createModel,
   getRowName,
   readRegister,
   readText,
@@ -15,7 +14,6 @@ import {
   stageText,
 } from '../../support/staged-writes.ts';
 import { BUCKET, buildPut } from '../../support/store-fixture.ts';
-import { createTestEncryption } from '../../support/test-encryption.ts';
 import { flipEverywhere } from '../harness/body-damage.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { SIM_BODIES } from '../harness/sim-tuning.ts';
@@ -69,13 +67,6 @@ async function fillVolumes({ scenario }: Cast, nodes: readonly SimNode[]): Promi
   for (const { disk } of nodes)
     jest.spyOn(disk, 'space').mockReturnValue({ ...disk.space(), totalBytes: 2 ** 32, freeBytes: 2 ** 27 });
   await scenario.sleep(PROPAGATION_MS);
-}
-
-async function createVersionedBucket({ scenario: { sim }, registers }: Cast): Promise<ObjectModel> {
-  const { ciphers } = createTestEncryption(registers, { clock: sim.clock, random: sim.random.fork('model') });
-  const model = createTestObjectStore(new MemoryObjects(), 'node', sim.clock, { registers, ciphers });
-  await model.buckets.create(BUCKET, { owner: 'anna', versioning: 'enabled' }, true);
-  return model;
 }
 
 describe('a coded upload', () => {
@@ -272,7 +263,8 @@ describe('a link of a coded body', () => {
   ])('does not block new versions if %d of 3 shards are damaged (established: %s)', async (count, isEstablished) => {
     await run('2+1', async (cast) => {
       const { scenario, nodes, registers } = cast;
-      const { objects } = await createVersionedBucket(cast);
+      const { objects, buckets } = createModel(scenario, cast.coordinator);
+      await buckets.create(BUCKET, { owner: 'anna', versioning: 'enabled' }, true);
       const authz = authorizeOwner(BUCKET, 'a');
       const lost = await objects.put(authz, buildPut(TEXT));
       await scenario.waitUntilComplete(`${BUCKET}/a`);
