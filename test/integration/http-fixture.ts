@@ -56,6 +56,7 @@ interface HttpFixtureOptions {
   readonly connectionsMax?: number;
   readonly requestsMax?: number;
   readonly uploadsMax?: number;
+  readonly uploadWeight?: number;
   readonly adminToken?: string | null;
   readonly objectBytesMax?: number;
   readonly progress?: ProgressOptions;
@@ -136,6 +137,7 @@ export class HttpFixture {
     connectionsMax = 100,
     requestsMax = 16,
     uploadsMax = 16,
+    uploadWeight = 1,
     adminToken = null,
     objectBytesMax = MAX_OBJECT_BYTES,
     progress = LENIENT_PROGRESS,
@@ -293,6 +295,7 @@ export class HttpFixture {
           declarations: { getStatus: rejectAsUnavailable, plan: rejectAsUnavailable },
         },
         getClientId: ({ socket }) => servers[0]?.getClientId(socket) ?? '',
+        getUploadWeight: () => uploadWeight,
       },
       { requestsMax, uploadsMax, objectBytesMax, version: '0' },
     );

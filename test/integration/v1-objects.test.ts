@@ -626,8 +626,8 @@ describe('gateway', () => {
     ]);
   });
 
-  test('evicts slow uploads to admit other requests', async () => {
-    const clock = await restartWithOffsetClock({ uploadsMax: 4 });
+  test.each([1, 2])('evicts slow uploads of weight %i to admit other requests', async (uploadWeight) => {
+    const clock = await restartWithOffsetClock({ uploadsMax: 4 * uploadWeight, uploadWeight });
     const slowSockets = Array.from({ length: 3 }, (_, i) => {
       const socket = net.connect(fixture.port, '127.0.0.1').on('error', () => undefined);
       socket.write(`PUT /v1/objects/slow${i} HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\nx`);

@@ -26,6 +26,8 @@ export interface AdmissionDeps {
   readonly access: Authenticator;
   /** Returns the client ID used for fair sharing. */
   readonly getClientId: (req: IncomingMessage) => string;
+  /** Returns how many times each upload counts toward `uploadsMax`. The default is 1. */
+  readonly getUploadWeight?: () => number;
 }
 
 export interface AdmissionOptions {
@@ -57,6 +59,7 @@ export class Admission {
   readonly #operations: OperationMetrics;
   readonly #requestSlots: RequestSlots;
   readonly #uploadSlots: RequestSlots;
+  readonly #uploadsMax: number;
   readonly #limiter: ConcurrencyLimiter;
 
   constructor(deps: AdmissionDeps, operations: OperationMetrics, options: AdmissionOptions) {
@@ -64,6 +67,7 @@ export class Admission {
     const { clock } = deps;
     this.#requestSlots = new RequestSlots(clock, options.requestsMax);
     this.#uploadSlots = new RequestSlots(clock, options.uploadsMax);
+    this.#uploadsMax = options.uploadsMax;
     this.#limiter = new ConcurrencyLimiter(clock);
     this.#metrics = new GatewayMetrics(deps.meter, () => this.#requestSlots.usedCount);
     this.#operations = operations;
@@ -115,6 +119,8 @@ export class Admission {
     }
     const releaseSlots = this.#requestSlots.acquire(context, client);
     if (releaseSlots === null || !isLargeUpload(context.req)) return releaseSlots;
+    // If the coordinator's limit were reached first, it would reject uploads without regard to fair shares.
+    this.#uploadSlots.setCapacity(Math.floor(this.#uploadsMax / (this.#deps.getUploadWeight?.() ?? 1)));
     const releaseUpload = this.#uploadSlots.acquire(context, client);
     if (releaseUpload === null) releaseSlots();
     return releaseUpload === null

@@ -49,6 +49,10 @@ export class RequestSlots {
     return this.#slots.size;
   }
 
+  setCapacity(capacity: number): void {
+    this.#shares.setCapacity(capacity);
+  }
+
   /** Returns a function that releases the slot, or null if none is available to the client. */
   acquire(request: EvictableRequest, client: string): (() => void) | null {
     if (!this.#shares.canAcquire(client) && !this.evictSlowest()) return null;

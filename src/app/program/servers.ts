@@ -324,6 +324,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
       createCompatRoutes: (metrics) => createMinioRoutes(context, access, metrics),
       // The console forwards requests to this app, so the socket may belong to the gateway or the console server.
       getClientId: ({ socket }) => servers.reduce((client, server) => client || server.getClientId(socket), ''),
+      getUploadWeight: () => context.state.node?.uploadWeight ?? 1,
     },
     {
       requestsMax: capConcurrentRequests(context.connections.gateway, settings.httpRequestsMax),

@@ -1,5 +1,5 @@
 /**
- * Shares a fixed number of slots among an unknown number of clients. A client may acquire a slot while its slot count
+ * Shares a set number of slots among an unknown number of clients. A client may acquire a slot while its slot count
  * is below SHARE_FACTOR times the number of free slots. A single client can thus use 3/4 of the slots, and two clients
  * 3/7 each. Some slots always remain for a new client, without any reservation. Source: [DynamicThresholds] "The DT
  * scheme".
@@ -7,7 +7,7 @@
 const SHARE_FACTOR = 3;
 
 export class FairShares {
-  readonly #capacity: number;
+  #capacity: number;
   readonly #slotsByClient = new Map<string, number>();
   #usedSlots = 0;
 
@@ -17,6 +17,11 @@ export class FairShares {
 
   get used(): number {
     return this.#usedSlots;
+  }
+
+  /** Slots that are in use beyond a lower capacity stay valid. */
+  setCapacity(capacity: number): void {
+    this.#capacity = capacity;
   }
 
   canAcquire(client: string): boolean {

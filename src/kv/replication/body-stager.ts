@@ -48,6 +48,11 @@ const NOT_READY: NotApplied = {
   detail: 'this node has not joined a cluster yet',
 };
 
+/** Returns how many times an upload counts toward `fanOutsMax`. */
+export function getUploadWeight(dataShards: number, replicaCount: number): number {
+  return dataShards === 1 ? 1 : Math.ceil(replicaCount / MIN_CHUNKS_PER_UPLOAD);
+}
+
 export function getBodyLocation({ location }: StagedBody): BodyLocation {
   return location as BodyLocation;
 }
@@ -174,7 +179,7 @@ export class BodyStager {
     const isRecode = purpose === 'recode';
     if (isRecode && dataShards !== plan.maxDataShards)
       return { code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas are available for the code' };
-    const weight = dataShards === 1 ? 1 : Math.ceil(sets.old.length / MIN_CHUNKS_PER_UPLOAD);
+    const weight = getUploadWeight(dataShards, sets.old.length);
     this.#uploadCount += weight;
     const bodyId = createFileBodyId(largeBodies.sleeper.clock.wallNow(), random.hex(16));
     const fanOut = new UploadFanOut(

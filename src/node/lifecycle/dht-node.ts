@@ -21,6 +21,7 @@ import type { Registers } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import type { ReplicaReport, ShardCheck } from '../../common/ports/replica-checker.ts';
+import { getUploadWeight } from '../../kv/replication/body-stager.ts';
 import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
 import { renewIdentity } from '../../storage/volume/identity-renewal.ts';
 import type {
@@ -321,6 +322,12 @@ export class DhtNode implements NodeService {
   get isSingleNode(): boolean {
     const layout = this.#components.member.driver.current()?.layout;
     return layout !== undefined && isSoleMember(layout, this.#components.store.nodeId);
+  }
+
+  /** How many times a large upload counts toward the limit on concurrent ones. */
+  get uploadWeight(): number {
+    const layout = this.#components.member.driver.current()?.layout;
+    return layout?.code === undefined ? 1 : getUploadWeight(layout.code.dataShards, layout.replicas);
   }
 
   /** The epoch of the latest forced recovery or snapshot restore, or 0. */
