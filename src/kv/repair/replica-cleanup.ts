@@ -16,6 +16,7 @@
  */
 import pMap from 'p-map';
 import { compareBallots, isZeroBallot } from '../../common/domain/ballot.ts';
+import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ID_HEX_LENGTH, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
@@ -182,10 +183,10 @@ export class ReplicaCleanup {
         const deletable = entries.filter((_, i) => isDeletable[i] === true);
         if (deletable.length > 0) await store.dropRegisters(deletable.map(({ key, accepted }) => ({ key, accepted })));
         counts.released += deletable.length;
-        for (const [i, { size }] of entries.entries()) {
+        for (const [i, { size, dataShards }] of entries.entries()) {
           if (isDeletable[i] === true || isKept[i] === true) continue;
           counts.keys += 1;
-          counts.bytes += size;
+          counts.bytes += getShardSize(size, dataShards);
         }
       }
       if (isLast) return counts;
