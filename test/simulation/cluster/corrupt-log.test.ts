@@ -1,7 +1,10 @@
 /** A node with a corrupt log must never rejoin Paxos under its old ID, nor discard data that the cluster may need. */
 import { describe, expect, test } from '@jest/globals';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { SimNode } from '../harness/sim-node.ts';
+import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import type { Scenario } from '../../support/scenario.ts';
+import { corruptPiece } from '../../support/shard-damage.ts';
 import { runOnThreeNodes, type ThreeNodeSteps } from './run-scenario.ts';
 
 const OBJECT_KEYS = Array.from({ length: 12 }, (_, i) => `file ${i}`);
@@ -38,6 +41,24 @@ describe('a node with a corrupt log', () => {
       b.start();
       await scenario.waitUntilQuiescent();
     });
+  });
+
+  test('keeps its shards under its new ID, although the other nodes have a quorum', async () => {
+    const scenario = new CodedScenario('2+1');
+    const text = generateText('coded');
+    await runOnThreeNodes(async (_, [a, b, c]) => {
+      await scenario.put(a, 'x', text);
+      await scenario.waitUntilComplete('x');
+      await scenario.sleep(2_000);
+      c.crash();
+      expect(c.corruptLog()).toBe(true);
+      corruptPiece(b, assertDefined(scenario.findShard(b, 'x'), 'a shard'), 0);
+      await scenario.sleep(20_000);
+      c.start();
+      await scenario.waitUntilQuiescent();
+      await scenario.waitUntilComplete('x');
+      expect(await scenario.get(a, 'x')).toBe(text);
+    }, scenario);
   });
 
   test('does not start or modify its disk while another member is down', async () => {

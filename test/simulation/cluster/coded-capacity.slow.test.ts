@@ -1,0 +1,68 @@
+/** Coded clusters that fill up, and the changes that move shards to relieve them. */
+import { expect, jest, test } from '@jest/globals';
+import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+import { runOnNodes, runOnThreeNodes } from './run-scenario.ts';
+
+const VOLUME_BYTES = 4 * 2 ** 20;
+
+/** Reports each byte as a KiB, so that the store's fixed reserve is negligible. */
+function limitVolume({ disk }: SimNode): void {
+  const measure = disk.space.bind(disk);
+  jest.spyOn(disk, 'space').mockImplementation(() => {
+    const space = measure();
+    const freeBytes = Math.max(0, VOLUME_BYTES - (space.totalBytes - space.freeBytes));
+    return { ...space, totalBytes: 1024 * VOLUME_BYTES, freeBytes: 1024 * freeBytes };
+  });
+}
+
+test('a 2+1 cluster holds about twice a volume, and once full frees deleted shards without their usual delay', async () => {
+  const scenario = new CodedScenario('2+1', { tuning: { shardSweeper: NODE_TUNING.shardSweeper } });
+  const text = generateText('body', 200_000);
+  await runOnThreeNodes(async (_, nodes) => {
+    const [node] = nodes;
+    for (const each of nodes) limitVolume(each);
+    let count = 0;
+    for (; (await scenario.put(node, `file ${count}`, text)) === 'stored'; count++) await scenario.sleep(1_000);
+    expect(count * text.length).toBeGreaterThan(1.7 * VOLUME_BYTES);
+    for (let i = 0; i < count; i += 3) expect(await scenario.remove(node, `file ${i}`)).toBe('deleted');
+    await scenario.sleep(20_000);
+    for (let i = 0; i < count / 6; i++) expect(await scenario.put(node, `new ${i}`, text)).toBe('stored');
+    expect(scenario.getSummary(node, 'new 0')?.dataShards).toBe(2);
+    expect(await scenario.get(node, 'file 1')).toBe(text);
+  }, scenario);
+});
+
+test('a change of weights, a leave and the removal of a dead member each end with all shards in place', async () => {
+  const scenario = new CodedScenario('2+1');
+  const names = Array.from({ length: 20 }, (_, i) => `file ${i}`);
+  await runOnNodes(
+    5,
+    async (_, nodes) => {
+      const [node, , , leaving, dead] = nodes as [SimNode, SimNode, SimNode, SimNode, SimNode];
+      const { service } = scenario.getInstance(node);
+      const expectComplete = async (epoch: number): Promise<void> => {
+        await scenario.waitUntil(() => service.ring().epoch >= epoch, `epoch ${epoch} begins`);
+        await scenario.waitUntilHealthy(node);
+        await scenario.sleep(10_000);
+        for (const name of names) await scenario.waitUntilComplete(name);
+        const running = nodes.filter((each) => each.instance() !== null);
+        expect(running.flatMap((each) => scenario.listShards(each))).toHaveLength(3 * names.length);
+      };
+      for (const name of names) await scenario.put(node, name, generateText(name));
+      const before = scenario.listShards(leaving).length;
+      await service.changeTopology({ weights: { 'node:4': 8 } });
+      await expectComplete(4);
+      expect(scenario.listShards(leaving).length).toBeGreaterThan(before);
+      expect(await service.remove('node:4')).toEqual({ kind: 'leaving' });
+      await expectComplete(service.ring().epoch + 1);
+      dead.crash();
+      await scenario.sleep(15_000);
+      expect(await service.remove('node:5')).toEqual({ kind: 'leaving' });
+      await expectComplete(service.ring().epoch + 1);
+      for (const name of names) expect(await scenario.get(node, name)).toBe(generateText(name));
+    },
+    scenario,
+  );
+});
