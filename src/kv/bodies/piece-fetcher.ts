@@ -44,7 +44,7 @@ export interface PieceRequest {
   readonly timeoutMs: number;
   /** Other shards are no substitute for the wanted ones. */
   readonly isExact?: boolean;
-  /** Also accepts bytes whose checksum is lost, or for a probe, a damaged file. */
+  /** Fills up with bytes whose checksum is lost, once every node has been asked. A probe accepts a damaged file. */
   readonly acceptsUnverified?: boolean;
   readonly isCanceled?: () => boolean;
 }
@@ -78,6 +78,8 @@ interface Round {
   /** The hedge timer of each call in flight, or null once the call is overdue. */
   readonly calls: Map<Candidate, Timer | null>;
   readonly pieces: Map<number, FetchedPiece>;
+  /** Pieces without a checksum, the most plausible first. */
+  readonly unverified: FetchedPiece[];
   readonly silent: NodeId[];
   /** Null once the round has ended. */
   resolve: ((result: PieceResult) => void) | null;
@@ -109,7 +111,7 @@ export class PieceFetcher {
     const isUnwanted = ({ index }: Candidate): number => Number(!request.wanted.includes(index ?? -1));
     const untried = this.#listCandidates().sort((a, b) => a.rank - b.rank || isUnwanted(a) - isUnwanted(b));
     return new Promise((resolve) => {
-      this.#advance({ request, untried, calls: new Map(), pieces: new Map(), silent: [], resolve });
+      this.#advance({ request, untried, calls: new Map(), pieces: new Map(), unverified: [], silent: [], resolve });
     });
   }
 
@@ -174,7 +176,12 @@ export class PieceFetcher {
       untried.splice(untried.indexOf(candidate), 1);
       this.#start(round, candidate);
     }
-    if (calls.size === 0) this.#end(round, false);
+    if (calls.size > 0) return;
+    for (const piece of round.unverified.splice(0)) {
+      if (pieces.size < needed && !pieces.has(piece.index)) pieces.set(piece.index, piece);
+      else freeBody(piece.bytes);
+    }
+    this.#end(round, pieces.size >= needed);
   }
 
   #start(round: Round, candidate: Candidate): void {
@@ -195,7 +202,7 @@ export class PieceFetcher {
       if (reply === null) {
         if (candidate.mustReply) round.silent.push(nodeId);
       } else if (index === null || round.resolve === null || round.pieces.has(index)) freeBody(reply.body);
-      else round.pieces.set(index, { index, bytes: reply.body, nodeId });
+      else addPiece(round, { index, bytes: reply.body, nodeId }, reply);
       if (round.resolve !== null) this.#advance(round);
     });
   }
@@ -230,10 +237,17 @@ export class PieceFetcher {
   #end(round: Round, isComplete: boolean): void {
     const pieces = [...round.pieces.values()];
     for (const timer of round.calls.values()) timer?.cancel();
-    if (!isComplete) freePieces(pieces);
+    freePieces(isComplete ? round.unverified : [...pieces, ...round.unverified]);
     round.resolve?.({ pieces: isComplete ? pieces : null, foundCount: pieces.length, silent: round.silent });
     round.resolve = null;
   }
+}
+
+function addPiece(round: Round, piece: FetchedPiece, { state, recoveredChecksums }: ShardFetchReply): void {
+  if (state === 'intact' || round.request.length === 0) round.pieces.set(piece.index, piece);
+  // A piece that fails the checksums of a damaged trailer is rarely intact.
+  else if (recoveredChecksums.length > 0) round.unverified.push(piece);
+  else round.unverified.unshift(piece);
 }
 
 /** Selects the nodes to ask now, assuming that every call that is not overdue will succeed. */

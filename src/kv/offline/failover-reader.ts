@@ -4,7 +4,7 @@ import type { BodyReader, ByteRange } from '../../common/domain/object-operation
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import { selectChunk } from '../../storage/bodies/damaged-chunks.ts';
 import type { BodyCopy } from '../../storage/read-only-store.ts';
-import { ShardDecoder, type ShardCopy, type ShardDecoderDeps } from './shard-decoder.ts';
+import { ShardDecoder, type SalvagedChunk, type ShardCopy, type ShardDecoderDeps } from './shard-decoder.ts';
 
 /** Opens one replica's copy or shard of a body. Resolves to null if the replica does not store it. */
 export type OpenCopy = () => Promise<BodyCopy | null>;
@@ -76,7 +76,7 @@ export class FailoverReader implements BodyReader {
     // Only the SHA-256 can verify a chunk that has lost all its checksums.
     if (this.#digest === null) return null;
     const copies = await Promise.all([...this.#copies.values()].map((opening) => opening.catch(() => null)));
-    return await salvageChunk(copies, this.#offset);
+    return (await salvageChunk(copies, this.#offset))?.bytes ?? null;
   }
 
   async #readStripe(dataShards: number): Promise<Buffer> {
@@ -106,9 +106,11 @@ export class FailoverReader implements BodyReader {
 }
 
 /** Returns the chunk from the best of several damaged files with the same content, unless it is known to be wrong. */
-async function salvageChunk(copies: readonly (BodyCopy | null)[], offset: number): Promise<Buffer | null> {
+async function salvageChunk(copies: readonly (BodyCopy | null)[], offset: number): Promise<SalvagedChunk | null> {
   const reads = copies.map(async (copy) => await copy?.readDamaged?.(offset).catch(() => undefined));
   const chunks = (await Promise.all(reads)).filter((chunk) => chunk !== undefined);
   const { index, state } = selectChunk(chunks, chunks[0]?.length ?? 0);
-  return state === 'damaged' ? null : (chunks[index]?.bytes ?? null);
+  const best = chunks[index];
+  if (best === undefined || state === 'damaged') return null;
+  return { bytes: best.bytes, isDoubtful: state === 'unverified' && best.recoveredChecksums.length > 0 };
 }

@@ -7,10 +7,16 @@ import type { BodyCopy } from '../../storage/read-only-store.ts';
 
 export type ShardCopy = BodyCopy & Required<Pick<BodyCopy, 'shard'>>;
 
+export interface SalvagedChunk {
+  readonly bytes: Buffer;
+  /** It fails the checksums of a damaged trailer, so it is rarely intact. */
+  readonly isDoubtful: boolean;
+}
+
 export interface ShardDecoderDeps {
   readonly onDamage: (error: unknown) => void;
   /** Returns the piece that damaged files of one shard may have. Null unless the caller verifies the SHA-256. */
-  readonly salvagePiece: ((copies: readonly BodyCopy[], offset: number) => Promise<Buffer | null>) | null;
+  readonly salvagePiece: ((copies: readonly BodyCopy[], offset: number) => Promise<SalvagedChunk | null>) | null;
   /** The names of the body's replicas whose directories were not given. */
   readonly missingNodes: readonly string[];
 }
@@ -73,11 +79,14 @@ export class ShardDecoder {
   }
 
   async #salvagePieces({ pieceOffset, pieceBytes }: Stripe, pieces: HeldPiece<ShardCopy>[]): Promise<void> {
+    const doubtful: HeldPiece<ShardCopy>[] = [];
     for (const [index, copies] of Map.groupBy(this.#copies, ({ shard }) => shard.index)) {
       if (pieces.length === this.#body.dataShards || pieces.some((piece) => piece.index === index)) continue;
-      const bytes = await this.#deps.salvagePiece?.(copies, pieceOffset);
-      if (bytes?.length === pieceBytes) pieces.push({ holder: copies[0] as ShardCopy, index, bytes });
+      const chunk = await this.#deps.salvagePiece?.(copies, pieceOffset);
+      if (chunk?.bytes.length !== pieceBytes) continue;
+      (chunk.isDoubtful ? doubtful : pieces).push({ holder: copies[0] as ShardCopy, index, bytes: chunk.bytes });
     }
+    pieces.push(...doubtful.slice(0, this.#body.dataShards - pieces.length));
   }
 
   async #demoteWrongShards(): Promise<void> {

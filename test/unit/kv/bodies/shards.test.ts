@@ -36,6 +36,7 @@ interface Peer {
   state: 'up' | 'down' | 'hung';
   readonly corruptStripes: Set<number>;
   readonly stripesWithoutChecksum: Set<number>;
+  hasDamagedTrailer?: boolean;
 }
 
 /** Nodes 0 to 5 store the shards of one 4+2 body. */
@@ -126,7 +127,7 @@ class Cluster {
 
   readonly #call = async ({ nodeId }: PeerTarget, request: RequestOf<'shard-fetch'>, timeoutMs: number) => {
     const node = IDS.indexOf(assertDefined(nodeId, 'a node ID'));
-    const { file, state, corruptStripes, stripesWithoutChecksum } = this.peer(node);
+    const { file, state, corruptStripes, stripesWithoutChecksum, hasDamagedTrailer } = this.peer(node);
     const { offset, length, wantsDamaged } = request;
     if (state === 'hung') await new Promise<void>((resolve) => this.clock.after(timeoutMs, resolve));
     if (state !== 'up') return { kind: 'no-reply', detail: state };
@@ -137,7 +138,8 @@ class Cluster {
     this.fetches.push({ node, offset, length });
     const body = Buffer.from(file.bytes.subarray(offset, offset + length));
     const shard = { dataShards: K, index: file.index };
-    return { kind: 'reply', reply: { ...NO_SHARD_REPLY, state: isUnverified ? 'damaged' : 'intact', shard, body } };
+    const reply = { ...NO_SHARD_REPLY, shard, body, recoveredChecksums: hasDamagedTrailer === true ? [1] : [] };
+    return { kind: 'reply', reply: { ...reply, state: isUnverified ? 'damaged' : 'intact' } };
   };
 }
 
@@ -256,6 +258,17 @@ describe('a rebuild', () => {
     cluster.peer(0).corruptStripes.add(1);
     for (const node of [1, 2]) cluster.peer(node).corruptStripes.add(2);
     for (const node of [3, 4, 5]) cluster.peer(node).stripesWithoutChecksum.add(STRIPE_COUNT - 1);
+    expect(await cluster.rebuild(0)).toEqual(cluster.getShard(0));
+  });
+
+  test('uses a piece that fails the checksums of a damaged trailer last', async () => {
+    const cluster = new Cluster();
+    cluster.peer(0).file = null;
+    // Stripe 0 is wrong on node 1, which stripe 1 needs.
+    cluster.peer(2).corruptStripes.add(1);
+    cluster.falsify(1, 3);
+    for (const node of [1, 2]) cluster.peer(node).stripesWithoutChecksum.add(0);
+    cluster.peer(1).hasDamagedTrailer = true;
     expect(await cluster.rebuild(0)).toEqual(cluster.getShard(0));
   });
 
