@@ -96,7 +96,10 @@ interface Download {
   holders: readonly NodeId[];
   bytes: number;
   isBackground: boolean;
-  /** Null until bytes without a checksum are used. Then whether every replica had replied that it lacks them. */
+  /**
+   * Null until bytes without a checksum are used. Then whether every replica had replied that it lacks them. For a
+   * coded body, false once a stripe was read while a node was silent.
+   */
   isLostOnMismatch: boolean | null;
   /** The unfinished downloads of the same data, oldest first. Includes this one. */
   readonly group: Download[];
@@ -279,8 +282,10 @@ export class BodyDownloads {
       amplification: dataShards,
       isUrgent: () => fetcher.countShards() <= dataShards,
     });
-    if (outcome === 'lost' && subset.excluded.length === 0)
-      this.#lostOffsets.set(task.body.bodyId, download.bytes * dataShards);
+    if (outcome !== 'lost') return outcome;
+    if (subset.excluded.length === 0) this.#lostOffsets.set(task.body.bodyId, download.bytes * dataShards);
+    // The mismatch that led to this subset may be due to a piece that only stood in for a silent node's.
+    else if (download.isLostOnMismatch === false) return 'unavailable';
     return outcome;
   }
 
@@ -319,7 +324,10 @@ export class BodyDownloads {
       ...this.#options,
       acceptsUnverified: body.sha256 !== UNKNOWN_SHA256,
       shouldWaitFor: (nodeId) => excluded.length === 0 && this.#shouldWaitFor(download, nodeId),
-      onFetched: (pieces) => pieces.forEach(({ nodeId }) => used.add(nodeId)),
+      onFetched: (pieces, _, silent) => {
+        for (const { nodeId } of pieces) used.add(nodeId);
+        if (silent.length > 0) download.isLostOnMismatch = false;
+      },
     });
     return { stream: this.#openSource(source, getPaddedSize(body), range), fetcher };
   }

@@ -19,8 +19,8 @@ export interface StripeSourceOptions extends Pick<RemoteBodyReaderOptions, 'chun
   readonly acceptsUnverified?: boolean;
   /** Whether to wait for a node that has not replied. The default is to wait for all of them. */
   readonly shouldWaitFor?: (nodeId: NodeId) => boolean;
-  /** Reports the pieces from which each fetch was served. */
-  readonly onFetched?: (pieces: readonly FetchedPiece[], isDecoded: boolean) => void;
+  /** Reports the pieces from which each fetch was served, and the nodes that failed to reply to it. */
+  readonly onFetched?: (pieces: readonly FetchedPiece[], isDecoded: boolean, silent: readonly NodeId[]) => void;
 }
 
 export class StripeSource implements ChunkSource {
@@ -60,7 +60,7 @@ export class StripeSource implements ChunkSource {
     if (result.pieces === null && acceptsUnverified === true && !isCanceled())
       result = await this.#fetcher.fetch({ ...request, acceptsUnverified });
     const { pieces, foundCount, silent } = result;
-    if (pieces !== null) return this.#decode(pieces, indexes);
+    if (pieces !== null) return this.#decode(pieces, indexes, silent);
     const awaited = silent.filter((nodeId) => shouldWaitFor?.(nodeId) ?? true);
     return {
       isMissingEverywhere: silent.length === 0,
@@ -72,7 +72,7 @@ export class StripeSource implements ChunkSource {
     return this.#fetcher.keepAlive(this.#options.callTimeoutMs);
   }
 
-  #decode(pieces: readonly FetchedPiece[], indexes: readonly number[]): Buffer[] | FetchMiss {
+  #decode(pieces: readonly FetchedPiece[], indexes: readonly number[], silent: readonly NodeId[]): Buffer[] | FetchMiss {
     const { dataShards } = this.#fetcher;
     const sources = pieces.slice(0, dataShards);
     if (this.#options.checksParity === true && !pieces.slice(dataShards).every((piece) => agrees(sources, piece))) {
@@ -82,7 +82,7 @@ export class StripeSource implements ChunkSource {
     }
     const found = indexes.map((index) => pieces.find((piece) => piece.index === index));
     const chunks = indexes.map((index, i) => found[i]?.bytes ?? derivePiece(sources, index));
-    this.#options.onFetched?.(pieces, found.includes(undefined));
+    this.#options.onFetched?.(pieces, found.includes(undefined), silent);
     freePieces(pieces.filter((piece) => !found.includes(piece)));
     return chunks;
   }

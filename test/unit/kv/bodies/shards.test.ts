@@ -272,6 +272,18 @@ describe('a rebuild', () => {
     expect(await cluster.rebuild(0)).toEqual(cluster.getShard(0));
   });
 
+  test('does not report a loss after a wrong piece has stood in for that of a silent node', async () => {
+    const cluster = new Cluster();
+    cluster.peer(0).file = null;
+    cluster.falsify(1, 3);
+    cluster.peer(1).stripesWithoutChecksum.add(0);
+    cluster.peer(2).corruptStripes.add(1);
+    cluster.peer(5).state = 'down';
+    cluster.clock.after(100, () => (cluster.peer(5).state = 'up'));
+    expect(await cluster.rebuild(0)).toBe('unavailable');
+    expect(await cluster.rebuild(0)).toEqual(cluster.getShard(0));
+  });
+
   test.each([1, 2, 3, 4])('avoids shard %i if it is wrong despite its checksums', async (node) => {
     const cluster = new Cluster();
     cluster.peer(0).file = null;
