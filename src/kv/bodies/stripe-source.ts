@@ -72,7 +72,11 @@ export class StripeSource implements ChunkSource {
     return this.#fetcher.keepAlive(this.#options.callTimeoutMs);
   }
 
-  #decode(pieces: readonly FetchedPiece[], indexes: readonly number[], silent: readonly NodeId[]): Buffer[] | FetchMiss {
+  #decode(
+    pieces: readonly FetchedPiece[],
+    indexes: readonly number[],
+    silent: readonly NodeId[],
+  ): Buffer[] | FetchMiss {
     const { dataShards } = this.#fetcher;
     const sources = pieces.slice(0, dataShards);
     if (this.#options.checksParity === true && !pieces.slice(dataShards).every((piece) => agrees(sources, piece))) {

@@ -4,6 +4,7 @@
  */
 import { expect, test } from '@jest/globals';
 import { runDamageSimulation } from '../harness/damage-run.ts';
+import { selectCode } from '../harness/sim-tuning.ts';
 
 const SEEDS = [1, 3, 7, 11, 26, 200_066, 302_798, 402_870, 500_693, 501_583];
 
@@ -11,6 +12,18 @@ test.each(SEEDS)(
   'damage stays local, for seed %i',
   async (seed) => {
     expect((await runDamageSimulation(seed)).violation).toBeNull();
+  },
+  120_000,
+);
+
+test.each([
+  ['2+1', 8],
+  ['2+1', 30],
+  ['3+2', 1],
+])(
+  'damage stays local to a stripe with %s, for seed %i',
+  async (code, seed) => {
+    expect((await runDamageSimulation(seed, selectCode(code, seed))).violation).toBeNull();
   },
   120_000,
 );
