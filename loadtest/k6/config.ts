@@ -4,7 +4,7 @@
  * - BASE_URL, ADMIN_URL: comma-separated gateways, and admin ports to scrape for memory and event loop delay.
  * - API: `s3` (default) or `v1`. BUCKET: the S3 bucket, created with versioning enabled if necessary.
  * - TOKEN: `ACCESS_KEY:SECRET_KEY`. Unset: anonymous requests.
- * - PROFILE, SEED, DURATION (seconds), RATE (per second).
+ * - PROFILE, SEED, DURATION (seconds), RATE (per second), BODY_BYTES (in place of the profile's).
  * - SUMMARY_FILE: path of the JSON report. KEYS_FILE: input of `verify`. ACKED_LOG=1: log each acknowledged write.
  * - ENVIRONMENT: JSON description of the target, for the report.
  */
@@ -18,7 +18,8 @@ const DEFAULT_PROFILE = 'ci';
 const SEED_MODULUS = 2 ** 31;
 
 export const profileName = __ENV['PROFILE'] ?? DEFAULT_PROFILE;
-export const profile = JSON.parse(open(import.meta.resolve(`../profiles/${profileName}.json`))) as Profile;
+const profileFile = JSON.parse(open(import.meta.resolve(`../profiles/${profileName}.json`))) as Profile;
+export const profile: Profile = { ...profileFile, bodyBytes: readNumber('BODY_BYTES') ?? profileFile.bodyBytes };
 export const baseUrls: readonly string[] = readUrls('BASE_URL', DEFAULT_BASE_URL);
 export const adminUrls: readonly string[] = readUrls('ADMIN_URL', '');
 export const api = parseApi(__ENV['API'] ?? 's3');

@@ -12,8 +12,8 @@ export function fetchAdminJson<T>(ip: string, route: string): Promise<T> {
   return fetchJson(`${adminUrl(ip)}${route}`);
 }
 
-export async function fetchJson<T>(url: string): Promise<T> {
-  const { status, body } = await sendRequest('GET', url);
+export async function fetchJson<T>(url: string, timeoutMs?: number): Promise<T> {
+  const { status, body } = await sendRequest('GET', url, null, timeoutMs);
   if (status !== 200) throw new Error(`${url}: ${status} ${body.toString()}`);
   return JSON.parse(body.toString()) as T;
 }

@@ -105,6 +105,7 @@ export class BuggyCluster implements ChaosCluster {
         return cluster.serviceUrl;
       },
       objectUrl: (key) => `${cluster.serviceUrl}/v1/objects/${key}`,
+      getAdminJson: rejectUnsupported,
       metric: () => Promise.resolve(0),
       view: () =>
         Promise.resolve({

@@ -8,6 +8,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { VersionApi } from '@kubernetes/client-node';
 import { findK6 } from '../../../loadtest/runner/k6-binary.ts';
+import { formatCode } from '../../../src/common/domain/erasure-code.ts';
 import { APIS } from '../histories/target.ts';
 import { IMAGE, KubeClient, findMissingPrerequisite } from '../../deploy/kube/kube-client.ts';
 import { sendRequest, setBearerToken } from '../../support/retrying-load.ts';
@@ -19,6 +20,7 @@ import { K6Load } from './k6-load.ts';
 import { runScenario, type OracleResult } from './oracle.ts';
 import { PodWatch } from './pod-watch.ts';
 import { summarizeRun, renderChaosReport, type ScenarioResult } from './report.ts';
+import { CHAOS_CODE } from './scenario.ts';
 
 /** The removal delay is short, so that a node killed while leaving is removed before the scenario times out. */
 const HELM_VALUES: readonly string[] = ['membership.reapAfterSeconds=60'];
@@ -35,6 +37,7 @@ deleted if all scenarios pass. Exits with a nonzero code if a check fails or a r
   --scenario NAME   may be repeated
   --release NAME --namespace NAME   use an existing release, and keep it
   --api s3          s3: signed requests to a versioned bucket; v1: the native API
+  --coded           use the erasure code 2+1, and larger bodies; an existing release may have any code
   --seed 1          seed for the random choices
   --clients 8       number of clients whose history is checked
   --kills 10        number of kills in the kill-pod scenario
@@ -53,6 +56,7 @@ const { values } = parseToolArguments(USAGE, {
     scenario: { type: 'string', multiple: true },
     random: { type: 'boolean', default: false },
     minutes: { type: 'string', default: '10' },
+    coded: { type: 'boolean', default: false },
     seed: { type: 'string', default: '1' },
     clients: { type: 'string', default: '8' },
     kills: { type: 'string', default: '10' },
@@ -69,6 +73,7 @@ const { values } = parseToolArguments(USAGE, {
 for (const name of ['minutes', 'clients', 'kills'] as const)
   if (!(Number(values[name]) > 0)) exitWithUsage(USAGE, `--${name} must be a positive number`);
 const api = APIS.find((name) => name === values.api) ?? exitWithUsage(USAGE, '--api must be s3 or v1');
+const isCoded = values.coded;
 const minutes = Number(values.minutes);
 const allScenarios = listClusterScenarios(minutes, Number(values.kills));
 if (values.list) {
@@ -111,7 +116,8 @@ console.log(`${setupText}; seed ${seed}; histories and logs in ${directory}`);
 if (ownsRelease) await client.createNamespace();
 const replicas = ownsRelease ? (selected[0]?.replicas ?? 3) : (await client.listPods(release)).length;
 if (replicas === 0) fail(`Release ${release} has no pods in namespace ${client.namespace}`);
-const cluster = new KubernetesCluster(client, release, replicas, HELM_VALUES, values['port-forward']);
+const helmValues = [...HELM_VALUES, ...(isCoded ? [`cluster.code=${formatCode(CHAOS_CODE)}`] : [])];
+const cluster = new KubernetesCluster(client, release, replicas, helmValues, values['port-forward']);
 if (ownsRelease) await cluster.install();
 else await cluster.watch();
 // Tunnels through the API server add latency and failures of their own.
@@ -156,7 +162,9 @@ async function runOnCluster(scenario: ClusterScenario): Promise<OracleResult> {
   const url = (): string => cluster.serviceUrl;
   const k6Directory = path.join(directory, `k6-${scenario.name}`);
   const k6Load =
-    k6Program === null ? null : await K6Load.begin({ program: k6Program, url, api, token, directory: k6Directory });
+    k6Program === null
+      ? null
+      : await K6Load.begin({ program: k6Program, url, api, token, isCoded, directory: k6Directory });
   cluster.killMethods.clear();
   const watch = await PodWatch.start(client, release, path.join(directory, `logs-${scenario.name}`));
   cluster.setPodWatch(watch);
@@ -170,6 +178,7 @@ async function runOnCluster(scenario: ClusterScenario): Promise<OracleResult> {
     },
     {
       api,
+      isCoded,
       ...(token !== '' && { token }),
       enforcesTiming,
       seed,

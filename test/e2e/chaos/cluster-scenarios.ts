@@ -112,7 +112,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
   {
     number: 6,
     name: 'scale-pods',
-    description: 'kubectl scale from three to five and back',
+    description: 'kubectl scale from three to five and back; if coded, also to two, where no member may leave',
     replicas: 3,
     hooks: [],
     steps: async (cluster, context) => {
@@ -127,6 +127,7 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
           STRICT_LIMITS,
         );
       }
+      if (context.isCoded) await scaleBelowCode(cluster, context);
     },
   },
   {
@@ -282,6 +283,22 @@ export const CLUSTER_SCENARIOS: readonly ClusterScenario[] = [
     },
   },
 ];
+
+/** A pod that the code needs must stop as for a restart, and return as the same member. */
+async function scaleBelowCode(cluster: KubernetesCluster, context: ScenarioContext): Promise<void> {
+  const before = await cluster.nodes[0]?.ring();
+  if (before === undefined || before.replicationFactor < cluster.replicas) return;
+  const scale = async (replicas: number): Promise<void> => {
+    context.logAction(`scale to ${replicas}`);
+    await cluster.scale(replicas);
+    await cluster.client.waitUntilReady(cluster.release, replicas, SCALE_IN_TIMEOUT_MS);
+    const after = await cluster.nodes[0]?.ring();
+    if (!before.members.every(({ nodeId }) => after?.members.some((m) => m.nodeId === nodeId && m.state === 'member')))
+      context.fail(`the membership changed after scaling to ${replicas}`);
+  };
+  await context.measureAvailability('one pod too few', () => scale(before.members.length - 1), STRICT_LIMITS);
+  await scale(before.members.length);
+}
 
 /** Scenarios from the local-process suite that also run unchanged on Kubernetes. */
 const SHARED_SCENARIOS: readonly ClusterScenario[] = SCENARIOS.filter(

@@ -17,6 +17,8 @@ import { pollUntil } from '../../deploy/kube/kube-client.ts';
 /** Longer than any scenario; k6 is interrupted when the scenario ends. */
 const DURATION_SECONDS = 6 * 3600;
 const REQUESTS_PER_SECOND = 20;
+/** Above the largest inline body, which is never coded. */
+const CODED_BODY_BYTES = 200_000;
 const SETUP_TIMEOUT_MS = 300_000;
 const STOP_TIMEOUT_MS = 120_000;
 
@@ -27,6 +29,7 @@ export interface K6LoadOptions {
   readonly api: 's3' | 'v1';
   /** ACCESS_KEY:SECRET_KEY, or empty if authentication is disabled. */
   readonly token: string;
+  readonly isCoded: boolean;
   readonly directory: string;
 }
 
@@ -115,7 +118,7 @@ export class K6Load {
     scenario: string,
     environment: Readonly<Record<string, string>>,
   ): { readonly child: ChildProcess; readonly exited: Promise<unknown> } {
-    const { program, url, api, token } = this.#options;
+    const { program, url, api, token, isCoded } = this.#options;
     const script = path.join(ROOT, `loadtest/scenarios/${scenario}.ts`);
     const logging = [
       '--quiet',
@@ -133,6 +136,7 @@ export class K6Load {
         API: api,
         TOKEN: token,
         PROFILE: 'smoke',
+        ...(isCoded && { BODY_BYTES: String(CODED_BODY_BYTES) }),
         SEED: this.#seed,
         SUMMARY_FILE: this.#resolvePath(`${scenario}.json`),
       },

@@ -34,6 +34,7 @@ const GATEWAY_PORT = 8080;
 const ADMIN_PORT = 9464;
 const PEER_PORT = 7400;
 const ROUTABLE_TIMEOUT_MS = 8_000;
+const SLOW_ADMIN_TIMEOUT_MS = 60_000;
 const TERMINATION_TIMEOUT_MS = 120_000;
 /** A closed port, used for pods that have no IP address. */
 const UNREACHABLE_URL = 'http://127.0.0.1:1';
@@ -74,6 +75,10 @@ class PodNode implements ChaosNode {
 
   view(): Promise<NodeView> {
     return fetchJson(`${this.#adminUrl}/v1/node`);
+  }
+
+  getAdminJson<T>(route: string): Promise<T> {
+    return fetchJson(`${this.#adminUrl}${route}`, SLOW_ADMIN_TIMEOUT_MS);
   }
 
   metric(name: string, labels = ''): Promise<number | null> {

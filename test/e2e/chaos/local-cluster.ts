@@ -6,10 +6,11 @@
  * another process.
  */
 import { readdirSync, readlinkSync } from 'node:fs';
-import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { formatCode, getCodeWidth, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
 import type { ExplainView, NodeView, RingView } from '../../../src/node/status/node-service.ts';
 import { MockApi } from '../../support/mock-kubernetes-api.ts';
 import { reservePorts, RealCluster, waitUntil, type RealNode } from '../../support/real-cluster.ts';
@@ -40,6 +41,7 @@ import { PeerLinks } from './peer-links.ts';
 
 export interface LocalClusterOptions {
   readonly replicas: number;
+  readonly code?: ErasureCode | undefined;
   readonly isOrdered?: boolean;
   readonly hasOwnVolumes?: boolean;
   /** Serve HTTPS, with certificates that this process trusts. */
@@ -55,6 +57,7 @@ const GRACE_MS = 60_000;
 const READY_TIMEOUT_MS = 120_000;
 /** Long enough for a loaded machine. A request to a stalled node blocks its caller for this long. */
 const ADMIN_TIMEOUT_MS = 15_000;
+const SLOW_ADMIN_TIMEOUT_MS = 60_000;
 const ENTRY_POINT = path.join(import.meta.dirname, 'local-node.ts');
 const FATAL_LOG_PATTERN = /unhandled|uncaughtException|assertion|internal error/i;
 /**
@@ -86,6 +89,9 @@ class LocalNode implements ChaosNode {
   get url(): string {
     return this.#pod.node.url;
   }
+  get adminUrl(): string {
+    return this.#pod.node.adminUrl;
+  }
   objectUrl(key: string): string {
     return this.#pod.node.objectUrl(key);
   }
@@ -93,10 +99,10 @@ class LocalNode implements ChaosNode {
     return this.#pod.node.explain(key);
   }
   view(): Promise<NodeView> {
-    return this.#getAdminJson('/v1/node');
+    return this.getAdminJson('/v1/node', ADMIN_TIMEOUT_MS);
   }
   ring(): Promise<RingView> {
-    return this.#getAdminJson('/v1/ring');
+    return this.getAdminJson('/v1/ring', ADMIN_TIMEOUT_MS);
   }
 
   async metric(name: string, labels = ''): Promise<number | null> {
@@ -111,9 +117,9 @@ class LocalNode implements ChaosNode {
       .reduce((sum, line) => sum + Number(line.slice(line.lastIndexOf(' ') + 1)), 0);
   }
 
-  async #getAdminJson<T>(route: string): Promise<T> {
+  async getAdminJson<T>(route: string, timeoutMs = SLOW_ADMIN_TIMEOUT_MS): Promise<T> {
     if (!this.#pod.node.isRunning) throw new Error(`${this.name} is not running`);
-    return await this.#pod.node.requestAdmin<T>(route, { signal: AbortSignal.timeout(ADMIN_TIMEOUT_MS) });
+    return await this.#pod.node.requestAdmin<T>(route, { signal: AbortSignal.timeout(timeoutMs) });
   }
 }
 
@@ -127,6 +133,7 @@ export class LocalCluster implements ChaosCluster {
   readonly #credentials: LocalCredentials;
   readonly #proxyPorts: number[] = [];
   readonly #options: LocalClusterOptions;
+  readonly #seedCount: number;
   #service: LocalService | null = null;
   readonly #paused = new Set<Pod>();
   readonly #fullVolumes = new Set<string>();
@@ -139,6 +146,7 @@ export class LocalCluster implements ChaosCluster {
     this.#processCluster = cluster;
     this.#api = api;
     this.#options = options;
+    this.#seedCount = options.code === undefined ? BOOTSTRAP_NODE_COUNT : getCodeWidth(options.code);
     this.#credentials = new LocalCredentials(cluster.directory, api, options.hasCertificate ?? false);
     const allCapabilities: readonly Capability[] = [
       'delayed-restart',
@@ -185,7 +193,7 @@ export class LocalCluster implements ChaosCluster {
     await mkdir(path.join(cluster.directory, 'data'), { recursive: true });
     const driver = new LocalCluster(cluster, await MockApi.start(), options, await checkVolumeSupport());
     // The seed list needs the addresses of the initial nodes before any of them starts.
-    for (let ordinal = 0; ordinal < BOOTSTRAP_NODE_COUNT; ordinal++) await driver.#allocateNode();
+    for (let ordinal = 0; ordinal < driver.#seedCount; ordinal++) await driver.#allocateNode();
     driver.#service = await LocalService.start(
       () =>
         driver.nodes
@@ -215,6 +223,10 @@ export class LocalCluster implements ChaosCluster {
 
   get unexpectedExits(): readonly string[] {
     return this.#statefulSet.unexpectedExits;
+  }
+
+  getDataDirectory(ordinal: number): string {
+    return this.#processCluster.getDataDirectory(this.#statefulSet.pod(ordinal).node);
   }
 
   async kill(ordinals: readonly number[], downMs = 0): Promise<void> {
@@ -249,11 +261,10 @@ export class LocalCluster implements ChaosCluster {
 
   async wipeVolumes(ordinals: readonly number[], downMs = 0): Promise<void> {
     await this.#statefulSet.kill(ordinals, Math.max(downMs, 1_000));
-    for (const ordinal of ordinals)
-      await rm(this.#processCluster.getDataDirectory(this.#statefulSet.pod(ordinal).node), {
-        recursive: true,
-        force: true,
-      });
+    // Deleting many files in place could outlast the restart delay.
+    const trash = await mkdtemp(path.join(this.#processCluster.directory, 'wiped-'));
+    for (const ordinal of ordinals) await rename(this.getDataDirectory(ordinal), path.join(trash, String(ordinal)));
+    await rm(trash, { recursive: true });
   }
 
   pause(ordinal: number): Promise<void> {
@@ -304,20 +315,20 @@ export class LocalCluster implements ChaosCluster {
   }
 
   async fillDisk(ordinal: number): Promise<void> {
-    const directory = this.#processCluster.getDataDirectory(this.#statefulSet.pod(ordinal).node);
+    const directory = this.getDataDirectory(ordinal);
     this.#fullVolumes.add(directory);
     await fillVolume(directory);
   }
 
   async freeDisk(ordinal: number): Promise<void> {
-    const directory = this.#processCluster.getDataDirectory(this.#statefulSet.pod(ordinal).node);
+    const directory = this.getDataDirectory(ordinal);
     this.#fullVolumes.delete(directory);
     await freeVolume(directory);
   }
 
   async corruptFiles(ordinal: number, kind: CorruptionKind): Promise<number> {
     await this.#statefulSet.kill([ordinal], 2_000);
-    return await corruptNodeFiles(this.#processCluster.getDataDirectory(this.#statefulSet.pod(ordinal).node), kind);
+    return await corruptNodeFiles(this.getDataDirectory(ordinal), kind);
   }
 
   setApiFault(fault: ApiFault): Promise<void> {
@@ -483,8 +494,9 @@ export class LocalCluster implements ChaosCluster {
   }
 
   #start(node: RealNode): void {
+    const { code } = this.#options;
     const protocolMax = this.#protocolMax.get(node.index);
-    const seeds = this.#proxyPorts.slice(0, BOOTSTRAP_NODE_COUNT).flatMap((port) => ['--join', `127.0.0.1:${port}`]);
+    const seeds = this.#proxyPorts.slice(0, this.#seedCount).flatMap((port) => ['--join', `127.0.0.1:${port}`]);
     this.#processCluster.start(
       node,
       [
@@ -496,7 +508,8 @@ export class LocalCluster implements ChaosCluster {
         '127.0.0.1',
         ...seeds,
         '--bootstrap-expect',
-        String(BOOTSTRAP_NODE_COUNT),
+        String(this.#seedCount),
+        ...(code === undefined ? [] : ['--code', formatCode(code)]),
         ...this.#credentials.mount(node),
         // The scenarios send unauthenticated requests. Without this, the first node would generate a root key.
         '--anonymous',

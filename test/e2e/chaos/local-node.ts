@@ -4,11 +4,14 @@
  *
  * CHAOS_API is the URL of the mock Kubernetes API. CHAOS_CONTROL names a file with the clock offset and the event-loop
  * load. CHAOS_SOURCE is the source address for peer connections. HISTORIES_BUG names a bug to inject, to verify that
- * the consistency checker detects it.
+ * the consistency checker detects it. CHAOS_RETENTION_MS sets how long replaced shards are kept, and needs
+ * CHAOS_ENTRY_POINT, the path of the server's main module.
  */
 import { readFileSync } from 'node:fs';
 import { Socket, type TcpSocketConnectOpts } from 'node:net';
+import path from 'node:path';
 import { KubeConfig } from '@kubernetes/client-node';
+import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 
 export interface Control {
   readonly clockShiftMs: number;
@@ -21,6 +24,7 @@ const {
   CHAOS_API: apiUrl = '',
   CHAOS_CONTROL: controlFile = '',
   CHAOS_ENTRY_POINT: entryPoint = '',
+  CHAOS_RETENTION_MS: retentionMs = '',
   CHAOS_SOURCE: sourceAddress = '',
   HISTORIES_BUG: bug = '',
 } = process.env;
@@ -37,6 +41,12 @@ if (sourceAddress !== '') {
       (options as TcpSocketConnectOpts).localAddress = sourceAddress;
     return connect.apply(this, args);
   };
+}
+
+if (retentionMs !== '') {
+  const file = path.resolve(entryPoint, `../../node/lifecycle/node-tuning${path.extname(entryPoint)}`);
+  const { NODE_TUNING } = (await import(file)) as { NODE_TUNING: NodeTuning };
+  Object.assign(NODE_TUNING.shardSweeper, { retentionMs: Number(retentionMs) });
 }
 
 let control: Control = { clockShiftMs: 0, busyFraction: 0 };

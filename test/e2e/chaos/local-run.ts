@@ -2,7 +2,7 @@
 import { LocalCluster } from './local-cluster.ts';
 import { runScenario, formatChaosError, type OracleOptions } from './oracle.ts';
 import type { ScenarioResult } from './report.ts';
-import type { Scenario } from './scenario.ts';
+import { CHAOS_CODE, type Scenario } from './scenario.ts';
 
 const BOOTSTRAP_TIMEOUT_MS = 300_000;
 
@@ -13,6 +13,7 @@ export async function runLocally(
 ): Promise<ScenarioResult> {
   const cluster = await LocalCluster.create({
     replicas: scenario.replicas,
+    code: options.isCoded === true ? CHAOS_CODE : undefined,
     environment,
     hasOwnVolumes: scenario.requiredCapabilities.includes('full-disk') && process.getuid?.() === 0,
     hasCertificate: scenario.requiredCapabilities.includes('certificate'),

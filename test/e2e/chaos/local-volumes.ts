@@ -78,7 +78,7 @@ export async function corruptNodeFiles(directory: string, kind: CorruptionKind):
   }
 }
 
-async function listFiles(directory: string): Promise<string[]> {
+export async function listFiles(directory: string): Promise<string[]> {
   const entries = await readdir(directory, { recursive: true, withFileTypes: true }).catch(() => []);
   return entries.filter((entry) => entry.isFile()).map((entry) => path.join(entry.parentPath, entry.name));
 }
@@ -109,7 +109,7 @@ async function measureUsedBytes(file: string): Promise<number> {
   }
 }
 
-async function flipBit(file: string, offset: number): Promise<void> {
+export async function flipBit(file: string, offset: number): Promise<void> {
   const handle = await open(file, 'r+');
   try {
     const byte = Buffer.alloc(1);

@@ -23,6 +23,7 @@ requested scenario could not run.
   --all, --short    all scenarios, or the short set that CI runs
   --list            list the scenarios
   --api s3          s3: signed requests to a versioned bucket; v1: the native API
+  --coded           use the erasure code 2+1, and larger bodies
   --seed 1          seed for the random choices
   --clients 4       number of recorded clients
   --times 1         number of rounds, with consecutive seeds
@@ -37,6 +38,7 @@ const { values } = parseToolArguments(USAGE, {
     short: { type: 'boolean', default: false },
     list: { type: 'boolean', default: false },
     api: { type: 'string', default: 's3' },
+    coded: { type: 'boolean', default: false },
     seed: { type: 'string', default: '1' },
     clients: { type: 'string', default: '4' },
     times: { type: 'string', default: '1' },
@@ -84,6 +86,7 @@ for (let round = 0; round < Number(values.times); round++) {
     console.log(`\n${scenario.number} ${scenario.name}, seed ${seed}: ${scenario.description}`);
     const result = await runLocally(scenario, {
       api,
+      isCoded: values.coded,
       seed,
       clients: Number(values.clients),
       directory,

@@ -8,8 +8,8 @@
 import { mkdir } from 'node:fs/promises';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { SimRandom } from '../../simulation/harness/sim-random.ts';
-import { auditListings, auditReads, auditReplicas } from '../histories/audit.ts';
+import { pick, SimRandom } from '../../simulation/harness/sim-random.ts';
+import { auditListings, auditReads, auditReplicas, auditShards } from '../histories/audit.ts';
 import { checkHistory } from '../histories/history-check.ts';
 import { describeOperations, HistoryRecorder } from '../histories/history-file.ts';
 import type { ClientDeps } from '../histories/register-client.ts';
@@ -44,6 +44,8 @@ export interface OracleOptions {
   readonly isUnthrottled?: boolean;
   /** How long a client waits on an idle connection. Defaults to 12 seconds. */
   readonly idleTimeoutMs?: number;
+  /** Whether the cluster uses erasure coding. The clients then write larger bodies, and every shard is verified. */
+  readonly isCoded?: boolean;
 }
 
 export interface TimelineEntry {
@@ -84,6 +86,7 @@ export async function runScenario(
   scenario: Scenario,
   options: OracleOptions,
 ): Promise<OracleResult> {
+  const { isCoded = false } = options;
   await mkdir(options.directory, { recursive: true });
   const historyFile = options.historyFile ?? path.join(options.directory, `${scenario.name}-${options.seed}.jsonl`);
   const random = new SimRandom(`chaos ${scenario.name} ${options.seed}`);
@@ -118,6 +121,7 @@ export async function runScenario(
       outcomes.record(outcome, key);
     },
     idleTimeoutMs: options.idleTimeoutMs ?? IDLE_TIMEOUT_MS,
+    isCoded,
   };
   const context = createContext(
     cluster,
@@ -132,7 +136,7 @@ export async function runScenario(
       logEvent('measurement', text);
     },
     reportViolation,
-    options.enforcesTiming ?? true,
+    options,
   );
   const monitor = new ClusterMonitor(cluster);
   const filesBefore = await cluster.countOpenFiles();
@@ -181,7 +185,12 @@ export async function runScenario(
       const { nodes } = cluster;
       await auditReads(nodes, deps, [...keys], random);
       for (const text of await auditListings(nodes, deps, options.keyPrefix)) reportViolation(text);
-      const { underReplicated, lost, waitedMs } = await auditReplicas(
+      if (isCoded) {
+        const fsck = await auditShards(pick(random, nodes), options.healthyTimeoutMs);
+        for (const text of fsck.violations) reportViolation(text);
+        logEvent('measurement', `${fsck.versions} versions checked with fsck --deep`);
+      }
+      const { underReplicated, coded, lost, waitedMs } = await auditReplicas(
         nodes,
         deps,
         [...keys],
@@ -189,6 +198,8 @@ export async function runScenario(
         options.auditTimeoutMs,
       );
       for (const text of lost) reportViolation(text);
+      if (isCoded) summary.push(`${coded} keys are stored as shards that match the reference encoding`);
+      if (isCoded && coded === 0) reportViolation('no key is stored as shards');
       if (underReplicated > 0)
         reportViolation(
           `${underReplicated} keys are under-replicated ${(waitedMs / 1000).toFixed(0)} s after the cluster became ` +
@@ -239,7 +250,7 @@ function createContext(
   logAction: (text: string) => void,
   report: (text: string) => void,
   reportViolation: (text: string) => void,
-  enforcesTiming: boolean,
+  { enforcesTiming = true, isCoded = false }: OracleOptions,
 ): ScenarioContext {
   const reportLimitExceeded = enforcesTiming
     ? reportViolation
@@ -249,6 +260,7 @@ function createContext(
   return {
     target,
     random,
+    isCoded,
     logAction,
     report,
     fail: reportViolation,

@@ -2,15 +2,20 @@
  * A scenario injects faults into a healthy cluster under load, and may add its own assertions to the standard checks in
  * oracle.ts. It runs on any driver (local processes or Kubernetes) that has the required capabilities.
  */
+import type { ErasureCode } from '../../../src/common/domain/erasure-code.ts';
 import type { Availability } from './probe.ts';
 import type { Api, Target } from '../histories/target.ts';
 import type { SimRandom } from '../../simulation/harness/sim-random.ts';
 import type { Capability, ChaosCluster } from './chaos-cluster.ts';
 
+/** The code of runs with `--coded`. No other one fits the three nodes that most scenarios have. */
+export const CHAOS_CODE: ErasureCode = { dataShards: 2, parityShards: 1 };
+
 export interface ScenarioContext {
   /** The API and credentials of this run. */
   readonly target: Target;
   readonly random: SimRandom;
+  readonly isCoded: boolean;
   /** Whether `reportLimitExceeded` fails the run. */
   readonly enforcesTiming: boolean;
   /** Adds an action to the timeline. */

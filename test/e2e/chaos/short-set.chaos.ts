@@ -22,15 +22,17 @@ interface ScenarioRun {
 }
 
 const directory = mkdtempSync(path.join(tmpdir(), 'dht-chaos-short-'));
-const shortScenarios = SCENARIOS.filter(({ isShort }) => isShort).map(
-  ({ name, description }) => [name, description] as const,
-);
+/** Each name may be followed by options. The other coded runs are in `npm run test:release -- chaos`. */
+const shortScenarios = [
+  ...SCENARIOS.filter(({ isShort }) => isShort).map(({ name, description }) => [name, description] as const),
+  ['lose-volume --coded', 'a node with a wiped volume rebuilds its shards'] as const,
+];
 
 function spawnScenario(name: string): Promise<ScenarioRun> {
   return new Promise((resolve) => {
     const child = spawn(
       process.execPath,
-      [MAIN, '--scenario', name, '--busy', '--clients', '3', '--directory', path.join(directory, name)],
+      [MAIN, '--scenario', ...name.split(' '), '--busy', '--clients', '3', '--directory', path.join(directory, name)],
       { stdio: ['ignore', 'pipe', 'pipe'], timeout: SCENARIO_TIMEOUT_MS, killSignal: 'SIGKILL' },
     );
     let text = '';

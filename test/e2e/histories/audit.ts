@@ -5,8 +5,11 @@
 import { hash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pMap from 'p-map';
+import type { FsckPageJson } from '../../../src/common/domain/api-types.ts';
+import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import type { ExplainView } from '../../../src/node/status/node-service.ts';
 import { pick, type SimRandom } from '../../simulation/harness/sim-random.ts';
+import { computeReferenceShard } from '../../support/reference-shards.ts';
 import { collectWrittenLengths } from './history-check.ts';
 import { AUDITOR, toHistoryEntries } from './history-file.ts';
 import { encodeWorkloadBody, KnownVersions, type ClientDeps, type GatewayEndpoint } from './register-client.ts';
@@ -18,7 +21,11 @@ import { createClient } from './workload.ts';
 /** A local process or a pod. */
 export interface AuditedNode extends GatewayEndpoint {
   readonly explain: (key: string) => Promise<ExplainView>;
+  /** Sends a GET request to the admin port. Rejects unless it succeeds. */
+  readonly getAdminJson: <T>(route: string) => Promise<T>;
 }
+
+type ReplicaState = NonNullable<ExplainView['preferenceList'][number]['holds']>;
 
 /** Time allowed for an audit read to succeed, and for all replicas to converge. */
 const AUDIT_TIMEOUT_MS = 60_000;
@@ -113,9 +120,38 @@ export async function auditListings(
 }
 
 /**
- * Waits for every replica to durably store the value that the audit read.
+ * Runs `dht fsck --deep`, which verifies every shard of every version and part. It is repeated while replicas are
+ * incomplete, because it also starts the repair of any corruption that it finds.
+ */
+export async function auditShards(
+  node: AuditedNode,
+  timeoutMs: number,
+): Promise<{ readonly versions: number; readonly violations: readonly string[] }> {
+  for (const deadline = performance.now() + timeoutMs; ; await sleep(2_000)) {
+    const pages: FsckPageJson[] = [];
+    for (let cursor: string | null = ''; cursor !== null; cursor = pages.at(-1)?.cursor ?? null) {
+      const query = new URLSearchParams({ deep: 'true', ...(cursor !== '' && { cursor }) });
+      pages.push(await node.getAdminJson<FsckPageJson>(`/v1/fsck?${query}`));
+    }
+    const findings = pages.flatMap((page) => page.findings);
+    // No injected fault produces a wrong shard with valid checksums.
+    const isPermanent = findings.some(({ status, cause }) => status === 'damaged' || cause === 'shard-mismatch');
+    if (findings.length > 0 && !isPermanent && performance.now() < deadline) continue;
+    return {
+      versions: pages.reduce((sum, { versions }) => sum + versions, 0),
+      violations: findings.map(
+        ({ key, versionId, status, cause, detail }) =>
+          `fsck: version ${String(versionId)} of "${key}" is ${status} (${cause}): ${detail}`,
+      ),
+    };
+  }
+}
+
+/**
+ * Waits for every replica to durably store the value that the audit read, or a distinct shard of it.
  *
- * @returns The number of keys still under-replicated, and a message for each key that no quorum stores.
+ * @returns The number of keys still under-replicated, the number stored as shards, and a message for each key that no
+ *   quorum stores.
  */
 export async function auditReplicas(
   nodes: readonly AuditedNode[],
@@ -123,11 +159,12 @@ export async function auditReplicas(
   keys: readonly string[],
   random: SimRandom,
   timeoutMs = AUDIT_TIMEOUT_MS,
-): Promise<{ underReplicated: number; lost: string[]; waitedMs: number }> {
+): Promise<{ underReplicated: number; coded: number; lost: string[]; waitedMs: number }> {
   const { target, history } = deps;
   const lengths = collectWrittenLengths(history.lines);
   const startedAt = performance.now();
   const lost: string[] = [];
+  const codedKeys = new Set<string>();
   let pendingKeys: readonly string[] = keys;
   for (;;) {
     const isTimedOut = performance.now() - startedAt > timeoutMs;
@@ -145,6 +182,7 @@ export async function auditReplicas(
         target.api === 's3' ? `${target.bucket}/${key}` : key,
       );
       const upToDateReplicas = findUpToDateReplicas(preferenceList, body, target);
+      if (preferenceList.some(({ holds: record }) => record?.shard !== undefined)) codedKeys.add(key);
       if (upToDateReplicas.length === preferenceList.length) return;
       stillPending.push(key);
       if (upToDateReplicas.length === 0) changedKeys.push(key);
@@ -157,7 +195,12 @@ export async function auditReplicas(
     });
     pendingKeys = stillPending;
     if (pendingKeys.length === 0 || isTimedOut)
-      return { underReplicated: pendingKeys.length, lost, waitedMs: performance.now() - startedAt };
+      return {
+        underReplicated: pendingKeys.length,
+        coded: codedKeys.size,
+        lost,
+        waitedMs: performance.now() - startedAt,
+      };
     // An S3 write takes several rounds and can apply after its client timed out and the key was audited. Audit the key
     // again; the history check decides whether the change was legal.
     if (target.api === 's3' && changedKeys.length > 0) await auditReads(nodes, deps, changedKeys, random);
@@ -171,11 +214,12 @@ function findUpToDateReplicas(
   body: Buffer | null,
   { api }: Target,
 ): readonly unknown[] {
-  const digest = body === null ? null : hash('sha256', body, 'hex');
-  const digestMatches = replicas.filter(({ holds: record }) =>
-    digest === null ? record !== null && record.kind !== 'object' : record?.sha256 === digest && record.durable,
+  const digestMatches = replicas.filter(
+    ({ holds: record }) => record !== null && (body === null ? record.kind !== 'object' : storesBody(record, body)),
   );
-  if (api === 'v1' || digestMatches.length > 0) return digestMatches;
+  // Two replicas with the same shard count as one.
+  if (api === 'v1' || digestMatches.length > 0)
+    return [...new Set(digestMatches.map(({ node, holds: record }) => record?.shard?.index ?? node))];
   // Digests cannot identify a delete marker or a multipart object, whose records have empty bodies, so compare the
   // record versions instead.
   const emptyBodyReplicas = replicas.filter(
@@ -183,6 +227,13 @@ function findUpToDateReplicas(
   );
   const groups = [...Map.groupBy(emptyBodyReplicas, ({ holds: record }) => record?.version).values()];
   return groups.toSorted((a, b) => b.length - a.length)[0] ?? [];
+}
+
+function storesBody({ sha256, durable, shard }: ReplicaState, body: Buffer): boolean {
+  if (!durable || shard?.index === null) return false;
+  const { chunkBytes } = BODY_LIMITS;
+  const bytes = shard === undefined ? body : computeReferenceShard(body, shard.dataShards, shard.index, chunkBytes);
+  return sha256 === hash('sha256', bytes, 'hex');
 }
 
 async function forEachConcurrently<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {

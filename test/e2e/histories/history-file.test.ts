@@ -162,4 +162,11 @@ describe('workload body', () => {
     ).toBeNull();
     expect(decodeWorkloadBody(Buffer.alloc(0))).toBeNull();
   });
+
+  test('detects a chunk at the wrong offset, although the length of the value divides the chunk size', () => {
+    const body = encodeWorkloadBody('c1.1234', 3 * 2 ** 18);
+    expect(decodeWorkloadBody(body)).toBe('c1.1234');
+    body.copy(body, 2 ** 18, 2 * 2 ** 18);
+    expect(decodeWorkloadBody(body)).toBeNull();
+  });
 });

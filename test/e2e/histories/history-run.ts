@@ -4,6 +4,7 @@
  */
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ErasureCode } from '../../../src/common/domain/erasure-code.ts';
 import { LocalNemesis } from '../chaos/local-nemesis.ts';
 import { LocalCluster } from '../chaos/local-cluster.ts';
 import { runScenario, type OracleResult } from '../chaos/oracle.ts';
@@ -15,6 +16,7 @@ export interface HistoryRunOptions {
   readonly seed: number;
   readonly seconds: number;
   readonly nodes: number;
+  readonly code?: ErasureCode | undefined;
   readonly clients: number;
   /** Path of the history file. */
   readonly file: string;
@@ -33,7 +35,8 @@ const HEALTHY_TIMEOUT_MS = 120_000;
 const S3_IDLE_TIMEOUT_MS = 5_000;
 
 export async function runHistory(options: HistoryRunOptions): Promise<HistoryRunResult> {
-  const cluster = await LocalCluster.create({ replicas: options.nodes, environment: options.environment });
+  const { nodes, code, environment } = options;
+  const cluster = await LocalCluster.create({ replicas: nodes, code, environment });
   let faultCount = 0;
   const scenario: Scenario = {
     number: 0,
@@ -65,6 +68,7 @@ export async function runHistory(options: HistoryRunOptions): Promise<HistoryRun
       historyFile: options.file,
       healthyTimeoutMs: HEALTHY_TIMEOUT_MS,
       isUnthrottled: true,
+      isCoded: code !== undefined,
       ...(options.api === 's3' && { idleTimeoutMs: S3_IDLE_TIMEOUT_MS }),
     });
     keepsData &&= outcome.violations.length > 0;

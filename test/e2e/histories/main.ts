@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { CODE_SYNTAX, getCodeWidth, parseCode } from '../../../src/common/domain/erasure-code.ts';
 import { exitWithUsage, parseToolArguments } from '../../support/tool-arguments.ts';
 import { checkHistory } from './history-check.ts';
 import { parseHistory, type HistoryLine } from './history-file.ts';
@@ -17,6 +18,7 @@ Exits with 1 on a violation, and with 2 on invalid arguments or an unreadable hi
   --seconds 60           duration of fault injection
   --seed 1               seed for faults and operations
   --nodes 5              initial cluster size
+  --code K+M             erasure code
   --clients 8            concurrent clients
   --file FILE            where to write the history
   --entry-point SCRIPT   alternative entry point for the nodes
@@ -28,6 +30,7 @@ const { values } = parseToolArguments(USAGE, {
     seconds: { type: 'string', default: '60' },
     seed: { type: 'string', default: '1' },
     nodes: { type: 'string', default: '5' },
+    code: { type: 'string' },
     clients: { type: 'string', default: '8' },
     file: { type: 'string' },
     'entry-point': { type: 'string' },
@@ -51,12 +54,16 @@ function checkFile(file: string): readonly string[] {
 async function recordAndCheck(): Promise<readonly string[]> {
   const entryPoint = values['entry-point'];
   const nodes = Number(values.nodes);
-  if (!(nodes >= 3)) exitWithUsage(USAGE, '--nodes must be at least 3');
+  const code = values.code === undefined ? undefined : parseCode(values.code);
+  if (code === null) exitWithUsage(USAGE, `--code must be ${CODE_SYNTAX}`);
+  const minNodes = code === undefined ? 3 : getCodeWidth(code);
+  if (!(nodes >= minNodes)) exitWithUsage(USAGE, `--nodes must be at least ${minNodes}`);
   const { violations, summary, historyFile } = await runHistory({
     api: APIS.find((api) => api === values.api) ?? exitWithUsage(USAGE, '--api must be s3 or v1'),
     seed: Number(values.seed),
     seconds: Number(values.seconds),
     nodes,
+    code,
     clients: Number(values.clients),
     file: values.file ?? path.join(os.tmpdir(), `dht-history-${values.seed}.jsonl`),
     environment: entryPoint === undefined ? {} : { CHAOS_ENTRY_POINT: path.resolve(entryPoint) },

@@ -45,6 +45,8 @@ export interface ClientDeps {
   readonly onOutcome: (outcome: 'ok' | 'fail' | 'unknown', key: string) => void;
   /** Idle timeout. Defaults to 32 seconds. */
   readonly idleTimeoutMs?: number;
+  /** Whether the cluster uses erasure coding. More bodies are then large, and some have several stripes. */
+  readonly isCoded?: boolean;
 }
 
 interface ObservedObject {
@@ -67,14 +69,19 @@ type Attempt =
 const IDLE_TIMEOUT_MS = 32_000;
 /** Shorter than the server's deadline, to produce unknown outcomes. */
 const SHORT_TIMEOUT_MS = 1_500;
-const MAX_LARGE_BYTES = 700_000;
 const MAX_INLINE_BYTES = 131_072;
-const LARGE_BODY_PROBABILITY = 0.06;
+const LARGE_BODIES = { probability: 0.06, maxBytes: 700_000 };
+const CODED_BODIES = { probability: 0.4, maxBytes: 1_500_000 };
+const STAMP_INTERVAL_BYTES = 4096;
 const MAX_ATTEMPTS = 4;
 
 export function encodeWorkloadBody(value: string, bytes: number): Buffer {
   const text = `${value}\n`;
-  return Buffer.alloc(Math.max(text.length, bytes), text);
+  const body = Buffer.alloc(Math.max(text.length, bytes), text);
+  // Otherwise two chunks of a body could be equal, and a read that swapped them would pass.
+  for (let offset = STAMP_INTERVAL_BYTES; offset + 4 <= body.length; offset += STAMP_INTERVAL_BYTES)
+    body.writeUInt32BE(offset, offset);
+  return body;
 }
 
 /** Returns the value that a body encodes, or null if the body is corrupt. */
@@ -87,9 +94,10 @@ export function decodeWorkloadBody(body: Buffer): string | null {
 /**
  * Returns a body length in bytes: mostly tiny, sometimes near or above the size at which the server starts streaming.
  */
-export function pickBodySize(random: SimRandom): number {
-  return chance(random, LARGE_BODY_PROBABILITY)
-    ? Math.floor(between(random, MAX_INLINE_BYTES - 500, MAX_LARGE_BYTES))
+export function pickBodySize(random: SimRandom, { isCoded = false }: ClientDeps): number {
+  const { probability, maxBytes } = isCoded ? CODED_BODIES : LARGE_BODIES;
+  return chance(random, probability)
+    ? Math.floor(between(random, MAX_INLINE_BYTES - 500, maxBytes))
     : random.intBelow(300);
 }
 
@@ -185,7 +193,7 @@ export class RegisterClient implements WorkloadClient {
 
   async put(key: string, condition: ModelCondition): Promise<void> {
     const value = `${this.#name}.${this.#putCount++}`;
-    const body = encodeWorkloadBody(value, pickBodySize(this.#random));
+    const body = encodeWorkloadBody(value, pickBodySize(this.#random, this.#deps));
     const op = this.#deps.history.invoke(this.#name, key, { f: 'put', value, condition }, body.length);
     const response = await this.#write(op, key, 'PUT', condition, body);
     if (response === null) return;

@@ -92,7 +92,7 @@ export class VersionedClient implements WorkloadClient {
     const value = `${this.#name}.${this.#putCount++}`;
     const isMultipart = chance(this.#random, MULTIPART_FRACTION);
     const firstPartBytes = isMultipart && chance(this.#random, TWO_PART_FRACTION) ? MIN_PART_BYTES + 1 : 0;
-    const body = encodeWorkloadBody(value, firstPartBytes + pickBodySize(this.#random));
+    const body = encodeWorkloadBody(value, firstPartBytes + pickBodySize(this.#random, this.#deps));
     const headers = buildConditionHeaders(condition, this.#knownVersions.get(key));
     const call = { f: 'put', value, condition, ...(isMultipart && { isMultipart }) } as const;
     const op = this.#deps.history.invoke(this.#name, key, call, body.length);
