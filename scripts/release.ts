@@ -2,6 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
+import { findK6 } from '../loadtest/runner/k6-binary.ts';
 import { requireProgram } from '../test/e2e/clients/installed.ts';
 import { requireOldCommit } from '../test/e2e/upgrade/old-build.ts';
 import { CODED_COMPONENTS, type Component } from '../test/simulation/harness/component-swarm.ts';
@@ -102,11 +103,25 @@ const SUITES: Readonly<Record<string, Suite>> = {
     environment: { TOPOLOGY_SEEDS: '200', WEIGHT_SEEDS: '100' },
   },
   chaos: {
-    description: 'every local chaos scenario; needs root, and an idle machine for the timing limits',
+    description: 'every local chaos scenario, replicated and coded; needs root, and an idle machine',
     checkPrerequisites: () => {
       if (process.getuid?.() !== 0) throw new Error('The full-disk scenario needs root.');
     },
-    commands: [['test/e2e/chaos/main.ts', '--all']],
+    commands: [
+      ['test/e2e/chaos/main.ts', '--all'],
+      ['test/e2e/chaos/main.ts', '--all', '--coded'],
+    ],
+  },
+  'coded-histories': {
+    description: 'linearizability with 2+1 and 4+2 under overlapping process, network and membership faults',
+    commands: [
+      ['test/e2e/histories/main.ts', '--code', '2+1', '--nodes', '4', '--seconds', '180'],
+      ['test/e2e/histories/main.ts', '--code', '4+2', '--nodes', '7', '--seconds', '180'],
+    ],
+  },
+  'coded-soak': {
+    description: 'kills, disk replacements, bit flips and conversions on six nodes with 4+2; -- --minutes N',
+    commands: [['test/e2e/soak/main.ts']],
   },
   upgrade: {
     description: 'rolling upgrades of three and five nodes from release 0.3.0, under load; needs the full git history',
@@ -165,6 +180,17 @@ const SUITES: Readonly<Record<string, Suite>> = {
     ],
     environment: { KUBE_LONG_RUN: '1' },
   },
+  'coded-kube': {
+    description: 'installs 2+1, scales it and kills pods under k6; needs Helm, k6, a cluster and DHT_TEST_IMAGE',
+    checkPrerequisites: () => {
+      requireCommand('helm', 'version');
+      const k6 = findK6(process.env);
+      if (k6.kind === 'missing') throw new Error(k6.reason);
+    },
+    commands: [
+      ['test/e2e/chaos/cluster-main.ts', '--coded', '--k6', '--scenario', 'scale-pods', '--scenario', 'kill-pod'],
+    ],
+  },
   'minio-compat': {
     description: 'MinIO services of public compose files as Pods; needs mc, curl, a cluster and DHT_TEST_COMPAT_IMAGE',
     checkPrerequisites: () => {
@@ -192,7 +218,7 @@ Runs the given suites, or all of them, which takes hours. Nothing is skipped: if
 missing, the command fails before it runs anything. Arguments after a second -- are passed to the suite.
 
 ${Object.entries(SUITES)
-  .map(([name, { description }]) => `  ${name.padEnd(14)}${description}`)
+  .map(([name, { description }]) => `  ${name.padEnd(17)}${description}`)
   .join('\n')}`;
 
 function resolveClone(variable: string): string {
@@ -244,7 +270,7 @@ const results = selected.map(([name, { commands, environment }]) => {
 });
 console.log();
 for (const { name, isPassed, seconds } of results)
-  console.log(`${name.padEnd(14)}${String(seconds).padStart(6)} s  ${isPassed ? 'ok' : 'FAILED'}`);
+  console.log(`${name.padEnd(17)}${String(seconds).padStart(6)} s  ${isPassed ? 'ok' : 'FAILED'}`);
 const failed = results.filter(({ isPassed }) => !isPassed).length;
 console.log(`${results.length - failed} passed, ${failed} failed`);
 process.exitCode = failed === 0 ? 0 : 1;

@@ -32,6 +32,10 @@ export abstract class FaultLoops {
     this.#isStopped = true;
   }
 
+  protected get isStopped(): boolean {
+    return this.#isStopped;
+  }
+
   /**
    * Runs one loop.
    *
