@@ -45,11 +45,12 @@ export function buildCodingRow(): Row {
         title: 'Rebuilds and degraded reads',
         unit: 'short',
         description:
-          'Rebuilt shards by result, and reads that had to decode. Failed rebuilds are retried. A sustained rate ' +
-          'with all nodes up indicates a slow or failing disk.',
+          'Rebuilt shards by result, reads that had to decode, and bodies that were encoded again. Failed rebuilds ' +
+          'are retried. Outside a conversion, a sustained rate with all nodes up indicates a slow or failing disk.',
         queries: [
           query(`sum by (result) (${increase('dht_shard_rebuilds_total')})`, 'rebuild: {{result}}'),
           query(`sum(${increase('dht_degraded_reads_total')})`, 'degraded reads'),
+          query(`sum by (reason) (${increase('dht_coding_rewrites_total')})`, '{{reason}}'),
         ],
       }),
       timeSeries({

@@ -195,6 +195,7 @@ export class BodyStager {
     );
     this.#uploadCount -= weight;
     if (result.kind === 'rejected') return { code: result.code, detail: result.detail };
+    if (purpose !== 'upload') this.#context.onRewrite?.(purpose);
     return { ...result, name, discard: () => fanOut.abort() };
   }
 

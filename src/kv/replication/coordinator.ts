@@ -65,6 +65,7 @@ export interface CoordinatorDeps {
   readonly repair: RepairListener;
   readonly onRetry: (op: RetriedOp) => void;
   readonly onDegradedRead?: () => void;
+  readonly onRewrite?: OperationContext['onRewrite'];
   readonly onWrite: (result: WriteResultLabel) => void;
 }
 

@@ -93,6 +93,8 @@ export interface OperationContext {
   readonly onRetry: (op: RetriedOp) => void;
   /** Called once for each stream that has to decode. */
   readonly onDegradedRead?: () => void;
+  /** Called for each stored body that has been read and uploaded again. */
+  readonly onRewrite?: ((reason: 'restage' | 'recode') => void) | undefined;
   /** Called once for each client write. */
   readonly onWrite: (result: WriteResultLabel) => void;
   readonly options: OperationOptions;

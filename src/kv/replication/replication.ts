@@ -105,6 +105,11 @@ export class Replication {
       name: 'dht_degraded_reads_total',
       help: 'Reads of erasure-coded data that were decoded from parity, because a shard was missing, corrupt or slow.',
     });
+    const rewrites = meter.counter({
+      name: 'dht_coding_rewrites_total',
+      help: 'Bodies that were encoded again. restage: a write had too few shards. recode: to match the cluster code.',
+      ...declareLabels({ reason: ['restage', 'recode'] }),
+    });
     this.#lostBodies = transfers.lostBodies;
     this.#partialCopies = transfers.partialCopies;
     this.#uploadSessions = new UploadSessions(
@@ -152,9 +157,8 @@ export class Replication {
         onRetry: (op) => {
           retries.add(1, { op });
         },
-        onDegradedRead: () => {
-          degradedReads.add(1);
-        },
+        onDegradedRead: () => degradedReads.add(1),
+        onRewrite: (reason) => rewrites.add(1, { reason }),
         onWrite: (result) => {
           writes.add(1, { result });
         },
