@@ -28,7 +28,9 @@ export type WriteCondition =
   /** `If-Match: *`. Requires a live object. */
   | { readonly kind: 'present' }
   /** `If-Match: "<etag>"`. Requires a live object with one of these versions. */
-  | { readonly kind: 'version'; readonly versions: readonly Ballot[] };
+  | { readonly kind: 'version'; readonly versions: readonly Ballot[] }
+  /** Requires a live object with this metadata, which recoding keeps, unlike the version. */
+  | { readonly kind: 'meta'; readonly field: string; readonly value: string };
 
 export interface PutRequest extends WriteIdentity {
   readonly name: string;
@@ -94,6 +96,8 @@ export function isConditionMet(condition: WriteCondition, current: ObjectRecord 
       return version !== null;
     case 'version':
       return version !== null && condition.versions.some((expected) => equalBallots(expected, version));
+    case 'meta':
+      return current?.kind === 'object' && new Map(current.meta).get(condition.field) === condition.value;
     default:
       return assertNever(condition);
   }

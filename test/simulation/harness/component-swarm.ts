@@ -17,7 +17,7 @@ import { runNotificationSimulation } from './s3/notification-run.ts';
 import { runOffsiteSimulation } from './s3/offsite-run.ts';
 import { runS3Simulation } from './s3/s3-run.ts';
 import { runSessionSimulation } from './s3/session-run.ts';
-import { selectCode } from './sim-tuning.ts';
+import { changesCode, selectCode } from './sim-tuning.ts';
 
 export const COMPONENTS = [
   'registers',
@@ -33,8 +33,17 @@ export const COMPONENTS = [
 ] as const;
 export type Component = (typeof COMPONENTS)[number];
 
-/** The components that have body files and accept `--code`. */
-export const CODED_COMPONENTS: readonly Component[] = ['s3-ring', 'damage'];
+/** The components that accept `--code`. `s3-ring` runs the workload of `s3` on a cluster. */
+export const CODED_COMPONENTS: readonly Component[] = [
+  'registers',
+  'layouts',
+  'membership',
+  'notifications',
+  'offsite',
+  'sessions',
+  's3-ring',
+  'damage',
+];
 
 export interface ComponentRun {
   /** Null if the run passed. */
@@ -45,25 +54,25 @@ export interface ComponentRun {
 export async function runComponent(component: Component, seed: number, code?: string): Promise<ComponentRun> {
   switch (component) {
     case 'registers':
-      return runRegisters(seed, ALL_RULES);
+      return runRegisters(seed, ALL_RULES, selectCode(code, seed), changesCode(code, seed));
     case 'layouts':
-      return runLayouts(seed, ALL_RULES);
+      return runLayouts(seed, ALL_RULES, selectCode(code, seed));
     case 's3':
       return runS3Simulation(seed);
     case 'notifications':
-      return runNotificationSimulation(seed);
+      return runNotificationSimulation(seed, null, selectCode(code, seed));
     case 'offsite':
-      return runOffsiteSimulation(seed);
+      return runOffsiteSimulation(seed, null, selectCode(code, seed));
     case 'sessions':
-      return runSessionSimulation(seed);
+      return runSessionSimulation(seed, undefined, selectCode(code, seed));
     case 'damage':
       return runDamageSimulation(seed, selectCode(code, seed));
     case 's3-ring':
-      return runS3Cluster(seed, {}, selectCode(code, seed), code === 'random' && seed % 3 === 0);
+      return runS3Cluster(seed, {}, selectCode(code, seed), changesCode(code, seed));
     case 'restore':
       return runRestoreSimulation(seed);
     case 'membership': {
-      const { violations, counts } = runMembershipStress(seed);
+      const { violations, counts } = runMembershipStress(seed, code !== undefined);
       return { violation: violations.length === 0 ? null : violations.join('; '), counts: { ...counts } };
     }
   }

@@ -12,6 +12,7 @@ import { FAULT_KINDS } from './fault.ts';
 import type { NetworkFaults } from './sim-network.ts';
 import { HEALTHY_NETWORK } from './sim-network.ts';
 import { between, chance, pick, shuffled } from './sim-random.ts';
+import { drawTargetCode } from './sim-tuning.ts';
 
 export interface PlannedFault {
   /** Virtual milliseconds after cluster startup. */
@@ -73,6 +74,8 @@ export interface FaultPlanOptions {
   readonly initialNodesMax: number;
   /** See `FaultPlan`. Random by default. */
   readonly membersMin?: number;
+  /** Whether the operator changes the erasure code, to any that `membersMin` nodes can hold. */
+  readonly changesCode?: boolean;
   readonly durationMs: number;
   /** Maximum faults in addition to the mandatory crash and layout change. */
   readonly extraFaultsMax: number;
@@ -100,6 +103,14 @@ const BURST_MS = 1500;
 const BURST_KINDS: readonly FaultKind[] = ['join', 'join', 'leave', 'leave', 'wipe', 'wipe-during-rebalance', 'crash'];
 const TOPOLOGY_CHANGES = 8;
 const RIVAL_KINDS: readonly FaultKind[] = ['crash', 'crash-all', 'leave', 'join', 'partition', 'long-outage'];
+const CONVERSION_RIVALS: readonly FaultKind[] = [
+  'crash',
+  'body-crash',
+  'wipe',
+  'wipe-during-rebalance',
+  'pause',
+  'leave',
+];
 /** A snapshot does not record which files were corrupted, and `loss` needs automatic removal. */
 const KINDS_WITHOUT_RESTORE: readonly FaultKind[] = ['body-corruption', 'log-corruption', 'loss'];
 /** Virtual milliseconds from the last snapshot until the restore is usually complete. */
@@ -119,6 +130,7 @@ export function createFaultPlan(random: Random, options: FaultPlanOptions): Omit
     fault: drawFault(kind, random),
   }));
   if (chance(random, BURST_PROBABILITY)) faults.push(...drawBurst(random, durationMs));
+  if (options.changesCode === true) faults.push(...drawCodeChanges(random, durationMs, membersMin));
   return {
     initialNodes,
     membersMin,
@@ -209,6 +221,16 @@ function drawRestore(random: Random): FaultByKind<'restore-all'> {
   return { kind: 'restore-all', maxGapMs: pick(random, [50, 1_000, 2_500]), missing };
 }
 
+/** The changes do not wait for each other, and half of them are followed at once by a fault. */
+function drawCodeChanges(random: Random, durationMs: number, widthMax: number): PlannedFault[] {
+  return Array.from({ length: TOPOLOGY_CHANGES }, (): PlannedFault[] => {
+    const atMs = Math.floor(random.float() * durationMs);
+    const fault = { kind: 'set-code', victim: random.intBelow(1000), code: drawTargetCode(random, widthMax) } as const;
+    const rival = { atMs: atMs + random.intBelow(1_500), fault: drawFault(pick(random, CONVERSION_RIVALS), random) };
+    return chance(random, 0.5) ? [{ atMs, fault }] : [{ atMs, fault }, rival];
+  }).flat();
+}
+
 function drawBurst(random: Random, durationMs: number): PlannedFault[] {
   const startMs = random.float() * (durationMs - BURST_MS);
   return Array.from({ length: 3 + random.intBelow(5) }, () => ({
@@ -244,6 +266,8 @@ const drawClockError = (random: Random): number =>
 function drawFault(kind: FaultKind, random: Random): Fault {
   const victim = random.intBelow(1000);
   switch (kind) {
+    case 'set-code':
+      return { kind, victim, code: drawTargetCode(random, 3) };
     case 'restore-all':
       return drawRestore(random);
     case 'set-replicas':

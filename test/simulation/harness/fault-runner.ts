@@ -7,6 +7,7 @@
  */
 import { assertNever } from '../../../src/common/domain/assert.ts';
 import { DhtError } from '../../../src/common/domain/error-catalog.ts';
+import type { TopologyRequest } from '../../../src/node/status/node-service.ts';
 import { restoreCluster, type ClusterRestoreDeps } from './cluster-restore.ts';
 import { DiskLossInjector } from './disk-losses.ts';
 import type { Fault, FaultKind, FaultByKind } from './fault.ts';
@@ -30,6 +31,8 @@ export interface FaultRunnerDeps extends ClusterRestoreDeps {
   /** Starts a new node that joins the cluster. */
   readonly addNode: () => void;
 }
+
+type TopologyFault = FaultByKind<'set-code' | 'set-replicas' | 'set-weight'>;
 
 export class FaultRunner {
   /** The nodes whose clock has been wrong at some time. */
@@ -148,6 +151,7 @@ export class FaultRunner {
         return true;
       case 'leave':
         return await this.#leave(fault, fault.victim);
+      case 'set-code':
       case 'set-replicas':
       case 'set-weight':
         return await this.#changeTopology(this.#pickRunningNode(fault.victim), fault);
@@ -268,15 +272,12 @@ export class FaultRunner {
     return outcome?.kind === 'leaving';
   }
 
-  async #changeTopology(node: SimNode | null, fault: FaultByKind<'set-replicas' | 'set-weight'>): Promise<boolean> {
+  async #changeTopology(node: SimNode | null, fault: TopologyFault): Promise<boolean> {
     const service = node?.instance()?.service;
     if (node === null || service === undefined) return false;
     this.#logFault(fault, node);
-    const values =
-      fault.kind === 'set-replicas'
-        ? { replicationFactor: fault.replicas }
-        : { weights: { [node.name]: fault.weight } };
-    const change = service.changeTopology({ ...values, acceptFewerReplicas: true }).catch((error: unknown) => {
+    const request = { ...toTopologyRequest(fault, node), acceptFewerReplicas: true };
+    const change = service.changeTopology(request).catch((error: unknown) => {
       if (!(error instanceof DhtError)) throw error;
       this.#deps.sim.note('fault', error.message);
     });
@@ -349,4 +350,11 @@ export class FaultRunner {
   #logFault(fault: Fault, node: SimNode | null = null): void {
     this.#deps.sim.note('fault', node === null ? formatFault(fault) : `${formatFault(fault)}: ${node.name}`);
   }
+}
+
+function toTopologyRequest(fault: TopologyFault, node: SimNode): TopologyRequest {
+  if (fault.kind === 'set-code') return { code: fault.code };
+  return fault.kind === 'set-replicas'
+    ? { replicationFactor: fault.replicas }
+    : { weights: { [node.name]: fault.weight } };
 }

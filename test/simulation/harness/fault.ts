@@ -51,7 +51,8 @@ export type Fault =
   | { readonly kind: 'restore-all'; readonly maxGapMs: number; readonly missing: number | null }
   | { readonly kind: 'join' }
   | { readonly kind: 'leave'; readonly victim: number }
-  /** Operator commands, sent through the victim. Only `addTopologyChanges` draws them. */
+  /** Operator commands, sent through the victim. Only plans with topology or code changes have them. */
+  | { readonly kind: 'set-code'; readonly victim: number; readonly code: string }
   | { readonly kind: 'set-replicas'; readonly victim: number; readonly replicas: number }
   | { readonly kind: 'set-weight'; readonly victim: number; readonly weight: number }
   /** Splits the nodes into two sides. `sides` has one bit per node. */

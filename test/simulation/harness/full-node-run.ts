@@ -118,8 +118,11 @@ export class FullNodeRun {
     };
     const replayedOperations = runCase?.operations ?? null;
     const operations = replayedOperations === null ? null : new Set(replayedOperations);
-    const meter = watchCounter('dht_storage_tombstones_purged_total', (count) => (this.#purgedTombstones += count));
-    const startWatched: StartInstance = (adapters, config) => startInstance({ ...adapters, meter }, config);
+    const onPurged = (count: number): void => void (this.#purgedTombstones += count);
+    const startWatched: StartInstance = (adapters, config) => {
+      const meter = watchCounter('dht_storage_tombstones_purged_total', onPurged, adapters.meter);
+      return startInstance({ ...adapters, meter }, config);
+    };
     this.#cluster = new SimCluster(
       { sim, network: this.#network, startInstance: startWatched },
       { disk: options.disk },
@@ -180,12 +183,12 @@ export class FullNodeRun {
     const counts = new Map<string, number>([
       ...faults,
       ...this.#workload.counts,
+      ...Object.entries(this.#cluster.shards.coverage.counts),
       ['layouts', this.#cluster.layouts.count()],
       ['liveness mode runs', this.#livenessRuns],
       ['disasters', this.#disasters],
       ['upgrades at the end', this.#upgrades],
     ]);
-    if (this.#cluster.shards.bodyCount > 0) counts.set('coded bodies', this.#cluster.shards.bodyCount);
     if (faults.has('crash') || faults.has('crash-all')) counts.set('runs with a crash', 1);
     if (faults.has('join') || faults.has('leave')) counts.set('runs with a layout change', 1);
     return { ...result, counts };
@@ -203,6 +206,7 @@ export class FullNodeRun {
     await this.#upgrade();
     this.#sim.note('run', 'all faults have ended');
     if (!(await this.#waitForQuiescence(this.#options.quiesceMsMax, 'quiesced'))) return;
+    if (!(await this.#cluster.waitForRecoding())) return;
     if (!(await this.#waitForConvergence())) return;
     this.#checkNoEarlyPurge(Math.min(plan.initialNodes, ...this.#cluster.layoutSizes.slice(bootLayouts)));
     await this.#runChecks();

@@ -14,7 +14,7 @@ import { LayoutChecker } from './checkers/layouts.ts';
 import { RegisterChecker } from './checkers/registers.ts';
 import { checkReplicaSets } from './checkers/replica-sets.ts';
 import { SlotChecker } from './checkers/slots.ts';
-import { ShardChecker } from './checkers/shards.ts';
+import { describeUnfinishedRecoding, ShardChecker } from './checkers/shards.ts';
 import type { SimDiskOptions } from './sim-disk.ts';
 import { SimDisk } from './sim-disk.ts';
 import type { SimNetwork } from './sim-network.ts';
@@ -24,6 +24,7 @@ import type { Simulation } from './simulation.ts';
 import type { Gateway } from './workload.ts';
 
 const CHECK_INTERVAL_MS = 100;
+const RECODING_TIMEOUT_MS = 120_000;
 /** Connection limit per peer (invariant I21). Counts inbound, outbound and replayed connections. */
 const CONNECTIONS_PER_NODE = 30;
 
@@ -83,7 +84,7 @@ export class SimCluster {
         disk,
         latencies,
         attachment,
-        startInstance,
+        startInstance: (adapters, config) => startInstance({ ...adapters, meter: this.shards.coverage.meter }, config),
         listNodeNames: () => this.nodes().map((other) => other.name),
       },
       nodeConfig,
@@ -150,6 +151,16 @@ export class SimCluster {
   checkShards(): void {
     const layout = this.newestLayout();
     if (layout?.code !== undefined) this.shards.observe(this.#nodes, layout);
+  }
+
+  /** Fails the run unless every body reaches the layout's code, and every replica set its width. */
+  async waitForRecoding(): Promise<boolean> {
+    const { sim } = this.#deps;
+    const describePending = (): string | null =>
+      this.describeInstability() ?? describeUnfinishedRecoding(this.newestLayout(), this.programs());
+    if (!(await sim.waitUntil(() => sim.hasFailed() || describePending() === null, RECODING_TIMEOUT_MS, 200)))
+      sim.fail(`the recoding does not finish: ${describePending() ?? ''}`);
+    return !sim.hasFailed();
   }
 
   stopChecks(): void {

@@ -254,12 +254,8 @@ export class SimDisk {
 
   /** Returns the parent of the `bodies` directory, or an empty string if there is none. */
   findNodeDirectory(): string {
-    return (
-      this.#directories
-        .values()
-        .find((path) => path.endsWith('/bodies'))
-        ?.slice(0, -'/bodies'.length) ?? ''
-    );
+    for (const path of this.#directories) if (path.endsWith('/bodies')) return path.slice(0, -'/bodies'.length);
+    return '';
   }
 
   /** Whether a corrupt file with this suffix still exists. */

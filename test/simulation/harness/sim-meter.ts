@@ -1,5 +1,5 @@
 /** No-op meter. Simulations are verified by checkers instead of metrics. */
-import type { Meter } from '../../../src/common/ports/meter.ts';
+import type { Counter, Meter } from '../../../src/common/ports/meter.ts';
 
 const IGNORE = (): void => {};
 const METRIC = { add: IGNORE, set: IGNORE, remove: IGNORE, observe: IGNORE };
@@ -11,7 +11,7 @@ export const SIM_METER: Meter = {
   onScrape: IGNORE,
 };
 
-/** Returns a meter that reports the increments of one counter. */
-export function watchCounter(name: string, add: (count: number) => void): Meter {
-  return { ...SIM_METER, counter: (options) => (options.name === name ? { ...METRIC, add } : METRIC) };
+/** Returns a meter that reports the increments of one counter, and leaves the other metrics to `base`. */
+export function watchCounter(name: string, add: Counter['add'], base = SIM_METER): Meter {
+  return { ...base, counter: (options) => (options.name === name ? { add } : base.counter(options)) };
 }

@@ -27,6 +27,7 @@ import { ProcessNetwork } from './process-network.ts';
 import type { FileArea, FileOperation } from './fault.ts';
 import type { DiskSnapshot, LatencyRange, SimDisk } from './sim-disk.ts';
 import { SEGMENT_SUFFIX, type PathFilter } from './sim-disk.ts';
+import { findShardFile, type ShardFile } from './shard-files.ts';
 import { SimLog } from './sim-log.ts';
 import { SIM_METER } from './sim-meter.ts';
 import type { Simulation } from './simulation.ts';
@@ -416,6 +417,14 @@ export class SimNode {
   /** Whether injected corruption may have destroyed this body, in its own file or inline in the log. */
   mayHaveLostBody(bodyId: BodyId): boolean {
     return this.#expectsLostBodies || this.disk.isCorrupt(bodyId) || this.disk.hasCorruptFile(SEGMENT_SUFFIX);
+  }
+
+  findShard(bodyId: BodyId): ShardFile | null {
+    return findShardFile(this.disk, bodyId);
+  }
+
+  get diskGeneration(): number {
+    return this.disk.generation;
   }
 
   async #checkBodies(process: NodeProcess, { store }: NodeInstance): Promise<void> {

@@ -1,13 +1,16 @@
 /** Settings that the simulations of complete nodes share. */
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { BodyLimits } from '../../../src/common/domain/body-limits.ts';
 import { CODE_SYNTAX, getCodeWidth, parseCode, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
 import { STAGING_TTL_MS } from '../../../src/common/domain/limits.ts';
+import type { Random } from '../../../src/common/ports/random.ts';
 import type { RingOptions } from '../../../src/node/lifecycle/node-options.ts';
 import type { NodeTuning } from '../../../src/node/lifecycle/node-tuning.ts';
 import { pick, SimRandom } from './sim-random.ts';
 
 /** Small codes are drawn more often, because they run faster and have the least to spare. */
 const RANDOM_CODES = ['2+1', '2+1', '2+1', '2+2', '2+2', '3+2', '3+2', '4+2', '4+2', '6+2', '6+3'];
+const TARGET_CODES = ['2+1', '2+2', '3+1', '3+2', '4+2', '6+2', '6+3'];
 
 /** Bodies of a few kilobytes count as large, and a replica is dropped from an upload when it lags by a few chunks. */
 export const SIM_BODIES: BodyLimits = {
@@ -28,6 +31,8 @@ export const FAST_SWEEPERS = {
   recoder: { intervalMs: 500, intervalMaxMs: 2_000, concurrency: 0 },
 } satisfies Partial<NodeTuning>;
 
+export const FAST_RECODER = { recoder: { ...FAST_SWEEPERS.recoder, concurrency: 2 } } satisfies Partial<NodeTuning>;
+
 /** Returns the options that bootstrap a cluster with the code, or with three copies if it is null. */
 export function toRingOptions(code: ErasureCode | null): Pick<RingOptions, 'replicas' | 'code'> {
   return code === null ? { replicas: 3 } : { replicas: getCodeWidth(code), code };
@@ -46,12 +51,13 @@ export function selectCode(option: string | undefined, seed: number): ErasureCod
   return code;
 }
 
-/** Lower seeds have no code, because tests pin some of them. */
-export const FIRST_CODED_LAYOUT_SEED = 10_001;
-
-/** Returns the code for a seed of the layout or membership simulation. */
-export function getLayoutSeedCode(seed: number): ErasureCode | null {
-  return seed >= FIRST_CODED_LAYOUT_SEED && seed % 2 === 1 ? { dataShards: 2, parityShards: 1 } : null;
+/** Whether the code changes during the run of a seed. */
+export function changesCode(option: string | undefined, seed: number): boolean {
+  return option === 'random' && seed % 3 === 0;
 }
 
-export const FAST_RECODER = { recoder: { ...FAST_SWEEPERS.recoder, concurrency: 2 } } satisfies Partial<NodeTuning>;
+/** Returns `none`, or a code of at most `widthMax` shards. */
+export function drawTargetCode(random: Random, widthMax: number): string {
+  const fits = (text: string): boolean => getCodeWidth(assertDefined(parseCode(text), 'a code')) <= widthMax;
+  return pick(random, ['none', ...TARGET_CODES.filter(fits)]);
+}

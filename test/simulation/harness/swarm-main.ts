@@ -149,7 +149,7 @@ Runs many seeds, each with its own fault mix, and prints the failures. Exits wit
   --from 1          first seed, or "random"
   --jobs 1          number of parallel processes
   --part NAME       simulate one component: ${COMPONENTS.join(', ')}
-  --code K+M        erasure-code full nodes or ${CODED_COMPONENTS.join(', ')}; "random" lets each seed choose
+  --code K+M        erasure-code the cluster; "random" lets each seed choose, and some change the code
   --twice 0         rerun every Nth seed and compare digests (0 disables)
   --json            print the totals as JSON on the last line`;
 

@@ -16,7 +16,7 @@ import { createDhtInstance } from './dht-program.ts';
 import { addTopologyChanges, type FaultPlanOptions } from './fault-plan.ts';
 import { MixedVersions } from './mixed-versions.ts';
 import { SimRandom, pick } from './sim-random.ts';
-import { FAST_SWEEPERS, selectCode, SIM_BODIES, toRingOptions } from './sim-tuning.ts';
+import { changesCode, FAST_RECODER, FAST_SWEEPERS, selectCode, SIM_BODIES, toRingOptions } from './sim-tuning.ts';
 import { FullNodeRun } from './full-node-run.ts';
 
 /** Expiry time for uploaded but uncommitted bodies that is shorter than one Paxos round on the slowest network. */
@@ -85,6 +85,9 @@ function getClusterSizes(
 
 function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCase: RunCase | null): FullNodeRun {
   const code = selectCode(options.code, seed);
+  const converts = changesCode(options.code, seed);
+  // Half of the conversions start from a cluster that has never been coded.
+  const initialCode = converts && seed % 2 === 0 ? null : code;
   const random = new SimRandom(`seed ${seed}`).fork('shape of the ring');
   const tokensPerNode = pick(random, [1, 2, 4]);
   const bodies: BodyLimits = {
@@ -96,7 +99,7 @@ function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCas
   const tombstoneAgeMs = pick(random, TOMBSTONE_AGES_MS);
   const versions = code === null ? new MixedVersions(new SimRandom(`seed ${seed}`).fork('versions')) : null;
   const instance = createDhtInstance({
-    ring: { keyBits, ...toRingOptions(code), tokensPerNode, candidatesPerToken: tokensPerNode === 1 ? 1 : 2 },
+    ring: { keyBits, ...toRingOptions(initialCode), tokensPerNode, candidatesPerToken: tokensPerNode === 1 ? 1 : 2 },
     tuning: {
       ...NODE_TUNING,
       bodies,
@@ -110,6 +113,7 @@ function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCas
         space: SIM_SPACE,
       },
       ...FAST_SWEEPERS,
+      ...FAST_RECODER,
       pageEntriesMax: 3,
       recordKeysMax: 2,
       listing: { entriesMax: 3, scanLimit: 5 },
@@ -128,6 +132,7 @@ function buildRun({ seed, linesMax, rules, ...options }: SwarmRunOptions, runCas
     faults: {
       removesLostNodes: removalDelayMs <= SHORT_REMOVAL_DELAY_MS,
       ...getClusterSizes(code),
+      changesCode: converts,
       durationMs: 20_000,
       extraFaultsMax: 14,
       livenessModeShare: 0.3,

@@ -536,10 +536,11 @@ export class Workload {
     const lastRead = this.#lastRead.get(name);
     if (chance(random, 0.6)) return { condition: { kind: 'none' }, model: { kind: 'none' } };
     if (lastRead !== undefined && chance(random, 0.7)) {
-      return {
-        condition: { kind: 'version', versions: [lastRead.version] },
-        model: { kind: 'tag', tag: lastRead.writeId },
-      };
+      // Recoding advances the version.
+      const condition: WriteCondition = this.#options.code
+        ? { kind: 'meta', field: WRITE_ID_METADATA_KEY, value: lastRead.writeId }
+        : { kind: 'version', versions: [lastRead.version] };
+      return { condition, model: { kind: 'tag', tag: lastRead.writeId } };
     }
     const kind = chance(random, 0.5) ? 'absent' : 'present';
     return { condition: { kind }, model: { kind } };

@@ -1,12 +1,12 @@
 /** Runs the randomized simulation of layout consensus, which decides membership and replica placement. */
 import { expect, test } from '@jest/globals';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { runComponent } from '../harness/component-swarm.ts';
 import { runLayouts } from '../harness/memory/layout-run.ts';
-import { FIRST_CODED_LAYOUT_SEED } from '../harness/sim-tuning.ts';
 import { runSeeds } from '../../support/seed-search.ts';
 
 const SEEDS = 80;
-const CODED_SEEDS = 12;
+const CODED_SEEDS = 6;
 
 test("nodes agree on each epoch's layout, no data is lost or resurrected, and the cluster converges", async () => {
   const { failures, totals } = await runSeeds(runLayouts, SEEDS);
@@ -27,11 +27,10 @@ test("nodes agree on each epoch's layout, no data is lost or resurrected, and th
 }, 300_000);
 
 test('the same holds with an erasure code, and no replica changes its slot', async () => {
-  const run = (index: number): ReturnType<typeof runLayouts> =>
-    runLayouts(FIRST_CODED_LAYOUT_SEED + 2 * index, ALL_RULES);
-  const { failures, totals } = await runSeeds(run, CODED_SEEDS);
+  const { failures, totals } = await runSeeds((seed) => runComponent('layouts', seed, 'random'), CODED_SEEDS);
   expect(failures).toEqual([]);
-  expect(totals.get('epochs')).toBeGreaterThan(5 * CODED_SEEDS);
+  for (const name of ['successive rebalances', 'bodies restaged', 'bodies recoded', 'shards decoded', 'shards swept'])
+    expect(totals.get(name)).toBeGreaterThan(CODED_SEEDS / 2);
 }, 300_000);
 
 test('the same seed produces the same result', async () => {

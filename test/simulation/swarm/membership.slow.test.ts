@@ -5,7 +5,6 @@
 import { expect, test } from '@jest/globals';
 import { runBootstrapStress } from '../harness/membership/bootstrap-stress.ts';
 import { runMembershipStress } from '../harness/membership/membership-stress.ts';
-import { FIRST_CODED_LAYOUT_SEED } from '../harness/sim-tuning.ts';
 
 const SEEDS = 120;
 const CODED_SEEDS = 25;
@@ -23,8 +22,8 @@ test(`${SEEDS} randomized runs converge to one ring with correct ring neighbors 
 }, 60_000);
 
 test('coded clusters converge too, and no replica changes its slot', () => {
-  for (let seed = FIRST_CODED_LAYOUT_SEED; seed < FIRST_CODED_LAYOUT_SEED + 2 * CODED_SEEDS; seed += 2)
-    expect({ seed, violations: runMembershipStress(seed).violations }).toEqual({ seed, violations: [] });
+  for (let seed = 1; seed <= CODED_SEEDS; seed++)
+    expect({ seed, violations: runMembershipStress(seed, true).violations }).toEqual({ seed, violations: [] });
 }, 60_000);
 
 test('three initial nodes bootstrap at most one cluster despite partitions, crashes and up to two wiped disks', () => {

@@ -11,6 +11,7 @@
 import { hash } from 'node:crypto';
 import { findReplicaSets, isRemoved, type ReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { compareBallots, formatBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import { formatCode, getCodeWidth } from '../../../../src/common/domain/erasure-code.ts';
 import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import {
@@ -21,12 +22,27 @@ import {
 } from '../../../../src/common/domain/ring-position.ts';
 import type { RegisterStore, ScanEntry } from '../../../../src/storage/register-store.ts';
 import { computeReferenceShard } from '../../../support/reference-shards.ts';
-import { findShardFile, type ShardFile } from '../shard-files.ts';
+import { CodingCoverage } from '../coding-coverage.ts';
+import type { ShardFile } from '../shard-files.ts';
 import type { SimFile } from '../sim-file.ts';
-import type { SimNode } from '../sim-node.ts';
 
 const FULL_RING: TokenRange = { from: 0 as Position, to: 0 as Position };
 const MAX_KEYS = 1_000_000;
+
+export type StoredShard = Omit<ShardFile, 'path' | 'file'> & { readonly file: Pick<SimFile, 'read'> };
+
+/** A machine of either simulator. */
+export interface ShardNode {
+  readonly name: string;
+  /** Increases when the disk is wiped. */
+  readonly diskGeneration: number;
+  currentId(): NodeId | null;
+  instance(): { readonly store: RegisterStore; layout(): Layout | null; getChangeCount(): number } | null;
+  isRolledBack(): boolean;
+  mayHaveLostBody(bodyId: BodyId): boolean;
+  /** Also works while the node is down. */
+  findShard(bodyId: BodyId, key: ObjectKey): StoredShard | null;
+}
 
 interface TrackedBody {
   readonly entry: ScanEntry;
@@ -35,14 +51,24 @@ interface TrackedBody {
   isReported: boolean;
 }
 
+interface StoreScan {
+  readonly changeCount: number;
+  /** The entries that have a coded body, by body and ballot. */
+  readonly entries: ReadonlyMap<string, ScanEntry>;
+  readonly replacedPins: readonly { readonly key: ObjectKey; readonly bodyId: BodyId }[];
+}
+
 export class ShardChecker {
+  readonly coverage = new CodingCoverage();
   readonly #report: (violation: string) => void;
-  readonly #machines = new Map<NodeId, { readonly node: SimNode; readonly diskGeneration: number }>();
+  readonly #machines = new Map<NodeId, { readonly node: ShardNode; readonly diskGeneration: number }>();
   readonly #bodies = new Map<BodyId, TrackedBody>();
   readonly #contentsBySha256 = new Map<string, Buffer>();
-  readonly #verifiedFiles = new WeakSet<SimFile>();
+  readonly #verifiedFiles = new WeakSet<StoredShard['file']>();
+  /** What each store held when it last changed. */
+  readonly #scans = new WeakMap<RegisterStore, StoreScan>();
   #layout: Layout | null = null;
-  #adoptable: readonly { readonly entry: ScanEntry; readonly shards: ReadonlyMap<NodeId, ShardFile> }[] = [];
+  #adoptable: readonly { readonly entry: ScanEntry; readonly shards: ReadonlyMap<NodeId, StoredShard> }[] = [];
 
   constructor(report: (violation: string) => void) {
     this.#report = report;
@@ -51,11 +77,6 @@ export class ShardChecker {
   /** The newest coded layout so far. */
   get layout(): Layout | null {
     return this.#layout;
-  }
-
-  /** The number of coded bodies that any replica has accepted. */
-  get bodyCount(): number {
-    return this.#bodies.size;
   }
 
   /** Whether every body of the last sample survives the loss of any replica. */
@@ -72,21 +93,27 @@ export class ShardChecker {
   }
 
   /** @param newest - The newest layout on any running node. */
-  observe(nodes: readonly SimNode[], newest: Layout): void {
+  observe(nodes: readonly ShardNode[], newest: Layout): void {
     const previous = this.#layout ?? newest;
     const layout = newest.epoch < previous.epoch ? previous : newest;
     this.#layout = layout;
     const stores = new Map<NodeId, RegisterStore>();
+    /** One entry for each ballot that has a coded body. */
+    const entries = new Map<string, ScanEntry>();
     for (const node of nodes) {
       const [nodeId, instance] = [node.currentId(), node.instance()];
       if (nodeId === null || instance === null) continue;
-      this.#machines.set(nodeId, { node, diskGeneration: node.disk.generation });
+      this.#machines.set(nodeId, { node, diskGeneration: node.diskGeneration });
       // A node in an earlier epoch may have stale registers that it will discard.
-      if (instance.layout()?.epoch === layout.epoch) stores.set(nodeId, instance.store);
+      if (instance.layout()?.epoch !== layout.epoch) continue;
+      stores.set(nodeId, instance.store);
+      for (const [id, entry] of this.#scan(instance.store, instance.getChangeCount()).entries) entries.set(id, entry);
     }
-    const entries = this.#listCodedEntries(stores);
-    if (layout.epoch > previous.epoch) this.#recordRemovals(previous, layout);
-    this.#adoptable = entries.flatMap((entry) => {
+    if (layout.epoch > previous.epoch) {
+      this.#recordRemovals(previous, layout);
+      this.coverage.countTransition(previous, layout, this.#adoptable.length > 0);
+    }
+    this.#adoptable = [...entries.values()].flatMap((entry) => {
       const sets = findReplicaSets(layout, getKeyPosition(entry.key, layout.keyBits));
       const shards = this.#inspectReplicas(entry, layout, stores);
       this.#checkBytes(entry, shards, stores);
@@ -96,18 +123,23 @@ export class ShardChecker {
     });
   }
 
-  /** Returns one entry for each ballot that has a coded body. */
-  #listCodedEntries(stores: ReadonlyMap<NodeId, RegisterStore>): ScanEntry[] {
+  #scan(store: RegisterStore, changeCount: number): StoreScan {
+    const previous = this.#scans.get(store);
+    if (previous?.changeCount === changeCount) return previous;
     const entries = new Map<string, ScanEntry>();
-    for (const store of stores.values()) {
-      for (const entry of store.scan(FULL_RING, null, MAX_KEYS).entries) {
-        if (entry.bodyId === null || entry.dataShards < 2) continue;
-        entries.set(`${entry.bodyId} ${formatBallot(entry.accepted)}`, entry);
-        if (!this.#bodies.has(entry.bodyId))
-          this.#bodies.set(entry.bodyId, { entry, lostSlots: new Set(), isReported: false });
-      }
+    for (const entry of store.scan(FULL_RING, null, MAX_KEYS).entries) {
+      if (entry.bodyId === null || entry.dataShards < 2) continue;
+      entries.set(`${entry.bodyId} ${formatBallot(entry.accepted)}`, entry);
+      if (this.#bodies.has(entry.bodyId)) continue;
+      this.#bodies.set(entry.bodyId, { entry, lostSlots: new Set(), isReported: false });
+      this.coverage.count('coded bodies');
+      if (entry.dataShards < (this.#layout?.code?.dataShards ?? 0)) this.coverage.count('bodies with a lowered k');
     }
-    return [...entries.values()];
+    for (const { key, bodyId } of previous?.replacedPins ?? [])
+      if (store.getPin(bodyId) === null && !store.hasBody(key, bodyId)) this.coverage.count('shards swept');
+    const scan = { changeCount, entries, replacedPins: [...store.listPins()].filter((pin) => pin.wasAccepted) };
+    this.#scans.set(store, scan);
+    return scan;
   }
 
   /** A member that has vanished took its shards with it, unless it was seen to leave in an ordinary rebalance. */
@@ -126,13 +158,13 @@ export class ShardChecker {
     { key, bodyId }: ScanEntry,
     layout: Layout,
     stores: ReadonlyMap<NodeId, RegisterStore>,
-  ): Map<NodeId, ShardFile> {
+  ): Map<NodeId, StoredShard> {
     const { all, old, slots } = findReplicaSets(layout, getKeyPosition(key, layout.keyBits));
     const { lostSlots } = this.#bodies.get(bodyId as BodyId) as TrackedBody;
-    const shards = new Map<NodeId, ShardFile>();
+    const shards = new Map<NodeId, StoredShard>();
     for (const id of all) {
       const node = isRemoved(layout, id) ? null : this.#findMachine(id);
-      const shard = node && findShardFile(node.disk, bodyId as BodyId);
+      const shard = node && node.findShard(bodyId as BodyId, key);
       const slot = slots?.get(id) ?? -1;
       if (shard !== null) shards.set(id, shard);
       if (shard === null && (node === null || node.mayHaveLostBody(bodyId as BodyId))) lostSlots.add(slot);
@@ -143,13 +175,13 @@ export class ShardChecker {
   }
 
   /** Returns null if the disk of the node ID has been wiped or rolled back. */
-  #findMachine(id: NodeId): SimNode | null {
+  #findMachine(id: NodeId): ShardNode | null {
     const { node, diskGeneration } = this.#machines.get(id) ?? {};
-    if (node === undefined || node.disk.generation !== diskGeneration || node.isRolledBack()) return null;
+    if (node === undefined || node.diskGeneration !== diskGeneration || node.isRolledBack()) return null;
     return (node.currentId() ?? id) === id ? node : null;
   }
 
-  #checkCount(entry: ScanEntry, { old }: ReplicaSets, shards: ReadonlyMap<NodeId, ShardFile>): void {
+  #checkCount(entry: ScanEntry, { old }: ReplicaSets, shards: ReadonlyMap<NodeId, StoredShard>): void {
     const body = this.#bodies.get(entry.bodyId as BodyId) as TrackedBody;
     const stored = new Set(old.flatMap((id) => shards.get(id)?.index ?? []));
     if (body.isReported || new Set([...stored, ...body.lostSlots]).size > entry.dataShards) return;
@@ -164,7 +196,7 @@ export class ShardChecker {
   /** A file that the store does not vouch for may be torn by a power failure. */
   #checkBytes(
     entry: ScanEntry,
-    shards: ReadonlyMap<NodeId, ShardFile>,
+    shards: ReadonlyMap<NodeId, StoredShard>,
     stores: ReadonlyMap<NodeId, RegisterStore>,
   ): void {
     const trusted = [...shards].flatMap(([id, shard]) =>
@@ -186,7 +218,7 @@ export class ShardChecker {
 }
 
 /** Returns one violation per accepted record whose replica lacks its own intact shard. For a quiescent cluster. */
-export function findMissingShards(nodes: readonly SimNode[]): readonly string[] {
+export function findMissingShards(nodes: readonly ShardNode[]): readonly string[] {
   return nodes.flatMap((node) => {
     const [nodeId, instance] = [node.currentId(), node.instance()];
     const layout = instance?.layout() ?? null;
@@ -194,13 +226,26 @@ export function findMissingShards(nodes: readonly SimNode[]): readonly string[] 
     return instance.store.scan(FULL_RING, null, MAX_KEYS).entries.flatMap(({ key, bodyId, dataShards }) => {
       const slot = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).slots?.get(nodeId);
       if (bodyId === null || dataShards < 2 || slot === undefined) return [];
-      const shard = findShardFile(node.disk, bodyId);
+      const shard = node.findShard(bodyId, key);
       return shard?.index === slot ? [] : [`${node.name} lacks shard ${slot} of body ${bodyId}`];
     });
   });
 }
 
-function countDistinct(shards: Iterable<ShardFile>): number {
+/** Returns what remains of a conversion, or null if every body has the layout's k and every replica set its width. */
+export function describeUnfinishedRecoding(
+  layout: Layout | null,
+  nodes: readonly { readonly store: RegisterStore }[],
+): string | null {
+  if (layout?.code === undefined) return null;
+  const { code, replicas } = layout;
+  const counts = nodes.flatMap(({ store }) => store.totals().fileBodies.map(({ count }, k) => ({ count, k })));
+  const pending = counts.find(({ count, k }) => count > 0 && k !== code.dataShards);
+  if (pending !== undefined) return `a body has k = ${pending.k} under the code ${formatCode(code)}`;
+  return replicas === getCodeWidth(code) ? null : `${formatCode(code)} still has ${replicas} replicas`;
+}
+
+function countDistinct(shards: Iterable<StoredShard>): number {
   return new Set(Array.from(shards, ({ index }) => index)).size;
 }
 
@@ -219,7 +264,7 @@ function isAdoptable(entry: ScanEntry, sets: ReplicaSets, stores: ReadonlyMap<No
 }
 
 /** Returns the body, or null if a data shard is missing. */
-function joinDataShards(shards: readonly ShardFile[], { dataShards, size }: ScanEntry): Buffer | null {
+function joinDataShards(shards: readonly StoredShard[], { dataShards, size }: ScanEntry): Buffer | null {
   const data = Array.from({ length: dataShards }, (_, i) => shards.find(({ index }) => index === i) ?? []).flat();
   if (data[0] === undefined || data.length < dataShards) return null;
   const { length, chunkBytes } = data[0];

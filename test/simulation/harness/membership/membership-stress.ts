@@ -9,7 +9,7 @@
  */
 import type { MembershipEvent } from '../../../../src/cluster/membership/membership-event.ts';
 import { between, chance, pick } from '../sim-random.ts';
-import { getLayoutSeedCode, toRingOptions } from '../sim-tuning.ts';
+import { toRingOptions } from '../sim-tuning.ts';
 import { MembershipCluster } from './membership-cluster.ts';
 import type { MembershipDisk } from './membership-node.ts';
 
@@ -34,8 +34,9 @@ export interface MembershipStressOutcome {
   };
 }
 
-export function runMembershipStress(seed: number): MembershipStressOutcome {
-  return new MembershipStress(seed).run();
+/** @param isCoded - Uses 2+1, the only code that three nodes can hold. */
+export function runMembershipStress(seed: number, isCoded = false): MembershipStressOutcome {
+  return new MembershipStress(seed, isCoded).run();
 }
 
 class MembershipStress {
@@ -52,9 +53,9 @@ class MembershipStress {
   readonly #lostNodes = new Set<string>();
   readonly #counts = { crashes: 0, wipes: 0, reattachments: 0, losses: 0, joins: 0, leaves: 0, partitions: 0 };
 
-  constructor(seed: number) {
-    const code = getLayoutSeedCode(seed);
-    this.#isCoded = code !== null;
+  constructor(seed: number, isCoded: boolean) {
+    const code = isCoded ? { dataShards: 2, parityShards: 1 } : null;
+    this.#isCoded = isCoded;
     this.#cluster = new MembershipCluster(seed, {
       ring: { keyBits: 16, ...toRingOptions(code), tokensPerNode: 1 + (seed % 3), candidatesPerToken: 2 },
       latencyMs: [0.2, 20],

@@ -18,16 +18,16 @@ import { MEMBERSHIP_TIMES } from '../../../../src/cluster/membership/membership-
 import { findMember } from '../../../../src/cluster/ring/placement.ts';
 import { SlotChecker } from '../checkers/slots.ts';
 import { between, chance, pick, shuffled, type SimRandom } from '../sim-random.ts';
-import { getLayoutSeedCode, toRingOptions } from '../sim-tuning.ts';
+import { toRingOptions } from '../sim-tuning.ts';
 import { Simulation } from '../simulation.ts';
 import { KEY_BITS, REPLICAS } from './layout-oracle.ts';
 import { MemoryClients } from './memory-clients.ts';
+import { drawCodedTuning, MemoryCoding } from './memory-coding.ts';
 import { MemoryNetwork } from './memory-network.ts';
 import { MemoryNode, type MemoryNodeOptions } from './memory-node.ts';
 import { MemoryLog } from './memory-store.ts';
 import { drawTuning, type SeedReport } from './register-run.ts';
 
-const ADDRESSES: readonly string[] = Array.from({ length: 6 }, (_, i) => `node:${i + 1}`);
 const OBJECT_KEYS = ['k0', 'k1', 'k2', 'k3'];
 const CLIENT_COUNT = 4;
 const MAX_THINK_TIME_MS = 120;
@@ -79,20 +79,26 @@ class LayoutRun {
   readonly #layoutsByEpoch = new Map<number, { readonly layout: Layout; readonly text: string }>();
   readonly #counts = { epochs: 0, crashes: 0, wipes: 0, losses: 0, removals: 0, joins: 0, leaves: 0, partitions: 0 };
   readonly #code: ErasureCode | null;
+  readonly #coding: MemoryCoding | null;
+  readonly #replicas: number;
+  readonly #addresses: readonly string[];
   readonly #slots = new SlotChecker();
   #isFaultPhase = true;
 
-  constructor(seed: number, rules: Rules) {
+  constructor(seed: number, rules: Rules, code: ErasureCode | null) {
     const sim = new Simulation({
       seed,
       linesMax: 0,
-      durationMsMax: FAULT_PHASE_MS + 2 * QUIESCE_TIMEOUT_MS,
+      durationMsMax: FAULT_PHASE_MS + (code === null ? 2 : 3) * QUIESCE_TIMEOUT_MS,
       eventsMax: 2_000_000,
     });
     const random = sim.random.fork('faults');
     this.#sim = sim;
     this.#random = random;
-    this.#code = getLayoutSeedCode(seed);
+    this.#code = code;
+    this.#coding = code && new MemoryCoding(sim, () => ({ nodes: this.#nodes, layout: this.#getNewestLayout() }));
+    this.#replicas = toRingOptions(code).replicas;
+    this.#addresses = Array.from({ length: this.#replicas + 3 }, (_, i) => `node:${i + 1}`);
     this.#network = new MemoryNetwork(sim.clock, sim.random.fork('network'), {
       lossRate: chance(random, 0.5) ? between(random, 0, 0.2) : 0,
       duplicateRate: chance(random, 0.5) ? 0.1 : 0,
@@ -107,7 +113,7 @@ class LayoutRun {
       outAfterMs: 1_000,
       metricsPerPeer: false,
       tuning: {
-        ...drawTuning(random),
+        ...(code === null ? drawTuning(random) : drawCodedTuning(random, drawTuning(random), code)),
         tickMs: 20,
         // With a takeover delay of 0, all voters propose at once and conflict.
         membership: { ...TIMES, takeoverDelayMs: pick(random, [0, TIMES.takeoverDelayMs]) },
@@ -117,7 +123,7 @@ class LayoutRun {
       },
       syncMsMax: pick(random, [1, 10, 60]),
     };
-    this.#hosts = ADDRESSES.map((name) => {
+    this.#hosts = this.#addresses.map((name) => {
       const host: Host = {
         isOccupied: false,
         isLeaving: false,
@@ -126,12 +132,13 @@ class LayoutRun {
             sim,
             network: this.#network,
             rules,
+            coverage: this.#coding?.coverage,
             onLayout: (_nodeId, layout) => {
               this.#recordLayout(layout);
             },
             onStart: ({ member }) => {
               member.start();
-              const seeds = ADDRESSES.filter((other) => other !== name);
+              const seeds = this.#addresses.filter((other) => other !== name);
               member.driver.dispatch({
                 kind: 'join',
                 seeds,
@@ -148,8 +155,8 @@ class LayoutRun {
       };
       return host;
     });
-    this.#clients = new MemoryClients(sim, this.#nodes, OBJECT_KEYS);
-    this.#clientCount = chance(random, 0.6) ? CLIENT_COUNT : 0;
+    this.#clients = new MemoryClients(sim, this.#nodes, OBJECT_KEYS, code !== null);
+    this.#clientCount = chance(random, code === null ? 0.6 : 0.9) ? CLIENT_COUNT : 0;
   }
 
   get #nodes(): readonly MemoryNode[] {
@@ -158,7 +165,7 @@ class LayoutRun {
 
   async run(seed: number): Promise<SeedReport> {
     const { violations } = await this.#sim.run(async () => {
-      this.#bootstrap(1 + this.#random.intBelow(4));
+      this.#bootstrap(this.#code === null ? 1 + this.#random.intBelow(4) : this.#replicas + this.#random.intBelow(2));
       this.#scheduleFaults();
       this.#stopDepartedNodes();
       this.#clients.start(this.#clientCount, MAX_THINK_TIME_MS);
@@ -166,7 +173,8 @@ class LayoutRun {
       this.#stopFaults();
       await this.#checkFinalState();
     });
-    return { seed, violation: violations[0] ?? null, counts: { ...this.#counts, ...this.#clients.counts } };
+    const counts = { ...this.#counts, ...this.#clients.counts, ...this.#coding?.coverage.counts };
+    return { seed, violation: violations[0] ?? null, counts };
   }
 
   #bootstrap(count: number): void {
@@ -188,10 +196,8 @@ class LayoutRun {
     });
     this.#recordLayout(layout);
     for (const host of initialHosts) {
-      const { log } = host.node;
-      log.durableCount = log.records.push({ record: { kind: 'adopt-layout', layout, discards: [] }, body: null });
       host.isOccupied = true;
-      host.node.start();
+      host.node.startWith(layout);
     }
   }
 
@@ -247,7 +253,7 @@ class LayoutRun {
 
   /** Wipes a node's disk. The node restarts with a new identity. */
   #wipe(): void {
-    const host = this.#pickDiskLossVictim(3);
+    const host = this.#pickDiskLossVictim(this.#replicas);
     if (host === null) return;
     this.#clearHost(host);
     host.isOccupied = true;
@@ -257,7 +263,7 @@ class LayoutRun {
 
   /** Permanently destroys a node and its disk. The cluster must remove the member automatically. */
   #destroyNode(): void {
-    const host = this.#pickDiskLossVictim(4 + this.#hosts.filter(({ isLeaving }) => isLeaving).length);
+    const host = this.#pickDiskLossVictim(this.#replicas + 1 + this.#hosts.filter(({ isLeaving }) => isLeaving).length);
     if (host === null) return;
     this.#clearHost(host);
     this.#counts.losses++;
@@ -276,6 +282,7 @@ class LayoutRun {
     if (
       phase !== 'stable' ||
       members.length < membersMin ||
+      this.#coding?.hasSpareShards() === false ||
       !members.every(({ nodeId }) => this.#findHost(nodeId) !== null)
     )
       return null;
@@ -308,7 +315,11 @@ class LayoutRun {
       .filter(({ isLeaving }) => !isLeaving);
     // Keep enough members to take over the replicas of a lost node, or to hold all shards.
     const areAllPresent = members.every(({ nodeId }) => this.#findHost(nodeId) !== null);
-    if (remainingHosts.length < 2 || (remainingHosts.length <= 3 && (!areAllPresent || this.#code !== null))) return;
+    if (
+      remainingHosts.length < 2 ||
+      (remainingHosts.length <= this.#replicas && (!areAllPresent || this.#code !== null))
+    )
+      return;
     const host = pick(this.#random, remainingHosts);
     host.isLeaving = true;
     host.node.process?.core.member.driver.dispatch({ kind: 'leave' });
@@ -337,11 +348,13 @@ class LayoutRun {
 
   #partition(): void {
     const { blockedLinks } = this.#network;
-    const side = shuffled(this.#random, ADDRESSES).slice(0, 1 + this.#random.intBelow(3));
+    const side = shuffled(this.#random, this.#addresses).slice(0, 1 + this.#random.intBelow(3));
     const isOneWay = chance(this.#random, 0.3);
-    const links = ADDRESSES.filter((name) => !side.includes(name)).flatMap((name) =>
-      side.flatMap((other) => (isOneWay ? [`${other}>${name}`] : [`${other}>${name}`, `${name}>${other}`])),
-    );
+    const links = this.#addresses
+      .filter((name) => !side.includes(name))
+      .flatMap((name) =>
+        side.flatMap((other) => (isOneWay ? [`${other}>${name}`] : [`${other}>${name}`, `${name}>${other}`])),
+      );
     for (const link of links) blockedLinks.add(link);
     this.#counts.partitions++;
     this.#sim.clock.after(between(this.#random, 100, 2_000), () => {
@@ -360,6 +373,7 @@ class LayoutRun {
     this.#layoutsByEpoch.set(layout.epoch, { layout, text });
     if (layout.members.some(({ state }) => state === 'lost')) this.#counts.removals++;
     this.#counts.epochs = Math.max(this.#counts.epochs, layout.epoch);
+    if (existing === undefined) this.#coding?.check();
   }
 
   #getNewestLayout(): Layout {
@@ -379,6 +393,7 @@ class LayoutRun {
       this.#sim.fail(`stuck: ${this.#formatStates()}`);
       return;
     }
+    if (this.#coding !== null) await this.#coding.waitForRepair();
     for (const name of OBJECT_KEYS)
       if (!(await this.#isReadable(name))) this.#sim.fail(`${name} can't be read after the faults`);
     const violation = this.#clients.findViolation();
@@ -439,7 +454,7 @@ class LayoutRun {
   }
 }
 
-/** Runs one seed. Deterministic for a given seed and rules. */
-export function runLayouts(seed: number, rules: Rules): Promise<SeedReport> {
-  return new LayoutRun(seed, rules).run(seed);
+/** Runs one seed. Deterministic for given arguments. */
+export function runLayouts(seed: number, rules: Rules, code: ErasureCode | null = null): Promise<SeedReport> {
+  return new LayoutRun(seed, rules, code).run(seed);
 }

@@ -2,11 +2,16 @@
  * Runs the production node core on a MemoryStore and a MemoryNetwork. The log survives a crash; timers and in-flight
  * replies do not.
  */
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
-import type { Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { BodyId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { ObjectKey } from '../../../../src/common/domain/ring-position.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
+import { Recoder } from '../../../../src/kv/repair/recoder.ts';
 import { buildCore, type NodeCore, type NodeCoreOptions } from '../../../../src/node/lifecycle/node-core.ts';
 import { StoreOperationMetrics } from '../../../../src/storage/store-operations.ts';
+import type { ShardNode, StoredShard } from '../checkers/shards.ts';
+import type { CodingCoverage } from '../coding-coverage.ts';
 import { ProcessGate } from '../process-gate.ts';
 import { ProcessClock } from '../process-clock.ts';
 import { SimLog } from '../sim-log.ts';
@@ -23,6 +28,8 @@ export interface MemoryNodeDeps {
   readonly onLayout: (nodeId: NodeId, layout: Layout) => void;
   /** Called on process start to join or confirm membership. */
   readonly onStart: (core: NodeCore) => void;
+  /** Present in a coded cluster, whose nodes also run the recoder. */
+  readonly coverage: CodingCoverage | undefined;
 }
 
 export interface MemoryNodeOptions extends NodeCoreOptions {
@@ -36,8 +43,12 @@ interface NodeProcess {
   readonly core: NodeCore;
 }
 
-export class MemoryNode {
+const RECODER_TICK_MS = 100;
+
+export class MemoryNode implements ShardNode {
   readonly name: string;
+  /** A new disk always has a new node ID. */
+  readonly diskGeneration = 0;
   readonly #deps: MemoryNodeDeps;
   readonly #options: MemoryNodeOptions;
   readonly skew = { skewMs: 0 };
@@ -45,6 +56,8 @@ export class MemoryNode {
   /** Null while the node is down. */
   process: NodeProcess | null = null;
   #startCount = 0;
+  /** The contents of the log while the node is down. */
+  #offlineStore: MemoryStore | null = null;
 
   constructor(deps: MemoryNodeDeps, options: MemoryNodeOptions, name: string) {
     this.#deps = deps;
@@ -53,9 +66,17 @@ export class MemoryNode {
     this.log = new MemoryLog(deps.sim.random.fork(name).hex(16) as NodeId);
   }
 
+  /** Starts the node with the layout on disk, as if it had joined. */
+  startWith(layout: Layout): NodeCore {
+    const record = { kind: 'adopt-layout', layout, discards: [] } as const;
+    this.log.durableCount = this.log.records.push({ record, body: null });
+    this.start();
+    return assertDefined(this.process, 'the process').core;
+  }
+
   start(): void {
     if (this.process !== null) return;
-    const { sim, network, rules, onLayout, onStart } = this.#deps;
+    const { sim, network, rules, onLayout, onStart, coverage } = this.#deps;
     const { ring, tuning, syncMsMax } = this.#options;
     const gate = new ProcessGate(sim.clock);
     const clock = new ProcessClock(sim.clock, gate, this.skew);
@@ -84,7 +105,7 @@ export class MemoryNode {
           handle: () => Promise.reject(new Error('in-memory nodes keep no copy of the system records')),
         }),
         log: new SimLog(ignore, {}),
-        meter: SIM_METER,
+        meter: coverage?.meter ?? SIM_METER,
         operations: new StoreOperationMetrics(SIM_METER, clock),
         caller: network.createCaller(() => peer),
         events: {
@@ -133,11 +154,60 @@ export class MemoryNode {
     };
     network.peers.set(this.name, peer);
     this.process = { gate, store, core };
+    this.#offlineStore = null;
+    if (coverage !== undefined) void this.#runRecoder(store, core);
     onStart(core);
     core.repair.start();
     core.clockMonitor.start();
     const layout = store.layout();
     if (layout !== null) core.repair.resume(layout);
+  }
+
+  async #runRecoder(store: MemoryStore, { member, replication, lostItems, transfers }: NodeCore): Promise<void> {
+    const { recoder: options, bodies } = this.#options.tuning;
+    const { sleeper, rate } = transfers;
+    const recoder = new Recoder(
+      {
+        ...{ store, lostItems, sleeper, registers: replication.coordinator, views: member.driver },
+        ...{ rules: this.#deps.rules, log: new SimLog(() => undefined, {}), throttle: rate.throttleReceive },
+        isRestoring: () => false,
+      },
+      { ...options, inlineBytesMax: bodies.inlineBytesMax },
+    );
+    for (; !sleeper.isStopped; recoder.runIfDue()) await sleeper.wait(RECODER_TICK_MS);
+  }
+
+  currentId(): NodeId {
+    return this.log.nodeId;
+  }
+
+  instance(): ReturnType<ShardNode['instance']> {
+    const store = this.process?.store;
+    return store === undefined
+      ? null
+      : { store, layout: () => store.layout(), getChangeCount: () => store.appendedPosition() };
+  }
+
+  isRolledBack(): boolean {
+    return false;
+  }
+
+  mayHaveLostBody(): boolean {
+    return false;
+  }
+
+  findShard(bodyId: BodyId, key: ObjectKey): StoredShard | null {
+    return (this.process?.store ?? (this.#offlineStore ??= this.#openOffline())).findShard(bodyId, key);
+  }
+
+  #openOffline(): MemoryStore {
+    const { sim, rules } = this.#deps;
+    const { ring, tuning } = this.#options;
+    const { bootCount } = this.log;
+    const clock = new ProcessClock(sim.clock, new ProcessGate(sim.clock), this.skew);
+    const store = new MemoryStore(this.log, clock, { ...ring, bodies: tuning.bodies, rules, syncMs: () => 0 });
+    this.log.bootCount = bootCount;
+    return store;
   }
 
   crash(): void {

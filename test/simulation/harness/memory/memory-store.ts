@@ -18,6 +18,7 @@ import type { SpaceLevel } from '../../../../src/common/domain/space-level.ts';
 import { type RecordBody, type ObjectRecord } from '../../../../src/common/domain/stored-object.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
 import type { RepairStore } from '../../../../src/kv/repair/repair.ts';
+import { BODY_IN_FILE } from '../../../../src/storage/log/log-format.ts';
 import type { LogRecord } from '../../../../src/storage/log/log-record.ts';
 import type {
   BodyBytes,
@@ -37,6 +38,7 @@ import type { VerifyResult } from '../../../../src/storage/scrub.ts';
 import type { BodyLocation } from '../../../../src/storage/bodies/staged-bodies.ts';
 import { PromiseCeiling } from '../../../../src/storage/promise-ceiling.ts';
 import { StoreState, type PinRules, type RecordLocation } from '../../../../src/storage/store-state.ts';
+import type { StoredShard } from '../checkers/shards.ts';
 
 /** Position of the first record. Lower positions are reserved. */
 const FIRST_POSITION = 16;
@@ -46,6 +48,11 @@ interface LogEntry {
   readonly body: Buffer | null;
 }
 
+interface MemoryFile extends BodyContent {
+  readonly bytes: Buffer;
+  readonly read: (offset: number, length: number) => Buffer;
+}
+
 /** The state that survives a crash. */
 export class MemoryLog {
   readonly nodeId: NodeId;
@@ -53,8 +60,8 @@ export class MemoryLog {
   /** Number of synced records. */
   durableCount = 0;
   bootCount = 0;
-  /** The shard files. Only the log tells which of them exist. */
-  readonly shards = new Map<BodyId, BodyContent & { readonly bytes: Buffer }>();
+  /** The files of shards and large bodies. Only the log tells which of them exist. */
+  readonly files = new Map<BodyId, MemoryFile>();
 
   constructor(nodeId: NodeId) {
     this.nodeId = nodeId;
@@ -233,9 +240,10 @@ export class MemoryStore implements RepairStore {
   }
 
   #store(key: ObjectKey, bodyId: BodyId, bytes: Buffer, content: BodyContent | undefined): Promise<void> {
-    if (content?.shard === undefined) return this.stage(key, bodyId, bytes);
-    const { size, sha256, shard } = content;
-    this.#log.shards.set(bodyId, { size, sha256, shard, bytes });
+    const isSmall = content?.shard === undefined && bytes.length <= this.#options.bodies.inlineBytesMax;
+    if (content === undefined || isSmall) return this.stage(key, bodyId, bytes);
+    const { sha256, shard } = content;
+    this.#log.files.set(bodyId, { ...content, bytes, read: (at, length) => bytes.subarray(at, at + length) });
     return this.#appendAndSync({ kind: 'body-file', key, bodyId, size: bytes.length, sha256, shard });
   }
 
@@ -243,7 +251,6 @@ export class MemoryStore implements RepairStore {
     return this.#appendAndSync({ kind: 'stage', key, bodyId }, bytes);
   }
 
-  /** Copies the source, because all bodies in this store are inline. */
   linkIdenticalBody(): Promise<boolean> {
     return Promise.resolve(false);
   }
@@ -268,7 +275,7 @@ export class MemoryStore implements RepairStore {
     const bytes = this.#findBody(sourceKey, sourceBodyId);
     if (this.hasBody(key, newBodyId)) await this.whenDurable(key);
     else if (bytes === null) return 'missing';
-    else await this.#store(key, newBodyId, bytes, this.#log.shards.get(sourceBodyId));
+    else await this.#store(key, newBodyId, bytes, this.#log.files.get(sourceBodyId));
     return 'stored';
   }
 
@@ -276,7 +283,6 @@ export class MemoryStore implements RepairStore {
     if (this.#state.isDiscardable(key, bodyId)) await this.#appendAndSync({ kind: 'discard-body', key, bodyId });
   }
 
-  /** Opens a writer for a missing body. All full copies in this store are inline. */
   openBody(key: ObjectKey, bodyId: BodyId): Promise<BodyWriter | 'busy'> {
     const chunks: Buffer[] = [];
     return Promise.resolve({
@@ -302,16 +308,23 @@ export class MemoryStore implements RepairStore {
   }
 
   #findBody(key: ObjectKey, bodyId: BodyId): Buffer | null {
-    const { at = 0, shard } = this.#locate(key, bodyId) ?? {};
+    const { at = 0 } = this.#locate(key, bodyId) ?? {};
     const bytes =
-      shard === undefined ? this.#log.records[at - FIRST_POSITION]?.body : this.#log.shards.get(bodyId)?.bytes;
+      at === BODY_IN_FILE ? this.#log.files.get(bodyId)?.bytes : this.#log.records[at - FIRST_POSITION]?.body;
     return bytes ?? (this.#state.hasEmptyBody(key, bodyId) ? Buffer.alloc(0) : null);
+  }
+
+  findShard(bodyId: BodyId, key: ObjectKey): StoredShard | null {
+    const file = this.#log.files.get(bodyId);
+    if (file?.shard === undefined || this.#findBody(key, bodyId) === null) return null;
+    const { chunkBytes } = this.#options.bodies;
+    return { ...file.shard, bodyId, file, sha256: file.sha256, length: file.bytes.length, chunkBytes };
   }
 
   async describeBody(key: ObjectKey, bodyId: BodyId): Promise<RecordBody | null> {
     const stored = await this.readBody(key, bodyId, 0, Infinity);
     if (stored === null) return null;
-    const { size = 0, sha256 = '', shard } = this.#log.shards.get(bodyId) ?? {};
+    const { size = 0, sha256 = '', shard } = this.#log.files.get(bodyId) ?? {};
     if (shard !== undefined)
       return { bodyId, size, sha256, where: 'file', chunkCrcs: [], dataShards: shard.dataShards };
     const where = stored.size > this.#options.bodies.inlineBytesMax ? 'file' : 'inline';
@@ -326,8 +339,9 @@ export class MemoryStore implements RepairStore {
   readBody(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyBytes | null> {
     const bytes = this.#findBody(key, bodyId);
     const shard = this.#locate(key, bodyId)?.shard;
+    // The reader frees the chunks of a file.
     return Promise.resolve(
-      bytes === null ? null : { bytes: bytes.subarray(offset, offset + length), size: bytes.length, shard },
+      bytes && { bytes: Buffer.from(bytes.subarray(offset, offset + length)), size: bytes.length, shard },
     );
   }
 

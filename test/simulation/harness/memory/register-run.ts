@@ -1,13 +1,15 @@
 /**
  * Randomized simulation of the per-key Paxos registers. Up to five in-memory nodes serve clients under rebalances,
  * crashes, disk wipes, expiring uploads, tombstone GC, clock skew and network faults. Every history is checked for
- * linearizability. After faults stop, every key must be readable and every tombstone purged.
+ * linearizability. After faults stop, every key must be readable and every tombstone purged. With an
+ * erasure code there are up to two more nodes than shards, and the code can change.
  *
  * The wire protocol, log files and layout consensus are omitted for speed. Each seed enables its own subset of faults.
  * With all faults enabled at once, some injected bugs went undetected for tens of thousands of seeds. Source:
  * protocol#registers, protocol#tests.
  */
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
+import { parseCode, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { NODE_TUNING, type NodeTuning } from '../../../../src/node/lifecycle/node-tuning.ts';
@@ -15,18 +17,21 @@ import { getNamePosition, objectKey } from '../../../../src/common/domain/hasher
 import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
 import { checkBodies } from '../checkers/bodies.ts';
 import { chance, pick, type SimRandom } from '../sim-random.ts';
+import { drawTargetCode, toRingOptions } from '../sim-tuning.ts';
 import { Simulation } from '../simulation.ts';
 import { KEY_BITS, LayoutOracle, REPLICAS } from './layout-oracle.ts';
 import { MemoryClients } from './memory-clients.ts';
+import { drawCodedTuning, MemoryCoding } from './memory-coding.ts';
 import { MemoryNetwork } from './memory-network.ts';
 import { MemoryNode, type MemoryNodeDeps } from './memory-node.ts';
 import { MemoryLog } from './memory-store.ts';
 
-const NODES = Array.from({ length: 5 }, (_, i) => `node:${i + 1}`);
 const OBJECT_KEYS = ['k0', 'k1', 'k2'];
 const CLIENT_COUNT = 5;
 const MAX_THINK_TIME_MS = 120;
 const GOSSIP_MS = 1_000;
+/** Probability per tick of the layout oracle. */
+const CODE_CHANGE_RATE = 0.02;
 /** Duration of the fault phase, in virtual milliseconds. */
 const FAULT_PHASE_MS = 6_000;
 const QUIESCE_TIMEOUT_MS = 60_000;
@@ -91,14 +96,17 @@ class RegisterRun {
   readonly #clients: MemoryClients;
   readonly #oracle: LayoutOracle;
   readonly #rates: FaultRates;
+  /** Includes one that may be unused. */
+  readonly #addresses: readonly string[];
+  readonly #coding: MemoryCoding | null;
   readonly #counts = { crashes: 0, wipes: 0 };
   #isFaultPhase = true;
 
-  constructor(seed: number, rules: Rules) {
+  constructor(seed: number, rules: Rules, code: ErasureCode | null) {
     const sim = new Simulation({
       seed,
       linesMax: 0,
-      durationMsMax: FAULT_PHASE_MS + QUIESCE_TIMEOUT_MS + 1_000,
+      durationMsMax: FAULT_PHASE_MS + (code === null ? 1 : 2) * QUIESCE_TIMEOUT_MS + 1_000,
       eventsMax: 1_000_000,
     });
     const random = sim.random.fork('faults');
@@ -107,6 +115,8 @@ class RegisterRun {
     this.#sim = sim;
     this.#random = random;
     this.#rules = rules;
+    this.#addresses = Array.from({ length: toRingOptions(code).replicas + 2 }, (_, i) => `node:${i + 1}`);
+    this.#coding = code && new MemoryCoding(sim, () => ({ nodes: this.#nodes, layout: this.#oracle.newestLayout }));
     this.#network = new MemoryNetwork(sim.clock, sim.random.fork('network'), {
       lossRate: drawRate(0.5, 0.2),
       duplicateRate: drawRate(0.3, 0.1),
@@ -128,7 +138,7 @@ class RegisterRun {
       ring: { keyBits: KEY_BITS, replicas: REPLICAS, tokensPerNode: 1, candidatesPerToken: 1 },
       outAfterMs: null,
       metricsPerPeer: false,
-      tuning: drawTuning(random),
+      tuning: code === null ? drawTuning(random) : drawCodedTuning(random, drawTuning(random), code),
       syncMsMax: 1 + random.intBelow(30),
     };
     const onLayout: LayoutOracle['onAdopted'] = (nodeId, layout) => {
@@ -137,22 +147,24 @@ class RegisterRun {
     const onStart: MemoryNodeDeps['onStart'] = ({ member }) => {
       member.driver.confirmLogPosition();
     };
-    this.#nodes = NODES.slice(0, 4 + random.intBelow(2)).map(
-      (name) => new MemoryNode({ sim, network: this.#network, rules, onLayout, onStart }, options, name),
-    );
+    const deps = { sim, network: this.#network, rules, onLayout, onStart, coverage: this.#coding?.coverage };
+    this.#nodes = this.#addresses
+      .slice(0, this.#addresses.length - 1 + random.intBelow(2))
+      .map((name) => new MemoryNode(deps, options, name));
     const skewMsMax = chance(random, 0.5) ? random.intBelow(300) : 0;
     for (const node of this.#nodes) node.skew.skewMs = random.intBelow(2 * skewMsMax + 1) - skewMsMax;
-    this.#oracle = new LayoutOracle(sim.random.fork('layouts'), this.#nodes, OBJECT_KEYS);
-    this.#clients = new MemoryClients(sim, this.#nodes, OBJECT_KEYS);
+    this.#oracle = new LayoutOracle(sim.random.fork('layouts'), this.#nodes, OBJECT_KEYS, code);
+    this.#clients = new MemoryClients(sim, this.#nodes, OBJECT_KEYS, code !== null);
   }
 
-  async run(seed: number): Promise<SeedReport> {
+  async run(seed: number, changesCode: boolean): Promise<SeedReport> {
     const { violations } = await this.#sim.run(async () => {
       for (const node of this.#nodes) this.#startAsMember(node);
       this.#runPeriodically(20, () => {
         if (this.#isFaultPhase) this.#injectFaults();
       });
       this.#runPeriodically(15, () => {
+        if (changesCode && this.#isFaultPhase && chance(this.#random, CODE_CHANGE_RATE)) this.#changeCode();
         const shouldRebalance = this.#isFaultPhase && chance(this.#random, this.#rates.rebalance);
         if (this.#oracle.tick(this.#sim.clock.nowMs(), shouldRebalance)) this.#announceLayout();
       });
@@ -168,6 +180,7 @@ class RegisterRun {
     const counts = {
       ...this.#clients.counts,
       ...this.#counts,
+      ...this.#coding?.coverage.counts,
       rebalances: this.#oracle.rebalanceCount,
       purges: purges.length,
       bodyFetches: this.#network.requestCounts.get('body-fetch') ?? 0,
@@ -175,12 +188,9 @@ class RegisterRun {
     return { seed, violation: violations[0] ?? null, counts };
   }
 
-  /** Starts a node with the newest layout on disk, as if it had joined. */
   #startAsMember(node: MemoryNode): void {
-    const record = { kind: 'adopt-layout', layout: this.#oracle.newestLayout, discards: [] } as const;
-    node.log.durableCount = node.log.records.push({ record, body: null });
     this.#oracle.onAdopted(node.log.nodeId, this.#oracle.newestLayout);
-    node.start();
+    node.startWith(this.#oracle.newestLayout);
   }
 
   #runPeriodically(periodMs: number, run: () => void): void {
@@ -190,8 +200,15 @@ class RegisterRun {
     });
   }
 
+  #changeCode(): void {
+    const code = parseCode(drawTargetCode(this.#random, this.#nodes.length - 1));
+    this.#oracle.changeCode(code ?? { dataShards: 1, parityShards: REPLICAS - 1 });
+    this.#announceLayout();
+  }
+
   /** Sends the newest layout to nodes that lack it. */
   #announceLayout(): void {
+    this.#coding?.check();
     const { newestLayout: newest } = this.#oracle;
     for (const node of this.#nodes)
       if (node.process?.store.layout()?.epoch !== newest.epoch && chance(this.#random, this.#rates.announce))
@@ -209,12 +226,13 @@ class RegisterRun {
     const shouldCrashAllNodes = rates.crash > 0 && chance(random, 0.002);
     for (const node of this.#nodes) {
       if (node.process === null) continue;
-      if (chance(random, rates.wipe) && this.#oracle.isIntact) this.#wipe(node);
+      if (chance(random, rates.wipe) && this.#oracle.isIntact && this.#coding?.hasSpareShards() !== false)
+        this.#wipe(node);
       else if (shouldCrashAllNodes || chance(random, rates.crash)) this.#crash(node);
     }
     if (!chance(random, rates.partition)) return;
-    const isolatedNode = pick(random, NODES);
-    for (const other of NODES) {
+    const isolatedNode = pick(random, this.#addresses);
+    for (const other of this.#addresses) {
       if (chance(random, 0.8)) blockedLinks.add(`${isolatedNode}>${other}`);
       if (chance(random, 0.8)) blockedLinks.add(`${other}>${isolatedNode}`);
     }
@@ -254,6 +272,11 @@ class RegisterRun {
   async #checkFinalState(): Promise<void> {
     const isUp = (): boolean => this.#nodes.every(({ process }) => process !== null);
     await this.#sim.waitUntil(isUp, 3_000, 10);
+    if (this.#coding !== null) {
+      if (!(await this.#sim.waitUntil(() => this.#oracle.isSettled, QUIESCE_TIMEOUT_MS / 2, 100)))
+        this.#sim.fail('the rebalances do not end');
+      await this.#coding.waitForRepair();
+    }
     for (const { name, process } of this.#nodes)
       if (process !== null)
         (await checkBodies(name, process.store, () => false)).forEach((violation) => {
@@ -282,7 +305,12 @@ class RegisterRun {
   }
 }
 
-/** Runs one seed. Deterministic for a given seed and rules. */
-export function runRegisters(seed: number, rules: Rules): Promise<SeedReport> {
-  return new RegisterRun(seed, rules).run(seed);
+/** Runs one seed. Deterministic for given arguments. */
+export function runRegisters(
+  seed: number,
+  rules: Rules,
+  code: ErasureCode | null = null,
+  changesCode = false,
+): Promise<SeedReport> {
+  return new RegisterRun(seed, rules, code).run(seed, changesCode);
 }

@@ -3,6 +3,8 @@
  * have outages. Checks I32 against the clients' acknowledgments and the versions that exist, not against the outbox.
  */
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
+import type { ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import type { Registers } from '../../../../src/common/domain/register-update.ts';
 import { NoResponseError, type HttpClient } from '../../../../src/common/ports/http-client.ts';
 import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
@@ -24,6 +26,7 @@ import { SimLog } from '../sim-log.ts';
 import { SIM_METER } from '../sim-meter.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';
 import { Simulation } from '../simulation.ts';
+import { CodedRegisters } from './coded-registers.ts';
 import { FaultyRegisters, MAX_CLOCK_LAG_MS, NO_FAULTS } from './faulty-registers.ts';
 import { NO_ATTRIBUTES } from './reference.ts';
 import { describeError, toNewObject } from './s3-client.ts';
@@ -59,19 +62,24 @@ const RULES: readonly NotificationRule[] = [
   { id: 'jpg', webhook: 'jpg', arn: '', events: ['s3:ObjectCreated:Put'], prefix: 'in/', suffix: '.jpg' },
 ];
 
-export async function runNotificationSimulation(seed: number, bug: NotificationBug | null = null): Promise<SeedReport> {
+export async function runNotificationSimulation(
+  seed: number,
+  bug: NotificationBug | null = null,
+  code: ErasureCode | null = null,
+): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 3_600_000, eventsMax: 1_000_000 });
-  const run = new NotificationRun(sim, bug);
+  const run = new NotificationRun(sim, bug, code);
   const { violations } = await sim.run(() => run.main());
-  return { seed, violation: violations[0] ?? null, counts: run.counts };
+  return { seed, violation: violations[0] ?? null, counts: { ...run.counts, ...run.coded?.counts } };
 }
 
 class NotificationRun {
   readonly counts = { crashes: 0, outages: 0, acknowledged: 0, 'failed writes': 0, deliveries: 0 };
+  readonly coded: CodedRegisters | null;
   readonly #sim: Simulation;
   readonly #bug: NotificationBug | null;
   readonly #random: SimRandom;
-  readonly #registers: FaultyRegisters;
+  readonly #registers: FaultyRegisters | CodedRegisters;
   readonly #acknowledged: ObservedChange[] = [];
   readonly #received = new Map(RULES.map(({ webhook }) => [webhook, [] as ReceivedEvent[]]));
   readonly #downWebhooks = new Set<string>();
@@ -79,11 +87,12 @@ class NotificationRun {
   #startCount = 0;
   #isWriting = true;
 
-  constructor(sim: Simulation, bug: NotificationBug | null) {
+  constructor(sim: Simulation, bug: NotificationBug | null, code: ErasureCode | null) {
     this.#sim = sim;
     this.#bug = bug;
     this.#random = sim.random.fork('notifications');
-    this.#registers = new FaultyRegisters(sim.clock, this.#random, () => undefined);
+    this.coded = code && new CodedRegisters(sim, code);
+    this.#registers = this.coded ?? new FaultyRegisters(sim.clock, this.#random, () => undefined);
   }
 
   async main(): Promise<void> {
@@ -100,6 +109,7 @@ class NotificationRun {
     await Promise.all([clients.then(() => (this.#isWriting = false)), this.#injectFaults()]);
     this.#registers.rates = NO_FAULTS;
     this.#downWebhooks.clear();
+    if (this.coded !== null) await this.coded.finish();
     await this.#check();
     for (const process of this.#processes) process.kill();
   }
@@ -210,7 +220,9 @@ class NotificationRun {
       const { marker } = await model.objects.delete(authz, {});
       return marker && { key, versionId: marker.id, eventName: 's3:ObjectRemoved:DeleteMarkerCreated' };
     }
-    const body = { data: Buffer.from('data'), checksumAlgorithm: null };
+    const data =
+      this.coded === null ? Buffer.from('data') : Buffer.alloc(MAX_INLINE_BODY_BYTES + 1, this.#random.hex(7));
+    const body = { data, checksumAlgorithm: null };
     const { version } = await model.objects.put(authz, { ...toNewObject({ ...NO_ATTRIBUTES, label: 'a' }), body });
     return { key, versionId: version.id, eventName: 's3:ObjectCreated:Put' };
   }

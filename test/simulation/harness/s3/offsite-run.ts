@@ -3,6 +3,8 @@
  * The target rejects some keys and hides others. Checks that rejected keys delay no other, that a restore without the
  * source is complete or says that it is not, and that the quota holds and is freed by aborts.
  */
+import type { ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../../../src/common/domain/limits.ts';
 import { ModelError } from '../../../../src/common/domain/model-error.ts';
 import { trustLocalClock } from '../../../../src/common/ports/cluster-time.ts';
 import type { HttpClient } from '../../../../src/common/ports/http-client.ts';
@@ -22,6 +24,7 @@ import { SimLog } from '../sim-log.ts';
 import { SIM_METER } from '../sim-meter.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';
 import { Simulation } from '../simulation.ts';
+import { CodedRegisters } from './coded-registers.ts';
 import { FaultyRegisters } from './faulty-registers.ts';
 import { OffsiteTarget } from './offsite-target.ts';
 import { NO_ATTRIBUTES } from './reference.ts';
@@ -44,19 +47,24 @@ const QUOTA_BYTES = 100;
 const MAX_LAG_MS = 20_000;
 const NEW_OBJECT = toNewObject({ ...NO_ATTRIBUTES, label: 'a' });
 
-export async function runOffsiteSimulation(seed: number, bug: OffsiteBug | null = null): Promise<SeedReport> {
+export async function runOffsiteSimulation(
+  seed: number,
+  bug: OffsiteBug | null = null,
+  code: ErasureCode | null = null,
+): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 3_600_000, eventsMax: 2_000_000 });
-  const run = new OffsiteRun(sim, bug);
+  const run = new OffsiteRun(sim, bug, code);
   const { violations } = await sim.run(() => run.main());
-  return { seed, violation: violations[0] ?? null, counts: run.counts };
+  return { seed, violation: violations[0] ?? null, counts: { ...run.counts, ...run.coded?.counts } };
 }
 
 class OffsiteRun {
   readonly counts = { crashes: 0, 'rejected keys': 0, 'incomplete restores': 0, 'quota rejections': 0, aborts: 0 };
+  readonly coded: CodedRegisters | null;
   readonly #sim: Simulation;
   readonly #bug: OffsiteBug | null;
   readonly #random: SimRandom;
-  readonly #registers: FaultyRegisters;
+  readonly #registers: FaultyRegisters | CodedRegisters;
   readonly #target = new OffsiteTarget();
   /** The replicated objects that the target accepts. */
   readonly #objects = new Map<string, string>();
@@ -64,11 +72,12 @@ class OffsiteRun {
   readonly #sizes = new Map<string, number>();
   #process: Process;
 
-  constructor(sim: Simulation, bug: OffsiteBug | null) {
+  constructor(sim: Simulation, bug: OffsiteBug | null, code: ErasureCode | null) {
     this.#sim = sim;
     this.#bug = bug;
     this.#random = sim.random.fork('offsite');
-    this.#registers = new FaultyRegisters(sim.clock, this.#random, () => undefined);
+    this.coded = code && new CodedRegisters(sim, code);
+    this.#registers = this.coded ?? new FaultyRegisters(sim.clock, this.#random, () => undefined);
     this.#process = this.#startProcess();
     const status = pick(this.#random, [403, 413, 429, 500, 503]);
     this.#target.rejectWrite = (key) =>
@@ -80,10 +89,13 @@ class OffsiteRun {
     this.counts['rejected keys'] = pick(this.#random, [0, 10, 30]);
     for (let i = 0; i < this.counts['rejected keys']; i++) await this.#put('data', `rejected/${i}`, 'x');
     for (let step = 0; step < STEPS; step++) {
-      await this.#changeReplicatedKey(String(step));
+      await this.#changeReplicatedKey(
+        String(step).padEnd(this.coded === null ? 0 : MAX_INLINE_BODY_BYTES + 1, 'padding'),
+      );
       await this.#useQuota(pick(this.#random, KEYS));
     }
     this.#process.gate.kill();
+    if (this.coded !== null) await this.coded.finish();
     await this.#checkRestore();
   }
 

@@ -15,7 +15,7 @@ import { SimCluster } from '../sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
 import type { SimNode } from '../sim-node.ts';
 import { between, pick, type SimRandom } from '../sim-random.ts';
-import { FAST_RECODER, FAST_SWEEPERS, toRingOptions } from '../sim-tuning.ts';
+import { drawTargetCode, FAST_RECODER, FAST_SWEEPERS, toRingOptions } from '../sim-tuning.ts';
 import { Simulation } from '../simulation.ts';
 import { countEvents, runFinalChecks } from './final-checks.ts';
 import type { Endpoint } from './s3-client.ts';
@@ -47,7 +47,7 @@ export async function runS3Cluster(
   const run = new S3ClusterRun(sim, code === null ? profile : { ...CODED_PROFILE, ...profile }, code);
   const { violations } = await sim.run(() => run.main(converts));
   run.workload.history.context.disable();
-  return { seed, violation: violations[0] ?? null, counts: { ...run.faultCounts, ...countEvents(run.workload) } };
+  return { seed, violation: violations[0] ?? null, counts: { ...run.counts, ...countEvents(run.workload) } };
 }
 
 class S3ClusterRun {
@@ -80,6 +80,10 @@ class S3ClusterRun {
     this.workload = new S3Workload(sim, () => this.#listEndpoints(), profile);
   }
 
+  get counts(): Record<string, number> {
+    return { ...this.faultCounts, ...this.#cluster.shards.coverage.counts };
+  }
+
   async main(converts: boolean): Promise<void> {
     for (let port = 1; port <= this.#seeds.length; port++) this.#addNode(port);
     await this.#waitForQuiescence();
@@ -91,6 +95,7 @@ class S3ClusterRun {
       ...(converts ? [this.#injectConversions()] : []),
     ]);
     await this.#waitForQuiescence();
+    await this.#cluster.waitForRecoding();
     await this.#sim.clock.sleep(SETTLE_MS);
     await runFinalChecks(this.#sim, this.workload, this.#listEndpoints());
     const listGarbage = (): readonly string[] => [
@@ -167,7 +172,7 @@ class S3ClusterRun {
     while (!this.#isWorkloadDone) {
       const node = pick(random, this.#cluster.nodes());
       // A leave can remove one of the initial nodes.
-      const code = pick(random, ['none', '2+1', '2+2', '3+2', '4+2'].slice(0, this.#seeds.length - 2));
+      const code = drawTargetCode(random, this.#seeds.length - 1);
       // The call never returns if the node crashes.
       node
         .instance()

@@ -5,6 +5,7 @@
  * Each way to lose access is a `Switch` with a bucket of its own. The run fails if a request is allowed although it
  * started five seconds after its switch was turned off, after its session expired, or outside its session policy.
  */
+import type { ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import type { Clock } from '../../../../src/common/ports/clock.ts';
 import { decide } from '../../../../src/iam/access/decision.ts';
@@ -23,6 +24,7 @@ import { SIM_METER } from '../sim-meter.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
 import type { SimNode } from '../sim-node.ts';
 import { between, chance, pick, type SimRandom } from '../sim-random.ts';
+import { toRingOptions } from '../sim-tuning.ts';
 import { Simulation } from '../simulation.ts';
 import { createCluster } from './s3-cluster-run.ts';
 
@@ -49,7 +51,6 @@ type Switch = (identities: Identities, isOn: boolean) => Promise<unknown>;
 
 /** From docs/guides/authorization.md. */
 const PROPAGATION_MS = 5_000;
-const SEEDS = ['node:1', 'node:2', 'node:3', 'node:4'];
 const FAULTS_MS = 45_000;
 const SESSION_LIFETIME_MS = 20_000;
 const WRAPPING_KEY = Buffer.alloc(32, 1);
@@ -84,9 +85,13 @@ const GROUPS = ['member', 'group-enabled', 'group-policy'];
 const SESSION_BUCKETS = ['policy-arn', 'outside'];
 const BUCKETS = [...Object.keys(SWITCHES), 'outside'];
 
-export async function runSessionSimulation(seed: number, bug?: SessionBug): Promise<SeedReport> {
+export async function runSessionSimulation(
+  seed: number,
+  bug?: SessionBug,
+  code: ErasureCode | null = null,
+): Promise<SeedReport> {
   const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: 5_000_000 });
-  const run = new SessionRun(sim, bug);
+  const run = new SessionRun(sim, bug, code);
   const { violations } = await sim.run(() => run.main());
   return { seed, violation: violations[0] ?? null, counts: run.counts };
 }
@@ -94,6 +99,7 @@ export async function runSessionSimulation(seed: number, bug?: SessionBug): Prom
 class SessionRun {
   readonly counts: Record<string, number> = {};
   readonly #sim: Simulation;
+  readonly #seeds: readonly string[];
   readonly #bug: SessionBug | undefined;
   readonly #random: SimRandom;
   readonly #network: SimNetwork;
@@ -104,17 +110,18 @@ class SessionRun {
   readonly #offSinceMs = new Map<string, number>();
   readonly #sessions: Session[] = [];
 
-  constructor(sim: Simulation, bug: SessionBug | undefined) {
+  constructor(sim: Simulation, bug: SessionBug | undefined, code: ErasureCode | null) {
+    this.#seeds = Array.from({ length: toRingOptions(code).replicas + 1 }, (_, i) => `node:${i + 1}`);
     this.#sim = sim;
     this.#bug = bug;
     this.#random = sim.random.fork('sessions');
     this.#network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
-    this.#cluster = createCluster(sim, this.#network);
+    this.#cluster = createCluster(sim, this.#network, code);
   }
 
   async main(): Promise<void> {
-    for (let port = 1; port <= SEEDS.length; port++)
-      this.#cluster.add({ host: 'node', port, seeds: SEEDS, bootstrapExpect: SEEDS.length });
+    for (let port = 1; port <= this.#seeds.length; port++)
+      this.#cluster.add({ host: 'node', port, seeds: this.#seeds, bootstrapExpect: this.#seeds.length });
     await this.#waitForQuiescence();
     await this.#retry(({ identities }) => createPolicies(identities));
     await this.#retry(({ identities }) => createUser(identities));
@@ -212,7 +219,7 @@ class SessionRun {
     const node = pick(this.#random, this.#cluster.nodes());
     const fault = pick(this.#random, ['crash', 'pause', 'partition', 'delay']);
     this.#count(fault);
-    const others = SEEDS.filter((name) => name !== node.name);
+    const others = this.#seeds.filter((name) => name !== node.name);
     if (fault === 'crash') node.crash();
     else if (fault === 'partition') this.#network.partition([node.name], others);
     else if (fault === 'delay')

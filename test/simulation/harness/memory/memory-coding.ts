@@ -1,0 +1,85 @@
+/** What the in-memory simulations add for erasure coding: tiny stripes, and the checks of the shards (I33, I34). */
+import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
+import type { NodeTuning } from '../../../../src/node/lifecycle/node-tuning.ts';
+import { describeUnfinishedRecoding, findMissingShards, ShardChecker } from '../checkers/shards.ts';
+import { pick, type SimRandom } from '../sim-random.ts';
+import type { Simulation } from '../simulation.ts';
+import type { MemoryNode } from './memory-node.ts';
+
+const CHECK_INTERVAL_MS = 20;
+const REPAIR_TIMEOUT_MS = 30_000;
+
+/** Makes bodies of a few bytes large, and lets sweeps and recodes race with writes. */
+export function drawCodedTuning(random: SimRandom, tuning: NodeTuning, code: ErasureCode): NodeTuning {
+  // Every replica may write a key back at once. A backoff that suits three would let nine preempt each other forever.
+  const backOffMaxMs = tuning.operations.backOffMaxMs * (getCodeWidth(code) - 2);
+  const ageMinMs = pick(random, [1, 100, 500]);
+  return {
+    ...tuning,
+    bodies: { ...tuning.bodies, inlineBytesMax: 8, chunkBytes: 32, lagBytesMax: 256, progressTimeoutMs: 300 },
+    operations: { ...tuning.operations, backOffMaxMs, senderRetryTimeoutMs: 400, senderRetryMs: 30 },
+    staging: { ...tuning.staging, contendedIdleTimeoutMs: 100 },
+    pendingDownloads: { ...tuning.pendingDownloads, waitMs: 50 },
+    antiEntropy: { ...tuning.antiEntropy, intervalMs: 3_000 },
+    tombstoneGc: { ...tuning.tombstoneGc, passDurationMs: 400 },
+    shardSweeper: { intervalMs: 100, ageMinMs, retentionMs: ageMinMs, retryMaxMs: 500 },
+    recoder: { intervalMs: 200, intervalMaxMs: 1_000, concurrency: 1 },
+  };
+}
+
+export class MemoryCoding {
+  readonly #sim: Simulation;
+  readonly #checker: ShardChecker;
+  readonly #getCluster: () => { readonly nodes: readonly MemoryNode[]; readonly layout: Layout };
+
+  /** @param getCluster - Returns all machines, and the newest layout that has been decided. */
+  constructor(
+    sim: Simulation,
+    getCluster: () => { readonly nodes: readonly MemoryNode[]; readonly layout: Layout },
+    intervalMs = CHECK_INTERVAL_MS,
+  ) {
+    this.#sim = sim;
+    this.#checker = new ShardChecker((violation) => sim.fail(violation));
+    this.#getCluster = getCluster;
+    this.#scheduleCheck(intervalMs);
+  }
+
+  get coverage(): ShardChecker['coverage'] {
+    return this.#checker.coverage;
+  }
+
+  /** Whether every body survives the loss of a disk. */
+  hasSpareShards(): boolean {
+    this.check();
+    return this.#checker.hasSpareShards;
+  }
+
+  check(): void {
+    const { nodes, layout } = this.#getCluster();
+    this.#checker.observe(nodes, layout);
+  }
+
+  /** Fails the run unless every body reaches the layout's code on all its replicas, and every pin is swept. */
+  async waitForRepair(): Promise<void> {
+    if (!(await this.#sim.waitUntil(() => this.#describePending() === undefined, REPAIR_TIMEOUT_MS, 100)))
+      this.#sim.fail(`not repaired within ${REPAIR_TIMEOUT_MS} ms: ${this.#describePending() ?? ''}`);
+  }
+
+  #describePending(): string | undefined {
+    const { nodes, layout } = this.#getCluster();
+    if (layout.phase !== 'stable') return `the layout of epoch ${layout.epoch} is transitional`;
+    const members = nodes.filter(({ log }) => layout.members.some(({ nodeId }) => nodeId === log.nodeId));
+    const pinning = members.find(({ process }) => process?.store.totals().pinnedShards !== 0);
+    if (pinning !== undefined) return `${pinning.name} has a pinned shard`;
+    const processes = members.flatMap(({ process }) => process ?? []);
+    return describeUnfinishedRecoding(layout, processes) ?? findMissingShards(members)[0];
+  }
+
+  #scheduleCheck(intervalMs: number): void {
+    this.#sim.clock.after(intervalMs, () => {
+      this.#scheduleCheck(intervalMs);
+      this.check();
+    });
+  }
+}

@@ -1,0 +1,35 @@
+/** A few erasure-coded seeds of the simulations. `npm run test:release -- swarm` runs thousands. */
+import { expect, test } from '@jest/globals';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { runSeeds } from '../../support/seed-search.ts';
+import { CODING_EVENTS } from '../harness/coding-coverage.ts';
+import { runComponent } from '../harness/component-swarm.ts';
+import { createSwarmRun } from '../harness/swarm-run.ts';
+
+const REGISTER_SEEDS = 15;
+
+test('coded registers are linearizable and keep their shards through rebalances and changes of the code', async () => {
+  const { failures, totals } = await runSeeds((seed) => runComponent('registers', seed, 'random'), REGISTER_SEEDS);
+  expect(failures).toEqual([]);
+  expect(CODING_EVENTS.filter((event) => !totals.has(event))).toEqual([]);
+}, 300_000);
+
+test.each(['notifications', 'offsite'] as const)(
+  'the %s simulation passes on coded bodies',
+  async (component) => {
+    const { violation, counts } = await runComponent(component, 1, '2+1');
+    expect(violation).toBeNull();
+    expect(counts['coded bodies']).toBeGreaterThan(0);
+  },
+  300_000,
+);
+
+test('complete nodes satisfy every invariant with a code', async () => {
+  const { violations, counts } = await createSwarmRun({ seed: 1, linesMax: 0, rules: ALL_RULES, code: '2+1' }).run();
+  expect(violations).toEqual([]);
+  expect(counts.get('shards swept')).toBeGreaterThan(0);
+}, 300_000);
+
+test('the same coded seed produces the same result', async () => {
+  expect(await runComponent('registers', 3, 'random')).toEqual(await runComponent('registers', 3, 'random'));
+});
