@@ -7,7 +7,7 @@ import type { Rules } from '../../../src/common/domain/rules.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { buildPut } from '../../support/builders.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
-import { commitPut } from '../../support/conditional-writes.ts';
+import { commitPut, remove } from '../../support/conditional-writes.ts';
 import { KEY_BITS } from '../../support/scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 
@@ -131,8 +131,9 @@ function narrowTooEarly(rules: Partial<Rules>): Promise<readonly string[]> {
     proposals.release();
     await scenario.waitUntil(() => scenario.cluster.newestLayout()?.replicas === 3, 'the factor is lowered');
     await scenario.sleep(REBALANCE_MS);
-    expect(await scenario.get(node, 'wide')).toBe(BODY);
-    await scenario.remove(node, 'wide');
+    expect(scenario.cluster.isQuiescent()).toBe(rules.newcomerChosen === false);
+    // Like the put, this bypasses the scenario's history.
+    await remove(service.objects, { name: 'wide', condition: { kind: 'none' }, opId: null });
     await scenario.waitUntilQuiescent();
   });
 }

@@ -21,8 +21,12 @@ import { countEvents, runFinalChecks } from './final-checks.ts';
 import type { Endpoint } from './s3-client.ts';
 import { CLOCK_ROUND_MS, S3Workload, type Profile } from './s3-workload.ts';
 
-/** With a code, most bodies should be large enough to be coded. */
-const CODED_PROFILE: Partial<Profile> = { largeBodyRate: 0.6 };
+/** With a code, most bodies should be large enough to be coded, and the workload should outlast several outages. */
+const CODED_PROFILE: Partial<Profile> = { largeBodyRate: 0.6, thinkMs: 1_500 };
+const FAULTS = ['crash', 'partition', 'full-disk', 'membership'];
+const CODED_FAULTS = [...FAULTS, 'crash', 'membership', 'wipe'];
+/** An upload waits two seconds for a replica before it continues with fewer shards. */
+const CODED_OUTAGE_MS = 4_000;
 const CLOCK_JUMPS_MS = [5_000, 3_600_000, 730 * 86_400_000];
 const MAX_JOINS = 2;
 const QUIESCE_TIMEOUT_MS = 120_000;
@@ -60,6 +64,7 @@ class S3ClusterRun {
     'full disks': 0,
     'clock jumps': 0,
     conversions: 0,
+    wipes: 0,
   };
   readonly #sim: Simulation;
   /** One more than the replicas, so that a node can leave. */
@@ -69,11 +74,13 @@ class S3ClusterRun {
   readonly #cluster: SimCluster;
   /** By the promise of the process's exit, which identifies the process. */
   readonly #endpoints = new Map<Promise<void>, Endpoint>();
+  readonly #isCoded: boolean;
   #isWorkloadDone = false;
 
   constructor(sim: Simulation, profile: Partial<Profile>, code: ErasureCode | null) {
     this.#seeds = Array.from({ length: toRingOptions(code).replicas + 1 }, (_, i) => `node:${i + 1}`);
     this.#sim = sim;
+    this.#isCoded = code !== null;
     this.#random = sim.random.fork('faults');
     this.#network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
     this.#cluster = createCluster(sim, this.#network, code);
@@ -132,22 +139,23 @@ class S3ClusterRun {
   /** Crashes and partitions occur one at a time, but can overlap with a rebalance. */
   async #injectFaults(): Promise<void> {
     const counts = this.faultCounts;
-    const pause = (): Promise<void> => this.#sim.clock.sleep(between(this.#random, 100, 1_500));
+    const pause = (maxMs = 1_500): Promise<void> => this.#sim.clock.sleep(between(this.#random, 100, maxMs));
+    const outageMs = this.#isCoded ? CODED_OUTAGE_MS : undefined;
     for (await pause(); !this.#isWorkloadDone; await pause()) {
       const nodes = this.#cluster.nodes();
       const node = pick(this.#random, nodes);
-      const fault = pick(this.#random, ['crash', 'partition', 'full-disk', 'membership']);
+      const fault = pick(this.#random, this.#isCoded ? CODED_FAULTS : FAULTS);
       if (fault === 'crash') {
         counts.crashes++;
         node.crash();
-        await pause();
+        await pause(outageMs);
         node.start();
       } else if (fault === 'partition') {
         counts.partitions++;
         const others = nodes.filter((other) => other !== node).map(({ name }) => name);
         const unreachable = others.slice(this.#random.intBelow(others.length));
         this.#network.partition([node.name], unreachable);
-        await pause();
+        await pause(outageMs);
         for (const other of unreachable) {
           this.#network.heal(node.name, other);
           this.#network.heal(other, node.name);
@@ -159,7 +167,8 @@ class S3ClusterRun {
         for (const victim of victims) victim.fillVolume(usedFraction);
         await pause();
         for (const victim of victims) victim.fillVolume(null);
-      } else if (counts.leaves === 0 && this.#cluster.isQuiescent() && this.#random.intBelow(2) === 0) {
+      } else if (fault === 'wipe') this.#replaceDisk(node);
+      else if (counts.leaves === 0 && this.#cluster.isQuiescent() && this.#random.intBelow(2) === 0) {
         counts.leaves++;
         void node.instance()?.service.leave();
       } else if (counts.joins < MAX_JOINS) this.#addNode(this.#seeds.length + ++counts.joins);
@@ -183,6 +192,13 @@ class S3ClusterRun {
         );
       await this.#sim.clock.sleep(between(random, 200, 2_000));
     }
+  }
+
+  #replaceDisk(node: SimNode): void {
+    if (!this.#cluster.isQuiescent() || !this.#cluster.shards.hasSpareShards || this.faultCounts.leaves > 0) return;
+    this.faultCounts.wipes++;
+    node.wipe(this.#cluster.nodes().flatMap((other) => (other === node ? [] : other.name)));
+    node.start();
   }
 
   /** One clock at a time is wrong. The history is checked against the true time. */
