@@ -1,7 +1,7 @@
 /**
  * Forced recovery: builds a layout from the surviving members after the voters or a token range have permanently lost
- * their majority. It is the only layout change that bypasses voting, so an operator must request it and accept the data
- * loss, and it is rejected while a normal change is possible.
+ * their majority, or a coded range has fewer than k shards left. It is the only layout change that bypasses voting, so
+ * an operator must request it and accept the data loss, and it is rejected while a normal change is possible.
  *
  * The result is a transitional layout, in which each range is streamed from a source replica set (`old`) to a target
  * set (`new`) that consists of survivors. The source set is the previous replica set, unless that has no majority left:
@@ -22,9 +22,10 @@
  */
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutRange, RecoveryRecord } from '../../common/domain/layout.ts';
+import { MAX_INLINE_BODY_BYTES } from '../../common/domain/limits.ts';
 import { SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
-import { getAllReplicaSets, findMember, findReplicaSets, type ReplicaSets } from '../ring/placement.ts';
+import { getAllReplicaSets, findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../ring/placement.ts';
 import { getRingSize } from '../../common/domain/ring-position.ts';
 import { isRecoveryLayout } from './lineage.ts';
 import { computeRecoveryRanges } from './layout-ranges.ts';
@@ -45,13 +46,15 @@ export function drawRecoveryEpoch({ epoch }: Layout, random: { intBelow(bound: n
 
 /** The impact of permanently losing a set of members. */
 export interface RecoveryAssessment {
-  /** False if the voters and every range still have a majority. */
+  /** False if the voters and every range still have a majority, and every coded range has k shards. */
   readonly isNeeded: boolean;
   readonly hasVoterQuorum: boolean;
   /** Fraction of the ring with no surviving replica. Its objects are lost, unless a rebalance has copied them. */
   readonly lostShare: number;
   /** Fraction of the ring with surviving replicas but no majority. Its latest writes may be lost. */
   readonly atRiskShare: number;
+  /** Fraction of the ring in which fewer than k replicas survive. Its coded objects are lost. */
+  readonly undecodableShare: number;
   /** A minimal set of down members whose restart, with their disks, would make recovery unnecessary. */
   readonly membersToRestart: readonly NodeId[];
 }
@@ -69,6 +72,9 @@ export function assessRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): Re
     hasVoterQuorum,
     lostShare: shares.lost,
     atRiskShare: shares.atRisk,
+    undecodableShare: getAllReplicaSets(layout)
+      .filter((sets) => countMissingShards(layout, sets, lostIds) > 0)
+      .reduce((share, sets) => share + getRingFraction(sets, layout), 0),
     membersToRestart: findMembersToRestart(layout, lostIds),
   };
 }
@@ -158,7 +164,9 @@ function needsRecovery(layout: Layout, lostIds: ReadonlySet<NodeId>): boolean {
   return (
     countLostRestoreSources(layout, lostIds) > 0 ||
     !isMajority(layout.voters, (nodeId) => !lostIds.has(nodeId)) ||
-    !getAllReplicaSets(layout).every((sets) => hasMajorities(layout, sets, lostIds))
+    !getAllReplicaSets(layout).every(
+      (sets) => hasMajorities(layout, sets, lostIds) && countMissingShards(layout, sets, lostIds) === 0,
+    )
   );
 }
 
@@ -170,13 +178,19 @@ function hasMajorities(layout: Layout, sets: ReplicaSets, lostIds: ReadonlySet<N
   return sets.isMoving ? canTakeOver(layout, sets, isSurvivor) : isMajority(sets.new, isSurvivor);
 }
 
-/** Returns the fraction of the ring in which fewer than k shards survive. */
-function measureUndecodableShare(layout: Layout, lostIds: ReadonlySet<NodeId>): number {
+/**
+ * Returns how many of the lost replicas must return for the range to have k shards. A rebalance waits for them, even
+ * with a majority, so only a recovery can give up the range's coded objects. Removed members are given up already.
+ */
+function countMissingShards(layout: Layout, { old, slots }: ReplicaSets, lostIds: ReadonlySet<NodeId>): number {
   const dataShards = layout.code?.dataShards ?? 1;
   if (dataShards === 1) return 0;
-  return getAllReplicaSets(layout)
-    .filter(({ old }) => old.filter((nodeId) => !lostIds.has(nodeId)).length < dataShards)
-    .reduce((share, sets) => share + getRingFraction(sets, layout), 0);
+  const countSlots = (nodeIds: readonly NodeId[]): number => new Set(nodeIds.map((id) => slots?.get(id))).size;
+  const members = old.filter((nodeId) => !isRemoved(layout, nodeId));
+  return (
+    Math.min(dataShards, countSlots(members)) -
+    Math.min(dataShards, countSlots(members.filter((id) => !lostIds.has(id))))
+  );
 }
 
 function getRingFraction(sets: ReplicaSets, layout: Layout): number {
@@ -190,6 +204,7 @@ function getRingFraction(sets: ReplicaSets, layout: Layout): number {
 function findMembersToRestart(layout: Layout, lostIds: ReadonlySet<NodeId>): readonly NodeId[] {
   const countLostQuorums = (missing: ReadonlySet<NodeId>): number =>
     getAllReplicaSets(layout).filter((sets) => !hasMajorities(layout, sets, missing)).length +
+    getAllReplicaSets(layout).reduce((sum, sets) => sum + countMissingShards(layout, sets, missing), 0) +
     countLostRestoreSources(layout, missing) +
     (isMajority(layout.voters, (id) => !missing.has(id)) ? 0 : 1);
   const without = (set: ReadonlySet<NodeId>, nodeId: NodeId): ReadonlySet<NodeId> =>
@@ -214,7 +229,10 @@ function findMembersToRestart(layout: Layout, lostIds: ReadonlySet<NodeId>): rea
 
 /** Describes the data loss that a recovery would cause, and the lossless alternative. */
 export function describeRecoveryCost(layout: Layout, lostIds: ReadonlySet<NodeId>): string {
-  const { hasVoterQuorum, lostShare, atRiskShare, membersToRestart } = assessRecovery(layout, lostIds);
+  const { hasVoterQuorum, lostShare, atRiskShare, undecodableShare, membersToRestart } = assessRecovery(
+    layout,
+    lostIds,
+  );
   const getName = (nodeId: NodeId): string => findMember(layout, nodeId)?.name ?? nodeId;
   const formatPercent = (share: number): string => `${(share * 100).toFixed(share < 0.1 ? 2 : 1)} %`;
   const sentences = [`Members to remove permanently: ${[...lostIds].map(getName).sort().join(', ')}.`];
@@ -228,14 +246,18 @@ export function describeRecoveryCost(layout: Layout, lostIds: ReadonlySet<NodeId
       `Only a minority of replicas survives for ${formatPercent(atRiskShare)} of the key space; recent ` +
         'acknowledged writes and deletes there may be lost, and older versions may reappear.',
     );
-  const undecodableShare = measureUndecodableShare(layout, lostIds);
   if (undecodableShare > 0)
     sentences.push(
-      `Too few shards survive for ${formatPercent(undecodableShare)} of the key space; the erasure-coded objects ` +
-        'there are lost.',
+      `Too few shards survive for ${formatPercent(undecodableShare)} of the key space; every erasure-coded object ` +
+        `there is lost, which normally means every object or part above ${MAX_INLINE_BODY_BYTES / 1024} KiB. The ` +
+        'objects stay listed, and dht fsck names them. Keep the lost disks, because their shards can still complete ' +
+        'these objects.',
     );
-  else if (layout.code !== undefined)
-    sentences.push('An erasure-coded object that was already missing shards may be lost.');
+  if (layout.code !== undefined)
+    sentences.push(
+      'Even where enough replicas survive, an erasure-coded object may be lost if it was already missing a shard, ' +
+        'or still has an earlier code with more data shards.',
+    );
   else if (lostShare + atRiskShare === 0)
     sentences.push('No object is lost: every token range has a majority of its replicas.');
   if (needsSystemRestore(layout, lostIds))

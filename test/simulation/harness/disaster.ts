@@ -6,13 +6,13 @@
  * The scenario checks the documented guarantees. The dry run changes nothing. After recovery, each key reads as the
  * newest version on any survivor. An acknowledged write survives if a majority of its replicas survived. The survivors
  * record the recovery, converge on one layout, and accept joins and writes. A returning machine rejoins without
- * resurrecting old data.
+ * resurrecting old data. A coded value with fewer than k surviving shards keeps its record and those shards.
  *
  * It runs after all other checks, because histories that span a recovery are not linearizable.
  */
 import { hash } from 'node:crypto';
 import { compareBallots } from '../../../src/common/domain/ballot.ts';
-import { getOperationPrefix, type NodeId, type OpId } from '../../../src/common/domain/ids.ts';
+import { getOperationPrefix, type BodyId, type NodeId, type OpId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { RecoverOutcome } from '../../../src/node/status/node-service.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
@@ -48,13 +48,12 @@ const RECOVERY_TIMEOUT_MS = 120_000;
 const QUIESCE_TIMEOUT_MS = 120_000;
 const START_TIMEOUT_MS = 30_000;
 
-/**
- * The newest value of a key on the surviving nodes. `isCertain`
- * is false if disk faults may have destroyed the value's data, or fewer than k of its shards survive.
- */
+/** The newest value of a key on the surviving nodes. `isCertain` is false if its data may be unreadable. */
 interface SurvivingValue {
   readonly writeId: string | null;
   readonly isCertain: boolean;
+  /** Set if the body has fewer than k shards. */
+  readonly remains?: { readonly bodyId: BodyId; readonly shards: ReadonlySet<number> };
 }
 
 export class DisasterRun {
@@ -74,7 +73,9 @@ export class DisasterRun {
     if (layoutBeforeLoss === null || lost.length === 0) return false;
     const survivors = cluster.nodes().filter((node) => !lost.includes(node));
     const survivorIds = new Set(survivors.flatMap((node) => node.currentId() ?? []));
-    for (const name of names) void this.#write(name, pick(this.#deps.random, survivors));
+    // These small values would replace every coded one.
+    const overwritten = names.filter((_, i) => layoutBeforeLoss.code === undefined || i % 2 === 0);
+    for (const name of overwritten) void this.#write(name, pick(this.#deps.random, survivors));
     await sim.clock.sleep(disaster.failureDelayMs);
     for (const [i, node] of lost.entries()) {
       if (i === 0 && disaster.hasReturningNode) node.crash();
@@ -116,6 +117,7 @@ export class DisasterRun {
     this.#deps.addNode();
     await this.#waitForQuiescence('with a new node after a recovery');
     if (sim.hasFailed()) return true;
+    for (const [name, value] of survivingValues) await this.#verifyRemains(name, value);
     await this.#verifyReads('in steady state', survivingValues, layoutBeforeLoss, survivorIds);
     for (const name of names) {
       if (!(await this.#deps.workload.putSmall('checker', name, this.#deps.random)))
@@ -194,11 +196,24 @@ export class DisasterRun {
     const record = (await store.load(key, summary))?.record;
     const { bodyId, dataShards } = summary;
     const shards = sourceNodes.flatMap(({ disk }) => (bodyId && findShardFile(disk, bodyId)?.index) ?? []);
-    if (dataShards > 1 && new Set(shards).size < dataShards) return { writeId: null, isCertain: false };
-    return {
-      writeId: record?.kind === 'object' ? getWriteId(record) : null,
-      isCertain: summary.bodyId === null || !node.mayHaveLostBody(summary.bodyId),
-    };
+    const writeId = record?.kind === 'object' ? getWriteId(record) : null;
+    if (bodyId !== null && dataShards > 1 && new Set(shards).size < dataShards)
+      return { writeId, isCertain: false, remains: { bodyId, shards: new Set(shards) } };
+    return { writeId, isCertain: bodyId === null || !node.mayHaveLostBody(bodyId) };
+  }
+
+  /** The record must stay, so that the loss is reported, and so must the shards, which a lost disk could complete. */
+  async #verifyRemains(name: string, { writeId, remains }: SurvivingValue): Promise<void> {
+    const { sim, cluster, random } = this.#deps;
+    if (remains === undefined) return;
+    const request = { name, consistency: 'linearizable', wantBody: false } as const;
+    const outcome = await pick(random, cluster.gateways()).objects.get(request);
+    const foundId = outcome.kind === 'found' ? getWriteId(outcome.record) : outcome.kind;
+    if (foundId === this.#lastWriteIds.get(name)) return;
+    if (foundId !== writeId) sim.fail(`"${name}" lost the record of its unreadable body in a recovery: ${foundId}`);
+    const present = cluster.nodes().map(({ disk }) => findShardFile(disk, remains.bodyId)?.index);
+    for (const index of remains.shards)
+      if (!present.includes(index)) sim.fail(`shard ${index} of "${name}" was deleted in a recovery`);
   }
 
   async #verifyReads(

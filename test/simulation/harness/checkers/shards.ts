@@ -146,7 +146,9 @@ export class ShardChecker {
   #recordRemovals(previous: Layout, layout: Layout): void {
     const isOrdinary = layout.epoch === previous.epoch + 1 && layout.recoveries.length === previous.recoveries.length;
     const isLost = (id: NodeId): boolean =>
-      isRemoved(previous, id) || (!isOrdinary && !layout.members.some(({ nodeId }) => nodeId === id));
+      isRemoved(previous, id) ||
+      isRemoved(layout, id) ||
+      (!isOrdinary && !layout.members.some(({ nodeId }) => nodeId === id));
     for (const { entry, lostSlots } of this.#bodies.values()) {
       const { all, slots } = findReplicaSets(previous, getKeyPosition(entry.key, layout.keyBits));
       for (const id of all.filter(isLost)) lostSlots.add(slots?.get(id) ?? -1);

@@ -160,7 +160,18 @@ describe('recovery', () => {
     expect(describeRecoveryCost(createLayout(4, '2+2'), toIds(0, 1))).not.toContain('Too few shards');
   });
 
-  test('can be repeated if further losses leave a majority, but too few shards for it to complete', () => {
+  test('is needed once fewer than k shards remain, even with a majority, and names the nodes that restore k', () => {
+    const layout = createLayout(8, '6+2');
+    expect(assessRecovery(layout, toIds(0, 1)).isNeeded).toBe(false);
+    expect(assessRecovery(layout, toIds(0, 1, 2))).toMatchObject({
+      isNeeded: true,
+      hasVoterQuorum: true,
+      atRiskShare: 0,
+    });
+    expect(assessRecovery(layout, toIds(0, 1, 2, 3)).membersToRestart).toHaveLength(2);
+  });
+
+  test('can be repeated if further losses leave a majority, but too few shards', () => {
     const layout = createLayout(9, '7+1');
     const recovering = buildRecoveryLayout(layout, toIds(0), {
       epoch: 99,
@@ -169,7 +180,7 @@ describe('recovery', () => {
       by: 'test',
       lost: [],
     });
-    expect(assessRecovery(recovering, toIds(0, 1)).isNeeded).toBe(false);
+    expect(assessRecovery(recovering, toIds(0)).isNeeded).toBe(false);
     expect(assessRecovery(recovering, toIds(0, 1, 2)).isNeeded).toBe(true);
   });
 });

@@ -1,0 +1,95 @@
+/** `dht recover` on erasure-coded clusters (erasure-coding.md#forced-recovery). */
+import { expect, test } from '@jest/globals';
+import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
+import type { SimNode } from '../harness/sim-node.ts';
+
+/** Time for every node to declare a failed peer down. */
+const FAILURE_DETECTION_MS = 12_000;
+const NAMES = ['a', 'b', 'c', 'd'];
+
+/** Stores the objects, crashes all nodes but the first `survivorCount`, and runs the steps. */
+async function run(
+  code: string,
+  survivorCount: number,
+  steps: (scenario: CodedScenario, survivors: [SimNode, ...SimNode[]], lost: SimNode[]) => Promise<void>,
+): Promise<void> {
+  const scenario = new CodedScenario(code);
+  const violations = await scenario.runOnCluster(async (nodes) => {
+    const [survivors, lost] = [nodes.slice(0, survivorCount) as [SimNode], nodes.slice(survivorCount)];
+    await scenario.put(survivors[0], 'small', 'small');
+    for (const name of NAMES) await scenario.put(survivors[0], name, generateText(name));
+    for (const name of NAMES) await scenario.waitUntilComplete(name);
+    for (const node of lost) node.crash();
+    await scenario.sleep(FAILURE_DETECTION_MS);
+    await steps(scenario, survivors, lost);
+  });
+  expect(violations).toEqual([]);
+}
+
+/** Returns the preview. */
+async function recover(scenario: CodedScenario, survivors: readonly [SimNode, ...SimNode[]]): Promise<string> {
+  const { service } = scenario.getInstance(survivors[0]);
+  const preview = await service.recover(false);
+  expect(await service.recover(true)).toMatchObject({ kind: 'recovered' });
+  await waitUntilStable(scenario, survivors);
+  return preview.kind === 'failed' ? preview.detail : '';
+}
+
+async function waitUntilStable({ sim }: CodedScenario, members: readonly SimNode[]): Promise<void> {
+  const isStable = (node: SimNode): boolean => {
+    const layout = node.instance()?.layout();
+    return layout?.phase === 'stable' && layout.members.length === members.length;
+  };
+  expect(await sim.waitUntil(() => members.every(isStable), 60_000, 50)).toBe(true);
+}
+
+async function expectReadable(scenario: CodedScenario, node: SimNode): Promise<void> {
+  for (const name of NAMES) expect(await scenario.get(node, name)).toBe(generateText(name));
+}
+
+async function expectLost(scenario: CodedScenario, node: SimNode): Promise<void> {
+  expect(await scenario.get(node, 'small')).toBe('small');
+  for (const name of NAMES) await expect(scenario.get(node, name)).rejects.toThrow('missing or corrupt');
+}
+
+test('2+2 recovers from two nodes, which keep their slots, and new nodes get the other shards', () =>
+  run('2+2', 2, async (scenario, survivors, lost) => {
+    const listShards = (): unknown[] => survivors.flatMap((node) => scenario.listShards(node).map(({ file }) => file));
+    const shards = listShards();
+    for (const node of lost) node.destroyPermanently();
+    expect(await recover(scenario, survivors)).not.toContain('Too few shards');
+    await expectReadable(scenario, survivors[0]);
+    const members = [...survivors, scenario.join('node:5'), scenario.join('node:6')];
+    await waitUntilStable(scenario, members);
+    for (const name of NAMES) await scenario.waitUntilComplete(name);
+    expect(listShards().every((file) => shards.includes(file))).toBe(true);
+  }));
+
+test('2+1 loses its large objects with one survivor, until a lost disk returns', () =>
+  run('2+1', 1, async (scenario, survivors, [returning, lost]) => {
+    const [survivor] = survivors;
+    lost?.destroyPermanently();
+    expect(await recover(scenario, survivors)).toMatch(/Too few shards survive for 100.0 %.*above 128 KiB/);
+    await expectLost(scenario, survivor);
+    const members = [survivor, scenario.join('node:4'), scenario.join('node:5')];
+    await waitUntilStable(scenario, members);
+    await scenario.sleep(5_000);
+    await expectLost(scenario, survivor);
+    expect(scenario.listShards(survivor)).toHaveLength(NAMES.length);
+
+    returning?.start();
+    await waitUntilStable(scenario, scenario.cluster.nodes());
+    for (const name of NAMES) await scenario.waitUntilComplete(name);
+    await expectReadable(scenario, survivor);
+  }));
+
+test('4+1 keeps a majority without two nodes, but gives up their shards only in a recovery', () =>
+  run('4+1', 3, async (scenario, survivors) => {
+    const [survivor] = survivors;
+    await expect(scenario.get(survivor, 'a')).rejects.toThrow('too few replicas');
+    expect(await recover(scenario, survivors)).toContain('Too few shards survive for 100.0 %');
+    await expectLost(scenario, survivor);
+    for (const node of survivors) expect(scenario.listShards(node)).toHaveLength(NAMES.length);
+    expect(await scenario.put(survivor, 'a', generateText('new'))).toBe('stored');
+    expect(await scenario.get(survivor, 'a')).toBe(generateText('new'));
+  }));
