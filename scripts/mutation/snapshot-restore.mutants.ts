@@ -3,6 +3,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const MODEL_TESTS = ['test/unit/maintenance/restore/reconciliation.test.ts'];
 const CLUSTER_TESTS = ['test/simulation/cluster/snapshot-restore.slow.test.ts'];
+const CODED_TESTS = ['test/simulation/cluster/coded-restore.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/maintenance/restore/version-plan.ts', MODEL_TESTS, [
@@ -26,8 +27,20 @@ export const MUTANTS: readonly Mutant[] = [
     [['objects are not reconciled', 'keys: await reconcileKeys(deps)', 'keys: 0']],
   ),
   ...createMutants('src/kv/repair/snapshot-merge.ts', CLUSTER_TESTS, [
-    ['replaced heads are lost', 'await this.#salvage(fetched);', ''],
-    ['corrupt records are not replaced', '!verifiesRecords ||', 'true ||'],
+    ['replaced heads are lost', 'await this.#salvage({ ...fetched, ballot });', ''],
+    ['corrupt records are not replaced', 'if (!isFirstPass ||', 'if (true ||'],
+  ]),
+  ...createMutants('src/kv/repair/snapshot-merge.ts', CODED_TESTS, [
+    ['a record without k shards wins', 'layout.code === undefined || !isFirstPass', 'true'],
+    ['a rollback keeps its old ballot', 'isRollback ? {', 'false ? {'],
+    ['an unreadable creation stays', 'await store.dropRegisters([{ key, accepted }]);', ''],
+    ['a loss removes the register', 'holderCount < replicas.length && ', ''],
+  ]),
+  ...createMutants('src/kv/repair/snapshot-shards.ts', CODED_TESTS, [
+    ['the shards of a link source do not count', '!store.hasBody(key, bodyId) && !this.#links.has(bodyId)', 'false'],
+  ]),
+  ...createMutants('src/kv/replication/shard-sweeper.ts', CODED_TESTS, [
+    ['shards are swept during a restore', ' || isRestoring()', ''],
   ]),
   ...createMutants('src/cluster/layout/restore-plan.ts', CLUSTER_TESTS, [
     ['a member that had not joined is awaited', ' && snapshots.get(member.nodeId)?.layout !== null', ''],

@@ -648,8 +648,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     body: BodyIdentity,
     origin: WriteOrigin = 'replica',
   ): Promise<boolean | 'busy'> {
-    if ((this.#log.failure ?? this.#checkAdmission(key, true, origin)) !== null) return false;
-    return this.#bodies.linkIdentical(key, body).catch(() => false);
+    const failure = body.dataShards === undefined ? false : 'busy';
+    if ((this.#log.failure ?? this.#checkAdmission(key, true, origin)) !== null) return failure;
+    return this.#bodies.linkIdentical(key, body).catch(() => failure);
   }
 
   async linkPartialBody(key: ObjectKey, body: BodyIdentity, origin: WriteOrigin = 'replica'): Promise<void> {

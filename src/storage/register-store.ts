@@ -262,7 +262,8 @@ export interface RegisterStore {
    * Stores a large body as a hard link to an intact local file with the same link prefix, SHA-256 and shard, such as
    * another version's. Atomically replaces a corrupt file.
    * Resolves once that is durable, or to false if there is no such file
-   * or it cannot be linked, or to `busy` if the body's file is being written or replaced. Never rejects.
+   * or it cannot be linked, or to `busy` if the body's file is being written or replaced, or there is no space
+   * to link a shard. Never rejects.
    */
   linkIdenticalBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<boolean | 'busy'>;
   /** If this node has no file of a lost body, links to a corrupt file of the same data, if any. Never rejects. */

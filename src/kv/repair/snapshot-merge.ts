@@ -5,6 +5,9 @@
  * No Paxos round runs meanwhile, and the restore layout fences all earlier ones, so promises are ignored. A register
  * only moves to a higher ballot, so the members can merge concurrently, and can start over after a crash.
  *
+ * A coded record needs k shards on the snapshots. If a recent one has fewer, the register is rolled back to the highest
+ * record that has them, or removed (snapshot-shards.ts). No shard is deleted meanwhile, so all members decide alike.
+ *
  * The result is not a consistent cut across registers. Wherever snapshots disagree, a salvage row tells the object
  * model to reconcile the partition, and keeps a head that is about to be replaced. Source: protocol#snapshot-restore.
  */
@@ -26,24 +29,25 @@ import { isCorruptCopy } from '../../common/domain/lost-record.ts';
 import { findPartitionKey } from '../../common/domain/partition.ts';
 import { isReservedName } from '../../common/domain/reserved-name.ts';
 import { formatSalvageName, mayFollowFirstSnapshot, SALVAGE_PREFIX } from '../../common/domain/restore.ts';
-import type { ObjectKey, TokenRange } from '../../common/domain/ring-position.ts';
-import type { LiveRecord } from '../../common/domain/stored-object.ts';
+import { getKeyPosition, type ObjectKey, type TokenRange } from '../../common/domain/ring-position.ts';
+import type { LiveRecord, ObjectRecord, RecordBody } from '../../common/domain/stored-object.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PageReply, TransferredRecord } from '../../rpc/protocol/message.ts';
-import { getAllReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicaSets, getAllReplicaSets } from '../../cluster/ring/placement.ts';
 import { isBodyStored, type RegisterStore } from '../../storage/register-store.ts';
 import type { BodyDownloads } from '../bodies/download.ts';
 import { findLastCoveredKey, type RangeSyncOptions } from './range-sync.ts';
+import { canRollBack } from './snapshot-shards.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
 export interface SnapshotMergeDeps {
   readonly self: NodeId;
   readonly layout: Layout;
   readonly restore: RecoveryRecord;
-  /** Whether to read the local records that are up to date, and to replace the corrupt ones. */
-  readonly verifiesRecords: boolean;
+  /** Only the first pass replaces corrupt records and rolls registers back, so that the second one converges. */
+  readonly isFirstPass: boolean;
   readonly store: RegisterStore;
   readonly caller: PeerCaller;
   readonly downloads: Pick<BodyDownloads, 'download'>;
@@ -52,15 +56,27 @@ export interface SnapshotMergeDeps {
   readonly onProgress: (rangesDone: number, rangesTotal: number) => void;
 }
 
-/** A record that is newer than the local one, and the members that have it. */
+/** A record, and the members that have it. */
 interface Candidate {
   readonly key: ObjectKey;
   readonly accepted: Ballot;
   readonly holders: LayoutMember[];
 }
 
+interface Winner extends Pick<TransferredRecord, 'key' | 'name' | 'ballot'> {
+  readonly record: ObjectRecord | null;
+}
+
 interface FetchedRecord extends TransferredRecord {
   readonly bytes: Buffer;
+}
+
+type FetchResult = FetchedRecord | 'corrupt' | 'absent';
+
+/** The record that replaces unreadable ones, or `absent` if none precedes them. */
+interface Rollback {
+  readonly name: string;
+  readonly fallback: Candidate | 'absent';
 }
 
 const KEY_CONCURRENCY = 16;
@@ -93,32 +109,94 @@ export class SnapshotMerge {
   }
 
   async #mergeRange(range: TokenRange, replicas: readonly NodeId[]): Promise<void> {
-    const sources = this.#deps.layout.members.filter(({ nodeId }) => nodeId !== this.#deps.self);
+    const { layout, self } = this.#deps;
+    // With a code, the local record may have to be rolled back too.
+    const sources = layout.members.filter(({ nodeId }) => nodeId !== self || layout.code !== undefined);
     let after: ObjectKey | null = null;
     do {
       const pages = await Promise.all(sources.map((source) => this.#fetchPage(source, range, after)));
       const end = findLastCoveredKey(pages);
-      const newest = new Map<ObjectKey, Candidate>();
-      for (const [i, source] of sources.entries()) {
-        for (const { key, accepted } of pages[i]?.entries ?? []) {
-          const order = compareBallots(accepted, newest.get(key)?.accepted ?? ZERO_BALLOT);
-          if (order > 0) newest.set(key, { key, accepted, holders: [source] });
-          else if (order === 0) newest.get(key)?.holders.push(source);
-        }
-      }
-      const covered = [...newest.values()].filter(({ key }) => end === null || key <= end);
-      const isReplica = replicas.includes(this.#deps.self);
-      const merge = async (candidate: Candidate): Promise<void> => {
-        if (this.#isWanted(candidate, replicas) || (isReplica && (await this.#isCorruptCopy(candidate))))
-          await this.#mergeKey(candidate, range, isReplica);
-      };
+      const covered = [...groupCandidates(sources, pages)].filter(([key]) => end === null || key <= end);
       // A retry must not overlap with copies that are still in flight.
-      const errors = await pMap(covered, (c) => merge(c).catch((e: unknown) => e as Error), {
-        concurrency: KEY_CONCURRENCY,
-      });
+      const errors = await pMap(
+        covered,
+        ([, candidates]) => this.#mergeRegister(candidates, range, replicas).catch((e: unknown) => e as Error),
+        { concurrency: KEY_CONCURRENCY },
+      );
       for (const error of errors) if (error !== undefined) throw error;
       after = end;
     } while (after !== null);
+  }
+
+  /** @param candidates - Newest first. */
+  async #mergeRegister(
+    candidates: readonly Candidate[],
+    range: TokenRange,
+    replicas: readonly NodeId[],
+  ): Promise<void> {
+    const { self, store, log } = this.#deps;
+    const [newest] = candidates;
+    if (newest === undefined) return;
+    const { key } = newest;
+    const isReplica = replicas.includes(self);
+    const rollback = this.#mayNeedRollback(newest, replicas) ? await this.#findRollback(candidates, replicas) : null;
+    if (rollback === null) {
+      if (this.#isWanted(newest, replicas) || (isReplica && (await this.#isDamagedCopy(newest))))
+        await this.#mergeKey(newest, range, isReplica);
+      return;
+    }
+    const { name, fallback } = rollback;
+    const accepted = store.getSummary(key)?.accepted ?? ZERO_BALLOT;
+    if (equalBallots(accepted, newest.accepted))
+      log.warn('Rolled back a write of which the snapshots have too few shards', { name });
+    if (fallback !== 'absent') return await this.#mergeKey(fallback, range, isReplica, true);
+    if (isZeroBallot(accepted)) return;
+    // A tombstone would tell the reconciliation that a version was deleted, although a salvaged head may have it.
+    await this.#salvage({ key, name, ballot: newest.accepted, record: null });
+    await store.dropRegisters([{ key, accepted }]);
+  }
+
+  #mayNeedRollback({ key, accepted, holders }: Candidate, replicas: readonly NodeId[]): boolean {
+    const { layout, isFirstPass, restore, self, store } = this.#deps;
+    if (layout.code === undefined || !isFirstPass || this.#isFromMerge(accepted)) return false;
+    if (!replicas.includes(self) && isZeroBallot(store.getSummary(key)?.accepted ?? ZERO_BALLOT)) return false;
+    const isUnanimous = countReplicas(holders, replicas) === replicas.length;
+    return !isUnanimous && mayFollowFirstSnapshot(getBallotWallMs(accepted), restore);
+  }
+
+  /** Returns null if the newest record stays, because it is readable or must be reported as lost. */
+  async #findRollback(candidates: readonly Candidate[], replicas: readonly NodeId[]): Promise<Rollback | null> {
+    const unreadable: LiveRecord[] = [];
+    const isAllowed = (fallback: ObjectRecord | null): boolean =>
+      unreadable.every((record) => canRollBack(record, fallback, this.#deps.restore));
+    let name = '';
+    let holderCount = 0;
+    for (const candidate of candidates) {
+      const replicaCount = countReplicas(candidate.holders, replicas);
+      // The record of a previous replica may have been deleted long ago (R12).
+      if (replicaCount === 0 && candidate !== candidates[0]) continue;
+      const fetched = await this.#fetchCandidate(candidate);
+      if (fetched === 'corrupt') return null;
+      // Its holder has already removed it.
+      if (fetched === 'absent') continue;
+      const { key, record, ballot } = fetched;
+      ({ name } = fetched);
+      if (this.#isFromMerge(ballot)) return { name, fallback: candidate };
+      if (record.kind !== 'object' || (await this.#hasEnoughShards(key, record.body)))
+        return unreadable.length > 0 && isAllowed(record) ? { name, fallback: candidate } : null;
+      unreadable.push(record);
+      holderCount += replicaCount;
+    }
+    return holderCount < replicas.length && isAllowed(null) ? { name, fallback: 'absent' } : null;
+  }
+
+  /** Whether the ballot is that of a rollback or a salvage row. No layout ever had its epoch. */
+  #isFromMerge({ epoch }: Ballot): boolean {
+    return epoch === this.#mergeEpoch;
+  }
+
+  get #mergeEpoch(): number {
+    return this.#deps.restore.epoch - 1;
   }
 
   #isWanted({ key, accepted, holders }: Candidate, replicas: readonly NodeId[]): boolean {
@@ -126,25 +204,36 @@ export class SnapshotMerge {
     const local = store.getSummary(key)?.accepted ?? ZERO_BALLOT;
     if (!isZeroBallot(local)) return compareBallots(accepted, local) > 0;
     // A previous replica misses deletes, whose tombstones may since have been purged (R12).
-    const isOnReplica = holders.some(({ nodeId }) => replicas.includes(nodeId));
+    const isOnReplica = countReplicas(holders, replicas) > 0;
     return replicas.includes(self) && (isOnReplica || compareBallots(accepted, store.watermark(key)) > 0);
   }
 
   /** No write-back runs during the merge. A copy with the same ballot is identical. */
-  async #isCorruptCopy({ key, accepted }: Candidate): Promise<boolean> {
-    const { store, verifiesRecords } = this.#deps;
+  async #isDamagedCopy({ key, accepted }: Candidate): Promise<boolean> {
+    const { store, isFirstPass } = this.#deps;
     const summary = store.getSummary(key);
-    if (!verifiesRecords || summary === null || !equalBallots(summary.accepted, accepted)) return false;
+    if (!isFirstPass || summary === null || !equalBallots(summary.accepted, accepted)) return false;
+    // This node may have had another slot.
+    if (summary.dataShards > 1 && summary.bodyId !== null && !store.hasBody(key, summary.bodyId)) return true;
     return (await store.load(key, summary).catch(() => null)) === null;
   }
 
-  /** A previous replica only salvages its head. Cleanup deletes its records later. */
-  async #mergeKey({ key, holders }: Candidate, range: TokenRange, isReplica: boolean): Promise<void> {
+  /**
+   * A previous replica only salvages its head. Cleanup deletes its records later.
+   *
+   * @param isRollback - Raises the ballot above all those of the snapshots, to the same one on every member.
+   */
+  async #mergeKey(
+    { key, holders }: Candidate,
+    range: TokenRange,
+    isReplica: boolean,
+    isRollback = false,
+  ): Promise<void> {
     const { store, log } = this.#deps;
     for (let attempt = 0; attempt < COPY_ATTEMPTS; attempt++) {
       for (const holder of holders) {
         const fetched = await this.#fetchRecord(holder, key);
-        if (fetched === null) continue;
+        if (typeof fetched === 'string') continue;
         if (isReplica && !(await this.#storeBody(fetched, holder))) {
           // Only corruption justifies giving up, so throw if the holder is down or this volume is full.
           await this.#fetchPage(holder, range, null);
@@ -152,18 +241,26 @@ export class SnapshotMerge {
           if (rejection !== null) throw rejection;
           continue;
         }
-        await this.#salvage(fetched);
-        if (isReplica) await store.accept(key, fetched.name, fetched.ballot, fetched.record);
+        const ballot = isRollback ? { ...fetched.ballot, epoch: this.#mergeEpoch } : fetched.ballot;
+        await this.#salvage({ ...fetched, ballot });
+        if (isReplica) await store.accept(key, fetched.name, ballot, fetched.record);
         return;
       }
     }
     log.error('The newest record of a register is corrupt in every snapshot that has it; run dht fsck', { key });
   }
 
+  /** Returns whether the record may be accepted. */
   async #storeBody({ key, name, record, bytes }: FetchedRecord, holder: LayoutMember): Promise<boolean> {
     const { store, downloads } = this.#deps;
     if (record.kind !== 'object' || isBodyStored(store, key, record.body)) return true;
     const { body } = record;
+    if (body.dataShards !== undefined) {
+      // The record stays even so, because an older value must not hide the loss.
+      if (!(await this.#rebuildShard(key, name, body)))
+        this.#deps.log.error('The snapshots have too few intact shards of an object; run dht fsck', { name });
+      return true;
+    }
     if (body.where === 'file')
       return (
         (await downloads.download({ key, name, body, holders: [holder.nodeId], isBackground: false })) === 'stored'
@@ -173,14 +270,44 @@ export class SnapshotMerge {
     return true;
   }
 
-  /** Must be durable before the winner replaces the local record. */
-  async #salvage({ key, name, ballot, record: winner }: FetchedRecord): Promise<void> {
+  /** Returns false if the body is unreadable. @throws DhtError if a member is down or this volume is full. */
+  async #rebuildShard(key: ObjectKey, name: string, body: RecordBody): Promise<boolean> {
+    for (let attempt = 0; await this.#hasEnoughShards(key, body); attempt++) {
+      if (attempt === COPY_ATTEMPTS) break;
+      const result = await this.#deps.downloads.download({ key, name, body, holders: [], isBackground: false });
+      if (result === 'failed') throw new DhtError('DHT_ERR_NOT_READY', 'cannot write a shard; is the volume full?');
+      if (result !== 'unavailable') return result === 'stored';
+    }
+    return false;
+  }
+
+  /** Counts accepted, pinned and staged shards on all members. True for a body that is not coded. */
+  async #hasEnoughShards(key: ObjectKey, { bodyId, size, sha256, dataShards }: RecordBody): Promise<boolean> {
+    if (dataShards === undefined) return true;
+    const { caller, layout } = this.#deps;
+    const request = { kind: 'restore-shard', key, bodyId, size, sha256, dataShards } as const;
+    const findShard = async (member: LayoutMember): Promise<number[]> => {
+      const outcome = await caller.call<'restore-shard'>(member, request, this.#options.callTimeoutMs);
+      if (outcome.kind !== 'reply') throw createNoReplyError(member);
+      const { reply } = outcome;
+      if (reply.kind === 'fault') throw new DhtError(reply.code, `${member.name}: ${reply.detail}`);
+      return reply.shard === null ? [] : [reply.shard.index];
+    };
+    return new Set((await Promise.all(layout.members.map(findShard))).flat()).size >= dataShards;
+  }
+
+  /** Must be durable before the winner replaces the local record. Without a winner, the register is removed. */
+  async #salvage({ key, name, ballot, record: winner }: Winner): Promise<void> {
     const { store, restore, random } = this.#deps;
     const partitionKey = isReservedName(name) ? findPartitionKey(name) : name;
     if (partitionKey === null || name.startsWith(SALVAGE_PREFIX)) return;
-    if (!mayFollowFirstSnapshot(getBallotWallMs(ballot), restore)) return;
+    if (!this.#isFromMerge(ballot) && !mayFollowFirstSnapshot(getBallotWallMs(ballot), restore)) return;
     const summary = store.getSummary(key);
-    if (partitionKey === name && summary?.kind === 'object' && !equalBallots(summary.version, winner.version)) {
+    if (
+      partitionKey === name &&
+      summary?.kind === 'object' &&
+      !equalBallots(summary.version, winner?.version ?? ZERO_BALLOT)
+    ) {
       const loser = (await store.load(key, summary).catch(() => null))?.record;
       if (loser?.kind === 'object' && (await this.#salvageHead(key, name, loser))) return;
     }
@@ -203,8 +330,12 @@ export class SnapshotMerge {
     const { body, version } = head;
     const rowName = formatSalvageName(name, `${version.epoch.toString(16)}-${version.hlc.toString(16)}`);
     const rowKey = objectKey(rowName, layout.keyBits);
-    const bodyId = deriveLinkId(body.bodyId, random.hex(16));
-    if (body.where === 'file') {
+    // The shards of all members must form one body.
+    const suffix = body.dataShards === undefined ? random.hex(16) : hash('sha256', `${layout.epoch} ${rowName}`);
+    const bodyId = deriveLinkId(body.bodyId, suffix);
+    if (body.dataShards !== undefined) {
+      if (!(await this.#salvageShard(key, body, rowName, bodyId))) return false;
+    } else if (body.where === 'file') {
       if ((await store.linkBody(rowKey, key, body.bodyId, bodyId)) !== 'stored') return false;
     } else if (body.size > 0) {
       const stored = await store.readBody(key, body.bodyId, 0, body.size);
@@ -215,11 +346,22 @@ export class SnapshotMerge {
     return true;
   }
 
-  /** The ballot is unique to this node and row, because no layout ever had its epoch. */
+  /** Returns false if the body is unreadable. */
+  async #salvageShard(key: ObjectKey, body: RecordBody, rowName: string, bodyId: BodyId): Promise<boolean> {
+    const { store, layout, self } = this.#deps;
+    const rowKey = objectKey(rowName, layout.keyBits);
+    if (findReplicaSets(layout, getKeyPosition(rowKey, layout.keyBits)).all.includes(self))
+      return await this.#rebuildShard(rowKey, rowName, { ...body, bodyId });
+    // `restore-shard` links only the shard of a node's slot, and a previous replica has none.
+    await store.linkBody(rowKey, key, body.bodyId, bodyId);
+    return await this.#hasEnoughShards(rowKey, { ...body, bodyId });
+  }
+
+  /** The ballot is unique to this node and row. */
   async #storeSalvageRow(name: string, record: LiveRecord): Promise<void> {
-    const { store, layout, restore, self } = this.#deps;
+    const { store, layout, self } = this.#deps;
     const key = objectKey(name, layout.keyBits);
-    const ballot = { epoch: restore.epoch - 1, hlc: record.version.hlc, nodeId: self };
+    const ballot = { epoch: this.#mergeEpoch, hlc: record.version.hlc, nodeId: self };
     const existing = store.getSummary(key)?.accepted ?? ZERO_BALLOT;
     await (existing.epoch < ballot.epoch ? store.accept(key, name, ballot, record) : store.whenDurable(key));
   }
@@ -232,18 +374,45 @@ export class SnapshotMerge {
     throw createNoReplyError(source);
   }
 
-  /** Returns null if the source's record is corrupt. */
-  async #fetchRecord(source: LayoutMember, key: ObjectKey): Promise<FetchedRecord | null> {
+  async #fetchCandidate({ key, holders }: Candidate): Promise<FetchResult> {
+    for (const holder of holders) {
+      const fetched = await this.#fetchRecord(holder, key);
+      if (fetched !== 'corrupt') return fetched;
+    }
+    return 'corrupt';
+  }
+
+  async #fetchRecord(source: LayoutMember, key: ObjectKey): Promise<FetchResult> {
     const request = { kind: 'records', epoch: this.#deps.layout.epoch, keys: [key] } as const;
     const outcome = await this.#deps.caller.call<'records'>(source, request, this.#options.callTimeoutMs);
     const reply = outcome.kind === 'reply' ? outcome.reply : null;
-    if (reply?.kind === 'fault' && reply.code === 'DHT_ERR_DATA_DAMAGED') return null;
+    if (reply?.kind === 'fault' && reply.code === 'DHT_ERR_DATA_DAMAGED') return 'corrupt';
     if (reply?.kind !== 'records-reply') throw createNoReplyError(source);
     const [record] = reply.records;
-    return record === undefined || isCorruptCopy(record.record)
-      ? null
-      : { ...record, bytes: reply.body ?? Buffer.alloc(0) };
+    if (record === undefined) return 'absent';
+    return isCorruptCopy(record.record) ? 'corrupt' : { ...record, bytes: reply.body ?? Buffer.alloc(0) };
   }
+}
+
+/** Returns the distinct records of each key, newest first. */
+function groupCandidates(sources: readonly LayoutMember[], pages: readonly PageReply[]): Map<ObjectKey, Candidate[]> {
+  const byKey = new Map<ObjectKey, Candidate[]>();
+  for (const [i, source] of sources.entries()) {
+    for (const { key, accepted } of pages[i]?.entries ?? []) {
+      if (isZeroBallot(accepted)) continue;
+      const candidates = byKey.get(key) ?? [];
+      const existing = candidates.find((candidate) => equalBallots(candidate.accepted, accepted));
+      if (existing === undefined) candidates.push({ key, accepted, holders: [source] });
+      else existing.holders.push(source);
+      byKey.set(key, candidates);
+    }
+  }
+  for (const candidates of byKey.values()) candidates.sort((a, b) => compareBallots(b.accepted, a.accepted));
+  return byKey;
+}
+
+function countReplicas(members: readonly LayoutMember[], replicas: readonly NodeId[]): number {
+  return members.filter(({ nodeId }) => replicas.includes(nodeId)).length;
 }
 
 function createNoReplyError({ name }: LayoutMember): DhtError {

@@ -11,6 +11,7 @@ import { NO_OVERLOAD, type ViewSource } from '../../cluster/ring/cluster-view.ts
 import { BodyDownloads } from '../../kv/bodies/download.ts';
 import { serveShardFetch } from '../../kv/bodies/shard-fetch.ts';
 import { getDownloadOptions } from '../../kv/bodies/transfers.ts';
+import { SnapshotShardSource } from '../../kv/repair/snapshot-shards.ts';
 import { SyncSource } from '../../kv/repair/sync-source.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerClient } from '../../rpc/peer/peer-client.ts';
@@ -58,8 +59,14 @@ export function createRestorePeers(
   };
   const handler = createHandler(context, views, sleeper, getStatus);
   // Calls use a temporary ID, so that a running original of this cluster does not mistake this node for its member.
-  const client = createDetachedNode({ ...names, nodeId: random.hex(16) as NodeId }, versions, layout?.clusterId);
-  const caller = new PeerClient({ ...deps, random, meters, local: client, handler }, tuning.peer);
+  const nodeId = random.hex(16) as NodeId;
+  const sender = createDetachedNode({ ...names, nodeId }, versions, layout?.clusterId);
+  const client = new PeerClient({ ...deps, random, meters, local: sender, handler }, tuning.peer);
+  // This node's own snapshot is a source of shards too.
+  const caller: PeerCaller = {
+    call: (target, request, timeoutMs) =>
+      client.call(target.nodeId === store.nodeId ? { ...target, nodeId } : target, request, timeoutMs),
+  };
   const local = createDetachedNode({ ...names, nodeId: store.nodeId }, versions, layout?.clusterId);
   const server = new PeerServer({ ...deps, meters, local, handler }, tuning.peer);
   const downloads = new BodyDownloads({ ...UNTHROTTLED, caller, store, views, sleeper }, getDownloadOptions(tuning));
@@ -73,7 +80,7 @@ export function createRestorePeers(
       layout = store.layout();
     },
     close: async () => {
-      await Promise.all([caller.stop(), server.stop()]);
+      await Promise.all([client.stop(), server.stop()]);
     },
   };
 }
@@ -85,10 +92,12 @@ function createHandler(
   getStatus: (from: PeerIdentity) => RestoreStatus,
 ): RequestHandler {
   const source = new SyncSource({ ...UNTHROTTLED, store, views, rules: deps.rules }, options.tuning);
+  const shards = new SnapshotShardSource({ store, sleeper });
   const dispatch = async (from: PeerIdentity, request: PeerRequest): Promise<PeerReply> => {
     if (request.kind === 'restore-status') return getStatus(from);
     if (request.kind === 'page') return await source.servePage(request);
     if (request.kind === 'records') return await source.serveRecords(request);
+    if (request.kind === 'restore-shard') return await shards.serve(request);
     if (request.kind === 'shard-fetch') return await serveShardFetch({ store, sleeper }, request);
     if (request.kind !== 'body-fetch') throw new DhtError('DHT_ERR_NOT_READY', 'this node is restoring a snapshot');
     const { name, bodyId, offset, length } = request;

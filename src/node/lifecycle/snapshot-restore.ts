@@ -181,7 +181,10 @@ class SnapshotRestore {
 
   #warnAboutLoss({ newest, skipped, hasDifferentLayouts }: RestorePlan): void {
     const { log } = this.#context.deps;
-    const { lostShare, atRiskShare } = assessRecovery(newest, new Set(skipped.map(({ nodeId }) => nodeId)));
+    const skippedIds = new Set(skipped.map(({ nodeId }) => nodeId));
+    const { lostShare, atRiskShare, undecodableShare } = assessRecovery(newest, skippedIds);
+    if (undecodableShare > 0)
+      log.warn('Some token ranges have too few snapshots; their erasure-coded objects are lost', { undecodableShare });
     if (lostShare + atRiskShare > 0)
       log.warn('Some token ranges have no quorum of snapshots; objects may be lost', { lostShare, atRiskShare });
     if (hasDifferentLayouts) log.warn('The layout changed between the snapshots; run dht fsck after the restore');
@@ -233,7 +236,7 @@ class SnapshotRestore {
         ...{ store, caller, downloads, log: deps.log, random: this.#peers.random },
         self: store.nodeId,
         layout: this.#layout,
-        verifiesRecords: stage === 'adopted',
+        isFirstPass: stage === 'adopted',
         restore: assertDefined(findRestore(this.#layout, id), 'restore record'),
         onProgress: (done, total) => onProgress(`restore ${id}: ${activity}: ${done} of ${total} token ranges`),
       },

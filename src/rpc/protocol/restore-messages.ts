@@ -1,4 +1,4 @@
-/** The message through which nodes coordinate a restore from volume snapshots. Source: protocol#snapshot-restore. */
+/** The messages through which nodes coordinate a restore from volume snapshots. Source: protocol#snapshot-restore. */
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import { MAX_RESTORE_ID_LENGTH, RESTORE_STAGES } from '../../common/domain/restore.ts';
 import { defineMessages } from './message-entry.ts';
@@ -22,5 +22,13 @@ export const RESTORE_MESSAGES = defineMessages({
       peers: addresses,
       layout: field.optionalLayout,
     },
+  },
+  /** Asks which shard of a body the receiver's snapshot has, under the body's ID or that of another hard link. */
+  'restore-shard': {
+    type: 0x97,
+    minVersion: 9,
+    channel: 'body',
+    replies: ['shard-fetch-reply'],
+    fields: { key: field.key, bodyId: field.bodyId, size: field.u64, sha256: field.sha256, dataShards: field.u8 },
   },
 });

@@ -25,6 +25,7 @@ import { BodyFiles } from './body-files.ts';
 import { getWholeSize, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
 import type { BodyRead } from './body-handles.ts';
 import type { BodyInventory } from './body-inventory.ts';
+import { isOutOfSpace } from './disk-errors.ts';
 import { DamageMarks, type DamageMark } from './damage-marks.ts';
 import { checkBodyFile, DamagedFiles, withFile } from './damaged-files.ts';
 import { verifyInlineBody } from '../log/write-ahead-log.ts';
@@ -326,7 +327,10 @@ export class LocalBodies {
     return false;
   }
 
-  /** Returns false after any failure, such as a deleted source or the link limit of the file system. */
+  /**
+   * Returns false after a failure, such as a deleted source or the link limit of the file system. Rejects if there is
+   * no space to link a shard, which a restore must not mistake for its absence.
+   */
   async #linkTo(key: ObjectKey, body: BodyIdentity, sourceId: BodyId, isVerified: boolean): Promise<boolean> {
     const { bodyId } = body;
     const content = this.#getExpectedContent(key, body);
@@ -348,7 +352,10 @@ export class LocalBodies {
       return this.#logFile(key, bodyId, content);
     };
     const isReferenced = (): boolean => this.locate(key, bodyId) !== null || !this.#deps.state.isReplaced(key, bodyId);
-    return this.#files.relink(sourceId, bodyId, { isUsable, onCommit, isReferenced }).catch(() => false);
+    return this.#files.relink(sourceId, bodyId, { isUsable, onCommit, isReferenced }).catch((error: unknown) => {
+      if (body.dataShards !== undefined && isOutOfSpace(error)) throw error;
+      return false;
+    });
   }
 
   /** See `RegisterStore.linkPartialBody`. Disk errors propagate. */
