@@ -43,6 +43,7 @@ export const CODED_COMPONENTS: readonly Component[] = [
   'sessions',
   's3-ring',
   'damage',
+  'restore',
 ];
 
 export interface ComponentRun {
@@ -70,7 +71,7 @@ export async function runComponent(component: Component, seed: number, code?: st
     case 's3-ring':
       return runS3Cluster(seed, {}, selectCode(code, seed), changesCode(code, seed));
     case 'restore':
-      return runRestoreSimulation(seed);
+      return runRestoreSimulation(seed, selectCode(code, seed));
     case 'membership': {
       const { violations, counts } = runMembershipStress(seed, code !== undefined);
       return { violation: violations.length === 0 ? null : violations.join('; '), counts: { ...counts } };

@@ -175,9 +175,13 @@ export function addTopologyChanges(plan: FaultPlan, random: Random): FaultPlan {
   };
 }
 
-/** Plans a restore of the whole cluster, with other faults before, between and after its snapshots. */
-export function createRestorePlan(random: Random): FaultPlan {
-  const initialNodes = pick(random, [3, 5, 6]);
+/**
+ * Plans a restore of the whole cluster, with other faults before, between and after its snapshots.
+ *
+ * @param codeWidth - Null for three copies.
+ */
+export function createRestorePlan(random: Random, codeWidth: number | null): FaultPlan {
+  const initialNodes = pick(random, codeWidth === null ? [3, 5, 6] : [codeWidth, codeWidth, codeWidth + 1]);
   const restore = drawRestore(random);
   const backupMs = Math.floor(between(random, 4_000, 8_000));
   // An estimate, because the gaps are drawn during the run.
@@ -204,12 +208,15 @@ export function createRestorePlan(random: Random): FaultPlan {
       downMs: 0,
     })),
   ];
+  // A full disk sweeps its replaced shards at once, which a missing snapshot leaves no spare shard for.
+  const isSurvivable = ({ atMs, fault }: PlannedFault): boolean =>
+    codeWidth === null || restore.missing === null || fault.kind !== 'disk-full' || atMs > restoreMs + RESTORE_MS / 2;
   return {
     initialNodes,
-    membersMin: 3,
+    membersMin: codeWidth ?? 3,
     durationMs,
     network: drawNetworkFaults(random),
-    faults: faults.sort((a, b) => a.atMs - b.atMs),
+    faults: faults.filter(isSurvivable).sort((a, b) => a.atMs - b.atMs),
     livenessMode: null,
     disaster: null,
     addsFallbackFaults: false,

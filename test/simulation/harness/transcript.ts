@@ -23,7 +23,7 @@ export class Transcript {
   readonly #view = new DataView(this.#batch.buffer, this.#batch.byteOffset);
   #batchBytes = 0;
   readonly #lines: string[] = [];
-  #watcher: ((atMs: number, source: string, text: string) => void) | null = null;
+  readonly #watchers: ((atMs: number, source: string, text: string) => void)[] = [];
   #omittedLineCount = 0;
   #eventCount = 0;
 
@@ -41,11 +41,11 @@ export class Transcript {
 
   /** Calls the watcher for every new line. */
   watch(watcher: (atMs: number, source: string, text: string) => void): void {
-    this.#watcher = watcher;
+    this.#watchers.push(watcher);
   }
 
   recordLine(atMs: number, source: string, text: string): void {
-    this.#watcher?.(atMs, source, text);
+    for (const watcher of this.#watchers) watcher(atMs, source, text);
     this.#hashLine(`${source}\t${text}\n`);
     if (this.#lines.length < this.#linesMax)
       this.#lines.push(`${(atMs / 1000).toFixed(3).padStart(9)}  ${source.padEnd(10)}  ${text}`);

@@ -1,6 +1,7 @@
 /** `npm run test:release -- swarm` runs many more seeds. */
 import { expect, test } from '@jest/globals';
 import { runRestoreSimulation } from '../harness/s3/restore-run.ts';
+import { selectCode } from '../harness/sim-tuning.ts';
 
 /** Its snapshots are inconsistent. If the mutant "objects are not reconciled" survives, choose another such seed. */
 const SEED = 15;
@@ -11,4 +12,10 @@ test('a restore from snapshots keeps what was acknowledged before the first one 
   expect(Object.keys(counts)).toEqual(
     expect.arrayContaining(['restore-all', 'crash', 'partial-partition', 'no-space']),
   );
+}, 120_000);
+
+test('the same holds with the code 2+1', async () => {
+  const { violation, counts } = await runRestoreSimulation(1, selectCode('2+1', 1));
+  expect(violation).toBeNull();
+  expect(counts['rollbacks']).toBeGreaterThan(0);
 }, 120_000);

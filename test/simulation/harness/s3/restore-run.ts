@@ -1,6 +1,11 @@
 /**
  * Runs a fault plan that includes a restore of the whole cluster (`createRestorePlan`) under S3 load, and checks I31.
  */
+import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
+import { equalBallots, maxBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import { objectKey } from '../../../../src/common/domain/hasher.ts';
+import { getKeyPosition } from '../../../../src/common/domain/ring-position.ts';
+import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
 import { SYSTEM_POSITION, ROW_PREFIX } from '../../../../src/common/domain/partition.ts';
 import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';
 import { ObjectModel } from '../../../../src/model/object-model.ts';
@@ -10,6 +15,8 @@ import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/download-lea
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
 import { createTestScope } from '../../../support/test-scope.ts';
+import { findGarbage } from '../checkers/orphaned-files.ts';
+import { findMissingShards } from '../checkers/shards.ts';
 import { createRestorePlan, type FaultPlan } from '../fault-plan.ts';
 import { FaultRunner } from '../fault-runner.ts';
 import type { SeedReport } from '../memory/register-run.ts';
@@ -19,6 +26,7 @@ import type { SimCluster } from '../sim-cluster.ts';
 import { SimLog } from '../sim-log.ts';
 import { SIM_METER } from '../sim-meter.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
+import { FAST_SWEEPERS } from '../sim-tuning.ts';
 import { Simulation } from '../simulation.ts';
 import { DAY_MS } from './history.ts';
 import { Violation } from './key-checker.ts';
@@ -31,10 +39,16 @@ const TIMEOUT_MS = 60_000;
 const POLL_MS = 50;
 /** A part in another partition than its upload stays if no snapshot has that upload. */
 const SPREAD_PART = /#[0-9a-f]\0/;
+const ROLLBACK = /Rolled back a write.*\(name=(.*)\)/s;
 
-export async function runRestoreSimulation(seed: number): Promise<SeedReport> {
-  const sim = new Simulation({ seed, linesMax: 0, durationMsMax: 900_000, eventsMax: 5_000_000 });
-  const run = new RestoreRun(sim);
+export async function runRestoreSimulation(seed: number, code: ErasureCode | null = null): Promise<SeedReport> {
+  const sim = new Simulation({
+    seed,
+    linesMax: 0,
+    durationMsMax: 900_000,
+    eventsMax: code === null ? 5_000_000 : 15_000_000,
+  });
+  const run = new RestoreRun(sim, code);
   const { violations } = await sim.run(() =>
     run.main().catch((error: unknown) => {
       if (!(error instanceof Violation)) throw error;
@@ -48,8 +62,14 @@ export async function runRestoreSimulation(seed: number): Promise<SeedReport> {
   };
 }
 
+/** As the guide requires, replaced shards are kept for longer than it takes to snapshot all nodes, and two new ones. */
+function getRetentionMs({ faults, initialNodes }: FaultPlan): number {
+  const gapsMs = faults.map(({ fault }) => (fault.kind === 'restore-all' ? fault.maxGapMs : 0));
+  return FAST_SWEEPERS.shardSweeper.retentionMs + (initialNodes + 2) * Math.max(...gapsMs);
+}
+
 class RestoreRun {
-  readonly counts = { versions: 0, droppedVersions: 0, missingSnapshots: 0 };
+  readonly counts = { versions: 0, droppedVersions: 0, missingSnapshots: 0, rollbacks: 0, excusedKeys: 0 };
   readonly faults: FaultRunner;
   readonly #sim: Simulation;
   readonly #plan: FaultPlan;
@@ -60,19 +80,25 @@ class RestoreRun {
   readonly #models = new Map<DhtNode, ModelProcess | null>();
   #nextPort = 1;
 
-  constructor(sim: Simulation) {
+  constructor(sim: Simulation, code: ErasureCode | null) {
     this.#sim = sim;
-    this.#plan = createRestorePlan(sim.random.fork('faults'));
+    this.#plan = createRestorePlan(sim.random.fork('faults'), code && getCodeWidth(code));
     const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
-    this.#cluster = createCluster(sim, network);
-    this.#workload = new RestoreWorkload(sim, () => this.#listModels());
+    this.#cluster = createCluster(sim, network, code, {
+      ...FAST_SWEEPERS.shardSweeper,
+      retentionMs: getRetentionMs(this.#plan),
+    });
+    this.#workload = new RestoreWorkload(sim, () => this.#listModels(), code === null ? 0.1 : 0.6);
     this.faults = new FaultRunner({
       sim,
       cluster: this.#cluster,
       network,
       addNode: () => this.#addNode(),
       restoreObserver: {
-        onFirstSnapshot: () => (this.#workload.isBeforeSnapshots = false),
+        onFirstSnapshot: () => {
+          this.#workload.isBeforeSnapshots = false;
+          if (code !== null) this.#watchRollbacks();
+        },
         onRestore: (missingSnapshots) => {
           this.#workload.isRunning = false;
           this.counts.missingSnapshots = missingSnapshots;
@@ -89,6 +115,8 @@ class RestoreRun {
     await Promise.all([this.#injectFaults(), workload.run()]);
     await this.#waitUntilServing();
     this.counts.versions = await workload.check();
+    this.counts.excusedKeys = workload.excusedNames.size;
+    await this.#checkShards(findMissingShards);
     await workload.overwriteAll();
     await this.#collectGarbage();
     await workload.check();
@@ -97,7 +125,43 @@ class RestoreRun {
     const registers = assertDefined(this.#cluster.gateways()[0], 'gateway').objects;
     for await (const { name } of scanRecords(registers, { prefix: ROW_PREFIX, limit: 100 }))
       if (!SPREAD_PART.test(name)) throw new Violation(`I31: leaked ${JSON.stringify(name)}`);
+    await this.#checkShards(findGarbage);
     this.#cluster.stopChecks();
+  }
+
+  /**
+   * Excuses the documented limit: if a replica was behind at the first snapshot, and another was too or has no
+   * snapshot, the rollback of a head may find no record of its last acknowledged value.
+   */
+  #watchRollbacks(): void {
+    const lags = new Map(this.#workload.listNames().map((name) => [name, this.#countLaggingReplicas(name)]));
+    this.#sim.transcript.watch((_atMs, _source, text) => {
+      const name = ROLLBACK.exec(text)?.[1];
+      if (name === undefined) return;
+      this.counts.rollbacks++;
+      const lag = lags.get(name) ?? 0;
+      if (lag > 0 && lag + this.counts.missingSnapshots > 1) this.#workload.excusedNames.add(name);
+    });
+  }
+
+  /** Counts the replicas that are down or lack the newest record of a head. */
+  #countLaggingReplicas(name: string): number {
+    const layout = this.#cluster.newestLayout();
+    if (layout === null) return Infinity;
+    const key = objectKey(name, layout.keyBits);
+    const versions = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.map((nodeId) => {
+      const replica = this.#cluster.programs().find((instance) => instance.status().nodeId === nodeId);
+      return replica?.store.getSummary(key)?.version ?? ZERO_BALLOT;
+    });
+    const newest = versions.reduce(maxBallot);
+    return versions.filter((version) => !equalBallots(version, newest)).length;
+  }
+
+  async #checkShards(listViolations: typeof findGarbage): Promise<void> {
+    if (this.#cluster.shards.layout === null) return;
+    const list = (): readonly string[] => listViolations(this.#cluster.nodes());
+    if (!(await this.#sim.waitUntil(() => list().length === 0, 2 * TIMEOUT_MS, 1_000)))
+      throw new Violation(`I31: ${list().join(', ')}`);
   }
 
   async #injectFaults(): Promise<void> {

@@ -49,14 +49,22 @@ export class RestoreWorkload {
   readonly #keys = (['versioned', 'plain'] as const).flatMap((bucket) =>
     Array.from({ length: KEYS_PER_BUCKET }, (_, i): Key => ({ bucket, key: `k${i}`, writes: [] })),
   );
+  readonly #largeBodyRate: number;
   #labelCount = 0;
+  /** The full names of the keys that may have lost acknowledged writes. Their versions must still be readable. */
+  readonly excusedNames = new Set<string>();
   isRunning = true;
   isBeforeSnapshots = true;
 
-  constructor(sim: Simulation, listProcesses: () => readonly ModelProcess[]) {
+  constructor(sim: Simulation, listProcesses: () => readonly ModelProcess[], largeBodyRate: number) {
     this.#sim = sim;
+    this.#largeBodyRate = largeBodyRate;
     this.#random = sim.random.fork('workload');
     this.#listProcesses = listProcesses;
+  }
+
+  listNames(): string[] {
+    return this.#keys.map(formatName);
   }
 
   async createBuckets(): Promise<void> {
@@ -87,6 +95,7 @@ export class RestoreWorkload {
     for (const key of this.#keys) {
       const stored = await this.#readVersions(key);
       count += stored.size;
+      if (this.excusedNames.has(formatName(key))) continue;
       if (key.bucket === 'plain') checkValue(key, stored.get('null') ?? null);
       else checkVersions(key, stored);
     }
@@ -200,13 +209,17 @@ export class RestoreWorkload {
   }
 
   #createContent(): string {
-    return `w${++this.#labelCount}:${chance(this.#random, 0.1) ? MAX_INLINE_BODY_BYTES + 1 : 20}`;
+    return `w${++this.#labelCount}:${chance(this.#random, this.#largeBodyRate) ? MAX_INLINE_BODY_BYTES + 1 : 20}`;
   }
 
   #createAttributes() {
     const encryption = chance(this.#random, 0.3) ? ({ kind: 'sse-s3' } as const) : null;
     return { metadata: METADATA, protection: NO_PROTECTION, encryption };
   }
+}
+
+function formatName({ bucket, key }: Key): string {
+  return `${bucket}/${key}`;
 }
 
 function checkVersions({ key, writes }: Key, stored: ReadonlyMap<string, string | null>): void {

@@ -222,7 +222,12 @@ class S3ClusterRun {
   }
 }
 
-export function createCluster(sim: Simulation, network: SimNetwork, code: ErasureCode | null = null): SimCluster {
+export function createCluster(
+  sim: Simulation,
+  network: SimNetwork,
+  code: ErasureCode | null = null,
+  shardSweeper = FAST_SWEEPERS.shardSweeper,
+): SimCluster {
   const { space } = NODE_TUNING.store;
   const startInstance = createDhtInstance({
     ring: { keyBits: 48, ...toRingOptions(code), tokensPerNode: 2, candidatesPerToken: 2 },
@@ -230,7 +235,7 @@ export function createCluster(sim: Simulation, network: SimNetwork, code: Erasur
       ...NODE_TUNING,
       bodies: BODY_LIMITS,
       bodySweeper: { ...NODE_TUNING.bodySweeper, intervalMs: 1_000, intervalMaxMs: 4_000 },
-      shardSweeper: FAST_SWEEPERS.shardSweeper,
+      shardSweeper,
       ...FAST_RECODER,
       store: {
         ...NODE_TUNING.store,
