@@ -201,6 +201,14 @@ const SUITES: Readonly<Record<string, Suite>> = {
     },
     commands: [[...JEST, 'minio-compat.release']],
   },
+  'coded-uploads': {
+    description: 'fails a replica at every moment of a coded write, and during 1 GiB uploads; measures the disk use',
+    commands: [
+      [...JEST, 'cluster/coded-write-faults'],
+      [...JEST, 'coding/uploads.release'],
+    ],
+    environment: { ALL_FAULT_POINTS: '1' },
+  },
   demo: {
     description: 'multi-gigabyte objects on real processes, with bounded memory',
     commands: [['test/e2e/demo/real.ts']],

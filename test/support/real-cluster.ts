@@ -259,6 +259,19 @@ export class RealCluster {
     await this.waitUntilStable();
   }
 
+  /** Starts `count` nodes that bootstrap the cluster together, as `--code` requires. See `start` for the rest. */
+  async bootstrap(
+    count: number,
+    flags: readonly string[],
+    entryPoint: string | null = null,
+    environment: Readonly<Record<string, string>> = {},
+  ): Promise<void> {
+    for (let i = 0; i < count; i++) await this.add();
+    const joinFlags = [...this.nodes.flatMap(({ name }) => ['--join', name]), '--bootstrap-expect', String(count)];
+    for (const node of this.nodes) this.start(node, [...joinFlags, ...flags], entryPoint, environment);
+    for (const node of this.nodes) await this.waitUntilReady(node);
+  }
+
   /** Waits until every node reports all members and no rebalance in progress. */
   async waitUntilStable(): Promise<void> {
     await waitUntil(

@@ -20,13 +20,13 @@ export interface DigestResponse {
 }
 
 /** Uploads the content of `source`, with a Content-Length header if `isLengthKnown` and chunked encoding otherwise. */
-export async function putSource(url: string, source: Source, isLengthKnown: boolean): Promise<PutResponse> {
+export async function putSource(url: string, source: Source, isLengthKnown: boolean, idleTimeoutMs = IDLE_TIMEOUT_MS): Promise<PutResponse> {
   const clientRequest = request(url, {
     method: 'PUT',
     agent,
     headers: isLengthKnown ? { 'content-length': source.size } : {},
   });
-  clientRequest.setTimeout(IDLE_TIMEOUT_MS, () => {
+  clientRequest.setTimeout(idleTimeoutMs, () => {
     clientRequest.destroy(new Error('idle timeout'));
   });
   const pendingResponse = new Promise<PutResponse>((resolve, reject) => {
