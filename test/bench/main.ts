@@ -10,6 +10,7 @@ import { runIndexWriteBench } from './index-write-bench.ts';
 import { runLogBench } from './log-bench.ts';
 import { MILLION_MEASUREMENTS, MIN_OBJECTS, runMillionBench, type MillionOptions } from './million-bench.ts';
 import { runObjectModelBench } from './object-model-bench.ts';
+import { runCodingBench, runRegressionBench } from './paired-bench.ts';
 import { runPeerBench } from './peer-bench.ts';
 import { formatRow, type Report } from './report.ts';
 import { runS3Bench } from './s3-bench.ts';
@@ -37,6 +38,15 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
     build();
     return runObjectModelBench(report);
   },
+  coding: (report) => {
+    build();
+    return runCodingBench(report, rounds);
+  },
+  regression: async (report) => {
+    if (values.baseline === undefined) return console.log('Skipped: needs --baseline');
+    build();
+    await runRegressionBench(report, rounds, values.baseline);
+  },
   compare: () => {
     build();
     return runCompareBench({ rounds, seconds, shouldWrite: values.write });
@@ -54,7 +64,8 @@ With no names, runs all of them.
   --idle 600        million: seconds over which idle CPU use is averaged
   --nodes 3,12      scale: cluster sizes, from 3 to 200 (default 3,12,48,100)
   --kinds           scale: also list the traffic by message kind
-  --rounds 3        compare: number of rounds; medians are reported
+  --baseline DIR    regression: a built checkout of the version to compare with
+  --rounds 3        compare, coding, regression: number of rounds; medians are reported
   --seconds 2       compare: duration of each measurement
   --write           compare: update the results and the chart in docs/reference/performance.*`;
 
@@ -67,6 +78,7 @@ const { values, positionals: selected } = parseToolArguments(USAGE, {
     idle: { type: 'string', default: '600' },
     nodes: { type: 'string', default: '3,12,48,100' },
     kinds: { type: 'boolean', default: false },
+    baseline: { type: 'string' },
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '2' },
     write: { type: 'boolean', default: false },

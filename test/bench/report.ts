@@ -8,6 +8,8 @@ export interface Row {
   readonly failures?: number;
   /** Ratio to the baseline measured in the same run. */
   readonly ratioToBaseline?: number;
+  /** The lowest and the highest ratio among the rounds. */
+  readonly ratioRange?: readonly [number, number];
   /** Design target, in the same unit as the result. */
   readonly budget?: number;
 }
@@ -22,6 +24,7 @@ export function formatRow(row: Row): string {
     (row.p50Ms === undefined ? '' : `p50 ${row.p50Ms.toFixed(2)} ms`).padStart(14),
     (row.p99Ms === undefined ? '' : `p99 ${row.p99Ms.toFixed(2)} ms`).padStart(15),
     (row.ratioToBaseline === undefined ? '' : `${row.ratioToBaseline.toFixed(3)} of baseline`).padStart(20),
+    row.ratioRange === undefined ? '' : `  (${row.ratioRange.map((ratio) => ratio.toFixed(2)).join(' to ')})`,
     row.budget === undefined ? '' : `  budget ${row.budget}`,
     row.failures === undefined || row.failures === 0 ? '' : `  ${row.failures} FAILED`,
   ];
