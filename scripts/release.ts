@@ -207,7 +207,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       [...JEST, 'cluster/coded-write-faults'],
       [...JEST, 'coding/uploads.release'],
     ],
-    environment: { ALL_FAULT_POINTS: '1' },
+    environment: { FAULT_STEP_MS: '5' },
   },
   demo: {
     description: 'multi-gigabyte objects on real processes, with bounded memory',

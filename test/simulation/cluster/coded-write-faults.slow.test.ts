@@ -15,9 +15,20 @@ import { BUCKET, buildPut, PLAIN_OBJECT } from '../../support/store-fixture.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { SIM_BODIES } from '../harness/sim-tuning.ts';
 
-const IS_EXHAUSTIVE = process.env['ALL_FAULT_POINTS'] === '1';
-const CODES = IS_EXHAUSTIVE ? ['2+1', '2+2', '4+2'] : ['2+1'];
-const STEP_MS = IS_EXHAUSTIVE ? NETWORK_LATENCY_MS : 8 * NETWORK_LATENCY_MS;
+interface Setup {
+  readonly code: string;
+  readonly nodeCount: number;
+  readonly victimCount: number;
+}
+
+const SETUPS: readonly Setup[] = [
+  { code: '2+1', nodeCount: 3, victimCount: 1 },
+  { code: '2+1', nodeCount: 4, victimCount: 1 },
+  { code: '2+2', nodeCount: 4, victimCount: 1 },
+  { code: '4+2', nodeCount: 6, victimCount: 1 },
+  { code: '4+2', nodeCount: 6, victimCount: 2 },
+].slice(0, process.env['FAULT_STEP_MS'] === undefined ? 1 : Infinity);
+const STEP_MS = Number(process.env['FAULT_STEP_MS'] ?? 13 * NETWORK_LATENCY_MS);
 const AUTHZ = authorizeOwner(BUCKET, 'a');
 const OLD_TEXT = generateText('old');
 /** Longer than the flow-control window. */
@@ -43,7 +54,10 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
 const FAULTS: Readonly<Record<string, Fault>> = {
   crashes: (node) => node.crash(),
   pauses: (node) => node.pause(),
-  'has a stalled disk': (node) => node.setDiskLatency(40_000),
+  'has a stalled disk': (node) => {
+    node.expectExits(true);
+    node.setDiskLatency(40_000);
+  },
   'fills its disk': (node) => node.fillVolume(1),
 };
 
@@ -78,30 +92,36 @@ async function expectVersions({ reader, authorizer, buckets }: ObjectModel, vers
 
 /** Returns false if the write finished before the fault was due. */
 async function runWithFault(
-  code: string,
+  { code, nodeCount, victimCount }: Setup,
   { versioning, prepare }: Operation,
   inject: Fault,
   delayMs: number,
 ): Promise<boolean> {
-  const scenario = new CodedScenario(code);
+  const scenario = new CodedScenario(code, { nodeCount });
   let isInjected = false;
   const violations = await scenario.runOnCluster(async (nodes) => {
-    const [coordinator, victim, survivor] = nodes as [SimNode, SimNode, SimNode];
+    const replicas = scenario.listReplicas(`${BUCKET}/a`);
+    const victims = replicas.slice(0, victimCount);
+    const others = replicas.slice(victimCount);
+    const coordinator = nodes.find((node) => !replicas.includes(node)) ?? (others[0] as SimNode);
+    const [lost, survivor] = (delayMs % 2 === 0 ? others : others.toReversed()) as [SimNode, SimNode];
     const model = createModel(scenario, coordinator);
     await model.buckets.create(BUCKET, { owner: 'anna', versioning }, true);
     const write = await prepare(model);
     await scenario.sleep(100);
     const timer = scenario.sim.clock.after(delayMs, () => {
       isInjected = true;
-      inject(victim);
+      victims.forEach(inject);
     });
     const versions = await write();
     timer.cancel();
-    // The victim returns only after the loss, so it has had no chance to catch up.
+    // The victims return only after the loss, so they have had no chance to catch up.
     for (const node of nodes) node.crash();
-    coordinator.destroyPermanently();
-    victim.fillVolume(null);
-    victim.setDiskLatency(null);
+    lost.destroyPermanently();
+    for (const victim of victims) {
+      victim.fillVolume(null);
+      victim.setDiskLatency(null);
+    }
     for (const node of nodes) node.start();
     await scenario.waitUntil(() => survivor.instance()?.status().state === 'serving', 'the survivor serves');
     await expectVersions(createModel(scenario, survivor), versions);
@@ -110,15 +130,15 @@ async function runWithFault(
   return isInjected;
 }
 
-describe.each(CODES)('on %s', (code) => {
+describe.each(SETUPS)('on $code with $nodeCount nodes, of which $victimCount fail,', (setup) => {
   describe.each(Object.entries(OPERATIONS))('%s succeeds and survives one more loss', (_name, operation) => {
     test.each(Object.entries(FAULTS).map(([title, inject], i) => ({ title, inject, i })))(
       'if a replica $title at any moment',
       async ({ inject, i }) => {
         // With the coarse step, each fault samples other moments.
         let delayMs = (2 * i * NETWORK_LATENCY_MS) % STEP_MS;
-        expect(await runWithFault(code, operation, inject, delayMs)).toBe(true);
-        while (await runWithFault(code, operation, inject, (delayMs += STEP_MS)));
+        expect(await runWithFault(setup, operation, inject, delayMs)).toBe(true);
+        while (await runWithFault(setup, operation, inject, (delayMs += STEP_MS)));
       },
     );
   });

@@ -257,26 +257,40 @@ describe('a link of a coded body', () => {
   });
 
   test.each([
-    [2, false],
-    [2, true],
-    [3, true],
-  ])('does not block new versions if %d of 3 shards are damaged (established: %s)', async (count, isEstablished) => {
-    await run('2+1', async (cast) => {
-      const { scenario, nodes, registers } = cast;
+    { code: '2+1', count: 1, damage: 'damaged', state: 'readable' },
+    { code: '2+1', count: 2, damage: 'damaged', state: 'unreadable' },
+    { code: '2+1', count: 2, damage: 'damaged', state: 'known to be lost' },
+    { code: '2+1', count: 2, damage: 'damaged', state: 'known to be lost, with a replica down' },
+    { code: '2+1', count: 3, damage: 'damaged', state: 'known to be lost' },
+    { code: '2+1', count: 2, damage: 'deleted', state: 'unreadable' },
+    { code: '2+1', count: 3, damage: 'deleted', state: 'unreadable' },
+    { code: '4+2', count: 3, damage: 'deleted', state: 'unreadable' },
+  ])('allows new versions on $code if $count shards are $damage and the body is $state', async (row) => {
+    const { code, count, damage, state } = row;
+    await run(code, async (cast) => {
+      const { scenario, nodes, registers, victim } = cast;
       const { objects, buckets } = createModel(scenario, cast.coordinator);
       await buckets.create(BUCKET, { owner: 'anna', versioning: 'enabled' }, true);
       const authz = authorizeOwner(BUCKET, 'a');
-      const lost = await objects.put(authz, buildPut(TEXT));
-      await scenario.waitUntilComplete(`${BUCKET}/a`);
+      const name = `${BUCKET}/a`;
+      const old = await objects.put(authz, buildPut(TEXT));
+      await scenario.waitUntilComplete(name);
+      const { bodyId } = (await readRegister(registers, name)).record.body;
+      const damaged = nodes.slice(0, count);
       for (const node of nodes) node.expectLostBodies();
-      flipEverywhere(nodes.slice(0, count), (await readRegister(registers, `${BUCKET}/a`)).record.body.bodyId, 5);
-      await expect(readText(registers, `${BUCKET}/a`)).rejects.toThrow();
-      if (isEstablished)
-        await scenario.waitUntil(() => nodes.some((node) => scenario.getInstance(node).lostItems.count > 0), 'a loss');
+      if (damage === 'damaged') flipEverywhere(damaged, bodyId, 5);
+      else for (const { disk } of damaged) for (const path of disk.snapshot(bodyId).keys()) disk.loseFile(path);
+      if (state !== 'readable') await expect(readText(registers, name)).rejects.toThrow();
+      if (state.startsWith('known'))
+        await scenario.waitUntil(() => damaged.every((node) => scenario.getInstance(node).lostItems.count > 0), 'a loss');
+      if (state.endsWith('down')) victim.crash();
       const newer = await objects.put(authz, buildPut(TEXT));
+      expect((await readText(registers, name)).text === TEXT).toBe(true);
       await objects.deleteVersion(authz, newer.version.id, { bypassesGovernance: false });
+      const isReadable = await readText(registers, name).then(({ text }) => text === TEXT, () => null);
+      expect(isReadable).toBe(state === 'readable' ? true : null);
       expect((await objects.delete(authz, {})).marker).not.toBeNull();
-      await objects.deleteVersion(authz, lost.version.id, { bypassesGovernance: false });
+      await objects.deleteVersion(authz, old.version.id, { bypassesGovernance: false });
     });
   });
 });
