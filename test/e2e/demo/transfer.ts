@@ -20,7 +20,12 @@ export interface DigestResponse {
 }
 
 /** Uploads the content of `source`, with a Content-Length header if `isLengthKnown` and chunked encoding otherwise. */
-export async function putSource(url: string, source: Source, isLengthKnown: boolean, idleTimeoutMs = IDLE_TIMEOUT_MS): Promise<PutResponse> {
+export async function putSource(
+  url: string,
+  source: Source,
+  isLengthKnown: boolean,
+  idleTimeoutMs = IDLE_TIMEOUT_MS,
+): Promise<PutResponse> {
   const clientRequest = request(url, {
     method: 'PUT',
     agent,

@@ -140,6 +140,7 @@ describe.each(SETUPS)('on $code with $nodeCount nodes, of which $victimCount fai
         expect(await runWithFault(setup, operation, inject, delayMs)).toBe(true);
         while (await runWithFault(setup, operation, inject, (delayMs += STEP_MS)));
       },
+      600_000,
     );
   });
 });

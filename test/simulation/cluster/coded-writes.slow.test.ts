@@ -282,12 +282,18 @@ describe('a link of a coded body', () => {
       else for (const { disk } of damaged) for (const path of disk.snapshot(bodyId).keys()) disk.loseFile(path);
       if (state !== 'readable') await expect(readText(registers, name)).rejects.toThrow();
       if (state.startsWith('known'))
-        await scenario.waitUntil(() => damaged.every((node) => scenario.getInstance(node).lostItems.count > 0), 'a loss');
+        await scenario.waitUntil(
+          () => damaged.every((node) => scenario.getInstance(node).lostItems.count > 0),
+          'a loss',
+        );
       if (state.endsWith('down')) victim.crash();
       const newer = await objects.put(authz, buildPut(TEXT));
       expect((await readText(registers, name)).text === TEXT).toBe(true);
       await objects.deleteVersion(authz, newer.version.id, { bypassesGovernance: false });
-      const isReadable = await readText(registers, name).then(({ text }) => text === TEXT, () => null);
+      const isReadable = await readText(registers, name).then(
+        ({ text }) => text === TEXT,
+        () => null,
+      );
       expect(isReadable).toBe(state === 'readable' ? true : null);
       expect((await objects.delete(authz, {})).marker).not.toBeNull();
       await objects.deleteVersion(authz, old.version.id, { bypassesGovernance: false });
