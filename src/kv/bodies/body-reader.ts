@@ -66,8 +66,6 @@ export interface FetchMiss {
   readonly isMissingEverywhere: boolean;
   /** A source that has not replied may still supply the bytes. */
   readonly shouldWait: boolean;
-  /** Ends the stream at once. */
-  readonly error?: DhtError;
 }
 
 export interface ChunkSource {
@@ -279,8 +277,7 @@ export class RemoteBodyReader implements BodyReader {
         : this.#fetchFromReplicas(task, offset, lengths[0] ?? 0));
       if (result === null || Array.isArray(result)) return result;
       if (this.#isStopped) return null;
-      if (result.error !== undefined) this.#failure = result.error;
-      else if (result.isMissingEverywhere)
+      if (result.isMissingEverywhere)
         this.#failure = new DhtError(
           'DHT_ERR_BODY_GONE',
           'no replica has the object data any longer; it was probably replaced or deleted during the read',

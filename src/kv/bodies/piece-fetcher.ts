@@ -115,12 +115,6 @@ export class PieceFetcher {
     });
   }
 
-  /** Lists the distinct slots of the body's replicas. */
-  listSlots(): readonly number[] {
-    const view = this.#deps.views.current();
-    return [...new Set(view === null ? [] : this.#findSets(view).slots?.values())];
-  }
-
   /** Estimates how many distinct shards exist. A new replica counts only once it has supplied a piece. */
   countShards(): number {
     const view = this.#deps.views.current();

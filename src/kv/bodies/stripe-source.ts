@@ -4,17 +4,14 @@
  *
  * Source: docs/internals/erasure-coding.md#reads.
  */
-import { allocateChunk, freeBody } from '../../common/domain/body-memory.ts';
+import { allocateChunk } from '../../common/domain/body-memory.ts';
 import { findStripe } from '../../common/domain/erasure-code.ts';
-import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { computePiece, type Piece } from '../../common/encoding/reed-solomon.ts';
 import type { ChunkSource, FetchMiss, RemoteBodyReaderOptions } from './body-reader.ts';
 import { freePieces, type FetchedPiece, type PieceFetcher, type PieceRequest } from './piece-fetcher.ts';
 
 export interface StripeSourceOptions extends Pick<RemoteBodyReaderOptions, 'chunkBytes' | 'callTimeoutMs'> {
-  /** Requires the piece of every slot, and fails with DHT_ERR_DATA_DAMAGED unless they agree. */
-  readonly checksParity?: boolean | undefined;
   /** As a last resort, uses pieces whose checksum is lost. The caller must verify the whole body. */
   readonly acceptsUnverified?: boolean;
   /** Whether to wait for a node that has not replied. The default is to wait for all of them. */
@@ -44,16 +41,15 @@ export class StripeSource implements ChunkSource {
 
   async fetch(offset: number, lengths: readonly number[], isCanceled: () => boolean): Promise<Buffer[] | FetchMiss> {
     const { body, dataShards } = this.#fetcher;
-    const { chunkBytes, callTimeoutMs, checksParity = false, acceptsUnverified, shouldWaitFor } = this.#options;
+    const { chunkBytes, callTimeoutMs, acceptsUnverified, shouldWaitFor } = this.#options;
     const stripe = findStripe(body.size, dataShards, chunkBytes, Math.min(offset, body.size - 1));
     const first = Math.floor((offset - stripe.offset) / stripe.pieceBytes);
     const indexes = lengths.map((_, i) => first + i);
     const request: PieceRequest = {
-      wanted: checksParity ? [...Array(dataShards + 1).keys(), ...this.#fetcher.listSlots()] : indexes,
+      wanted: indexes,
       offset: stripe.pieceOffset + ((offset - stripe.offset) % stripe.pieceBytes),
       length: lengths[0] ?? 0,
       timeoutMs: callTimeoutMs,
-      isExact: checksParity,
       isCanceled,
     };
     let result = await this.#fetcher.fetch(request);
@@ -76,14 +72,9 @@ export class StripeSource implements ChunkSource {
     pieces: readonly FetchedPiece[],
     indexes: readonly number[],
     silent: readonly NodeId[],
-  ): Buffer[] | FetchMiss {
+  ): Buffer[] {
     const { dataShards } = this.#fetcher;
     const sources = pieces.slice(0, dataShards);
-    if (this.#options.checksParity === true && !pieces.slice(dataShards).every((piece) => agrees(sources, piece))) {
-      freePieces(pieces);
-      const error = new DhtError('DHT_ERR_DATA_DAMAGED', 'the shards of the object data do not match their parity');
-      return { isMissingEverywhere: false, shouldWait: false, error };
-    }
     const found = indexes.map((index) => pieces.find((piece) => piece.index === index));
     const chunks = indexes.map((index, i) => found[i]?.bytes ?? derivePiece(sources, index));
     this.#options.onFetched?.(pieces, found.includes(undefined), silent);
@@ -95,11 +86,4 @@ export class StripeSource implements ChunkSource {
 /** Like `computePiece`, into a new chunk that the caller must free. */
 export function derivePiece(sources: readonly Piece[], index: number): Buffer {
   return computePiece(sources, index, allocateChunk(sources[0]?.bytes.length ?? 0));
-}
-
-function agrees(sources: readonly Piece[], { index, bytes }: Piece): boolean {
-  const expected = derivePiece(sources, index);
-  const isEqual = expected.equals(bytes);
-  freeBody(expected);
-  return isEqual;
 }

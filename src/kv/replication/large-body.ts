@@ -40,21 +40,16 @@ export function createMemoryBodyOpener(bytes: Buffer): BodyOpener {
   };
 }
 
-/**
- * Opens a body stored on its replicas, preferring this node and then reachable `holders`. It may be merely staged.
- *
- * @param checksParity - For a coded body, see `StripeSourceOptions`.
- */
+/** Opens a stored or staged body on its replicas, preferring this node and then reachable `holders`. */
 export function createReplicaBodyOpener(
   context: OperationContext,
   name: string,
   body: RecordBody,
   holders: readonly NodeId[],
-  { checksParity = false }: { readonly checksParity?: boolean } = {},
 ): BodyOpener {
   if (body.dataShards !== undefined)
     return (range) =>
-      openStripes(context, name, body, createFetcher(context, name, body, holders), checksParity)(range);
+      openStripes(context, name, body, createFetcher(context, name, body, holders))(range);
   const getReplicas = (): readonly PeerTarget[] => rankTargets(context, name, holders);
   return (range) => openReader(context, name, body, range, { getReplicas });
 }
@@ -74,7 +69,6 @@ function openStripes(
   name: string,
   body: RecordBody,
   fetcher: PieceFetcher,
-  checksParity = false,
 ): BodyOpener {
   return (range) => {
     let isDegraded = false;
@@ -82,8 +76,8 @@ function openStripes(
       if (isDecoded && !isDegraded) context.onDegradedRead?.();
       isDegraded ||= isDecoded;
     };
-    const source = new StripeSource(fetcher, { ...context.options.streams, checksParity, onFetched });
-    return openReader(context, name, body, range, { source }, !checksParity);
+    const source = new StripeSource(fetcher, { ...context.options.streams, onFetched });
+    return openReader(context, name, body, range, { source });
   };
 }
 
@@ -93,7 +87,6 @@ function openReader(
   body: RecordBody,
   range: ByteRange,
   origin: { readonly source: ChunkSource } | { readonly getReplicas: () => readonly PeerTarget[] },
-  followsRecoding = true,
 ): BodyReader {
   const { largeBodies, caller, options, views } = context;
   const { bodyId, size } = body;
@@ -112,7 +105,7 @@ function openReader(
       range,
       isInFile,
       isLost: () => largeBodies.isBodyLost(name, bodyId),
-      reopen: isInFile && followsRecoding ? reopen : undefined,
+      reopen: isInFile ? reopen : undefined,
       ...origin,
     },
   );

@@ -77,9 +77,9 @@ class Cluster {
   }
 
   /** Returns the bytes, or the error code. */
-  read(offset = 0, length = Infinity, { checksParity = false, budget = this.budget } = {}): Promise<Buffer | string> {
+  read(offset = 0, length = Infinity, { budget = this.budget } = {}): Promise<Buffer | string> {
     const { deps, body } = this.#connect(OUTSIDER);
-    const source = new StripeSource(new PieceFetcher(deps, { key: KEY, body }), { ...OPTIONS, checksParity });
+    const source = new StripeSource(new PieceFetcher(deps, { key: KEY, body }), OPTIONS);
     const task = { source, size: body.size, range: { offset, length }, isInFile: true };
     const reader = new RemoteBodyReader({ ...deps, readAheadBudget: budget }, OPTIONS, task);
     const readAll = async (): Promise<Buffer> => {
@@ -218,15 +218,6 @@ describe('a read of a coded body', () => {
     for (const node of [0, 1]) cluster.peer(node).file = null;
     cluster.peer(2).state = 'down';
     expect(await cluster.read()).toBe('DHT_ERR_NO_QUORUM');
-  });
-
-  test.each(SLOTS)('with a parity check, fails if shard %i is wrong or missing', async (node) => {
-    const cluster = new Cluster();
-    expect(await cluster.read(0, Infinity, { checksParity: true })).toEqual(cluster.bytes);
-    cluster.falsify(node);
-    expect(await cluster.read(0, Infinity, { checksParity: true })).toBe('DHT_ERR_DATA_DAMAGED');
-    cluster.peer(node).file = null;
-    expect(await cluster.read(0, Infinity, { checksParity: true })).toBe('DHT_ERR_BODY_GONE');
   });
 });
 
