@@ -280,7 +280,7 @@ export class BodyDownloads {
     const outcome = await this.#writeShard(task, download, shard, {
       stream: new ShardEncoder(stream, task.body, shard),
       amplification: dataShards,
-      isUrgent: () => fetcher.countShards() <= dataShards,
+      isUrgent: () => subset.excluded.length === 0 && fetcher.countShards() <= dataShards,
     });
     if (outcome !== 'lost') return outcome;
     if (subset.excluded.length === 0) this.#lostOffsets.set(task.body.bodyId, download.bytes * dataShards);

@@ -68,11 +68,7 @@ export class StripeSource implements ChunkSource {
     return this.#fetcher.keepAlive(this.#options.callTimeoutMs);
   }
 
-  #decode(
-    pieces: readonly FetchedPiece[],
-    indexes: readonly number[],
-    silent: readonly NodeId[],
-  ): Buffer[] {
+  #decode(pieces: readonly FetchedPiece[], indexes: readonly number[], silent: readonly NodeId[]): Buffer[] {
     const { dataShards } = this.#fetcher;
     const sources = pieces.slice(0, dataShards);
     const found = indexes.map((index) => pieces.find((piece) => piece.index === index));

@@ -48,8 +48,7 @@ export function createReplicaBodyOpener(
   holders: readonly NodeId[],
 ): BodyOpener {
   if (body.dataShards !== undefined)
-    return (range) =>
-      openStripes(context, name, body, createFetcher(context, name, body, holders))(range);
+    return (range) => openStripes(context, name, body, createFetcher(context, name, body, holders))(range);
   const getReplicas = (): readonly PeerTarget[] => rankTargets(context, name, holders);
   return (range) => openReader(context, name, body, range, { getReplicas });
 }
@@ -64,12 +63,7 @@ function createFetcher(
   return new PieceFetcher({ caller, views, sleeper: largeBodies.sleeper }, { key, body, holders });
 }
 
-function openStripes(
-  context: OperationContext,
-  name: string,
-  body: RecordBody,
-  fetcher: PieceFetcher,
-): BodyOpener {
+function openStripes(context: OperationContext, name: string, body: RecordBody, fetcher: PieceFetcher): BodyOpener {
   return (range) => {
     let isDegraded = false;
     const onFetched = (_: unknown, isDecoded: boolean): void => {

@@ -275,6 +275,14 @@ describe('a rebuild', () => {
     expect(await cluster.rebuild(0)).toEqual(cluster.getShard(0));
   });
 
+  test('throttles its search for a wrong shard, which reads the body many times', async () => {
+    const cluster = new Cluster();
+    cluster.peer(0).file = null;
+    cluster.falsify(1);
+    expect(await cluster.rebuild(0)).toEqual(cluster.getShard(0));
+    expect(cluster.throttledBytes).toBeGreaterThanOrEqual(2 * cluster.bytes.length);
+  });
+
   test.each([1, 2, 3, 4])('avoids shard %i if it is wrong despite its checksums', async (node) => {
     const cluster = new Cluster();
     cluster.peer(0).file = null;
