@@ -117,8 +117,10 @@ export function ChangeCode({ ring, onClose }: { readonly ring: RingView; readonl
     ...CODES.flatMap(([name, width]) => (width <= ring.members.length ? [name] : [])),
     current,
   ]);
-  const convert = async (): Promise<void> => {
-    await api.call(ChangeTopology, { body: { code, acceptFewerReplicas: true } });
+  const losses = preview?.conversion?.toleratedLosses ?? Infinity;
+  const needsConfirmation = losses === 1 || losses < (ring.coding?.parityShards ?? ring.replicationFactor - 1);
+  const convert = async (fields: FormData): Promise<void> => {
+    await api.call(ChangeTopology, { body: { code, acceptFewerReplicas: fields.has('accept') } });
     showToast('The conversion has started.');
     onClose();
   };
@@ -141,7 +143,16 @@ export function ChangeCode({ ring, onClose }: { readonly ring: RingView; readonl
         <>
           {preview.conversion && <ConversionSummary conversion={preview.conversion} usable={preview.usableCapacity} />}
           <ImpactSummary preview={preview} />
-          {preview.refusal === null && <ActionForm action={convert} label="Convert" isDanger />}
+          {preview.refusal === null && (
+            <ActionForm key={code} action={convert} label="Convert" isDanger>
+              {needsConfirmation && (
+                <label class="check">
+                  <input type="checkbox" name="accept" required /> I accept that data survives the loss of only{' '}
+                  {formatCount(losses, 'node')}
+                </label>
+              )}
+            </ActionForm>
+          )}
         </>
       )}
     </Dialog>
@@ -155,13 +166,14 @@ function ConversionSummary({
   readonly conversion: ConversionJson;
   readonly usable: TopologyChangeJson['usableCapacity'];
 }): JSX.Element {
+  const fullest = conversion.nodes.toSorted((a, b) => b.peakBytes / b.totalBytes - a.peakBytes / a.totalBytes);
   const rows = [
     ['Usable capacity', usable === null ? 'unknown' : formatBytes(usable.totalBytes)],
     ['Losses survived', String(conversion.toleratedLosses)],
     ['Nodes that can be down', String(conversion.toleratedOutages)],
     ['Data to rewrite', `about ${formatBytes(conversion.bytesToRewrite)}`],
-    ...conversion.nodes.map(({ name, peakBytes, totalBytes }) => [
-      `Peak use of ${name}`,
+    ...fullest.slice(0, 1).map(({ name, peakBytes, totalBytes }) => [
+      `Highest peak use (${name})`,
       `${formatBytes(peakBytes)} of ${formatBytes(totalBytes)}`,
     ]),
   ];

@@ -365,6 +365,18 @@ describeWithBrowser('console', () => {
     await page.context().close();
   });
 
+  test('previews an erasure code, and asks for a confirmation if it survives only one loss', async () => {
+    const page = await fixture.openSignedIn();
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.getByRole('heading', { name: 'Cluster is healthy' }).waitFor();
+    await page.getByRole('button', { name: 'Erasure code' }).click();
+    await page.getByRole('combobox', { name: 'Code' }).selectOption('2+1');
+    await page.getByText('One failed disk plus one bad sector loses an object.').waitFor();
+    expect(await page.getByRole('checkbox', { name: 'loss of only 1 node' }).getAttribute('required')).not.toBeNull();
+    expect(await findA11yViolations(page)).toEqual([]);
+    await page.context().close();
+  });
+
   test('shows the usage history and the disk-full forecast', async () => {
     const page = await fixture.openSignedIn();
     await page.route('**/admin/v1/ring/capacity', async (route) => {
@@ -404,7 +416,7 @@ describeWithBrowser('console', () => {
     await signIn(page, reader);
     await page.getByRole('link', { name: 'Cluster' }).click();
     await page.getByRole('heading', { name: '3 nodes' }).waitFor();
-    expect(await page.getByRole('button', { name: /Add node|Remove/ }).count()).toBe(0);
+    expect(await page.getByRole('button', { name: /Add node|Remove|Erasure code/ }).count()).toBe(0);
     await page.context().close();
   });
 
