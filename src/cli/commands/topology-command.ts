@@ -18,7 +18,7 @@ import { CommandFailure, createUsageError, EXIT, getErrorMessage, ReportedFailur
 import { ProgressLine } from './fsck-command.ts';
 import { NodeClient } from './node-client.ts';
 import { createIntegerParser, parseCodeOption } from './option-parsers.ts';
-import { formatBytes, formatRemainingWork, formatTable, printResult } from './output.ts';
+import { formatBytes, formatObjectCount, formatRemainingWork, formatTable, printResult } from './output.ts';
 
 interface ChangeOptions {
   readonly dryRun?: boolean;
@@ -178,7 +178,7 @@ function describeConversion({ coding, members, replicationFactor }: CodeStatus, 
   const waiting = silent.length === 0 ? '' : ` Waiting for ${silent.join(', ')}.`;
   if (coding !== undefined && coding.recoding.objectsLeft > 0) {
     const { objectsLeft, bytesLeft, progress } = coding.recoding;
-    const work = formatRemainingWork({ objects: objectsLeft }, bytesLeft) ?? '';
+    const work = `${formatObjectCount(objectsLeft)} and ${formatBytes(bytesLeft)}`;
     return `Recoding: ${formatPercent(progress)} done, ${work} remaining.${waiting}`;
   }
   if (replicationFactor !== width) return `Changing the replicas from ${replicationFactor} to ${width}.${waiting}`;

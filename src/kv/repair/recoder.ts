@@ -181,7 +181,8 @@ export class Recoder {
     const from = ((position || getRingSize(keyBits)) - 1) as Position;
     for await (const page of this.#scan({ from, to: position }))
       for (const entry of page) {
-        if (entry.dataShards !== dataShards || !sizes.has(entry.size) || sources.size >= MAX_LINK_SOURCES) continue;
+        if (sources.size >= MAX_LINK_SOURCES) return sources;
+        if (entry.dataShards !== dataShards || !sizes.has(entry.size)) continue;
         const loaded = await this.#deps.store.load(entry.key, entry).catch(ignoreDhtError);
         if (loaded?.record.kind === 'object')
           sources.set(getContentId(loaded.name, loaded.record.body), { name: loaded.name, verified: null });
