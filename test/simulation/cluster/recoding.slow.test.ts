@@ -2,10 +2,13 @@
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { getLinkPrefix } from '../../../src/common/domain/ids.ts';
+import type { Registers } from '../../../src/common/domain/register-update.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
 import { createAdminUser } from '../../../src/iam/access/principal.ts';
 import type { ObjectModel } from '../../../src/model/object-model.ts';
 import type { FoundObject } from '../../../src/model/objects/object-reader.ts';
+import type { OutboxEvent } from '../../../src/model/records/records.ts';
+import { KeyRegisters } from '../../../src/model/transaction/key-registers.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
 import type { NodeService } from '../../../src/node/status/node-service.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
@@ -18,7 +21,7 @@ import { flipEverywhere } from '../harness/body-damage.ts';
 import { findGarbage } from '../harness/checkers/orphaned-files.ts';
 import { runS3Cluster } from '../harness/s3/s3-cluster-run.ts';
 import type { SimNode } from '../harness/sim-node.ts';
-import { FAST_RECODER, FAST_SWEEPERS } from '../harness/sim-tuning.ts';
+import { FAST_RECODER, FAST_SWEEPERS, SIM_BODIES } from '../harness/sim-tuning.ts';
 import { runOnNodes } from './run-scenario.ts';
 
 const toBody = (label: string): string => generateText(label, 140_001);
@@ -91,6 +94,13 @@ async function overwriteAndUndo(model: ObjectModel, label: string): Promise<void
   expect(await read(await open(model, 'busy', null))).toBe(toBody('busy'));
 }
 
+/** No consumer is registered, so every event of these keys stays in their heads. */
+function listEvents(registers: Registers): Promise<(readonly OutboxEvent[])[]> {
+  const list = async (key: string): Promise<readonly OutboxEvent[]> =>
+    (await new KeyRegisters(registers, `${BUCKET}/${key}`).readHead()).head.events;
+  return Promise.all(['versions', 'shared', 'locked', 'encrypted', 'multipart'].map(list));
+}
+
 function countFiles(nodes: readonly SimNode[], key: string): number {
   const prefixes = nodes.flatMap((node) => {
     const store = assertDefined(node.instance(), 'a process').store;
@@ -111,10 +121,13 @@ test('converts three copies to 2+1, to 4+2 and back, under load and crashes, inv
       const { ciphers } = createTestEncryption(registers, { clock, random: random.fork('model') });
       const model = createTestObjectStore(new MemoryObjects(), 'node', clock, { registers, ciphers });
       const settings = { owner: 'anna', versioning: 'enabled', objectLock: { default: null } } as const;
-      await model.buckets.create(BUCKET, settings, true);
+      const subscriptions = [{ id: 'webhook', kind: 'events' }] as const;
+      await model.buckets.create(BUCKET, { ...settings, subscriptions }, true);
       const describeObjects = await storeObjects(model);
       await model.objects.put(authorizeOwner(BUCKET, 'busy'), buildPut(toBody('busy')));
       const original = await describeObjects();
+      const originalEvents = await listEvents(registers);
+      expect(originalEvents.flat()).not.toEqual([]);
       const steps = [
         ['2+1', 2, 3],
         ['4+2', 4, 6],
@@ -137,6 +150,7 @@ test('converts three copies to 2+1, to 4+2 and back, under load and crashes, inv
         await waitUntilConverted(scenario, service, k, n);
         await scenario.waitUntilQuiescent();
         expect(await describeObjects()).toEqual(original);
+        expect(await listEvents(registers)).toEqual(originalEvents);
         expect(['versions', 'shared'].map((key) => countFiles(nodes, key))).toEqual([2, 1]);
       }
       await scenario.sim.waitUntil(() => findGarbage(nodes).length === 0, 60_000, 500);
@@ -163,6 +177,29 @@ test('a body written during an outage is recoded once the node returns', async (
     c.start();
     await waitUntilConverted(scenario, scenario.getInstance(a).service, 2, 3);
     expect(await scenario.get(c, 'file')).toBe(generateText('file'));
+  });
+  expect(violations).toEqual([]);
+});
+
+test('a download continues after its body was recoded and the old one was deleted', async () => {
+  const scenario = new CodedScenario('2+1', { tuning: FAST_RECODER });
+  const text = generateText('file', 100 * SIM_BODIES.chunkBytes);
+  const violations = await scenario.runOnCluster(async (nodes) => {
+    const node = assertDefined(nodes[0], 'a node');
+    const { service } = scenario.getInstance(node);
+    await scenario.put(node, 'file', text);
+    for (const [code, k] of [['none', 1], ['2+1', 2]] as const) {
+      const found = await service.objects.get({ name: 'file', consistency: 'linearizable', wantBody: true });
+      if (found.kind !== 'found') throw new Error(found.kind);
+      const reader = found.open({ offset: 0, length: text.length });
+      const start = String(await reader.next());
+      await service.changeTopology({ code, acceptFewerReplicas: true });
+      await waitUntilConverted(scenario, service, k, 3);
+      await scenario.waitUntilSwept();
+      // A deleted file stays open for 20 s after its last read.
+      await scenario.sleep(30_000);
+      expect(start + String(await readAllBytes(reader))).toBe(text);
+    }
   });
   expect(violations).toEqual([]);
 });
