@@ -172,10 +172,12 @@ function ConversionSummary({
     ['Losses survived', String(conversion.toleratedLosses)],
     ['Nodes that can be down', String(conversion.toleratedOutages)],
     ['Data to rewrite', `about ${formatBytes(conversion.bytesToRewrite)}`],
-    ...fullest.slice(0, 1).map(({ name, peakBytes, totalBytes }) => [
-      `Highest peak use (${name})`,
-      `${formatBytes(peakBytes)} of ${formatBytes(totalBytes)}`,
-    ]),
+    ...fullest
+      .slice(0, 1)
+      .map(({ name, peakBytes, totalBytes }) => [
+        `Highest peak use (${name})`,
+        `${formatBytes(peakBytes)} of ${formatBytes(totalBytes)}`,
+      ]),
   ];
   return (
     <div class="impact">

@@ -188,7 +188,10 @@ test('a download continues after its body was recoded and the old one was delete
     const node = assertDefined(nodes[0], 'a node');
     const { service } = scenario.getInstance(node);
     await scenario.put(node, 'file', text);
-    for (const [code, k] of [['none', 1], ['2+1', 2]] as const) {
+    for (const [code, k] of [
+      ['none', 1],
+      ['2+1', 2],
+    ] as const) {
       const found = await service.objects.get({ name: 'file', consistency: 'linearizable', wantBody: true });
       if (found.kind !== 'found') throw new Error(found.kind);
       const reader = found.open({ offset: 0, length: text.length });
