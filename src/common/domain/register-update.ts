@@ -20,7 +20,7 @@ import type { LiveRecord, ObjectRecord, RecordBody } from './stored-object.ts';
 
 /** What a Paxos round found in a register. */
 export interface RegisterState {
-  /** The highest accepted record, which may be a tombstone. Null if the register is empty. */
+  /** The highest accepted record, which may be the tombstone of a deletion. Null if the register is empty. */
   readonly record: ObjectRecord | null;
   /** At least the ballot of any tombstone that was purged from this register. */
   readonly watermark: Ballot;

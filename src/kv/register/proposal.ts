@@ -8,8 +8,8 @@
  *
  * Source: [CASPaxos] "Change functions"; protocol#registers, protocol#retries.
  */
-import { getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
-import type { OpId } from '../../common/domain/ids.ts';
+import { equalBallots, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
+import { ID_HEX_LENGTH, type OpId } from '../../common/domain/ids.ts';
 import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_RECORD_VALUE_BYTES } from '../../common/domain/limits.ts';
 import type {
   NotApplied,
@@ -44,13 +44,29 @@ export interface UpdateIntent {
 /** A write-back: re-proposes the current value unchanged (the identity function), so that a quorum accepts it. */
 export interface IdentityIntent {
   readonly kind: 'identity';
-  /** If the quorum has no value, proposes a tombstone, so that no earlier proposal can be chosen later. */
+  /** If the quorum has no value, proposes a no-op tombstone, so that no earlier proposal can be chosen later. */
   readonly writesTombstone?: boolean;
 }
 
 export type WriteIntent = UpdateIntent | IdentityIntent;
 
 export type RecordChange = Exclude<RegisterChange, { kind: 'keep' }>;
+
+const NO_OP_ID = '0'.repeat(ID_HEX_LENGTH) as OpId;
+
+/** Builds a tombstone that deletes nothing. It only keeps an empty register's earlier proposals from being chosen. */
+export function buildNoOpTombstone(ballot: Ballot, watermark: Ballot): ObjectRecord {
+  const ops = [{ opId: NO_OP_ID, version: ballot, kind: 'deleted' } as const];
+  return { kind: 'tombstone', version: ballot, ops, historyWatermark: watermark };
+}
+
+/** Returns the state that a change function sees. Callers take a tombstone for proof of a deletion. */
+export function hideNoOpTombstone(state: RegisterState): RegisterState {
+  const { record } = state;
+  if (record?.kind !== 'tombstone') return state;
+  const isNoOp = record.ops.some(({ opId, version }) => opId === NO_OP_ID && equalBallots(version, record.version));
+  return isNoOp ? { record: null, watermark: record.historyWatermark } : state;
+}
 
 /** Returns why the write cannot be proposed, or null if it can. */
 export function validateWrite(write: RegisterWrite, stagedBody: RecordBody | null): NotApplied | null {

@@ -24,8 +24,10 @@ import type { Rules } from '../../common/domain/rules.ts';
 import type { ObjectRecord, OpResult, RecordBody } from '../../common/domain/stored-object.ts';
 import { JointQuorum, getVotingSets, type ReplicaSets } from './joint-quorum.ts';
 import {
+  buildNoOpTombstone,
   buildRecord,
   getOpKind,
+  hideNoOpTombstone,
   validateWrite,
   type RecordChange,
   type UpdateIntent,
@@ -303,7 +305,7 @@ export class WriteOperation {
       return { kind: 'retry', conflictingBallot };
     }
     const isLost = isLostRecord(state.record);
-    const change = isLost && intent.replacesLost !== true ? KEEP : intent.change(state, this.#ballot);
+    const change = isLost && intent.replacesLost !== true ? KEEP : intent.change(hideNoOpTombstone(state), this.#ballot);
     if (history === 'inconclusive' && !(change.kind === 'keep' && change.ignoresEarlierAttempt === true))
       return this.#finish({ kind: 'earlier-attempt-unknown' });
     if (change.kind === 'keep' && !isLost) return this.#finishOnceChosen(unchanged, false);
@@ -346,7 +348,7 @@ export class WriteOperation {
   /** Replicas reject a ballot that is not above their watermark (R6), and the round is then retried. */
   #proposeTombstone(): WriteStep {
     const ballot = this.#ballot;
-    const record: ObjectRecord = { kind: 'tombstone', version: ballot, ops: [], historyWatermark: this.#watermark };
+    const record = buildNoOpTombstone(ballot, this.#watermark);
     return this.#propose(record, [], { kind: 'unchanged', current: { ballot, record }, holders: [] });
   }
 

@@ -61,8 +61,6 @@ export class KeyRegisters {
   readonly name: string;
   readonly #registers: Registers;
   readonly #freesSpace: boolean;
-  /** The restaged body of the last archive that was fenced. */
-  #restagedCopy: StagedBody | null = null;
 
   /** @param freesSpace - The writes are steps of freeing space or revoking access, which a full disk must accept. */
   constructor(registers: Registers, name: string, freesSpace = false) {
@@ -182,17 +180,11 @@ export class KeyRegisters {
     if (isLostVersion(current)) return true;
     const stamp = toSeq(found.record.version);
     const row = toVersionRow(current.seq);
-    const rowName = formatRowName(this.name, row);
-    const kept = this.#restagedCopy;
-    const isKept = kept?.name === rowName && kept.descriptor.sha256 === found.record.body.sha256;
-    const body = isKept ? kept : hasOwnBody(current) ? await this.copyBody(this.name, found, rowName) : null;
-    const linkId = isKept ? null : body?.descriptor.bodyId;
+    const body = hasOwnBody(current) ? await this.copyBody(this.name, found, formatRowName(this.name, row)) : null;
     const record = encodeVersionRow({ stamp, version: current }, body === null ? 'none' : 'staged');
     let fence = await this.#createRow(row, stamp, record, body).catch((error: unknown) =>
       this.#deleteLostCopy(snapshot, row, error),
     );
-    // If restaging takes long, the shard sweeper leaves a tombstone (C4). Restaging again would meet another one.
-    this.#restagedCopy = fence !== null && body?.descriptor.bodyId !== linkId ? body : null;
     if (fence === null && hasImportedId(current))
       fence = await this.#createRow(toAliasRow(current.id), stamp, encodeRow({ stamp, seq: current.seq }), null);
     if (fence !== null) await this.replaceHead(snapshot, snapshot.head, fence);
@@ -279,7 +271,7 @@ export class KeyRegisters {
     try {
       await this.updateRow(row, change, { body });
     } finally {
-      if (body !== null && !result.isProposed && body !== this.#restagedCopy) this.#registers.discardBody(body);
+      if (body !== null && !result.isProposed) this.#registers.discardBody(body);
     }
     return result.fence;
   }

@@ -84,17 +84,10 @@ export class UploadRegisters {
     return result;
   }
 
-  /**
-   * Writes a row unless its register has ever been written, and discards a body that it does not use.
-   *
-   * A row with a large body replaces a tombstone, because releasing the shards of an unfinished proposal writes one (C4,
-   * C6). If the collector wrote it instead, the row's work bit has it collected again.
-   */
+  /** Writes a row unless its register has ever been written, and discards a body that it does not use. */
   async insert(name: string, encode: (ballot: Ballot) => RegisterWrite, options: WriteOptions = {}): Promise<void> {
     let isProposed = false as boolean;
-    const replacesTombstone = options.body?.descriptor.where === 'file';
-    const change: UpdateRequest['change'] = (state, ballot) => {
-      const record = replacesTombstone ? getLiveRecord(state) : state.record;
+    const change: UpdateRequest['change'] = ({ record }, ballot) => {
       if (record !== null) return KEEP;
       isProposed = true;
       return encode(ballot);

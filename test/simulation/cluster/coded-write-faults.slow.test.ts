@@ -7,6 +7,7 @@ import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { createAdminUser } from '../../../src/iam/access/principal.ts';
 import type { ObjectModel } from '../../../src/model/object-model.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
+import { formatManifestName } from '../../../src/model/uploads/upload-records.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { authorizeOwner } from '../../support/object-model-factory.ts';
 import { NETWORK_LATENCY_MS } from '../../support/scenario.ts';
@@ -178,4 +179,36 @@ describe('restaging that outlasts the shard sweeper, which leaves a tombstone on
     });
     expect(violations).toEqual([]);
   });
+});
+
+test('a repeated CompleteMultipartUpload stores the small manifest that a rebalance has superseded', async () => {
+  const scenario = new CodedScenario('2+1', { nodeCount: 4 });
+  const violations = await scenario.runOnCluster(async () => {
+    const [coordinator, second, third] = scenario.listReplicas(AUTHZ.name) as [SimNode, SimNode, SimNode];
+    const model = createModel(scenario, coordinator);
+    await model.buckets.create(BUCKET, { owner: 'anna', versioning: 'off' }, true);
+    const upload = await model.uploads.create(AUTHZ, { ...PLAIN_OBJECT, owner: 'anna', checksum: null });
+    await model.uploads.putPart(upload, 1, { body: buildPut(TEXT).body, customerKey: null });
+    const complete = (): Promise<{ readonly id: string }> =>
+      model.uploads.complete(AUTHZ, upload.id, { parts: [{ number: 1, etag: null, checksum: null }] });
+    // Only the coordinator accepts the manifest. The new replica learns its name, but writes back without that node.
+    const seen = { isProposed: false, hasTombstone: false };
+    const hold = scenario.hold((message, from, to) => {
+      if (message.kind === 'page-reply') return from === third.name;
+      if (message.kind === 'records-reply') return [second.name, third.name].includes(to);
+      if (message.kind !== 'prepare' && message.kind !== 'accept') return false;
+      if (!message.name.startsWith(formatManifestName(upload, ''))) return false;
+      seen.isProposed ||= message.kind === 'accept';
+      seen.hasTombstone ||= message.kind === 'accept' && message.record.kind === 'tombstone';
+      return seen.isProposed && [from, to].includes(coordinator.name);
+    });
+    await expect(complete()).rejects.toMatchObject({ code: 'DHT_ERR_OUTCOME_UNKNOWN' });
+    await scenario.getInstance(coordinator).service.changeTopology({ code: '2+2' });
+    await scenario.waitUntil(() => seen.hasTombstone, 'the new replica writes a tombstone');
+    await scenario.sleep(100);
+    hold.drop();
+    await scenario.waitUntilQuiescent();
+    await expectVersions(model, { [(await complete()).id]: TEXT });
+  });
+  expect(violations).toEqual([]);
 });
