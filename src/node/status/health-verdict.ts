@@ -2,7 +2,7 @@
  * Decides the cluster's health from the layout and the members' reports. The status API, the CLI, the console and the
  * metrics all show this one result. Source: protocol#health; docs/operations/health.md.
  */
-import { isMajority } from '../../cluster/layout/next-layout.ts';
+import { canSpareMember, isMajority } from '../../cluster/layout/next-layout.ts';
 import { findMember, findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
 import type { ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { CodingJson } from '../../common/domain/api-types.ts';
@@ -248,6 +248,7 @@ function checkDownMembers(cluster: Cluster): HealthCause | null {
   const nodes = listNames(layout, (nodeId) => !isUp(nodeId));
   if (nodes.length === 0 || !getAllReplicaSets(layout).every((sets) => isRangeAvailable(sets, dataShards, isUp)))
     return null;
+  const alternative = canSpareMember(layout) ? ', or run "dht leave HOST:PORT"' : '';
   const isBeingRemoved = layout.members.every(({ nodeId, state }) => isUp(nodeId) || state === 'lost');
   return {
     code: 'node-down',
@@ -256,7 +257,7 @@ function checkDownMembers(cluster: Cluster): HealthCause | null {
     summary: `${describeOutage(cluster)}. All data is available with ${formatLiveReplicas(cluster)}.`,
     nextStep: isBeingRemoved
       ? `Wait until the data of ${formatNames(nodes)} has been ${coding === null ? 're-replicated' : 'rebuilt'}.`
-      : adviseOnDownNodes(cluster, 'Replace a permanently lost node, or run "dht leave HOST:PORT".'),
+      : adviseOnDownNodes(cluster, `Replace a permanently lost node${alternative}.`),
   };
 }
 

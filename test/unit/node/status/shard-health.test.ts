@@ -90,6 +90,10 @@ describe('verdict and tolerated losses/outages', () => {
     expect(summarize(getStatus(buildLayout(code), deviations))).toBe(expected);
   });
 
+  test('does not suggest a leave that would be refused', () => {
+    expect(getStatus(buildLayout('4+2'), [null]).causes[0]?.nextStep).toMatch(/Replace a permanently lost node\.$/);
+  });
+
   test('counts the ranges with too few shards as unavailable', () => {
     const { ranges } = getStatus(buildLayout('4+1'), [null, null]);
     expect(ranges.unavailable).toBe(ranges.total);
