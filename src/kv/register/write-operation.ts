@@ -305,7 +305,8 @@ export class WriteOperation {
       return { kind: 'retry', conflictingBallot };
     }
     const isLost = isLostRecord(state.record);
-    const change = isLost && intent.replacesLost !== true ? KEEP : intent.change(hideNoOpTombstone(state), this.#ballot);
+    const change =
+      isLost && intent.replacesLost !== true ? KEEP : intent.change(hideNoOpTombstone(state), this.#ballot);
     if (history === 'inconclusive' && !(change.kind === 'keep' && change.ignoresEarlierAttempt === true))
       return this.#finish({ kind: 'earlier-attempt-unknown' });
     if (change.kind === 'keep' && !isLost) return this.#finishOnceChosen(unchanged, false);

@@ -34,6 +34,8 @@ export interface RecoderDeps {
   readonly rules: Rules;
   /** Call after reading that many bytes. Resolves when more may be read. */
   readonly throttle: (bytes: number) => Promise<void>;
+  /** Checks the shards against the body's SHA-256, and has the wrong ones rebuilt. */
+  readonly auditShards: (name: string, record: LiveRecord) => Promise<void>;
   /** Whether a restore from snapshots is unfinished. */
   readonly isRestoring: () => boolean;
 }
@@ -209,6 +211,9 @@ export class Recoder {
     );
     if (staging.kind !== 'staged') {
       sources.delete(contentId);
+      // The scrub cannot find a shard that is wrong despite its checksums, so every later pass would fail too.
+      if (staging.code === 'DHT_ERR_DATA_DAMAGED' && body.dataShards !== undefined)
+        await this.#deps.auditShards(name, found.record);
       throw new DhtError(staging.code, staging.detail);
     }
     if (!(await replaceBody(registers, body, staging.body, rules))) return;

@@ -169,7 +169,8 @@ export class StagedFile {
  * Reads a stored body and uploads it under a new ID, in bounded memory. Never rejects.
  *
  * @param throttle - Awaited after each chunk.
- * @returns A rejection with DHT_ERR_DATA_LOST if the replicas lack the data, or if its SHA-256 is wrong.
+ * @returns A rejection with DHT_ERR_DATA_LOST if the replicas lack the data, or DHT_ERR_DATA_DAMAGED if its SHA-256
+ *   is wrong.
  */
 export async function stageAgain(
   { context, holds, upload }: StagedFileDeps,
@@ -209,11 +210,11 @@ export async function stageAgain(
   if (result.body.sha256 === body.sha256) return result;
   holds.release(result.body.bodyId);
   result.discard();
-  return { code: 'DHT_ERR_DATA_LOST', detail: 'the stored data does not match its SHA-256' };
+  return { code: 'DHT_ERR_DATA_DAMAGED', detail: 'the stored data does not match its SHA-256' };
 }
 
 function isUnreadable(result: Upload | WriteRejection): boolean {
-  return 'code' in result && result.code === 'DHT_ERR_DATA_LOST';
+  return 'code' in result && (result.code === 'DHT_ERR_DATA_LOST' || result.code === 'DHT_ERR_DATA_DAMAGED');
 }
 
 /** The loss of a staged body is no loss of a stored object, and the client only has to retry. */

@@ -22,6 +22,7 @@ import { CapacityHistory } from '../status/capacity-history.ts';
 import { EventLog } from '../status/event-log.ts';
 import { selectPage } from '../status/lost-item-pages.ts';
 import { ReportCollector } from '../status/report-collector.ts';
+import { checkShards, createScanCache } from '../status/shard-check.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import { Scrub } from '../../storage/scrub.ts';
 import { SystemCopyFile } from '../../storage/system-copy-file.ts';
@@ -188,7 +189,7 @@ export async function assembleNode(
     scrub,
     systemRecords,
     lostKeys,
-    recoder: createRecoder({ ...deps, store, isRestoring }, core, options),
+    recoder: createRecoder({ ...deps, store, caller, isRestoring }, core, options),
     caller,
     addressBook,
     discovery,
@@ -223,13 +224,20 @@ function createSystemRecords(
 }
 
 function createRecoder(
-  deps: Pick<RecoderDeps, 'store' | 'log' | 'rules' | 'isRestoring'>,
+  deps: Pick<RecoderDeps, 'store' | 'log' | 'rules' | 'isRestoring'> & { readonly caller: PeerCaller },
   { member, replication, lostItems, transfers: { sleeper, rate } }: NodeCore,
   { tuning }: NodeOptions,
 ): Recoder {
   const throttle = rate.throttleReceive;
+  const auditShards: RecoderDeps['auditShards'] = async (name, record) => {
+    const view = member.driver.current();
+    if (view === null) return;
+    const { chunkBytes } = tuning.bodies;
+    const checkDeps = { caller: deps.caller, clock: sleeper.clock, view, chunkBytes, scans: createScanCache() };
+    await checkShards(checkDeps, { name, record, range: { offset: 0, length: record.body.size } });
+  };
   return new Recoder(
-    { ...deps, registers: replication.coordinator, views: member.driver, lostItems, sleeper, throttle },
+    { ...deps, registers: replication.coordinator, views: member.driver, lostItems, sleeper, throttle, auditShards },
     { ...tuning.recoder, inlineBytesMax: tuning.bodies.inlineBytesMax },
   );
 }

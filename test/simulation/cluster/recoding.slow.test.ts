@@ -15,6 +15,7 @@ import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { MemoryObjects } from '../../support/memory-objects.ts';
 import { authorizeOwner, createTestObjectStore } from '../../support/object-model-factory.ts';
 import { Scenario } from '../../support/scenario.ts';
+import { forgeShard } from '../../support/shard-damage.ts';
 import { BUCKET, buildPut, LEGAL_HOLD, PLAIN_OBJECT } from '../../support/store-fixture.ts';
 import { createTestEncryption } from '../../support/test-encryption.ts';
 import { flipEverywhere } from '../harness/body-damage.ts';
@@ -227,6 +228,21 @@ test('a lost body blocks no other, but keeps the replicas of its code until it i
     await scenario.remove(node, 'lost');
     await waitUntilConverted(scenario, service, 2, 3);
     for (const name of names) expect(await scenario.get(node, name)).toBe(generateText(name));
+  });
+  expect(violations).toEqual([]);
+});
+
+test('a shard that is wrong despite its checksums is rebuilt, so that its body can be recoded', async () => {
+  const scenario = new CodedScenario('2+2', { tuning: FAST_RECODER });
+  const violations = await scenario.runOnCluster(async () => {
+    const node = assertDefined(scenario.listReplicas('file')[0], 'a replica');
+    const { service } = scenario.getInstance(node);
+    await scenario.put(node, 'file', generateText('file'));
+    await scenario.waitUntilComplete('file');
+    forgeShard(node, assertDefined(scenario.findShard(node, 'file'), 'a shard'), 5);
+    await service.changeTopology({ code: '3+1', acceptFewerReplicas: true });
+    await waitUntilConverted(scenario, service, 3, 4);
+    expect(await scenario.get(node, 'file')).toBe(generateText('file'));
   });
   expect(violations).toEqual([]);
 });

@@ -170,6 +170,7 @@ export class MemoryNode implements ShardNode {
       {
         ...{ store, lostItems, sleeper, registers: replication.coordinator, views: member.driver },
         ...{ rules: this.#deps.rules, log: new SimLog(() => undefined, {}), throttle: rate.throttleReceive },
+        auditShards: () => Promise.resolve(),
         isRestoring: () => false,
       },
       { ...options, inlineBytesMax: bodies.inlineBytesMax },
