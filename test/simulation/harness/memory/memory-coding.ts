@@ -58,6 +58,8 @@ export class MemoryCoding {
   check(): void {
     const { nodes, layout } = this.#getCluster();
     this.#checker.observe(nodes, layout);
+    const reporter = nodes.find(({ process }) => (process?.core.lostItems.count ?? 0) > 0);
+    if (reporter !== undefined) this.#sim.abort(`${reporter.name} reports a lost body, but every body had k shards`);
   }
 
   /** Fails the run unless every body reaches the layout's code on all its replicas, and every pin is swept. */
