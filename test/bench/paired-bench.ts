@@ -9,7 +9,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { findClusterProblem, pollUntilHealthy } from '../support/cluster-health.ts';
 import { readCpuSeconds } from '../support/process-time.ts';
-import { RealCluster } from '../support/real-cluster.ts';
+import { RealCluster, waitUntil } from '../support/real-cluster.ts';
 import { runClosedLoop } from './compare/load.ts';
 import { BUCKET, S3Client } from './compare/s3-client.ts';
 import { Sandbox } from './compare/sandbox.ts';
@@ -113,7 +113,11 @@ async function start({ label, nodeCount, code, program }: Variant): Promise<Side
   for (const node of cluster.nodes) node.authorization = `Bearer ${KEY.id}:${KEY.secret}`;
   await pollUntilHealthy(() => findClusterProblem(cluster.nodes, nodeCount), 60_000);
   const endpoints = cluster.nodes.map(({ httpPort }) => `127.0.0.1:${httpPort}`);
-  return { label, client: new S3Client(endpoints, KEY), sandbox };
+  const client = new S3Client(endpoints, KEY);
+  // The nodes are ready before they have stored the root key and the bucket.
+  const isWritable = (): Promise<boolean> => client.send({ method: 'PUT', key: 'ready' }).then(Boolean, () => false);
+  for (const endpoint of endpoints) await waitUntil(isWritable, 60_000, `${endpoint} accepts writes`);
+  return { label, client, sandbox };
 }
 
 async function measure({ client, sandbox }: Side, workload: Workload, body: Buffer, round: number): Promise<Sample> {
