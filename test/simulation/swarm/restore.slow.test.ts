@@ -5,6 +5,8 @@ import { selectCode } from '../harness/sim-tuning.ts';
 
 /** Its snapshots are inconsistent. If the mutant "objects are not reconciled" survives, choose another such seed. */
 const SEED = 15;
+/** It lacks a snapshot, and rolls writes back. */
+const CODED_SEED = 28;
 
 test('a restore from snapshots keeps what was acknowledged before the first one (I31)', async () => {
   const { violation, counts } = await runRestoreSimulation(SEED);
@@ -15,7 +17,7 @@ test('a restore from snapshots keeps what was acknowledged before the first one 
 }, 120_000);
 
 test('the same holds with the code 2+1', async () => {
-  const { violation, counts } = await runRestoreSimulation(1, selectCode('2+1', 1));
+  const { violation, counts } = await runRestoreSimulation(CODED_SEED, selectCode('2+1', CODED_SEED));
   expect(violation).toBeNull();
   expect(counts['rollbacks']).toBeGreaterThan(0);
 }, 120_000);
