@@ -82,10 +82,14 @@ test('takes the newest record that has k shards, and sweeps the others only afte
     backup.takeSnapshots(2);
     for (const name of ['late', 'small', 'created']) await backup.put(name, 'new');
     backup.takeSnapshots(3, 4, 5);
+    const getEpoch = (node?: SimNode): number => scenario.getSummary(node as SimNode, 'late')?.accepted.epoch ?? 0;
+    const undoneEpoch = getEpoch(nodes[5]);
     await backup.restore();
     for (const name of ['early', 'late']) await scenario.waitUntilComplete(name);
     const values = await Promise.all(['early', 'late', 'small', 'created'].map((name) => backup.read(name)));
     expect(values).toEqual(['new', 'old', 'old', 'absent']);
+    // A member that is still merging must prefer the rollback to the write that it undoes.
+    for (const node of nodes) expect(getEpoch(node)).toBeGreaterThan(undoneEpoch);
 
     // Only two snapshots have this head. The others contribute their pinned shards.
     const rows = scanRecords(backup.getService().objects, { prefix: `${SALVAGE_PREFIX}early\0`, limit: 10 });
