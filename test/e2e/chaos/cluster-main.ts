@@ -42,6 +42,7 @@ deleted if all scenarios pass. Exits with a nonzero code if a check fails or a r
   --clients 8       number of clients whose history is checked
   --kills 10        number of kills in the kill-pod scenario
   --k6              also generate and verify load with k6
+  --k6-rate 20      k6's requests per second; it does not slow down for an overloaded cluster
   --busy            the host is busy: report timing and availability violations without failing
   --port-forward    connect through the API server; automatic if pod addresses are not routable; implies --busy
   --directory DIR   for histories, logs and the report; created if necessary
@@ -65,12 +66,13 @@ const { values } = parseToolArguments(USAGE, {
     'port-forward': { type: 'boolean', default: false },
     directory: { type: 'string' },
     k6: { type: 'boolean', default: false },
+    'k6-rate': { type: 'string', default: '20' },
     release: { type: 'string' },
     namespace: { type: 'string' },
     list: { type: 'boolean', default: false },
   },
 });
-for (const name of ['minutes', 'clients', 'kills'] as const)
+for (const name of ['minutes', 'clients', 'kills', 'k6-rate'] as const)
   if (!(Number(values[name]) > 0)) exitWithUsage(USAGE, `--${name} must be a positive number`);
 const api = APIS.find((name) => name === values.api) ?? exitWithUsage(USAGE, '--api must be s3 or v1');
 const isCoded = values.coded;
@@ -161,10 +163,11 @@ async function runOnCluster(scenario: ClusterScenario): Promise<OracleResult> {
   await cluster.waitUntilHealthy(HEALTHY_TIMEOUT_MS);
   const url = (): string => cluster.serviceUrl;
   const k6Directory = path.join(directory, `k6-${scenario.name}`);
+  const requestsPerSecond = Number(values['k6-rate']);
   const k6Load =
     k6Program === null
       ? null
-      : await K6Load.begin({ program: k6Program, url, api, token, isCoded, directory: k6Directory });
+      : await K6Load.begin({ program: k6Program, url, api, token, isCoded, requestsPerSecond, directory: k6Directory });
   cluster.killMethods.clear();
   const watch = await PodWatch.start(client, release, path.join(directory, `logs-${scenario.name}`));
   cluster.setPodWatch(watch);

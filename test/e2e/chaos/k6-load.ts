@@ -16,7 +16,6 @@ import { pollUntil } from '../../deploy/kube/kube-client.ts';
 
 /** Longer than any scenario; k6 is interrupted when the scenario ends. */
 const DURATION_SECONDS = 6 * 3600;
-const REQUESTS_PER_SECOND = 20;
 /** Above the largest inline body, which is never coded. */
 const CODED_BODY_BYTES = 200_000;
 const SETUP_TIMEOUT_MS = 300_000;
@@ -30,6 +29,7 @@ export interface K6LoadOptions {
   /** ACCESS_KEY:SECRET_KEY, or empty if authentication is disabled. */
   readonly token: string;
   readonly isCoded: boolean;
+  readonly requestsPerSecond: number;
   readonly directory: string;
 }
 
@@ -44,7 +44,7 @@ export class K6Load {
     this.#options = options;
     this.#load = this.#spawn('during-chaos', {
       DURATION: String(DURATION_SECONDS),
-      RATE: String(REQUESTS_PER_SECOND),
+      RATE: String(options.requestsPerSecond),
       ACKED_LOG: '1',
       K6_WEB_DASHBOARD: 'true',
       K6_WEB_DASHBOARD_PORT: '-1',
