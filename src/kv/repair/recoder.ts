@@ -146,8 +146,7 @@ export class Recoder {
   #canRecode(position: Position, dataShards: number): boolean {
     const view = this.#deps.views.current();
     const code = view?.layout.code;
-    if (view === null || code?.dataShards !== dataShards) return false;
-    if (position === SYSTEM_POSITION || this.#deps.sleeper.isStopped) return false;
+    if (view === null || code?.dataShards !== dataShards || this.#deps.sleeper.isStopped) return false;
     const sets = findReplicaSets(view.layout, position);
     // A rebalance goes first, unless it drops replicas: it then waits for any body that still needs them.
     if (view.layout.phase === 'moving' && sets.new.length >= sets.old.length) return false;
@@ -160,7 +159,7 @@ export class Recoder {
     const { position, entries, dataShards } = batch;
     let sources: Map<string, LinkSource> | undefined;
     for (const entry of entries) {
-      if (!this.#canRecode(position, dataShards)) return;
+      if (position === SYSTEM_POSITION || !this.#canRecode(position, dataShards)) return;
       // A lower k takes more space. What remains of a low volume is for clients.
       const lacksSpace = dataShards < entry.dataShards && isAtLeast(store.spaceView().level, 'low');
       if (lacksSpace || lostItems.get(entry.key) !== null) continue;

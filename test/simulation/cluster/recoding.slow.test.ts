@@ -1,6 +1,7 @@
 /** Online conversion between copies and erasure codes, and the recoding of bodies written during an outage (C7). */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { getNamePosition } from '../../../src/common/domain/hasher.ts';
 import { getLinkPrefix } from '../../../src/common/domain/ids.ts';
 import type { Registers } from '../../../src/common/domain/register-update.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
@@ -243,6 +244,21 @@ test('a shard that is wrong despite its checksums is rebuilt, so that its body c
     await service.changeTopology({ code: '3+1', acceptFewerReplicas: true });
     await waitUntilConverted(scenario, service, 3, 4);
     expect(await scenario.get(node, 'file')).toBe(generateText('file'));
+  });
+  expect(violations).toEqual([]);
+});
+
+test('a token range that ends at the system position is recoded too', async () => {
+  const scenario = new Scenario(ALL_RULES, { ...FAST_SWEEPERS, ...FAST_RECODER }, { keyBits: 8, tokensPerNode: 16 });
+  const violations = await scenario.run(async () => {
+    const [node] = (await scenario.bootstrap(['b:1', 'b:2', 'b:3'])) as [SimNode];
+    const { service, layout } = scenario.getInstance(node);
+    expect([0, -1].map((i) => layout()?.ranges.at(i)?.end)).toEqual([0, 247]);
+    const names = Array.from({ length: 1_000 }, (_, i) => `file ${i}`);
+    const name = names.find((each) => getNamePosition(each, 8) > 247);
+    await scenario.put(node, assertDefined(name, 'a name in the range'), toBody('file'));
+    await service.changeTopology({ code: '2+1', acceptFewerReplicas: true });
+    await waitUntilConverted(scenario, service, 2, 3);
   });
   expect(violations).toEqual([]);
 });
