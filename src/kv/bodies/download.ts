@@ -110,6 +110,8 @@ interface Download {
 interface Subset {
   readonly excluded: readonly NodeId[];
   readonly used: Set<NodeId>;
+  /** Whether the result would replace a piece that it was decoded from with a duplicate of another, as after a swap. */
+  dropsSource?: boolean;
 }
 
 /** The bytes for a body file, and what receiving them costs. */
@@ -278,7 +280,7 @@ export class BodyDownloads {
     const { dataShards } = shard;
     const { stream, fetcher } = this.#openStripes(task, download, { offset: 0, length: Infinity }, subset);
     const outcome = await this.#writeShard(task, download, shard, {
-      stream: new ShardEncoder(stream, task.body, shard),
+      stream: new ShardEncoder(stream, task.body, shard, () => subset.dropsSource === true),
       amplification: dataShards,
       isUrgent: () => subset.excluded.length === 0 && fetcher.countShards() <= dataShards,
     });
@@ -317,8 +319,11 @@ export class BodyDownloads {
     { key, body }: BodyDownloadTask,
     download: Download,
     range: ByteRange,
-    { excluded, used }: Subset = { excluded: [], used: new Set() },
+    subset: Subset = { excluded: [], used: new Set() },
   ): { readonly stream: BodyReader; readonly fetcher: PieceFetcher } {
+    const { excluded, used } = subset;
+    const view = this.#deps.views.current();
+    const slot = findOwnShard(view, key, body)?.index;
     const fetcher = new PieceFetcher(this.#deps, { key, body, isEligible: (nodeId) => !excluded.includes(nodeId) });
     const source = new StripeSource(fetcher, {
       ...this.#options,
@@ -326,7 +331,10 @@ export class BodyDownloads {
       shouldWaitFor: (nodeId) => excluded.length === 0 && this.#shouldWaitFor(download, nodeId),
       onFetched: (pieces, _, silent) => {
         for (const { nodeId } of pieces) used.add(nodeId);
-        if (silent.length > 0) download.isLostOnMismatch = false;
+        subset.dropsSource ||=
+          pieces.some(({ nodeId, index }) => nodeId === view?.self && index !== slot) &&
+          pieces.some(({ index }) => index === slot);
+        if (silent.length > 0 || subset.dropsSource) download.isLostOnMismatch = false;
       },
     });
     return { stream: this.#openSource(source, getPaddedSize(body), range), fetcher };

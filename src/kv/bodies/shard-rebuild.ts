@@ -66,10 +66,13 @@ export class ShardEncoder implements BodyReader {
   readonly #pieces: BodyReader;
   readonly #body: BodyIdentity;
   readonly #shard: ShardId;
+  readonly #isRejected: () => boolean;
   readonly #digest = createHash('sha256');
   #offset = 0;
 
-  constructor(pieces: BodyReader, body: BodyIdentity, shard: ShardId) {
+  /** @param isRejected - Asked at the end. True counts as a mismatch, so that other subsets are tried. */
+  constructor(pieces: BodyReader, body: BodyIdentity, shard: ShardId, isRejected = (): boolean => false) {
+    this.#isRejected = isRejected;
     this.#pieces = pieces;
     this.#body = body;
     this.#shard = shard;
@@ -102,6 +105,7 @@ export class ShardEncoder implements BodyReader {
 
   #verify(): null {
     const { sha256 } = this.#body;
+    if (this.#isRejected()) throw createMismatchError();
     if (sha256 !== UNKNOWN_SHA256 && this.#digest.digest('hex') !== sha256) throw createMismatchError();
     return null;
   }

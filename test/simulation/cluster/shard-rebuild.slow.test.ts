@@ -297,3 +297,29 @@ function flipInEveryFile({ disk }: SimNode, offset: number): void {
   const paths = disk.files().flatMap(([path, bytes]) => (path.includes('/bodies/') && bytes > offset ? path : []));
   for (const path of new Map(paths.map((path) => [disk.getFileId(path), path])).values()) disk.flipBit(path, offset, 0);
 }
+
+test('two swapped shard files stay while the body needs both, and are rebuilt once it does not', async () => {
+  const scenario = new CodedScenario('2+1');
+  const violations = await scenario.runOnCluster(async () => {
+    const [a, b, c] = scenario.listReplicas(NAME) as [SimNode, SimNode, SimNode];
+    await scenario.put(a, NAME, TEXT);
+    await scenario.waitUntilComplete(NAME);
+    c.crash();
+    await scenario.sleep(12_000);
+    const files = [a, b].map((node) => assertDefined(scenario.findShard(node, NAME), 'a shard').file);
+    const contents = files.map((file) => Buffer.from(file.read(0, file.size)));
+    for (const [i, node] of [a, b].entries()) {
+      node.expectLostBodies();
+      node.disk.write(at(files, i), 0, at(contents, 1 - i));
+    }
+    for (let round = 0; round < 2; round++) {
+      expect(await scenario.get(a, NAME)).toBe(TEXT);
+      await scenario.sleep(5_000);
+    }
+    c.start();
+    await scenario.waitUntilComplete(NAME);
+    expect(await scenario.get(c, NAME)).toBe(TEXT);
+  });
+  // Between the two rebuilds, one shard is missing.
+  expect(violations.filter((violation) => !violation.startsWith('I33'))).toEqual([]);
+});
