@@ -438,6 +438,7 @@ test('rejects unsuitable directories and writes nothing', async () => {
   await stopNodes();
   await expectRejection(runExport([0, 3]), 2, 'different clusters');
   await expectRejection(runExport([0, 9]), 2, 'not a data directory');
+  await expectRejection(runExport([0], ['--data-dir', 'a,b']), 2, 'with spaces, not commas');
   await expectRejection(runExport([0, 1], ['missing']), 4, 'no objects');
   await expectRejection(runExport([0, 1], ['-o', getDirectory(2)]), 2, 'not empty');
   await expectRejection(runExport([0, 1], ['-o', `${getDirectory(0)}/out`]), 2, 'must be outside');

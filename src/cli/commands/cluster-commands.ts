@@ -215,10 +215,11 @@ export const formatPercent = (fraction: number): string => `${(fraction * 100).t
 
 function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
   const { members, ranges, moves, coding } = ring;
-  const redundancy =
+  // Next to a code K+M, Chord's M would read as the number of parity shards.
+  const parameters =
     coding === undefined || coding.dataShards === 1
-      ? `replication factor ${ring.replicationFactor}`
-      : `erasure code ${coding.code}`;
+      ? `replication factor ${ring.replicationFactor}, M = ${ring.M}`
+      : `erasure code ${coding.code}, ${ring.M} key bits`;
   const rows = members
     .toSorted((a, b) => a.key - b.key)
     .map((member) => [
@@ -242,7 +243,7 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
     ...formatTable([['NODE', 'STATE', 'LIVENESS', 'KEY', 'OWNS', 'STORES', 'VOTER', 'ZONE', 'MACHINE'], ...rows]),
     '',
     `Layout ${ring.epoch} (${ring.phase}), ${members.length} ${members.length === 1 ? 'node' : 'nodes'}, ` +
-      `${redundancy}, M = ${ring.M}.`,
+      `${parameters}.`,
     `Token ranges: ${ranges.healthy} of ${ranges.total} healthy, ${ranges.degraded} degraded, ` +
       `${ranges.unavailable} unavailable.`,
     ...formatUsableCapacity(ring.usableCapacity ?? null),
@@ -262,11 +263,16 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
   return [...lines, ...ring.warnings.map((warning) => `Warning: ${warning}`)];
 }
 
+/** Losing more nodes than may be down costs the quorum, although the data survives. */
+export function formatRecoveryNote(tolerance: Pick<CodingJson, 'toleratedLosses' | 'toleratedOutages'>): string {
+  return tolerance.toleratedLosses > tolerance.toleratedOutages ? ', after "dht recover"' : '';
+}
+
 function formatCoding(coding: CodingJson): string[] {
   const { code, toleratedLosses, toleratedOutages, degradedObjects, rebuild, recoding, unsweptBytes } = coding;
   const formatNodes = (count: number): string => `${count} more ${count === 1 ? 'node' : 'nodes'}`;
   const lines = [
-    `Tolerance: data survives the loss of ${formatNodes(toleratedLosses)}; ` +
+    `Tolerance: data survives the loss of ${formatNodes(toleratedLosses)}${formatRecoveryNote(coding)}; ` +
       `${formatNodes(toleratedOutages)} may be down.`,
   ];
   if (degradedObjects > 0) lines.push(`Missing shards: about ${formatObjectCount(degradedObjects)} affected.`);

@@ -12,7 +12,13 @@ import {
 } from '../../common/domain/topology.ts';
 import { ChangeTopology, GetCapacity, GetCluster } from '../../common/operations/cluster.ts';
 import type { Input } from '../../common/operations/operation.ts';
-import { formatMovement, formatPercent, formatUsableCapacity, MAX_WAIT_SECONDS } from './cluster-commands.ts';
+import {
+  formatMovement,
+  formatPercent,
+  formatRecoveryNote,
+  formatUsableCapacity,
+  MAX_WAIT_SECONDS,
+} from './cluster-commands.ts';
 import { sleep, type CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage, ReportedFailure } from './exit-code.ts';
 import { ProgressLine } from './fsck-command.ts';
@@ -229,7 +235,8 @@ function formatConversion(conversion: ConversionJson, result: TopologyChangeJson
     code === 'none'
       ? `No erasure code; replication factor: ${result.replicationFactor}.`
       : `Erasure code: ${code}, which stores ${Number(overhead.toFixed(2))} bytes per byte.`,
-    `Losses survived: ${toleratedLosses}. Nodes that can be down: ${toleratedOutages}.`,
+    `Losses survived: ${toleratedLosses}${formatRecoveryNote(conversion)}. ` +
+      `Nodes that can be down: ${toleratedOutages}.`,
     ...formatUsableCapacity(result.usableCapacity),
     `To copy: ${formatBytes(result.bytes)}. To rewrite: ${formatBytes(bytesToRewrite)}. ` +
       `Estimated duration: ${Math.ceil(result.seconds)} s.`,

@@ -168,9 +168,10 @@ export async function findDirectories(disk: Disk, path: string): Promise<readonl
   // This is where `dht server` keeps its node within the volume.
   if (names.includes('.dht')) return await findDirectories(disk, `${path}/.dht`);
   for (const name of names) if (await isNodeDirectory(`${path}/${name}`)) directories.push(`${path}/${name}`);
-  if (directories.length === 0)
-    throw createInvalidError(`${path} is not a data directory: neither it nor a subdirectory contains node.json`);
-  return directories;
+  if (directories.length > 0) return directories;
+  // `dht node --data-dir` takes a comma-separated list.
+  const hint = path.includes(',') ? '. Separate directories with spaces, not commas' : '';
+  throw createInvalidError(`${path} is not a data directory: neither it nor a subdirectory contains node.json${hint}`);
 }
 
 async function openStore(deps: StoppedNodesDeps, directory: string): Promise<ReadOnlyStore | null> {

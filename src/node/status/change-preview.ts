@@ -147,6 +147,8 @@ function validateAdd({ name }: JoiningNode, { layout }: ChangePreviewInput): str
 function validateRemove(leavingMember: LayoutMember, { layout, isUp }: ChangePreviewInput): string | null {
   const others = layout.members.filter(({ nodeId }) => nodeId !== leavingMember.nodeId);
   if (layout.phase === 'moving') return 'A rebalance is in progress. Wait for it to finish.';
+  if (others.length < layout.replicas && (layout.code?.dataShards ?? 1) > 1)
+    return `The code needs ${layout.replicas} nodes. Add a node first, or narrow the code with "dht topology code".`;
   if (others.length < layout.replicas)
     return (
       `Only ${others.length} ${others.length === 1 ? 'node' : 'nodes'} would remain, but the replication factor ` +

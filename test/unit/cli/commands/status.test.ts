@@ -58,9 +58,9 @@ test('dht status shows the code, the tolerance and the pending shard work', asyn
   };
   adapters.responses = [jsonResponse(200, { ...describeRing([]), coding })];
   expect(await run('status')).toBe(EXIT.OK);
-  expect(adapters.stdout).toContain('erasure code 4+2, M = 32.');
+  expect(adapters.stdout).toContain('erasure code 4+2, 32 key bits.');
   expect(adapters.stdout).toContain(
-    'Tolerance: data survives the loss of 1 more node; 0 more nodes may be down.\n' +
+    'Tolerance: data survives the loss of 1 more node, after "dht recover"; 0 more nodes may be down.\n' +
       'Missing shards: about 7 objects affected.\n' +
       'Rebuilding: 5 shards and 500 B remaining, about 9 s.\n' +
       'Recoding to 4+2: 25.0% done, 3 objects and 300 B remaining.\n' +

@@ -97,7 +97,7 @@ test('follows a conversion until every member has recoded its data and the repli
   expect(await run('code', '2+1', '--accept-fewer-replicas')).toBe(EXIT.OK);
   expect(adapters.requests).toHaveLength(5);
   expect(adapters.stderr).toContain('Recoding: 50.0% done, 2 objects and 2.0 KiB remaining.');
-  expect(adapters.stdout).toMatch(/Losses survived: 1.*To rewrite: 2\.0 KiB.*Conversion complete/s);
+  expect(adapters.stdout).toMatch(/Losses survived: 1\. .*To rewrite: 2\.0 KiB.*Conversion complete/s);
 });
 
 test('without an argument, shows the code and the progress', async () => {

@@ -120,6 +120,11 @@ describe('removing a node', () => {
     ]);
   });
 
+  test('is rejected with the advice to narrow the code if too few nodes would remain for it', () => {
+    const layout = { ...buildLayout(3), code: { dataShards: 2, parityShards: 1 } };
+    expect(preview(layout, 'remove', 'n1:1').refusal).toMatch(/^The code needs 3 nodes\..*"dht topology code"/);
+  });
+
   test.each<[string, number, ClusterState, string]>([
     [
       'too few nodes would remain',
