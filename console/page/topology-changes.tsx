@@ -1,5 +1,5 @@
 /**
- * Dialogs that preview adding or removing a node or changing the erasure code, and the progress of the resulting rebalance.
+ * Dialogs that preview adding or removing a node or changing the code, and the progress of the rebalance that follows.
  *
  * In the preview API, `refusal` is the reason why the change would be rejected, and `isElsewhere` means that the new
  * node runs on another machine.

@@ -24,8 +24,8 @@ export type TopologyPreview = Omit<TopologyChangeJson, 'outcome' | 'epoch'>;
 const DEFAULT_COPIES = 3;
 
 /**
- * @throws DhtError if a member does not exist, if the size of its volume is needed and unknown, or if the code rules out
- *   the replication factor.
+ * @throws DhtError if a member does not exist, if the size of its volume is needed and unknown, or if the code rules
+ *   out the replication factor.
  */
 export function planUpdate(request: TopologyRequest, { layout, capacity }: ChangePreviewInput): LayoutUpdate {
   const weights = Object.entries(request.weights ?? {}).map(([name, weight]) => {
@@ -88,14 +88,15 @@ function validateCode(
     return `${formatCode(code)} needs ${width} nodes, but the cluster has ${members.length}. Add nodes first.`;
   const silent = members.filter(({ nodeId }) => !isUp(nodeId) || reports?.has(nodeId) !== true);
   if (silent.length > 0)
-    return `${silent.map(({ name }) => name).join(', ')} did not respond. A conversion needs every member; restart or replace the down nodes first.`;
+    return (`${silent.map(({ name }) => name).join(', ')} did not respond. ` +
+ 'A conversion needs every member; restart or replace the down nodes first.');
   const names = members
     .filter(({ nodeId }) => outdated?.has(nodeId) === true || reports?.get(nodeId)?.extension?.bodies === undefined)
     .map(({ name }) => name);
   return names.length === 0
     ? null
-    : `Erasure coding needs peer protocol ${CODING_PROTOCOL_VERSION}, which is not available with ${names.join(', ')}. ` +
-        'Upgrade every node, and remove --protocol-max.';
+    : `Erasure coding needs peer protocol ${CODING_PROTOCOL_VERSION}, which is not available with ` +
+        `${names.join(', ')}. Upgrade every node, and remove --protocol-max.`;
 }
 
 function previewPlacement(update: LayoutUpdate, input: ChangePreviewInput): TopologyPreview {

@@ -15,9 +15,9 @@ import { emptyBucket, measureBodies, waitUntilFreed } from './space.ts';
 
 const USAGE = `Usage: node test/e2e/soak/main.ts [OPTION...]
 
-Kills nodes, replaces disks, flips bits and changes the code concurrently, on six nodes with ${SOAK_CODE} under load. Then
-compares every acknowledged version byte for byte, verifies every shard, deletes everything, and waits until no body
-file remains. Needs about 300 MB of disk per minute. Run "npm run build" first.
+Kills nodes, replaces disks, flips bits and changes the code concurrently, on six nodes with ${SOAK_CODE} under load.
+Then compares every acknowledged version byte for byte, verifies every shard, deletes everything, and waits until no
+body file remains. Needs about 300 MB of disk per minute. Run "npm run build" first.
 
   --minutes 20      duration of the faults; extended until each kind has occurred
   --seed N          seed for the random choices (default: random)

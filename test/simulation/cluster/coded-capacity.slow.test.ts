@@ -17,7 +17,7 @@ function limitVolume({ disk }: SimNode): void {
   });
 }
 
-test('a 2+1 cluster holds about twice a volume, and once full frees deleted shards without their usual delay', async () => {
+test('a 2+1 cluster holds about twice a volume, and once full frees deleted shards without delay', async () => {
   const scenario = new CodedScenario('2+1', { tuning: { shardSweeper: NODE_TUNING.shardSweeper } });
   const text = generateText('body', 200_000);
   await runOnThreeNodes(async (_, nodes) => {

@@ -159,7 +159,7 @@ describe('restaging that outlasts the shard sweeper, which leaves a tombstone on
       await model.buckets.create(BUCKET, { owner: 'anna', versioning }, true);
       const write = await prepare(model);
       const seen = { isStaged: false, hasTombstone: false, restagingCount: 0 };
-      const reads = scenario.hold((message, from, to) => {
+      const reads = scenario.hold((message, from) => {
         seen.isStaged ||= message.kind === stagingKind;
         if (seen.isStaged && message.kind === 'prepare') victim.crash();
         seen.hasTombstone ||= message.kind === 'accept' && message.record.kind === 'tombstone';

@@ -482,9 +482,8 @@ class DamageRun {
       const actual = bodies.get(name);
       if (actual === expected || (actual && expected?.equals(actual))) return;
       if (actual === null ? isBodyLost || this.#records.mayBeLost(name) : mayBeOutdated(name)) return;
-      this.#sim.fail(
-        `the export of "${name}" is ${actual ? 'wrong' : actual === null ? `damaged: ${reasons.get(name) ?? 'no record'}` : 'missing'}`,
-      );
+      const absence = actual === null ? `damaged: ${reasons.get(name) ?? 'no record'}` : 'missing';
+      this.#sim.fail(`the export of "${name}" is ${actual ? 'wrong' : absence}`);
     };
     for (const [name, value] of this.#values) check(name, value === ABSENT ? undefined : Buffer.from(value));
     for (const { names, bytes, lostAt } of this.#objects) for (const name of names) check(name, bytes, lostAt !== null);
