@@ -53,7 +53,7 @@ export interface BodyDownloadDeps {
   readonly onRebuild?: (result: RebuildResult) => void;
 }
 
-export const REBUILD_RESULTS = ['linked', 'copied', 'decoded', 'failed', 'lost'] as const;
+export const REBUILD_RESULTS = ['linked', 'copied', 'decoded', 'failed'] as const;
 type RebuildResult = (typeof REBUILD_RESULTS)[number];
 
 export interface BodyDownloadOptions extends RemoteBodyReaderOptions {
@@ -250,7 +250,7 @@ export class BodyDownloads {
       : ((await this.#probeLostChunk(task, download)) ??
         (await searchSubsets((excluded, used) => this.#decodeShard(task, download, shard, { excluded, used }))));
     if (result === 'stored') onRebuild?.(isCopied ? 'copied' : 'decoded');
-    else onRebuild?.(result === 'lost' ? result : 'failed');
+    else onRebuild?.('failed');
     return result;
   }
 

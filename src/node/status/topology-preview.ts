@@ -88,8 +88,10 @@ function validateCode(
     return `${formatCode(code)} needs ${width} nodes, but the cluster has ${members.length}. Add nodes first.`;
   const silent = members.filter(({ nodeId }) => !isUp(nodeId) || reports?.has(nodeId) !== true);
   if (silent.length > 0)
-    return (`${silent.map(({ name }) => name).join(', ')} did not respond. ` +
- 'A conversion needs every member; restart or replace the down nodes first.');
+    return (
+      `${silent.map(({ name }) => name).join(', ')} did not respond. ` +
+      'A conversion needs every member; restart or replace the down nodes first.'
+    );
   const names = members
     .filter(({ nodeId }) => outdated?.has(nodeId) === true || reports?.get(nodeId)?.extension?.bodies === undefined)
     .map(({ name }) => name);
