@@ -34,8 +34,8 @@ import {
   findOwnShard,
   getPaddedSize,
   listSlotPeers,
-  searchSubsets,
   ShardEncoder,
+  SubsetSearch,
   type RebuildOutcome,
 } from './shard-rebuild.ts';
 import { StripeSource } from './stripe-source.ts';
@@ -138,12 +138,14 @@ export class BodyDownloads {
   readonly #lostOffsets = new LRUCache<BodyId, number>({ max: MAX_LOST_OFFSETS });
   readonly #slotWaiters: (() => void)[] = [];
   readonly #readAheadBudget: ReadAheadBudget;
+  readonly #subsetSearch: SubsetSearch;
   #activeCount = 0;
 
   constructor(deps: BodyDownloadDeps, options: BodyDownloadOptions) {
     this.#deps = deps;
     this.#options = options;
     this.#readAheadBudget = new ReadAheadBudget(options.downloadsMax * options.readAheadWindowBytes);
+    this.#subsetSearch = new SubsetSearch(deps.views, deps.sleeper.clock);
   }
 
   /** Returns the bytes downloaded so far, or null if the body is not being downloaded. */
@@ -245,10 +247,11 @@ export class BodyDownloads {
     const shard = findOwnShard(views.current(), task.key, task.body);
     if (shard === null) return 'failed';
     const isCopied = await this.#copyShard(task, download, shard);
-    const result = isCopied
-      ? 'stored'
-      : ((await this.#probeLostChunk(task, download)) ??
-        (await searchSubsets((excluded, used) => this.#decodeShard(task, download, shard, { excluded, used }))));
+    const search = (): Promise<BodyDownloadResult> =>
+      this.#subsetSearch.run(task.body.bodyId, (excluded, used) =>
+        this.#decodeShard(task, download, shard, { excluded, used }),
+      );
+    const result = isCopied ? 'stored' : ((await this.#probeLostChunk(task, download)) ?? (await search()));
     if (result === 'stored') onRebuild?.(isCopied ? 'copied' : 'decoded');
     else onRebuild?.('failed');
     return result;

@@ -5,14 +5,17 @@
  * that is wrong despite its checksums never spreads to another. Source: docs/internals/erasure-coding.md#rebuild.
  */
 import { createHash } from 'node:crypto';
+import { LRUCache } from 'lru-cache';
 import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { NodeId } from '../../common/domain/ids.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyReader } from '../../common/domain/object-operation.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
 import type { Piece } from '../../common/encoding/reed-solomon.ts';
-import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
 import type { BodyIdentity } from '../../storage/register-store.ts';
 import type { ChunkSource, RemoteBodyReaderOptions } from './body-reader.ts';
@@ -24,6 +27,9 @@ export type RebuildOutcome = 'stored' | 'failed' | 'unavailable' | 'lost' | 'mis
 
 /** Enough for every subset of 4+2. Each attempt reads the whole body. */
 const MAX_MISMATCHES = 32;
+const MAX_SEARCH_DELAY_MS = 86_400_000;
+/** Forgetting a failure only costs another search. */
+const MAX_FAILED_SEARCHES = 100_000;
 
 /** Returns the shard that this node must store of a body, or null if it is not coded or this node has no slot. */
 export function findOwnShard(view: ClusterView | null, key: ObjectKey, { dataShards }: BodyIdentity): ShardId | null {
@@ -115,29 +121,68 @@ function createMismatchError(): DhtError {
   return new DhtError('DHT_ERR_DATA_DAMAGED', 'the shards do not decode to the object data');
 }
 
+/** Must not use the `excluded` nodes, and adds those that it uses to `used`. */
+type RebuildAttempt = (excluded: readonly NodeId[], used: Set<NodeId>) => Promise<RebuildOutcome>;
+type SearchResult = Exclude<RebuildOutcome, 'mismatch'>;
+
+/** Consecutive searches that read a whole body in vain. */
+interface FailedSearch {
+  readonly result: SearchResult;
+  /** The epoch and the unreachable members. */
+  readonly sources: string;
+  readonly firstStartedAt: MonotonicMs;
+  readonly endedAt: MonotonicMs;
+}
+
+/** Looks for k shards that decode to a body. */
+export class SubsetSearch {
+  readonly #views: ViewSource;
+  readonly #clock: Clock;
+  readonly #failures = new LRUCache<BodyId, FailedSearch>({ maxSize: MAX_FAILED_SEARCHES, sizeCalculation: () => 1 });
+
+  constructor(views: ViewSource, clock: Clock) {
+    this.#views = views;
+    this.#clock = clock;
+  }
+
+  /**
+   * No cheap probe tells whether a wrong shard has become right. A failure therefore stands for as long as the body has
+   * been failing, unless the members that can be asked change.
+   */
+  async run(bodyId: BodyId, attempt: RebuildAttempt): Promise<SearchResult> {
+    const view = this.#views.current();
+    const sources = [view?.layout.epoch, ...[...(view?.unreachable ?? [])].sort()].join();
+    const startedAt = this.#clock.monotonicNow();
+    const last = this.#failures.get(bodyId);
+    const { firstStartedAt, endedAt } = last?.sources === sources ? last : { firstStartedAt: startedAt, endedAt: startedAt };
+    const delayMs = Math.min(elapsedMs(firstStartedAt, endedAt), MAX_SEARCH_DELAY_MS);
+    if (last !== undefined && elapsedMs(endedAt, startedAt) < delayMs) return last.result;
+    const { result, mismatchCount } = await searchSubsets(attempt);
+    if (mismatchCount === 0 || result === 'stored' || result === 'failed') this.#failures.delete(bodyId);
+    else this.#failures.set(bodyId, { result, sources, firstStartedAt, endedAt: this.#clock.monotonicNow() });
+    return result;
+  }
+}
+
 /**
  * Repeats a rebuild that ends in a mismatch without each of the nodes that it used, then without each pair, and so on.
- *
- * @param attempt - Must not use the `excluded` nodes, and adds those that it uses to `used`.
- * @returns `lost` only if every subset has failed and every node has replied.
+ * The result is `lost` only if every subset has failed and every node has replied.
  */
-export async function searchSubsets(
-  attempt: (excluded: readonly NodeId[], used: Set<NodeId>) => Promise<RebuildOutcome>,
-): Promise<Exclude<RebuildOutcome, 'mismatch'>> {
+async function searchSubsets(attempt: RebuildAttempt): Promise<{ result: SearchResult; mismatchCount: number }> {
   const exclusions = new Map<string, readonly NodeId[]>([['', []]]);
   let mismatchCount = 0;
   let failure: 'lost' | 'unavailable' = 'lost';
   for (const excluded of exclusions.values()) {
     const used = new Set<NodeId>();
     const outcome = await attempt(excluded, used);
-    if (outcome === 'stored' || outcome === 'failed') return outcome;
+    if (outcome === 'stored' || outcome === 'failed') return { result: outcome, mismatchCount };
     if (outcome === 'unavailable') failure = outcome;
     if (outcome !== 'mismatch') continue;
-    if (++mismatchCount === MAX_MISMATCHES) return 'unavailable';
+    if (++mismatchCount === MAX_MISMATCHES) return { result: 'unavailable', mismatchCount };
     for (const nodeId of used) {
       const wider = [...excluded, nodeId].sort();
       exclusions.set(wider.join(), wider);
     }
   }
-  return failure;
+  return { result: failure, mismatchCount };
 }

@@ -91,7 +91,11 @@ class Cluster {
   }
 
   /** Returns the shard that the node has stored, or why it has not. */
-  async rebuild(node: number, inheritedSlot?: number): Promise<Buffer | string> {
+  rebuild(node: number, inheritedSlot?: number): Promise<Buffer | string> {
+    return this.startNode(node, inheritedSlot).rebuild();
+  }
+
+  startNode(node: number, inheritedSlot?: number): { views: FakeViews; rebuild: () => Promise<Buffer | string> } {
     const { deps, body } = this.#connect(node, inheritedSlot);
     const storeOptions = { keyBits: 48, bodies: SMALL_BODY_LIMITS, syncMs: () => 0 };
     const store = new MemoryStore(new MemoryLog(deps.views.view.self), this.clock, storeOptions);
@@ -101,10 +105,13 @@ class Cluster {
       { ...OPTIONS, downloadsMax: 2, maxQueuedDownloads: 2 },
     );
     const task = { key: KEY, name: 'n', body, holders: [], isBackground: true };
-    const result = await this.clock.runUntilSettled(downloads.download(task));
-    const stored = await store.readBody(KEY, body.bodyId, 0, body.size);
-    expect(stored?.shard?.index).toBe(result === 'stored' ? (inheritedSlot ?? node) : undefined);
-    return stored?.bytes ?? result;
+    const rebuild = async (): Promise<Buffer | string> => {
+      const result = await this.clock.runUntilSettled(downloads.download(task));
+      const stored = await store.readBody(KEY, body.bodyId, 0, body.size);
+      expect(stored?.shard?.index).toBe(result === 'stored' ? (inheritedSlot ?? node) : undefined);
+      return stored?.bytes ?? result;
+    };
+    return { views: deps.views, rebuild };
   }
 
   #connect(node: number, inheritedSlot?: number) {
@@ -311,6 +318,41 @@ describe('a rebuild', () => {
       cluster.peer(5).state = state;
       expect(await cluster.rebuild(0)).toBe(result);
     }
+  });
+
+  describe('of a body that no subset decodes', () => {
+    function createUndecodable(): Cluster {
+      const cluster = new Cluster();
+      cluster.peer(0).file = null;
+      for (const node of [1, 5]) cluster.falsify(node, 40 + node);
+      return cluster;
+    }
+
+    test('is repeated ever less often, but is not given up', async () => {
+      const cluster = createUndecodable();
+      const { rebuild } = cluster.startNode(0);
+      const sleep = (ms: number): Promise<void> => cluster.clock.runUntilSettled(new Sleeper(cluster.clock).wait(ms));
+      expect(await rebuild()).toBe('lost');
+      const searchBytes = cluster.servedBytes;
+      for (let i = 0; i < 100; i++) expect(await sleep(15_000).then(rebuild)).toBe('lost');
+      expect(cluster.servedBytes / searchBytes).toBeLessThan(10);
+      cluster.falsify(1, 41);
+      await sleep(100 * 15_000);
+      expect(await rebuild()).toEqual(cluster.getShard(0));
+    });
+
+    test('is repeated at once when a node returns', async () => {
+      const cluster = createUndecodable();
+      const { views, rebuild } = cluster.startNode(0);
+      const { view } = views;
+      cluster.peer(5).state = 'down';
+      views.view = { ...view, unreachable: new Set(IDS.slice(5, 6)) };
+      expect(await rebuild()).toBe('unavailable');
+      cluster.falsify(5, 45);
+      cluster.peer(5).state = 'up';
+      views.view = view;
+      expect(await rebuild()).toEqual(cluster.getShard(0));
+    });
   });
 
   test('is throttled unless only k shards are left', async () => {
