@@ -80,8 +80,9 @@ export interface BodyDownloadTask {
  * none of them, or some stripe has fewer than k intact pieces.
  * That is also the case after the body was replaced. `unavailable`: the same, except that a source
  * did not reply. `failed`: the disk is full or another writer has the body open. Retry later.
+ * `mismatch`: the chunks of a full copy passed their checksums, but are not the body. Another source may do better.
  */
-export type BodyDownloadResult = 'stored' | DownloadFailure;
+export type BodyDownloadResult = 'stored' | 'mismatch' | DownloadFailure;
 type DownloadFailure = 'failed' | 'unavailable' | 'lost';
 
 /** A body that this node needs and does not have yet. */
@@ -237,8 +238,7 @@ export class BodyDownloads {
       return outcome;
     }
     const result = await writer.finish({ size: body.size, sha256: body.sha256 }).catch(() => 'failed' as const);
-    if (result !== 'mismatch') return result;
-    if (download.isLostOnMismatch === null || offset > 0) return 'failed';
+    if (result !== 'mismatch' || download.isLostOnMismatch === null || offset > 0) return result;
     return download.isLostOnMismatch ? 'lost' : 'unavailable';
   }
 

@@ -42,7 +42,7 @@ export interface BodyRef {
 }
 
 type BodyState = BodyReport['state'];
-type Evidence = Exclude<BodyDownloadResult, 'stored'>;
+type Evidence = Exclude<BodyDownloadResult, 'stored' | 'mismatch'>;
 
 interface Link {
   readonly source: BodyRef;
@@ -148,7 +148,7 @@ export class LostBodies {
     const { key, name, body } = task;
     if (this.#isSourceLost({ key, bodyId: body.bodyId }) && (await this.keepRemains(task, 'lost'))) return 'lost';
     const result = await this.#deps.downloads.download(task);
-    if (result !== 'stored') return (await this.keepRemains(task, result)) ? 'lost' : 'failed';
+    if (result !== 'stored') return (await this.keepRemains(task, result === 'mismatch' ? 'failed' : result)) ? 'lost' : 'failed';
     this.#lost.delete(body.bodyId);
     this.refresh(key, name);
     return result;

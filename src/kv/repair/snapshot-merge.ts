@@ -37,7 +37,7 @@ import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PageReply, TransferredRecord } from '../../rpc/protocol/message.ts';
 import { findReplicaSets, getAllReplicaSets } from '../../cluster/ring/placement.ts';
 import { isBodyStored, type RegisterStore } from '../../storage/register-store.ts';
-import type { BodyDownloads } from '../bodies/download.ts';
+import type { BodyDownloadResult, BodyDownloads, BodyDownloadTask } from '../bodies/download.ts';
 import { findLastCoveredKey, type RangeSyncOptions } from './range-sync.ts';
 import { canRollBack } from './snapshot-shards.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
@@ -235,10 +235,8 @@ export class SnapshotMerge {
         const fetched = await this.#fetchRecord(holder, key);
         if (typeof fetched === 'string') continue;
         if (isReplica && !(await this.#storeBody(fetched, holder))) {
-          // Only corruption justifies giving up, so throw if the holder is down or this volume is full.
+          // Only corruption justifies giving up, so throw if the holder is down.
           await this.#fetchPage(holder, range, null);
-          const rejection = store.checkCapacity(key, 'replica');
-          if (rejection !== null) throw rejection;
           continue;
         }
         const ballot = isRollback ? { ...fetched.ballot, epoch: this.#mergeEpoch } : fetched.ballot;
@@ -252,7 +250,7 @@ export class SnapshotMerge {
 
   /** Returns whether the record may be accepted. */
   async #storeBody({ key, name, record, bytes }: FetchedRecord, holder: LayoutMember): Promise<boolean> {
-    const { store, downloads } = this.#deps;
+    const { store } = this.#deps;
     if (record.kind !== 'object' || isBodyStored(store, key, record.body)) return true;
     const { body } = record;
     if (body.dataShards !== undefined) {
@@ -261,10 +259,7 @@ export class SnapshotMerge {
         this.#deps.log.error('The snapshots have too few intact shards of an object; run dht fsck', { name });
       return true;
     }
-    if (body.where === 'file')
-      return (
-        (await downloads.download({ key, name, body, holders: [holder.nodeId], isBackground: false })) === 'stored'
-      );
+    if (body.where === 'file') return (await this.#download({ key, name, body, holders: [holder.nodeId] })) === 'stored';
     if (hash('sha256', bytes, 'hex') !== body.sha256) return false;
     await store.stage(key, body.bodyId, bytes);
     return true;
@@ -274,11 +269,17 @@ export class SnapshotMerge {
   async #rebuildShard(key: ObjectKey, name: string, body: RecordBody): Promise<boolean> {
     for (let attempt = 0; await this.#hasEnoughShards(key, body); attempt++) {
       if (attempt === COPY_ATTEMPTS) break;
-      const result = await this.#deps.downloads.download({ key, name, body, holders: [], isBackground: false });
-      if (result === 'failed') throw new DhtError('DHT_ERR_NOT_READY', 'cannot write a shard; is the volume full?');
+      const result = await this.#download({ key, name, body, holders: [] });
       if (result !== 'unavailable') return result === 'stored';
     }
     return false;
+  }
+
+  /** @throws DhtError if the file cannot be written, which says nothing about the snapshots. */
+  async #download(task: Omit<BodyDownloadTask, 'isBackground'>): Promise<BodyDownloadResult> {
+    const result = await this.#deps.downloads.download({ ...task, isBackground: false });
+    if (result === 'failed') throw new DhtError('DHT_ERR_NOT_READY', 'cannot write a body file; is the volume full?');
+    return result;
   }
 
   /** Counts accepted, pinned and staged shards on all members. True for a body that is not coded. */

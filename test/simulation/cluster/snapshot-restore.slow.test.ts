@@ -328,6 +328,23 @@ test('repairs a record that is corrupt in most snapshots from an identical copy,
     }
   }));
 
+test('waits for space to copy a body, instead of skipping its record as corrupt', () =>
+  runOnNodes(3, async (scenario, nodes) => {
+    const [first, , stale] = nodes as [SimNode, SimNode, SimNode];
+    await stale.stop();
+    await put(first, 'large', LARGE);
+    await scenario.sleep(100);
+    scenario.cluster.stopChecks();
+    for (const node of nodes) node.restoreBackup(node.disk.takeSnapshot(), RESTORE);
+    // The volume looks empty enough, as it does when the body is larger than the free space.
+    for (let i = 0; i < 20; i++) stale.failDisk('write', 'staging', 'ENOSPC', 0);
+    for (const node of nodes) node.start();
+    await waitUntil(scenario.sim, () => nodes.every((node) => node.instance()?.status().state === 'serving'));
+    const lines = scenario.sim.transcript.lines();
+    expect(lines.filter((line) => line.includes('corrupt in every snapshot'))).toEqual([]);
+    expect(lines.some((line) => line.includes('is the volume full?'))).toBe(true);
+  }));
+
 function corruptRecords({ disk }: SimNode, name: string): void {
   for (const [path, bytes] of disk.snapshot())
     for (let at = bytes.indexOf(name); at >= 0 && path.endsWith(SEGMENT_SUFFIX); at = bytes.indexOf(name, at + 1))

@@ -69,7 +69,7 @@ describe('a body download', () => {
     const { cluster, task } = await createCluster(1);
     const corruptBytes = Buffer.from(BYTES).fill(0, 7, 9);
     for (const i of [0, 1]) cluster.node(i).store.corruptBody(task(1).body.bodyId, corruptBytes);
-    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('failed');
+    expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('mismatch');
     expect(cluster.node(3).store.hasBody(KEY, task(1).body.bodyId)).toBe(false);
     for (const i of [0, 1]) cluster.node(i).store.corruptBody(task(1).body.bodyId, BYTES);
     expect(await cluster.clock.runUntilSettled(cluster.node(3).downloads.download(task(1)))).toBe('stored');
