@@ -111,12 +111,25 @@ export class ShardCatchUp {
   }
 
   /**
-   * Whether dropping replicas would leave the body without a spare shard, so that it must be recoded first. A forced
-   * recovery has no choice.
+   * Whether dropping replicas would leave the body without a spare shard, so that it must be recoded first, or with
+   * fewer than k shards that are up. A forced recovery has no choice.
    */
   #isTooWide(dataShards: number): boolean {
     const { layout, sets } = this.#task;
-    return sets.new.length < sets.old.length && dataShards >= sets.new.length && !isRecoveryLayout(layout);
+    if (isRecoveryLayout(layout)) return false;
+    return (sets.new.length < sets.old.length && dataShards >= sets.new.length) || this.#needsRemovedMember(dataShards);
+  }
+
+  /**
+   * The layout lets m replicas be down during a removal, but a body of an earlier code can have fewer parity shards.
+   * If only removed members are down, there is nothing to wait for.
+   */
+  #needsRemovedMember(dataShards: number): boolean {
+    const { layout, sets } = this.#task;
+    const unreachable = this.#deps.views.current()?.unreachable;
+    const down = sets.old.filter((nodeId) => unreachable?.has(nodeId) === true);
+    if (sets.old.length - down.length >= dataShards) return false;
+    return down.some((nodeId) => isRemoved(layout, nodeId)) && down.some((nodeId) => !isRemoved(layout, nodeId));
   }
 
   /**

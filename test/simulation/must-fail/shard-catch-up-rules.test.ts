@@ -142,3 +142,27 @@ test('a replica set shrinks only once no body needs the dropped shard', async ()
   expect(await narrowTooEarly({})).toEqual([]);
   expect(await narrowTooEarly({ newcomerChosen: false })).toEqual([expect.stringMatching(/^I33: .* k = 3 has only/)]);
 });
+
+test('a removal waits while a body of the previous code needs the removed member', async () => {
+  const scenario = new CodedScenario('4+1', { nodeCount: 6 });
+  const violations = await scenario.runOnCluster(async () => {
+    const [node, removed, down] = scenario.listReplicas('x') as [SimNode, SimNode, SimNode];
+    const { service } = scenario.getInstance(node);
+    await scenario.put(node, 'x', BODY);
+    await scenario.waitUntilComplete('x');
+    const recoding = scenario.hold(({ kind }) => kind === 'shard-end');
+    // The new code may have two replicas down, but the body keeps k = 4.
+    await service.changeTopology({ code: '3+2' });
+    await scenario.waitUntilQuiescent();
+    for (const stopped of [removed, down]) stopped.crash();
+    recoding.drop();
+    await scenario.sleep(10_000);
+    const isMember = (): boolean =>
+      scenario.cluster.newestLayout()?.members.some(({ name }) => name === removed.name) === true;
+    expect(await service.remove(removed.name)).toEqual({ kind: 'leaving' });
+    expect(await scenario.sim.waitUntil(() => !isMember(), 8_000, 500)).toBe(false);
+    down.start();
+    await scenario.waitUntil(() => !isMember(), 'the removal is complete');
+  });
+  expect(violations).toEqual([]);
+});
