@@ -34,7 +34,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['a record without k shards wins', 'layout.code === undefined || !isFirstPass', 'true'],
     ['a rollback keeps its old ballot', 'isRollback ? {', 'false ? {'],
     ['an unreadable creation stays', 'await store.dropRegisters([{ key, accepted }]);', ''],
-    ['a loss removes the register', 'holderCount < replicas.length && ', ''],
+    ['a loss removes the register', 'countReplicas(holders, replicas) < replicas.length && ', ''],
+    ['a rollback hides an acknowledged write', "loss === 'likely' || ", ''],
   ]),
   ...createMutants('src/kv/repair/snapshot-shards.ts', CODED_TESTS, [
     ['the shards of a link source do not count', '!store.hasBody(key, bodyId) && !this.#links.has(bodyId)', 'false'],

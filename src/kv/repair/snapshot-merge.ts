@@ -39,13 +39,15 @@ import { findReplicaSets, getAllReplicaSets } from '../../cluster/ring/placement
 import { isBodyStored, type RegisterStore } from '../../storage/register-store.ts';
 import type { BodyDownloadResult, BodyDownloads, BodyDownloadTask } from '../bodies/download.ts';
 import { findLastCoveredKey, type RangeSyncOptions } from './range-sync.ts';
-import { canRollBack } from './snapshot-shards.ts';
+import { assessLoss, canRollBack } from './snapshot-shards.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
 export interface SnapshotMergeDeps {
   readonly self: NodeId;
   readonly layout: Layout;
   readonly restore: RecoveryRecord;
+  /** The number of members without a snapshot. */
+  readonly missingCount: number;
   /** Only the first pass replaces corrupt records and rolls registers back, so that the second one converges. */
   readonly isFirstPass: boolean;
   readonly store: RegisterStore;
@@ -134,7 +136,7 @@ export class SnapshotMerge {
     range: TokenRange,
     replicas: readonly NodeId[],
   ): Promise<void> {
-    const { self, store, log } = this.#deps;
+    const { self, store } = this.#deps;
     const [newest] = candidates;
     if (newest === undefined) return;
     const { key } = newest;
@@ -147,8 +149,6 @@ export class SnapshotMerge {
     }
     const { name, fallback } = rollback;
     const accepted = store.getSummary(key)?.accepted ?? ZERO_BALLOT;
-    if (equalBallots(accepted, newest.accepted))
-      log.warn('Rolled back a write of which the snapshots have too few shards', { name });
     if (fallback !== 'absent') return await this.#mergeKey(fallback, range, isReplica, true);
     if (isZeroBallot(accepted)) return;
     // A tombstone would tell the reconciliation that a version was deleted, although a salvaged head may have it.
@@ -167,14 +167,13 @@ export class SnapshotMerge {
   /** Returns null if the newest record stays, because it is readable or must be reported as lost. */
   async #findRollback(candidates: readonly Candidate[], replicas: readonly NodeId[]): Promise<Rollback | null> {
     const unreadable: LiveRecord[] = [];
-    const isAllowed = (fallback: ObjectRecord | null): boolean =>
-      unreadable.every((record) => canRollBack(record, fallback, this.#deps.restore));
+    const holders: LayoutMember[] = [];
     let name = '';
-    let holderCount = 0;
+    const isAllowed = (fallback: ObjectRecord | null): boolean =>
+      this.#decideRollback(name, unreadable, holders.length, fallback);
     for (const candidate of candidates) {
-      const replicaCount = countReplicas(candidate.holders, replicas);
       // The record of a previous replica may have been deleted long ago (R12).
-      if (replicaCount === 0 && candidate !== candidates[0]) continue;
+      if (countReplicas(candidate.holders, replicas) === 0 && candidate !== candidates[0]) continue;
       const fetched = await this.#fetchCandidate(candidate);
       if (fetched === 'corrupt') return null;
       // Its holder has already removed it.
@@ -185,9 +184,26 @@ export class SnapshotMerge {
       if (record.kind !== 'object' || (await this.#hasEnoughShards(key, record.body)))
         return unreadable.length > 0 && isAllowed(record) ? { name, fallback: candidate } : null;
       unreadable.push(record);
-      holderCount += replicaCount;
+      holders.push(...candidate.holders);
     }
-    return holderCount < replicas.length && isAllowed(null) ? { name, fallback: 'absent' } : null;
+    return countReplicas(holders, replicas) < replicas.length && isAllowed(null) ? { name, fallback: 'absent' } : null;
+  }
+
+  /** Every member logs its decision, because those that come later see only the outcome. */
+  #decideRollback(
+    name: string,
+    records: readonly LiveRecord[],
+    holderCount: number,
+    fallback: ObjectRecord | null,
+  ): boolean {
+    const { layout, restore, missingCount, log } = this.#deps;
+    if (records.length === 0) return true;
+    const replicaCount = Math.min(layout.replicas, layout.members.length + missingCount);
+    const loss = assessLoss({ records, holderCount, missingCount, replicaCount }, fallback, restore);
+    if (loss === 'likely' || !records.every((record) => canRollBack(record, fallback, restore))) return false;
+    if (loss === 'none') log.warn('Rolled back a write of which the snapshots have too few shards', { name });
+    else log.error('Rolled back writes that may have been acknowledged before the backup, and are lost', { name });
+    return true;
   }
 
   /** Whether the ballot is that of a rollback or a salvage row. No layout ever had its epoch. */

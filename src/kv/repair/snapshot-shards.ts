@@ -6,7 +6,7 @@
  *
  * Source: docs/internals/erasure-coding.md#snapshot-restore.
  */
-import { compareBallots, getBallotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import { compareBallots, equalBallots, getBallotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
@@ -17,6 +17,7 @@ import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { RequestOf } from '../../rpc/protocol/message.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
 import { serveShardFetch, type ShardFetchReply } from '../bodies/shard-fetch.ts';
+import { majoritySize } from '../register/joint-quorum.ts';
 
 /**
  * Whether the writes from `fallback` to `unreadable` may all have followed the first snapshot. If not, the data was
@@ -29,13 +30,45 @@ export function canRollBack(
   fallback: Pick<ObjectRecord, 'version'> | null,
   restore: Pick<RecoveryRecord, 'atMs'>,
 ): boolean {
-  const { version, ops, createdMs } = unreadable;
+  const { ops, createdMs } = unreadable;
   // Removing a head also removes all its versions, so the whole history must be known.
   if (fallback === null && (ops.length >= MAX_OP_HISTORY || !mayFollowFirstSnapshot(createdMs, restore))) return false;
+  return listUndoneWrites(unreadable, fallback).every((write) => mayFollowFirstSnapshot(getBallotWallMs(write), restore));
+}
+
+/** The records of one register that have too few shards, and how many nodes have or may have had them. */
+export interface UndoneRecords {
+  readonly records: readonly LiveRecord[];
+  readonly holderCount: number;
+  /** The members without a snapshot. */
+  readonly missingCount: number;
+  readonly replicaCount: number;
+}
+
+/** A write that began this long before the first snapshot had ended by then. */
+const WRITE_DURATION_MS = 2_000;
+
+/**
+ * Whether a rollback undoes a write that was acknowledged before the first snapshot. Such a write, or a later one, is on
+ * a majority of the snapshots. If a majority is possible, only the write's time can tell, and `atMs` is a lower bound.
+ */
+export function assessLoss(
+  { records, holderCount, missingCount, replicaCount }: UndoneRecords,
+  fallback: Pick<ObjectRecord, 'version'> | null,
+  { atMs }: Pick<RecoveryRecord, 'atMs'>,
+): 'none' | 'possible' | 'likely' {
+  if (holderCount + missingCount < majoritySize(replicaCount)) return 'none';
+  const writes = records.flatMap((record) => listUndoneWrites(record, fallback));
+  if (writes.some((write) => getBallotWallMs(write) < atMs - WRITE_DURATION_MS)) return 'likely';
+  // Unless two snapshots are missing, a record with fewer than k shards did not have k + 1 at the first one.
+  const isExcluded = (write: Ballot): boolean =>
+    missingCount <= 1 && records.some(({ version }) => equalBallots(version, write));
+  return writes.every(isExcluded) ? 'none' : 'possible';
+}
+
+function listUndoneWrites({ version, ops }: LiveRecord, fallback: Pick<ObjectRecord, 'version'> | null): Ballot[] {
   const isUndone = (write: Ballot): boolean => compareBallots(write, fallback?.version ?? ZERO_BALLOT) > 0;
-  return [version, ...ops.map((op) => op.version).filter(isUndone)].every((write) =>
-    mayFollowFirstSnapshot(getBallotWallMs(write), restore),
-  );
+  return [version, ...ops.map((op) => op.version).filter(isUndone)];
 }
 
 /** Serves `restore-shard`. */

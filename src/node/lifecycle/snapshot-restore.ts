@@ -236,6 +236,7 @@ class SnapshotRestore {
         ...{ store, caller, downloads, log: deps.log, random: this.#peers.random },
         self: store.nodeId,
         layout: this.#layout,
+        missingCount: options.restore?.without.length ?? 0,
         isFirstPass: stage === 'adopted',
         restore: assertDefined(findRestore(this.#layout, id), 'restore record'),
         onProgress: (done, total) => onProgress(`restore ${id}: ${activity}: ${done} of ${total} token ranges`),

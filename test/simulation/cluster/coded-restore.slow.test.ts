@@ -1,5 +1,5 @@
 /** A restore of erasure-coded clusters from snapshots (erasure-coding.md#snapshot-restore). */
-import { expect, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { SALVAGE_PREFIX } from '../../../src/common/domain/restore.ts';
 import { scanRecords } from '../../../src/model/records/scan.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
@@ -14,6 +14,7 @@ import { FAST_SWEEPERS } from '../harness/sim-tuning.ts';
 
 const EMPTY_VOLUME: DiskSnapshot = { directories: [], files: [] };
 const RETENTION_MS = 2_000;
+const POSSIBLE_LOSS = /error: Rolled back writes that may have been acknowledged/;
 
 /** Its requests bypass the linearizability check, because a restore undoes writes. */
 class Backup {
@@ -50,6 +51,22 @@ class Backup {
     }
   }
 
+  /** Acknowledged without the first node, which does not learn of the write while `during` runs. */
+  async putWithoutFirstNode(name: string, label: string, during: () => Promise<void> | void): Promise<void> {
+    const isAboutRecords = (kind: string): boolean => ['accept', 'records-reply'].includes(kind);
+    const hold = this.scenario.hold(
+      (message, _from, to) =>
+        to === this.nodes[0]?.name && isAboutRecords(message.kind) && (!('name' in message) || message.name === name),
+    );
+    await this.put(name, label, 10);
+    await during();
+    hold.drop();
+  }
+
+  hasLogged(pattern: RegExp): boolean {
+    return this.scenario.sim.transcript.lines().some((line) => pattern.test(line));
+  }
+
   takeSnapshots(...indexes: readonly number[]): void {
     for (const [i, node] of this.nodes.entries())
       if (indexes.includes(i)) this.#snapshots.set(node, node.disk.takeSnapshot());
@@ -66,9 +83,9 @@ class Backup {
   }
 }
 
-async function run(code: string, steps: (backup: Backup) => Promise<void>): Promise<void> {
+async function run(code: string, steps: (backup: Backup) => Promise<void>, nodeCount?: number): Promise<void> {
   const shardSweeper = { ...FAST_SWEEPERS.shardSweeper, retentionMs: RETENTION_MS };
-  const scenario = new CodedScenario(code, { tuning: { shardSweeper, scrub: NODE_TUNING.scrub } });
+  const scenario = new CodedScenario(code, { tuning: { shardSweeper, scrub: NODE_TUNING.scrub }, ...(nodeCount && { nodeCount }) });
   expect(await scenario.runOnCluster((nodes) => steps(new Backup(scenario, nodes)))).toEqual([]);
 }
 
@@ -113,7 +130,57 @@ test('2+1 restores from two snapshots', () =>
     backup.takeSnapshots(2);
     await backup.restore();
     expect(await backup.read('x')).toBe('old');
+    expect([backup.hasLogged(/warn: Rolled back a write/), backup.hasLogged(POSSIBLE_LOSS)]).toEqual([true, false]);
   }));
+
+describe('an acknowledged write that one snapshot has missed, and another has overwritten', () => {
+  async function overwriteAndRestore(backup: Backup): Promise<string> {
+    await backup.put('x', 'unreadable');
+    backup.takeSnapshots(2);
+    backup.scenario.cluster.stopChecks();
+    for (const node of backup.nodes) node.expectLostBodies();
+    await backup.restore();
+    return await backup.read('x');
+  }
+
+  test.each(['an older value', 'no value'])('is lost, instead of giving way to %s', (fallback) =>
+    run('2+1', async (backup) => {
+      if (fallback === 'an older value') await backup.put('x', 'old', 10);
+      await backup.putWithoutFirstNode('x', 'acknowledged', async () => {
+        await backup.scenario.sleep(2_500);
+        await backup.put('other', 'later', 10);
+        backup.takeSnapshots(0);
+      });
+      expect(await overwriteAndRestore(backup)).toBe('DHT_ERR_DATA_LOST');
+    }),
+  );
+
+  test('is reported as a possible loss if it may have followed the first snapshot', () =>
+    run('2+1', async (backup) => {
+      await backup.put('x', 'old', 10);
+      await backup.putWithoutFirstNode('x', 'acknowledged', () => backup.takeSnapshots(0));
+      expect(await overwriteAndRestore(backup)).toBe('old');
+      expect(backup.hasLogged(POSSIBLE_LOSS)).toBe(true);
+    }));
+});
+
+test('reports the recent objects as lost if too many snapshots are missing', () =>
+  run(
+    '2+1',
+    async (backup) => {
+      const { scenario, nodes } = backup;
+      await backup.put('x', 'acknowledged');
+      await scenario.sleep(2_500);
+      for (let i = 0; i < 20; i++) await backup.put(`other ${i}`, 'later', 10);
+      const missing = [...scenario.listReplicas('x')].filter((node) => node !== nodes.at(-1)).slice(0, 2);
+      backup.takeSnapshots(...nodes.keys().filter((i) => !missing.includes(nodes[i] as SimNode)));
+      scenario.cluster.stopChecks();
+      for (const node of nodes) node.expectLostBodies();
+      await backup.restore();
+      expect(await backup.read('x')).toBe('DHT_ERR_DATA_LOST');
+    },
+    4,
+  ));
 
 test('reports a loss if the snapshots are so far apart that the replaced shards were swept', () =>
   run('2+1', async (backup) => {
