@@ -148,7 +148,8 @@ export class LostBodies {
     const { key, name, body } = task;
     if (this.#isSourceLost({ key, bodyId: body.bodyId }) && (await this.keepRemains(task, 'lost'))) return 'lost';
     const result = await this.#deps.downloads.download(task);
-    if (result !== 'stored') return (await this.keepRemains(task, result === 'mismatch' ? 'failed' : result)) ? 'lost' : 'failed';
+    if (result !== 'stored')
+      return (await this.keepRemains(task, result === 'mismatch' ? 'failed' : result)) ? 'lost' : 'failed';
     this.#lost.delete(body.bodyId);
     this.refresh(key, name);
     return result;

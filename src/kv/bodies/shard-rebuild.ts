@@ -154,7 +154,8 @@ export class SubsetSearch {
     const sources = [view?.layout.epoch, ...[...(view?.unreachable ?? [])].sort()].join();
     const startedAt = this.#clock.monotonicNow();
     const last = this.#failures.get(bodyId);
-    const { firstStartedAt, endedAt } = last?.sources === sources ? last : { firstStartedAt: startedAt, endedAt: startedAt };
+    const { firstStartedAt, endedAt } =
+      last?.sources === sources ? last : { firstStartedAt: startedAt, endedAt: startedAt };
     const delayMs = Math.min(elapsedMs(firstStartedAt, endedAt), MAX_SEARCH_DELAY_MS);
     if (last !== undefined && elapsedMs(endedAt, startedAt) < delayMs) return last.result;
     const { result, mismatchCount } = await searchSubsets(attempt);

@@ -275,7 +275,8 @@ export class SnapshotMerge {
         this.#deps.log.error('The snapshots have too few intact shards of an object; run dht fsck', { name });
       return true;
     }
-    if (body.where === 'file') return (await this.#download({ key, name, body, holders: [holder.nodeId] })) === 'stored';
+    if (body.where === 'file')
+      return (await this.#download({ key, name, body, holders: [holder.nodeId] })) === 'stored';
     if (hash('sha256', bytes, 'hex') !== body.sha256) return false;
     await store.stage(key, body.bodyId, bytes);
     return true;

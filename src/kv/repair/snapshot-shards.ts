@@ -33,7 +33,9 @@ export function canRollBack(
   const { ops, createdMs } = unreadable;
   // Removing a head also removes all its versions, so the whole history must be known.
   if (fallback === null && (ops.length >= MAX_OP_HISTORY || !mayFollowFirstSnapshot(createdMs, restore))) return false;
-  return listUndoneWrites(unreadable, fallback).every((write) => mayFollowFirstSnapshot(getBallotWallMs(write), restore));
+  return listUndoneWrites(unreadable, fallback).every((write) =>
+    mayFollowFirstSnapshot(getBallotWallMs(write), restore),
+  );
 }
 
 /** The records of one register that have too few shards, and how many nodes have or may have had them. */

@@ -85,7 +85,10 @@ class Backup {
 
 async function run(code: string, steps: (backup: Backup) => Promise<void>, nodeCount?: number): Promise<void> {
   const shardSweeper = { ...FAST_SWEEPERS.shardSweeper, retentionMs: RETENTION_MS };
-  const scenario = new CodedScenario(code, { tuning: { shardSweeper, scrub: NODE_TUNING.scrub }, ...(nodeCount && { nodeCount }) });
+  const scenario = new CodedScenario(code, {
+    tuning: { shardSweeper, scrub: NODE_TUNING.scrub },
+    ...(nodeCount && { nodeCount }),
+  });
   expect(await scenario.runOnCluster((nodes) => steps(new Backup(scenario, nodes)))).toEqual([]);
 }
 
