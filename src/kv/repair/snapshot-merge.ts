@@ -202,7 +202,7 @@ export class SnapshotMerge {
     const loss = assessLoss({ records, holderCount, missingCount, replicaCount }, fallback, restore);
     if (loss === 'likely' || !records.every((record) => canRollBack(record, fallback, restore))) return false;
     if (loss === 'none') log.warn('Rolled back a write of which the snapshots have too few shards', { name });
-    else log.error('Rolled back writes that may have been acknowledged before the backup, and are lost', { name });
+    else log.error('Rolled back a write that may have been acknowledged before the backup', { name });
     return true;
   }
 

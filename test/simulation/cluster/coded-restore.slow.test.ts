@@ -14,7 +14,7 @@ import { FAST_SWEEPERS } from '../harness/sim-tuning.ts';
 
 const EMPTY_VOLUME: DiskSnapshot = { directories: [], files: [] };
 const RETENTION_MS = 2_000;
-const POSSIBLE_LOSS = /error: Rolled back writes that may have been acknowledged/;
+const POSSIBLE_LOSS = /error: Rolled back a write that may have been acknowledged/;
 
 /** Its requests bypass the linearizability check, because a restore undoes writes. */
 class Backup {

@@ -140,7 +140,8 @@ class RestoreRun {
       if (name === undefined) return;
       this.counts.rollbacks++;
       const lag = lags.get(name) ?? 0;
-      if (lag > 0 && lag + this.counts.missingSnapshots > 1) this.#workload.excusedNames.add(name);
+      const isReported = text.includes('may have been acknowledged');
+      if (isReported && lag > 0 && lag + this.counts.missingSnapshots > 1) this.#workload.excusedNames.add(name);
     });
   }
 
