@@ -51,8 +51,8 @@ export interface UndoneRecords {
 const WRITE_DURATION_MS = 2_000;
 
 /**
- * Whether a rollback undoes a write that was acknowledged before the first snapshot. Such a write, or a later one, is on
- * a majority of the snapshots. If a majority is possible, only the write's time can tell, and `atMs` is a lower bound.
+ * Whether a rollback undoes a write that was acknowledged before the first snapshot. Such a write, or a later one, is
+ * on a majority of the snapshots. If a majority is possible, only the write's time can tell. `atMs` is a lower bound.
  */
 export function assessLoss(
   { records, holderCount, missingCount, replicaCount }: UndoneRecords,
