@@ -8,8 +8,8 @@
  *
  * Source: [CASPaxos] "Change functions"; protocol#registers, protocol#retries.
  */
-import { equalBallots, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
-import { ID_HEX_LENGTH, type OpId } from '../../common/domain/ids.ts';
+import { getBallotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
+import type { OpId } from '../../common/domain/ids.ts';
 import { MAX_CONTENT_TYPE_BYTES, MAX_META_BYTES, MAX_RECORD_VALUE_BYTES } from '../../common/domain/limits.ts';
 import type {
   NotApplied,
@@ -52,19 +52,19 @@ export type WriteIntent = UpdateIntent | IdentityIntent;
 
 export type RecordChange = Exclude<RegisterChange, { kind: 'keep' }>;
 
-const NO_OP_ID = '0'.repeat(ID_HEX_LENGTH) as OpId;
-
-/** Builds a tombstone that deletes nothing. It only keeps an empty register's earlier proposals from being chosen. */
+/**
+ * Builds a tombstone that deletes nothing. It only keeps an empty register's earlier proposals from being chosen.
+ * Its mark is a version without a node ID, because the index keeps the version even if the record becomes corrupt.
+ */
 export function buildNoOpTombstone(ballot: Ballot, watermark: Ballot): ObjectRecord {
-  const ops = [{ opId: NO_OP_ID, version: ballot, kind: 'deleted' } as const];
-  return { kind: 'tombstone', version: ballot, ops, historyWatermark: watermark };
+  const version = { ...ballot, nodeId: ZERO_BALLOT.nodeId };
+  return { kind: 'tombstone', version, ops: [], historyWatermark: watermark };
 }
 
 /** Returns the state that a change function sees. Callers take a tombstone for proof of a deletion. */
 export function hideNoOpTombstone(state: RegisterState): RegisterState {
   const { record } = state;
-  if (record?.kind !== 'tombstone') return state;
-  const isNoOp = record.ops.some(({ opId, version }) => opId === NO_OP_ID && equalBallots(version, record.version));
+  const isNoOp = record?.kind === 'tombstone' && record.version.nodeId === ZERO_BALLOT.nodeId;
   return isNoOp ? { record: null, watermark: record.historyWatermark } : state;
 }
 

@@ -8,11 +8,13 @@ import { createAdminUser } from '../../../src/iam/access/principal.ts';
 import type { ObjectModel } from '../../../src/model/object-model.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
 import { formatManifestName } from '../../../src/model/uploads/upload-records.ts';
+import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { authorizeOwner } from '../../support/object-model-factory.ts';
 import { NETWORK_LATENCY_MS } from '../../support/scenario.ts';
 import { createModel } from '../../support/staged-writes.ts';
 import { BUCKET, buildPut, PLAIN_OBJECT } from '../../support/store-fixture.ts';
+import { corruptRecord } from '../harness/record-damage.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { SIM_BODIES } from '../harness/sim-tuning.ts';
 
@@ -181,8 +183,10 @@ describe('restaging that outlasts the shard sweeper, which leaves a tombstone on
   });
 });
 
-test('a repeated CompleteMultipartUpload stores the small manifest that a rebalance has superseded', async () => {
-  const scenario = new CodedScenario('2+1', { nodeCount: 4 });
+test.each(['intact', 'corrupt'])('a repeated CompleteMultipartUpload replaces a no-op tombstone: %s', async (state) => {
+  const space = { ...NODE_TUNING.store.space, ballastBytes: 4096, ballastChunkBytes: 1024 };
+  const tuning = { store: { ...NODE_TUNING.store, segmentBytes: 2 ** 16, recordCacheBytes: 0, space } };
+  const scenario = new CodedScenario('2+1', { nodeCount: 4, tuning });
   const violations = await scenario.runOnCluster(async () => {
     const [coordinator, second, third] = scenario.listReplicas(AUTHZ.name) as [SimNode, SimNode, SimNode];
     const model = createModel(scenario, coordinator);
@@ -192,12 +196,13 @@ test('a repeated CompleteMultipartUpload stores the small manifest that a rebala
     const complete = (): Promise<{ readonly id: string }> =>
       model.uploads.complete(AUTHZ, upload.id, { parts: [{ number: 1, etag: null, checksum: null }] });
     // Only the coordinator accepts the manifest. The new replica learns its name, but writes back without that node.
-    const seen = { isProposed: false, hasTombstone: false };
+    const seen = { isProposed: false, hasTombstone: false, name: '' };
     const hold = scenario.hold((message, from, to) => {
       if (message.kind === 'page-reply') return from === third.name;
       if (message.kind === 'records-reply') return [second.name, third.name].includes(to);
       if (message.kind !== 'prepare' && message.kind !== 'accept') return false;
       if (!message.name.startsWith(formatManifestName(upload, ''))) return false;
+      seen.name = message.name;
       seen.isProposed ||= message.kind === 'accept';
       seen.hasTombstone ||= message.kind === 'accept' && message.record.kind === 'tombstone';
       return seen.isProposed && [from, to].includes(coordinator.name);
@@ -208,6 +213,7 @@ test('a repeated CompleteMultipartUpload stores the small manifest that a rebala
     await scenario.sleep(100);
     hold.drop();
     await scenario.waitUntilQuiescent();
+    if (state === 'corrupt') expect(corruptRecord(coordinator, seen.name)).not.toBeNull();
     await expectVersions(model, { [(await complete()).id]: TEXT });
   });
   expect(violations).toEqual([]);
