@@ -88,7 +88,7 @@ const bodyState = field.struct({
 });
 export type BodyState = field.ValueOf<typeof bodyState>;
 
-/** `bodies` is absent if the member, or the collector that relayed the report, runs release 0.4.0. */
+/** `bodies` is absent if the member, or the collector that relayed the report, lacks protocol version 9. */
 export type ReportExtension = field.ValueOf<typeof extensionFields> & { readonly bodies?: BodyState };
 
 const extension: field.Codec<ReportExtension> = {
