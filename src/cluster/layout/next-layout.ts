@@ -23,13 +23,14 @@
  * without a membership change if the present replica lists differ from the wanted ones, as they may after an update
  * (layout-update.ts). Source: protocol L3, L4, L5, L6, L11, L13.
  *
- * In a coded layout, a majority of `new` is not enough; see `canTakeOver`.
+ * In a coded layout, a majority of `new` is not enough; see `canTakeOver`. A full member can therefore block a
+ * rebalance, which a pending join then aborts; see `waitsForSpace`.
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember, LayoutRange, MemberState } from '../../common/domain/layout.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../../common/domain/rules.ts';
-import { findMember, getAllReplicaSets, isRemoved, type ReplicaSets } from '../ring/placement.ts';
+import { findMember, getAllReplicaSets, isRemoved, isShardRecipient, type ReplicaSets } from '../ring/placement.ts';
 import { allocateTokens, isWeighted } from '../ring/token-allocation.ts';
 import { balanceTokens } from '../ring/token-balancing.ts';
 import { isRecoveryLayout } from './lineage.ts';
@@ -51,6 +52,8 @@ export interface LayoutPlanInput {
   readonly update?: LayoutUpdate | null;
   /** Nodes that are currently up, including non-members and this node. */
   readonly live: ReadonlySet<NodeId>;
+  /** Members whose volumes are known to be full. */
+  readonly full?: ReadonlySet<NodeId>;
   /** The highest epoch that each node has reported as persisted, including this node. */
   readonly reportedEpochs: ReadonlyMap<NodeId, Epoch>;
   /** For each node, including this one, the end tokens of the ranges that it has finished streaming in this epoch. */
@@ -141,6 +144,23 @@ export function canTakeOver(
     (id) => sets.new.includes(id) || isRemoved(layout, id) || inherited.has(slots.get(id)),
   );
   return pendingCount <= (isHandedOver ? layout.code.parityShards : 0);
+}
+
+/**
+ * Whether a coded rebalance needs a full member to receive shards, and should give way to a join. One that adds members
+ * does so only if it has a leave that can be deferred, because two joins would otherwise abort each other forever.
+ */
+export function waitsForSpace(layout: Layout, input: Pick<LayoutPlanInput, 'live' | 'caughtUp' | 'full'>): boolean {
+  const { live, caughtUp, full = new Set() } = input;
+  if (layout.code === undefined || full.size === 0) return false;
+  const joining = layout.members.filter(({ state }) => state === 'joining').map(({ name }) => name);
+  const hasLeave = layout.members.some(({ state, name }) => state === 'leaving' && !joining.includes(name));
+  if (joining.length > 0 && !hasLeave) return false;
+  return getMovingRanges(layout).some((sets) => {
+    const lacksSpace = (nodeId: NodeId): boolean =>
+      full.has(nodeId) && isShardRecipient(sets, nodeId) && caughtUp.get(nodeId)?.has(sets.end) !== true;
+    return sets.new.some(lacksSpace) && !canTakeOver(layout, sets, (nodeId) => live.has(nodeId) && !lacksSpace(nodeId));
+  });
 }
 
 /** Whether more than half of the nodes satisfy the condition. */
@@ -314,7 +334,8 @@ function planRebalanceEnd(
   }
   // A disaster recovery cannot be aborted, because the previous layout has no quorum.
   if (input.layoutAgeMs < options.abortAfterMs || isRecoveryLayout(layout)) return null;
-  if (!isBlocked(layout, input.live, rules) && !isMemberGone(layout, input)) return null;
+  const yieldsToJoin = input.joins.length > 0 && waitsForSpace(layout, input);
+  if (!yieldsToJoin && !isBlocked(layout, input.live, rules) && !isMemberGone(layout, input)) return null;
   const before = layout.members.filter((member) => member.state !== 'joining');
   return buildStableLayout(layout, before, layout.voters, computeStableRanges(layout, 'old', input.reportedEpochs));
 }

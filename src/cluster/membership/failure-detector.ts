@@ -69,6 +69,7 @@ export class FailureDetector {
   #disk: DiskHealth = { diskUsed: 0, space: 'ample', isDiskSlow: false };
   readonly #overload = new PeerOverload();
   #lastGossipAt: MonotonicMs | null = null;
+  #lastFullReportAt: MonotonicMs | null = null;
   #unreachable: ReadonlySet<NodeId> = new Set();
   #monitoredInputs: { readonly layout: Layout | null; readonly unreachable: ReadonlySet<NodeId> } | null = null;
 
@@ -157,10 +158,21 @@ export class FailureDetector {
     this.#overload.expire(now);
     this.#updateMonitoredNodes(now);
     for (const nodeId of this.#pingDetector.takeDueTargets(now)) this.#pingMonitored(nodeId, now);
+    this.#reportFullDisk(now);
     this.#suspectUnresponsive(now);
     this.#deps.table.accumulateDowntime(now);
     for (const nodeId of this.#deps.table.expireSuspicions(now))
       this.#gossip.reportFailure(nodeId, 'Member marked down');
+  }
+
+  /** A full member can block a coded rebalance (C5), so the voters must hear of it even if they are not neighbors. */
+  #reportFullDisk(now: MonotonicMs): void {
+    const { layoutState, self, times } = this.#deps;
+    const { layout } = layoutState;
+    if (layout?.code === undefined || layout.phase !== 'moving' || !this.overload.full.has(self.nodeId)) return;
+    if (this.#lastFullReportAt !== null && elapsedMs(this.#lastFullReportAt, now) < times.pingPeriodMs) return;
+    this.#lastFullReportAt = now;
+    for (const voter of layout.voters) if (voter !== self.nodeId) this.#sendGossip(voter);
   }
 
   /** Recomputes the monitored nodes when the layout or the unreachable set has changed. */

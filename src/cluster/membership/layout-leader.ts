@@ -28,6 +28,7 @@ import {
   getRebalanceProgress,
   isSettled,
   planNextLayout,
+  waitsForSpace,
   type LayoutPlanInput,
 } from '../layout/next-layout.ts';
 import type { Random } from '../../common/ports/random.ts';
@@ -69,6 +70,7 @@ export interface LayoutLeaderDeps {
   readonly rules: Rules;
   readonly isUp: (nodeId: NodeId) => boolean;
   readonly unreachable: () => ReadonlySet<NodeId>;
+  readonly full: () => ReadonlySet<NodeId>;
 }
 
 interface PendingJoin {
@@ -89,6 +91,8 @@ export class LayoutLeader {
   readonly #codingCheckedAt = new Map<NodeId, MonotonicMs>();
   readonly #caughtUpRangeEnds = new Map<NodeId, Set<Position>>();
   #caughtUpSince: MonotonicMs | null = null;
+  /** Set while a rebalance waits for a full member, and kept until that member has had time to clean up. */
+  #defersLeaves = false;
   /** When this node takes over if the leader has not completed the pending work. */
   #takeoverAt: MonotonicMs | null = null;
   #nextPlanAt: MonotonicMs | null = null;
@@ -351,6 +355,8 @@ export class LayoutLeader {
     const { paxos, layoutState, rules, self, times } = this.#deps;
     const { layout } = layoutState;
     if (layout === null || !layout.voters.includes(self.nodeId)) return;
+    if (layout.phase === 'stable' && elapsedMs(layoutState.adoptedAt, now) >= times.cleanupWaitMs)
+      this.#defersLeaves = false;
     const hasPendingVote = layoutState.slot.accepted !== null;
     const removals = this.#findDueRemovals(layout);
     if (!hasPendingVote && isSettled(layout) && this.isIdle && removals.size === 0) {
@@ -377,20 +383,26 @@ export class LayoutLeader {
   }
 
   #updateProgress(layout: Layout, now: MonotonicMs): void {
-    const input = { live: this.#getLiveNodes(layout), caughtUp: this.#caughtUpRangeEnds };
+    const input = { live: this.#getLiveNodes(layout), caughtUp: this.#caughtUpRangeEnds, full: this.#deps.full() };
+    if (waitsForSpace(layout, input)) this.#defersLeaves = true;
+    else if (layout.members.every(({ state }) => state !== 'joining')) this.#defersLeaves = false;
     if (getRebalanceProgress(layout, input, this.#deps.rules) === 'waiting') this.#caughtUpSince = null;
     else this.#caughtUpSince ??= now;
   }
 
   #buildPlanInput(layout: Layout, removals: ReadonlySet<NodeId>, now: MonotonicMs): LayoutPlanInput {
-    const { layoutState, self, table } = this.#deps;
+    const { layoutState, self, table, isUp, full } = this.#deps;
+    // The leave of a member that is down restores redundancy, so it never waits.
+    const selectDue = (leaves: ReadonlyMap<NodeId, MonotonicMs>): ReadonlySet<NodeId> =>
+      new Set([...leaves.keys()].filter((nodeId) => !this.#defersLeaves || !isUp(nodeId)));
     return {
       joins: [...this.#joins.values()].map((pending) => pending.joiningNode),
-      leaves: new Set(this.#leaves.keys()),
-      checkedLeaves: new Set(this.#checkedLeaves.keys()),
+      leaves: selectDue(this.#leaves),
+      checkedLeaves: selectDue(this.#checkedLeaves),
       removals,
       update: this.#update?.value ?? null,
       live: this.#getLiveNodes(layout),
+      full: full(),
       reportedEpochs: new Map([...table.reportedEpochs, [self.nodeId, layout.epoch]]),
       caughtUp: this.#caughtUpRangeEnds,
       layoutAgeMs: elapsedMs(layoutState.adoptedAt, now),

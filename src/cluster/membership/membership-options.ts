@@ -89,6 +89,11 @@ export interface MembershipTimes {
   readonly abortAfterMs: number;
   /** How long a rebalance that is ready to complete waits for the remaining live replicas to finish streaming. */
   readonly catchUpWaitMs: number;
+  /**
+   * How long the layout stays stable before leaves resume after a coded rebalance that lacked space. Only a stable
+   * layout lets the full member delete the shards that it has handed to a new one.
+   */
+  readonly cleanupWaitMs: number;
 }
 
 export const MEMBERSHIP_TIMES: MembershipTimes = {
@@ -119,4 +124,5 @@ export const MEMBERSHIP_TIMES: MembershipTimes = {
   proposalBackoffMaxMs: 2_000,
   abortAfterMs: 10_000,
   catchUpWaitMs: 3_000,
+  cleanupWaitMs: 300_000,
 };

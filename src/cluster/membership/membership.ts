@@ -145,6 +145,7 @@ export class Membership {
         isUp,
         paxos: this.#paxos,
         unreachable: () => failureDetector.unreachable,
+        full: () => failureDetector.overload.full,
         random: random.fork('steward'),
       },
       durable.caughtUpRanges,

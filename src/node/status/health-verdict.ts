@@ -4,7 +4,7 @@
  */
 import { canSpareMember, isMajority } from '../../cluster/layout/next-layout.ts';
 import { findMember, findReplicaSets, getAllReplicaSets, getEffectiveReplicas } from '../../cluster/ring/placement.ts';
-import type { ReplicaSets } from '../../cluster/ring/placement.ts';
+import { isShardRecipient, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { CodingJson } from '../../common/domain/api-types.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
@@ -329,9 +329,16 @@ function checkFullMembers(cluster: Cluster): HealthCause | null {
     ...(reports.some(({ space }) => isAtLeast(space, 'full')) ? ['Expand the volume'] : []),
     ...(reports.some(({ isIndexFull }) => isIndexFull) ? ['Raise --index-memory'] : []),
   ];
+  const { layout } = cluster;
+  const isRecipient = (nodeId: NodeId): boolean =>
+    getAllReplicaSets(layout).some((sets) => isShardRecipient(sets, nodeId));
+  const recipients = listNames(layout, (nodeId) => isFull(cluster.reports.get(nodeId)) && isRecipient(nodeId));
+  const impact =
+    recipients.length === 0 ? '' : ` The rebalance may wait for ${formatNames(recipients)} to store more shards.`;
+  const advice = recipients.length === 0 ? '' : ' If a new node does not join, see docs/operations/erasure-coding.md.';
   return checkReports(cluster, 'node-full', isFull, (nodes) => ({
-    summary: `${formatSubject(nodes, 'is', 'are')} full, so new objects get fewer replicas.`,
-    nextStep: remedies.map((remedy) => `${remedy}, add a node, or delete objects.`).join(' '),
+    summary: `${formatSubject(nodes, 'is', 'are')} full, so new objects get fewer replicas.${impact}`,
+    nextStep: remedies.map((remedy) => `${remedy}, add a node, or delete objects.`).join(' ') + advice,
   }));
 }
 

@@ -8,12 +8,12 @@ import { runOnNodes, runOnThreeNodes } from './run-scenario.ts';
 const VOLUME_BYTES = 4 * 2 ** 20;
 
 /** Reports each byte as a KiB, so that the store's fixed reserve is negligible. */
-function limitVolume({ disk }: SimNode): void {
+function limitVolume({ disk }: SimNode, volumeBytes = VOLUME_BYTES): void {
   const measure = disk.space.bind(disk);
   jest.spyOn(disk, 'space').mockImplementation(() => {
     const space = measure();
-    const freeBytes = Math.max(0, VOLUME_BYTES - (space.totalBytes - space.freeBytes));
-    return { ...space, totalBytes: 1024 * VOLUME_BYTES, freeBytes: 1024 * freeBytes };
+    const freeBytes = Math.max(0, volumeBytes - (space.totalBytes - space.freeBytes));
+    return { ...space, totalBytes: 1024 * volumeBytes, freeBytes: 1024 * freeBytes };
   });
 }
 
@@ -62,6 +62,41 @@ test('a change of weights, a leave and the removal of a dead member each end wit
       expect(await service.remove('node:5')).toEqual({ kind: 'leaving' });
       await expectComplete(service.ring().epoch + 1);
       for (const name of names) expect(await scenario.get(node, name)).toBe(generateText(name));
+    },
+    scenario,
+  );
+});
+
+test('a join overtakes a leave that waits for a full node, and the leave then finishes', async () => {
+  const membership = { ...NODE_TUNING.membership, cleanupWaitMs: 10_000 };
+  const scenario = new CodedScenario('2+1', { tuning: { membership, scrub: NODE_TUNING.scrub } });
+  const names = Array.from({ length: 60 }, (_, i) => `file ${i}`);
+  await runOnNodes(
+    4,
+    async (_, nodes) => {
+      const [node, , full] = nodes as [SimNode, SimNode, SimNode];
+      const { service } = scenario.getInstance(node);
+      const expectMembers = async (...expected: number[]): Promise<void> => {
+        const list = (): string[] => service.ring().members.map(({ name, state }) => `${name} ${state}`);
+        const wanted = expected.map((i) => `node:${i} member`);
+        await scenario.sim.waitUntil(() => list().sort().join() === wanted.join(), 60_000, 500);
+        expect(list().sort()).toEqual(wanted);
+      };
+      for (const name of names) await scenario.put(node, name, generateText(name, 20_000));
+      const hold = scenario.hold(({ kind }, from) => kind === 'page' && from === full.name);
+      expect(await service.remove('node:4')).toEqual({ kind: 'leaving' });
+      const { totalBytes, freeBytes } = full.disk.space();
+      limitVolume(full, Math.round((totalBytes - freeBytes) / 0.98));
+      await scenario.sleep(10_000);
+      hold.drop();
+      await scenario.sleep(15_000);
+      const { phase, causes } = await scenario.getStatus(node);
+      expect(phase).toBe('moving');
+      for (const name of ['node:5', 'node:6']) scenario.join(name);
+      await expectMembers(1, 2, 3, 4, 5, 6);
+      expect(causes.find(({ code }) => code === 'node-full')?.summary).toContain('The rebalance may wait for node:3');
+      await expectMembers(1, 2, 3, 5, 6);
+      for (const name of names) await scenario.waitUntilComplete(name);
     },
     scenario,
   );
