@@ -445,7 +445,7 @@ const usableCapacity = z
   .describe('Bytes of objects, counted once, that fit until the first node is full. Null if unknown.');
 
 const codingSchema = z.object({
-  code: string.describe('The code for new objects, such as "4+2". "none" during a conversion to copies.'),
+  code: string.describe('The code for new objects, such as "4+2". "none" from a conversion to copies until its sweep.'),
   dataShards: int,
   parityShards: int,
   toleratedLosses: int.describe('Further nodes that can be lost without losing data. A lower bound.'),

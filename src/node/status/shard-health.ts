@@ -57,12 +57,13 @@ export function sumRebuildShare(layout: Layout, self: NodeId, gainedEnds: Readon
   return sumShare(layout, (sets) => gainedEnds.has(sets.end) && needsRebuild(sets));
 }
 
-/** Returns null unless the cluster writes or stores coded bodies. */
+/** Returns null unless the cluster writes or stores coded bodies, or has yet to sweep their shards. */
 export function buildCodingView(input: CodingInput): CodingJson | null {
   const { layout, reports, isUp, isComplete } = input;
   const maxDataShards = findMaxDataShards(layout, reports);
   const { code } = layout;
-  if (code === undefined || Math.max(code.dataShards, maxDataShards) === 1) return null;
+  const unsweptBytes = sum(reports.values(), ({ extension }) => extension?.bodies?.pinnedBytes ?? 0);
+  if (code === undefined || (Math.max(code.dataShards, maxDataShards) === 1 && unsweptBytes === 0)) return null;
   const ranges = getAllReplicaSets(layout);
   const spareShards = Math.min(...ranges.map((sets) => countSpareShards(sets, maxDataShards, isComplete)));
   const spareVotes = Math.min(...ranges.map((sets) => countSpareVotes(sets, isUp)));
@@ -79,7 +80,7 @@ export function buildCodingView(input: CodingInput): CodingJson | null {
       bytesLeft: pending.bytes,
       progress: all.bytes === 0 ? 1 : 1 - pending.bytes / all.bytes,
     },
-    unsweptBytes: sum(reports.values(), ({ extension }) => extension?.bodies?.pinnedBytes ?? 0),
+    unsweptBytes,
   };
 }
 

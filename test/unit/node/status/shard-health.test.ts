@@ -158,6 +158,11 @@ test('is healthy while bodies with a lower k await recoding', () => {
   });
 });
 
+test('shows the replaced shards after a conversion to copies, until they are swept', () => {
+  const layout = { ...buildLayout('2+1'), code: { dataShards: 1, parityShards: 2 } };
+  expect(getStatus(layout, [], { pinnedBytes: 5 }).coding).toMatchObject({ code: 'none', unsweptBytes: 15 });
+});
+
 test('has k times the usable capacity of as many copies', () => {
   const { code: _, ...copies } = buildLayout('4+2');
   const getTotal = (layout: Layout): number => getStatus(layout).usableCapacity?.totalBytes ?? 0;
