@@ -145,10 +145,16 @@ imagePullSecrets:
 {{- ternary (div (add (mul (int (trimSuffix "%" $text)) .total) 99) 100) (int $text) (hasSuffix "%" $text) -}}
 {{- end -}}
 
-{{/* The errors of cluster.code in combination with other values, as a JSON array. */}}
+{{/* The errors of cluster.code, alone and in combination with other values, as a JSON array. */}}
 {{- define "dht.codeErrors" -}}
 {{- $errors := list -}}
-{{- with .Values.cluster.code -}}
+{{- $text := default "" .Values.cluster.code -}}
+{{- if not (regexMatch "^$|^([2-8][+]1|[2-7][+]2|[3-6][+]3|[45][+]4)$" $text) -}}
+{{- $syntax := "K+M, with K at least 2, M from 1 to K, and K + M at most 9" -}}
+{{- $errors = list (printf "cluster.code is %q, but must be %s, such as 4+2, or empty for copies" $text $syntax) -}}
+{{- $text = "" -}}
+{{- end -}}
+{{- with $text -}}
 {{- $code := include "dht.code" $ | fromJson -}}
 {{- $nodes := int (default 0 $.Values.replicaCount) -}}
 {{- if and (gt $nodes 0) (lt $nodes (int $code.width)) -}}

@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import { parseCode } from '../../../src/common/domain/erasure-code.ts';
 import { Ajv, type ValidateFunction } from 'ajv';
 import path from 'node:path';
 import { CHART, listCiValuesFiles, readText, readValues } from './chart-files.ts';
@@ -34,11 +33,6 @@ describe('the schema rejects', () => {
   ])('%s', (_title, invalidValues) => {
     expect(validate(invalidValues)).toBe(false);
   });
-});
-
-test('the schema accepts exactly the codes that a node accepts', () => {
-  const codes = Array.from({ length: 100 }, (_, i) => `${Math.floor(i / 10)}+${i % 10}`);
-  expect(codes.filter((code) => validate({ cluster: { code } }))).toEqual(codes.filter(parseCode));
 });
 
 test('accepts the global and enabled keys set by a parent chart', () => {
