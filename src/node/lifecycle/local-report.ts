@@ -2,6 +2,7 @@
 import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import type { FsckResultsJson } from '../../common/domain/api-types.ts';
+import type { Epoch } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { getKeyPosition } from '../../common/domain/ring-position.ts';
@@ -41,8 +42,11 @@ const REPLY_POLL_MS = 20;
 export class LocalReporter {
   readonly #clock: Clock;
   readonly #components: Components;
-  /** When this node started or last adopted a layout. The hints of a removed member are lost with it. */
+  /** When this node started or last adopted a layout. */
   #layoutAt: MonotonicMs;
+  /** When this node started, or a layout may have ended a rebalance. The hints of a removed member are lost with it. */
+  #hintsVoidedAt: MonotonicMs;
+  #epoch: Epoch;
   /** When this node adopted the first layout of the current rebalance. Null if it started during the rebalance. */
   #movingSince: MonotonicMs | null = null;
   #isMoving: boolean;
@@ -52,11 +56,17 @@ export class LocalReporter {
     this.#clock = clock;
     this.#components = components;
     this.#layoutAt = clock.monotonicNow();
+    this.#hintsVoidedAt = this.#layoutAt;
+    this.#epoch = components.store.layout()?.epoch ?? 0;
     this.#isMoving = components.store.layout()?.phase === 'moving';
   }
 
-  onLayout({ phase }: Layout): void {
+  onLayout({ phase, epoch, code }: Layout): void {
     this.#layoutAt = this.#clock.monotonicNow();
+    // The successor of a stable layout keeps every member and replica, so it cannot lose a shard or a hint.
+    const followsStable = !this.#isMoving && epoch === this.#epoch + 1;
+    if (code === undefined || !followsStable) this.#hintsVoidedAt = this.#layoutAt;
+    this.#epoch = epoch;
     if (!this.#isMoving) this.#movingSince = this.#layoutAt;
     this.#isMoving = phase === 'moving';
   }
@@ -184,7 +194,7 @@ export class LocalReporter {
         .filter((nodeId) => isBacklog(hints.countForNode(nodeId), wallNow - (hints.getOldestAt(nodeId) ?? wallNow)))
         .slice(0, MAX_REPORT_LIST_LENGTH),
       syncAgeMs: syncedAt === null ? null : getAgeMs(syncedAt),
-      hintLossAgeMs: Math.min(getAgeMs(this.#layoutAt), getAgeMs(repair.hintLostAt ?? this.#layoutAt)),
+      hintLossAgeMs: Math.min(getAgeMs(this.#hintsVoidedAt), getAgeMs(repair.hintLostAt ?? this.#hintsVoidedAt)),
       rebalanceIdleMs: Math.min(getAgeMs(this.#layoutAt), getAgeMs(catchUp.progressedAt ?? this.#layoutAt)),
     };
   }

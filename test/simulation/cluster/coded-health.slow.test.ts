@@ -153,3 +153,22 @@ test('is degraded for the rest of a rebalance in which a restart may have lost h
     await scenario.waitUntilHealthy(first);
     expect((await scenario.getStatus(first)).phase).toBe('stable');
   }));
+
+test.each([
+  ['none', []],
+  ['3+2', ['too-few-replicas']],
+])('suspects no replica when a conversion to %s starts, however slow anti-entropy is', async (code, causes) => {
+  const scenario = new CodedScenario('2+2', { nodeCount: 5 });
+  const violations = await scenario.runOnCluster(async (nodes) => {
+    const first = assertDefined(nodes[0], 'a node');
+    await putAll(scenario, first, 'first');
+    await scenario.waitUntilHealthy(first);
+    const hold = scenario.hold(({ kind }) => kind === 'digests' || kind === 'page' || kind === 'shard-fetch');
+    await scenario.getInstance(first).service.changeTopology({ code });
+    const status = await scenario.getStatus(first);
+    expect(listCauses(status)).toEqual(causes);
+    expect(status.coding?.toleratedLosses).toBe(2);
+    hold.drop();
+  });
+  expect(violations).toEqual([]);
+});
