@@ -3,6 +3,7 @@ import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { MemberView, NodeView, RingEvent, RingView } from '../../src/node/status/node-service.ts';
 import type { CodingJson } from '../../src/common/domain/api-types.ts';
+import { formatRecoveryNote } from '../../src/common/domain/erasure-code.ts';
 import { RING_EVENT_KINDS } from '../../src/common/domain/ring-events.ts';
 import { GetCluster, GetNode, StreamEvents } from '../../src/common/operations/cluster.ts';
 import { api, PORT_PREFIXES, formatError } from './api.ts';
@@ -223,7 +224,7 @@ function CodingStatus({ coding }: { readonly coding: CodingJson }): JSX.Element 
   const recodingLeft = `${formatBytes(recoding.bytesLeft)} (${formatPercent(recoding.progress)} done)`;
   const rows: FigureRows = [
     ['Code', coding.code],
-    ['Further losses survived', formatCount(coding.toleratedLosses, 'node')],
+    ['Further losses survived', formatCount(coding.toleratedLosses, 'node') + formatRecoveryNote(coding)],
     ['Further outages tolerated', formatCount(coding.toleratedOutages, 'node')],
     ['Objects with missing shards', String(coding.degradedObjects)],
     ['Left to rebuild', rebuild.shardsLeft === 0 ? '–' : rebuildLeft],

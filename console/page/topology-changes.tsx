@@ -7,6 +7,7 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { ConversionJson, PreviewJson as Preview, TopologyChangeJson } from '../../src/common/domain/api-types.ts';
+import { formatRecoveryNote } from '../../src/common/domain/erasure-code.ts';
 import {
   ChangeTopology,
   GetCapacity,
@@ -117,8 +118,7 @@ export function ChangeCode({ ring, onClose }: { readonly ring: RingView; readonl
     ...CODES.flatMap(([name, width]) => (width <= ring.members.length ? [name] : [])),
     current,
   ]);
-  const losses = preview?.conversion?.toleratedLosses ?? Infinity;
-  const needsConfirmation = losses === 1 || losses < (ring.coding?.parityShards ?? ring.replicationFactor - 1);
+  const losses = preview?.conversion?.toleratedLosses ?? 0;
   const convert = async (fields: FormData): Promise<void> => {
     await api.call(ChangeTopology, { body: { code, acceptFewerReplicas: fields.has('accept') } });
     showToast('The conversion has started.');
@@ -145,7 +145,7 @@ export function ChangeCode({ ring, onClose }: { readonly ring: RingView; readonl
           <ImpactSummary preview={preview} />
           {preview.refusal === null && (
             <ActionForm key={code} action={convert} label="Convert" isDanger>
-              {needsConfirmation && (
+              {preview.needsConfirmation === true && (
                 <label class="check">
                   <input type="checkbox" name="accept" required /> I accept that data survives the loss of only{' '}
                   {formatCount(losses, 'node')}
@@ -169,7 +169,7 @@ function ConversionSummary({
   const fullest = conversion.nodes.toSorted((a, b) => b.peakBytes / b.totalBytes - a.peakBytes / a.totalBytes);
   const rows = [
     ['Usable capacity', usable === null ? 'unknown' : formatBytes(usable.totalBytes)],
-    ['Losses survived', String(conversion.toleratedLosses)],
+    ['Losses survived', `${conversion.toleratedLosses}${formatRecoveryNote(conversion)}`],
     ['Nodes that can be down', String(conversion.toleratedOutages)],
     ['Data to rewrite', `about ${formatBytes(conversion.bytesToRewrite)}`],
     ...fullest

@@ -3,6 +3,7 @@ import { Option, type Command } from 'commander';
 import { z } from 'zod';
 import { nodeSchema, previewSchema, ringSchema } from '../../common/domain/api-types.ts';
 import type { CodingJson, ExplanationJson, PreviewJson, RingJson } from '../../common/domain/api-types.ts';
+import { formatRecoveryNote } from '../../common/domain/erasure-code.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import {
   ExplainPlacement,
@@ -261,11 +262,6 @@ function formatStatus(ring: z.infer<typeof statusSchema>): string[] {
   }
   if (ring.removal !== undefined) lines.push(`Can this node be removed? ${ring.removal}`);
   return [...lines, ...ring.warnings.map((warning) => `Warning: ${warning}`)];
-}
-
-/** Losing more nodes than may be down costs the quorum, although the data survives. */
-export function formatRecoveryNote(tolerance: Pick<CodingJson, 'toleratedLosses' | 'toleratedOutages'>): string {
-  return tolerance.toleratedLosses > tolerance.toleratedOutages ? ', after "dht recover"' : '';
 }
 
 function formatCoding(coding: CodingJson): string[] {

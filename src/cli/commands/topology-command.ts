@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { z } from 'zod';
 import { ringSchema, type ConversionJson, type TopologyChangeJson } from '../../common/domain/api-types.ts';
-import { formatCode } from '../../common/domain/erasure-code.ts';
+import { formatCode, formatRecoveryNote } from '../../common/domain/erasure-code.ts';
 import { elapsedMs } from '../../common/domain/instant.ts';
 import {
   MAX_REPLICATION_FACTOR,
@@ -12,13 +12,7 @@ import {
 } from '../../common/domain/topology.ts';
 import { ChangeTopology, GetCapacity, GetCluster } from '../../common/operations/cluster.ts';
 import type { Input } from '../../common/operations/operation.ts';
-import {
-  formatMovement,
-  formatPercent,
-  formatRecoveryNote,
-  formatUsableCapacity,
-  MAX_WAIT_SECONDS,
-} from './cluster-commands.ts';
+import { formatMovement, formatPercent, formatUsableCapacity, MAX_WAIT_SECONDS } from './cluster-commands.ts';
 import { sleep, type CommandContext } from './command-context.ts';
 import { CommandFailure, createUsageError, EXIT, getErrorMessage, ReportedFailure } from './exit-code.ts';
 import { ProgressLine } from './fsck-command.ts';
@@ -134,7 +128,9 @@ async function change(
   const { dryRun, acceptFewerReplicas, wait } = options;
   const body = { ...values, dryRun, acceptFewerReplicas };
   const result = await new NodeClient(context).call(ChangeTopology, { body });
-  printResult(context, result, formatResult(result));
+  const isUnconfirmed = result.needsConfirmation === true && acceptFewerReplicas !== true;
+  const advice = isUnconfirmed ? ['To apply this change, add --accept-fewer-replicas.'] : [];
+  printResult(context, result, [...formatResult(result), ...advice]);
   if (result.outcome === 'previewed' || dryRun === true || wait === 0) return;
   const isConversion = values.code !== undefined || result.conversion !== undefined;
   await followChange(context, result, isConversion, wait).catch((error: unknown) => {

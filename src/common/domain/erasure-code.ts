@@ -38,6 +38,13 @@ export function formatCode({ dataShards, parityShards }: ErasureCode): string {
   return `${dataShards}+${parityShards}`;
 }
 
+/** Losing more nodes than may be down costs the quorum, although the data survives. */
+export function formatRecoveryNote(
+  tolerance: Readonly<Record<'toleratedLosses' | 'toleratedOutages', number>>,
+): string {
+  return tolerance.toleratedLosses > tolerance.toleratedOutages ? ', after "dht recover"' : '';
+}
+
 /** Returns n, the number of replicas that the code needs. */
 export function getCodeWidth({ dataShards, parityShards }: ErasureCode): number {
   return dataShards + parityShards;

@@ -22,8 +22,9 @@ export async function changeTopology(
   const update = planUpdate(request, input);
   const preview = previewUpdate(update, input);
   if (findUnappliedUpdate(layout, update) === null) return { ...preview, outcome: 'unchanged', epoch: layout.epoch };
-  if (request.dryRun === true) return { ...preview, outcome: 'previewed', epoch: layout.epoch };
   const loss = describeLossOfRedundancy(layout, update);
+  if (request.dryRun === true)
+    return { ...preview, outcome: 'previewed', epoch: layout.epoch, needsConfirmation: loss !== null };
   const isUnconfirmed = loss !== null && request.acceptFewerReplicas !== true;
   const rejection = preview.refusal ?? (isUnconfirmed ? `${loss} Confirm with --accept-fewer-replicas.` : null);
   if (rejection !== null) throw new DhtError('DHT_ERR_CONFLICT', rejection);

@@ -377,6 +377,24 @@ describeWithBrowser('console', () => {
     await page.context().close();
   });
 
+  test('says when surviving a loss needs a recovery', async () => {
+    const page = await fixture.openSignedIn();
+    const tolerance = { code: '2+2', toleratedLosses: 2, toleratedOutages: 1 };
+    const coding = {
+      ...{ ...tolerance, dataShards: 2, parityShards: 2, degradedObjects: 0, unsweptBytes: 0 },
+      rebuild: { shardsLeft: 0, bytesLeft: 0, estimatedSeconds: null },
+      recoding: { objectsLeft: 0, bytesLeft: 0, progress: 1 },
+    };
+    await page.route('**/v1/ring', async (route) => {
+      const response = await route.fetch();
+      await route.fulfill({ response, json: { ...((await response.json()) as object), coding } });
+    });
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.getByText('2 nodes, after "dht recover"').waitFor({ timeout: 5_000 });
+    await page.unrouteAll({ behavior: 'ignoreErrors' });
+    await page.context().close();
+  });
+
   test('shows the usage history and the disk-full forecast', async () => {
     const page = await fixture.openSignedIn();
     await page.route('**/admin/v1/ring/capacity', async (route) => {

@@ -297,6 +297,8 @@ test('a code is refused without enough nodes, a confirmation or the protocol on 
       scenario.protocolMax.clear();
       await scenario.restartAll(nodes.slice(3));
       await expect(service.changeTopology({ code: '2+1' })).rejects.toThrow('--accept-fewer-replicas');
+      expect(await service.changeTopology({ code: '2+1', dryRun: true })).toMatchObject({ needsConfirmation: true });
+      expect(await service.changeTopology({ code: '2+2', dryRun: true })).toMatchObject({ needsConfirmation: false });
       expect(service.ring().coding).toBeUndefined();
       expect(await service.changeTopology({ code: '2+2' })).toMatchObject({ outcome: 'applied' });
       await expect(service.changeTopology({ replicationFactor: 3 })).rejects.toThrow('dht topology code');

@@ -105,3 +105,14 @@ test('without an argument, shows the code and the progress', async () => {
   expect(await run('code')).toBe(EXIT.OK);
   expect(adapters.stdout).toMatch(/^Erasure code: 2\+1\.\nRecoding: 50\.0% done/);
 });
+
+test.each([
+  [true, [], true],
+  [true, ['--accept-fewer-replicas'], false],
+  [false, [], false],
+])('a dry run names a missing confirmation (needed: %s, flags: %j)', async (needsConfirmation, flags, isNamed) => {
+  const preview = { ...RESULT, conversion: CONVERSION, needsConfirmation, outcome: 'previewed' };
+  adapters.responses = [jsonResponse(200, preview)];
+  expect(await run('code', '2+1', '--dry-run', ...flags)).toBe(EXIT.OK);
+  expect(adapters.stdout.includes('--accept-fewer-replicas')).toBe(isNamed);
+});
