@@ -109,6 +109,7 @@ export class FakeCluster {
     let hasLeft = false;
     const watermark = { epoch: 2 ** 30, hlc: 0, nodeId: deriveId('watermark') };
     const store = {
+      listPins: () => [],
       scan: () => ({ entries: [], isLast: true }),
       getSummary: () => null,
       watermark: () => watermark,
