@@ -22,6 +22,7 @@ import { selectChunk } from '../../storage/bodies/damaged-chunks.ts';
 import type { BodyIdentity, BodyWriter, RegisterStore } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
 import { freePieces, PieceFetcher } from './piece-fetcher.ts';
+import { NO_SHARD_REPLY, serveShardFetch, type ShardFetchReply } from './shard-fetch.ts';
 import { findOwnShard } from './shard-rebuild.ts';
 import { computePiece } from '../../common/encoding/reed-solomon.ts';
 
@@ -145,9 +146,7 @@ export class PartialCopies {
         return await this.#merge({ ...task, fetcher: null });
       }
       // An operator may have restored the file meanwhile.
-      for (const offset of gaps)
-        if ((await this.readChunk(this.#describeChunk(task, offset), task.fileBytes)).state === 'intact')
-          return 'failed';
+      for (const offset of gaps) if ((await this.#readLocal(task, offset)).state === 'intact') return 'failed';
       if (store.hasBody(key, body.bodyId)) return 'merged';
       return (await writer.finish({ ...body, shard: task.shard ?? undefined })) === 'stored' ? 'merged' : 'failed';
     } finally {
@@ -198,7 +197,7 @@ export class PartialCopies {
     const { sleeper, throttle } = this.#deps;
     if (sleeper.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'the node is shutting down');
     const request = { kind: 'body-chunk', ...this.#describeChunk(task, offset) } as const;
-    const local = await this.readChunk(request, task.fileBytes);
+    const local = await this.#readLocal(task, offset);
     if (local.state === 'intact') return { local, best: local };
     const chunks: Chunk[] = [local];
     for (const source of sources) {
@@ -217,7 +216,15 @@ export class PartialCopies {
     return { local, best: { ...(chunks[index] ?? local), state: state === 'intact' ? state : 'damaged', checksum } };
   }
 
-  /** Returns null if the source does not reply. A file of another shard counts as absent. */
+  /** The local file may be that of an earlier slot, and readable through an open handle although it is deleted. */
+  async #readLocal(task: Merge, offset: number): Promise<Chunk> {
+    const { shard, fileBytes } = task;
+    const request = this.#describeChunk(task, offset);
+    if (shard === null) return await this.readChunk(request, fileBytes);
+    return ignoreOtherShard(await serveShardFetch(this.#deps, { ...request, fileBytes, wantsDamaged: true }), shard);
+  }
+
+  /** Returns null if the source does not reply. */
   async #fetchChunk(
     { shard, fileBytes }: Merge,
     source: PeerTarget,
@@ -232,9 +239,7 @@ export class PartialCopies {
     const fetch = { ...request, kind: 'shard-fetch', fileBytes, wantsDamaged: true } as const;
     const outcome = await caller.call<'shard-fetch'>(source, fetch, callTimeoutMs);
     if (outcome.kind !== 'reply' || outcome.reply.kind !== 'shard-fetch-reply') return null;
-    const { reply } = outcome;
-    const isSameShard = reply.shard?.index === shard.index && reply.shard.dataShards === shard.dataShards;
-    return isSameShard ? reply : { ...reply, state: 'absent' };
+    return ignoreOtherShard(outcome.reply, shard);
   }
 
   async #decodeChunk(
@@ -259,4 +264,8 @@ export class PartialCopies {
   ): { readonly key: ObjectKey; readonly bodyId: BodyId; readonly offset: number; readonly length: number } {
     return { key, bodyId, offset, length: Math.min(this.#options.chunkBytes, fileBytes - offset) };
   }
+}
+
+function ignoreOtherShard(reply: ShardFetchReply, { index, dataShards }: ShardId): Chunk {
+  return reply.shard?.index === index && reply.shard.dataShards === dataShards ? reply : NO_SHARD_REPLY;
 }
