@@ -316,12 +316,13 @@ export class ReplicaCleanup {
         }),
       );
     }
-    return entries.map(({ key, kind, accepted }) => {
+    return entries.map(({ key, kind, accepted, dataShards }) => {
       if (isZeroBallot(accepted)) return 'all';
       const [ackCount, purgedCount] = [ackCounts.get(key) ?? 0, purgedCounts.get(key) ?? 0];
       const replicaCount = range.new.length;
+      // After a forced recovery, the replicas can be too few to decode the body, although each has its shard.
       if (
-        ackCount === replicaCount ||
+        (ackCount === replicaCount && dataShards <= replicaCount) ||
         purgedCount === replicaCount ||
         (kind === 'tombstone' && ackCount + purgedCount === replicaCount)
       )

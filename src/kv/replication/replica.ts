@@ -363,7 +363,10 @@ export class Replica {
 
   /** Like `readBody`, for this node's shard of a coded body. */
   async readShard(request: RequestOf<'shard-fetch'>): Promise<ShardFetchReply | FaultReply> {
-    if (request.length === 0 && this.#deps.lostBodies.isLost(request.key, request.bodyId)) return NO_SHARD_REPLY;
+    const { store, lostBodies } = this.#deps;
+    const { key, bodyId, length } = request;
+    // An intact shard of another slot still counts, because it may be one of k that have returned.
+    if (length === 0 && lostBodies.isLost(key, bodyId) && store.hasPartialBody(key, bodyId)) return NO_SHARD_REPLY;
     return await serveShardFetch(this.#deps, request).catch(() => buildReadFault('read-failed'));
   }
 
