@@ -262,7 +262,7 @@ export class BodyDownloads {
     const { key, body } = task;
     const view = this.#deps.views.current();
     const peers = view === null ? [] : listSlotPeers(view, key, shard.index);
-    if (peers.length === 0) return false;
+    if (peers.length === 0 || (await this.#mayHaveOtherShard(task, shard))) return false;
     const isEligible = (nodeId: NodeId): boolean => nodeId === view?.self || peers.includes(nodeId);
     const source = createShardSource(
       new PieceFetcher(this.#deps, { key, body, isEligible }),
@@ -272,6 +272,14 @@ export class BodyDownloads {
     const size = getShardSize(body.size, shard.dataShards);
     const stream = this.#openSource(source, size, { offset: 0, length: size });
     return (await this.#writeShard(task, download, shard, { stream })) === 'stored';
+  }
+
+  /** The shard of an earlier slot may be one of the last k. Only decoding shows that it can be replaced. */
+  async #mayHaveOtherShard({ key, body }: BodyDownloadTask, { index }: ShardId): Promise<boolean> {
+    return await this.#deps.store.readDamagedChunk(key, body.bodyId, 0, 1).then(
+      (chunk) => (chunk?.shard?.index ?? index) !== index,
+      () => true,
+    );
   }
 
   async #decodeShard(

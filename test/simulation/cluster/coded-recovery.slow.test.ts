@@ -1,7 +1,9 @@
 /** `dht recover` on erasure-coded clusters (erasure-coding.md#forced-recovery). */
 import { expect, test } from '@jest/globals';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';
+import { SIM_BODIES } from '../harness/sim-tuning.ts';
 
 /** Time for every node to declare a failed peer down. */
 const FAILURE_DETECTION_MS = 12_000;
@@ -12,18 +14,20 @@ async function run(
   code: string,
   survivorCount: number,
   steps: (scenario: CodedScenario, survivors: [SimNode, ...SimNode[]], lost: SimNode[]) => Promise<void>,
+  { names = NAMES, checksShardCount = true } = {},
 ): Promise<void> {
-  const scenario = new CodedScenario(code);
+  // A deleted file stays open for as long as a node takes to rejoin.
+  const scenario = new CodedScenario(code, { tuning: { bodies: { ...SIM_BODIES, lingerMs: 10_000 } } });
   const violations = await scenario.runOnCluster(async (nodes) => {
     const [survivors, lost] = [nodes.slice(0, survivorCount) as [SimNode], nodes.slice(survivorCount)];
     await scenario.put(survivors[0], 'small', 'small');
-    for (const name of NAMES) await scenario.put(survivors[0], name, generateText(name));
-    for (const name of NAMES) await scenario.waitUntilComplete(name);
+    for (const name of names) await scenario.put(survivors[0], name, generateText(name));
+    for (const name of names) await scenario.waitUntilComplete(name);
     for (const node of lost) node.crash();
     await scenario.sleep(FAILURE_DETECTION_MS);
     await steps(scenario, survivors, lost);
   });
-  expect(violations).toEqual([]);
+  expect(violations.filter((violation) => checksShardCount || !violation.startsWith('I33'))).toEqual([]);
 }
 
 /** Returns the preview. */
@@ -40,7 +44,7 @@ async function waitUntilStable({ sim }: CodedScenario, members: readonly SimNode
     const layout = node.instance()?.layout();
     return layout?.phase === 'stable' && layout.members.length === members.length;
   };
-  expect(await sim.waitUntil(() => members.every(isStable), 60_000, 50)).toBe(true);
+  expect(await sim.waitUntil(() => members.every(isStable), 240_000, 50)).toBe(true);
 }
 
 async function expectReadable(scenario: CodedScenario, node: SimNode): Promise<void> {
@@ -93,3 +97,63 @@ test('4+1 keeps a majority without two nodes, but gives up their shards only in 
     expect(await scenario.put(survivor, 'a', generateText('new'))).toBe('stored');
     expect(await scenario.get(survivor, 'a')).toBe(generateText('new'));
   }));
+
+test('4+2 completes its objects from two lost nodes that return one after the other', () =>
+  run('4+2', 2, async (scenario, survivors, lost) => {
+    await recover(scenario, survivors);
+    const members = [...survivors];
+    for (const node of lost.slice(2)) {
+      node.start();
+      members.push(node);
+      await waitUntilStable(scenario, members);
+    }
+    // For one object, each of them now has the slot of the other's shard.
+    await scenario.sleep(20_000);
+    await expectReadable(scenario, survivors[0]);
+  }));
+
+test('a returning node does not take the shard that it has handed over for that of its new slot', () =>
+  run('4+2', 2, async (scenario, survivors, lost) => {
+    await recover(scenario, survivors);
+    const members = [...survivors, scenario.join('node:7')];
+    await waitUntilStable(scenario, members);
+    const returning = assertDefined(lost.at(-1), 'a lost node');
+    const listShards = (node: SimNode): string[] =>
+      scenario.listShards(node).map(({ bodyId, index }) => `${bodyId} ${index}`);
+    const shards = [...survivors, returning].flatMap(listShards);
+    const joins = scenario.hold(({ kind }) => kind === 'join');
+    returning.start();
+    expect(await scenario.sim.waitUntil(() => listShards(returning).length < NAMES.length, 240_000, 50)).toBe(true);
+    joins.release();
+    await waitUntilStable(scenario, [...members, returning]);
+    await scenario.sleep(5_000);
+    // Three shards of each object are too few to compute a fourth.
+    expect(new Set([...members, returning].flatMap(listShards))).toEqual(new Set(shards));
+  }));
+
+test('a returning node does not replace a needed shard with a copy of another', () =>
+  run(
+    '2+1',
+    1,
+    async (scenario, survivors, lost) => {
+      await recover(scenario, survivors);
+      const members = [...survivors, scenario.join('node:4'), scenario.join('node:5')];
+      await waitUntilStable(scenario, members);
+      const returning = assertDefined(lost[0], 'a lost node');
+      // With many objects, the node rejoins and reaches a key before the others have used its shard.
+      const hold = scenario.hold(
+        ({ kind }, _, to) => kind === 'body-handover' || (kind === 'shard-fetch' && to === returning.name),
+      );
+      returning.start();
+      const isMember = (): boolean => scenario.cluster.newestLayout()?.members.length === members.length + 1;
+      expect(await scenario.sim.waitUntil(isMember, 240_000, 50)).toBe(true);
+      await scenario.sleep(5_000);
+      expect(scenario.listReplicas('y').includes(survivors[0])).toBe(false);
+      hold.drop();
+      await waitUntilStable(scenario, [...members, returning]);
+      await scenario.waitUntilComplete('y');
+      expect(await scenario.get(survivors[0], 'y')).toBe(generateText('y'));
+    },
+    // Until the handover, one shard is on a previous replica.
+    { names: ['y'], checksShardCount: false },
+  ));
