@@ -22,7 +22,6 @@ import { selectChunk } from '../../storage/bodies/damaged-chunks.ts';
 import type { BodyIdentity, BodyWriter, RegisterStore } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
 import { freePieces, PieceFetcher } from './piece-fetcher.ts';
-import { NO_SHARD_REPLY, serveShardFetch, type ShardFetchReply } from './shard-fetch.ts';
 import { findOwnShard } from './shard-rebuild.ts';
 import { computePiece } from '../../common/encoding/reed-solomon.ts';
 
@@ -97,20 +96,27 @@ export class PartialCopies {
     return await result;
   }
 
-  /** Returns a chunk of the local copy in whatever state it is. Rejects if a read fails but the data may be intact. */
+  /**
+   * Returns a chunk of the local copy in whatever state it is. Rejects if a read fails but the data may be intact.
+   *
+   * @param expected - A file of another shard counts as absent. An open one is readable even after its deletion.
+   */
   async readChunk(
     { key, bodyId, offset, length }: Omit<RequestOf<'body-chunk'>, 'kind'>,
-    size?: number,
+    expected?: Pick<Merge, 'fileBytes' | 'shard'>,
   ): Promise<ChunkReply> {
     const { store, sleeper } = this.#deps;
     const kind = 'body-chunk-reply';
     const boundedLength = Math.min(length, this.#options.chunkBytes);
-    const read = (): ReturnType<RegisterStore['readBody']> => store.readBody(key, bodyId, offset, boundedLength, size);
+    const read = (): ReturnType<RegisterStore['readBody']> =>
+      store.readBody(key, bodyId, offset, boundedLength, expected?.fileBytes);
     const intact = await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS));
     const plain = { kind, checksum: null, recoveredChecksums: [] } as const;
+    const absent = { ...plain, state: 'absent', body: Buffer.alloc(0) } as const;
+    if (isOtherShard(intact?.shard, expected?.shard)) return absent;
     if (intact?.bytes.length === length) return { ...plain, state: 'intact', body: intact.bytes };
     const damaged = await store.readDamagedChunk(key, bodyId, offset, boundedLength);
-    if (damaged === null) return { ...plain, state: 'absent', body: Buffer.alloc(0) };
+    if (damaged === null) return absent;
     const { bytes, ...checksums } = damaged;
     return { kind, state: 'damaged', ...checksums, body: bytes };
   }
@@ -146,7 +152,8 @@ export class PartialCopies {
         return await this.#merge({ ...task, fetcher: null });
       }
       // An operator may have restored the file meanwhile.
-      for (const offset of gaps) if ((await this.#readLocal(task, offset)).state === 'intact') return 'failed';
+      for (const offset of gaps)
+        if ((await this.readChunk(this.#describeChunk(task, offset), task)).state === 'intact') return 'failed';
       if (store.hasBody(key, body.bodyId)) return 'merged';
       return (await writer.finish({ ...body, shard: task.shard ?? undefined })) === 'stored' ? 'merged' : 'failed';
     } finally {
@@ -197,7 +204,7 @@ export class PartialCopies {
     const { sleeper, throttle } = this.#deps;
     if (sleeper.isStopped) throw new DhtError('DHT_ERR_NOT_READY', 'the node is shutting down');
     const request = { kind: 'body-chunk', ...this.#describeChunk(task, offset) } as const;
-    const local = await this.#readLocal(task, offset);
+    const local = await this.readChunk(request, task);
     if (local.state === 'intact') return { local, best: local };
     const chunks: Chunk[] = [local];
     for (const source of sources) {
@@ -216,15 +223,7 @@ export class PartialCopies {
     return { local, best: { ...(chunks[index] ?? local), state: state === 'intact' ? state : 'damaged', checksum } };
   }
 
-  /** The local file may be that of an earlier slot, and readable through an open handle although it is deleted. */
-  async #readLocal(task: Merge, offset: number): Promise<Chunk> {
-    const { shard, fileBytes } = task;
-    const request = this.#describeChunk(task, offset);
-    if (shard === null) return await this.readChunk(request, fileBytes);
-    return ignoreOtherShard(await serveShardFetch(this.#deps, { ...request, fileBytes, wantsDamaged: true }), shard);
-  }
-
-  /** Returns null if the source does not reply. */
+  /** Returns null if the source does not reply. A file of another shard counts as absent. */
   async #fetchChunk(
     { shard, fileBytes }: Merge,
     source: PeerTarget,
@@ -239,7 +238,9 @@ export class PartialCopies {
     const fetch = { ...request, kind: 'shard-fetch', fileBytes, wantsDamaged: true } as const;
     const outcome = await caller.call<'shard-fetch'>(source, fetch, callTimeoutMs);
     if (outcome.kind !== 'reply' || outcome.reply.kind !== 'shard-fetch-reply') return null;
-    return ignoreOtherShard(outcome.reply, shard);
+    const { reply } = outcome;
+    const isSameShard = reply.shard?.index === shard.index && reply.shard.dataShards === shard.dataShards;
+    return isSameShard ? reply : { ...reply, state: 'absent' };
   }
 
   async #decodeChunk(
@@ -266,6 +267,6 @@ export class PartialCopies {
   }
 }
 
-function ignoreOtherShard(reply: ShardFetchReply, { index, dataShards }: ShardId): Chunk {
-  return reply.shard?.index === index && reply.shard.dataShards === dataShards ? reply : NO_SHARD_REPLY;
+function isOtherShard(found?: ShardId, expected?: ShardId | null): boolean {
+  return found !== undefined && found.index !== (expected ?? found).index;
 }
