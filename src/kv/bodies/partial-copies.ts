@@ -99,7 +99,8 @@ export class PartialCopies {
   /**
    * Returns a chunk of the local copy in whatever state it is. Rejects if a read fails but the data may be intact.
    *
-   * @param expected - A file of another shard counts as absent. An open one is readable even after its deletion.
+   * @param expected - Only a file that is known to hold this shard has intact chunks. One of another shard counts as
+   *   absent. If the number is lost, the chunk counts as unverified, because the node may have had another slot.
    */
   async readChunk(
     { key, bodyId, offset, length }: Omit<RequestOf<'body-chunk'>, 'kind'>,
@@ -112,13 +113,17 @@ export class PartialCopies {
       store.readBody(key, bodyId, offset, boundedLength, expected?.fileBytes);
     const intact = await readWithRetry(read, () => sleeper.wait(READ_RETRY_DELAY_MS));
     const plain = { kind, checksum: null, recoveredChecksums: [] } as const;
-    const absent = { ...plain, state: 'absent', body: Buffer.alloc(0) } as const;
-    if (isOtherShard(intact?.shard, expected?.shard)) return absent;
-    if (intact?.bytes.length === length) return { ...plain, state: 'intact', body: intact.bytes };
+    const isExpected = (shard?: ShardId): boolean => !expected?.shard || shard?.index === expected.shard.index;
+    const isReadable = intact?.bytes.length === length;
+    if (isReadable && isExpected(intact.shard)) return { ...plain, state: 'intact', body: intact.bytes };
+    // Unlike the read above, this one does not find a deleted file that is still open.
     const damaged = await store.readDamagedChunk(key, bodyId, offset, boundedLength);
-    if (damaged === null) return absent;
+    if (damaged === null || (damaged.shard !== undefined && !isExpected(damaged.shard)))
+      return { ...plain, state: 'absent', body: Buffer.alloc(0) };
     const { bytes, ...checksums } = damaged;
-    return { kind, state: 'damaged', ...checksums, body: bytes };
+    // Its own checksums say nothing about the number, but those of another file of the shard can verify the chunk.
+    const isUnverified = isReadable && damaged.shard === undefined;
+    return { ...plain, state: 'damaged', ...(!isUnverified && checksums), body: bytes };
   }
 
   async #mergeShard(task: MergeTask): Promise<MergeResult> {
@@ -265,8 +270,4 @@ export class PartialCopies {
   ): { readonly key: ObjectKey; readonly bodyId: BodyId; readonly offset: number; readonly length: number } {
     return { key, bodyId, offset, length: Math.min(this.#options.chunkBytes, fileBytes - offset) };
   }
-}
-
-function isOtherShard(found?: ShardId, expected?: ShardId | null): boolean {
-  return found !== undefined && found.index !== (expected ?? found).index;
 }

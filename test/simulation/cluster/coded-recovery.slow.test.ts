@@ -112,7 +112,7 @@ test('4+2 completes its objects from two lost nodes that return one after the ot
     await expectReadable(scenario, survivors[0]);
   }));
 
-test('a returning node does not take the shard that it has handed over for that of its new slot', () =>
+test.each(['intact', 'damaged'])('a returning node does not take an old shard for its new one (%s footer)', (footer) =>
   run('4+2', 2, async (scenario, survivors, lost) => {
     await recover(scenario, survivors);
     const members = [...survivors, scenario.join('node:7')];
@@ -121,14 +121,20 @@ test('a returning node does not take the shard that it has handed over for that 
     const listShards = (node: SimNode): string[] =>
       scenario.listShards(node).map(({ bodyId, index }) => `${bodyId} ${index}`);
     const shards = [...survivors, returning].flatMap(listShards);
+    if (footer === 'damaged')
+      for (const { path, file } of scenario.listShards(returning)) returning.disk.flipBit(path, file.size - 1, 0);
+    const countFiles = (): number => returning.disk.files().filter(([path]) => path.includes('/bodies/')).length;
     const joins = scenario.hold(({ kind }) => kind === 'join');
     returning.start();
-    expect(await scenario.sim.waitUntil(() => listShards(returning).length < NAMES.length, 240_000, 50)).toBe(true);
+    expect(await scenario.sim.waitUntil(() => countFiles() < NAMES.length, 240_000, 50)).toBe(true);
     joins.release();
     await waitUntilStable(scenario, [...members, returning]);
     await scenario.sleep(5_000);
     // Three shards of each object are too few to compute a fourth.
-    expect(new Set([...members, returning].flatMap(listShards))).toEqual(new Set(shards));
+    const remaining = [...members, returning].flatMap(listShards);
+    expect(remaining.filter((shard) => !shards.includes(shard))).toEqual([]);
+    // `listShards` omits the damaged files that the node has kept.
+    if (footer === 'intact') expect(new Set(remaining)).toEqual(new Set(shards));
   }));
 
 test('a returning node does not replace a needed shard with a copy of another', () =>
