@@ -489,6 +489,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#bodies.hasPartial(key, bodyId);
   }
 
+  hasForeignShard(key: ObjectKey, bodyId: BodyId): boolean {
+    return this.#state.isForeignShard(this.nodeId, key, this.#bodies.locate(key, bodyId)?.shard);
+  }
+
   markWrongShard(key: ObjectKey, bodyId: BodyId): void {
     this.#bodies.markWrongShard(key, bodyId);
   }

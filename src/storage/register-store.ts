@@ -270,6 +270,8 @@ export interface RegisterStore {
   linkPartialBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<void>;
   /** Returns whether the body is staged, or stored for the accepted record, but is known to be corrupt. */
   hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean;
+  /** Returns whether the log names a file of the body that is the shard of another slot, intact or not. */
+  hasForeignShard(key: ObjectKey, bodyId: BodyId): boolean;
   /**
    * Drops a staged body without waiting for its TTL. Does nothing if the body is not staged, is pinned, or the key's
    * accepted record references it. Never rejected for lack of capacity.

@@ -218,7 +218,8 @@ export class BodyDownloads {
     const { key, body } = task;
     if (sleeper.isStopped) return 'failed';
     const origin = getOrigin(task);
-    const isStored = store.hasBody(key, body.bodyId) || (await store.linkIdenticalBody(key, body, origin));
+    const mayLink = !store.hasForeignShard(key, body.bodyId) || (await this.#isReadableElsewhere(task));
+    const isStored = store.hasBody(key, body.bodyId) || (mayLink && (await store.linkIdenticalBody(key, body, origin)));
     if (isStored === true && body.dataShards !== undefined) this.#deps.onRebuild?.('linked');
     if (isStored !== false) return isStored === 'busy' ? 'failed' : 'stored';
     if (body.dataShards !== undefined) return await this.#rebuild(task, download);
@@ -240,6 +241,15 @@ export class BodyDownloads {
     const result = await writer.finish({ size: body.size, sha256: body.sha256 }).catch(() => 'failed' as const);
     if (result !== 'mismatch' || download.isLostOnMismatch === null || offset > 0) return result;
     return download.isLostOnMismatch ? 'lost' : 'unavailable';
+  }
+
+  /** Whether k other nodes have the intact shards of their slots, so that the body does not need this node's file. */
+  async #isReadableElsewhere({ key, body }: BodyDownloadTask): Promise<boolean> {
+    const self = this.#deps.views.current()?.self;
+    const fetcher = new PieceFetcher(this.#deps, { key, body, isEligible: (nodeId) => nodeId !== self });
+    const wanted = [...Array(fetcher.dataShards).keys()];
+    const { pieces } = await fetcher.fetch({ wanted, offset: 0, length: 0, timeoutMs: this.#options.callTimeoutMs });
+    return pieces !== null;
   }
 
   async #rebuild(task: BodyDownloadTask, download: Download): Promise<BodyDownloadResult> {

@@ -2,6 +2,7 @@
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
+import { commitBody, copyToRow, requireStaged } from '../../support/staged-writes.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { SIM_BODIES } from '../harness/sim-tuning.ts';
 
@@ -135,9 +136,10 @@ test.each(['intact', 'damaged'])('a returning node does not take an old shard fo
     expect(remaining.filter((shard) => !shards.includes(shard))).toEqual([]);
     // `listShards` omits the damaged files that the node has kept.
     if (footer === 'intact') expect(new Set(remaining)).toEqual(new Set(shards));
-  }));
+  }),
+);
 
-test('a returning node does not replace a needed shard with a copy of another', () =>
+test.each(['copy', 'link'])('a returning node does not replace a needed shard with a %s of another', (method) =>
   run(
     '2+1',
     1,
@@ -145,6 +147,11 @@ test('a returning node does not replace a needed shard with a copy of another', 
       await recover(scenario, survivors);
       const members = [...survivors, scenario.join('node:4'), scenario.join('node:5')];
       await waitUntilStable(scenario, members);
+      if (method === 'link') {
+        const registers = scenario.getInstance(survivors[0]).service.objects;
+        const link = requireStaged(await copyToRow(registers, 'y'));
+        expect(await commitBody(registers, link)).toMatchObject({ kind: 'written' });
+      }
       const returning = assertDefined(lost[0], 'a lost node');
       // With many objects, the node rejoins and reaches a key before the others have used its shard.
       const hold = scenario.hold(
@@ -153,7 +160,7 @@ test('a returning node does not replace a needed shard with a copy of another', 
       returning.start();
       const isMember = (): boolean => scenario.cluster.newestLayout()?.members.length === members.length + 1;
       expect(await scenario.sim.waitUntil(isMember, 240_000, 50)).toBe(true);
-      await scenario.sleep(5_000);
+      await scenario.sleep(method === 'link' ? 40_000 : 5_000);
       expect(scenario.listReplicas('y').includes(survivors[0])).toBe(false);
       hold.drop();
       await waitUntilStable(scenario, [...members, returning]);
@@ -162,4 +169,5 @@ test('a returning node does not replace a needed shard with a copy of another', 
     },
     // Until the handover, one shard is on a previous replica.
     { names: ['y'], checksShardCount: false },
-  ));
+  ),
+);

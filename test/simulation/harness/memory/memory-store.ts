@@ -263,6 +263,10 @@ export class MemoryStore implements RepairStore {
     return false;
   }
 
+  hasForeignShard(): boolean {
+    return false;
+  }
+
   markWrongShard(): void {
     throw new Error('The in-memory store has no wrong shards');
   }
