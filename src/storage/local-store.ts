@@ -29,6 +29,7 @@ import {
 import { isLostRecord } from '../common/domain/lost-record.ts';
 import type { RestoreProgress } from '../common/domain/restore.ts';
 import type { ObjectKey, Position, TokenRange } from '../common/domain/ring-position.ts';
+import type { Rules } from '../common/domain/rules.ts';
 import { type RecordBody, type ObjectRecord } from '../common/domain/stored-object.ts';
 import type { Clock } from '../common/ports/clock.ts';
 import type { Disk, DiskLock } from '../common/ports/disk.ts';
@@ -115,8 +116,8 @@ export interface LocalStoreOptions {
   readonly unlinkBeforeSync: boolean;
   /** Test only: reuses the node ID after a disk wipe, violating R16. */
   readonly reuseIdAfterWipe: boolean;
-  /** Test only: disables parts of C3. */
-  readonly rules?: PinRules;
+  /** Test only: disables parts of C3, or C8. */
+  readonly rules?: PinRules & Partial<Pick<Rules, 'keepDisplaced'>>;
 }
 
 export type OpenOutcome =
@@ -282,7 +283,12 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         readLog: (position, length) => this.#log.read(position, length),
         logBodyFile: (record) => this.#commitChange(record, null, record.key),
       },
-      { directory: options.directory, bodies: options.bodies, cacheBytes: options.bodyCacheBytes },
+      {
+        directory: options.directory,
+        bodies: options.bodies,
+        cacheBytes: options.bodyCacheBytes,
+        keepsDisplaced: options.rules?.keepDisplaced ?? true,
+      },
     );
     this.#bodies.reconcile(inventory, recovered.corruptBodies);
     space.setReclaimer(this.#maintenance);
@@ -489,8 +495,26 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#bodies.hasPartial(key, bodyId);
   }
 
-  hasForeignShard(key: ObjectKey, bodyId: BodyId): boolean {
-    return this.#state.isForeignShard(this.nodeId, key, this.#bodies.locate(key, bodyId)?.shard);
+  listDisplacedShards(bodyId: BodyId): readonly number[] {
+    return this.#bodies.displaced.listIndexes(bodyId);
+  }
+
+  readDisplacedShard(...args: Parameters<RegisterStore['readDisplacedShard']>): Promise<BodyBytes | null> {
+    return this.#bodies.displaced.read(...args).catch(throwReadError);
+  }
+
+  /** Returns the bodies that have displaced shards, if an accepted record references them. */
+  async findDisplacedBodies(): Promise<readonly BodyReference[]> {
+    const { displaced } = this.#bodies;
+    const bodies = displaced.listBodies();
+    const references = bodies.length === 0 ? [] : await this.findReferences(bodies);
+    for (const { bodyId, key } of references) displaced.setKey(bodyId, key);
+    return references;
+  }
+
+  /** The caller must have shown that they are spare (C8). Disk errors propagate. */
+  dropDisplacedShards(bodyId: BodyId, indexes: readonly number[]): Promise<void> {
+    return this.#bodies.displaced.drop(bodyId, indexes);
   }
 
   markWrongShard(key: ObjectKey, bodyId: BodyId): void {
@@ -710,10 +734,15 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     this.#state.onPin = listener;
   }
 
-  /** Returns the staged bodies and the orphaned files that have been unreferenced for at least `minAgeMs`. */
+  /**
+   * Returns the staged bodies and the orphaned files that have been unreferenced for at least `minAgeMs`, and the
+   * bodies with displaced shards.
+   */
   listUnreferenced(minAgeMs: number): readonly UnreferencedBody[] {
     const orphans = this.#bodies.listOrphans(minAgeMs).map((bodyId) => ({ bodyId, key: null }));
-    return [...this.#state.listStaged(minAgeMs, this.#deps.clock.monotonicNow()), ...orphans];
+    const bodies = [...this.#state.listStaged(minAgeMs, this.#deps.clock.monotonicNow()), ...orphans];
+    const listed = new Set(bodies.map(({ bodyId }) => bodyId));
+    return [...bodies, ...this.#bodies.displaced.listBodies().filter(({ bodyId }) => !listed.has(bodyId))];
   }
 
   /** Deletes those of the bodies that `listUnreferenced` would still return. */
@@ -724,18 +753,21 @@ export class LocalStore implements RegisterStore, NodeStateStore {
       .listStaged(minAgeMs, this.#deps.clock.monotonicNow())
       .filter(({ bodyId }) => bodyIds.has(bodyId))
       .map(({ bodyId, key }) => this.#commitChange({ kind: 'discard-body', key: key ?? NO_KEY, bodyId }, null, 'none'));
-    await Promise.all([...discards, this.#bodies.removeOrphans([...bodyIds], minAgeMs)]);
+    const { displaced } = this.#bodies;
+    const drops = [...bodyIds].filter((id) => displaced.listIndexes(id).length > 0).map((id) => displaced.drop(id));
+    await Promise.all([...discards, ...drops, this.#bodies.removeOrphans([...bodyIds], minAgeMs)]);
   }
 
-  /** Returns the size of the staged bodies and orphans, and of the damaged files that are kept for the operator. */
+  /** Returns the size of the staged bodies, orphans and displaced shards, and of the files kept for the operator. */
   async measureUnusedSpace(): Promise<{ readonly unreferencedBytes: number; readonly setAsideBytes: number }> {
     const { disk } = this.#deps;
     const { directory } = this.#options;
-    const orphans = this.#bodies
+    const paths = this.#bodies
       .listOrphans(0)
-      .flatMap((id) => [getBodyPath(directory, id), getStagedPath(directory, id)]);
+      .flatMap((id) => [getBodyPath(directory, id), getStagedPath(directory, id)])
+      .concat(this.#bodies.displaced.listPaths());
     return {
-      unreferencedBytes: this.#state.sumStagedBytes() + (await sumFileSizes(disk, orphans)),
+      unreferencedBytes: this.#state.sumStagedBytes() + (await sumFileSizes(disk, paths)),
       setAsideBytes: await sumFileSizes(disk, await listSetAsideDirectories(disk, directory, this.#identity.logName)),
     };
   }

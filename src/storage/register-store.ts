@@ -270,8 +270,16 @@ export interface RegisterStore {
   linkPartialBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<void>;
   /** Returns whether the body is staged, or stored for the accepted record, but is known to be corrupt. */
   hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean;
-  /** Returns whether the log names a file of the body that is the shard of another slot, intact or not. */
-  hasForeignShard(key: ObjectKey, bodyId: BodyId): boolean;
+  /** Returns the numbers of the body's shards that this node has kept when it replaced their file (C8). */
+  listDisplacedShards(bodyId: BodyId): readonly number[];
+  /** Like `readBody`, for one of those shards. */
+  readDisplacedShard(
+    bodyId: BodyId,
+    index: number,
+    size: number,
+    offset: number,
+    length: number,
+  ): Promise<BodyBytes | null>;
   /**
    * Drops a staged body without waiting for its TTL. Does nothing if the body is not staged, is pinned, or the key's
    * accepted record references it. Never rejected for lack of capacity.

@@ -118,6 +118,8 @@ export interface Rules {
   readonly ownLink: boolean;
   /** C7: a recoded body replaces only the body that it was made from. */
   readonly recodeCas: boolean;
+  /** C8: a shard that another of the same body replaces is kept until it is spare. */
+  readonly keepDisplaced: boolean;
 }
 
 export const ALL_RULES: Rules = {
@@ -176,4 +178,5 @@ export const ALL_RULES: Rules = {
   countLinks: true,
   ownLink: true,
   recodeCas: true,
+  keepDisplaced: true,
 };

@@ -7,11 +7,15 @@
  * claim. One is not enough: a replica can reply before an ACCEPT arrives, and the coordinator after it has finished.
  * If any member does not reply, nothing is deleted.
  *
+ * A displaced shard is also deleted as soon as it is spare (erasure-coding.md#c8), even during a rebalance, which may
+ * need its space.
+ *
  * Cost: one request per member and batch, and none while there are no candidates. Checkpoints and orphans do not name
  * their register, so each member scans its index for those. Source: protocol#sweeping, R7.
  */
-import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import { findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
+import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
@@ -20,6 +24,7 @@ import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PeerReply, ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import { MAX_CLAIM_BODIES } from '../../rpc/protocol/stage-messages.ts';
+import type { BodyReference } from '../../storage/bodies/body-references.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import type { UnreferencedBody } from '../../storage/register-store.ts';
 import type { BodyHolds } from './body-holds.ts';
@@ -29,7 +34,15 @@ export type SweeperRequest = RequestOf<'claims' | 'unused-space'>;
 export interface BodySweeperDeps {
   readonly store: Pick<
     LocalStore,
-    'listUnreferenced' | 'dropUnreferenced' | 'findReferences' | 'hasBody' | 'measureUnusedSpace'
+    | 'listUnreferenced'
+    | 'dropUnreferenced'
+    | 'findReferences'
+    | 'hasBody'
+    | 'measureUnusedSpace'
+    | 'getSummary'
+    | 'findDisplacedBodies'
+    | 'listDisplacedShards'
+    | 'dropDisplacedShards'
   >;
   readonly holds: BodyHolds;
   readonly caller: PeerCaller;
@@ -61,6 +74,8 @@ interface Finding {
   readonly isGarbage: boolean;
 }
 
+const PROBE_TIMEOUT_MS = 2_000;
+
 export class BodySweeper {
   readonly #deps: BodySweeperDeps;
   readonly #options: BodySweeperOptions;
@@ -73,11 +88,13 @@ export class BodySweeper {
 
   /** Sweeps until the sleeper stops. */
   async run(): Promise<void> {
-    const { sleeper, holds } = this.#deps;
+    const { sleeper, holds, store, views } = this.#deps;
     const { intervalMs, intervalMaxMs } = this.#options;
     let delayMs = intervalMs;
     for (await sleeper.wait(delayMs); !sleeper.isStopped; await sleeper.wait(delayMs)) {
       holds.releaseIdle();
+      if (views.current()?.layout.code !== undefined)
+        for (const body of await store.findDisplacedBodies()) await this.#dropSpareShards(body);
       delayMs = (await this.#sweep()) ? intervalMs : Math.min(2 * delayMs, intervalMaxMs);
     }
   }
@@ -107,6 +124,35 @@ export class BodySweeper {
     const view = views.current();
     if (view?.layout.phase !== 'stable' || views.layoutBarrier() !== null) return null;
     return isRestoring() || sleeper.isStopped ? null : view;
+  }
+
+  /** Counts only the shards that replicas have in their present slots, because no replacement removes those. */
+  async #dropSpareShards({ key, bodyId }: BodyReference): Promise<void> {
+    const { store, views, caller, sleeper, isRestoring } = this.#deps;
+    const [view, summary] = [views.current(), store.getSummary(key)];
+    if (view === null || summary?.bodyId !== bodyId || !store.hasBody(key, bodyId)) return;
+    if (sleeper.isStopped || isRestoring()) return;
+    const { layout, unreachable } = view;
+    const { slots } = findReplicaSets(layout, getKeyPosition(key, layout.keyBits));
+    const fileBytes = getShardSize(summary.size, summary.dataShards);
+    const probe = { key, bodyId, fileBytes, offset: 0, length: 0, wantsDamaged: false, preferredIndex: null };
+    const owned = new Set<number>();
+    await Promise.all(
+      layout.members.map(async (member) => {
+        const slot = slots?.get(member.nodeId);
+        if (slot === undefined || unreachable.has(member.nodeId) || isRemoved(layout, member.nodeId)) return;
+        const outcome = await caller.call<'shard-fetch'>(member, { kind: 'shard-fetch', ...probe }, PROBE_TIMEOUT_MS);
+        if (outcome.kind !== 'reply' || outcome.reply.kind !== 'shard-fetch-reply') return;
+        if (outcome.reply.state === 'intact' && outcome.reply.shard?.index === slot) owned.add(slot);
+      }),
+    );
+    if (views.current()?.layout.epoch !== layout.epoch) return;
+    // With only k, a duplicate is still spare. A cluster that a recovery has left with k members never has more.
+    const spare = store
+      .listDisplacedShards(bodyId)
+      .filter((i) => owned.size + Number(owned.has(i)) > summary.dataShards);
+    // The next pass repeats a deletion that has failed.
+    await store.dropDisplacedShards(bodyId, spare).catch(() => undefined);
   }
 
   /** Returns false if a member failed to reply. */

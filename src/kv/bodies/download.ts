@@ -111,8 +111,6 @@ interface Download {
 interface Subset {
   readonly excluded: readonly NodeId[];
   readonly used: Set<NodeId>;
-  /** Whether the result would replace a piece that it was decoded from with a duplicate of another, as after a swap. */
-  dropsSource?: boolean;
 }
 
 /** The bytes for a body file, and what receiving them costs. */
@@ -218,8 +216,7 @@ export class BodyDownloads {
     const { key, body } = task;
     if (sleeper.isStopped) return 'failed';
     const origin = getOrigin(task);
-    const mayLink = !store.hasForeignShard(key, body.bodyId) || (await this.#isReadableElsewhere(task));
-    const isStored = store.hasBody(key, body.bodyId) || (mayLink && (await store.linkIdenticalBody(key, body, origin)));
+    const isStored = store.hasBody(key, body.bodyId) || (await store.linkIdenticalBody(key, body, origin));
     if (isStored === true && body.dataShards !== undefined) this.#deps.onRebuild?.('linked');
     if (isStored !== false) return isStored === 'busy' ? 'failed' : 'stored';
     if (body.dataShards !== undefined) return await this.#rebuild(task, download);
@@ -243,15 +240,6 @@ export class BodyDownloads {
     return download.isLostOnMismatch ? 'lost' : 'unavailable';
   }
 
-  /** Whether k other nodes have the intact shards of their slots, so that the body does not need this node's file. */
-  async #isReadableElsewhere({ key, body }: BodyDownloadTask): Promise<boolean> {
-    const self = this.#deps.views.current()?.self;
-    const fetcher = new PieceFetcher(this.#deps, { key, body, isEligible: (nodeId) => nodeId !== self });
-    const wanted = [...Array(fetcher.dataShards).keys()];
-    const { pieces } = await fetcher.fetch({ wanted, offset: 0, length: 0, timeoutMs: this.#options.callTimeoutMs });
-    return pieces !== null;
-  }
-
   async #rebuild(task: BodyDownloadTask, download: Download): Promise<BodyDownloadResult> {
     const { views, onRebuild } = this.#deps;
     const shard = findOwnShard(views.current(), task.key, task.body);
@@ -272,7 +260,7 @@ export class BodyDownloads {
     const { key, body } = task;
     const view = this.#deps.views.current();
     const peers = view === null ? [] : listSlotPeers(view, key, shard.index);
-    if (peers.length === 0 || (await this.#mayHaveOtherShard(task, shard))) return false;
+    if (peers.length === 0) return false;
     const isEligible = (nodeId: NodeId): boolean => nodeId === view?.self || peers.includes(nodeId);
     const source = createShardSource(
       new PieceFetcher(this.#deps, { key, body, isEligible }),
@@ -284,14 +272,6 @@ export class BodyDownloads {
     return (await this.#writeShard(task, download, shard, { stream })) === 'stored';
   }
 
-  /** The shard of an earlier slot may be one of the last k. Only decoding shows that it can be replaced. */
-  async #mayHaveOtherShard({ key, body }: BodyDownloadTask, { index }: ShardId): Promise<boolean> {
-    return await this.#deps.store.readDamagedChunk(key, body.bodyId, 0, 1).then(
-      (chunk) => (chunk?.shard?.index ?? index) !== index,
-      () => true,
-    );
-  }
-
   async #decodeShard(
     task: BodyDownloadTask,
     download: Download,
@@ -301,7 +281,7 @@ export class BodyDownloads {
     const { dataShards } = shard;
     const { stream, fetcher } = this.#openStripes(task, download, { offset: 0, length: Infinity }, subset);
     const outcome = await this.#writeShard(task, download, shard, {
-      stream: new ShardEncoder(stream, task.body, shard, () => subset.dropsSource === true),
+      stream: new ShardEncoder(stream, task.body, shard),
       amplification: dataShards,
       isUrgent: () => subset.excluded.length === 0 && fetcher.countShards() <= dataShards,
     });
@@ -340,11 +320,8 @@ export class BodyDownloads {
     { key, body }: BodyDownloadTask,
     download: Download,
     range: ByteRange,
-    subset: Subset = { excluded: [], used: new Set() },
+    { excluded, used }: Subset = { excluded: [], used: new Set() },
   ): { readonly stream: BodyReader; readonly fetcher: PieceFetcher } {
-    const { excluded, used } = subset;
-    const view = this.#deps.views.current();
-    const slot = findOwnShard(view, key, body)?.index;
     const fetcher = new PieceFetcher(this.#deps, { key, body, isEligible: (nodeId) => !excluded.includes(nodeId) });
     const source = new StripeSource(fetcher, {
       ...this.#options,
@@ -352,10 +329,7 @@ export class BodyDownloads {
       shouldWaitFor: (nodeId) => excluded.length === 0 && this.#shouldWaitFor(download, nodeId),
       onFetched: (pieces, _, silent) => {
         for (const { nodeId } of pieces) used.add(nodeId);
-        subset.dropsSource ||=
-          pieces.some(({ nodeId, index }) => nodeId === view?.self && index !== slot) &&
-          pieces.some(({ index }) => index === slot);
-        if (silent.length > 0 || subset.dropsSource) download.isLostOnMismatch = false;
+        if (silent.length > 0) download.isLostOnMismatch = false;
       },
     });
     return { stream: this.#openSource(source, getPaddedSize(body), range), fetcher };

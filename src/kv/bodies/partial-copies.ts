@@ -127,13 +127,10 @@ export class PartialCopies {
   }
 
   async #mergeShard(task: MergeTask): Promise<MergeResult> {
-    const { store, views } = this.#deps;
+    const { views } = this.#deps;
     const { key, body } = task;
     const shard = findOwnShard(views.current(), key, body);
     if (shard === null) return 'failed';
-    // A file of another shard also holds remains, which replacing it would destroy.
-    const stored = (await store.readDamagedChunk(key, body.bodyId, 0, 1))?.shard ?? shard;
-    if (stored.index !== shard.index) return task.isHandover === true ? 'failed' : 'empty';
     const isEligible = (nodeId: NodeId): boolean => views.current()?.unreachable.has(nodeId) === false;
     const fetcher = new PieceFetcher(this.#deps, { key, body, isEligible });
     return await this.#merge({ ...task, shard, fileBytes: getShardSize(body.size, shard.dataShards), fetcher });
@@ -240,7 +237,13 @@ export class PartialCopies {
       const outcome = await caller.call<'body-chunk'>(source, request, callTimeoutMs);
       return outcome.kind === 'reply' && outcome.reply.kind === 'body-chunk-reply' ? outcome.reply : null;
     }
-    const fetch = { ...request, kind: 'shard-fetch', fileBytes, wantsDamaged: true } as const;
+    const fetch = {
+      ...request,
+      kind: 'shard-fetch',
+      fileBytes,
+      wantsDamaged: true,
+      preferredIndex: shard.index,
+    } as const;
     const outcome = await caller.call<'shard-fetch'>(source, fetch, callTimeoutMs);
     if (outcome.kind !== 'reply' || outcome.reply.kind !== 'shard-fetch-reply') return null;
     const { reply } = outcome;

@@ -3,8 +3,10 @@
  * any k. Every range is fetched independently, so a damaged file still supplies its intact pieces.
  *
  * A slot only predicts which shard a node has; the reply decides. Members without a slot, such as previous replicas,
- * are asked when the replicas do not suffice. A node that fails or is slow is avoided for a while, so it delays one
- * read-ahead window instead of every stripe. Source: docs/internals/erasure-coding.md#reads.
+ * are asked when the replicas do not suffice, and so are the displaced shards that replies name. A node that fails or
+ * is slow is avoided for a while, so it delays one read-ahead window instead of every stripe.
+ *
+ * Source: docs/internals/erasure-coding.md#reads.
  */
 import { freeBody } from '../../common/domain/body-memory.ts';
 import { getShardSize } from '../../common/domain/erasure-code.ts';
@@ -69,6 +71,8 @@ interface Candidate {
   readonly rank: number;
   /** Whether its silence leaves the existence of a piece in doubt. */
   readonly mustReply: boolean;
+  /** Whether it stands for a displaced shard of the node, instead of its own file. */
+  readonly isDisplaced?: boolean;
 }
 
 interface Round {
@@ -129,7 +133,7 @@ export class PieceFetcher {
   /** Probes every shard, so that none of the files is closed if the body has been replaced. */
   async keepAlive(timeoutMs: number): Promise<void> {
     const holders = this.#listCandidates().filter(({ rank }) => rank <= RANKS.suspect);
-    await Promise.all(holders.map(({ nodeId }) => this.#call(nodeId, { wanted: [], offset: 0, length: 0, timeoutMs })));
+    await Promise.all(holders.map((holder) => this.#call(holder, { wanted: [], offset: 0, length: 0, timeoutMs })));
   }
 
   #findSets({ layout }: ClusterView): ReplicaSets {
@@ -187,18 +191,27 @@ export class PieceFetcher {
       this.#advance(round);
     };
     round.calls.set(candidate, clock.after(HEDGE_DELAY_MS, onOverdue));
-    void this.#call(nodeId, round.request).then((reply) => {
+    void this.#call(candidate, round.request).then((reply) => {
       round.calls.get(candidate)?.cancel();
       round.calls.delete(candidate);
       const index = this.#validate(reply, round.request);
-      if (index === null) this.#suspectedAt.set(nodeId, clock.monotonicNow());
-      else this.#indexes.set(nodeId, index);
+      if (candidate.isDisplaced !== true) this.#recordReply(round, candidate, index, reply?.displaced ?? []);
       if (reply === null) {
         if (candidate.mustReply) round.silent.push(nodeId);
       } else if (index === null || round.resolve === null || round.pieces.has(index)) freeBody(reply.body);
       else addPiece(round, { index, bytes: reply.body, nodeId }, reply);
       if (round.resolve !== null) this.#advance(round);
     });
+  }
+
+  /** @param index - The shard number of the node's own file, or null if that was of no use. */
+  #recordReply({ untried }: Round, candidate: Candidate, index: number | null, displaced: readonly number[]): void {
+    if (index === null) this.#suspectedAt.set(candidate.nodeId, this.#deps.sleeper.clock.monotonicNow());
+    else this.#indexes.set(candidate.nodeId, index);
+    if (displaced.length === 0) return;
+    for (const other of displaced)
+      untried.push({ ...candidate, index: other, rank: RANKS.withoutSlot, isDisplaced: true });
+    untried.sort((a, b) => a.rank - b.rank);
   }
 
   /** Returns the shard number if the reply has usable bytes. */
@@ -208,7 +221,7 @@ export class PieceFetcher {
     return isUsable ? reply.shard.index : null;
   }
 
-  async #call(nodeId: NodeId, request: PieceRequest): Promise<ShardFetchReply | null> {
+  async #call({ nodeId, index, isDisplaced }: Candidate, request: PieceRequest): Promise<ShardFetchReply | null> {
     const { caller, views } = this.#deps;
     const { offset, length, timeoutMs, acceptsUnverified = false } = request;
     const layout = views.current()?.layout;
@@ -222,6 +235,7 @@ export class PieceFetcher {
         offset,
         length,
         wantsDamaged: acceptsUnverified && length > 0,
+        preferredIndex: isDisplaced === true ? (index ?? null) : null,
       },
       timeoutMs,
     );

@@ -13,18 +13,51 @@ export const NO_SHARD_REPLY: ShardFetchReply = {
   shard: null,
   checksum: null,
   recoveredChecksums: [],
+  displaced: [],
   body: Buffer.alloc(0),
 };
+
+interface ShardFetchDeps {
+  readonly store: RegisterStore;
+  readonly sleeper: Sleeper;
+}
+
+type ShardFetch = Omit<RequestOf<'shard-fetch'>, 'kind'>;
 
 const READ_RETRY_DELAY_MS = 50;
 
 /**
  * Needs no epoch check, because the reply states the shard's number. Rejects if a read fails but the data may be
  * intact, because callers conclude from `absent` that it is lost.
+ *
+ * @param isOwnFileHidden - Serves only displaced shards.
  */
 export async function serveShardFetch(
-  { store, sleeper }: { readonly store: RegisterStore; readonly sleeper: Sleeper },
-  { key, bodyId, fileBytes, offset, length, wantsDamaged }: Omit<RequestOf<'shard-fetch'>, 'kind'>,
+  deps: ShardFetchDeps,
+  request: ShardFetch,
+  isOwnFileHidden = false,
+): Promise<ShardFetchReply> {
+  const reply =
+    (await readDisplaced(deps, request)) ?? (isOwnFileHidden ? NO_SHARD_REPLY : await readOwn(deps, request));
+  // Listed last, so that a shard that was displaced during the read is not missed.
+  return { ...reply, displaced: deps.store.listDisplacedShards(request.bodyId) };
+}
+
+async function readDisplaced(
+  { store, sleeper }: ShardFetchDeps,
+  { bodyId, fileBytes, offset, length, preferredIndex }: ShardFetch,
+): Promise<ShardFetchReply | null> {
+  if (preferredIndex === null) return null;
+  const stored = await readWithRetry(
+    () => store.readDisplacedShard(bodyId, preferredIndex, fileBytes, offset, Math.min(length, MAX_FRAME_BODY_BYTES)),
+    () => sleeper.wait(READ_RETRY_DELAY_MS),
+  );
+  return stored?.shard ? { ...NO_SHARD_REPLY, state: 'intact', shard: stored.shard, body: stored.bytes } : null;
+}
+
+async function readOwn(
+  { store, sleeper }: ShardFetchDeps,
+  { key, bodyId, fileBytes, offset, length, wantsDamaged }: ShardFetch,
 ): Promise<ShardFetchReply> {
   const boundedLength = Math.min(length, MAX_FRAME_BODY_BYTES);
   const stored = await readWithRetry(
@@ -38,5 +71,5 @@ export async function serveShardFetch(
   const damaged = wantsDamaged ? await store.readDamagedChunk(key, bodyId, offset, boundedLength) : null;
   if (damaged?.shard === undefined) return NO_SHARD_REPLY;
   const { shard, checksum, recoveredChecksums, bytes } = damaged;
-  return { kind: 'shard-fetch-reply', state: 'damaged', shard, checksum, recoveredChecksums, body: bytes };
+  return { ...NO_SHARD_REPLY, state: 'damaged', shard, checksum, recoveredChecksums, body: bytes };
 }

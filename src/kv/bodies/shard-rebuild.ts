@@ -72,13 +72,10 @@ export class ShardEncoder implements BodyReader {
   readonly #pieces: BodyReader;
   readonly #body: BodyIdentity;
   readonly #shard: ShardId;
-  readonly #isRejected: () => boolean;
   readonly #digest = createHash('sha256');
   #offset = 0;
 
-  /** @param isRejected - Asked at the end. True counts as a mismatch, so that other subsets are tried. */
-  constructor(pieces: BodyReader, body: BodyIdentity, shard: ShardId, isRejected = (): boolean => false) {
-    this.#isRejected = isRejected;
+  constructor(pieces: BodyReader, body: BodyIdentity, shard: ShardId) {
     this.#pieces = pieces;
     this.#body = body;
     this.#shard = shard;
@@ -111,7 +108,6 @@ export class ShardEncoder implements BodyReader {
 
   #verify(): null {
     const { sha256 } = this.#body;
-    if (this.#isRejected()) throw createMismatchError();
     if (sha256 !== UNKNOWN_SHA256 && this.#digest.digest('hex') !== sha256) throw createMismatchError();
     return null;
   }

@@ -299,7 +299,7 @@ export class SnapshotMerge {
     return result;
   }
 
-  /** Counts accepted, pinned and staged shards on all members. True for a body that is not coded. */
+  /** Counts accepted, pinned, staged and displaced shards on all members. True for a body that is not coded. */
   async #hasEnoughShards(key: ObjectKey, { bodyId, size, sha256, dataShards }: RecordBody): Promise<boolean> {
     if (dataShards === undefined) return true;
     const { caller, layout } = this.#deps;
@@ -309,7 +309,7 @@ export class SnapshotMerge {
       if (outcome.kind !== 'reply') throw createNoReplyError(member);
       const { reply } = outcome;
       if (reply.kind === 'fault') throw new DhtError(reply.code, `${member.name}: ${reply.detail}`);
-      return reply.shard === null ? [] : [reply.shard.index];
+      return [...(reply.shard === null ? [] : [reply.shard.index]), ...reply.displaced];
     };
     return new Set((await Promise.all(layout.members.map(findShard))).flat()).size >= dataShards;
   }

@@ -101,6 +101,7 @@ export class SnapshotShardSource {
     if ((await this.#links.get(bodyId)) === 'busy')
       throw new DhtError('DHT_ERR_NOT_READY', 'cannot link a shard; is the volume full?');
     const fileBytes = getShardSize(size, dataShards);
-    return await serveShardFetch(this.#deps, { key, bodyId, fileBytes, offset: 0, length: 0, wantsDamaged: false });
+    const probe = { key, bodyId, fileBytes, offset: 0, length: 0, wantsDamaged: false, preferredIndex: null };
+    return await serveShardFetch(this.#deps, probe);
   }
 }

@@ -64,7 +64,7 @@ import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import type { AwaitedBody, BodyDownloads } from '../bodies/download.ts';
 import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
-import { NO_SHARD_REPLY, serveShardFetch, type ShardFetchReply } from '../bodies/shard-fetch.ts';
+import { serveShardFetch, type ShardFetchReply } from '../bodies/shard-fetch.ts';
 import { fetchBody } from '../bodies/small-body-source.ts';
 import type { UploadSessions } from '../bodies/upload-sessions.ts';
 import { HotKeyHistory, type HotKeyHistoryOptions } from './hot-key-history.ts';
@@ -366,8 +366,8 @@ export class Replica {
     const { store, lostBodies } = this.#deps;
     const { key, bodyId, length } = request;
     // An intact shard of another slot still counts, because it may be one of k that have returned.
-    if (length === 0 && lostBodies.isLost(key, bodyId) && store.hasPartialBody(key, bodyId)) return NO_SHARD_REPLY;
-    return await serveShardFetch(this.#deps, request).catch(() => buildReadFault('read-failed'));
+    const isHidden = length === 0 && lostBodies.isLost(key, bodyId) && store.hasPartialBody(key, bodyId);
+    return await serveShardFetch(this.#deps, request, isHidden).catch(() => buildReadFault('read-failed'));
   }
 
   /**

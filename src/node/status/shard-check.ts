@@ -77,7 +77,16 @@ export async function fetchPiece(
 ): Promise<Piece | 'missing' | 'unreachable'> {
   const fileBytes = getShardSize(size, dataShards);
   const { offset, length } = range ?? { offset: fileBytes - 1, length: 1 };
-  const request = { kind: 'shard-fetch', key, bodyId, fileBytes, offset, length, wantsDamaged: false } as const;
+  const request = {
+    kind: 'shard-fetch',
+    key,
+    bodyId,
+    fileBytes,
+    offset,
+    length,
+    wantsDamaged: false,
+    preferredIndex: null,
+  } as const;
   const outcome = await caller.call<'shard-fetch'>(target, request, CALL_TIMEOUT_MS);
   if (outcome.kind !== 'reply' || outcome.reply.kind !== 'shard-fetch-reply') return 'unreachable';
   const { state, shard, body: bytes } = outcome.reply;

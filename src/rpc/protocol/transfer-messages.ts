@@ -86,6 +86,8 @@ export const TRANSFER_MESSAGES = defineMessages({
       length: field.u32,
       /** Also returns bytes that fail verification. The range must be one chunk. */
       wantsDamaged: field.bool,
+      /** If the receiver has the range intact in a displaced shard with this number, it returns that instead (C8). */
+      preferredIndex: field.optional(field.u8),
     },
   },
   'shard-fetch-reply': {
@@ -100,6 +102,8 @@ export const TRANSFER_MESSAGES = defineMessages({
       /** See `DamagedChunk`. */
       checksum: field.optional(field.u32),
       recoveredChecksums: field.list(field.u32, 3, 4),
+      /** The numbers of the sender's displaced shards of the body. */
+      displaced: field.list(field.u8, 256, 1),
       body: field.rawBody,
     },
   },

@@ -17,8 +17,10 @@
 import { RESERVE_BYTES } from '../../common/domain/space-level.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyLimits } from '../../common/domain/body-limits.ts';
+import type { ShardId } from '../../common/domain/erasure-code.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
+import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Clock, Timer } from '../../common/ports/clock.ts';
 import type { Disk, DiskSpace } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -55,6 +57,8 @@ export interface BodyFilesDeps {
   readonly onOutOfSpace: (detail: string) => void;
   /** Expires staged bodies that were never committed. Returns the IDs of those whose files must be unlinked. */
   readonly dropExpired: () => readonly BodyId[];
+  /** Awaited before a shard replaces whatever is at a body's final path, by any method (C8). */
+  readonly beforeReplace: (key: ObjectKey | null, bodyId: BodyId, incoming: ShardId) => Promise<void>;
 }
 
 export interface BodyFilesOptions {
@@ -64,6 +68,7 @@ export interface BodyFilesOptions {
 }
 
 export interface BodyWriteRequest {
+  readonly key: ObjectKey;
   readonly check: BodyCheck;
   /** Logs that the body is stored. */
   readonly onCommit: (content: BodyContent) => Promise<void>;
@@ -75,7 +80,14 @@ export interface BodyWriteRequest {
   readonly mayBeLogged: () => boolean;
 }
 
-export interface BodyRelinkRequest {
+interface LinkTarget {
+  /** Null if unknown. */
+  readonly key: ObjectKey | null;
+  /** What the source holds, unless it is a full copy. */
+  readonly shard: ShardId | undefined;
+}
+
+export interface BodyRelinkRequest extends LinkTarget {
   /** Checks the new link, at its temporary path, before it replaces anything. */
   readonly isUsable: (path: string) => Promise<boolean>;
   /** Logs that the body is stored. Null if only the file of a stored body changes. */
@@ -151,7 +163,7 @@ export class BodyFiles {
 
   async #openWriter(
     bodyId: BodyId,
-    { check, onCommit, isReferenced, isNeeded, mayBeLogged }: BodyWriteRequest,
+    { key, check, onCommit, isReferenced, isNeeded, mayBeLogged }: BodyWriteRequest,
   ): Promise<BodyWriter> {
     let writer: BodyFileWriter | null = null;
     // An orphan may exist at the final path as well as at the staging path. Both files must be garbage collected.
@@ -169,6 +181,7 @@ export class BodyFiles {
           onFailure: this.#deps.onFailure,
           ensureSpace: (bytes) => this.#ensureSpace(bytes),
           onOutOfSpace: this.#deps.onOutOfSpace,
+          beforeReplace: (shard) => this.#deps.beforeReplace(key, bodyId, shard),
           onCommit: async (content) => {
             this.#markCommitted(bodyId);
             await onCommit(content);
@@ -205,21 +218,32 @@ export class BodyFiles {
    *
    * @param onCommit - Logs that the body is stored.
    */
-  async link(sourceId: BodyId, bodyId: BodyId, onCommit: () => Promise<void>): Promise<LinkOutcome | 'unsupported'> {
+  async link(
+    sourceId: BodyId,
+    bodyId: BodyId,
+    target: LinkTarget,
+    onCommit: () => Promise<void>,
+  ): Promise<LinkOutcome | 'unsupported'> {
     if (this.#isClosed) throw new DhtError('DHT_ERR_NOT_READY', 'the store is closed');
     if (this.isInUse(bodyId)) return 'busy';
     this.#writers.set(bodyId, null);
-    const linking = this.#link(sourceId, bodyId, onCommit);
+    const linking = this.#link(sourceId, bodyId, target, onCommit);
     this.#runInBackground(linking);
     return linking;
   }
 
-  async #link(sourceId: BodyId, bodyId: BodyId, onCommit: () => Promise<void>): Promise<LinkOutcome | 'unsupported'> {
+  async #link(
+    sourceId: BodyId,
+    bodyId: BodyId,
+    { key, shard }: LinkTarget,
+    onCommit: () => Promise<void>,
+  ): Promise<LinkOutcome | 'unsupported'> {
     const { disk } = this.#deps;
     const { directory } = this.#options;
     // Until the log record is written, a file at the new path is an orphan.
     this.addOrphan(bodyId);
     try {
+      if (shard !== undefined) await this.#deps.beforeReplace(key, bodyId, shard);
       // An earlier attempt or an interrupted download may have left files.
       await this.#removeFiles(bodyId);
       try {
@@ -230,7 +254,7 @@ export class BodyFiles {
         if (isLinkUnsupported(error)) return 'unsupported';
         throw error;
       }
-      await this.#syncDirectory(getBodyDirectory(directory, bodyId));
+      await this.syncDirectory(getBodyDirectory(directory, bodyId));
       this.#markCommitted(bodyId);
       await onCommit();
       return 'stored';
@@ -276,6 +300,7 @@ export class BodyFiles {
         disk.link(getBodyPath(directory, sourceId), path),
       );
       if (!(await request.isUsable(path))) return false;
+      if (request.shard !== undefined) await this.#deps.beforeReplace(request.key, bodyId, request.shard);
       // Until the log record is written, the file of a body that is not stored is an orphan.
       if (!request.isReferenced()) this.addOrphan(bodyId);
       await disk.rename(path, getBodyPath(directory, bodyId));
@@ -283,8 +308,8 @@ export class BodyFiles {
       await removeIfExists(disk, path);
     }
     this.#handles.invalidate(bodyId);
-    await this.#syncDirectory(getBodyDirectory(directory, bodyId));
-    await this.#syncDirectory(getRepairDirectory(directory));
+    await this.syncDirectory(getBodyDirectory(directory, bodyId));
+    await this.syncDirectory(getRepairDirectory(directory));
     if (request.onCommit === null) return true;
     // An interrupted download may have left files.
     for (const getPath of [getStagedPath, getChecksumsPath]) await removeIfExists(disk, getPath(directory, bodyId));
@@ -298,7 +323,8 @@ export class BodyFiles {
     return !this.isInUse(bodyId) && !this.#orphans.has(bodyId);
   }
 
-  async #syncDirectory(directory: string): Promise<void> {
+  /** Makes the entries of a directory durable. A failure is fatal unless it is transient. */
+  async syncDirectory(directory: string): Promise<void> {
     const sync = this.#directories.getNextSync(directory);
     await sync().catch((error: unknown) => {
       if (!isTransientDiskError(error)) this.#deps.onFailure(error);

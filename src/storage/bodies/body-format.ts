@@ -96,7 +96,7 @@ export function getBodyPath(directory: string, bodyId: BodyId): string {
   return `${getBodyDirectory(directory, bodyId)}/${bodyId}`;
 }
 
-/** Holds the marks of corrupt files, and hard links that are about to replace a file. */
+/** Holds the marks of corrupt files, displaced shards, and hard links that are about to replace a file. */
 export function getRepairDirectory(directory: string): string {
   return `${directory}/repair`;
 }

@@ -6,7 +6,13 @@
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Disk } from '../../common/ports/disk.ts';
-import { getBodiesDirectory, parseBodyFileName, getBodyPath, getStagingDirectory } from './body-format.ts';
+import {
+  getBodiesDirectory,
+  parseBodyFileName,
+  getBodyPath,
+  getRepairDirectory,
+  getStagingDirectory,
+} from './body-format.ts';
 import { BodyIdSet } from './body-id-set.ts';
 import { loadDamageMarks, type DamageMark } from './damage-marks.ts';
 import { readWithRetry } from '../unreadable.ts';
@@ -32,6 +38,8 @@ export interface BodyInventory {
   readonly links: readonly BodyLink[];
   /** The files that were known to be corrupt before the restart. */
   readonly marks: ReadonlyMap<BodyId, DamageMark>;
+  /** The names of the files in `repair/`. */
+  readonly repairFiles: readonly string[];
 }
 
 /** Calls `visit` for each body that the log expects to have a file. `key` is null if the body is staged. */
@@ -67,8 +75,9 @@ export async function scanBodyFiles(
   const unexplained = [...files.list('unmarked')];
   const unreferenced = [...new Set([...unexplained, ...stagedIds])].sort();
   const links = addKeys(await findLinks(disk, directory, files.list('marked')), visitReferenced);
-  const marks = await loadDamageMarks(disk, directory);
-  return { missing, unreferenced, unexplained, redundantStaged: redundantStaged.sort(), links, marks };
+  const repairFiles = await disk.list(getRepairDirectory(directory)).catch(() => []);
+  const marks = await loadDamageMarks(disk, directory, repairFiles);
+  return { missing, unreferenced, unexplained, redundantStaged: redundantStaged.sort(), links, marks, repairFiles };
 }
 
 async function findBodyFiles(

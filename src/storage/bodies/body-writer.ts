@@ -20,7 +20,7 @@
  */
 import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from '../../common/encoding/crc32.ts';
-import { getShardSize } from '../../common/domain/erasure-code.ts';
+import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
@@ -58,6 +58,8 @@ export interface BodyFileWriterDeps {
   readonly ensureSpace: (bytes: number) => Promise<void>;
   /** Called when the volume is out of space. */
   readonly onOutOfSpace: (detail: string) => void;
+  /** Awaited before a shard replaces whatever is at the final path. */
+  readonly beforeReplace: (incoming: ShardId) => Promise<void>;
   /** Called once the file is at its final path. Resolves when the log record is durable. */
   readonly onCommit: (content: BodyContent) => Promise<void>;
   /** Called once, when the writer finishes or aborts. A leftover file is one that was not committed. */
@@ -353,7 +355,9 @@ export class BodyFileWriter implements BodyWriter {
     const syncs = [this.#file.sync(), ...(syncEntry === null ? [] : [syncEntry()])];
     await Promise.all(syncs.map((sync) => this.#awaitSync(sync)));
     await this.#close();
-    if (syncEntry === null) await this.#moveToFinalPath();
+    if (syncEntry !== null) return;
+    if (shard !== undefined) await this.#deps.beforeReplace(shard);
+    await this.#moveToFinalPath();
   }
 
   async #moveToFinalPath(): Promise<void> {

@@ -19,10 +19,18 @@ export interface DamageMark {
   readonly offset: number;
 }
 
-/** Loads the marks, and removes the temporary links that a crash left in the same directory. */
-export async function loadDamageMarks(disk: Disk, directory: string): Promise<ReadonlyMap<BodyId, DamageMark>> {
+/**
+ * Loads the marks, and removes the temporary links that a crash left in the same directory.
+ *
+ * @param names - The files in `repair/`.
+ */
+export async function loadDamageMarks(
+  disk: Disk,
+  directory: string,
+  names: readonly string[],
+): Promise<ReadonlyMap<BodyId, DamageMark>> {
   const marks = new Map<BodyId, DamageMark>();
-  for (const name of await disk.list(getRepairDirectory(directory)).catch(() => [])) {
+  for (const name of names) {
     const [id = '', kind] = name.split('.');
     if (!isValidId(id)) continue;
     if (kind === 'link') await disk.remove(`${getRepairDirectory(directory)}/${name}`).catch(() => undefined);

@@ -28,6 +28,7 @@ import type { BodyInventory } from './body-inventory.ts';
 import { isOutOfSpace } from './disk-errors.ts';
 import { DamageMarks, type DamageMark } from './damage-marks.ts';
 import { checkBodyFile, DamagedFiles, withFile } from './damaged-files.ts';
+import { DisplacedShards } from './displaced-shards.ts';
 import { verifyInlineBody } from '../log/write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from '../log/log-format.ts';
 import type { LogRecord } from '../log/log-record.ts';
@@ -69,6 +70,8 @@ export interface LocalBodiesOptions {
   readonly bodies: BodyLimits;
   /** Cache size for inline bodies. Body files are not cached. */
   readonly cacheBytes: number;
+  /** False only in tests: violates C8. */
+  readonly keepsDisplaced: boolean;
 }
 
 const EMPTY_BODY: BodyBytes = { bytes: Buffer.alloc(0), size: 0 };
@@ -82,6 +85,7 @@ const MAX_READ_ERRORS = 256;
 const CORRUPT: DamageMark = { kind: 'corrupt', offset: 0 };
 
 export class LocalBodies {
+  readonly displaced: DisplacedShards;
   readonly #deps: LocalBodiesDeps;
   readonly #files: BodyFiles;
   readonly #cache: LogCache;
@@ -103,11 +107,19 @@ export class LocalBodies {
 
   constructor(deps: LocalBodiesDeps, options: LocalBodiesOptions) {
     this.#deps = deps;
-    this.#files = new BodyFiles({ ...deps, dropExpired: () => this.#dropExpired() }, options);
+    const beforeReplace = async (key: ObjectKey | null, bodyId: BodyId, incoming: ShardId): Promise<void> => {
+      // Without its mark, a file with wrong bytes would be served again.
+      const mark = this.#marks.get(bodyId);
+      if (mark?.kind === 'mismatch' || !options.keepsDisplaced) return;
+      await this.displaced.keep(key, bodyId, incoming, key === null ? undefined : this.locate(key, bodyId)?.shard);
+    };
+    this.#files = new BodyFiles({ ...deps, beforeReplace, dropExpired: () => this.#dropExpired() }, options);
     this.#cache = new LogCache(options.cacheBytes);
     this.#chunkBytes = options.bodies.chunkBytes;
     this.#marks = new DamageMarks(deps.disk, options.directory);
     this.#damagedFiles = new DamagedFiles(deps.disk, options.directory, this.#chunkBytes);
+    const syncDirectory = (path: string): Promise<void> => this.#files.syncDirectory(path);
+    this.displaced = new DisplacedShards({ disk: deps.disk, syncDirectory }, options.directory, this.#chunkBytes);
   }
 
   /** Returns the disk space used by complete body files. A file with several links counts once. */
@@ -253,9 +265,10 @@ export class LocalBodies {
     const isReplacement = this.#marks.get(bodyId) !== undefined || this.locate(key, bodyId) !== null;
     const corruptFileId = isReplacement ? await this.#files.getFileId(bodyId) : null;
     return this.#files.openWriter(bodyId, {
+      key,
       check,
       onCommit: async (content) => {
-        const { size, shard } = content;
+        const { shard } = content;
         // The index entries of the other links keep their shard number.
         const mayReplaceLinks = isSameShard(shard, this.locate(key, bodyId)?.shard ?? shard);
         this.#sharedFiles.remove(bodyId);
@@ -264,8 +277,7 @@ export class LocalBodies {
         // After a crash, a partial copy without its mark would count as a replica.
         if (check === 'partial') await this.#marks.flush();
         await this.#logFile(key, bodyId, content);
-        if (corruptFileId !== null && mayReplaceLinks)
-          await this.#replaceLinks(corruptFileId, bodyId, getShardSize(size, shard?.dataShards));
+        if (corruptFileId !== null && mayReplaceLinks) await this.#replaceLinks(corruptFileId, bodyId, content);
       },
       isReferenced: () => this.locate(key, bodyId) !== null,
       isNeeded: () => !this.#deps.state.isReplaced(key, bodyId),
@@ -284,15 +296,15 @@ export class LocalBodies {
   }
 
   /** Points the links of a corrupt file at the rebuilt one. The scrub finds any that this misses. Never rejects. */
-  async #replaceLinks(corruptFileId: string, sourceId: BodyId, size: number): Promise<void> {
+  async #replaceLinks(corruptFileId: string, sourceId: BodyId, { size, shard }: BodyContent): Promise<void> {
     for (const bodyId of await this.#files.listSiblings(sourceId).catch(() => [])) {
       // A body that was deleted meanwhile must not get its file back, nor a rebuilt one a partial copy.
       const isUsable = async (): Promise<boolean> => (await this.#files.getFileId(bodyId)) === corruptFileId;
       if (!(await isUsable())) continue;
-      const request = { isUsable, onCommit: null, isReferenced: () => true };
+      const request = { key: null, shard, isUsable, onCommit: null, isReferenced: () => true };
       if (!(await this.#files.relink(sourceId, bodyId, request).catch(() => false))) continue;
       this.#resetMark(bodyId, this.#marks.get(sourceId) !== undefined);
-      this.#sharedFiles.add(sourceId, bodyId, size);
+      this.#sharedFiles.add(sourceId, bodyId, getShardSize(size, shard?.dataShards));
     }
   }
 
@@ -352,7 +364,8 @@ export class LocalBodies {
       return this.#logFile(key, bodyId, content);
     };
     const isReferenced = (): boolean => this.locate(key, bodyId) !== null || !this.#deps.state.isReplaced(key, bodyId);
-    return this.#files.relink(sourceId, bodyId, { isUsable, onCommit, isReferenced }).catch((error: unknown) => {
+    const request = { key, shard: content.shard, isUsable, onCommit, isReferenced };
+    return this.#files.relink(sourceId, bodyId, request).catch((error: unknown) => {
       if (body.dataShards !== undefined && isOutOfSpace(error)) throw error;
       return false;
     });
@@ -367,6 +380,8 @@ export class LocalBodies {
     const sourceId = siblings.find((id) => this.#marks.get(id)?.kind === 'corrupt');
     if (sourceId === undefined) return;
     await this.#files.relink(sourceId, bodyId, {
+      key,
+      shard: content.shard,
       isUsable: async (path) => {
         const metadata = await withFile(this.#deps.disk, path, (file) => readBodyMetadata(file, bodyId));
         return hasContent(metadata, content) && (await this.#files.getFileId(bodyId)) === null;
@@ -417,7 +432,7 @@ export class LocalBodies {
     const sha256 = isSameShard(metadata?.shard, shard) ? metadata?.sha256 : undefined;
     // A download may have finished meanwhile, and its file must not be replaced.
     if (this.locate(key, bodyId) !== null) return 'stored';
-    const linking = this.#files.link(sourceId, bodyId, () => {
+    const linking = this.#files.link(sourceId, bodyId, { key, shard }, () => {
       if (isSourceStored()) this.#sharedFiles.add(sourceId, bodyId, size);
       // A corrupt file is linked too, because its intact chunks must outlive the source.
       const mark = this.#marks.get(sourceId) ?? sourceMark ?? (sha256 === undefined ? CORRUPT : null);
@@ -498,6 +513,7 @@ export class LocalBodies {
   /** Applies the result of the startup scan: drops bodies with missing files and schedules orphans for removal. */
   reconcile(inventory: BodyInventory, corruptPositions: ReadonlySet<number>): void {
     const { missing, unreferenced, redundantStaged, links, marks } = inventory;
+    this.displaced.restore(inventory.repairFiles);
     for (const [bodyId, key] of missing) {
       this.#deps.state.markBodyLost(key, bodyId, BODY_IN_FILE);
       // A null key denotes a staged (uploaded but uncommitted) body. No record references it, so its loss is harmless.

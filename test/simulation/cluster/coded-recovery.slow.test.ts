@@ -3,6 +3,7 @@ import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { commitBody, copyToRow, requireStaged } from '../../support/staged-writes.ts';
+import { findMissingShards } from '../harness/checkers/shards.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { SIM_BODIES } from '../harness/sim-tuning.ts';
 
@@ -111,6 +112,7 @@ test('4+2 completes its objects from two lost nodes that return one after the ot
     // For one object, each of them now has the slot of the other's shard.
     await scenario.sleep(20_000);
     await expectReadable(scenario, survivors[0]);
+    expect(findMissingShards(members)).toEqual([]);
   }));
 
 test.each(['intact', 'damaged'])('a returning node does not take an old shard for its new one (%s footer)', (footer) =>
@@ -171,3 +173,60 @@ test.each(['copy', 'link'])('a returning node does not replace a needed shard wi
     { names: ['y'], checksShardCount: false },
   ),
 );
+
+/** Two returning nodes succeed both survivors in one rebalance, and fetch before any other replica can. */
+async function returnTogether(
+  scenario: CodedScenario,
+  survivors: [SimNode, ...SimNode[]],
+  lost: SimNode[],
+): Promise<void> {
+  await recover(scenario, survivors);
+  const members = [...survivors, scenario.join('node:6'), scenario.join('node:7')];
+  await waitUntilStable(scenario, members);
+  const returning = lost.slice(0, 2);
+  const isReturning = (name: string): boolean => returning.some((node) => node.name === name);
+  const others = scenario.hold(
+    ({ kind }, from, to) => isReturning(to) && !isReturning(from) && ['body-handover', 'shard-fetch'].includes(kind),
+  );
+  const records = scenario.hold(({ kind }, from) => kind === 'page' && isReturning(from));
+  const joins = scenario.hold(({ kind }, from) => kind === 'join' && isReturning(from));
+  for (const node of returning) node.start();
+  await scenario.sleep(15_000);
+  // Both joins queue behind this one.
+  const pages = scenario.hold(({ kind }, from) => kind === 'page' && from === 'node:8');
+  members.push(scenario.join('node:8'));
+  await scenario.waitUntil(() => pages.messages.length > 0, 'a rebalance');
+  joins.release();
+  await scenario.sleep(4_000);
+  pages.release();
+  const areMembers = (): boolean => scenario.cluster.newestLayout()?.members.length === members.length + 2;
+  expect(await scenario.sim.waitUntil(areMembers, 30_000, 50)).toBe(true);
+  expect(scenario.listReplicas('k15').filter((node) => survivors.includes(node))).toHaveLength(0);
+  // Neither replaces its file until both have computed their new shard.
+  const { promise: bothFinishing, resolve } = Promise.withResolvers<undefined>();
+  let finishingCount = 0;
+  for (const { store } of returning.map((node) => scenario.getInstance(node))) {
+    const openBody = store.openBody.bind(store);
+    store.openBody = async (...args) => {
+      const writer = await openBody(...args);
+      if (writer === 'busy') return writer;
+      const finish = writer.finish.bind(writer);
+      writer.finish = (content) => {
+        if (++finishingCount === 2) resolve(undefined);
+        return bothFinishing.then(() => finish(content));
+      };
+      return writer;
+    };
+  }
+  records.release();
+  expect(await scenario.sim.waitUntil(() => finishingCount >= 2, 240_000, 50)).toBe(true);
+  await scenario.sleep(5_000);
+  others.drop();
+  await waitUntilStable(scenario, [...members, ...returning]);
+  expect(await scenario.get(survivors[0], 'k15')).toBe(generateText('k15'));
+  await scenario.waitUntilComplete('k15');
+  await scenario.waitUntilSwept();
+}
+
+test('two returning nodes that rebuild at once keep their old shards until those are spare', () =>
+  run('3+2', 2, returnTogether, { names: ['k15'], checksShardCount: false }));

@@ -298,7 +298,7 @@ function flipInEveryFile({ disk }: SimNode, offset: number): void {
   for (const path of new Map(paths.map((path) => [disk.getFileId(path), path])).values()) disk.flipBit(path, offset, 0);
 }
 
-test('two swapped shard files stay while the body needs both, and are rebuilt once it does not', async () => {
+test('two swapped shard files are rebuilt, and stay readable while the body needs both', async () => {
   const scenario = new CodedScenario('2+1');
   const violations = await scenario.runOnCluster(async () => {
     const [a, b, c] = scenario.listReplicas(NAME) as [SimNode, SimNode, SimNode];

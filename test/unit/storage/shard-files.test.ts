@@ -182,6 +182,51 @@ describe('a shard file', () => {
   });
 });
 
+describe('a displaced shard', () => {
+  const readDisplaced = (store: LocalStore): Promise<unknown> => store.readDisplacedShard(ID, SLOT, SHARD_BYTES, 0, 99);
+
+  test.each([
+    ['a write', 'intact'],
+    ['a write', 'without a footer'],
+    ['a write', 'unknown to the log'],
+    ['a link to identical data', 'intact'],
+    ['a link to identical data', 'unknown to the log'],
+    ['a new link', 'unknown to the log'],
+    ['a write without hard links', 'intact'],
+  ])('survives %s if it is %s, until the sweeper drops it', async (method, state) => {
+    const { disk, store: first } = await createStore();
+    await putShard(first, KEY, ID, 1);
+    const bytes = disk.snapshot().get(PATH) ?? Buffer.alloc(0);
+    if (state === 'without a footer') disk.flipBit(PATH, FILE_BYTES - 1, 0);
+    if (state === 'unknown to the log') disk.loseFile(PATH);
+    const second = await restart(disk, first);
+    if (state === 'unknown to the log') {
+      const file = disk.open(PATH, 'create');
+      disk.write(file, 0, bytes);
+      file.markSynced(file.changeCount);
+    }
+    await assignSlot(second, 0);
+    await stageShard(second, OTHER_KEY, LINK, 0);
+    if (method === 'a write without hard links') disk.failNext('link', 'EMLINK');
+    if (method === 'a new link') await second.linkBody(KEY, OTHER_KEY, LINK, ID);
+    else if (method.startsWith('a link')) await second.linkIdenticalBody(KEY, buildCodedRecord(1, ID).body);
+    else await stageShard(second, KEY, ID, 0, 'shard');
+    const store = await restart(disk, second);
+    expect([(await read(store))?.bytes, await readDisplaced(store)]).toEqual([getShard(0), INTACT]);
+    await store.dropUnreferenced(store.listUnreferenced(0), 0);
+    expect([await readDisplaced(store), disk.files().filter(([path]) => path.includes('.shard-'))]).toEqual([null, []]);
+  });
+
+  test('does not result from the same number, or from wrong bytes', async () => {
+    const { store } = await createStore();
+    await putShard(store, KEY, ID, 1);
+    await stageShard(store, KEY, ID, SLOT, 'shard');
+    store.markWrongShard(KEY, ID);
+    await stageShard(store, KEY, ID, 0, 'shard');
+    expect(store.listDisplacedShards(ID)).toEqual([]);
+  });
+});
+
 describe('a pinned shard', () => {
   test('survives expiry, eviction, discards and the body sweeper until it is unpinned', async () => {
     const clock = createTestClock();

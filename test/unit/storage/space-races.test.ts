@@ -38,12 +38,21 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
     },
   });
   const files = new BodyFiles(
-    { disk, clock: createTestClock(), log: silentLog, onFailure: ignore, onOutOfSpace: ignore, dropExpired: () => [] },
+    {
+      disk,
+      clock: createTestClock(),
+      log: silentLog,
+      onFailure: ignore,
+      onOutOfSpace: ignore,
+      dropExpired: () => [],
+      beforeReplace: succeed,
+    },
     { ...storeOptions, bodies: BODY_LIMITS },
   );
   files.addOrphan(orphan);
-  const linking = files.link(source, link, succeed);
+  const linking = files.link(source, link, { key: null, shard: undefined }, succeed);
   const opening = files.openWriter(upload, {
+    key: buildKeyAt(1, 1),
     check: 'size',
     onCommit: succeed,
     isReferenced: () => false,

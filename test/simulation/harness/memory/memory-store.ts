@@ -263,8 +263,12 @@ export class MemoryStore implements RepairStore {
     return false;
   }
 
-  hasForeignShard(): boolean {
-    return false;
+  listDisplacedShards(): readonly number[] {
+    return [];
+  }
+
+  readDisplacedShard(): Promise<null> {
+    return Promise.resolve(null);
   }
 
   markWrongShard(): void {

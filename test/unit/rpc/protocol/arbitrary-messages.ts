@@ -523,6 +523,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     offset: u64,
     length: count,
     wantsDamaged: fc.boolean(),
+    preferredIndex: orNull(fc.nat(8)),
   }),
   'shard-fetch-reply': fc.record({
     kind: literal('shard-fetch-reply'),
@@ -530,6 +531,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     shard: orNull(fc.record({ dataShards: fc.integer({ min: 2, max: 8 }), index: fc.nat(8) })),
     checksum: orNull(count),
     recoveredChecksums: fc.array(count, { maxLength: 3 }),
+    displaced: fc.array(fc.nat(8), { maxLength: 3 }),
     body,
   }),
   'shard-mismatch': fc.record({ kind: literal('shard-mismatch'), key, bodyId, offset: u64, length: count, sha256 }),
