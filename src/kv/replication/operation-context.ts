@@ -140,11 +140,13 @@ export function checkCapacity({ views }: OperationContext, name: string): NotApp
 /**
  * Returns the delay in milliseconds after the given attempt (starting at 1): exponential backoff with full jitter, plus
  * any wait for the retry budget. Consumes a retry token, so call it once per retry. Source: [Backoff].
+ *
+ * @param rivalCount - The nodes that may be retrying the same key. Multiplies the maximum delay.
  */
-export function takeBackoffDelayMs(context: OperationContext, attempt: number, op: RetriedOp): number {
+export function takeBackoffDelayMs(context: OperationContext, attempt: number, op: RetriedOp, rivalCount = 1): number {
   const { backOffMinMs, backOffMaxMs } = context.options;
   context.onRetry(op);
-  const bound = Math.min(backOffMaxMs, backOffMinMs * 2 ** Math.min(attempt - 1, 20));
+  const bound = Math.min(backOffMaxMs * rivalCount, backOffMinMs * 2 ** Math.min(attempt - 1, 20));
   return bound * context.random.float() + context.retries.take(context.clock.monotonicNow());
 }
 

@@ -339,9 +339,13 @@ export class QuorumWrite {
         this.#deadline,
       );
     }
+    const { kind } = this.#operation.intent;
+    // Write-backs take no turns, and every replica of a coded range may need its own (C4, C6).
+    const isCrowded = round.isPreempted && kind === 'identity' && round.view.layout.code !== undefined;
+    const rivalCount = isCrowded ? Math.max(1, round.sets.all.length - 1) : 1;
     const backOff = (): void => {
       const delayMs = Math.min(
-        takeBackoffDelayMs(this.#context, this.#attempt, this.#operation.intent.kind),
+        takeBackoffDelayMs(this.#context, this.#attempt, kind, rivalCount),
         getRemainingMs(this.#context, this.#deadline),
       );
       this.#context.timers.after(delayMs, () => this.begin(conflictingBallot));
