@@ -14,6 +14,21 @@ test('coded registers are linearizable and keep their shards through rebalances 
   expect(CODING_EVENTS.filter((event) => !totals.has(event))).toEqual([]);
 }, 300_000);
 
+test.each([
+  [1300476, 'a write that was still in flight replaced the body during the final read'],
+  [1300785, 'writes whose copies had expired preempted catch-up until their deadline'],
+  [1300944, 'a recode whose copies had expired blocked the next one until its deadline'],
+  [1300311, 'the shards of every recode expired before its PREPARE'],
+  [1300689, 'every failed recode left a new pin'],
+  [1301034, 'the write-backs of five replicas preempted each other forever'],
+])(
+  'coded register seed %i: %s',
+  async (seed) => {
+    expect((await runComponent('registers', seed, 'random')).violation).toBeNull();
+  },
+  300_000,
+);
+
 test.each(['notifications', 'offsite'] as const)(
   'the %s simulation passes on coded bodies',
   async (component) => {

@@ -9,15 +9,18 @@ import type { MemoryNode } from './memory-node.ts';
 
 const CHECK_INTERVAL_MS = 20;
 const REPAIR_TIMEOUT_MS = 30_000;
+/** Expiry outlasts the faults, so the first shard of a recode must be able to survive until the last is stored. */
+const MIN_STAGING_TTL_MS = 100;
 
 /** Makes bodies of a few bytes large, and lets sweeps and recodes race with writes. */
 export function drawCodedTuning(random: SimRandom, tuning: NodeTuning, code: ErasureCode): NodeTuning {
   // Every replica may write a key back at once. A backoff that suits three would let nine preempt each other forever.
   const backOffMaxMs = tuning.operations.backOffMaxMs * (getCodeWidth(code) - 2);
   const ageMinMs = pick(random, [1, 100, 500]);
+  const bodies = { ...tuning.bodies, stagingTtlMs: Math.max(tuning.bodies.stagingTtlMs, MIN_STAGING_TTL_MS) };
   return {
     ...tuning,
-    bodies: { ...tuning.bodies, inlineBytesMax: 8, chunkBytes: 32, lagBytesMax: 256, progressTimeoutMs: 300 },
+    bodies: { ...bodies, inlineBytesMax: 8, chunkBytes: 32, lagBytesMax: 256, progressTimeoutMs: 300 },
     operations: { ...tuning.operations, backOffMaxMs, senderRetryTimeoutMs: 400, senderRetryMs: 30 },
     staging: { ...tuning.staging, contendedIdleTimeoutMs: 100 },
     pendingDownloads: { ...tuning.pendingDownloads, waitMs: 50 },

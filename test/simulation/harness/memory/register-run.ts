@@ -11,6 +11,7 @@
 import { BODY_LIMITS } from '../../../../src/common/domain/body-limits.ts';
 import { parseCode, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import { OPERATION_DEADLINE_MS } from '../../../../src/common/domain/limits.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { NODE_TUNING, type NodeTuning } from '../../../../src/node/lifecycle/node-tuning.ts';
 import { getNamePosition, objectKey } from '../../../../src/common/domain/hasher.ts';
@@ -106,7 +107,7 @@ class RegisterRun {
     const sim = new Simulation({
       seed,
       linesMax: 0,
-      durationMsMax: FAULT_PHASE_MS + (code === null ? 1 : 2) * QUIESCE_TIMEOUT_MS + 1_000,
+      durationMsMax: FAULT_PHASE_MS + (code === null ? 1 : 3) * QUIESCE_TIMEOUT_MS + 1_000,
       eventsMax: 1_000_000,
     });
     const random = sim.random.fork('faults');
@@ -273,6 +274,7 @@ class RegisterRun {
     const isUp = (): boolean => this.#nodes.every(({ process }) => process !== null);
     await this.#sim.waitUntil(isUp, 3_000, 10);
     if (this.#coding !== null) {
+      await this.#waitForOperations();
       if (!(await this.#sim.waitUntil(() => this.#oracle.isSettled, QUIESCE_TIMEOUT_MS / 2, 100)))
         this.#sim.fail('the rebalances do not end');
       await this.#coding.waitForRepair();
@@ -291,6 +293,17 @@ class RegisterRun {
     if (violation !== null) this.#sim.fail(violation);
     if (!(await this.#sim.waitUntil(() => this.#findTombstones().length === 0, QUIESCE_TIMEOUT_MS / 2, 20)))
       this.#sim.fail(`tombstones are never purged: ${this.#findTombstones().join(', ')}`);
+  }
+
+  /**
+   * A late overwrite would break the stream of a final read. And a write whose full copies have expired retries until
+   * its deadline if a node that staged one has left the replica set, which delays catch-up and recoding.
+   */
+  async #waitForOperations(): Promise<void> {
+    const isIdle = (): boolean =>
+      this.#nodes.every(({ process }) => process?.core.replication.coordinator.getLoad().inFlight === 0);
+    if (!(await this.#sim.waitUntil(isIdle, 1.5 * OPERATION_DEADLINE_MS, 20)))
+      this.#sim.fail('the operations do not end');
   }
 
   /** Returns the keys that still have a tombstone on some replica. */
