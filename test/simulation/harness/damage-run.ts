@@ -20,7 +20,7 @@
  */
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
-import { getShardSize, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
+import { findStripe, getShardSize, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
 import { DhtError } from '../../../src/common/domain/error-catalog.ts';
 import { getNamePosition, objectKey } from '../../../src/common/domain/hasher.ts';
 import { getLinkPrefix } from '../../../src/common/domain/ids.ts';
@@ -76,6 +76,8 @@ const BURST_BYTES = 6;
 const SPACE_GOSSIP_MS = 5_000;
 /** Keeps the pieces of the last stripe long enough to be told apart by their bytes. */
 const MIN_PIECE_BYTES = 16;
+/** The period of an object's contents. */
+const PATTERN_LENGTH = 61;
 const TIMEOUT_MS = 120_000;
 /** Long enough for the scrub to find all damage and for repair to give up on it several times. */
 const LOST_FOR_MS = 8_000;
@@ -424,7 +426,10 @@ class DamageRun {
         ? chunkBytes + 1 + this.#random.intBelow(5 * chunkBytes)
         : k * (chunkBytes * (1 + this.#random.intBelow(3)) + MIN_PIECE_BYTES) +
           this.#random.intBelow(k * (chunkBytes - MIN_PIECE_BYTES));
-    const bytes = Buffer.alloc(size, this.#random.hex(61));
+    const bytes = Buffer.alloc(size, this.#random.hex(PATTERN_LENGTH));
+    const { offset, pieceBytes } = findStripe(size, k, chunkBytes, size - 1);
+    // Pieces are recognized by their bytes, so one of two equal pieces would count as both.
+    if (k > 1 && pieceBytes % PATTERN_LENGTH === 0) for (let i = 0; i < k; i++) bytes[offset + i * pieceBytes] = i;
     const registers = this.#pickRegisters();
     await this.#write(name, await registers.stage(name, Buffer.from(bytes)), registers);
     const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });

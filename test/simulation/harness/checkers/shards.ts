@@ -20,6 +20,7 @@ import {
   type Position,
   type TokenRange,
 } from '../../../../src/common/domain/ring-position.ts';
+import { UNKNOWN_SHA256 } from '../../../../src/common/domain/stored-object.ts';
 import type { RegisterStore, ScanEntry } from '../../../../src/storage/register-store.ts';
 import { computeReferenceShard } from '../../../support/reference-shards.ts';
 import { CodingCoverage } from '../coding-coverage.ts';
@@ -206,12 +207,15 @@ export class ShardChecker {
     );
     for (const shard of trusted) {
       if (this.#verifiedFiles.has(shard.file)) continue;
-      const content = this.#contentsBySha256.get(shard.sha256) ?? joinDataShards(trusted, entry);
+      // A shard that was rebuilt for a corrupt record has no digest in its footer.
+      const sha256 = [shard, ...trusted].find((other) => other.sha256 !== UNKNOWN_SHA256)?.sha256;
+      if (sha256 === undefined) return;
+      const content = this.#contentsBySha256.get(sha256) ?? joinDataShards(trusted, entry);
       if (content === null) return;
       this.#verifiedFiles.add(shard.file);
       this.#contentsBySha256.set(hash('sha256', content), content);
       const expected = computeReferenceShard(content, entry.dataShards, shard.index, shard.chunkBytes);
-      if (!this.#contentsBySha256.has(shard.sha256))
+      if (!this.#contentsBySha256.has(sha256))
         this.#report(`I34: the data shards of body ${shard.bodyId} do not have its SHA-256`);
       else if (shard.dataShards !== entry.dataShards || !expected.equals(shard.file.read(0, shard.length)))
         this.#report(`I34: shard ${shard.index} of body ${shard.bodyId} has the wrong bytes`);
