@@ -11,7 +11,7 @@
  */
 import type { Epoch, NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, isAtOrAfter, plusMs, type MonotonicMs } from '../../common/domain/instant.ts';
-import type { Layout } from '../../common/domain/layout.ts';
+import type { Layout, LayoutMember } from '../../common/domain/layout.ts';
 import { MAX_MEMBERS } from '../../common/domain/limits.ts';
 import type { Position } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -93,6 +93,10 @@ export class LayoutLeader {
   #caughtUpSince: MonotonicMs | null = null;
   /** Set while a rebalance waits for a full member, and kept until that member has had time to clean up. */
   #defersLeaves = false;
+  /** The joining members of the current layout, if it is coded. */
+  #joiningMembers: readonly LayoutMember[] = [];
+  /** The replacements whose rebalance the current layout has aborted while another join was pending. */
+  #abortedReplacements: readonly LayoutMember[] = [];
   /** When this node takes over if the leader has not completed the pending work. */
   #takeoverAt: MonotonicMs | null = null;
   #nextPlanAt: MonotonicMs | null = null;
@@ -324,6 +328,11 @@ export class LayoutLeader {
     // A node that asked to join before the code was set may not support it. One that does will ask again.
     if (layout?.code !== undefined && this.#codingCheckedAt.size > 0) this.#joins.clear();
     this.#codingCheckedAt.clear();
+    this.#abortedReplacements = this.#joiningMembers.filter(
+      ({ nodeId, name }) =>
+        this.#joins.size > 0 && layout?.members.some((member) => member.name === name && member.nodeId !== nodeId),
+    );
+    this.#joiningMembers = layout?.code === undefined ? [] : layout.members.filter(({ state }) => state === 'joining');
     if (layout === null) {
       this.#joins.clear();
       this.#leaves.clear();
@@ -364,6 +373,7 @@ export class LayoutLeader {
       return;
     }
     if (layout.phase === 'moving') this.#updateProgress(layout, now);
+    else if (!hasPendingVote && this.#awaitsReplacement(now)) return;
     if (
       !paxos.canPropose(now) ||
       !this.#shouldPropose(layout, now) ||
@@ -373,6 +383,16 @@ export class LayoutLeader {
     const proposal = planNextLayout(layout, this.#buildPlanInput(layout, removals, now), times, rules);
     if (proposal !== null || hasPendingVote) paxos.propose(proposal, now);
     else this.#nextPlanAt = plusMs(now, REPLAN_DELAY_MS);
+  }
+
+  /**
+   * Gives aborted replacements time to repeat their requests, so that the next rebalance includes them. Two that each
+   * need the other's predecessor to be gone would otherwise abort each other forever (L6).
+   */
+  #awaitsReplacement(now: MonotonicMs): boolean {
+    const { layoutState, times } = this.#deps;
+    const isMissing = this.#abortedReplacements.some(({ nodeId }) => !this.#joins.has(nodeId));
+    return isMissing && elapsedMs(layoutState.adoptedAt, now) < times.pendingChangeTtlMs;
   }
 
   #shouldPropose(layout: Layout, now: MonotonicMs): boolean {

@@ -19,7 +19,10 @@ test.each(SEEDS)(
 test.each([
   ['2+1', 8],
   ['2+1', 30],
+  ['2+1', 1_700_010],
   ['3+2', 1],
+  ['4+2', 1_700_015],
+  ['4+2', 1_700_021],
 ])(
   'damage stays local to a stripe with %s, for seed %i',
   async (code, seed) => {
