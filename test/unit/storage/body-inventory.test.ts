@@ -44,6 +44,7 @@ describe('scanBodyFiles', () => {
       for (const bodyId of [id(4), id(3, 1), id(2, 1), id(2), id(1), makeId('ffff', 1)]) visit(bodyId, KEY);
     });
     expect(inventory).toEqual({
+      repairFiles: [],
       missing: new Map([
         [id(4), KEY],
         [makeId('ffff', 1), KEY],
