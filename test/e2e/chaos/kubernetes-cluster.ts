@@ -94,6 +94,7 @@ export class KubernetesCluster implements ChaosCluster {
   readonly #helmValues: readonly string[];
   readonly #networking: NetworkingV1Api;
   #replicas: number;
+  readonly #firstFileCounts = new Map<string, number>();
   #pods: readonly PodState[] = [];
   #isWatching = false;
   #serviceUrl = '';
@@ -225,9 +226,12 @@ export class KubernetesCluster implements ChaosCluster {
     for (const pod of this.#pods) {
       const { name, uid, restarts, isReady } = pod;
       const count = isReady ? await scrapeMetric(this.#getUrls(pod).admin, 'process_open_fds') : null;
-      // The metric does not tell cached body files from leaked ones, so allow for a full cache.
-      if (count !== null)
-        files.set(`${name} (${uid.slice(0, 8)}, start ${restarts + 1})`, Math.max(0, count - MAX_BODY_HANDLES));
+      if (count === null) continue;
+      const id = `${name} (${uid.slice(0, 8)}, start ${restarts + 1})`;
+      const firstCount = this.#firstFileCounts.get(id) ?? count;
+      this.#firstFileCounts.set(id, firstCount);
+      // The metric does not tell cached body files from leaked ones, so allow for growth by a full cache.
+      files.set(id, Math.max(firstCount, count - MAX_BODY_HANDLES));
     }
     return files;
   }
