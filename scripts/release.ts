@@ -15,6 +15,8 @@ interface Suite {
   /** The commands to run, each as a list of arguments to `node`. */
   readonly commands: readonly (readonly string[])[];
   readonly environment?: Readonly<Record<string, string>>;
+  /** Passes the `DHT_TEST_*` variables on. Other suites start local nodes, which reject unknown `DHT_*` variables. */
+  readonly usesKubernetes?: boolean;
 }
 
 const ROOT = path.resolve(import.meta.dirname, '..');
@@ -164,6 +166,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   kube: {
     description:
       'long chart tests and the Helm upgrade; needs Helm, kubectl, a cluster, DHT_TEST_IMAGE and DHT_TEST_OLD_IMAGE',
+    usesKubernetes: true,
     checkPrerequisites: () => {
       requireCommand('helm', 'version');
       requireCommand('kubectl', 'version', '--client');
@@ -182,6 +185,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   'coded-kube': {
     description: 'installs 2+1, scales it and kills pods under k6; needs Helm, k6, a cluster and DHT_TEST_IMAGE',
+    usesKubernetes: true,
     checkPrerequisites: () => {
       requireCommand('helm', 'version');
       const k6 = findK6(process.env);
@@ -193,6 +197,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
   'minio-compat': {
     description: 'MinIO services of public compose files as Pods; needs mc, curl, a cluster and DHT_TEST_COMPAT_IMAGE',
+    usesKubernetes: true,
     checkPrerequisites: () => {
       requireProgram('mc');
       requireCommand('curl', '--version');
@@ -243,9 +248,10 @@ function requireCommand(program: string, ...args: readonly string[]): void {
   if (spawnSync(program, args).status !== 0) throw new Error(`${program} is not on the PATH.`);
 }
 
-function runNode(args: readonly string[], environment: Suite['environment'] = {}): boolean {
+function runNode(args: readonly string[], { environment, usesKubernetes = false }: Partial<Suite> = {}): boolean {
   console.log(`=== node ${args.join(' ')}`);
-  const env = { ...process.env, ...environment };
+  const inherited = Object.entries(process.env).filter(([name]) => usesKubernetes || !name.startsWith('DHT_TEST_'));
+  const env = { ...Object.fromEntries(inherited), ...environment };
   return spawnSync(process.execPath, args, { cwd: ROOT, env, stdio: 'inherit' }).status === 0;
 }
 
@@ -271,9 +277,9 @@ if (missing.length > 0) {
 }
 if (!runNode(['scripts/build.ts'])) process.exit(1);
 
-const results = selected.map(([name, { commands, environment }]) => {
+const results = selected.map(([name, suite]) => {
   const startedAt = performance.now();
-  const isPassed = commands.map((args) => runNode([...args, ...suiteArguments], environment)).every(Boolean);
+  const isPassed = suite.commands.map((args) => runNode([...args, ...suiteArguments], suite)).every(Boolean);
   return { name, isPassed, seconds: Math.round((performance.now() - startedAt) / 1000) };
 });
 console.log();
