@@ -280,6 +280,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
         },
         onCorruption: deps.onCorruption,
         onBodyDamaged: (bodyId) => deps.onBodyDamaged?.(bodyId),
+        mayHaveShards: () => this.#identity.isCoded === true && (options.rules?.keepPrevious ?? true),
         readLog: (position, length) => this.#log.read(position, length),
         logBodyFile: (record) => this.#commitChange(record, null, record.key),
       },
@@ -711,7 +712,7 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void> {
     if (this.getPin(bodyId)?.key !== key) return Promise.resolve();
-    return this.#commitChange({ kind: 'release-pin', key, bodyId, isDeleted: release === 'delete' }, null, 'none');
+    return this.#commitChange({ kind: 'release-pin', key, bodyId, release }, null, 'none');
   }
 
   listPins(): Iterable<ShardPin> {

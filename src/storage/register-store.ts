@@ -140,8 +140,8 @@ export interface ShardPin {
   readonly pinnedAt: MonotonicMs;
 }
 
-/** `unpin` leaves an ordinary staged body. */
-export type PinRelease = 'delete' | 'unpin';
+/** `unpin` leaves an ordinary staged body, and `retain` one that neither expires nor is evicted. */
+export type PinRelease = 'delete' | 'unpin' | 'retain';
 
 export interface TombstoneEntry {
   readonly key: ObjectKey;

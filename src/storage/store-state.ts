@@ -51,7 +51,7 @@ import type {
 } from './register-store.ts';
 import { StagedBodies, type BodyLocation } from './bodies/staged-bodies.ts';
 
-export type PinRules = Pick<Rules, 'retainShard' | 'noExpiry' | 'abortUnproposed'>;
+export type PinRules = Pick<Rules, 'retainShard' | 'noExpiry' | 'abortUnproposed' | 'keepPrevious'>;
 type PinRecord = Extract<LogRecord, { kind: 'pin' }>;
 
 export interface StoreStateOptions {
@@ -227,12 +227,12 @@ export class StoreState {
     this.onPin?.();
   }
 
-  #releasePin({ key, bodyId, isDeleted }: LogRecord & { kind: 'release-pin' }, now: MonotonicMs): void {
+  #releasePin({ key, bodyId, release }: LogRecord & { kind: 'release-pin' }, now: MonotonicMs): void {
     const pin = this.#stagedBodies.getPin(bodyId);
     if (pin === null) return;
-    if (isDeleted) return this.#stagedBodies.drop(bodyId);
+    if (release === 'delete') return this.#stagedBodies.drop(bodyId);
     this.#stagedBodies.delete(bodyId);
-    this.#stagedBodies.add(key, bodyId, pin, now);
+    this.#stagedBodies.add(key, bodyId, pin, now, release === 'retain' && this.#rules.keepPrevious);
   }
 
   /** Returns the record that pins the shard of node `self`, or null if it is absent or there are too many pins. */
@@ -288,8 +288,9 @@ export class StoreState {
     return this.#stagedBodies.snapshot().locations.reduce((bytes, { size }) => bytes + size, 0);
   }
 
+  /** A checkpoint does not say which shards were retained, so all of them are. */
   loadStaged(bodyId: BodyId, location: BodyLocation, now: MonotonicMs): void {
-    this.#stagedBodies.add(null, bodyId, location, now);
+    this.#stagedBodies.add(null, bodyId, location, now, this.#rules.keepPrevious);
   }
 
   /** Locates a body that is staged or referenced by the key's accepted record. Returns null if it is not stored. */
@@ -651,6 +652,7 @@ export class StoreState {
   /**
    * Drops the registers in the ranges. Their bodies are kept as staged, to be reused if the range returns to this node.
    * A bucket's watermark is cleared only if the ranges cover the entire bucket. Pins stay, for the sweeper.
+   * Shards are retained, because they may be among the last k (C8).
    */
   #discard(ranges: readonly TokenRange[], now: MonotonicMs): void {
     const discarded: ObjectKey[] = [];
@@ -658,7 +660,7 @@ export class StoreState {
       this.visitRange(range, null, (key, entry) => {
         discarded.push(key);
         if (entry.bodyId !== null && entry.bodyAt !== 0)
-          this.#stagedBodies.add(key, entry.bodyId, toBodyLocation(entry), now);
+          this.#stagedBodies.add(key, entry.bodyId, toBodyLocation(entry), now, this.#rules.keepPrevious);
         return 'continue';
       });
     }

@@ -120,6 +120,8 @@ export interface Rules {
   readonly recodeCas: boolean;
   /** C8: a shard that another of the same body replaces is kept until it is spare. */
   readonly keepDisplaced: boolean;
+  /** C8: a shard from an earlier membership neither expires nor is evicted. */
+  readonly keepPrevious: boolean;
 }
 
 export const ALL_RULES: Rules = {
@@ -179,4 +181,5 @@ export const ALL_RULES: Rules = {
   ownLink: true,
   recodeCas: true,
   keepDisplaced: true,
+  keepPrevious: true,
 };

@@ -149,9 +149,9 @@ export class ShardSweeper {
 
   async #check(candidate: Candidate): Promise<void> {
     const { key, view, sets } = candidate;
-    // The shards of a previous replica no longer count. The body sweeper deletes them once that is safe (R15).
+    // The shards of a previous replica no longer count, but may complete a lost body. The body sweeper decides (C8).
     if (!sets.all.includes(view.self)) {
-      if (view.layout.phase === 'stable') this.#release(candidate, candidate.pins, 'unpin');
+      if (view.layout.phase === 'stable') this.#release(candidate, candidate.pins, 'retain');
       return;
     }
     if (new JointQuorum(sets).isImpossible(view.unreachable)) return;
@@ -224,7 +224,7 @@ export class ShardSweeper {
     return this.#deps.rules.sweepPromise ? current === pin : current !== null;
   }
 
-  #release({ key, view, pins: duePins }: Candidate, pins: readonly ShardPin[], release?: 'unpin'): void {
+  #release({ key, view, pins: duePins }: Candidate, pins: readonly ShardPin[], release?: 'retain'): void {
     if (this.#getUsableView()?.layout.epoch !== view.layout.epoch) return;
     for (const { bodyId, wasAccepted } of pins.filter((pin) => this.#isCurrent(pin))) {
       // The coordinator of a shard that was never accepted may still propose it again.

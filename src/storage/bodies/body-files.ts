@@ -57,6 +57,8 @@ export interface BodyFilesDeps {
   readonly onOutOfSpace: (detail: string) => void;
   /** Expires staged bodies that were never committed. Returns the IDs of those whose files must be unlinked. */
   readonly dropExpired: () => readonly BodyId[];
+  /** If so, the files that the log does not explain never expire, because each may be one of the last k (C8). */
+  readonly mayHaveShards: () => boolean;
   /** Awaited before a shard replaces whatever is at a body's final path, by any method (C8). */
   readonly beforeReplace: (key: ObjectKey | null, bodyId: BodyId, incoming: ShardId) => Promise<void>;
 }
@@ -477,7 +479,9 @@ export class BodyFiles {
     return this.#deps.clock.after(stagingTtlMs, () => {
       this.#gcTimer = this.#scheduleGc();
       this.unlink(this.#deps.dropExpired(), Promise.resolve());
-      this.#runInBackground(this.#removeOrphans(stagingTtlMs));
+      const isExempt = (bodyId: BodyId): boolean => this.#keptUnderPressure.has(bodyId) && this.#deps.mayHaveShards();
+      const expiring = [...this.#orphans.keys()].filter((bodyId) => !isExempt(bodyId));
+      this.#runInBackground(this.#removeOrphans(stagingTtlMs, expiring));
     });
   }
 
@@ -499,7 +503,7 @@ export class BodyFiles {
     return elapsedMs(orphanedAt, this.#deps.clock.monotonicNow()) >= minAgeMs;
   }
 
-  async #removeOrphans(minAgeMs: number, bodyIds: readonly BodyId[] = [...this.#orphans.keys()]): Promise<void> {
+  async #removeOrphans(minAgeMs: number, bodyIds: readonly BodyId[]): Promise<void> {
     const { log } = this.#deps;
     for (const bodyId of bodyIds) {
       // A link or a resumed transfer may have committed the body while earlier orphans were being removed.

@@ -59,6 +59,8 @@ export interface LocalBodiesDeps {
   readonly onCorruption: (detail: string, key: ObjectKey | null) => void;
   /** See `LocalStoreDeps`. */
   readonly onBodyDamaged: (bodyId: BodyId) => void;
+  /** See `BodyFilesDeps`. */
+  readonly mayHaveShards: () => boolean;
   readonly readLog: (position: number, length: number) => Promise<Buffer>;
   /** Appends a log record stating that the body file is at its final path. Resolves when the record is durable. */
   readonly logBodyFile: (record: Extract<LogRecord, { kind: 'body-file' }>) => Promise<void>;

@@ -7,9 +7,10 @@
  * another replica.
  *
  * That does not hold for a shard that a Paxos round has counted, so such a shard is *pinned*: it is exempt from the TTL
- * and from eviction, and cannot be discarded.
+ * and from eviction, and cannot be discarded. A shard from an earlier membership may still be one of the last k, so it
+ * is *retained*: it is exempt too, but the body sweeper can delete it.
  *
- * Source: protocol R6, R7, R14; erasure-coding.md#c3.
+ * Source: protocol R6, R7, R14; erasure-coding.md#c3, C8.
  */
 import type { ShardId } from '../../common/domain/erasure-code.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
@@ -27,6 +28,8 @@ export interface BodyLocation {
 
 export type PinnedShard = ShardPin & BodyLocation & { readonly shard: ShardId };
 
+type StagedBody = BodyLocation & { readonly key: ObjectKey | null; readonly stagedAt: MonotonicMs };
+
 export interface StagedBodiesOptions {
   readonly countMax: number;
   readonly timeToLiveMs: number;
@@ -41,11 +44,10 @@ export interface StagedBodiesOptions {
 export class StagedBodies {
   readonly #options: StagedBodiesOptions;
   /** Oldest first. */
-  readonly #bodies = new Map<
-    BodyId,
-    BodyLocation & { readonly key: ObjectKey | null; readonly stagedAt: MonotonicMs }
-  >();
-  /** Oldest first. No body is in both maps. */
+  readonly #bodies = new Map<BodyId, StagedBody>();
+  /** Oldest first. */
+  readonly #retained = new Map<BodyId, StagedBody>();
+  /** Oldest first. No body is in more than one map. */
   readonly #pins = new Map<BodyId, PinnedShard>();
   readonly #pinnedKeys = new Map<ObjectKey, { readonly name: string; count: number }>();
   #pinnedBytes = 0;
@@ -56,16 +58,26 @@ export class StagedBodies {
 
   get(bodyId: BodyId, now: MonotonicMs): BodyLocation | null {
     const body = this.#bodies.size === 0 ? undefined : this.#bodies.get(bodyId);
-    if (body === undefined) return this.getPin(bodyId);
+    if (body === undefined) return this.#getExempt(bodyId);
     return this.#isExpired(body.stagedAt, now) ? null : body;
   }
 
-  /** A pinned shard that gets a new file stays pinned. */
-  add(key: ObjectKey | null, bodyId: BodyId, { at, size, shard }: BodyLocation, now: MonotonicMs): void {
+  #getExempt(bodyId: BodyId): BodyLocation | null {
+    return (this.#retained.size === 0 ? undefined : this.#retained.get(bodyId)) ?? this.getPin(bodyId);
+  }
+
+  /**
+   * A pinned or retained shard that gets a new file stays so.
+   *
+   * @param retainsShard - Has no effect on a full copy.
+   */
+  add(key: ObjectKey | null, bodyId: BodyId, location: BodyLocation, now: MonotonicMs, retainsShard = false): void {
+    const { at, size, shard } = location;
     const pin = this.getPin(bodyId);
     if (pin !== null && shard !== undefined) return this.pin({ ...pin, size, shard, pinnedAt: now });
+    const isRetained = shard !== undefined && (retainsShard || this.#retained.has(bodyId));
     this.delete(bodyId);
-    this.#bodies.set(bodyId, { at, size, shard, key, stagedAt: now });
+    (isRetained ? this.#retained : this.#bodies).set(bodyId, { at, size, shard, key, stagedAt: now });
     if (this.#bodies.size > this.#options.countMax) this.#evictBatch(now);
   }
 
@@ -135,20 +147,25 @@ export class StagedBodies {
 
   /** Returns the location even if the entry has expired, or null if the body is not staged. */
   peek(bodyId: BodyId): BodyLocation | null {
-    return this.#bodies.get(bodyId) ?? this.getPin(bodyId);
+    return this.#bodies.get(bodyId) ?? this.#getExempt(bodyId);
   }
 
-  /** Returns the unpinned entries, oldest first. Locations are immutable, so a shallow copy suffices. */
+  /** Returns the unpinned entries. Locations are immutable, so a shallow copy suffices. */
   snapshot(): { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] } {
-    return { ids: [...this.#bodies.keys()], locations: [...this.#bodies.values()] };
+    return {
+      ids: [...this.#bodies.keys(), ...this.#retained.keys()],
+      locations: [...this.#bodies.values(), ...this.#retained.values()],
+    };
   }
 
   /** Returns the unpinned bodies that were staged at least `minAgeMs` ago. */
   listOlderThan(minAgeMs: number, now: MonotonicMs): UnreferencedBody[] {
     const bodies: UnreferencedBody[] = [];
-    for (const [bodyId, { key, stagedAt }] of this.#bodies) {
-      if (elapsedMs(stagedAt, now) < minAgeMs) break;
-      bodies.push({ bodyId, key });
+    for (const staged of [this.#bodies, this.#retained]) {
+      for (const [bodyId, { key, stagedAt }] of staged) {
+        if (elapsedMs(stagedAt, now) < minAgeMs) break;
+        bodies.push({ bodyId, key });
+      }
     }
     return bodies;
   }
@@ -156,11 +173,13 @@ export class StagedBodies {
   /** Includes the pinned shards. */
   *entries(): Iterable<readonly [BodyId, BodyLocation]> {
     yield* this.#bodies;
+    yield* this.#retained;
     yield* this.#pins;
   }
 
   delete(bodyId: BodyId): void {
     this.#bodies.delete(bodyId);
+    if (this.#retained.size > 0) this.#retained.delete(bodyId);
     const pin = this.getPin(bodyId);
     if (pin === null) return;
     this.#pins.delete(bodyId);

@@ -20,6 +20,7 @@ import {
   bool,
   hex,
   list,
+  oneOf,
   optional,
   struct,
   text,
@@ -29,7 +30,7 @@ import {
 } from '../../common/encoding/field-codecs.ts';
 import { readLayout, writeLayout } from '../../common/encoding/layout-encoding.ts';
 import { readRecord, writeRecord } from '../../common/encoding/record-encoding.ts';
-import type { LayoutSlot } from '../register-store.ts';
+import type { LayoutSlot, PinRelease } from '../register-store.ts';
 import { decodeBodyPosition, encodeBodyPosition } from './log-format.ts';
 
 /** Maximum length of any list in a record. */
@@ -115,7 +116,7 @@ export type LogRecord =
       readonly wasAccepted: boolean;
     }
   /** Ends a pin (C4). The shard is deleted, or else becomes an ordinary staged body. */
-  | { readonly kind: 'release-pin'; readonly key: ObjectKey; readonly bodyId: BodyId; readonly isDeleted: boolean }
+  | { readonly kind: 'release-pin'; readonly key: ObjectKey; readonly bodyId: BodyId; readonly release: PinRelease }
   /** The body file is complete, durable and at its final path. `size` excludes its trailer. */
   | {
       readonly kind: 'body-file';
@@ -200,7 +201,7 @@ const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<Reco
   'discard-body': [26, struct({ key, bodyId })],
   'lost-record': [40, accept],
   pin: [41, struct({ key, name, bodyId, size: u64, shard: shardId, wasAccepted: bool })],
-  'release-pin': [42, struct({ key, bodyId, isDeleted: bool })],
+  'release-pin': [42, struct({ key, bodyId, release: oneOf(['unpin', 'delete', 'retain']) })],
 };
 
 const KINDS = new Map(Object.entries(FORMATS).map(([kind, [type]]) => [type, kind as Kind]));

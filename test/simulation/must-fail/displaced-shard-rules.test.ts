@@ -1,9 +1,10 @@
-/** C8 (docs/internals/erasure-coding.md#c8), with two shard files that an operator has swapped. */
+/** C8 (docs/internals/erasure-coding.md#c8)). */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';
+import { SIM_BODIES } from '../harness/sim-tuning.ts';
 
 const TEXT = generateText('x');
 
@@ -50,4 +51,35 @@ test('a displaced shard is served, survives a crash, and is deleted once it is s
 
 test('without keepDisplaced, the repair destroys a needed shard', async () => {
   expect(await repairOneOfTwo({ keepDisplaced: false })).toEqual([expect.stringContaining('Cannot read')]);
+});
+
+/** Returns the violations. A node returns after a recovery, but cannot contribute its shard before the staging TTL. */
+function returnSlowly(rules: Partial<Rules>): Promise<readonly string[]> {
+  const scenario = new CodedScenario('2+1', { rules, tuning: { bodies: { ...SIM_BODIES, stagingTtlMs: 2_000 } } });
+  return scenario.runOnCluster(async (nodes) => {
+    const [survivor, returning, lost] = nodes as [SimNode, SimNode, SimNode];
+    await scenario.put(survivor, 'x', TEXT);
+    await scenario.waitUntilComplete('x');
+    returning.crash();
+    lost.destroyPermanently();
+    await scenario.sleep(12_000);
+    await scenario.getInstance(survivor).service.recover(true);
+    await scenario.waitUntil(() => survivor.instance()?.layout()?.phase === 'stable', 'the recovery');
+    const hold = scenario.hold(({ kind }) => ['page', 'shard-fetch', 'body-handover'].includes(kind));
+    returning.start();
+    const hasDiscarded = (): boolean => returning.instance() !== null && scenario.getSummary(returning, 'x') === null;
+    await scenario.waitUntil(hasDiscarded, 'the node has regained the range');
+    await scenario.sleep(6_000);
+    hold.drop();
+    await scenario.waitUntil(() => survivor.instance()?.layout()?.phase === 'stable', 'the rebalance');
+    expect(await scenario.get(survivor, 'x')).toBe(TEXT);
+  });
+}
+
+test('a node that regains a range keeps its shards for as long as the rebalance takes', async () => {
+  expect(await returnSlowly({})).toEqual([]);
+});
+
+test('without keepPrevious, the shard that would complete a lost body expires', async () => {
+  expect(await returnSlowly({ keepPrevious: false })).toEqual([expect.stringContaining('Cannot read')]);
 });

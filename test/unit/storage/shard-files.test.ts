@@ -7,6 +7,7 @@ import { describeCorruptRecord } from '../../../src/storage/corrupt-copy.ts';
 import type { LocalStore, LocalStoreDeps, LocalStoreOptions } from '../../../src/storage/local-store.ts';
 import { findUnexplainedBodies } from '../../../src/storage/salvage/salvage-writer.ts';
 import { ReadOnlyStore } from '../../../src/storage/read-only-store.ts';
+import { renewIdentity } from '../../../src/storage/volume/identity-renewal.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
 import {
   assignSlot,
@@ -224,6 +225,31 @@ describe('a displaced shard', () => {
     store.markWrongShard(KEY, ID);
     await stageShard(store, KEY, ID, 0, 'shard');
     expect(store.listDisplacedShards(ID)).toEqual([]);
+  });
+});
+
+describe('a shard from an earlier membership', () => {
+  test.each([
+    ['discarded', 'log'],
+    ['discarded', 'checkpoint'],
+    ['pinned', 'log'],
+    ['unknown to a new identity', 'log'],
+  ] as const)('that was %s survives expiry, eviction and a restart from the %s', async (state, from) => {
+    const [clock, options] = [createTestClock(), { ...SHARD_OPTIONS, stagedBodiesMax: 2 }];
+    const { disk, store: first } = await createStore(options, { clock });
+    await putShard(first, KEY, ID, 1);
+    if (state === 'discarded') await assignSlot(first, 0, [tokenRange(0, 0)]);
+    if (state === 'pinned') await remove(first).then(() => first.releasePin(KEY, ID, 'retain'));
+    await (await restart(disk, first, from)).close();
+    if (state.startsWith('unknown')) await renewIdentity(createStoreDeps(disk.boot()), DIRECTORY, []);
+    const store = await openStoreOrThrow(disk.boot(), options, { clock });
+    for (const n of [1, 2, 3]) await stageShard(store, OTHER_KEY, bodyId(n));
+    clock.advance(2 * BODY_LIMITS.stagingTtlMs);
+    await waitTicks(5);
+    expect([listFiles(disk), await read(store)]).toEqual([[ID], INTACT]);
+    await store.dropUnreferenced(store.listUnreferenced(0), 0);
+    await waitTicks(2);
+    expect(listFiles(disk)).toEqual([]);
   });
 });
 

@@ -45,6 +45,7 @@ test('removing orphans spares a link that is committed meanwhile', async () => {
       onFailure: ignore,
       onOutOfSpace: ignore,
       dropExpired: () => [],
+      mayHaveShards: () => false,
       beforeReplace: succeed,
     },
     { ...storeOptions, bodies: BODY_LIMITS },

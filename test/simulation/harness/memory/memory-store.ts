@@ -216,7 +216,7 @@ export class MemoryStore implements RepairStore {
 
   async releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void> {
     if (this.getPin(bodyId)?.key === key)
-      await this.#appendAndSync({ kind: 'release-pin', key, bodyId, isDeleted: release === 'delete' });
+      await this.#appendAndSync({ kind: 'release-pin', key, bodyId, release });
   }
 
   listPins(): Iterable<ShardPin> {
