@@ -504,6 +504,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#bodies.displaced.read(...args).catch(throwReadError);
   }
 
+  readDamagedDisplacedChunk(...args: Parameters<RegisterStore['readDisplacedShard']>): Promise<DamagedChunk | null> {
+    return this.#bodies.displaced.readDamaged(...args).catch(throwReadError);
+  }
+
   /** Returns the bodies that have displaced shards, if an accepted record references them. */
   async findDisplacedBodies(): Promise<readonly BodyReference[]> {
     const { displaced } = this.#bodies;

@@ -280,6 +280,8 @@ export interface RegisterStore {
     offset: number,
     length: number,
   ): Promise<BodyBytes | null>;
+  /** Like `readDamagedChunk`, for one of those shards. */
+  readDamagedDisplacedChunk(...args: Parameters<RegisterStore['readDisplacedShard']>): Promise<DamagedChunk | null>;
   /**
    * Drops a staged body without waiting for its TTL. Does nothing if the body is not staged, is pinned, or the key's
    * accepted record references it. Never rejected for lack of capacity.

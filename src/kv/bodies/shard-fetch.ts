@@ -2,7 +2,7 @@
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
-import type { RegisterStore } from '../../storage/register-store.ts';
+import type { DamagedChunk, RegisterStore } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
 
 export type ShardFetchReply = ReplyOf<'shard-fetch'> & { readonly kind: 'shard-fetch-reply' };
@@ -37,22 +37,30 @@ export async function serveShardFetch(
   request: ShardFetch,
   isOwnFileHidden = false,
 ): Promise<ShardFetchReply> {
-  const reply =
-    (await readDisplaced(deps, request)) ?? (isOwnFileHidden ? NO_SHARD_REPLY : await readOwn(deps, request));
+  let reply = await readDisplaced(deps, request);
+  reply ??= isOwnFileHidden ? NO_SHARD_REPLY : await readOwn(deps, request);
+  if (reply.shard?.index !== request.preferredIndex) reply = (await readDamagedDisplaced(deps, request)) ?? reply;
   // Listed last, so that a shard that was displaced during the read is not missed.
   return { ...reply, displaced: deps.store.listDisplacedShards(request.bodyId) };
 }
 
 async function readDisplaced(
-  { store, sleeper }: ShardFetchDeps,
+  { store }: ShardFetchDeps,
   { bodyId, fileBytes, offset, length, preferredIndex }: ShardFetch,
 ): Promise<ShardFetchReply | null> {
   if (preferredIndex === null) return null;
-  const stored = await readWithRetry(
-    () => store.readDisplacedShard(bodyId, preferredIndex, fileBytes, offset, Math.min(length, MAX_FRAME_BODY_BYTES)),
-    () => sleeper.wait(READ_RETRY_DELAY_MS),
-  );
+  const boundedLength = Math.min(length, MAX_FRAME_BODY_BYTES);
+  const stored = await store.readDisplacedShard(bodyId, preferredIndex, fileBytes, offset, boundedLength);
   return stored?.shard ? { ...NO_SHARD_REPLY, state: 'intact', shard: stored.shard, body: stored.bytes } : null;
+}
+
+async function readDamagedDisplaced(
+  { store }: ShardFetchDeps,
+  { bodyId, fileBytes, offset, length, preferredIndex, wantsDamaged }: ShardFetch,
+): Promise<ShardFetchReply | null> {
+  if (preferredIndex === null || !wantsDamaged) return null;
+  const boundedLength = Math.min(length, MAX_FRAME_BODY_BYTES);
+  return toDamagedReply(await store.readDamagedDisplacedChunk(bodyId, preferredIndex, fileBytes, offset, boundedLength));
 }
 
 async function readOwn(
@@ -69,7 +77,11 @@ async function readOwn(
     return { ...NO_SHARD_REPLY, state, shard: stored.shard, body: stored.bytes };
   }
   const damaged = wantsDamaged ? await store.readDamagedChunk(key, bodyId, offset, boundedLength) : null;
-  if (damaged?.shard === undefined) return NO_SHARD_REPLY;
+  return toDamagedReply(damaged) ?? NO_SHARD_REPLY;
+}
+
+function toDamagedReply(damaged: DamagedChunk | null): ShardFetchReply | null {
+  if (damaged?.shard === undefined) return null;
   const { shard, checksum, recoveredChecksums, bytes } = damaged;
   return { ...NO_SHARD_REPLY, state: 'damaged', shard, checksum, recoveredChecksums, body: bytes };
 }

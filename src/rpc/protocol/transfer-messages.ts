@@ -86,7 +86,7 @@ export const TRANSFER_MESSAGES = defineMessages({
       length: field.u32,
       /** Also returns bytes that fail verification. The range must be one chunk. */
       wantsDamaged: field.bool,
-      /** If the receiver has the range intact in a displaced shard with this number, it returns that instead (C8). */
+      /** If the receiver has the range in a displaced shard with this number, it returns that instead (C8). */
       preferredIndex: field.optional(field.u8),
     },
   },

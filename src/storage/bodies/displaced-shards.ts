@@ -3,17 +3,18 @@
  * Such a *displaced* shard may be one of the last k, which no node can rule out while others replace theirs too.
  *
  * It is the file `repair/<body ID>.shard-<k>-<number>`, which the log does not name. It never counts as stored, but is
- * served under its number until the body sweeper deletes it. Source: docs/internals/erasure-coding.md#c8.
+ * served under its number until the body sweeper deletes it. If the number is displaced again, each damaged file may
+ * have pieces that the other lacks, so the later name gets a `+`. Source: docs/internals/erasure-coding.md#c8.
  */
 import type { ShardId } from '../../common/domain/erasure-code.ts';
 import { isValidId, type BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import type { Disk } from '../../common/ports/disk.ts';
-import type { BodyBytes, UnreferencedBody } from '../register-store.ts';
+import type { Disk, DiskFile } from '../../common/ports/disk.ts';
+import type { BodyBytes, DamagedChunk, UnreferencedBody } from '../register-store.ts';
 import { catchUnreadable, readWithRetry } from '../unreadable.ts';
 import { getBodyPath, getRepairDirectory, readBodyMetadata, recoverBodyChecksums } from './body-format.ts';
 import { readVerified } from './body-range.ts';
-import { checkBodyFile, withFile } from './damaged-files.ts';
+import { checkBodyFile, readDamagedChunk, withFile } from './damaged-files.ts';
 import { isLinkUnsupported, removeIfExists } from './disk-errors.ts';
 
 export interface DisplacedShardsDeps {
@@ -21,10 +22,25 @@ export interface DisplacedShardsDeps {
   readonly syncDirectory: (path: string) => Promise<void>;
 }
 
+export interface DisplacedFile {
+  readonly bodyId: BodyId;
+  readonly shard: ShardId;
+  readonly path: string;
+}
+
 interface Entry {
   /** Null if unknown, as after a restart. */
   key: ObjectKey | null;
-  shards: readonly ShardId[];
+  files: readonly DisplacedFile[];
+}
+
+/** @param names - The files in `repair/`. */
+export function parseDisplacedFiles(directory: string, names: readonly string[]): DisplacedFile[] {
+  return names.flatMap((name) => {
+    const [, id = '', dataShards, index] = /^(\w+)\.shard-(\d+)-(\d+)\+*$/.exec(name) ?? [];
+    const shard = { dataShards: Number(dataShards), index: Number(index) };
+    return isValidId(id) ? { bodyId: id as BodyId, shard, path: `${getRepairDirectory(directory)}/${name}` } : [];
+  });
 }
 
 export class DisplacedShards {
@@ -44,10 +60,7 @@ export class DisplacedShards {
 
   /** @param names - The files in `repair/` at startup. */
   restore(names: readonly string[]): void {
-    for (const name of names) {
-      const [, id = '', dataShards, index] = /^(\w+)\.shard-(\d+)-(\d+)$/.exec(name) ?? [];
-      if (isValidId(id)) this.#add(null, id as BodyId, { dataShards: Number(dataShards), index: Number(index) });
-    }
+    for (const file of parseDisplacedFiles(this.#directory, names)) this.#add(null, file);
   }
 
   listBodies(): UnreferencedBody[] {
@@ -55,11 +68,12 @@ export class DisplacedShards {
   }
 
   listIndexes(bodyId: BodyId): readonly number[] {
-    return this.#entries.get(bodyId)?.shards.map(({ index }) => index) ?? [];
+    const entry = this.#entries.get(bodyId);
+    return entry === undefined ? [] : [...new Set(entry.files.map(({ shard }) => shard.index))];
   }
 
   listPaths(): string[] {
-    return [...this.#entries].flatMap(([bodyId, { shards }]) => shards.map((shard) => this.#getPath(bodyId, shard)));
+    return [...this.#entries.values()].flatMap(({ files }) => files.map(({ path }) => path));
   }
 
   setKey(bodyId: BodyId, key: ObjectKey): void {
@@ -89,26 +103,38 @@ export class DisplacedShards {
 
   async #link(key: ObjectKey | null, bodyId: BodyId, shard: ShardId): Promise<void> {
     const { disk, syncDirectory } = this.#deps;
-    const [source, path] = [getBodyPath(this.#directory, bodyId), this.#getPath(bodyId, shard)];
-    // The same number may have been displaced before. Unless that file is intact, the later one has all its pieces.
-    if ((await readWithRetry(() => withFile(disk, path, (file) => checkBodyFile(file, bodyId)))) !== 'intact') {
-      await disk.makeDirectory(getRepairDirectory(this.#directory));
+    const [source, directory] = [getBodyPath(this.#directory, bodyId), getRepairDirectory(this.#directory)];
+    const earlier = this.#entries.get(bodyId)?.files.filter((file) => file.shard.index === shard.index) ?? [];
+    if (!(await this.#isRedundant(source, earlier))) {
+      let path = `${directory}/${bodyId}.shard-${shard.dataShards}-${shard.index}`;
+      while (earlier.some((file) => file.path === path)) path += '+';
+      await disk.makeDirectory(directory);
+      // A link that was reported as failed may exist.
       await removeIfExists(disk, path);
       await disk.link(source, path).catch((error: unknown) => {
         if (!isLinkUnsupported(error)) throw error;
         return disk.rename(source, path);
       });
+      this.#add(key, { bodyId, shard, path });
     }
-    this.#add(key, bodyId, shard);
-    await syncDirectory(getRepairDirectory(this.#directory));
+    await syncDirectory(directory);
     await syncDirectory(this.#directory);
   }
 
+  /** Whether one of the files is intact, or is already a link to the source. */
+  async #isRedundant(source: string, files: readonly DisplacedFile[]): Promise<boolean> {
+    const { disk } = this.#deps;
+    for (const { bodyId, path } of files) {
+      const [id, sourceId] = await Promise.all([path, source].map((name) => disk.getFileId(name).catch(() => name)));
+      const check = (): Promise<unknown> => withFile(disk, path, (file) => checkBodyFile(file, bodyId));
+      if (id === sourceId || (await readWithRetry(check)) === 'intact') return true;
+    }
+    return false;
+  }
+
   /** Returns null if the bytes are missing or corrupt. Disk errors propagate. @param size - The size of a shard. */
-  async read(bodyId: BodyId, index: number, size: number, offset: number, length: number): Promise<BodyBytes | null> {
-    const shard = this.#entries.get(bodyId)?.shards.find((candidate) => candidate.index === index);
-    if (shard === undefined) return null;
-    return await withFile(this.#deps.disk, this.#getPath(bodyId, shard), async (file) => {
+  read(bodyId: BodyId, index: number, size: number, offset: number, length: number): Promise<BodyBytes | null> {
+    return this.#readFirst(bodyId, index, async (file, shard) => {
       const metadata = await readBodyMetadata(file, bodyId);
       const checksums = metadata ?? (await recoverBodyChecksums(file, bodyId, size, this.#chunkBytes));
       if (checksums?.size !== size || (metadata !== null && metadata.shard?.index !== index)) return null;
@@ -118,31 +144,48 @@ export class DisplacedShards {
     });
   }
 
+  /** Like `read`, for a chunk in whatever state it is. */
+  readDamaged(bodyId: BodyId, index: number, size: number, offset: number, length: number): Promise<DamagedChunk | null> {
+    return this.#readFirst(bodyId, index, async (file, shard) => {
+      const chunk = await readDamagedChunk(file, { bodyId, size, chunkBytes: this.#chunkBytes }, offset, length);
+      return { shard, ...chunk };
+    });
+  }
+
+  async #readFirst<T>(
+    bodyId: BodyId,
+    index: number,
+    read: (file: DiskFile, shard: ShardId) => Promise<T | null>,
+  ): Promise<T | null> {
+    for (const { shard, path } of this.#entries.get(bodyId)?.files ?? []) {
+      if (shard.index !== index) continue;
+      const result = await readWithRetry(() => withFile(this.#deps.disk, path, (file) => read(file, shard)));
+      if (result !== null) return result;
+    }
+    return null;
+  }
+
   /** Deletes these shards of the body, by default all. Disk errors propagate. */
   drop(bodyId: BodyId, indexes = this.listIndexes(bodyId)): Promise<void> {
     return this.#enqueue(async () => {
       const entry = this.#entries.get(bodyId);
       if (entry === undefined) return;
-      for (const shard of entry.shards.filter(({ index }) => indexes.includes(index)))
-        await removeIfExists(this.#deps.disk, this.#getPath(bodyId, shard));
-      entry.shards = entry.shards.filter(({ index }) => !indexes.includes(index));
-      if (entry.shards.length === 0) this.#entries.delete(bodyId);
+      for (const dropped of entry.files.filter(({ shard }) => indexes.includes(shard.index))) {
+        await removeIfExists(this.#deps.disk, dropped.path);
+        entry.files = entry.files.filter((file) => file !== dropped);
+      }
+      if (entry.files.length === 0) this.#entries.delete(bodyId);
     });
   }
 
-  #add(key: ObjectKey | null, bodyId: BodyId, shard: ShardId): void {
-    const entry = this.#entries.get(bodyId);
-    const others = entry?.shards.filter(({ index }) => index !== shard.index) ?? [];
-    this.#entries.set(bodyId, { key: key ?? entry?.key ?? null, shards: [...others, shard] });
+  #add(key: ObjectKey | null, file: DisplacedFile): void {
+    const entry = this.#entries.get(file.bodyId);
+    this.#entries.set(file.bodyId, { key: key ?? entry?.key ?? null, files: [...(entry?.files ?? []), file] });
   }
 
   #enqueue(change: () => Promise<void>): Promise<void> {
     const result = this.#lastChange.then(change);
     this.#lastChange = result.catch(() => undefined);
     return result;
-  }
-
-  #getPath(bodyId: BodyId, { dataShards, index }: ShardId): string {
-    return `${getRepairDirectory(this.#directory)}/${bodyId}.shard-${dataShards}-${index}`;
   }
 }

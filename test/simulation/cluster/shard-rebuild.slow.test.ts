@@ -320,6 +320,5 @@ test('two swapped shard files are rebuilt, and stay readable while the body need
     await scenario.waitUntilComplete(NAME);
     expect(await scenario.get(c, NAME)).toBe(TEXT);
   });
-  // Between the two rebuilds, one shard is missing.
-  expect(violations.filter((violation) => !violation.startsWith('I33'))).toEqual([]);
+  expect(violations).toEqual([]);
 });

@@ -1,7 +1,8 @@
 /** Reads shard files directly from a simulated disk, so that it works on stopped nodes and changes no timing. */
 import type { ShardId } from '../../../src/common/domain/erasure-code.ts';
 import type { BodyId } from '../../../src/common/domain/ids.ts';
-import { BODY_FOOTER_BYTES, getBodyPath } from '../../../src/storage/bodies/body-format.ts';
+import { BODY_FOOTER_BYTES, getBodyPath, getRepairDirectory } from '../../../src/storage/bodies/body-format.ts';
+import { parseDisplacedFiles } from '../../../src/storage/bodies/displaced-shards.ts';
 import type { SimDisk } from './sim-disk.ts';
 import type { SimFile } from './sim-file.ts';
 
@@ -27,6 +28,14 @@ export function findShardFile(disk: SimDisk, bodyId: BodyId): ShardFile | null {
   if (dataShards < 2) return null;
   const [length, chunkBytes] = [footer.readUInt32BE(20), footer.readUInt32BE(24)];
   return { bodyId, path, file, dataShards, index, length, chunkBytes, sha256: footer.toString('hex', 48) };
+}
+
+/** Returns the numbers of the body's intact displaced shards (C8). */
+export function listDisplacedShards(disk: SimDisk, bodyId: BodyId): number[] {
+  const directory = disk.findNodeDirectory();
+  const prefix = `${getRepairDirectory(directory)}/`;
+  const names = disk.files().flatMap(([path]) => (path.startsWith(prefix + bodyId) ? path.slice(prefix.length) : []));
+  return parseDisplacedFiles(directory, names).flatMap(({ path, shard }) => (disk.isIntact(path) ? shard.index : []));
 }
 
 /** Returns every intact shard on the disk, whether it is accepted, pinned or only staged. */

@@ -27,7 +27,7 @@ import { ProcessNetwork } from './process-network.ts';
 import type { FileArea, FileOperation } from './fault.ts';
 import type { DiskSnapshot, LatencyRange, SimDisk } from './sim-disk.ts';
 import { SEGMENT_SUFFIX, type PathFilter } from './sim-disk.ts';
-import { findShardFile, type ShardFile } from './shard-files.ts';
+import { findShardFile, listDisplacedShards, type ShardFile } from './shard-files.ts';
 import { SimLog } from './sim-log.ts';
 import { SIM_METER } from './sim-meter.ts';
 import type { Simulation } from './simulation.ts';
@@ -421,6 +421,10 @@ export class SimNode {
 
   findShard(bodyId: BodyId): ShardFile | null {
     return findShardFile(this.disk, bodyId);
+  }
+
+  listDisplacedShards(bodyId: BodyId): readonly number[] {
+    return listDisplacedShards(this.disk, bodyId);
   }
 
   get diskGeneration(): number {

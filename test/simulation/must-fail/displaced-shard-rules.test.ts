@@ -9,9 +9,9 @@ import { SIM_BODIES } from '../harness/sim-tuning.ts';
 const TEXT = generateText('x');
 
 /** Returns the violations. One node repairs its file while the other cannot, and the third is down. */
-async function repairOneOfTwo(rules: Partial<Rules>): Promise<readonly string[]> {
+function repairOneOfTwo(rules: Partial<Rules>): Promise<readonly string[]> {
   const scenario = new CodedScenario('2+1', { rules });
-  const violations = await scenario.runOnCluster(async () => {
+  return scenario.runOnCluster(async () => {
     const [a, b, c] = scenario.listReplicas('x') as [SimNode, SimNode, SimNode];
     await scenario.put(a, 'x', TEXT);
     await scenario.waitUntilComplete('x');
@@ -41,8 +41,6 @@ async function repairOneOfTwo(rules: Partial<Rules>): Promise<readonly string[]>
     await scenario.waitUntilComplete('x');
     await scenario.waitUntilSwept();
   });
-  // I33 does not count displaced shards.
-  return violations.filter((violation) => !violation.startsWith('I33'));
 }
 
 test('a displaced shard is served, survives a crash, and is deleted once it is spare', async () => {
@@ -50,7 +48,8 @@ test('a displaced shard is served, survives a crash, and is deleted once it is s
 });
 
 test('without keepDisplaced, the repair destroys a needed shard', async () => {
-  expect(await repairOneOfTwo({ keepDisplaced: false })).toEqual([expect.stringContaining('Cannot read')]);
+  const violations = await repairOneOfTwo({ keepDisplaced: false });
+  expect(violations).toEqual([expect.stringMatching(/^I33/), expect.stringContaining('Cannot read')]);
 });
 
 /** Returns the violations. A node returns after a recovery, but cannot contribute its shard before the staging TTL. */

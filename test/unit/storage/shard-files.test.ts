@@ -2,6 +2,8 @@
 import { describe, expect, test } from '@jest/globals';
 import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { deriveLinkId, type BodyId } from '../../../src/common/domain/ids.ts';
+import { Sleeper } from '../../../src/common/pacing/sleeper.ts';
+import { serveShardFetch } from '../../../src/kv/bodies/shard-fetch.ts';
 import { BODY_FOOTER_BYTES, getBodyPath } from '../../../src/storage/bodies/body-format.ts';
 import { describeCorruptRecord } from '../../../src/storage/corrupt-copy.ts';
 import type { LocalStore, LocalStoreDeps, LocalStoreOptions } from '../../../src/storage/local-store.ts';
@@ -216,6 +218,31 @@ describe('a displaced shard', () => {
     expect([(await read(store))?.bytes, await readDisplaced(store)]).toEqual([getShard(0), INTACT]);
     await store.dropUnreferenced(store.listUnreferenced(0), 0);
     expect([await readDisplaced(store), disk.files().filter(([path]) => path.includes('.shard-'))]).toEqual([null, []]);
+  });
+
+  test('is not replaced by a later file of its number that lacks other pieces', async () => {
+    const { disk, store: first } = await createStore();
+    await putShard(first, KEY, ID, 1);
+    for (const offset of [0, CHUNK_BYTES]) {
+      if (offset > 0) await stageShard(first, KEY, ID, SLOT, 'shard');
+      disk.flipBit(PATH, offset, 0);
+      await stageShard(first, KEY, ID, 0, 'shard');
+    }
+    const store = await restart(disk, first);
+    const reads = [0, CHUNK_BYTES].map((offset) => store.readDisplacedShard(ID, SLOT, SHARD_BYTES, offset, CHUNK_BYTES));
+    expect(Buffer.concat((await Promise.all(reads)).flatMap((piece) => piece?.bytes ?? []))).toEqual(getShard());
+  });
+
+  test('serves the pieces whose checksums are lost to a caller that verifies them', async () => {
+    const { disk, store } = await createStore();
+    await putShard(store, KEY, ID, 1);
+    disk.truncateFile(PATH, SHARD_BYTES);
+    await stageShard(store, KEY, ID, 0, 'shard');
+    const deps = { store, sleeper: new Sleeper(createTestClock()) };
+    const range = { fileBytes: SHARD_BYTES, offset: 0, length: CHUNK_BYTES };
+    const request = { key: KEY, bodyId: ID, ...range, wantsDamaged: true, preferredIndex: SLOT };
+    const body = getShard().subarray(0, CHUNK_BYTES);
+    expect(await serveShardFetch(deps, request)).toMatchObject({ state: 'damaged', checksum: null, shard: SHARD, body });
   });
 
   test('does not result from the same number, or from wrong bytes', async () => {

@@ -1,8 +1,8 @@
 /**
  * Checks erasure-coded bodies, by sampling the disks of all nodes, including those that are down.
  *
- * I33: Every body that a later Paxos round could adopt has k + 1 distinct shards on its current replicas, less those
- * that faults have destroyed and repair has not yet replaced.
+ * I33: Every body that a later Paxos round could adopt has k + 1 distinct shards on its current replicas, including
+ * displaced ones, less those that faults have destroyed and repair has not yet replaced.
  *
  * I34: Every shard equals an independent encoding of the bytes that have its body's SHA-256.
  *
@@ -43,6 +43,8 @@ export interface ShardNode {
   mayHaveLostBody(bodyId: BodyId): boolean;
   /** Also works while the node is down. */
   findShard(bodyId: BodyId, key: ObjectKey): StoredShard | null;
+  /** Returns their numbers. The in-memory stores have none. */
+  listDisplacedShards?(bodyId: BodyId): readonly number[];
 }
 
 interface TrackedBody {
@@ -119,7 +121,7 @@ export class ShardChecker {
       const shards = this.#inspectReplicas(entry, layout, stores);
       this.#checkBytes(entry, shards, stores);
       if (!isAdoptable(entry, sets, stores)) return [];
-      this.#checkCount(entry, sets, shards);
+      this.#checkCount(entry, layout, sets, shards);
       return [{ entry, shards }];
     });
   }
@@ -184,10 +186,15 @@ export class ShardChecker {
     return (node.currentId() ?? id) === id ? node : null;
   }
 
-  #checkCount(entry: ScanEntry, { old }: ReplicaSets, shards: ReadonlyMap<NodeId, StoredShard>): void {
+  #checkCount(entry: ScanEntry, layout: Layout, { old }: ReplicaSets, shards: ReadonlyMap<NodeId, StoredShard>): void {
     const body = this.#bodies.get(entry.bodyId as BodyId) as TrackedBody;
     const stored = new Set(old.flatMap((id) => shards.get(id)?.index ?? []));
-    if (body.isReported || new Set([...stored, ...body.lostSlots]).size > entry.dataShards) return;
+    const isEnough = (): boolean => new Set([...stored, ...body.lostSlots]).size > entry.dataShards;
+    if (body.isReported || isEnough()) return;
+    // Listing a directory is too slow for every sample.
+    for (const id of old.filter((nodeId) => !isRemoved(layout, nodeId)))
+      for (const index of this.#findMachine(id)?.listDisplacedShards?.(entry.bodyId as BodyId) ?? []) stored.add(index);
+    if (isEnough()) return;
     body.isReported = true;
     this.#report(
       `I33: ballot ${formatBallot(entry.accepted)} of ${entry.key} can be adopted, but its body ${entry.bodyId} with ` +

@@ -271,6 +271,10 @@ export class MemoryStore implements RepairStore {
     return Promise.resolve(null);
   }
 
+  readDamagedDisplacedChunk(): Promise<null> {
+    return Promise.resolve(null);
+  }
+
   markWrongShard(): void {
     throw new Error('The in-memory store has no wrong shards');
   }
