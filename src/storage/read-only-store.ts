@@ -6,6 +6,7 @@
 import { BODY_LIMITS } from '../common/domain/body-limits.ts';
 import { getShardSize, type ShardId } from '../common/domain/erasure-code.ts';
 import { DhtError } from '../common/domain/error-catalog.ts';
+import type { BodyId } from '../common/domain/ids.ts';
 import type { ObjectKey } from '../common/domain/ring-position.ts';
 import type { ObjectRecord, RecordBody } from '../common/domain/stored-object.ts';
 import type { Clock } from '../common/ports/clock.ts';
@@ -14,6 +15,7 @@ import type { Log } from '../common/ports/log.ts';
 import type { SkippedRange } from '../common/ports/offline-salvage.ts';
 import {
   getBodyPath,
+  getRepairDirectory,
   getWholeSize,
   listFallbackPaths,
   readBodyMetadata,
@@ -23,6 +25,7 @@ import {
 } from './bodies/body-format.ts';
 import { checkBodyFile, readDamagedChunk } from './bodies/damaged-files.ts';
 import { openIfExists } from './bodies/disk-errors.ts';
+import { parseDisplacedFiles, type DisplacedFile } from './bodies/displaced-shards.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log/log-format.ts';
 import type { LogSegments } from './log/log-segments.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
@@ -62,6 +65,9 @@ export interface BodyCopy {
   close(): Promise<void>;
 }
 
+/** Opens one replica's copy or shard of a body. Resolves to null if the replica does not store it. */
+export type OpenCopy = () => Promise<BodyCopy | null>;
+
 /** At least a node's own limit, so that replay drops no staged body that the node kept. */
 const MAX_STAGED_BODIES = 100_000;
 const IDENTITY_LOST =
@@ -84,6 +90,7 @@ export class ReadOnlyStore {
   readonly disk: Disk;
   readonly #deps: ReadOnlyStoreDeps;
   readonly #segments: LogSegments;
+  #displacedFiles: Promise<ReadonlyMap<BodyId, readonly DisplacedFile[]>> | undefined;
 
   /**
    * The caller must check that no node uses the directory. Rejects only on a disk error.
@@ -179,6 +186,18 @@ export class ReadOnlyStore {
     const bytes = verifyInlineBody(await this.#readLog(location.at, BODY_PREFIX_BYTES + body.size), body.size);
     if (bytes === null) throw createDamageError(`checksum mismatch in the body at log position ${location.at}`);
     return { read: (offset) => Promise.resolve(bytes.subarray(offset)), close: () => Promise.resolve() };
+  }
+
+  /** Returns the shards that this node has of a coded body besides that of `openBody` (C8). */
+  async listDisplacedShards(body: RecordBody): Promise<OpenCopy[]> {
+    this.#displacedFiles ??= this.disk
+      .list(getRepairDirectory(this.directory))
+      .catch(() => [])
+      .then((names) => Map.groupBy(parseDisplacedFiles(this.directory, names), ({ bodyId }) => bodyId));
+    return ((await this.#displacedFiles).get(body.bodyId) ?? []).map(({ path, shard }) => async () => {
+      const file = await openIfExists(this.disk, path, 'read');
+      return file && (await this.#toBodyCopy(file, path, true, body, shard));
+    });
   }
 
   /** Whether a node has opened the directory since this store did, even on another machine. */

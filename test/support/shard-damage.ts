@@ -1,4 +1,5 @@
 /** Damages the shard files of simulated nodes. */
+import { getRepairDirectory } from '../../src/storage/bodies/body-format.ts';
 import type { ShardFile } from '../simulation/harness/shard-files.ts';
 import type { SimNode } from '../simulation/harness/sim-node.ts';
 
@@ -13,4 +14,15 @@ export function forgeShard({ disk }: SimNode, { path }: ShardFile, offset: numbe
 
 export function corruptPiece({ disk }: SimNode, { path, chunkBytes }: ShardFile, stripe: number): void {
   disk.flipBit(path, stripe * chunkBytes, 0);
+}
+
+/** Leaves a node that is down with the shard only as a displaced one (C8). */
+export async function displaceShard(node: SimNode, { path, bodyId, dataShards, index }: ShardFile): Promise<void> {
+  const { disk } = node;
+  node.expectLostBodies();
+  const [booted, directory] = [disk.boot(), getRepairDirectory(disk.findNodeDirectory())];
+  await booted.makeDirectory(directory);
+  await booted.rename(path, `${directory}/${bodyId}.shard-${dataShards}-${index}`);
+  for (const changed of [disk.findNodeDirectory(), directory]) await booted.syncDirectory(changed);
+  await booted.syncDirectory(path.slice(0, path.lastIndexOf('/')));
 }

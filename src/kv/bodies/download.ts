@@ -22,6 +22,7 @@ import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
+import type { WrongPieceTest } from '../../common/encoding/shard-audit.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
@@ -32,10 +33,11 @@ import { PieceFetcher } from './piece-fetcher.ts';
 import {
   createShardSource,
   findOwnShard,
+  findWrongPieces,
   getPaddedSize,
   listSlotPeers,
+  PieceSearch,
   ShardEncoder,
-  SubsetSearch,
   type RebuildOutcome,
 } from './shard-rebuild.ts';
 import { StripeSource } from './stripe-source.ts';
@@ -97,20 +99,11 @@ interface Download {
   holders: readonly NodeId[];
   bytes: number;
   isBackground: boolean;
-  /**
-   * Null until bytes without a checksum are used. Then whether every replica had replied that it lacks them. For a
-   * coded body, false once a stripe was read while a node was silent.
-   */
+  /** Null until bytes of a full copy without a checksum are used. Then whether every replica lacked them. */
   isLostOnMismatch: boolean | null;
   /** The unfinished downloads of the same data, oldest first. Includes this one. */
   readonly group: Download[];
   readonly completion: Promise<BodyDownloadResult>;
-}
-
-/** The nodes that one attempt to decode must not use, and those that it has used. */
-interface Subset {
-  readonly excluded: readonly NodeId[];
-  readonly used: Set<NodeId>;
 }
 
 /** The bytes for a body file, and what receiving them costs. */
@@ -137,14 +130,14 @@ export class BodyDownloads {
   readonly #lostOffsets = new LRUCache<BodyId, number>({ max: MAX_LOST_OFFSETS });
   readonly #slotWaiters: (() => void)[] = [];
   readonly #readAheadBudget: ReadAheadBudget;
-  readonly #subsetSearch: SubsetSearch;
+  readonly #pieceSearch: PieceSearch;
   #activeCount = 0;
 
   constructor(deps: BodyDownloadDeps, options: BodyDownloadOptions) {
     this.#deps = deps;
     this.#options = options;
     this.#readAheadBudget = new ReadAheadBudget(options.downloadsMax * options.readAheadWindowBytes);
-    this.#subsetSearch = new SubsetSearch(deps.views, deps.sleeper.clock);
+    this.#pieceSearch = new PieceSearch(deps.views, deps.sleeper.clock);
   }
 
   /** Returns the bytes downloaded so far, or null if the body is not being downloaded. */
@@ -241,14 +234,20 @@ export class BodyDownloads {
   }
 
   async #rebuild(task: BodyDownloadTask, download: Download): Promise<BodyDownloadResult> {
-    const { views, onRebuild } = this.#deps;
-    const shard = findOwnShard(views.current(), task.key, task.body);
+    const { views, sleeper, throttle, onRebuild } = this.#deps;
+    const { key, body } = task;
+    const shard = findOwnShard(views.current(), key, body);
     if (shard === null) return 'failed';
     const isCopied = await this.#copyShard(task, download, shard);
+    const pace = async (bytes: number): Promise<boolean> => {
+      if (download.isBackground) await throttle(bytes);
+      return !sleeper.isStopped;
+    };
     const search = (): Promise<BodyDownloadResult> =>
-      this.#subsetSearch.run(task.body.bodyId, (excluded, used) =>
-        this.#decodeShard(task, download, shard, { excluded, used }),
-      );
+      this.#pieceSearch.run(body.bodyId, {
+        decode: (isWrong) => this.#decodeShard(task, download, shard, isWrong),
+        audit: () => findWrongPieces(new PieceFetcher(this.#deps, { key, body }), this.#options, pace),
+      });
     const result = isCopied ? 'stored' : ((await this.#probeLostChunk(task, download)) ?? (await search()));
     if (result === 'stored') onRebuild?.(isCopied ? 'copied' : 'decoded');
     else onRebuild?.('failed');
@@ -276,19 +275,16 @@ export class BodyDownloads {
     task: BodyDownloadTask,
     download: Download,
     shard: ShardId,
-    subset: Subset,
+    isWrong?: WrongPieceTest,
   ): Promise<RebuildOutcome> {
     const { dataShards } = shard;
-    const { stream, fetcher } = this.#openStripes(task, download, { offset: 0, length: Infinity }, subset);
+    const { stream, fetcher } = this.#openStripes(task, download, { offset: 0, length: Infinity }, isWrong);
     const outcome = await this.#writeShard(task, download, shard, {
       stream: new ShardEncoder(stream, task.body, shard),
       amplification: dataShards,
-      isUrgent: () => subset.excluded.length === 0 && fetcher.countShards() <= dataShards,
+      isUrgent: () => fetcher.countShards() <= dataShards,
     });
-    if (outcome !== 'lost') return outcome;
-    if (subset.excluded.length === 0) this.#lostOffsets.set(task.body.bodyId, download.bytes * dataShards);
-    // The mismatch that led to this subset may be due to a piece that only stood in for a silent node's.
-    else if (download.isLostOnMismatch === false) return 'unavailable';
+    if (outcome === 'lost') this.#lostOffsets.set(task.body.bodyId, download.bytes * dataShards);
     return outcome;
   }
 
@@ -320,17 +316,13 @@ export class BodyDownloads {
     { key, body }: BodyDownloadTask,
     download: Download,
     range: ByteRange,
-    { excluded, used }: Subset = { excluded: [], used: new Set() },
+    isWrong?: WrongPieceTest,
   ): { readonly stream: BodyReader; readonly fetcher: PieceFetcher } {
-    const fetcher = new PieceFetcher(this.#deps, { key, body, isEligible: (nodeId) => !excluded.includes(nodeId) });
+    const fetcher = new PieceFetcher(this.#deps, { key, body, isWrong });
     const source = new StripeSource(fetcher, {
       ...this.#options,
       acceptsUnverified: body.sha256 !== UNKNOWN_SHA256,
-      shouldWaitFor: (nodeId) => excluded.length === 0 && this.#shouldWaitFor(download, nodeId),
-      onFetched: (pieces, _, silent) => {
-        for (const { nodeId } of pieces) used.add(nodeId);
-        if (silent.length > 0) download.isLostOnMismatch = false;
-      },
+      shouldWaitFor: (nodeId) => this.#shouldWaitFor(download, nodeId),
     });
     return { stream: this.#openSource(source, getPaddedSize(body), range), fetcher };
   }

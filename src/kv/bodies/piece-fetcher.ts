@@ -12,13 +12,16 @@ import { freeBody } from '../../common/domain/body-memory.ts';
 import { getShardSize } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
+import type { ByteRange } from '../../common/domain/object-operation.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Piece } from '../../common/encoding/reed-solomon.ts';
+import type { HeldPiece, WrongPieceTest } from '../../common/encoding/shard-audit.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { fetchNodePieces, findUsableIndex } from '../../rpc/peer/node-pieces.ts';
+import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { BodyIdentity } from '../../storage/register-store.ts';
 import type { ShardFetchReply } from './shard-fetch.ts';
 
@@ -35,6 +38,8 @@ export interface PieceFetcherTask {
   readonly holders?: readonly NodeId[];
   /** If set, no other nodes are asked. */
   readonly isEligible?: (nodeId: NodeId) => boolean;
+  /** These pieces count as absent. Only whole pieces can be recognized. */
+  readonly isWrong?: WrongPieceTest | undefined;
 }
 
 export interface PieceRequest {
@@ -51,13 +56,9 @@ export interface PieceRequest {
   readonly isCanceled?: () => boolean;
 }
 
-export interface FetchedPiece extends Piece {
-  readonly nodeId: NodeId;
-}
-
 export interface PieceResult {
   /** Includes the wanted shards, or else k distinct ones. The caller must free them. Null if there are too few. */
-  readonly pieces: readonly FetchedPiece[] | null;
+  readonly pieces: readonly Piece[] | null;
   /** The number of distinct shards that supplied the range. */
   readonly foundCount: number;
   /** The nodes that may have the range but did not reply. Complete only if `pieces` is null. */
@@ -81,9 +82,9 @@ interface Round {
   readonly untried: Candidate[];
   /** The hedge timer of each call in flight, or null once the call is overdue. */
   readonly calls: Map<Candidate, Timer | null>;
-  readonly pieces: Map<number, FetchedPiece>;
+  readonly pieces: Map<number, Piece>;
   /** Pieces without a checksum, the most plausible first. */
-  readonly unverified: FetchedPiece[];
+  readonly unverified: Piece[];
   readonly silent: NodeId[];
   /** Null once the round has ended. */
   resolve: ((result: PieceResult) => void) | null;
@@ -117,6 +118,21 @@ export class PieceFetcher {
     return new Promise((resolve) => {
       this.#advance({ request, untried, calls: new Map(), pieces: new Map(), unverified: [], silent: [], resolve });
     });
+  }
+
+  /**
+   * Fetches one chunk of every file, even if its checksum is lost. Never rejects.
+   *
+   * @param silent - The nodes that are not asked again. Receives those that may have a piece but do not reply.
+   */
+  async fetchAll(range: ByteRange, timeoutMs: number, silent: Set<NodeId>): Promise<HeldPiece<string>[]> {
+    const request = { key: this.#task.key, body: this.body, ...range, timeoutMs, acceptsUnverified: true };
+    const fetches = this.#listCandidates().map(async ({ nodeId, mustReply }) => {
+      const pieces = silent.has(nodeId) ? [] : await fetchNodePieces(this.#deps.caller, this.#resolve(nodeId), request);
+      if (pieces === null && mustReply) silent.add(nodeId);
+      return pieces ?? [];
+    });
+    return (await Promise.all(fetches)).flat();
   }
 
   /** Estimates how many distinct shards exist. A new replica counts only once it has supplied a piece. */
@@ -199,7 +215,7 @@ export class PieceFetcher {
       if (reply === null) {
         if (candidate.mustReply) round.silent.push(nodeId);
       } else if (index === null || round.resolve === null || round.pieces.has(index)) freeBody(reply.body);
-      else addPiece(round, { index, bytes: reply.body, nodeId }, reply);
+      else addPiece(round, { index, bytes: reply.body }, reply);
       if (round.resolve !== null) this.#advance(round);
     });
   }
@@ -215,18 +231,21 @@ export class PieceFetcher {
   }
 
   /** Returns the shard number if the reply has usable bytes. */
-  #validate(reply: ShardFetchReply | null, { length, acceptsUnverified = false }: PieceRequest): number | null {
-    if (reply?.shard?.dataShards !== this.dataShards || reply.body.length !== length) return null;
-    const isUsable = reply.state === 'intact' || (acceptsUnverified && reply.checksum === null);
-    return isUsable ? reply.shard.index : null;
+  #validate(reply: ShardFetchReply | null, { offset, length, acceptsUnverified = false }: PieceRequest): number | null {
+    if (reply === null) return null;
+    const index = findUsableIndex(reply, this.dataShards, length, acceptsUnverified);
+    return index === null || this.#task.isWrong?.({ index, bytes: reply.body }, offset) === true ? null : index;
+  }
+
+  #resolve(nodeId: NodeId): PeerTarget & { readonly nodeId: NodeId } {
+    const layout = this.#deps.views.current()?.layout;
+    return { nodeId, advertise: (layout && findMember(layout, nodeId)?.advertise) ?? '' };
   }
 
   async #call({ nodeId, index, isDisplaced }: Candidate, request: PieceRequest): Promise<ShardFetchReply | null> {
-    const { caller, views } = this.#deps;
     const { offset, length, timeoutMs, acceptsUnverified = false } = request;
-    const layout = views.current()?.layout;
-    const outcome = await caller.call<'shard-fetch'>(
-      { nodeId, advertise: (layout && findMember(layout, nodeId)?.advertise) ?? '' },
+    const outcome = await this.#deps.caller.call<'shard-fetch'>(
+      this.#resolve(nodeId),
       {
         kind: 'shard-fetch',
         key: this.#task.key,
@@ -251,7 +270,7 @@ export class PieceFetcher {
   }
 }
 
-function addPiece(round: Round, piece: FetchedPiece, { state, recoveredChecksums }: ShardFetchReply): void {
+function addPiece(round: Round, piece: Piece, { state, recoveredChecksums }: ShardFetchReply): void {
   if (state === 'intact' || round.request.length === 0) round.pieces.set(piece.index, piece);
   // A piece that fails the checksums of a damaged trailer is rarely intact.
   else if (recoveredChecksums.length > 0) round.unverified.push(piece);

@@ -37,9 +37,10 @@ export async function serveShardFetch(
   request: ShardFetch,
   isOwnFileHidden = false,
 ): Promise<ShardFetchReply> {
-  let reply = await readDisplaced(deps, request);
-  reply ??= isOwnFileHidden ? NO_SHARD_REPLY : await readOwn(deps, request);
-  if (reply.shard?.index !== request.preferredIndex) reply = (await readDamagedDisplaced(deps, request)) ?? reply;
+  const found =
+    (await readDisplaced(deps, request)) ?? (isOwnFileHidden ? NO_SHARD_REPLY : await readOwn(deps, request));
+  const isPreferred = found.shard?.index === request.preferredIndex;
+  const reply = isPreferred ? found : ((await readDamagedDisplaced(deps, request)) ?? found);
   // Listed last, so that a shard that was displaced during the read is not missed.
   return { ...reply, displaced: deps.store.listDisplacedShards(request.bodyId) };
 }
@@ -60,7 +61,9 @@ async function readDamagedDisplaced(
 ): Promise<ShardFetchReply | null> {
   if (preferredIndex === null || !wantsDamaged) return null;
   const boundedLength = Math.min(length, MAX_FRAME_BODY_BYTES);
-  return toDamagedReply(await store.readDamagedDisplacedChunk(bodyId, preferredIndex, fileBytes, offset, boundedLength));
+  return toDamagedReply(
+    await store.readDamagedDisplacedChunk(bodyId, preferredIndex, fileBytes, offset, boundedLength),
+  );
 }
 
 async function readOwn(

@@ -14,6 +14,12 @@ import type { BodyReader } from '../../common/domain/object-operation.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
 import type { Piece } from '../../common/encoding/reed-solomon.ts';
+import {
+  auditBody,
+  createWrongPieceTest,
+  type HeldPiece,
+  type WrongPieceTest,
+} from '../../common/encoding/shard-audit.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
@@ -25,8 +31,6 @@ import { derivePiece } from './stripe-source.ts';
 /** How a download ended. `mismatch`: the pieces were intact by their checksums, but are not the body. */
 export type RebuildOutcome = 'stored' | 'failed' | 'unavailable' | 'lost' | 'mismatch';
 
-/** Enough for every subset of 4+2. Each attempt reads the whole body. */
-const MAX_MISMATCHES = 32;
 const MAX_SEARCH_DELAY_MS = 86_400_000;
 /** Forgetting a failure only costs another search. */
 const MAX_FAILED_SEARCHES = 100_000;
@@ -117,9 +121,15 @@ function createMismatchError(): DhtError {
   return new DhtError('DHT_ERR_DATA_DAMAGED', 'the shards do not decode to the object data');
 }
 
-/** Must not use the `excluded` nodes, and adds those that it uses to `used`. */
-type RebuildAttempt = (excluded: readonly NodeId[], used: Set<NodeId>) => Promise<RebuildOutcome>;
 type SearchResult = Exclude<RebuildOutcome, 'mismatch'>;
+
+/** The steps of one search. */
+interface SearchSteps {
+  /** Decodes the shard and stores it. */
+  readonly decode: (isWrong?: WrongPieceTest) => Promise<RebuildOutcome>;
+  /** Usually `findWrongPieces`. */
+  readonly audit: () => Promise<WrongPieceTest | Exclude<SearchResult, 'stored'>>;
+}
 
 /** Consecutive searches that read a whole body in vain. */
 interface FailedSearch {
@@ -130,8 +140,8 @@ interface FailedSearch {
   readonly endedAt: MonotonicMs;
 }
 
-/** Looks for k shards that decode to a body. */
-export class SubsetSearch {
+/** Looks for k pieces of each stripe that decode to a body. */
+export class PieceSearch {
   readonly #views: ViewSource;
   readonly #clock: Clock;
   readonly #failures = new LRUCache<BodyId, FailedSearch>({ maxSize: MAX_FAILED_SEARCHES, sizeCalculation: () => 1 });
@@ -145,7 +155,7 @@ export class SubsetSearch {
    * No cheap probe tells whether a wrong shard has become right. A failure therefore stands for as long as the body has
    * been failing, unless the members that can be asked change.
    */
-  async run(bodyId: BodyId, attempt: RebuildAttempt): Promise<SearchResult> {
+  async run(bodyId: BodyId, { decode, audit }: SearchSteps): Promise<SearchResult> {
     const view = this.#views.current();
     const sources = [view?.layout.epoch, ...[...(view?.unreachable ?? [])].sort()].join();
     const startedAt = this.#clock.monotonicNow();
@@ -154,32 +164,40 @@ export class SubsetSearch {
       last?.sources === sources ? last : { firstStartedAt: startedAt, endedAt: startedAt };
     const delayMs = Math.min(elapsedMs(firstStartedAt, endedAt), MAX_SEARCH_DELAY_MS);
     if (last !== undefined && elapsedMs(endedAt, startedAt) < delayMs) return last.result;
-    const { result, mismatchCount } = await searchSubsets(attempt);
-    if (mismatchCount === 0 || result === 'stored' || result === 'failed') this.#failures.delete(bodyId);
-    else this.#failures.set(bodyId, { result, sources, firstStartedAt, endedAt: this.#clock.monotonicNow() });
+    this.#failures.delete(bodyId);
+    const first = await decode();
+    if (first !== 'mismatch') return first;
+    const finding = await audit();
+    const second = typeof finding === 'function' ? await decode(finding) : finding;
+    // After another mismatch, the pieces are no longer those of the audit.
+    const result = second === 'mismatch' ? 'unavailable' : second;
+    if (result === 'lost' || result === 'unavailable')
+      this.#failures.set(bodyId, { result, sources, firstStartedAt, endedAt: this.#clock.monotonicNow() });
     return result;
   }
 }
 
 /**
- * Repeats a rebuild that ends in a mismatch without each of the nodes that it used, then without each pair, and so on.
- * The result is `lost` only if every subset has failed and every node has replied.
+ * Compares all pieces of a body that has failed to decode. The result is `lost` only if every node has replied.
+ *
+ * @param throttle - Receives the bytes that are transferred or hashed, whichever are more. Returns false to give up.
  */
-async function searchSubsets(attempt: RebuildAttempt): Promise<{ result: SearchResult; mismatchCount: number }> {
-  const exclusions = new Map<string, readonly NodeId[]>([['', []]]);
-  let mismatchCount = 0;
-  let failure: 'lost' | 'unavailable' = 'lost';
-  for (const excluded of exclusions.values()) {
-    const used = new Set<NodeId>();
-    const outcome = await attempt(excluded, used);
-    if (outcome === 'stored' || outcome === 'failed') return { result: outcome, mismatchCount };
-    if (outcome === 'unavailable') failure = outcome;
-    if (outcome !== 'mismatch') continue;
-    if (++mismatchCount === MAX_MISMATCHES) return { result: 'unavailable', mismatchCount };
-    for (const nodeId of used) {
-      const wider = [...excluded, nodeId].sort();
-      exclusions.set(wider.join(), wider);
-    }
-  }
-  return { result: failure, mismatchCount };
+export async function findWrongPieces(
+  fetcher: PieceFetcher,
+  { chunkBytes, callTimeoutMs }: RemoteBodyReaderOptions,
+  throttle: (bytes: number) => Promise<boolean>,
+): ReturnType<SearchSteps['audit']> {
+  const { body, dataShards } = fetcher;
+  const silent = new Set<NodeId>();
+  let pieces: readonly HeldPiece<string>[] = [];
+  let isCanceled = false;
+  const wrong = await auditBody({ ...body, dataShards }, chunkBytes, async (stripe, decodingCount) => {
+    freePieces(pieces);
+    pieces = await fetcher.fetchAll({ offset: stripe.pieceOffset, length: stripe.pieceBytes }, callTimeoutMs, silent);
+    isCanceled = !(await throttle(Math.max(pieces.length * stripe.pieceBytes, decodingCount * stripe.length)));
+    return isCanceled ? [] : pieces;
+  });
+  freePieces(pieces);
+  if (wrong !== null) return createWrongPieceTest(wrong);
+  return isCanceled ? 'failed' : silent.size > 0 ? 'unavailable' : 'lost';
 }

@@ -9,15 +9,15 @@ import { findStripe } from '../../common/domain/erasure-code.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { computePiece, type Piece } from '../../common/encoding/reed-solomon.ts';
 import type { ChunkSource, FetchMiss, RemoteBodyReaderOptions } from './body-reader.ts';
-import { freePieces, type FetchedPiece, type PieceFetcher, type PieceRequest } from './piece-fetcher.ts';
+import { freePieces, type PieceFetcher, type PieceRequest } from './piece-fetcher.ts';
 
 export interface StripeSourceOptions extends Pick<RemoteBodyReaderOptions, 'chunkBytes' | 'callTimeoutMs'> {
   /** As a last resort, uses pieces whose checksum is lost. The caller must verify the whole body. */
   readonly acceptsUnverified?: boolean;
   /** Whether to wait for a node that has not replied. The default is to wait for all of them. */
   readonly shouldWaitFor?: (nodeId: NodeId) => boolean;
-  /** Reports the pieces from which each fetch was served, and the nodes that failed to reply to it. */
-  readonly onFetched?: (pieces: readonly FetchedPiece[], isDecoded: boolean, silent: readonly NodeId[]) => void;
+  /** Called for each fetch that needed parity. */
+  readonly onDecoded?: () => void;
 }
 
 export class StripeSource implements ChunkSource {
@@ -56,7 +56,7 @@ export class StripeSource implements ChunkSource {
     if (result.pieces === null && acceptsUnverified === true && !isCanceled())
       result = await this.#fetcher.fetch({ ...request, acceptsUnverified });
     const { pieces, foundCount, silent } = result;
-    if (pieces !== null) return this.#decode(pieces, indexes, silent);
+    if (pieces !== null) return this.#decode(pieces, indexes);
     const awaited = silent.filter((nodeId) => shouldWaitFor?.(nodeId) ?? true);
     return {
       isMissingEverywhere: silent.length === 0,
@@ -68,12 +68,12 @@ export class StripeSource implements ChunkSource {
     return this.#fetcher.keepAlive(this.#options.callTimeoutMs);
   }
 
-  #decode(pieces: readonly FetchedPiece[], indexes: readonly number[], silent: readonly NodeId[]): Buffer[] {
+  #decode(pieces: readonly Piece[], indexes: readonly number[]): Buffer[] {
     const { dataShards } = this.#fetcher;
     const sources = pieces.slice(0, dataShards);
     const found = indexes.map((index) => pieces.find((piece) => piece.index === index));
     const chunks = indexes.map((index, i) => found[i]?.bytes ?? derivePiece(sources, index));
-    this.#options.onFetched?.(pieces, found.includes(undefined), silent);
+    if (found.includes(undefined)) this.#options.onDecoded?.();
     freePieces(pieces.filter((piece) => !found.includes(piece)));
     return chunks;
   }

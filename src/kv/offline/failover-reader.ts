@@ -3,13 +3,13 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
 import { selectChunk } from '../../storage/bodies/damaged-chunks.ts';
-import type { BodyCopy } from '../../storage/read-only-store.ts';
-import { ShardDecoder, type SalvagedChunk, type ShardCopy, type ShardDecoderDeps } from './shard-decoder.ts';
+import type { BodyCopy, OpenCopy } from '../../storage/read-only-store.ts';
+import { ShardDecoder, type ShardCopy, type ShardDecoderDeps } from './shard-decoder.ts';
 
-/** Opens one replica's copy or shard of a body. Resolves to null if the replica does not store it. */
-export type OpenCopy = () => Promise<BodyCopy | null>;
-
-export type FailoverReaderDeps = Pick<ShardDecoderDeps, 'onDamage' | 'missingNodes'>;
+export interface FailoverReaderDeps extends Pick<ShardDecoderDeps, 'onDamage' | 'missingNodes'> {
+  /** Called only for a coded body. */
+  readonly listDisplacedShards: () => Promise<readonly OpenCopy[]>;
+}
 
 /**
  * Reads each chunk of a body from the first replica that has it intact, or each stripe from the first k. Verifies the
@@ -76,7 +76,7 @@ export class FailoverReader implements BodyReader {
     // Only the SHA-256 can verify a chunk that has lost all its checksums.
     if (this.#digest === null) return null;
     const copies = await Promise.all([...this.#copies.values()].map((opening) => opening.catch(() => null)));
-    return (await salvageChunk(copies, this.#offset))?.bytes ?? null;
+    return await salvageChunk(copies, this.#offset);
   }
 
   async #readStripe(dataShards: number): Promise<Buffer> {
@@ -91,9 +91,10 @@ export class FailoverReader implements BodyReader {
   }
 
   async #openDecoder(dataShards: number): Promise<ShardDecoder> {
-    const copies = await Promise.all(this.#sources.map((open) => this.#open(open).catch(this.#deps.onDamage)));
+    const sources = [...this.#sources, ...(await this.#deps.listDisplacedShards())];
+    const copies = await Promise.all(sources.map((open) => this.#open(open).catch(this.#deps.onDamage)));
     return new ShardDecoder(
-      { ...this.#deps, salvagePiece: this.#digest && salvageChunk },
+      { ...this.#deps, isVerified: this.#digest !== null },
       { ...this.#body, dataShards },
       copies.filter((copy): copy is ShardCopy => copy?.shard !== undefined),
     );
@@ -106,11 +107,9 @@ export class FailoverReader implements BodyReader {
 }
 
 /** Returns the chunk from the best of several damaged files with the same content, unless it is known to be wrong. */
-async function salvageChunk(copies: readonly (BodyCopy | null)[], offset: number): Promise<SalvagedChunk | null> {
+async function salvageChunk(copies: readonly (BodyCopy | null)[], offset: number): Promise<Buffer | null> {
   const reads = copies.map(async (copy) => await copy?.readDamaged?.(offset).catch(() => undefined));
   const chunks = (await Promise.all(reads)).filter((chunk) => chunk !== undefined);
   const { index, state } = selectChunk(chunks, chunks[0]?.length ?? 0);
-  const best = chunks[index];
-  if (best === undefined || state === 'damaged') return null;
-  return { bytes: best.bytes, isDoubtful: state === 'unverified' && best.recoveredChecksums.length > 0 };
+  return state === 'damaged' ? null : (chunks[index]?.bytes ?? null);
 }

@@ -28,9 +28,10 @@ import type { NotApplied, Registers } from '../../common/domain/register-update.
 import type { LiveRecord, ObjectRecord } from '../../common/domain/stored-object.ts';
 import { getSlice } from '../../common/encoding/system-record-encoding.ts';
 import type { Log } from '../../common/ports/log.ts';
+import type { OpenCopy } from '../../storage/read-only-store.ts';
 import { formatDiskError } from '../../storage/bodies/disk-errors.ts';
 import type { RegisterSummary } from '../../storage/register-store.ts';
-import { FailoverReader, type OpenCopy } from './failover-reader.ts';
+import { FailoverReader } from './failover-reader.ts';
 import type { StoppedNodes } from './stopped-nodes.ts';
 
 /** What one replica, or one copy of the system records, holds for a register. */
@@ -196,7 +197,9 @@ class MergedStores {
       ...winners.flatMap(({ openBody }) => openBody ?? []),
     ];
     const { missingNodes } = this.#nodes.getReplicas(getNamePosition(name, this.#nodes.layout.keyBits));
-    return new FailoverReader({ onDamage: this.#warn(name), missingNodes }, body, range, sources);
+    const listDisplacedShards = async (): Promise<OpenCopy[]> =>
+      (await Promise.all(this.#nodes.bodyStores.map((store) => store.listDisplacedShards(body)))).flat();
+    return new FailoverReader({ onDamage: this.#warn(name), missingNodes, listDisplacedShards }, body, range, sources);
   }
 
   #warn(name: string): (error: unknown) => undefined {

@@ -2,21 +2,20 @@
 import { findStripe, type Stripe } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { computePiece, decodeStripe } from '../../common/encoding/reed-solomon.ts';
-import { auditStripe, finishAudit, startAudit, type HeldPiece } from '../../common/encoding/shard-audit.ts';
+import {
+  auditBody,
+  createWrongPieceTest,
+  type HeldPiece,
+  type WrongPieceTest,
+} from '../../common/encoding/shard-audit.ts';
 import type { BodyCopy } from '../../storage/read-only-store.ts';
 
 export type ShardCopy = BodyCopy & Required<Pick<BodyCopy, 'shard'>>;
 
-export interface SalvagedChunk {
-  readonly bytes: Buffer;
-  /** It fails the checksums of a damaged trailer, so it is rarely intact. */
-  readonly isDoubtful: boolean;
-}
-
 export interface ShardDecoderDeps {
   readonly onDamage: (error: unknown) => void;
-  /** Returns the piece that damaged files of one shard may have. Null unless the caller verifies the SHA-256. */
-  readonly salvagePiece: ((copies: readonly BodyCopy[], offset: number) => Promise<SalvagedChunk | null>) | null;
+  /** Whether the caller reads the whole body and verifies its SHA-256. */
+  readonly isVerified: boolean;
   /** The names of the body's replicas whose directories were not given. */
   readonly missingNodes: readonly string[];
 }
@@ -31,77 +30,69 @@ export class ShardDecoder {
   readonly #deps: ShardDecoderDeps;
   readonly #body: CodedBody;
   /** In order of preference. */
-  readonly #copies: ShardCopy[];
-  /** Whether a spare piece is compared with each stripe. The final SHA-256 is too late to avoid a wrong shard. */
-  #checksParity: boolean;
+  readonly #copies: readonly ShardCopy[];
+  /** The result of the audit, once a stripe has needed one. The final SHA-256 is too late to avoid a wrong piece. */
+  #isWrong: WrongPieceTest | null = null;
 
   constructor(deps: ShardDecoderDeps, body: CodedBody, copies: readonly ShardCopy[]) {
     this.#deps = deps;
     this.#body = body;
     this.#copies = copies.toSorted((a, b) => a.shard.index - b.shard.index);
-    this.#checksParity = deps.salvagePiece !== null;
   }
 
   /** Returns the body from `offset` to the end of its stripe. @throws DhtError DHT_ERR_DATA_DAMAGED */
   async read(offset: number): Promise<Buffer> {
-    const { dataShards } = this.#body;
+    const { size, dataShards } = this.#body;
     const shardCount = new Set(this.#copies.map(({ shard }) => shard.index)).size;
     if (shardCount < dataShards) this.#fail('its data', shardCount);
-    const stripe = this.#findStripe(offset);
-    const pieces = await this.#readPieces(stripe, dataShards + Number(this.#checksParity));
+    const { chunkBytes } = (this.#copies[0] as ShardCopy).shard;
+    const stripe = findStripe(size, dataShards, chunkBytes, offset);
+    const needsSpare = this.#deps.isVerified && this.#isWrong === null;
+    const pieces = await this.#readPieces(stripe, dataShards + Number(needsSpare));
     const [spare] = pieces.splice(dataShards);
+    if (pieces.length < dataShards) this.#fail(`its data at offset ${stripe.offset}`, pieces.length);
     if (spare && !computePiece(pieces, spare.index, Buffer.allocUnsafe(stripe.pieceBytes)).equals(spare.bytes)) {
-      await this.#demoteWrongShards();
+      await this.#audit(chunkBytes);
       return await this.read(offset);
     }
-    if (pieces.length < dataShards) await this.#salvagePieces(stripe, pieces);
-    if (pieces.length < dataShards) this.#fail(`its data at offset ${stripe.offset}`, pieces.length);
     return Buffer.concat(decodeStripe(pieces, stripe.length)).subarray(offset - stripe.offset);
   }
 
-  #findStripe(offset: number): Stripe {
-    const { size, dataShards } = this.#body;
-    return findStripe(size, dataShards, (this.#copies[0] as ShardCopy).shard.chunkBytes, offset);
+  /** Returns up to `count` pieces. The first k are from distinct shards, and the others from any. */
+  async #readPieces(stripe: Stripe, count: number): Promise<HeldPiece<ShardCopy>[]> {
+    const { dataShards } = this.#body;
+    const distinct: HeldPiece<ShardCopy>[] = [];
+    const others: HeldPiece<ShardCopy>[] = [];
+    for await (const piece of this.#listPieces(stripe)) {
+      if (this.#isWrong?.(piece, stripe.pieceOffset) === true) continue;
+      const isNew = distinct.length < dataShards && !distinct.some(({ index }) => index === piece.index);
+      (isNew ? distinct : others).push(piece);
+      if (distinct.length === dataShards && dataShards + others.length >= count) break;
+    }
+    return distinct.length < dataShards ? distinct : [...distinct, ...others].slice(0, count);
   }
 
-  /** Returns up to `count` intact pieces. The first k are from distinct shards, unless `count` is infinite. */
-  async #readPieces({ pieceOffset, pieceBytes }: Stripe, count: number): Promise<HeldPiece<ShardCopy>[]> {
-    const pieces: HeldPiece<ShardCopy>[] = [];
+  /** Yields the intact pieces, and then those whose checksum is lost, if the caller can verify them. */
+  async *#listPieces({ pieceOffset, pieceBytes }: Stripe): AsyncGenerator<HeldPiece<ShardCopy>, void, void> {
+    const damaged: ShardCopy[] = [];
     for (const holder of this.#copies) {
-      const { index } = holder.shard;
-      if (pieces.length === count) break;
-      if (count < Infinity && pieces.length < this.#body.dataShards && pieces.some((piece) => piece.index === index))
-        continue;
       const bytes = await holder.read(pieceOffset).catch(this.#deps.onDamage);
-      if (bytes?.length === pieceBytes) pieces.push({ holder, index, bytes });
+      if (bytes?.length === pieceBytes) yield { holder, index: holder.shard.index, bytes };
+      else if (this.#deps.isVerified) damaged.push(holder);
     }
-    return pieces;
+    for (const holder of damaged) {
+      const chunk = await holder.readDamaged?.(pieceOffset).catch(() => undefined);
+      if (chunk?.checksum === null && chunk.bytes.length === pieceBytes)
+        yield { holder, index: holder.shard.index, bytes: chunk.bytes, isUnverified: true };
+    }
   }
 
-  async #salvagePieces({ pieceOffset, pieceBytes }: Stripe, pieces: HeldPiece<ShardCopy>[]): Promise<void> {
-    const doubtful: HeldPiece<ShardCopy>[] = [];
-    for (const [index, copies] of Map.groupBy(this.#copies, ({ shard }) => shard.index)) {
-      if (pieces.length === this.#body.dataShards || pieces.some((piece) => piece.index === index)) continue;
-      const chunk = await this.#deps.salvagePiece?.(copies, pieceOffset);
-      if (chunk?.bytes.length !== pieceBytes) continue;
-      (chunk.isDoubtful ? doubtful : pieces).push({ holder: copies[0] as ShardCopy, index, bytes: chunk.bytes });
-    }
-    pieces.push(...doubtful.slice(0, this.#body.dataShards - pieces.length));
-  }
-
-  async #demoteWrongShards(): Promise<void> {
-    const { size, dataShards, sha256 } = this.#body;
-    this.#checksParity = false;
-    let audit = startAudit<ShardCopy>();
-    for (let offset = 0; offset < size;) {
-      const stripe = this.#findStripe(offset);
-      audit = auditStripe(audit, dataShards, stripe, await this.#readPieces(stripe, Infinity));
-      offset += stripe.length;
-    }
-    const wrong = finishAudit(audit, sha256) ?? new Map<ShardCopy, unknown>();
+  async #audit(chunkBytes: number): Promise<void> {
+    const found = await auditBody(this.#body, chunkBytes, (stripe) => this.#readPieces(stripe, Infinity));
+    const wrong = found ?? new Map<ShardCopy, never>();
     for (const { shard } of wrong.keys())
       this.#deps.onDamage(new DhtError('DHT_ERR_DATA_DAMAGED', `${shard.path} does not match the other shards`));
-    this.#copies.sort((a, b) => Number(wrong.has(a)) - Number(wrong.has(b)));
+    this.#isWrong = createWrongPieceTest(wrong);
   }
 
   #fail(subject: string, count: number): never {

@@ -66,11 +66,11 @@ function createFetcher(
 function openStripes(context: OperationContext, name: string, body: RecordBody, fetcher: PieceFetcher): BodyOpener {
   return (range) => {
     let isDegraded = false;
-    const onFetched = (_: unknown, isDecoded: boolean): void => {
-      if (isDecoded && !isDegraded) context.onDegradedRead?.();
-      isDegraded ||= isDecoded;
+    const onDecoded = (): void => {
+      if (!isDegraded) context.onDegradedRead?.();
+      isDegraded = true;
     };
-    const source = new StripeSource(fetcher, { ...context.options.streams, onFetched });
+    const source = new StripeSource(fetcher, { ...context.options.streams, onDecoded });
     return openReader(context, name, body, range, { source });
   };
 }

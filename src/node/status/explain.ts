@@ -10,7 +10,7 @@ import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findNextOwner, findOwner } from '../../cluster/ring/owner.ts';
 import { findMember, findOrdinaryReplicas, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { ExplainView, Liveness } from './node-service.ts';
-import { fetchPiece } from './shard-check.ts';
+import { fetchPieces } from './shard-check.ts';
 
 export interface ExplainDeps {
   readonly caller: PeerCaller;
@@ -64,15 +64,15 @@ export async function explain(deps: ExplainDeps, options: ExplainOptions, name: 
 /** Asks a replica of a coded body which shard it has. */
 async function findShard(
   { caller, view }: ExplainDeps,
-  target: PeerTarget,
+  target: PeerTarget & { readonly nodeId: NodeId },
   name: string,
   { accepted }: InspectReply,
 ): Promise<Pick<ReplicaState, 'shard'> | null> {
   const body = accepted?.record.kind === 'object' ? accepted.record.body : null;
   if (body?.dataShards === undefined) return null;
   const { size, dataShards } = body;
-  const piece = await fetchPiece(caller, target, objectKey(name, view.layout.keyBits), body);
-  const index = typeof piece === 'string' ? null : piece.index;
+  const pieces = await fetchPieces(caller, target, objectKey(name, view.layout.keyBits), body);
+  const index = pieces?.find(({ holder }) => holder === target.nodeId)?.index ?? null;
   return { shard: { index, dataShards, size: getShardSize(size, dataShards) } };
 }
 

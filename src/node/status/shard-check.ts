@@ -10,10 +10,16 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.ts';
-import type { Piece } from '../../common/encoding/reed-solomon.ts';
-import { auditStripe, finishAudit, startAudit, type ShardAudit } from '../../common/encoding/shard-audit.ts';
+import {
+  auditStripe,
+  finishAudit,
+  startAudit,
+  type HeldPiece,
+  type ShardAudit,
+} from '../../common/encoding/shard-audit.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ShardCheck, ShardReport } from '../../common/ports/replica-checker.ts';
+import { fetchNodePieces } from '../../rpc/peer/node-pieces.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import { CALL_TIMEOUT_MS, checkRecord } from './replica-check.ts';
 
@@ -36,7 +42,7 @@ export interface ShardQuery {
 interface Scan {
   readonly bodyId: BodyId;
   readonly offset: number;
-  readonly audit: ShardAudit<NodeId>;
+  readonly audit: ShardAudit<string>;
   /** The replicas that did not supply every piece. */
   readonly incomplete: ReadonlySet<NodeId>;
   readonly isDecodable: boolean;
@@ -67,31 +73,18 @@ export function checkShards(deps: ShardCheckDeps, query: ShardQuery): Promise<Sh
   return new ShardChecker(deps, query).run();
 }
 
-/** Reads a range of a replica's shard. The default, its last byte, shows that it is present and not truncated. */
-export async function fetchPiece(
+/**
+ * Reads a range of each shard on a node. The default, its last byte, shows that it is present and not truncated.
+ * See `fetchNodePieces` for the result.
+ */
+export function fetchPieces(
   caller: PeerCaller,
-  target: PeerTarget,
+  target: PeerTarget & { readonly nodeId: NodeId },
   key: ObjectKey,
-  { bodyId, size, dataShards }: RecordBody,
-  range?: ByteRange,
-): Promise<Piece | 'missing' | 'unreachable'> {
-  const fileBytes = getShardSize(size, dataShards);
-  const { offset, length } = range ?? { offset: fileBytes - 1, length: 1 };
-  const request = {
-    kind: 'shard-fetch',
-    key,
-    bodyId,
-    fileBytes,
-    offset,
-    length,
-    wantsDamaged: false,
-    preferredIndex: null,
-  } as const;
-  const outcome = await caller.call<'shard-fetch'>(target, request, CALL_TIMEOUT_MS);
-  if (outcome.kind !== 'reply' || outcome.reply.kind !== 'shard-fetch-reply') return 'unreachable';
-  const { state, shard, body: bytes } = outcome.reply;
-  const isIntact = state === 'intact' && shard !== null && shard.dataShards === dataShards && bytes.length === length;
-  return isIntact ? { index: shard.index, bytes } : 'missing';
+  body: RecordBody,
+  range: ByteRange = { offset: getShardSize(body.size, body.dataShards) - 1, length: 1 },
+): Promise<HeldPiece<string>[] | null> {
+  return fetchNodePieces(caller, target, { key, body, ...range, timeoutMs: CALL_TIMEOUT_MS });
 }
 
 class ShardChecker {
@@ -145,24 +138,31 @@ class ShardChecker {
   async #probe(replica: Replica): Promise<void> {
     if (!replica.isReachable || replica.state !== 'intact') return;
     const { body } = this.#query.record;
-    const piece = await fetchPiece(this.#deps.caller, replica, this.#key, body, { offset: 0, length: 0 });
-    if (piece === 'missing') replica.state = 'missing';
+    const pieces = await fetchPieces(this.#deps.caller, replica, this.#key, body, { offset: 0, length: 0 });
+    if (pieces?.some(({ holder }) => holder === replica.nodeId) === false) replica.state = 'missing';
   }
 
-  /** Reads the same range from every replica, and records the results. */
-  async #fetchPieces(range?: ByteRange): Promise<(Piece & { readonly holder: NodeId })[]> {
+  /** Reads the same range from every replica, and records the results. Like a GET, falls back to the other members. */
+  async #fetchPieces(range?: ByteRange): Promise<HeldPiece<string>[]> {
+    const { caller, view } = this.#deps;
+    const { body } = this.#query.record;
     const fetches = this.#replicas.map(async (replica) => {
-      const { nodeId: holder, isReachable } = replica;
-      const { body } = this.#query.record;
-      const piece = isReachable ? await fetchPiece(this.#deps.caller, replica, this.#key, body, range) : 'unreachable';
-      if (piece === 'unreachable') replica.isReachable = false;
+      const { nodeId, isReachable } = replica;
+      const found = isReachable ? await fetchPieces(caller, replica, this.#key, body, range) : null;
+      if (found === null) replica.isReachable = false;
+      const own = found?.find(({ holder }) => holder === nodeId);
       // The shard of another slot can be decoded, but leaves this slot empty.
-      if (typeof piece === 'string' || piece.index !== this.#sets.slots?.get(holder)) replica.state = 'missing';
-      if (typeof piece === 'string') return [];
-      replica.index = piece.index;
-      return [{ ...piece, holder }];
+      if (own === undefined || own.index !== this.#sets.slots?.get(nodeId)) replica.state = 'missing';
+      replica.index = own?.index ?? replica.index;
+      return found ?? [];
     });
     const pieces = (await Promise.all(fetches)).flat();
+    if (countShards(pieces) < this.#dataShards) {
+      const others = view.layout.members
+        .filter(({ nodeId }) => !this.#sets.all.includes(nodeId) && !view.unreachable.has(nodeId))
+        .map(async (member) => (await fetchPieces(caller, member, this.#key, body, range)) ?? []);
+      pieces.push(...(await Promise.all(others)).flat());
+    }
     this.#shardCount = Math.min(this.#shardCount, countShards(pieces));
     return pieces;
   }
@@ -177,7 +177,7 @@ class ShardChecker {
     const initial = {
       bodyId,
       offset: 0,
-      audit: startAudit<NodeId>(),
+      audit: startAudit<string>(),
       incomplete: new Set<NodeId>(),
       isDecodable: true,
     };
@@ -214,7 +214,7 @@ class ShardChecker {
     if (wrong === null) return !isDecodable;
     const others = this.#replicas.filter(({ nodeId }) => !wrong.has(nodeId) && !incomplete.has(nodeId));
     for (const replica of this.#replicas) {
-      const piece = wrong.get(replica.nodeId);
+      const [piece] = wrong.get(replica.nodeId) ?? [];
       if (piece === undefined) continue;
       replica.state = 'wrong';
       if (countShards(others) < this.#dataShards) continue;

@@ -145,7 +145,13 @@ export class DisplacedShards {
   }
 
   /** Like `read`, for a chunk in whatever state it is. */
-  readDamaged(bodyId: BodyId, index: number, size: number, offset: number, length: number): Promise<DamagedChunk | null> {
+  readDamaged(
+    bodyId: BodyId,
+    index: number,
+    size: number,
+    offset: number,
+    length: number,
+  ): Promise<DamagedChunk | null> {
     return this.#readFirst(bodyId, index, async (file, shard) => {
       const chunk = await readDamagedChunk(file, { bodyId, size, chunkBytes: this.#chunkBytes }, offset, length);
       return { shard, ...chunk };

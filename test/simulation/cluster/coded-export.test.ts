@@ -8,7 +8,7 @@ import { ReadOnlyStore } from '../../../src/storage/read-only-store.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { listSubsets } from '../../support/reference-shards.ts';
 import { KEY_BITS } from '../../support/scenario.ts';
-import { corruptPiece, forgeShard } from '../../support/shard-damage.ts';
+import { corruptPiece, displaceShard, forgeShard } from '../../support/shard-damage.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { createTestRandom } from '../../unit/storage/test-disk.ts';
 import { exportCopy } from '../harness/offline-copy.ts';
@@ -90,6 +90,26 @@ test('uses a shard without its footer, and one that has lost all its checksums',
     corruptPiece(third, truncated, 0);
 
     expect(await exportFrom([second, third])).toBe('its data does not match its SHA-256');
+  }));
+
+test('uses the other pieces of two files that lack checksums and are wrong in different stripes', () =>
+  runWithObject('2+1', async ({ nodes, get, exportFrom }) => {
+    crashAll(nodes);
+    for (const index of [0, 1]) {
+      const [node, shard] = get(index);
+      node.disk.truncateFile(shard.path, shard.length);
+      corruptPiece(node, shard, index);
+    }
+    expect(await exportFrom()).toBe('first');
+  }));
+
+test('uses a displaced shard, even without its footer', () =>
+  runWithObject('2+1', async ({ nodes, get, exportFrom }) => {
+    crashAll(nodes);
+    const [node, shard] = get(1);
+    node.disk.truncateFile(shard.path, shard.file.size - 80);
+    await displaceShard(node, shard);
+    expect(await exportFrom(nodes.slice(1))).toBe('first');
   }));
 
 test('identifies a file by its footer, not by the directory that it is in', () =>

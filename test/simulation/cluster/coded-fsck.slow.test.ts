@@ -10,7 +10,7 @@ import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { MemoryObjects } from '../../support/memory-objects.ts';
 import { authorizeOwner, createTestObjectStore } from '../../support/object-model-factory.ts';
-import { corruptPiece, forgeShard } from '../../support/shard-damage.ts';
+import { corruptPiece, displaceShard, forgeShard } from '../../support/shard-damage.ts';
 import { BUCKET, buildPut } from '../../support/store-fixture.ts';
 import { createTestEncryption } from '../../support/test-encryption.ts';
 import type { ShardFile } from '../harness/shard-files.ts';
@@ -102,6 +102,35 @@ test('names a replica without its shard, and one that is down', () =>
     expect(await fsck(true)).toEqual([
       `under-replicated replica-unreachable: No reply from ${node.name} for the object. Intact shards: 2, needed: 2.`,
     ]);
+  }));
+
+test('counts a displaced shard, although its slot is empty', () =>
+  run('2+1', async ({ scenario, coordinator, fsck, get, nodes }) => {
+    const [displaced = 0, damaged = 0] = [0, 1, 2].filter((index) => nodes[index] !== coordinator);
+    const [node, shard] = get(displaced);
+    scenario.hold(({ kind }, from) => kind === 'shard-fetch' && from !== coordinator.name);
+    node.crash();
+    await displaceShard(node, shard);
+    node.start();
+    await scenario.sleep(5_000);
+    corruptPiece(...get(damaged), 1);
+    expect(await fsck(true)).toEqual([expect.stringMatching(/^under-replicated replica-missing.*Intact shards: 2,/)]);
+  }));
+
+test('after a recovery, names an object with fewer than k shards until a lost node returns', () =>
+  run('2+1', async ({ scenario, service, coordinator, fsck, read, nodes }) => {
+    const [returning, lost] = nodes.filter((node) => node !== coordinator) as [SimNode, SimNode];
+    returning.crash();
+    lost.destroyPermanently();
+    await scenario.sleep(12_000);
+    expect(await service.recover(true)).toMatchObject({ kind: 'recovered' });
+    await scenario.waitUntil(() => coordinator.instance()?.layout()?.phase === 'stable', 'the recovery');
+    const finding = expect.stringMatching(/^damaged data-missing.*Intact shards: 1, needed: 2/);
+    for (const isDeep of [false, true]) expect(await fsck(isDeep)).toEqual([finding]);
+    returning.start();
+    await scenario.waitUntilQuiescent();
+    await scenario.waitUntilComplete(NAME);
+    expect([await fsck(false), await fsck(true), await read()]).toEqual([[], [], true]);
   }));
 
 test('--deep judges each stripe on its own', () =>

@@ -4,9 +4,12 @@ import { SYSTEM_PREFIX } from '../../../src/common/domain/partition.ts';
 import type { SalvageFinding } from '../../../src/common/ports/offline-salvage.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
 import { salvageNode } from '../../../src/kv/offline/salvage.ts';
+import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import type { Scenario } from '../../support/scenario.ts';
+import { corruptPiece } from '../../support/shard-damage.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { createTestRandom } from '../../unit/storage/test-disk.ts';
+import type { ShardFile } from '../harness/shard-files.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { runOnNodes } from './run-scenario.ts';
 
@@ -101,6 +104,40 @@ test.each(CASES)('$kind damage on $damaged of $size nodes, seed $seed', async ({
     }
     expect(await scenario.put(coordinator, 'new key', 'new value')).toBe('stored');
   });
+});
+
+const CODED_CASES = [
+  { code: '2+1', damaged: 1 },
+  ...(SEEDS > 1 ? ['4+1', '4+2'].map((code) => ({ code, damaged: 2 })) : []),
+].flatMap((cluster) => Array.from({ length: SEEDS }, (_, seed) => ({ ...cluster, seed })));
+
+test.each(CODED_CASES)('$damaged of $code rejoin with shards that are needed, seed $seed', async (parameters) => {
+  const { code, damaged, seed } = parameters;
+  const scenario = new CodedScenario(code);
+  const names = Array.from({ length: 4 }, (_, i) => `key ${i}`);
+  const violations = await scenario.runOnCluster(async (nodes) => {
+    const random = createTestRandom(`${code} ${seed}`);
+    const last = nodes.at(-1) as SimNode;
+    for (const name of names) await scenario.put(last, name, generateText(name));
+    for (const name of names) await scenario.waitUntilComplete(name);
+    await scenario.sleep(4_000);
+    const shards = names.map((name) => scenario.findShard(last, name) as ShardFile);
+    const salvaged = nodes.slice(0, damaged);
+    const oldIds = salvaged.map((node) => node.currentId());
+    for (const node of salvaged) {
+      await node.stop();
+      expect(await damageAndSalvage(scenario, node, DAMAGE_BYTES.sector, random)).toMatchObject({ needsPeers: true });
+    }
+    last.expectLostBodies();
+    for (const shard of shards) corruptPiece(last, shard, 0);
+    for (const node of salvaged) node.start();
+    await scenario.waitUntilQuiescent();
+    for (const node of salvaged) expect(oldIds).not.toContain(node.currentId());
+    for (const name of names) expect(await scenario.get(last, name)).toBe(generateText(name));
+    for (const name of names) await scenario.waitUntilComplete(name);
+    await scenario.waitUntilSwept();
+  });
+  expect(violations).toEqual([]);
 });
 
 test('a salvaged node whose log ends before its peers joined is rebuilt from them', async () => {

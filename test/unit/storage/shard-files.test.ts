@@ -229,7 +229,9 @@ describe('a displaced shard', () => {
       await stageShard(first, KEY, ID, 0, 'shard');
     }
     const store = await restart(disk, first);
-    const reads = [0, CHUNK_BYTES].map((offset) => store.readDisplacedShard(ID, SLOT, SHARD_BYTES, offset, CHUNK_BYTES));
+    const reads = [0, CHUNK_BYTES].map((offset) =>
+      store.readDisplacedShard(ID, SLOT, SHARD_BYTES, offset, CHUNK_BYTES),
+    );
     expect(Buffer.concat((await Promise.all(reads)).flatMap((piece) => piece?.bytes ?? []))).toEqual(getShard());
   });
 
@@ -242,7 +244,12 @@ describe('a displaced shard', () => {
     const range = { fileBytes: SHARD_BYTES, offset: 0, length: CHUNK_BYTES };
     const request = { key: KEY, bodyId: ID, ...range, wantsDamaged: true, preferredIndex: SLOT };
     const body = getShard().subarray(0, CHUNK_BYTES);
-    expect(await serveShardFetch(deps, request)).toMatchObject({ state: 'damaged', checksum: null, shard: SHARD, body });
+    expect(await serveShardFetch(deps, request)).toMatchObject({
+      state: 'damaged',
+      checksum: null,
+      shard: SHARD,
+      body,
+    });
   });
 
   test('does not result from the same number, or from wrong bytes', async () => {

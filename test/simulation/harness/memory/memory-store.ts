@@ -215,8 +215,7 @@ export class MemoryStore implements RepairStore {
   }
 
   async releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void> {
-    if (this.getPin(bodyId)?.key === key)
-      await this.#appendAndSync({ kind: 'release-pin', key, bodyId, release });
+    if (this.getPin(bodyId)?.key === key) await this.#appendAndSync({ kind: 'release-pin', key, bodyId, release });
   }
 
   listPins(): Iterable<ShardPin> {

@@ -1,7 +1,6 @@
 import { hash } from 'node:crypto';
 import { expect, test } from '@jest/globals';
-import { findStripe } from '../../../../src/common/domain/erasure-code.ts';
-import { auditStripe, finishAudit, startAudit } from '../../../../src/common/encoding/shard-audit.ts';
+import { auditBody } from '../../../../src/common/encoding/shard-audit.ts';
 import { computeReferenceShard } from '../../../support/reference-shards.ts';
 
 const CHUNK_BYTES = 8;
@@ -12,23 +11,25 @@ const CHUNK_BYTES = 8;
  * @param indexes - The shard of each holder.
  * @param flips - Each is a holder and an offset in its shard. Negative offsets count from the end.
  */
-function findWrong(k: number, indexes: readonly number[], flips: readonly (readonly [number, number])[]) {
+async function findWrong(k: number, indexes: readonly number[], flips: readonly (readonly [number, number])[]) {
   const body = hash('shake256', 'body', { outputEncoding: 'buffer', outputLength: 5 * k * CHUNK_BYTES + k + 1 });
   const shards = indexes.map((index) => computeReferenceShard(body, k, index, CHUNK_BYTES));
   for (const [holder, offset] of flips) {
     const tail = (shards[holder] as Buffer).subarray(offset);
     tail.writeUInt8(tail.readUInt8() ^ (holder + 1));
   }
-  let audit = startAudit<number>();
-  for (let offset = 0; offset < body.length; offset += k * CHUNK_BYTES) {
-    const stripe = findStripe(body.length, k, CHUNK_BYTES, offset);
-    const pieces = shards.map((shard, holder) => {
-      const bytes = shard.subarray(stripe.pieceOffset, stripe.pieceOffset + stripe.pieceBytes);
-      return { holder, index: indexes[holder] as number, bytes };
-    });
-    audit = auditStripe(audit, k, stripe, pieces);
-  }
-  const wrong = finishAudit(audit, hash('sha256', body));
+  const identity = { size: body.length, sha256: hash('sha256', body), dataShards: k };
+  const wrong = await auditBody(identity, CHUNK_BYTES, ({ pieceOffset, pieceBytes }) =>
+    Promise.resolve(
+      shards.map((shard, holder) => {
+        return {
+          holder,
+          index: indexes[holder] as number,
+          bytes: shard.subarray(pieceOffset, pieceOffset + pieceBytes),
+        };
+      }),
+    ),
+  );
   return wrong && [...wrong.keys()].sort((a, b) => a - b);
 }
 
@@ -37,22 +38,22 @@ test.each([
   [4, 5],
   [4, 6],
   [6, 9],
-])('locates any one shard that is wrong in every stripe, with k = %i and %i shards', (k, count) => {
+])('locates any one shard that is wrong in every stripe, with k = %i and %i shards', async (k, count) => {
   const indexes = Array.from({ length: count }, (_, index) => index);
-  expect(findWrong(k, indexes, [])).toEqual([]);
+  expect(await findWrong(k, indexes, [])).toEqual([]);
   for (const holder of indexes) {
     const flips = [0, 1, 2, 3, 4, 5].map((stripe) => [holder, stripe * CHUNK_BYTES] as const);
-    expect(findWrong(k, indexes, flips)).toEqual([holder]);
+    expect(await findWrong(k, indexes, flips)).toEqual([holder]);
   }
 });
 
-test('blames the data shard whose padding is wrong, not the parity', () => {
-  expect(findWrong(2, [0, 1, 2], [[1, -1]])).toEqual([1]);
+test('blames the data shard whose padding is wrong, not the parity', async () => {
+  expect(await findWrong(2, [0, 1, 2], [[1, -1]])).toEqual([1]);
 });
 
-test('locates different wrong shards in different stripes', () => {
+test('locates different wrong shards in different stripes', async () => {
   expect(
-    findWrong(
+    await findWrong(
       2,
       [0, 1, 2],
       [
@@ -63,11 +64,16 @@ test('locates different wrong shards in different stripes', () => {
   ).toEqual([0, 2]);
 });
 
-test('tells two holders of one shard apart', () => {
-  expect(findWrong(2, [0, 0, 1], [[0, 3]])).toEqual([0]);
+test('locates three wrong shards of 6+3, which leave only the last of 84 choices', async () => {
+  const flips = [0, 1, 2].flatMap((holder) => [0, 1, 2].map((i) => [holder, i * CHUNK_BYTES + holder] as const));
+  expect(await findWrong(6, [0, 1, 2, 3, 4, 5, 6, 7, 8], flips)).toEqual([0, 1, 2]);
 });
 
-test('has no result if the intact shards are fewer than k', () => {
-  expect(findWrong(2, [0, 2], [[0, 0]])).toBeNull();
-  expect(findWrong(2, [0, 0], [])).toBeNull();
+test('tells two holders of one shard apart', async () => {
+  expect(await findWrong(2, [0, 0, 1], [[0, 3]])).toEqual([0]);
+});
+
+test('has no result if the intact shards are fewer than k', async () => {
+  expect(await findWrong(2, [0, 2], [[0, 0]])).toBeNull();
+  expect(await findWrong(2, [0, 0], [])).toBeNull();
 });

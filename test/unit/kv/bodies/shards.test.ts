@@ -270,6 +270,17 @@ describe('a rebuild', () => {
     expect(await cluster.rebuild(0)).toEqual(cluster.getShard(0));
   });
 
+  test('uses the other pieces of two files that lack checksums and are wrong in different stripes', async () => {
+    const cluster = new Cluster();
+    cluster.peer(0).file = null;
+    for (const node of [1, 2]) {
+      for (let stripe = 0; stripe < STRIPE_COUNT; stripe++) cluster.peer(node).stripesWithoutChecksum.add(stripe);
+      cluster.falsify(node, node * CHUNK);
+    }
+    cluster.peer(3).corruptStripes.add(5);
+    expect(await cluster.rebuild(0)).toEqual(cluster.getShard(0));
+  });
+
   test('does not report a loss after a wrong piece has stood in for that of a silent node', async () => {
     const cluster = new Cluster();
     cluster.peer(0).file = null;
@@ -277,8 +288,8 @@ describe('a rebuild', () => {
     cluster.peer(1).stripesWithoutChecksum.add(0);
     cluster.peer(2).corruptStripes.add(1);
     cluster.peer(5).state = 'down';
-    cluster.clock.after(100, () => (cluster.peer(5).state = 'up'));
     expect(await cluster.rebuild(0)).toBe('unavailable');
+    cluster.peer(5).state = 'up';
     expect(await cluster.rebuild(0)).toEqual(cluster.getShard(0));
   });
 
@@ -295,6 +306,16 @@ describe('a rebuild', () => {
     cluster.peer(0).file = null;
     cluster.falsify(node);
     expect(await cluster.rebuild(0)).toEqual(cluster.getShard(0));
+  });
+
+  test.each([
+    ['finds the one choice among 125', [1, 2, 3].map((node) => [node, node] as const), true],
+    ['reports a loss if no choice is right', [1, 2, 3, 4].flatMap((at) => [[1, at] as const, [2, at] as const]), false],
+  ])('with several wrong shards, %s', async (_title, pieces, isRecoverable) => {
+    const cluster = new Cluster();
+    cluster.peer(0).file = null;
+    for (const [node, stripe] of pieces) cluster.falsify(node, stripe * CHUNK + node);
+    expect(await cluster.rebuild(0)).toEqual(isRecoverable ? cluster.getShard(0) : 'lost');
   });
 
   test('does not spread wrong padding, which the SHA-256 does not cover', async () => {
