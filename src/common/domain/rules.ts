@@ -66,6 +66,10 @@ export interface Rules {
   readonly newcomerChosen: boolean;
   /** C6: a newcomer writes a tombstone for a key that has a promise and a pinned shard, but no value. */
   readonly newcomerTombstone: boolean;
+  /** C6: a ballot of the rebalance's own epoch is final only if half of the new replicas have it too. */
+  readonly newcomerQuorum: boolean;
+  /** C6: during a coded rebalance, an old replica copies a record of an earlier epoch only if it is chosen. */
+  readonly copyChosen: boolean;
   /** R12: for a key that a replica does not store, anti-entropy skips records at or below the watermark. */
   readonly watermarkStopsRepair: boolean;
   /** R7: a replaced body is deleted only after the new record is durable. */
@@ -154,6 +158,8 @@ export const ALL_RULES: Rules = {
   catchUpKeepsPromises: true,
   newcomerChosen: true,
   newcomerTombstone: true,
+  newcomerQuorum: true,
+  copyChosen: true,
   watermarkStopsRepair: true,
   unlinkAfterAccept: true,
   cleanupRequiresAllAcks: true,

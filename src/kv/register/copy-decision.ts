@@ -81,7 +81,7 @@ export function decideCatchUp(
 }
 
 /**
- * Whether the merged state of a majority of the old replica set proves that no lower ballot can be adopted, and that
+ * Whether the merged state of a majority of the old replica set proves that it adopts no lower ballot, and that
  * every higher one belongs to this epoch (C6). A higher promise may hide a round of an earlier epoch, unless the ballot
  * itself is of this epoch.
  *

@@ -122,6 +122,8 @@ export class RangeSync {
   #watermark = ZERO_BALLOT;
   /** Majority size of the old replica set (the replicas before any rebalance in progress). */
   #majoritySize = 0;
+  /** Counts as promised for every key, unless a majority stores its record. */
+  #promiseFloor = ZERO_BALLOT;
 
   constructor(deps: RangeSyncDeps, options: RangeSyncOptions, task: RangeSyncTask) {
     this.#deps = deps;
@@ -134,9 +136,13 @@ export class RangeSync {
     let after = onlyKey === undefined ? null : getPrecedingKey(onlyKey);
     const view = this.#deps.views.current();
     if (view === null) return 'superseded';
-    const { old } = findReplicaSets(view.layout, this.#task.range.to);
+    const { old, isMoving, slots } = findReplicaSets(view.layout, this.#task.range.to);
     this.#majoritySize = majoritySize(old.length);
     const isOldReplica = this.#task.isRebalancing && old.includes(view.self);
+    this.#promiseFloor = this.#deps.store.recoveredPromiseCeiling;
+    // A copy could complete an old majority for a record that new replicas have already caught up without (C6).
+    if (isOldReplica && isMoving && slots !== undefined && this.#deps.rules.copyChosen)
+      this.#promiseFloor = maxBallot(this.#promiseFloor, { ...ZERO_BALLOT, epoch: this.#task.epoch });
     for (;;) {
       if (!this.#isEpochCurrent()) return 'superseded';
       if (this.#task.requiredReplies === 0) return 'done';
@@ -194,13 +200,12 @@ export class RangeSync {
   }
 
   /**
-   * Returns how many sources to wait for if possible. After a local crash this is a majority, limited to the reachable
+   * Returns how many sources to wait for if possible. With a promise floor this is a majority, limited to the reachable
    * sources, because a record stored on a majority can be copied without a write-back. Otherwise it is 0.
    */
   #getPreferredSourceCount(): number {
-    const { store, views } = this.#deps;
-    if (isZeroBallot(store.recoveredPromiseCeiling)) return 0;
-    const unreachable = views.current()?.unreachable;
+    if (isZeroBallot(this.#promiseFloor)) return 0;
+    const unreachable = this.#deps.views.current()?.unreachable;
     const reachable = this.#task.sources.filter(({ nodeId }) => nodeId !== null && unreachable?.has(nodeId) === false);
     return Math.min(this.#majoritySize, reachable.length);
   }
@@ -264,7 +269,7 @@ export class RangeSync {
     const local = {
       promised: maxBallot(
         summary?.promised ?? ZERO_BALLOT,
-        mayBeSuperseded ? store.recoveredPromiseCeiling : ZERO_BALLOT,
+        mayBeSuperseded ? this.#promiseFloor : ZERO_BALLOT,
       ),
       accepted: summary?.accepted ?? ZERO_BALLOT,
       watermark: store.watermark(merged.key),

@@ -75,7 +75,7 @@ export class ShardCatchUp {
     const unsettled: MergedEntry[] = [];
     for (const entry of entries) {
       if (this.#settledKeys.has(entry.key)) continue;
-      const state = this.#classify(entry);
+      const state = this.#classify(entry, sources);
       if (state === 'too-wide') return false;
       if (state === 'unsettled') unsettled.push(entry);
     }
@@ -96,7 +96,7 @@ export class ShardCatchUp {
     return unsettled.length === 0;
   }
 
-  #classify(entry: MergedEntry): 'caught-up' | 'unsettled' | 'too-wide' {
+  #classify(entry: MergedEntry, sources: readonly PeerTarget[]): 'caught-up' | 'unsettled' | 'too-wide' {
     const { store, rules, lostBodies } = this.#deps;
     const { key, accepted } = entry;
     if (isZeroBallot(accepted)) return rules.newcomerTombstone ? 'unsettled' : 'caught-up';
@@ -104,10 +104,25 @@ export class ShardCatchUp {
     const summary = store.getSummary(key);
     if (summary === null || !equalBallots(summary.accepted, accepted)) return 'unsettled';
     if (!isFinalBallot(entry, this.#task.sets.old.length, this.#task.layout.epoch)) return 'unsettled';
+    if (rules.newcomerQuorum && this.#mayBeOutvoted(entry, sources)) return 'unsettled';
     if (summary.bodyId === null || summary.dataShards < 2) return 'caught-up';
     if (this.#isTooWide(summary.dataShards)) return 'too-wide';
     const hasShard = store.hasBody(key, summary.bodyId) || lostBodies.canAcceptWithout(key, summary.bodyId);
     return hasShard ? 'caught-up' : 'unsettled';
+  }
+
+  /**
+   * Whether a majority of `new` may lack a record that this node has accepted. Other members can have caught up before
+   * a round of this epoch, and if several replicas depart, they can be most of its majority of `old`.
+   */
+  #mayBeOutvoted({ accepted, holderCount }: MergedEntry, sources: readonly PeerTarget[]): boolean {
+    const { layout, sets } = this.#task;
+    if (accepted.epoch < layout.epoch) return false;
+    const self = this.#deps.views.current()?.self;
+    const departing = sources.filter((source) => !sets.new.some((nodeId) => nodeId === source.nodeId));
+    // `holderCount` includes this node only if it is in `old`.
+    const ownCount = sets.old.some((nodeId) => nodeId === self) ? 0 : 1;
+    return 2 * (holderCount - departing.length + ownCount) < sets.new.length;
   }
 
   /**
