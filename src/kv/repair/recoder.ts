@@ -222,8 +222,9 @@ export class Recoder {
 
   /** Returns the source's record if its body is the wanted one. Reads it once: a link must not replace good data. */
   async #readLinkSource(source: LinkSource, wanted: RecordBody): Promise<LiveRecord | null> {
-    const found = await this.#deps.registers.get({ name: source.name, consistency: 'linearizable', wantBody: false });
-    if (found.kind !== 'found') return null;
+    // Probes the body every time, because replicas also accept a link to one that has been lost since it was read.
+    const found = await this.#deps.registers.get({ name: source.name, consistency: 'linearizable', wantBody: true });
+    if (found.kind !== 'found' || found.isDamaged === true) return null;
     const { body } = found.record;
     if (body.sha256 !== wanted.sha256 || (body.dataShards ?? 1) !== wanted.dataShards) return null;
     if (source.verified?.bodyId === body.bodyId) return found.record;

@@ -1,7 +1,7 @@
 /** Online conversion between copies and erasure codes, and the recoding of bodies written during an outage (C7). */
 import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { getNamePosition } from '../../../src/common/domain/hasher.ts';
+import { getNamePosition, objectKey } from '../../../src/common/domain/hasher.ts';
 import { getLinkPrefix } from '../../../src/common/domain/ids.ts';
 import type { Registers } from '../../../src/common/domain/register-update.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
@@ -9,13 +9,14 @@ import { createAdminUser } from '../../../src/iam/access/principal.ts';
 import type { ObjectModel } from '../../../src/model/object-model.ts';
 import type { FoundObject } from '../../../src/model/objects/object-reader.ts';
 import type { OutboxEvent } from '../../../src/model/records/records.ts';
+import { formatRowName } from '../../../src/model/records/row-names.ts';
 import { KeyRegisters } from '../../../src/model/transaction/key-registers.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
 import type { NodeService } from '../../../src/node/status/node-service.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { MemoryObjects } from '../../support/memory-objects.ts';
 import { authorizeOwner, createTestObjectStore } from '../../support/object-model-factory.ts';
-import { Scenario } from '../../support/scenario.ts';
+import { KEY_BITS, Scenario } from '../../support/scenario.ts';
 import { forgeShard } from '../../support/shard-damage.ts';
 import { BUCKET, buildPut, LEGAL_HOLD, PLAIN_OBJECT } from '../../support/store-fixture.ts';
 import { createTestEncryption } from '../../support/test-encryption.ts';
@@ -229,6 +230,29 @@ test('a lost body blocks no other, but keeps the replicas of its code until it i
     await scenario.remove(node, 'lost');
     await waitUntilConverted(scenario, service, 2, 3);
     for (const name of names) expect(await scenario.get(node, name)).toBe(generateText(name));
+  });
+  expect(violations).toEqual([]);
+});
+
+test('an intact version is not linked to one that was lost since its recoding', async () => {
+  const scenario = new CodedScenario('2+2', { tuning: FAST_RECODER });
+  const violations = await scenario.runOnCluster(async (nodes) => {
+    const node = assertDefined(nodes[0], 'a node');
+    const { service } = scenario.getInstance(node);
+    const [lost = '', slow = '', intact = ''] = ['1', '2', '3']
+      .map((id) => formatRowName('file', { table: 'version', id }))
+      .sort((a, b) => objectKey(a, KEY_BITS).localeCompare(objectKey(b, KEY_BITS)));
+    for (const name of [lost, slow, intact]) await scenario.put(node, name, generateText(String(name === slow)));
+    const upload = scenario.hold((message) => message.kind === 'shard-end' && message.name === slow);
+    await service.changeTopology({ code: '3+1', acceptFewerReplicas: true });
+    await scenario.waitUntil(() => upload.messages.length > 0, 'the first version is recoded');
+    for (const each of nodes) each.expectLostBodies();
+    flipEverywhere(nodes, assertDefined(scenario.getSummary(node, lost)?.bodyId, 'a body'), 1);
+    await expect(scenario.get(node, lost)).rejects.toThrow();
+    await scenario.sleep(1_500);
+    upload.release();
+    await waitUntilConverted(scenario, service, 3, 4);
+    expect(await scenario.get(node, intact)).toBe(generateText('false'));
   });
   expect(violations).toEqual([]);
 });
