@@ -211,7 +211,9 @@ export class ShardSweeper {
     if (this.#getUsableView()?.layout.epoch !== view.layout.epoch || !pins.some((pin) => this.#isCurrent(pin))) return;
     const settled = await coordinator.settle(name, minBallot, rules.sweepTombstone);
     const record = settled?.chosen?.record;
-    if (settled === null || isLostRecord(record)) return this.#backOff(key);
+    // A retry does not exceed a ballot that is far ahead of this node's clock, unless a quorum has promised it.
+    const isTooLow = compareBallots(settled?.chosen?.ballot ?? minBallot, minBallot) < 0;
+    if (settled === null || isTooLow || isLostRecord(record)) return this.#backOff(key);
     this.#release(
       candidate,
       pins.filter(({ bodyId }) => bodyId !== getBodyId(record)),

@@ -1,7 +1,11 @@
 /** The space of replaced and abandoned shards returns on complete nodes. */
 import { expect, test } from '@jest/globals';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
+import { HLC_STEPS_PER_MS } from '../../../src/common/domain/ballot.ts';
+import { objectKey } from '../../../src/common/domain/hasher.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
+import { KEY_BITS } from '../../support/scenario.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 
 type Nodes = readonly [SimNode, SimNode, SimNode];
@@ -31,6 +35,27 @@ test('the shards of a write whose condition fails are swept, and the object is u
     await s.waitUntilSwept();
     expect(nodes.map((node) => s.listShards(node).length)).toEqual([1, 1, 1]);
     expect(await s.get(b, 'x')).toBe(generateText('v1'));
+  });
+  expect(violations).toEqual([]);
+});
+
+test('a pin outlasts a write-back below its promise, which a clock that is far ahead has raised', async () => {
+  const s = new CodedScenario('2+1');
+  const violations = await s.runOnCluster(async () => {
+    const [a, b] = s.listReplicas('x') as [SimNode, SimNode];
+    const { store, service } = s.getInstance(a);
+    const staged = await service.objects.stage('x', Buffer.from(generateText('v1')));
+    if (staged.kind !== 'staged') throw new Error(staged.detail);
+    const [key, { bodyId }] = [objectKey('x', KEY_BITS), staged.body.descriptor];
+    await s.put(a, 'x', 'small');
+    const { accepted } = assertDefined(s.getSummary(a, 'x'), 'a record');
+    const ahead = { ...accepted, hlc: accepted.hlc + 3_600_000 * HLC_STEPS_PER_MS };
+    // The first round of the write-back is lost.
+    const round = s.hold((message) => message.kind === 'prepare' && message.ballot.hlc === ahead.hlc + 1);
+    await Promise.all([store.promise(key, 'x', ahead, null), store.pinShard(key, 'x', bodyId)]);
+    await s.waitUntil(() => store.getPin(bodyId) === null, 'the pin is released');
+    expect(round.messages).toHaveLength(2);
+    expect(s.getSummary(b, 'x')?.accepted.hlc).toBeGreaterThan(ahead.hlc);
   });
   expect(violations).toEqual([]);
 });
