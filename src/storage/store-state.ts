@@ -584,8 +584,11 @@ export class StoreState {
   #accept(record: LogRecord & { kind: 'accept' | 'lost-record' }, at: AppendResult, now: MonotonicMs): void {
     const { key, ballot: accepted, record: value } = record;
     const body = value.kind === 'object' ? value.body : null;
-    const missingShard = findMissingShard(body, record.shard);
-    const bodyAt = body === null || missingShard !== undefined ? 0 : record.bodyAt;
+    // The loss of a staged shard is not logged. If replay left it staged, a sweeper would delete the record's next file.
+    const staged = body?.dataShards === undefined ? null : this.#stagedBodies.peek(body.bodyId);
+    const { at: storedAt, shard } = staged ?? { at: record.bodyAt, shard: record.shard };
+    const missingShard = findMissingShard(body, shard);
+    const bodyAt = body === null || missingShard !== undefined ? 0 : storedAt;
     const hasWork = value.kind === 'object' && value.hasWork === true;
     // A lost record leaves the corrupt one that it stands for in place, because that may become readable again.
     const current = record.kind === 'accept' && isLostRecord(value) ? this.index.find(key) : null;
@@ -601,7 +604,7 @@ export class StoreState {
       bodyAt,
       bodyId: body?.bodyId ?? null,
       size: body?.size ?? 0,
-      shard: missingShard ?? record.shard,
+      shard: missingShard ?? shard,
       hasWork,
       isHidden: value.kind === 'object' && value.isHidden === true,
     });

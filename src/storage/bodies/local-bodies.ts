@@ -355,7 +355,9 @@ export class LocalBodies {
     const isUsable = async (path: string): Promise<boolean> =>
       this.#files.isSettled(sourceId) &&
       (await withFile(this.#deps.disk, path, async (file) => {
-        if (!hasContent(await readBodyMetadata(file, bodyId), content)) return false;
+        const source = await readBodyMetadata(file, bodyId);
+        if (source === null || !hasContent(source, content)) return false;
+        if (source.shard !== undefined && !(await this.#mayReplaceShard(key, bodyId, source))) return false;
         return isVerified || (await checkBodyFile(file, bodyId)) === 'intact';
       })) === true;
     const onCommit = (): Promise<void> => {
@@ -371,6 +373,17 @@ export class LocalBodies {
       if (body.dataShards !== undefined && isOutOfSpace(error)) throw error;
       return false;
     });
+  }
+
+  /**
+   * Valid checksums do not make a shard right. One without known damage is therefore replaced only by the same bytes,
+   * and one that is known to be wrong only by others.
+   */
+  async #mayReplaceShard(key: ObjectKey, bodyId: BodyId, source: BodyFileMetadata): Promise<boolean> {
+    const isWrong = this.#marks.get(bodyId)?.kind === 'mismatch';
+    if (!isWrong && !this.has(key, bodyId)) return true;
+    const own = await catchUnreadable(this.#files.readMetadata(bodyId));
+    return own === null || own.table.equals(source.table) !== isWrong;
   }
 
   /** See `RegisterStore.linkPartialBody`. Disk errors propagate. */
@@ -657,8 +670,8 @@ export class LocalBodies {
       this.#markCorrupt(key, bodyId, { kind: 'mismatch', offset: 0 }, 'has a SHA-256 mismatch');
       return false;
     }
-    // Another version may have been rebuilt while this file counted as corrupt.
-    if (mark !== undefined && this.#marks.get(bodyId) === mark)
+    // Another version may have been rebuilt while this file counted as corrupt. Shards wait for the scrub.
+    if (mark !== undefined && shard === undefined && this.#marks.get(bodyId) === mark)
       await this.linkIdentical(key, body, false).catch(() => false);
     if (mark === undefined) await this.#shareRebuiltFile(key, body).catch(() => undefined);
     if (this.#marks.get(bodyId) === mark) this.#marks.delete(bodyId);

@@ -185,6 +185,35 @@ describe('a shard file', () => {
   });
 });
 
+describe('two files of one shard that differ despite their checksums', () => {
+  async function createWrongAndRight(): Promise<LocalStore> {
+    const { store } = await createStore();
+    await putShard(store, KEY, ID, 1);
+    const writer = await store.openBody(OTHER_KEY, LINK, 'size');
+    if (writer === 'busy') throw new Error(writer);
+    for (const length of [CHUNK_BYTES, SHARD_BYTES - CHUNK_BYTES]) await writer.append(Buffer.alloc(length));
+    await writer.finish({ ...CONTENT, shard: SHARD });
+    await store.accept(OTHER_KEY, OTHER_KEY, ballot(1), buildCodedRecord(1, LINK));
+    return store;
+  }
+
+  test('are not merged by the scrub', async () => {
+    const store = await createWrongAndRight();
+    await store.verify(OTHER_KEY, () => Promise.resolve());
+    expect([await verify(store), await read(store)]).toEqual([true, INTACT]);
+  });
+
+  test('allow the one that is known to be wrong to be replaced, but not with the same bytes', async () => {
+    const store = await createWrongAndRight();
+    const { body } = buildCodedRecord(1, LINK);
+    store.markWrongShard(OTHER_KEY, LINK);
+    expect([await store.linkIdenticalBody(OTHER_KEY, body), await read(store, OTHER_KEY, LINK)]).toEqual([true, INTACT]);
+    await stageShard(store, KEY, deriveLinkId(ID, '2'.repeat(16)));
+    store.markWrongShard(OTHER_KEY, LINK);
+    expect(await store.linkIdenticalBody(OTHER_KEY, body)).toBe(false);
+  });
+});
+
 describe('a displaced shard', () => {
   const readDisplaced = (store: LocalStore): Promise<unknown> => store.readDisplacedShard(ID, SLOT, SHARD_BYTES, 0, 99);
 
@@ -337,6 +366,23 @@ describe('a pinned shard', () => {
     await store.releasePin(KEY, ID, 'delete');
     await waitTicks(2);
     expect(listFiles(disk)).toEqual([bodyId(2)]);
+  });
+
+  test.each(['rebuilt', 'put back'])('that was missing when its record was accepted stays once it is %s', async (how) => {
+    const { disk, store: first } = await createStore();
+    await stageShard(first, KEY, ID);
+    await first.pinShard(KEY, KEY, ID);
+    const bytes = disk.snapshot().get(PATH) ?? Buffer.alloc(0);
+    disk.loseFile(PATH);
+    expect(await read(first)).toBe(null);
+    await first.accept(KEY, KEY, ballot(1), buildCodedRecord(1, ID));
+    if (how === 'rebuilt') await stageShard(first, KEY, ID, SLOT, 'shard');
+    disk.kill();
+    if (how === 'put back') disk.write(disk.open(PATH, 'create'), 0, bytes);
+    const store = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
+    await store.releasePin(KEY, ID, 'delete');
+    await waitTicks(2);
+    expect([listFiles(disk), await read(store)]).toEqual([[ID], INTACT]);
   });
 
   test('is not set aside by a salvage', async () => {
