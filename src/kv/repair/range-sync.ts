@@ -267,10 +267,7 @@ export class RangeSync {
     const isChosen = merged.holderCount >= this.#majoritySize && equalBallots(accepted, merged.accepted);
     const mayBeSuperseded = !isChosen && !isZeroBallot(accepted);
     const local = {
-      promised: maxBallot(
-        summary?.promised ?? ZERO_BALLOT,
-        mayBeSuperseded ? this.#promiseFloor : ZERO_BALLOT,
-      ),
+      promised: maxBallot(summary?.promised ?? ZERO_BALLOT, mayBeSuperseded ? this.#promiseFloor : ZERO_BALLOT),
       accepted: summary?.accepted ?? ZERO_BALLOT,
       watermark: store.watermark(merged.key),
     };

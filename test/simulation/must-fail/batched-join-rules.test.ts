@@ -67,12 +67,17 @@ async function deleteBeforeRebalance(scenario: CodedScenario, { name, departing,
   const { accepted } = assertDefined(scenario.getSummary(retained[0], name), 'a record');
   const ballot = { ...accepted, hlc: accepted.hlc + 1 };
   const record = { kind: 'tombstone', version: ballot, ops: [], historyWatermark: ZERO_BALLOT } as const;
-  for (const node of departing) await scenario.getInstance(node).store.accept(objectKey(name, KEY_BITS), name, ballot, record);
+  for (const node of departing)
+    await scenario.getInstance(node).store.accept(objectKey(name, KEY_BITS), name, ballot, record);
   const [copier, ...others] = retained.map((node) => node.name);
   const early = [NEWCOMERS[0], ...others];
   const isDeparting = (to: string): boolean => departing.some((node) => node.name === to);
-  scenario.hold(({ kind }, from, to) => kind === 'page' && (early.includes(from) ? isDeparting(to) : others.includes(to)));
-  const turns = [copier, NEWCOMERS[1]].map((late) => scenario.hold(({ kind }, from) => kind === 'page' && from === late));
+  scenario.hold(
+    ({ kind }, from, to) => kind === 'page' && (early.includes(from) ? isDeparting(to) : others.includes(to)),
+  );
+  const turns = [copier, NEWCOMERS[1]].map((late) =>
+    scenario.hold(({ kind }, from) => kind === 'page' && from === late),
+  );
   await joinBoth(scenario);
   for (const turn of turns) {
     await scenario.sleep(500);

@@ -207,7 +207,10 @@ describe('two files of one shard that differ despite their checksums', () => {
     const store = await createWrongAndRight();
     const { body } = buildCodedRecord(1, LINK);
     store.markWrongShard(OTHER_KEY, LINK);
-    expect([await store.linkIdenticalBody(OTHER_KEY, body), await read(store, OTHER_KEY, LINK)]).toEqual([true, INTACT]);
+    expect([await store.linkIdenticalBody(OTHER_KEY, body), await read(store, OTHER_KEY, LINK)]).toEqual([
+      true,
+      INTACT,
+    ]);
     await stageShard(store, KEY, deriveLinkId(ID, '2'.repeat(16)));
     store.markWrongShard(OTHER_KEY, LINK);
     expect(await store.linkIdenticalBody(OTHER_KEY, body)).toBe(false);
@@ -368,22 +371,25 @@ describe('a pinned shard', () => {
     expect(listFiles(disk)).toEqual([bodyId(2)]);
   });
 
-  test.each(['rebuilt', 'put back'])('that was missing when its record was accepted stays once it is %s', async (how) => {
-    const { disk, store: first } = await createStore();
-    await stageShard(first, KEY, ID);
-    await first.pinShard(KEY, KEY, ID);
-    const bytes = disk.snapshot().get(PATH) ?? Buffer.alloc(0);
-    disk.loseFile(PATH);
-    expect(await read(first)).toBe(null);
-    await first.accept(KEY, KEY, ballot(1), buildCodedRecord(1, ID));
-    if (how === 'rebuilt') await stageShard(first, KEY, ID, SLOT, 'shard');
-    disk.kill();
-    if (how === 'put back') disk.write(disk.open(PATH, 'create'), 0, bytes);
-    const store = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
-    await store.releasePin(KEY, ID, 'delete');
-    await waitTicks(2);
-    expect([listFiles(disk), await read(store)]).toEqual([[ID], INTACT]);
-  });
+  test.each(['rebuilt', 'put back'])(
+    'that was missing when its record was accepted stays once it is %s',
+    async (how) => {
+      const { disk, store: first } = await createStore();
+      await stageShard(first, KEY, ID);
+      await first.pinShard(KEY, KEY, ID);
+      const bytes = disk.snapshot().get(PATH) ?? Buffer.alloc(0);
+      disk.loseFile(PATH);
+      expect(await read(first)).toBe(null);
+      await first.accept(KEY, KEY, ballot(1), buildCodedRecord(1, ID));
+      if (how === 'rebuilt') await stageShard(first, KEY, ID, SLOT, 'shard');
+      disk.kill();
+      if (how === 'put back') disk.write(disk.open(PATH, 'create'), 0, bytes);
+      const store = await openStoreOrThrow(disk.boot(), SHARD_OPTIONS);
+      await store.releasePin(KEY, ID, 'delete');
+      await waitTicks(2);
+      expect([listFiles(disk), await read(store)]).toEqual([[ID], INTACT]);
+    },
+  );
 
   test('is not set aside by a salvage', async () => {
     const { disk, store } = await createStore();
