@@ -11,7 +11,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/storage/bodies/local-bodies.ts', STORE, [
     ['a file with a wrong SHA-256 is served', "this.#marks.get(bodyId)?.kind === 'mismatch'", 'false'],
     ['a corrupt file is linked', "isVerified || (await checkBodyFile(file, bodyId)) === 'intact'", 'true'],
-    ['a file with other data is linked', '!hasContent(await readBodyMetadata(file, bodyId), content)', 'false'],
+    ['a file with other data is linked', '!hasContent(source, content)', 'false'],
     ['links keep the corrupt file', 'await this.#replaceLinks(corruptFileId, bodyId, content);', 'void content;'],
     ['a full disk removes the files of a rebuilt log', 'this.#files.keepUnderPressure(inventory.unexplained);', ''],
     ['a restart forgets the corruption', 'this.#marks.restore(bodyId, mark);', 'void [bodyId, mark];'],

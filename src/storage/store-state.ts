@@ -584,7 +584,7 @@ export class StoreState {
   #accept(record: LogRecord & { kind: 'accept' | 'lost-record' }, at: AppendResult, now: MonotonicMs): void {
     const { key, ballot: accepted, record: value } = record;
     const body = value.kind === 'object' ? value.body : null;
-    // The loss of a staged shard is not logged. If replay left it staged, a sweeper would delete the record's next file.
+    // The loss of a staged shard is not logged. If it stayed staged, a sweeper would delete the record's file.
     const staged = body?.dataShards === undefined ? null : this.#stagedBodies.peek(body.bodyId);
     const { at: storedAt, shard } = staged ?? { at: record.bodyAt, shard: record.shard };
     const missingShard = findMissingShard(body, shard);

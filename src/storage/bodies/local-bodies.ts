@@ -380,7 +380,8 @@ export class LocalBodies {
    * and one that is known to be wrong only by others.
    */
   async #mayReplaceShard(key: ObjectKey, bodyId: BodyId, source: BodyFileMetadata): Promise<boolean> {
-    const isWrong = this.#marks.get(bodyId)?.kind === 'mismatch';
+    const mark = this.#marks.get(bodyId);
+    const isWrong = mark?.kind === 'mismatch';
     if (!isWrong && !this.has(key, bodyId)) return true;
     const own = await catchUnreadable(this.#files.readMetadata(bodyId));
     return own === null || own.table.equals(source.table) !== isWrong;
