@@ -1,7 +1,7 @@
 /** Mutants for the restore from snapshots. Each entry is [the injected bug, the original code, its replacement]. */
 import { createMutants, type Mutant } from './mutant.ts';
 
-const MODEL_TESTS = ['test/unit/maintenance/restore/reconciliation.test.ts'];
+const MODEL_TESTS = ['reconciliation', 'version-plan'].map((name) => `test/unit/maintenance/restore/${name}.test.ts`);
 const CLUSTER_TESTS = ['test/simulation/cluster/snapshot-restore.slow.test.ts'];
 const CODED_TESTS = ['test/simulation/cluster/coded-restore.slow.test.ts'];
 
@@ -10,6 +10,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['salvaged heads are not archived', '[...rows, ...salvaged]', '[...rows]'],
     ['a stale head resurrects a version', '!stored.has(version) && !newer.isRecent', 'false'],
     ['destroyed versions stay', 'newer.prev === null || version.seq > newer.prev', 'version.seq >= newer.seq'],
+    ['a deleted value is restored', ' && seq > deletedSeq', ''],
     ['a replaced value is not restored', '? [replaced, ...kept]', '? kept'],
   ]),
   ...createMutants('src/maintenance/restore/key-reconciler.ts', MODEL_TESTS, [
@@ -34,8 +35,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['a record without k shards wins', 'layout.code === undefined || !isFirstPass', 'true'],
     ['a rollback keeps its old ballot', 'isRollback ? {', 'false ? {'],
     ['an unreadable creation stays', 'await store.dropRegisters([{ key, accepted }]);', ''],
-    ['a loss removes the register', 'countReplicas(holders, replicas) < replicas.length && ', ''],
-    ['a rollback hides an acknowledged write', "loss === 'likely' || ", ''],
+    ['a rollback hides an acknowledged write', "loss === 'certain' || ", ''],
+    ['a multipart object hides the pinned heads', 'if (this.#mayLackParts(key))', 'if (false)'],
   ]),
   ...createMutants('src/kv/repair/snapshot-shards.ts', CODED_TESTS, [
     ['the shards of a link source do not count', '!store.hasBody(key, bodyId) && !this.#links.has(bodyId)', 'false'],

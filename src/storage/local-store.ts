@@ -13,7 +13,7 @@
  * Source: protocol#registers, protocol#log, R1, R6, R7.
  */
 import type { BodyLimits } from '../common/domain/body-limits.ts';
-import { equalBallots, type Ballot } from '../common/domain/ballot.ts';
+import { compareBallots, equalBallots, type Ballot } from '../common/domain/ballot.ts';
 import { getShardSize } from '../common/domain/erasure-code.ts';
 import { DhtError } from '../common/domain/error-catalog.ts';
 import type { BodyId, ClusterId, Epoch, NodeId } from '../common/domain/ids.ts';
@@ -75,7 +75,7 @@ import type { VerifyResult } from './scrub.ts';
 import { openStoreDirectory, type OpenFailure, type StoreDirectory } from './volume/store-directory.ts';
 import { StoreState, type PinRules, type RecordLocation } from './store-state.ts';
 import { parseAcceptedRecord } from './log/stored-record.ts';
-import { readOrReport, readWithRetry } from './unreadable.ts';
+import { isUnreadable, readOrReport, readWithRetry } from './unreadable.ts';
 
 export interface LocalStoreDeps {
   readonly disk: Disk;
@@ -125,6 +125,12 @@ export type OpenOutcome =
   | Exclude<OpenFailure, { kind: 'corrupt' }>
   /** `addresses` lists the member addresses that could still be read from the corrupt directory. */
   | (Extract<OpenFailure, { kind: 'corrupt' }> & { readonly addresses: readonly string[] });
+
+export interface PinnedRecord {
+  readonly name: string;
+  readonly ballot: Ballot;
+  readonly record: ObjectRecord | null;
+}
 
 /** Names scanned before yielding to the event loop. */
 const NAME_SCAN_BATCH_SIZE = 2_000;
@@ -683,7 +689,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   ): Promise<boolean | 'busy'> {
     const failure = body.dataShards === undefined ? false : 'busy';
     if ((this.#log.failure ?? this.#checkAdmission(key, true, origin)) !== null) return failure;
-    return this.#bodies.linkIdentical(key, body).catch(() => failure);
+    // A retry cannot get past a bad sector.
+    return this.#bodies.linkIdentical(key, body).catch((error: unknown) => (isUnreadable(error) ? false : failure));
   }
 
   async linkPartialBody(key: ObjectKey, body: BodyIdentity, origin: WriteOrigin = 'replica'): Promise<void> {
@@ -725,6 +732,22 @@ export class LocalStore implements RegisterStore, NodeStateStore {
 
   getPin(bodyId: BodyId): ShardPin | null {
     return this.#state.getPin(bodyId);
+  }
+
+  /**
+   * Returns the newest pinned record of the key whose ballot is below the given one (C9), or null if there is none.
+   * `record` is null if it is corrupt. Its body can be read like a staged one.
+   *
+   * @throws DhtError if a read fails but the record may be intact.
+   */
+  async loadPinnedRecord(key: ObjectKey, below: Ballot): Promise<PinnedRecord | null> {
+    const pin = this.#state.listPinnedRecords(key).find(({ ballot }) => compareBallots(ballot, below) < 0);
+    if (pin === undefined) return null;
+    const { name, ballot, recordAt, recordBytes } = pin;
+    const stored = this.#log.contains(recordAt)
+      ? await readWithRetry(() => this.#log.read(recordAt, recordBytes)).catch(throwReadError)
+      : null;
+    return { name, ballot, record: (stored && parseAcceptedRecord(stored, recordBytes))?.record ?? null };
   }
 
   getPinnedName(key: ObjectKey): string | null {

@@ -162,16 +162,25 @@ export class ReadOnlyStore {
   /** Returns the body of the key's accepted record, or null unless it is intact and stored in the log. */
   async readInlineBody(key: ObjectKey): Promise<Buffer | null> {
     const { bodyAt = 0, size = 0 } = this.state.index.find(key) ?? {};
+    return await this.readInlineBodyAt(bodyAt, size);
+  }
+
+  async readInlineBodyAt(bodyAt: number, size: number): Promise<Buffer | null> {
     return bodyAt > BODY_IN_FILE ? verifyInlineBody(await this.#readLog(bodyAt, BODY_PREFIX_BYTES + size), size) : null;
+  }
+
+  /** Returns null if the record is corrupt or unreadable. */
+  async loadAt(recordAt: number, recordBytes: number): Promise<ObjectRecord | null> {
+    if (recordBytes === 0) return null;
+    return parseAcceptedRecord(await this.#readLog(recordAt, recordBytes), recordBytes)?.record ?? null;
   }
 
   /** Returns the accepted record. Rejects if there is none, or if it is corrupt or unreadable. */
   async load(key: ObjectKey): Promise<ObjectRecord> {
     const { recordAt = 0, recordBytes = 0 } = this.state.index.find(key) ?? {};
-    const loaded =
-      recordBytes === 0 ? null : parseAcceptedRecord(await this.#readLog(recordAt, recordBytes), recordBytes);
-    if (loaded === null) throw createDamageError(`checksum mismatch in the record at log position ${recordAt}`);
-    return loaded.record;
+    const record = await this.loadAt(recordAt, recordBytes);
+    if (record === null) throw createDamageError(`checksum mismatch in the record at log position ${recordAt}`);
+    return record;
   }
 
   /** Returns null if this node does not store the body. Rejects if it is corrupt, or its file cannot be opened. */

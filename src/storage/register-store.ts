@@ -129,13 +129,18 @@ export interface UnreferencedBody {
   readonly key: ObjectKey | null;
 }
 
-/** A shard that no local record references, but that a Paxos round may have counted (erasure-coding.md#c3). */
+/**
+ * A shard that no local record references, but that a Paxos round may have counted (erasure-coding.md#c3), or a
+ * replaced record of any kind, with its body (erasure-coding.md#c9).
+ */
 export interface ShardPin {
   readonly key: ObjectKey;
   readonly name: string;
   readonly bodyId: BodyId;
   /** Whether a local record has referenced the shard, as opposed to only a PREPARE. */
   readonly wasAccepted: boolean;
+  /** The ballot of the pinned record, if any. For a shard that was never accepted, that of its last PREPARE. */
+  readonly ballot: Ballot;
   /** When the shard was last pinned. Reset by a restart. */
   readonly pinnedAt: MonotonicMs;
 }

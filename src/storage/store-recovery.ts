@@ -193,6 +193,7 @@ function computeSegmentUsage(state: StoreState, segments: LogSegments): SegmentU
   for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1))
     usage.addEntries(index.readBucket(bucket));
   for (const { at: logPosition, size } of state.snapshotStaged().locations) usage.addBody(logPosition, size);
+  for (const pin of state.listPins()) usage.addPin(pin);
   return usage;
 }
 

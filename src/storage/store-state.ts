@@ -7,14 +7,16 @@
  *
  * Source: protocol#registers, L10, R6, R7, R14.
  */
+import { hash } from 'node:crypto';
 import { assertNever } from '../common/domain/assert.ts';
 import type { BodyLimits } from '../common/domain/body-limits.ts';
-import { equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
+import { equalBallots, formatBallot, maxBallot, ZERO_BALLOT, type Ballot } from '../common/domain/ballot.ts';
 import { getShardSize, type ShardId } from '../common/domain/erasure-code.ts';
 import type { MonotonicMs } from '../common/domain/instant.ts';
-import type { BodyId, NodeId } from '../common/domain/ids.ts';
+import { ID_HEX_LENGTH, type BodyId, type NodeId } from '../common/domain/ids.ts';
 import { findLayoutRange } from '../common/domain/layout.ts';
 import { isLostRecord } from '../common/domain/lost-record.ts';
+import { mayHaveParts } from '../common/domain/restore.ts';
 import { getKeyPosition, type ObjectKey, type TokenRange } from '../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../common/domain/rules.ts';
 import type { RecordBody } from '../common/domain/stored-object.ts';
@@ -49,10 +51,11 @@ import type {
   TombstoneEntry,
   UnreferencedBody,
 } from './register-store.ts';
-import { StagedBodies, type BodyLocation } from './bodies/staged-bodies.ts';
+import { StagedBodies, type BodyLocation, type PinnedShard } from './bodies/staged-bodies.ts';
 
-export type PinRules = Pick<Rules, 'retainShard' | 'noExpiry' | 'abortUnproposed' | 'keepPrevious'>;
+export type PinRules = Pick<Rules, 'retainShard' | 'retainRecord' | 'noExpiry' | 'abortUnproposed' | 'keepPrevious'>;
 type PinRecord = Extract<LogRecord, { kind: 'pin' }>;
+type AcceptRecord = Extract<LogRecord, { kind: 'accept' | 'lost-record' }>;
 
 export interface StoreStateOptions {
   readonly keyBits: number;
@@ -76,6 +79,7 @@ const SWEEP_NAMES_PER_REMOVAL = 10;
 const SWEEP_BATCH_SIZE = 2_000;
 
 const NO_BODIES: readonly BodyId[] = [];
+const FILE_WITHOUT_RECORD = { at: BODY_IN_FILE, recordAt: 0, recordBytes: 0 };
 
 export class StoreState {
   readonly index: KeyIndex;
@@ -219,18 +223,18 @@ export class StoreState {
     else this.#stagedBodies.add(key, bodyId, { at: BODY_IN_FILE, size, shard }, now);
   }
 
-  #pin({ key, name, bodyId, size, shard, wasAccepted }: Omit<PinRecord, 'kind'>, pinnedAt: MonotonicMs): void {
+  #pin(pin: Omit<PinRecord, 'kind'>, pinnedAt: MonotonicMs): void {
     // Replay may have evicted the staged entry, because nothing expires during it.
-    this.#unreferencedBodyFiles.delete(bodyId);
-    if (this.hasAcceptedBody(key, bodyId)) return;
-    this.#stagedBodies.pin({ key, name, bodyId, at: BODY_IN_FILE, size, shard, wasAccepted, pinnedAt });
+    this.#unreferencedBodyFiles.delete(pin.bodyId);
+    if (this.hasAcceptedBody(pin.key, pin.bodyId)) return;
+    this.#stagedBodies.pin({ ...pin, pinnedAt });
     this.onPin?.();
   }
 
   #releasePin({ key, bodyId, release }: LogRecord & { kind: 'release-pin' }, now: MonotonicMs): void {
     const pin = this.#stagedBodies.getPin(bodyId);
     if (pin === null) return;
-    if (release === 'delete') return this.#stagedBodies.drop(bodyId);
+    if (release === 'delete' || pin.at !== BODY_IN_FILE) return this.#stagedBodies.drop(bodyId);
     this.#stagedBodies.delete(bodyId);
     this.#stagedBodies.add(key, bodyId, pin, now, release === 'retain' && this.#rules.keepPrevious);
   }
@@ -242,15 +246,22 @@ export class StoreState {
     const pin = this.#stagedBodies.getPin(bodyId);
     const hasRoom = this.#stagedBodies.getPinTotals().pinnedShards < this.pinsMax || this.hasAcceptedBody(key, bodyId);
     if (pin === null ? !hasRoom : pin.key !== key) return null;
-    return { kind: 'pin', key, name, bodyId, size, shard, wasAccepted: pin?.wasAccepted ?? false };
+    if (pin?.wasAccepted === true) return toPinRecord(pin);
+    const ballot = this.index.find(key)?.promised ?? ZERO_BALLOT;
+    return { kind: 'pin', key, name, bodyId, size, shard, ...FILE_WITHOUT_RECORD, wasAccepted: false, ballot };
   }
 
   getPin(bodyId: BodyId): ShardPin | null {
     return this.#stagedBodies.getPin(bodyId);
   }
 
-  listPins(): Iterable<ShardPin> {
+  listPins(): Iterable<PinnedShard> {
     return this.#stagedBodies.listPins();
+  }
+
+  /** Returns the key's pins that hold a record, newest first. */
+  listPinnedRecords(key: ObjectKey): readonly PinnedShard[] {
+    return this.#stagedBodies.listPinnedRecords(key);
   }
 
   getPinnedName(key: ObjectKey): string | null {
@@ -259,9 +270,7 @@ export class StoreState {
 
   /** Returns the log records that recreate the pins. */
   snapshotPins(): readonly PinRecord[] {
-    return Array.from(this.#stagedBodies.listPins(), ({ key, name, bodyId, size, shard, wasAccepted }) => {
-      return { kind: 'pin', key, name, bodyId, size, shard, wasAccepted };
-    });
+    return Array.from(this.#stagedBodies.listPins(), toPinRecord);
   }
 
   /** Returns the number of the shard that the node must store for the key, if any. */
@@ -364,7 +373,7 @@ export class StoreState {
   markBodiesLost(isLost: (at: number, isStaged: boolean) => boolean): number {
     const lost: { readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly at: number }[] = [];
     for (const [bodyId, { at }] of this.#stagedBodies.entries()) {
-      if (at !== BODY_IN_FILE && isLost(at, true)) lost.push({ key: null, bodyId, at });
+      if (at > BODY_IN_FILE && isLost(at, true)) lost.push({ key: null, bodyId, at });
     }
     const stagedCount = lost.length;
     for (let bucket = this.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = this.index.nextBucket(bucket + 1)) {
@@ -581,7 +590,7 @@ export class StoreState {
     return objects;
   }
 
-  #accept(record: LogRecord & { kind: 'accept' | 'lost-record' }, at: AppendResult, now: MonotonicMs): void {
+  #accept(record: AcceptRecord, at: AppendResult, now: MonotonicMs): void {
     const { key, ballot: accepted, record: value } = record;
     const body = value.kind === 'object' ? value.body : null;
     // The loss of a staged shard is not logged. If it stayed staged, a sweeper would delete the record's file.
@@ -595,6 +604,7 @@ export class StoreState {
     const isSameVersion =
       current?.bodyId === body?.bodyId && equalBallots(current?.version ?? ZERO_BALLOT, value.version);
     const { recordAt, recordBytes } = current !== null && isSameVersion ? current : at;
+    const recordPin = this.#buildRecordPin(record);
     const replaced = this.index.setAccepted(key, {
       accepted,
       version: value.version,
@@ -611,21 +621,40 @@ export class StoreState {
     if (!replaced.wasAccepted) this.names.add(record.name, key, objectKey(record.name, this.#keyBits));
     if (hasWork && !replaced.hadWork) this.work.names.add(record.name, key, objectKey(record.name, this.#keyBits));
     if (!hasWork && replaced.hadWork) this.work.onWorkCleared();
+    if (recordPin !== null) this.#pin(recordPin, now);
     // An intact inline body replaces the file of its partial copy.
-    if (replaced.fileBodyId !== null && (replaced.fileBodyId !== body?.bodyId || bodyAt > BODY_IN_FILE))
+    else if (replaced.fileBodyId !== null && (replaced.fileBodyId !== body?.bodyId || bodyAt > BODY_IN_FILE))
       this.#retireFile(record, replaced.fileBodyId, replaced.shardFile, now);
     if (body !== null && bodyAt !== 0) this.#stagedBodies.delete(body.bodyId);
   }
 
+  /**
+   * Returns the pin for the record that this one replaces, if a set of snapshots may have the new record without enough
+   * of its shards (C9).
+   */
+  #buildRecordPin({ key, name, record }: AcceptRecord): Omit<PinRecord, 'kind'> | null {
+    const isCoded = record.kind === 'object' && record.body.dataShards !== undefined;
+    if (!isCoded && (this.node.layout?.code === undefined || !mayHaveParts(name, record))) return null;
+    const entry = this.#rules.retainRecord ? this.index.find(key) : null;
+    if (entry === null || entry.kind === 'none' || record.kind !== 'object' || entry.bodyId === record.body.bodyId)
+      return null;
+    const { accepted: ballot, bodyId, bodyAt, recordAt, recordBytes } = entry;
+    const body =
+      bodyId === null || bodyAt === 0
+        ? { bodyId: hash('sha256', key + formatBallot(ballot)).slice(0, ID_HEX_LENGTH) as BodyId, at: 0, size: 0 }
+        : { bodyId, ...toBodyLocation(entry) };
+    return { key, name, ...body, wasAccepted: true, ballot, recordAt, recordBytes };
+  }
+
   /** The new record may never be chosen. A full copy can be fetched again in that case, but a shard cannot (C3). */
   #retireFile(
-    { key, name }: Pick<PinRecord, 'key' | 'name'>,
+    { key, name, ballot }: AcceptRecord,
     bodyId: BodyId,
     shardFile: ReplacedEntry['shardFile'],
     now: MonotonicMs,
   ): void {
     if (shardFile === undefined || !this.#rules.retainShard) this.#unreferencedBodyFiles.add(bodyId);
-    else this.#pin({ key, name, bodyId, ...shardFile, wasAccepted: true }, now);
+    else this.#pin({ key, name, bodyId, ...shardFile, ...FILE_WITHOUT_RECORD, wasAccepted: true, ballot }, now);
   }
 
   #moveBody({ key, bodyId, from }: LogRecord & { kind: 'move-body' }, to: number): void {
@@ -642,6 +671,8 @@ export class StoreState {
   }
 
   #removeEntry(key: ObjectKey): ReplacedEntry {
+    // A restore would resurrect them, because the record that has replaced them is gone.
+    this.#stagedBodies.dropPinnedRecords(key);
     const removed = this.index.remove(key);
     if (removed.hadWork) this.work.onWorkCleared();
     return removed;
@@ -678,6 +709,10 @@ function toRegisterSummary(entry: IndexEntry): RegisterSummary {
   const location: RecordLocation = { position: recordAt, bytes: recordBytes };
   const dataShards = entry.shard?.dataShards ?? 1;
   return { promised, accepted, version, kind, bodyId, size, dataShards, hasWork, isHidden, recordLocation: location };
+}
+
+function toPinRecord({ pinnedAt: _, ...pin }: PinnedShard): PinRecord {
+  return { ...pin, kind: 'pin' };
 }
 
 function toBodyLocation({ bodyAt: at, size, shard }: IndexEntry): BodyLocation {

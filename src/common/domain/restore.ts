@@ -2,6 +2,8 @@
 import { MAX_HLC_SKEW_MS } from './limits.ts';
 import type { Layout, RecoveryRecord } from './layout.ts';
 import { PARTITION_KEY_END, ROW_PREFIX } from './partition.ts';
+import { isReservedName } from './reserved-name.ts';
+import type { ObjectRecord } from './stored-object.ts';
 
 /**
  * A node's progress, in order. `gathering`: it waits for the other members. `adopted`: it has stored the restore
@@ -53,7 +55,17 @@ export function countRestores(layout: Layout | null): number {
   return layout?.recoveries.filter((record) => getRestoreId(record) !== null).length ?? 0;
 }
 
+/** Returns the epoch in the ballots of rollbacks and salvage rows. No layout ever had it. */
+export function getMergeEpoch(restore: Pick<RecoveryRecord, 'epoch'>): number {
+  return restore.epoch - 1;
+}
+
 /** Whether a write with this timestamp (Unix milliseconds) may have committed after the first snapshot. */
 export function mayFollowFirstSnapshot(writtenMs: number, restore: Pick<RecoveryRecord, 'atMs'>): boolean {
   return writtenMs >= restore.atMs - CUT_MARGIN_MS;
+}
+
+/** Whether the record may be the head of a multipart object, whose data is in other registers. */
+export function mayHaveParts(name: string, record: ObjectRecord): boolean {
+  return record.kind === 'object' && record.body.size === 0 && record.isHidden !== true && !isReservedName(name);
 }

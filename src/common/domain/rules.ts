@@ -96,6 +96,10 @@ export interface Rules {
   readonly corruptCopyIsNotAbsent: boolean;
   /** C3: a replica that accepts another record pins the shard of the previous one, instead of deleting it. */
   readonly retainShard: boolean;
+  /** C9: a replica pins the record that it replaces with one that needs other nodes' shards. */
+  readonly retainRecord: boolean;
+  /** C9: a shard of a write that the replica has missed is kept as long as a replaced one. */
+  readonly retainMissedShard: boolean;
   /** C3: a pinned shard does not expire. */
   readonly noExpiry: boolean;
   /** C3: a coordinator can discard only a shard that is not pinned. */
@@ -173,6 +177,8 @@ export const ALL_RULES: Rules = {
   recoveryReadsSurvivors: true,
   corruptCopyIsNotAbsent: true,
   retainShard: true,
+  retainRecord: true,
+  retainMissedShard: true,
   noExpiry: true,
   abortUnproposed: true,
   sweepChosen: true,

@@ -10,6 +10,7 @@
 import { compareBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
+import type { BodyId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import {
   AUTH_REQUIRED_NAME,
@@ -111,6 +112,7 @@ class NodeSalvage {
   /** The directory of the new log, until the identity file may name it. */
   #unfinishedLog: string | null = null;
   readonly #unwrittenLines: string[] = [];
+  readonly #replayedPins = new Set<BodyId>();
 
   constructor(deps: SalvageDeps, store: ReadOnlyStore, options: SalvageOptions) {
     this.#deps = deps;
@@ -175,7 +177,9 @@ class NodeSalvage {
     for (const record of state.node.toLogRecords()) await this.#output.append(record);
     await this.#output.appendWatermarks(state.watermarks);
     await this.#copyRegisters(soleLayout === null ? new Set() : await this.#restoreSystemRecords(soleLayout));
-    for (const pin of state.snapshotPins()) await this.#output.append(pin);
+    for (const pin of state.snapshotPins())
+      if (pin.shard !== undefined && !this.#replayedPins.has(pin.bodyId))
+        await this.#output.append({ ...pin, recordAt: 0, recordBytes: 0 });
     const logEnd = await this.#output.commit();
     const bodyIds = await findUnexplainedBodies(disk, directory, state);
     for (const bodyId of bodyIds) this.#report({ status: 'set-aside', bodyId });
@@ -220,6 +224,7 @@ class NodeSalvage {
   async #copyRegister(entry: NamedEntry): Promise<void> {
     const { key, name, accepted: ballot } = entry;
     const store = this.#store;
+    await this.#replayPinnedRecords(key);
     const { bodyId = null, bodyAt: storedAt = 0, shard: indexed } = store.state.index.find(key) ?? {};
     const record = entry.kind === 'tombstone' ? await this.#loadTombstone(entry) : await this.#load(key);
     let bodyAt = storedAt === BODY_IN_FILE ? BODY_IN_FILE : 0;
@@ -242,6 +247,21 @@ class NodeSalvage {
       findPartitionKey(name) === null
     )
       this.#report({ status: 'may-lack-versions', name });
+  }
+
+  /** Accepts them in their original order, so that replaying the new log pins them again (C9). */
+  async #replayPinnedRecords(key: ObjectKey): Promise<void> {
+    const store = this.#store;
+    for (const pin of store.state.listPinnedRecords(key).toReversed()) {
+      const { name, ballot, bodyId, shard, at } = pin;
+      const record = await store.loadAt(pin.recordAt, pin.recordBytes);
+      if (record === null) continue;
+      const bytes = await store.readInlineBodyAt(at, pin.size);
+      let bodyAt = at === BODY_IN_FILE ? at : 0;
+      if (bytes !== null) bodyAt = await this.#output.append({ kind: 'stage', key, bodyId }, bytes);
+      await this.#output.append({ kind: 'accept', key, name, ballot, bodyAt, shard, record });
+      this.#replayedPins.add(bodyId);
+    }
   }
 
   /** The index has all of a tombstone but its operation history. */

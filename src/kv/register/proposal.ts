@@ -64,7 +64,7 @@ export function buildNoOpTombstone(ballot: Ballot, watermark: Ballot): ObjectRec
 /** Returns the state that a change function sees. Callers take a tombstone for proof of a deletion. */
 export function hideNoOpTombstone(state: RegisterState): RegisterState {
   const { record } = state;
-  const isNoOp = record?.kind === 'tombstone' && record.version.nodeId === ZERO_BALLOT.nodeId;
+  const isNoOp = record?.kind === 'tombstone' && isNoOpVersion(record.version);
   return isNoOp ? { record: null, watermark: record.historyWatermark } : state;
 }
 
@@ -120,4 +120,8 @@ export function buildRecord(
     ...(change.hasWork && { hasWork: true }),
     ...(change.isHidden && { isHidden: true }),
   };
+}
+
+export function isNoOpVersion({ nodeId }: Ballot): boolean {
+  return nodeId === ZERO_BALLOT.nodeId;
 }

@@ -6,7 +6,8 @@
  * only moves to a higher ballot, so the members can merge concurrently, and can start over after a crash.
  *
  * A coded record needs k shards on the snapshots. If a recent one has fewer, the register is rolled back to the highest
- * record that has them, or removed (snapshot-shards.ts). No shard is deleted meanwhile, so all members decide alike.
+ * accepted or pinned record that is readable, or removed (snapshot-shards.ts). No pin is released meanwhile, so all
+ * members decide alike.
  *
  * The result is not a consistent cut across registers. Wherever snapshots disagree, a salvage row tells the object
  * model to reconcile the partition, and keeps a head that is about to be replaced. Source: protocol#snapshot-restore.
@@ -25,10 +26,16 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
 import { deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember, RecoveryRecord } from '../../common/domain/layout.ts';
-import { isCorruptCopy } from '../../common/domain/lost-record.ts';
+import { isCorruptCopy, isLostRecord } from '../../common/domain/lost-record.ts';
 import { findPartitionKey } from '../../common/domain/partition.ts';
 import { isReservedName } from '../../common/domain/reserved-name.ts';
-import { formatSalvageName, mayFollowFirstSnapshot, SALVAGE_PREFIX } from '../../common/domain/restore.ts';
+import {
+  formatSalvageName,
+  getMergeEpoch,
+  mayFollowFirstSnapshot,
+  mayHaveParts,
+  SALVAGE_PREFIX,
+} from '../../common/domain/restore.ts';
 import { getKeyPosition, type ObjectKey, type TokenRange } from '../../common/domain/ring-position.ts';
 import type { LiveRecord, ObjectRecord, RecordBody } from '../../common/domain/stored-object.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -36,10 +43,18 @@ import type { Random } from '../../common/ports/random.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PageReply, TransferredRecord } from '../../rpc/protocol/message.ts';
 import { findReplicaSets, getAllReplicaSets } from '../../cluster/ring/placement.ts';
-import { isBodyStored, type RegisterStore } from '../../storage/register-store.ts';
+import { isBodyStored } from '../../storage/register-store.ts';
+import { readWithRetry } from '../../storage/unreadable.ts';
 import type { BodyDownloadResult, BodyDownloads, BodyDownloadTask } from '../bodies/download.ts';
+import { isNoOpVersion } from '../register/proposal.ts';
 import { findLastCoveredKey, type RangeSyncOptions } from './range-sync.ts';
-import { assessLoss, canRollBack } from './snapshot-shards.ts';
+import {
+  assessLoss,
+  canRollBack,
+  type RegisterHistory,
+  type SnapshotStore,
+  type UnreadableRecord,
+} from './snapshot-shards.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 
 export interface SnapshotMergeDeps {
@@ -50,7 +65,7 @@ export interface SnapshotMergeDeps {
   readonly missingCount: number;
   /** Only the first pass replaces corrupt records and rolls registers back, so that the second one converges. */
   readonly isFirstPass: boolean;
-  readonly store: RegisterStore;
+  readonly store: SnapshotStore;
   readonly caller: PeerCaller;
   readonly downloads: Pick<BodyDownloads, 'download'>;
   readonly random: Random;
@@ -58,11 +73,18 @@ export interface SnapshotMergeDeps {
   readonly onProgress: (rangesDone: number, rangesTotal: number) => void;
 }
 
-/** A record, and the members that have it. */
-interface Candidate {
+/** Selects a member's accepted record or, with `below`, its newest accepted or pinned one below that ballot. */
+interface RecordQuery {
   readonly key: ObjectKey;
+  readonly below?: Ballot;
+}
+
+/** A record, and the members that have it. */
+interface Candidate extends RecordQuery {
   readonly accepted: Ballot;
   readonly holders: LayoutMember[];
+  /** The replicas that have any record below `below`. */
+  readonly witnesses?: readonly NodeId[];
 }
 
 interface Winner extends Pick<TransferredRecord, 'key' | 'name' | 'ballot'> {
@@ -75,10 +97,10 @@ interface FetchedRecord extends TransferredRecord {
 
 type FetchResult = FetchedRecord | 'corrupt' | 'absent';
 
-/** The record that replaces unreadable ones, or `absent` if none precedes them. */
+/** The record that replaces unreadable ones, or null if none precedes them. */
 interface Rollback {
   readonly name: string;
-  readonly fallback: Candidate | 'absent';
+  readonly fallback: Candidate | null;
 }
 
 const KEY_CONCURRENCY = 16;
@@ -118,11 +140,12 @@ export class SnapshotMerge {
     do {
       const pages = await Promise.all(sources.map((source) => this.#fetchPage(source, range, after)));
       const end = findLastCoveredKey(pages);
-      const covered = [...groupCandidates(sources, pages)].filter(([key]) => end === null || key <= end);
+      const lists = pages.map(({ entries }) => entries);
+      const covered = [...findNewest(sources, lists).values()].filter(({ key }) => end === null || key <= end);
       // A retry must not overlap with copies that are still in flight.
       const errors = await pMap(
         covered,
-        ([, candidates]) => this.#mergeRegister(candidates, range, replicas).catch((e: unknown) => e as Error),
+        (newest) => this.#mergeRegister(newest, range, replicas).catch((e: unknown) => e as Error),
         { concurrency: KEY_CONCURRENCY },
       );
       for (const error of errors) if (error !== undefined) throw error;
@@ -130,30 +153,22 @@ export class SnapshotMerge {
     } while (after !== null);
   }
 
-  /** @param candidates - Newest first. */
-  async #mergeRegister(
-    candidates: readonly Candidate[],
-    range: TokenRange,
-    replicas: readonly NodeId[],
-  ): Promise<void> {
+  async #mergeRegister(newest: Candidate, range: TokenRange, replicas: readonly NodeId[]): Promise<void> {
     const { self, store } = this.#deps;
-    const [newest] = candidates;
-    if (newest === undefined) return;
     const { key } = newest;
     const isReplica = replicas.includes(self);
-    const rollback = this.#mayNeedRollback(newest, replicas) ? await this.#findRollback(candidates, replicas) : null;
+    const rollback = this.#mayNeedRollback(newest, replicas) ? await this.#findRollback(newest, replicas) : null;
+    const accepted = store.getSummary(key)?.accepted ?? ZERO_BALLOT;
     if (rollback === null) {
       if (this.#isWanted(newest, replicas) || (isReplica && (await this.#isDamagedCopy(newest))))
         await this.#mergeKey(newest, range, isReplica);
-      return;
+    } else if (rollback.fallback !== null) await this.#mergeKey(rollback.fallback, range, isReplica, true);
+    else if (!isZeroBallot(accepted)) {
+      // A tombstone would tell the reconciliation that a version was deleted, although a salvaged head may have it.
+      await this.#salvage({ key, name: rollback.name, ballot: newest.accepted, record: null });
+      await store.dropRegisters([{ key, accepted }]);
     }
-    const { name, fallback } = rollback;
-    const accepted = store.getSummary(key)?.accepted ?? ZERO_BALLOT;
-    if (fallback !== 'absent') return await this.#mergeKey(fallback, range, isReplica, true);
-    if (isZeroBallot(accepted)) return;
-    // A tombstone would tell the reconciliation that a version was deleted, although a salvaged head may have it.
-    await this.#salvage({ key, name, ballot: newest.accepted, record: null });
-    await store.dropRegisters([{ key, accepted }]);
+    if (this.#mayLackParts(key)) await this.#salvagePinnedHeads(key);
   }
 
   #mayNeedRollback({ key, accepted, holders }: Candidate, replicas: readonly NodeId[]): boolean {
@@ -165,15 +180,13 @@ export class SnapshotMerge {
   }
 
   /** Returns null if the newest record stays, because it is readable or must be reported as lost. */
-  async #findRollback(candidates: readonly Candidate[], replicas: readonly NodeId[]): Promise<Rollback | null> {
-    const unreadable: LiveRecord[] = [];
-    const holders: LayoutMember[] = [];
+  async #findRollback(newest: Candidate, replicas: readonly NodeId[]): Promise<Rollback | null> {
+    const unreadable: UnreadableRecord[] = [];
+    const toReplicaIds = (members: readonly LayoutMember[]): NodeId[] =>
+      members.map(({ nodeId }) => nodeId).filter((nodeId) => replicas.includes(nodeId));
     let name = '';
-    const isAllowed = (fallback: ObjectRecord | null): boolean =>
-      this.#decideRollback(name, unreadable, holders.length, fallback);
-    for (const candidate of candidates) {
-      // The record of a previous replica may have been deleted long ago (R12).
-      if (countReplicas(candidate.holders, replicas) === 0 && candidate !== candidates[0]) continue;
+    let candidate: Candidate | null = newest;
+    for (; candidate !== null; candidate = await this.#findPredecessor(candidate, replicas)) {
       const fetched = await this.#fetchCandidate(candidate);
       if (fetched === 'corrupt') return null;
       // Its holder has already removed it.
@@ -181,38 +194,49 @@ export class SnapshotMerge {
       const { key, record, ballot } = fetched;
       ({ name } = fetched);
       if (this.#isFromMerge(ballot)) return { name, fallback: candidate };
-      if (record.kind !== 'object' || (await this.#hasEnoughShards(key, record.body)))
-        return unreadable.length > 0 && isAllowed(record) ? { name, fallback: candidate } : null;
-      unreadable.push(record);
-      holders.push(...candidate.holders);
+      if (record.kind !== 'object' || (await this.#hasEnoughShards(key, record.body))) {
+        const history = { unreadable, fallback: record, witnesses: candidate.witnesses ?? [] };
+        return unreadable.length > 0 && this.#decideRollback(name, history) ? { name, fallback: candidate } : null;
+      }
+      unreadable.push({ record, holders: toReplicaIds(candidate.holders) });
     }
-    return countReplicas(holders, replicas) < replicas.length && isAllowed(null) ? { name, fallback: 'absent' } : null;
+    const history = { unreadable, fallback: null, witnesses: [] };
+    return unreadable.length === 0 || this.#decideRollback(name, history) ? { name, fallback: null } : null;
+  }
+
+  /** Asks only the replicas, because the record of a previous one may have been deleted long ago (R12). */
+  async #findPredecessor({ key, accepted: below }: Candidate, replicas: readonly NodeId[]): Promise<Candidate | null> {
+    const members = this.#deps.layout.members.filter(({ nodeId }) => replicas.includes(nodeId));
+    const records = await Promise.all(members.map((member) => this.#requestRecord(member, { key, below })));
+    const entries = records.map((found) => (typeof found === 'string' ? [] : [{ key, accepted: found.ballot }]));
+    const newest = findNewest(members, entries).get(key);
+    const witnesses = members.filter((_, i) => entries[i]?.length === 1).map(({ nodeId }) => nodeId);
+    return newest === undefined ? null : { ...newest, below, witnesses };
   }
 
   /** Every member logs its decision, because those that come later see only the outcome. */
-  #decideRollback(
-    name: string,
-    records: readonly LiveRecord[],
-    holderCount: number,
-    fallback: ObjectRecord | null,
-  ): boolean {
+  #decideRollback(name: string, history: Omit<RegisterHistory, 'missingCount' | 'replicaCount'>): boolean {
     const { layout, restore, missingCount, log } = this.#deps;
-    if (records.length === 0) return true;
+    const { unreadable, fallback } = history;
     const replicaCount = Math.min(layout.replicas, layout.members.length + missingCount);
-    const loss = assessLoss({ records, holderCount, missingCount, replicaCount }, fallback, restore);
-    if (loss === 'likely' || !records.every((record) => canRollBack(record, fallback, restore))) return false;
+    const loss = assessLoss({ ...history, missingCount, replicaCount });
+    if (loss === 'certain' || !unreadable.every(({ record }) => canRollBack(record, fallback, restore))) return false;
     if (loss === 'none') log.warn('Rolled back a write of which the snapshots have too few shards', { name });
     else log.error('Rolled back a write that may have been acknowledged before the backup', { name });
     return true;
   }
 
-  /** Whether the ballot is that of a rollback or a salvage row. No layout ever had its epoch. */
+  /** Whether the ballot is that of a rollback or a salvage row. */
   #isFromMerge({ epoch }: Ballot): boolean {
     return epoch === this.#mergeEpoch;
   }
 
   get #mergeEpoch(): number {
-    return this.#deps.restore.epoch - 1;
+    return getMergeEpoch(this.#deps.restore);
+  }
+
+  #isRecent(ballot: Ballot): boolean {
+    return this.#isFromMerge(ballot) || mayFollowFirstSnapshot(getBallotWallMs(ballot), this.#deps.restore);
   }
 
   #isWanted({ key, accepted, holders }: Candidate, replicas: readonly NodeId[]): boolean {
@@ -239,16 +263,12 @@ export class SnapshotMerge {
    *
    * @param isRollback - Raises the ballot above all those of the snapshots, to the same one on every member.
    */
-  async #mergeKey(
-    { key, holders }: Candidate,
-    range: TokenRange,
-    isReplica: boolean,
-    isRollback = false,
-  ): Promise<void> {
+  async #mergeKey(candidate: Candidate, range: TokenRange, isReplica: boolean, isRollback = false): Promise<void> {
     const { store, log } = this.#deps;
+    const { key, holders } = candidate;
     for (let attempt = 0; attempt < COPY_ATTEMPTS; attempt++) {
       for (const holder of holders) {
-        const fetched = await this.#fetchRecord(holder, key);
+        const fetched = await this.#fetchRecord(holder, candidate);
         if (typeof fetched === 'string') continue;
         if (isReplica && !(await this.#storeBody(fetched, holder))) {
           // Only corruption justifies giving up, so throw if the holder is down.
@@ -316,10 +336,10 @@ export class SnapshotMerge {
 
   /** Must be durable before the winner replaces the local record. Without a winner, the register is removed. */
   async #salvage({ key, name, ballot, record: winner }: Winner): Promise<void> {
-    const { store, restore, random } = this.#deps;
+    const { store } = this.#deps;
     const partitionKey = isReservedName(name) ? findPartitionKey(name) : name;
     if (partitionKey === null || name.startsWith(SALVAGE_PREFIX)) return;
-    if (!this.#isFromMerge(ballot) && !mayFollowFirstSnapshot(getBallotWallMs(ballot), restore)) return;
+    if (!this.#isRecent(ballot)) return;
     const summary = store.getSummary(key);
     if (
       partitionKey === name &&
@@ -329,10 +349,36 @@ export class SnapshotMerge {
       const loser = (await store.load(key, summary).catch(() => null))?.record;
       if (loser?.kind === 'object' && (await this.#salvageHead(key, name, loser))) return;
     }
-    const bodyId = random.hex(16) as BodyId;
-    await this.#storeSalvageRow(formatSalvageName(partitionKey, ''), {
+    await this.#storeEmptyRow(formatSalvageName(partitionKey, ''), ballot);
+  }
+
+  /** Whether the merged record may be that of a multipart object whose coded parts were rolled back. */
+  #mayLackParts(key: ObjectKey): boolean {
+    const { layout, isFirstPass, store } = this.#deps;
+    const summary = layout.code !== undefined && isFirstPass ? store.getSummary(key) : null;
+    return summary?.kind === 'object' && summary.size === 0 && !summary.isHidden && this.#isRecent(summary.accepted);
+  }
+
+  /** Salvages the heads to which the reconciliation may return, down to one that needs no parts. */
+  async #salvagePinnedHeads(key: ObjectKey): Promise<void> {
+    const { store, layout } = this.#deps;
+    const { accepted = ZERO_BALLOT, version: current = ZERO_BALLOT } = store.getSummary(key) ?? {};
+    let pinned = await store.loadPinnedRecord(key, accepted);
+    for (; pinned?.record && !isReservedName(pinned.name); pinned = await store.loadPinnedRecord(key, pinned.ballot)) {
+      const { name, record } = pinned;
+      if (equalBallots(record.version, current) || isNoOpVersion(record.version) || isLostRecord(record)) continue;
+      const rowName = formatHeadRowName(name, record.version);
+      if (record.kind === 'tombstone') return await this.#storeEmptyRow(rowName, record.version);
+      const hasRow = this.#isFromMerge(store.getSummary(objectKey(rowName, layout.keyBits))?.accepted ?? ZERO_BALLOT);
+      if ((hasRow || (await this.#salvageHead(key, name, record))) && !mayHaveParts(name, record)) return;
+    }
+  }
+
+  async #storeEmptyRow(name: string, version: Ballot): Promise<void> {
+    const bodyId = this.#deps.random.hex(16) as BodyId;
+    await this.#storeSalvageRow(name, {
       kind: 'object',
-      version: ballot,
+      version,
       ops: [],
       historyWatermark: ZERO_BALLOT,
       body: { bodyId, size: 0, sha256: EMPTY_SHA256, where: 'inline', chunkCrcs: [] },
@@ -346,7 +392,7 @@ export class SnapshotMerge {
   async #salvageHead(key: ObjectKey, name: string, head: LiveRecord): Promise<boolean> {
     const { store, random, layout } = this.#deps;
     const { body, version } = head;
-    const rowName = formatSalvageName(name, `${version.epoch.toString(16)}-${version.hlc.toString(16)}`);
+    const rowName = formatHeadRowName(name, version);
     const rowKey = objectKey(rowName, layout.keyBits);
     // The shards of all members must form one body.
     const suffix = body.dataShards === undefined ? random.hex(16) : hash('sha256', `${layout.epoch} ${rowName}`);
@@ -356,7 +402,7 @@ export class SnapshotMerge {
     } else if (body.where === 'file') {
       if ((await store.linkBody(rowKey, key, body.bodyId, bodyId)) !== 'stored') return false;
     } else if (body.size > 0) {
-      const stored = await store.readBody(key, body.bodyId, 0, body.size);
+      const stored = await readWithRetry(() => store.readBody(key, body.bodyId, 0, body.size));
       if (stored === null) return false;
       await store.stage(rowKey, bodyId, Buffer.from(stored.bytes));
     }
@@ -392,41 +438,55 @@ export class SnapshotMerge {
     throw createNoReplyError(source);
   }
 
-  async #fetchCandidate({ key, holders }: Candidate): Promise<FetchResult> {
-    for (const holder of holders) {
-      const fetched = await this.#fetchRecord(holder, key);
+  async #fetchCandidate(candidate: Candidate): Promise<FetchResult> {
+    for (const holder of candidate.holders) {
+      const fetched = await this.#fetchRecord(holder, candidate);
       if (fetched !== 'corrupt') return fetched;
     }
     return 'corrupt';
   }
 
-  async #fetchRecord(source: LayoutMember, key: ObjectKey): Promise<FetchResult> {
-    const request = { kind: 'records', epoch: this.#deps.layout.epoch, keys: [key] } as const;
-    const outcome = await this.#deps.caller.call<'records'>(source, request, this.#options.callTimeoutMs);
+  async #fetchRecord(source: LayoutMember, query: RecordQuery): Promise<FetchResult> {
+    const fetched = await this.#requestRecord(source, query);
+    return typeof fetched !== 'string' && isCorruptCopy(fetched.record) ? 'corrupt' : fetched;
+  }
+
+  /** The result may be the placeholder of a corrupt record. */
+  async #requestRecord(source: LayoutMember, { key, below }: RecordQuery): Promise<FetchResult> {
+    const { caller, layout } = this.#deps;
+    const { epoch } = layout;
+    const request =
+      below === undefined
+        ? ({ kind: 'records', epoch, keys: [key] } as const)
+        : ({ kind: 'restore-record', epoch, key, below } as const);
+    const outcome = await caller.call<'records' | 'restore-record'>(source, request, this.#options.callTimeoutMs);
     const reply = outcome.kind === 'reply' ? outcome.reply : null;
     if (reply?.kind === 'fault' && reply.code === 'DHT_ERR_DATA_DAMAGED') return 'corrupt';
     if (reply?.kind !== 'records-reply') throw createNoReplyError(source);
     const [record] = reply.records;
-    if (record === undefined) return 'absent';
-    return isCorruptCopy(record.record) ? 'corrupt' : { ...record, bytes: reply.body ?? Buffer.alloc(0) };
+    return record === undefined ? 'absent' : { ...record, bytes: reply.body ?? Buffer.alloc(0) };
   }
 }
 
-/** Returns the distinct records of each key, newest first. */
-function groupCandidates(sources: readonly LayoutMember[], pages: readonly PageReply[]): Map<ObjectKey, Candidate[]> {
-  const byKey = new Map<ObjectKey, Candidate[]>();
+/** Returns the record with the highest ballot of each key. `lists` has the entries of each source. */
+function findNewest(
+  sources: readonly LayoutMember[],
+  lists: readonly (readonly Pick<Candidate, 'key' | 'accepted'>[])[],
+): Map<ObjectKey, Candidate> {
+  const byKey = new Map<ObjectKey, Candidate>();
   for (const [i, source] of sources.entries()) {
-    for (const { key, accepted } of pages[i]?.entries ?? []) {
-      if (isZeroBallot(accepted)) continue;
-      const candidates = byKey.get(key) ?? [];
-      const existing = candidates.find((candidate) => equalBallots(candidate.accepted, accepted));
-      if (existing === undefined) candidates.push({ key, accepted, holders: [source] });
-      else existing.holders.push(source);
-      byKey.set(key, candidates);
+    for (const { key, accepted } of lists[i] ?? []) {
+      const newest = byKey.get(key);
+      const order = compareBallots(accepted, newest?.accepted ?? ZERO_BALLOT);
+      if (order > 0) byKey.set(key, { key, accepted, holders: [source] });
+      else if (order === 0) newest?.holders.push(source);
     }
   }
-  for (const candidates of byKey.values()) candidates.sort((a, b) => compareBallots(b.accepted, a.accepted));
   return byKey;
+}
+
+function formatHeadRowName(name: string, { epoch, hlc }: Ballot): string {
+  return formatSalvageName(name, `${epoch.toString(16)}-${hlc.toString(16)}`);
 }
 
 function countReplicas(members: readonly LayoutMember[], replicas: readonly NodeId[]): number {

@@ -2,22 +2,26 @@
  * Finds out which erasure-coded records a set of volume snapshots can restore.
  *
  * A write between the snapshots has shards only on the later ones. The newest record may therefore be unreadable, while
- * the later snapshots still have pinned shards of its predecessor (C3).
+ * the later snapshots still have its predecessors pinned (C9).
  *
  * Source: docs/internals/erasure-coding.md#snapshot-restore.
  */
 import { compareBallots, equalBallots, getBallotWallMs, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { BodyId } from '../../common/domain/ids.ts';
+import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import type { RecoveryRecord } from '../../common/domain/layout.ts';
-import { mayFollowFirstSnapshot } from '../../common/domain/restore.ts';
+import { describeUnreadableRecord, toCorruptCopy } from '../../common/domain/lost-record.ts';
+import { getMergeEpoch, mayFollowFirstSnapshot } from '../../common/domain/restore.ts';
 import { MAX_OP_HISTORY, type LiveRecord, type ObjectRecord } from '../../common/domain/stored-object.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
-import type { RequestOf } from '../../rpc/protocol/message.ts';
+import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
+import type { LocalStore } from '../../storage/local-store.ts';
 import type { RegisterStore } from '../../storage/register-store.ts';
+import { readWithRetry } from '../../storage/unreadable.ts';
 import { serveShardFetch, type ShardFetchReply } from '../bodies/shard-fetch.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
+import type { SyncSource } from './sync-source.ts';
 
 /**
  * Whether the writes from `fallback` to `unreadable` may all have followed the first snapshot. If not, the data was
@@ -38,34 +42,43 @@ export function canRollBack(
   );
 }
 
-/** The records of one register that have too few shards, and how many nodes have or may have had them. */
-export interface UndoneRecords {
-  readonly records: readonly LiveRecord[];
-  readonly holderCount: number;
+/** A record that has too few shards, and the replicas that have it, accepted or pinned. */
+export interface UnreadableRecord {
+  readonly record: LiveRecord;
+  readonly holders: readonly NodeId[];
+}
+
+/** What the snapshots show of one register. */
+export interface RegisterHistory {
+  /** Newest first. */
+  readonly unreadable: readonly UnreadableRecord[];
+  /** The newest readable record, if any. */
+  readonly fallback: Pick<ObjectRecord, 'version'> | null;
+  /** The replicas that have the fallback or an older record. */
+  readonly witnesses: readonly NodeId[];
   /** The members without a snapshot. */
   readonly missingCount: number;
   readonly replicaCount: number;
 }
 
-/** A write that began this long before the first snapshot had ended by then. */
-const WRITE_DURATION_MS = 2_000;
-
 /**
- * Whether a rollback undoes a write that was acknowledged before the first snapshot. Such a write, or a later one, is
- * on a majority of the snapshots. If a majority is possible, only the write's time can tell. `atMs` is a lower bound.
+ * Whether a rollback undoes a write that was acknowledged before the first snapshot. Such a write had a majority and
+ * k + 1 shards, so it is unreadable only if two snapshots are missing or have released it.
+ *
+ * @returns `certain` if no snapshot predates the oldest unreadable record, which has therefore lost shards.
  */
-export function assessLoss(
-  { records, holderCount, missingCount, replicaCount }: UndoneRecords,
-  fallback: Pick<ObjectRecord, 'version'> | null,
-  { atMs }: Pick<RecoveryRecord, 'atMs'>,
-): 'none' | 'possible' | 'likely' {
-  if (holderCount + missingCount < majoritySize(replicaCount)) return 'none';
-  const writes = records.flatMap((record) => listUndoneWrites(record, fallback));
-  if (writes.some((write) => getBallotWallMs(write) < atMs - WRITE_DURATION_MS)) return 'likely';
-  // Unless two snapshots are missing, a record with fewer than k shards did not have k + 1 at the first one.
-  const isExcluded = (write: Ballot): boolean =>
-    missingCount <= 1 && records.some(({ version }) => equalBallots(version, write));
-  return writes.every(isExcluded) ? 'none' : 'possible';
+export function assessLoss(history: RegisterHistory): 'none' | 'possible' | 'certain' {
+  const { unreadable, fallback, witnesses, missingCount, replicaCount } = history;
+  const holders = new Set(unreadable.flatMap((entry) => entry.holders));
+  const isOnAll = holders.size + missingCount >= replicaCount && witnesses.every((nodeId) => holders.has(nodeId));
+  if (isOnAll) return 'certain';
+  if (holders.size + missingCount < majoritySize(replicaCount)) return 'none';
+  // Pins are released oldest first, so a replica with an old enough record has released nothing that matters.
+  const complete = new Set(witnesses);
+  const oldest = unreadable.at(-1);
+  const isCreation = oldest?.record.ops.every(({ version }) => equalBallots(version, oldest.record.version));
+  if (fallback === null && isCreation === true) for (const nodeId of oldest?.holders ?? []) complete.add(nodeId);
+  return missingCount + holders.difference(complete).size > 1 ? 'possible' : 'none';
 }
 
 function listUndoneWrites({ version, ops }: LiveRecord, fallback: Pick<ObjectRecord, 'version'> | null): Ballot[] {
@@ -73,14 +86,39 @@ function listUndoneWrites({ version, ops }: LiveRecord, fallback: Pick<ObjectRec
   return [version, ...ops.map((op) => op.version).filter(isUndone)];
 }
 
-/** Serves `restore-shard`. */
-export class SnapshotShardSource {
-  readonly #deps: { readonly store: RegisterStore; readonly sleeper: Sleeper };
+export type SnapshotStore = RegisterStore & Pick<LocalStore, 'loadPinnedRecord'>;
+
+interface SnapshotSourceDeps {
+  readonly store: SnapshotStore;
+  readonly sleeper: Sleeper;
+  readonly source: Pick<SyncSource, 'serveRecords'>;
+}
+
+/** Serves `restore-record` and `restore-shard`. */
+export class SnapshotSource {
+  readonly #deps: SnapshotSourceDeps;
   /** A second attempt would fail while the first is in flight, and the shard would count as absent. */
   readonly #links = new Map<BodyId, Promise<boolean | 'busy'>>();
 
-  constructor(deps: { readonly store: RegisterStore; readonly sleeper: Sleeper }) {
+  constructor(deps: SnapshotSourceDeps) {
     this.#deps = deps;
+  }
+
+  /** @throws DhtError if a read fails but the record may be intact. */
+  async serveRecord({ epoch, key, below }: RequestOf<'restore-record'>): Promise<ReplyOf<'restore-record'>> {
+    const { store, source } = this.#deps;
+    const accepted = store.getSummary(key)?.accepted ?? ZERO_BALLOT;
+    if (compareBallots(accepted, below) < 0 || accepted.epoch === getMergeEpoch({ epoch }))
+      return await source.serveRecords({ kind: 'records', epoch, keys: [key] });
+    const reply = { kind: 'records-reply', epoch, coveredKeys: 1 } as const;
+    const pinned = await store.loadPinnedRecord(key, below);
+    if (pinned === null) return { ...reply, records: [], body: null };
+    const { name, ballot } = pinned;
+    const record = pinned.record ?? toCorruptCopy(describeUnreadableRecord(ballot));
+    const inline = record.kind === 'object' && record.body.where === 'inline' ? record.body : null;
+    const stored = inline && (await readWithRetry(() => store.readBody(key, inline.bodyId, 0, inline.size)));
+    const body = stored?.bytes ?? null;
+    return { ...reply, records: [{ key, name, ballot, record, bodyOffset: 0, bodyLength: body?.length ?? 0 }], body };
   }
 
   /**
@@ -89,7 +127,7 @@ export class SnapshotShardSource {
    *
    * @throws DhtError if the shard may exist, but the volume is full or a read fails.
    */
-  async serve({ key, bodyId, size, sha256, dataShards }: RequestOf<'restore-shard'>): Promise<ShardFetchReply> {
+  async serveShard({ key, bodyId, size, sha256, dataShards }: RequestOf<'restore-shard'>): Promise<ShardFetchReply> {
     const { store } = this.#deps;
     if (!store.hasBody(key, bodyId) && !this.#links.has(bodyId)) {
       const link = store.linkIdenticalBody(key, { bodyId, size, sha256, dataShards }, 'frees-space');

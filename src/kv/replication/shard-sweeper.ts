@@ -19,6 +19,7 @@ import type { SpaceLevel } from '../../common/domain/space-level.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { RegisterStore, RegisterSummary, ShardPin } from '../../storage/register-store.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
+import { isNoOpVersion } from '../register/proposal.ts';
 import { getBodyId } from '../register/read-decision.ts';
 import type { AcceptedBallots } from './accepted-ballots.ts';
 import type { Coordinator } from './coordinator.ts';
@@ -124,17 +125,28 @@ export class ShardSweeper {
 
   *#listDuePins(): Iterable<ShardPin> {
     const { store, sleeper } = this.#deps;
-    const { ageMinMs, retentionMs } = this.#options;
     const now = sleeper.clock.monotonicNow();
-    const isUrgent = store.spaceView().level !== 'ample' || 2 * store.totals().pinnedShards >= store.pinsMax;
+    const retentionMs = this.#getRetentionMs();
     for (const pin of store.listPins()) {
       const ageMs = elapsedMs(pin.pinnedAt, now);
-      if (ageMs < ageMinMs) return;
-      if (pin.wasAccepted && !isUrgent && ageMs < retentionMs) continue;
+      if (ageMs < this.#options.ageMinMs) return;
+      if (ageMs < retentionMs && (pin.wasAccepted || this.#isOverwritten(pin, store.getSummary(pin.key)))) continue;
       const retry = this.#retries.get(pin.key);
       const isWaiting = retry !== undefined && elapsedMs(retry.since, now) < retry.delayMs;
       if (!isWaiting && !this.#queue.has(pin.key) && !this.#settling.has(pin.key)) yield pin;
     }
+  }
+
+  #getRetentionMs(): number {
+    const { store } = this.#deps;
+    const isUrgent = store.spaceView().level !== 'ample' || 2 * store.totals().pinnedShards >= store.pinsMax;
+    return isUrgent ? 0 : this.#options.retentionMs;
+  }
+
+  /** Whether a later write exists. The shard may then be of a write whose ACCEPT this node has missed (C9). */
+  #isOverwritten({ wasAccepted, ballot }: ShardPin, value: { readonly version: Ballot } | null | undefined): boolean {
+    if (wasAccepted || !value || !this.#deps.rules.retainMissedShard) return false;
+    return compareBallots(value.version, ballot) > 0 && !isNoOpVersion(value.version);
   }
 
   #inspect(view: ClusterView, key: ObjectKey, pins: readonly ShardPin[]): Candidate[] {
@@ -214,9 +226,13 @@ export class ShardSweeper {
     // A retry does not exceed a ballot that is far ahead of this node's clock, unless a quorum has promised it.
     const isTooLow = compareBallots(settled?.chosen?.ballot ?? minBallot, minBallot) < 0;
     if (settled === null || isTooLow || isLostRecord(record)) return this.#backOff(key);
+    const now = this.#deps.sleeper.clock.monotonicNow();
+    const retentionMs = this.#getRetentionMs();
+    const isRetained = (pin: ShardPin): boolean =>
+      elapsedMs(pin.pinnedAt, now) < retentionMs && this.#isOverwritten(pin, record);
     this.#release(
       candidate,
-      pins.filter(({ bodyId }) => bodyId !== getBodyId(record)),
+      pins.filter((pin) => pin.bodyId !== getBodyId(record) && !isRetained(pin)),
     );
   }
 
@@ -234,7 +250,7 @@ export class ShardSweeper {
       // The store reports a disk failure itself, and any other rejection leaves the pin for the next pass.
       released.catch(() => undefined);
     }
-    // The chosen record references a shard, but this node has yet to accept it.
+    // This node has yet to accept the chosen record.
     if (pins.length < duePins.length) this.#backOff(key);
     else this.#retries.delete(key);
   }

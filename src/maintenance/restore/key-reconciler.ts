@@ -16,7 +16,7 @@ import {
   type RegisterState,
   type StagedBody,
 } from '../../common/domain/register-update.ts';
-import { mayFollowFirstSnapshot } from '../../common/domain/restore.ts';
+import { formatSalvageName, mayFollowFirstSnapshot } from '../../common/domain/restore.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Version } from '../../model/records/object-version.ts';
@@ -25,7 +25,7 @@ import { encodeUploadRow, encodeVersionRow } from '../../model/records/record-co
 import type { Head } from '../../model/records/records.ts';
 import { formatRowName, toAliasRow, toVersionRow, type Table } from '../../model/records/row-names.ts';
 import { scanIncludingCorrupt, type NamedRecord } from '../../model/records/scan.ts';
-import { NULL_VERSION_ID, parseSeq, toSeq } from '../../model/records/seq.ts';
+import { NULL_VERSION_ID, parseSeq, toSeq, type Seq } from '../../model/records/seq.ts';
 import { getLiveRecord, hasImportedId, hasOwnBody, KeyRegisters } from '../../model/transaction/key-registers.ts';
 import type { HeadSnapshot } from '../../model/transaction/key-registers.ts';
 import type { MultipartData, UploadData } from '../../model/uploads/upload-data.ts';
@@ -104,7 +104,8 @@ export class KeyReconciler {
     const uploads = await Array.fromAsync(this.#scan('upload'));
     if (!(await this.#key.isHeadUnchanged(snapshot))) throw new DhtError('DHT_ERR_CONFLICT', 'a key has changed');
 
-    const kept = await this.#archive(selectVersions({ current, nullSeq: head.nullSeq, rows, salvaged }), salvaged);
+    const merged = { current, nullSeq: head.nullSeq, rows, salvaged, deletedSeq: this.#findDeletedSeq(salvage) };
+    const kept = await this.#archive(selectVersions(merged), salvaged);
     await this.#rewriteHead(snapshot, kept[0] ?? null);
     const keptSeqs = new Set(kept.map(({ seq }) => seq));
     for (const { seq, name, recordVersion } of rows)
@@ -147,6 +148,15 @@ export class KeyReconciler {
       if (version !== null) salvaged.push(await this.#describe('salvage', name, record, version));
     }
     return salvaged;
+  }
+
+  /** The row without an ID holds no head. */
+  #findDeletedSeq(salvage: readonly NamedRecord[]): Seq | undefined {
+    return salvage
+      .filter(({ name, record }) => name !== formatSalvageName(this.#key.name, '') && !decodeHead(record).current)
+      .map(({ record }) => toSeq(record.version))
+      .sort()
+      .at(-1);
   }
 
   async #describe(

@@ -20,10 +20,13 @@ export interface MergedKey<V extends VersionFacts> {
   readonly rows: readonly V[];
   /** The current versions of the heads that lost the merge. Some were never chosen, or were deleted later. */
   readonly salvaged: readonly V[];
+  /** The newest of those heads that had no versions, or was a tombstone. */
+  readonly deletedSeq?: Seq | undefined;
 }
 
 /** Returns the versions to keep, newest first. The first one is current. */
-export function selectVersions<V extends VersionFacts>({ current, nullSeq, rows, salvaged }: MergedKey<V>): V[] {
+export function selectVersions<V extends VersionFacts>(key: MergedKey<V>): V[] {
+  const { current, nullSeq, rows, salvaged, deletedSeq = '' } = key;
   if (current === null) return [];
   const stored = new Set(rows);
   const isReplacedNull = ({ id, seq }: V): boolean => id === NULL_VERSION_ID && seq !== nullSeq;
@@ -46,7 +49,7 @@ export function selectVersions<V extends VersionFacts>({ current, nullSeq, rows,
   if (current.isComplete || current.id !== NULL_VERSION_ID) return kept;
   // The write that replaced the null version is lost, so the key gets its previous value back.
   const [replaced] = salvaged
-    .filter(({ id, seq, isComplete }) => id === NULL_VERSION_ID && isComplete && seq < current.seq)
+    .filter(({ id, seq, isComplete }) => id === NULL_VERSION_ID && isComplete && seq < current.seq && seq > deletedSeq)
     .sort(compareNewestFirst);
   return replaced !== undefined && replaced.seq > (kept[0]?.seq ?? '') ? [replaced, ...kept] : kept;
 }

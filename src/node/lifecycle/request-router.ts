@@ -203,6 +203,7 @@ export class RequestRouter implements RequestHandler {
       }
       case 'restore-status':
         return { ...NOT_RESTORING, layout: member.driver.current()?.layout ?? null };
+      case 'restore-record':
       case 'restore-shard':
         throw new DhtError('DHT_ERR_NOT_READY', 'this node is not merging snapshots');
       case 'capacity':

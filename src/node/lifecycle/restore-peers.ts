@@ -11,7 +11,7 @@ import { NO_OVERLOAD, type ViewSource } from '../../cluster/ring/cluster-view.ts
 import { BodyDownloads } from '../../kv/bodies/download.ts';
 import { serveShardFetch } from '../../kv/bodies/shard-fetch.ts';
 import { getDownloadOptions } from '../../kv/bodies/transfers.ts';
-import { SnapshotShardSource } from '../../kv/repair/snapshot-shards.ts';
+import { SnapshotSource } from '../../kv/repair/snapshot-shards.ts';
 import { SyncSource } from '../../kv/repair/sync-source.ts';
 import type { PeerCaller, RequestHandler } from '../../rpc/peer/peer-caller.ts';
 import { PeerClient } from '../../rpc/peer/peer-client.ts';
@@ -92,12 +92,13 @@ function createHandler(
   getStatus: (from: PeerIdentity) => RestoreStatus,
 ): RequestHandler {
   const source = new SyncSource({ ...UNTHROTTLED, store, views, rules: deps.rules }, options.tuning);
-  const shards = new SnapshotShardSource({ store, sleeper });
+  const snapshot = new SnapshotSource({ store, sleeper, source });
   const dispatch = async (from: PeerIdentity, request: PeerRequest): Promise<PeerReply> => {
     if (request.kind === 'restore-status') return getStatus(from);
     if (request.kind === 'page') return await source.servePage(request);
     if (request.kind === 'records') return await source.serveRecords(request);
-    if (request.kind === 'restore-shard') return await shards.serve(request);
+    if (request.kind === 'restore-record') return await snapshot.serveRecord(request);
+    if (request.kind === 'restore-shard') return await snapshot.serveShard(request);
     if (request.kind === 'shard-fetch') return await serveShardFetch({ store, sleeper }, request);
     if (request.kind !== 'body-fetch') throw new DhtError('DHT_ERR_NOT_READY', 'this node is restoring a snapshot');
     const { name, bodyId, offset, length } = request;

@@ -23,6 +23,17 @@ export const RESTORE_MESSAGES = defineMessages({
       layout: field.optionalLayout,
     },
   },
+  /**
+   * Requests the newest accepted or pinned record of a key whose ballot is below `below` (C9). If the receiver has
+   * already rolled the register back, it returns the outcome instead.
+   */
+  'restore-record': {
+    type: 0x98,
+    minVersion: 9,
+    channel: 'data',
+    replies: ['records-reply', 'stale-epoch'],
+    fields: { epoch: field.u64, key: field.key, below: field.ballot },
+  },
   /** Asks which shard of a body the receiver's snapshot has, under the body's ID or that of another hard link. */
   'restore-shard': {
     type: 0x97,

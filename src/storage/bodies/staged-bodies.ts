@@ -10,8 +10,11 @@
  * and from eviction, and cannot be discarded. A shard from an earlier membership may still be one of the last k, so it
  * is *retained*: it is exempt too, but the body sweeper can delete it.
  *
- * Source: protocol R6, R7, R14; erasure-coding.md#c3, C8.
+ * A pin can also hold a replaced record, whose body need not be a shard.
+ *
+ * Source: protocol R6, R7, R14; erasure-coding.md#c3, C8, C9.
  */
+import { compareBallots } from '../../common/domain/ballot.ts';
 import type { ShardId } from '../../common/domain/erasure-code.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
@@ -26,7 +29,8 @@ export interface BodyLocation {
   readonly shard?: ShardId | undefined;
 }
 
-export type PinnedShard = ShardPin & BodyLocation & { readonly shard: ShardId };
+/** `at` is 0 if the pin holds only a record, and `recordBytes` is 0 if it holds only a shard. */
+export type PinnedShard = ShardPin & BodyLocation & { readonly recordAt: number; readonly recordBytes: number };
 
 type StagedBody = BodyLocation & { readonly key: ObjectKey | null; readonly stagedAt: MonotonicMs };
 
@@ -41,6 +45,8 @@ export interface StagedBodiesOptions {
   readonly onEvict: (bodyId: BodyId, location: BodyLocation) => void;
 }
 
+const NO_PINS: readonly PinnedShard[] = [];
+
 export class StagedBodies {
   readonly #options: StagedBodiesOptions;
   /** Oldest first. */
@@ -49,7 +55,7 @@ export class StagedBodies {
   readonly #retained = new Map<BodyId, StagedBody>();
   /** Oldest first. No body is in more than one map. */
   readonly #pins = new Map<BodyId, PinnedShard>();
-  readonly #pinnedKeys = new Map<ObjectKey, { readonly name: string; count: number }>();
+  readonly #pinnedKeys = new Map<ObjectKey, { readonly name: string; readonly bodyIds: Set<BodyId> }>();
   #pinnedBytes = 0;
 
   constructor(options: StagedBodiesOptions) {
@@ -67,14 +73,15 @@ export class StagedBodies {
   }
 
   /**
-   * A pinned or retained shard that gets a new file stays so.
+   * A pinned body or retained shard that is stored again stays so.
    *
    * @param retainsShard - Has no effect on a full copy.
    */
   add(key: ObjectKey | null, bodyId: BodyId, location: BodyLocation, now: MonotonicMs, retainsShard = false): void {
     const { at, size, shard } = location;
     const pin = this.getPin(bodyId);
-    if (pin !== null && shard !== undefined) return this.pin({ ...pin, size, shard, pinnedAt: now });
+    if (pin !== null && (shard !== undefined || pin.shard === undefined))
+      return this.pin({ ...pin, at, size, shard, pinnedAt: now });
     const isRetained = shard !== undefined && (retainsShard || this.#retained.has(bodyId));
     this.delete(bodyId);
     (isRetained ? this.#retained : this.#bodies).set(bodyId, { at, size, shard, key, stagedAt: now });
@@ -85,7 +92,24 @@ export class StagedBodies {
     this.delete(pin.bodyId);
     this.#pins.set(pin.bodyId, pin);
     this.#pinnedBytes += pin.size;
-    this.#pinnedKeys.set(pin.key, { name: pin.name, count: (this.#pinnedKeys.get(pin.key)?.count ?? 0) + 1 });
+    const bodyIds = this.#pinnedKeys.get(pin.key)?.bodyIds ?? new Set();
+    this.#pinnedKeys.set(pin.key, { name: pin.name, bodyIds: bodyIds.add(pin.bodyId) });
+  }
+
+  /** Returns the key's pins that hold a record, newest first. */
+  listPinnedRecords(key: ObjectKey): readonly PinnedShard[] {
+    const bodyIds = this.#pins.size === 0 ? undefined : this.#pinnedKeys.get(key)?.bodyIds;
+    if (bodyIds === undefined) return NO_PINS;
+    const pins = [...bodyIds].flatMap((bodyId) => this.#pins.get(bodyId) ?? []);
+    return pins.filter(({ recordBytes }) => recordBytes > 0).sort((a, b) => compareBallots(b.ballot, a.ballot));
+  }
+
+  /** Leaves only the key's shards pinned. */
+  dropPinnedRecords(key: ObjectKey): void {
+    for (const pin of this.listPinnedRecords(key)) {
+      if (pin.shard === undefined) this.drop(pin.bodyId);
+      else this.#pins.set(pin.bodyId, { ...pin, recordAt: 0, recordBytes: 0 });
+    }
   }
 
   getPin(bodyId: BodyId): PinnedShard | null {
@@ -184,7 +208,7 @@ export class StagedBodies {
     if (pin === null) return;
     this.#pins.delete(bodyId);
     this.#pinnedBytes -= pin.size;
-    const pinnedKey = this.#pinnedKeys.get(pin.key);
-    if (pinnedKey !== undefined && --pinnedKey.count === 0) this.#pinnedKeys.delete(pin.key);
+    const bodyIds = this.#pinnedKeys.get(pin.key)?.bodyIds;
+    if (bodyIds?.delete(bodyId) === true && bodyIds.size === 0) this.#pinnedKeys.delete(pin.key);
   }
 }

@@ -113,6 +113,7 @@ class CheckpointWriter {
     this.#boundary = { position: boundary.position, sequence: boundary.sequence };
     this.usage = new SegmentUsage(log.segments);
     this.#records = [...state.node.toLogRecords(), ...state.snapshotPins()];
+    for (const pin of state.listPins()) this.usage.addPin(pin);
     this.#watermarks = state.watermarks.runs();
     // Node IDs must precede the entries that reference them.
     for (const id of state.index.nodeIds()) this.#ensureBlock('node-ids').hex(id, 16);

@@ -414,6 +414,7 @@ export class LogMaintenance {
     return log.segments
       .all()
       .filter(({ number, end }) => end !== null && end <= checkpointPosition && !this.#corruptSegments.has(number))
+      .filter(({ number }) => usage.liveBytes(number) > 0 || !usage.isPinned(number))
       .map((segment) => ({ segment, liveFraction: computeLiveFraction(segment, usage) }))
       .filter(({ liveFraction }) => liveFraction <= maxLiveFraction)
       .sort((a, b) => a.liveFraction - b.liveFraction)

@@ -105,15 +105,22 @@ export type LogRecord =
   | { readonly kind: 'move-body'; readonly key: ObjectKey | null; readonly bodyId: BodyId; readonly from: number }
   /** Deletes these tombstones, and atomically raises the watermark (minimum ballot) of their index buckets (R13). */
   | { readonly kind: 'purge'; readonly entries: readonly { readonly key: ObjectKey; readonly ballot: Ballot }[] }
-  /** Keeps a shard file of `size` bytes until it is released or a record references it (C3). */
+  /**
+   * Keeps a body of `size` bytes until it is released or a record references it (C3). `at` is as `bodyAt` above. Also
+   * keeps the replaced record at `recordAt`, unless `recordBytes` is 0 (C9).
+   */
   | {
       readonly kind: 'pin';
       readonly key: ObjectKey;
       readonly name: string;
       readonly bodyId: BodyId;
       readonly size: number;
-      readonly shard: ShardId;
+      readonly at: number;
+      readonly shard?: ShardId | undefined;
       readonly wasAccepted: boolean;
+      readonly ballot: Ballot;
+      readonly recordAt: number;
+      readonly recordBytes: number;
     }
   /** Ends a pin (C4). The shard is deleted, or else becomes an ordinary staged body. */
   | { readonly kind: 'release-pin'; readonly key: ObjectKey; readonly bodyId: BodyId; readonly release: PinRelease }
@@ -166,16 +173,22 @@ const accept: Codec<RecordFields<'accept'>> = {
 };
 
 const shardId = struct({ dataShards: u8, index: u8 });
-const fileFields = struct({ key, bodyId, size: u64, sha256: hex(32) });
 
-/** Only the record of a shard file has the last field. */
-const bodyFile: Codec<RecordFields<'body-file'>> = {
-  write: (writer, record) => {
-    fileFields.write(writer, record);
-    if (record.shard !== undefined) shardId.write(writer, record.shard);
-  },
-  read: (r) => ({ ...fileFields.read(r), ...(r.remaining > 0 && { shard: shardId.read(r) }) }),
-};
+/** Only a record about a shard file has the last field. */
+function appendShard<T extends object>(fields: Codec<T>): Codec<T & { readonly shard?: ShardId | undefined }> {
+  return {
+    write: (writer, record) => {
+      fields.write(writer, record);
+      if (record.shard !== undefined) shardId.write(writer, record.shard);
+    },
+    read: (r) => ({ ...fields.read(r), ...(r.remaining > 0 && { shard: shardId.read(r) }) }),
+  };
+}
+
+const bodyFile = appendShard(struct({ key, bodyId, size: u64, sha256: hex(32) }));
+const pin = appendShard(
+  struct({ key, name, bodyId, size: u64, at: u64, wasAccepted: bool, ballot, recordAt: u64, recordBytes: u64 }),
+);
 
 /** The type number and codec of each record. Fields are stored in declaration order. */
 const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<RecordFields<K>>] } = {
@@ -200,7 +213,7 @@ const FORMATS: { readonly [K in Kind]: readonly [type: number, codec: Codec<Reco
   purge: [25, struct({ entries: list(struct({ key, ballot }), MAX_LIST_LENGTH, 20) })],
   'discard-body': [26, struct({ key, bodyId })],
   'lost-record': [40, accept],
-  pin: [41, struct({ key, name, bodyId, size: u64, shard: shardId, wasAccepted: bool })],
+  pin: [41, pin],
   'release-pin': [42, struct({ key, bodyId, release: oneOf(['unpin', 'delete', 'retain']) })],
 };
 

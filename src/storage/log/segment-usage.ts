@@ -5,8 +5,11 @@
  *
  * Once a closed segment is unreferenced, it stays unreferenced, because a later change can reference only new log
  * positions or bodies that are already counted.
+ *
+ * What a pin holds is not live, so compaction does not copy it. Its segment stays until the pin has ended.
  */
 import { assertDefined } from '../../common/domain/assert.ts';
+import type { PinnedShard } from '../bodies/staged-bodies.ts';
 import { visitLogPositions, type BucketEntries } from '../index/entry-format.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES } from './log-format.ts';
 import type { LogSegments, Segment } from './log-segments.ts';
@@ -18,6 +21,7 @@ export class SegmentUsage {
   readonly #segments: LogSegments;
   readonly #liveBytes = new Map<number, number>();
   readonly #overheadBytes = new Map<number, number>();
+  readonly #pinnedSegments = new Set<number>();
   /** Caches the last lookup, because adjacent index entries are often adjacent in the log. */
   #lastSegment: Segment | null = null;
   #firstDanglingPosition: number | null = null;
@@ -37,6 +41,20 @@ export class SegmentUsage {
 
   addBody(position: number, bytes: number): void {
     if (position !== BODY_IN_FILE) this.#add(position, BODY_PREFIX_BYTES + bytes, MOVE_RECORD_BYTES);
+  }
+
+  /** A missing record is tolerated, because only a restore reads it. */
+  addPin({ at, recordAt, recordBytes }: Pick<PinnedShard, 'at' | 'recordAt' | 'recordBytes'>): void {
+    const record = recordBytes > 0 ? this.#segments.find(recordAt) : null;
+    if (record !== null) this.#pinnedSegments.add(record.number);
+    if (at <= BODY_IN_FILE) return;
+    const body = this.#segments.find(at);
+    if (body === null) this.#firstDanglingPosition ??= at;
+    else this.#pinnedSegments.add(body.number);
+  }
+
+  isPinned(segment: number): boolean {
+    return this.#pinnedSegments.has(segment);
   }
 
   liveBytes(segment: number): number {
@@ -86,7 +104,9 @@ export function findUnreferencedSegments(
 ): readonly number[] {
   return segments
     .all()
-    .filter(({ number, end }) => end !== null && end < position && usage.liveBytes(number) === 0)
+    .filter(
+      ({ number, end }) => end !== null && end < position && usage.liveBytes(number) === 0 && !usage.isPinned(number),
+    )
     .map(({ number }) => number);
 }
 

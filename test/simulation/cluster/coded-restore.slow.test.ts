@@ -1,19 +1,20 @@
 /** A restore of erasure-coded clusters from snapshots (erasure-coding.md#snapshot-restore). */
 import { describe, expect, test } from '@jest/globals';
-import { SALVAGE_PREFIX } from '../../../src/common/domain/restore.ts';
+import { formatSalvageName } from '../../../src/common/domain/restore.ts';
 import { scanRecords } from '../../../src/model/records/scan.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { buildPut } from '../../support/builders.ts';
-import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
+import { CodedScenario, generateText, type CodedScenarioOptions } from '../../support/coded-scenario.ts';
 import { createObjectService } from '../../support/conditional-writes.ts';
 import type { DiskSnapshot } from '../harness/sim-disk.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { FAST_SWEEPERS } from '../harness/sim-tuning.ts';
 
 const EMPTY_VOLUME: DiskSnapshot = { directories: [], files: [] };
-const RETENTION_MS = 2_000;
+const RETENTION_MS = 4_000;
 const POSSIBLE_LOSS = /error: Rolled back a write that may have been acknowledged/;
 
 /** Its requests bypass the linearizability check, because a restore undoes writes. */
@@ -51,16 +52,32 @@ class Backup {
     }
   }
 
-  /** Acknowledged without the first node, which does not learn of the write while `during` runs. */
-  async putWithoutFirstNode(name: string, label: string, during: () => Promise<void> | void): Promise<void> {
+  async delete(name: string): Promise<void> {
+    const request = { name, opId: null, isIdempotent: true, change: () => ({ kind: 'delete' }) as const };
+    expect((await this.getService().objects.update(request)).kind).toBe('written');
+    await this.scenario.sleep(100);
+  }
+
+  /** The first node accepts no record of the key while `during` runs. */
+  async withoutFirstNode(name: string, during: () => Promise<void>): Promise<void> {
     const isAboutRecords = (kind: string): boolean => ['accept', 'records-reply'].includes(kind);
     const hold = this.scenario.hold(
       (message, _from, to) =>
         to === this.nodes[0]?.name && isAboutRecords(message.kind) && (!('name' in message) || message.name === name),
     );
-    await this.put(name, label, 10);
     await during();
     hold.drop();
+  }
+
+  expectLoss(): void {
+    this.scenario.cluster.stopChecks();
+    for (const node of this.nodes) node.expectLostBodies();
+  }
+
+  async readSalvagedHeads(name: string): Promise<string[]> {
+    const prefix = formatSalvageName(name, '');
+    const rows = await Array.fromAsync(scanRecords(this.getService().objects, { prefix, limit: 10 }));
+    return await Promise.all(rows.filter((row) => row.name !== prefix).map((row) => this.read(row.name)));
   }
 
   hasLogged(pattern: RegExp): boolean {
@@ -73,21 +90,26 @@ class Backup {
   }
 
   /** Gives up the nodes without a snapshot, and stops before the reconciliation. */
-  async restore(): Promise<void> {
+  async restore(damageDisks?: () => void): Promise<void> {
     const without = this.nodes.filter((node) => !this.#snapshots.has(node)).map(({ name }) => name);
     for (const node of this.nodes)
       node.restoreBackup(this.#snapshots.get(node) ?? EMPTY_VOLUME, { id: 'backup', without });
+    damageDisks?.();
     for (const node of this.#snapshots.keys()) node.start();
     const isServing = (node: SimNode): boolean => node.instance()?.status().state === 'serving';
     expect(await this.scenario.sim.waitUntil(() => this.#snapshots.keys().every(isServing), 30_000, 50)).toBe(true);
   }
 }
 
-async function run(code: string, steps: (backup: Backup) => Promise<void>, nodeCount?: number): Promise<void> {
+async function run(
+  code: string,
+  steps: (backup: Backup) => Promise<void>,
+  options?: CodedScenarioOptions,
+): Promise<void> {
   const shardSweeper = { ...FAST_SWEEPERS.shardSweeper, retentionMs: RETENTION_MS };
   const scenario = new CodedScenario(code, {
     tuning: { shardSweeper, scrub: NODE_TUNING.scrub },
-    ...(nodeCount && { nodeCount }),
+    ...options,
   });
   expect(await scenario.runOnCluster((nodes) => steps(new Backup(scenario, nodes)))).toEqual([]);
 }
@@ -112,9 +134,7 @@ test('takes the newest record that has k shards, and sweeps the others only afte
     for (const node of nodes) expect(getEpoch(node)).toBeGreaterThan(undoneEpoch);
 
     // Only two snapshots have this head. The others contribute their pinned shards.
-    const rows = scanRecords(backup.getService().objects, { prefix: `${SALVAGE_PREFIX}early\0`, limit: 10 });
-    const salvaged = (await Array.fromAsync(rows)).filter(({ record }) => record.body.size > 0);
-    expect(await Promise.all(salvaged.map(({ name }) => backup.read(name)))).toEqual(['old']);
+    expect(await backup.readSalvagedHeads('early')).toEqual(['old']);
 
     const countShards = (): number => nodes.flatMap((node) => scenario.listShards(node)).length;
     const shardCount = countShards();
@@ -136,36 +156,121 @@ test('2+1 restores from two snapshots', () =>
     expect([backup.hasLogged(/warn: Rolled back a write/), backup.hasLogged(POSSIBLE_LOSS)]).toEqual([true, false]);
   }));
 
-describe('an acknowledged write that one snapshot has missed, and another has overwritten', () => {
-  async function overwriteAndRestore(backup: Backup): Promise<string> {
-    await backup.put('x', 'unreadable');
+describe('an acknowledged write that one snapshot has missed, and the only other one has overwritten', () => {
+  async function overwriteAndRestore(backup: Backup, delayMs = 0): Promise<string> {
+    for (const label of ['unreadable', 'unreadable too']) await backup.put('x', label);
+    await backup.scenario.sleep(delayMs);
     backup.takeSnapshots(2);
-    backup.scenario.cluster.stopChecks();
-    for (const node of backup.nodes) node.expectLostBodies();
     await backup.restore();
     return await backup.read('x');
   }
 
-  test.each(['an older value', 'no value'])('is lost, instead of giving way to %s', (fallback) =>
+  async function missWrite(backup: Backup, write: () => Promise<void>): Promise<void> {
+    await backup.withoutFirstNode('x', async () => {
+      await write();
+      backup.takeSnapshots(0);
+    });
+  }
+
+  test.each([
+    ['small', 'acknowledged', (backup: Backup) => backup.put('x', 'acknowledged', 20)],
+    ['coded', 'acknowledged', (backup: Backup) => backup.put('x', 'acknowledged')],
+    ['a delete', 'absent', (backup: Backup) => backup.delete('x')],
+  ])('is restored if it is %s', (_kind, expected, write) =>
     run('2+1', async (backup) => {
-      if (fallback === 'an older value') await backup.put('x', 'old', 10);
-      await backup.putWithoutFirstNode('x', 'acknowledged', async () => {
-        await backup.scenario.sleep(2_500);
-        await backup.put('other', 'later', 10);
-        backup.takeSnapshots(0);
-      });
-      expect(await overwriteAndRestore(backup)).toBe('DHT_ERR_DATA_LOST');
+      await backup.put('x', 'old', 10);
+      await missWrite(backup, () => write(backup));
+      expect([await overwriteAndRestore(backup), backup.hasLogged(POSSIBLE_LOSS)]).toEqual([expected, false]);
     }),
   );
 
-  test('is reported as a possible loss if it may have followed the first snapshot', () =>
+  test.each([
+    ['a value', ['acknowledged']],
+    ['a delete', ['']],
+  ])('is salvaged if it is %s, and the overwrite may lack its parts', (kind, expected) =>
     run('2+1', async (backup) => {
       await backup.put('x', 'old', 10);
-      await backup.putWithoutFirstNode('x', 'acknowledged', () => backup.takeSnapshots(0));
-      expect(await overwriteAndRestore(backup)).toBe('old');
-      expect(backup.hasLogged(POSSIBLE_LOSS)).toBe(true);
+      await missWrite(backup, () => (kind === 'a delete' ? backup.delete('x') : backup.put('x', 'acknowledged')));
+      for (let i = 0; i < 2; i++) await backup.put('x', '', 0);
+      backup.takeSnapshots(2);
+      await backup.restore();
+      // The rows are sorted by version. An empty one stands for the tombstone, or for the first overwrite.
+      expect(await backup.readSalvagedHeads('x')).toEqual(['old', ...expected, '']);
+    }),
+  );
+
+  test('is restored if it created the key', () =>
+    run('2+1', async (backup) => {
+      await missWrite(backup, () => backup.put('x', 'acknowledged'));
+      expect(await overwriteAndRestore(backup)).toBe('acknowledged');
     }));
+
+  test.each([
+    ['its pin has ended', {}, 2 * RETENTION_MS],
+    ['retainRecord is disabled (must fail)', { retainRecord: false }, 0],
+  ])('is lost, and logged, if %s', (_cause, rules, delayMs) =>
+    run(
+      '2+1',
+      async (backup) => {
+        await backup.put('x', 'old', 10);
+        await missWrite(backup, () => backup.put('x', 'acknowledged', 20));
+        expect([await overwriteAndRestore(backup, delayMs), backup.hasLogged(POSSIBLE_LOSS)]).toEqual(['old', true]);
+      },
+      { rules },
+    ),
+  );
 });
+
+test.each([
+  [true, 'acknowledged'],
+  [false, 'DHT_ERR_DATA_LOST'],
+])('a later snapshot has the shard of a write that it missed (retainMissedShard: %s)', (retainMissedShard, expected) =>
+  run(
+    '2+1',
+    async (backup) => {
+      await backup.withoutFirstNode('x', () => backup.put('x', 'acknowledged'));
+      backup.takeSnapshots(2);
+      await backup.put('x', 'unreadable');
+      await backup.scenario.sleep(RETENTION_MS - 500);
+      backup.takeSnapshots(0);
+      if (!retainMissedShard) backup.expectLoss();
+      await backup.restore();
+      expect(await backup.read('x')).toBe(expected);
+    },
+    { rules: { retainMissedShard } },
+  ),
+);
+
+test.each([
+  ['a replaced small body', 10, [0], 'new'],
+  ['one shard', undefined, [0], 'damaged'],
+  ['two shards', undefined, [0, 1], 'DHT_ERR_DATA_LOST'],
+])('a bad sector in %s does not block the restore', (_item, size, damagedNodes, expected) =>
+  run('2+1', async (backup) => {
+    const { scenario, nodes } = backup;
+    await backup.put('x', 'damaged', size);
+    await backup.put('y', 'intact');
+    // Otherwise the startup would read the small body.
+    for (const node of nodes) (scenario.getInstance(node).store as LocalStore).requestCheckpoint();
+    await scenario.sleep(200);
+    const shardPaths = nodes.map((node) => scenario.findShard(node, 'x')?.path);
+    backup.takeSnapshots(0, 1);
+    await backup.put('x', 'new', size);
+    backup.takeSnapshots(2);
+    backup.expectLoss();
+    await backup.restore(() => {
+      for (const i of damagedNodes) {
+        const { disk } = nodes[i] as SimNode;
+        for (const [path, bytes] of disk.snapshot()) {
+          if (path === shardPaths[i]) for (const at of [0, bytes.length - 1]) disk.addBadSector(path, at);
+          else if (size !== undefined && bytes.includes('damaged 0'))
+            disk.addBadSector(path, bytes.indexOf('damaged 0'));
+        }
+      }
+    });
+    expect([await backup.read('x'), await backup.read('y')]).toEqual([expected, 'intact']);
+  }),
+);
 
 test('reports the recent objects as lost if too many snapshots are missing', () =>
   run(
@@ -173,16 +278,13 @@ test('reports the recent objects as lost if too many snapshots are missing', () 
     async (backup) => {
       const { scenario, nodes } = backup;
       await backup.put('x', 'acknowledged');
-      await scenario.sleep(2_500);
-      for (let i = 0; i < 20; i++) await backup.put(`other ${i}`, 'later', 10);
       const missing = [...scenario.listReplicas('x')].filter((node) => node !== nodes.at(-1)).slice(0, 2);
       backup.takeSnapshots(...nodes.keys().filter((i) => !missing.includes(nodes[i] as SimNode)));
-      scenario.cluster.stopChecks();
-      for (const node of nodes) node.expectLostBodies();
+      backup.expectLoss();
       await backup.restore();
       expect(await backup.read('x')).toBe('DHT_ERR_DATA_LOST');
     },
-    4,
+    { nodeCount: 4 },
   ));
 
 test('reports a loss if the snapshots are so far apart that the replaced shards were swept', () =>
@@ -192,8 +294,7 @@ test('reports a loss if the snapshots are so far apart that the replaced shards 
     await backup.put('x', 'new');
     await backup.scenario.waitUntilSwept();
     backup.takeSnapshots(2);
-    backup.scenario.cluster.stopChecks();
-    for (const node of backup.nodes) node.expectLostBodies();
+    backup.expectLoss();
     await backup.restore();
     expect(await backup.read('x')).toBe('DHT_ERR_DATA_LOST');
   }));

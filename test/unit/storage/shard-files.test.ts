@@ -350,7 +350,7 @@ describe('a pinned shard', () => {
     expect(store.totals()).toMatchObject({ bodyBytes: 0, pinnedShards: 1, pinnedBytes: SHARD_BYTES });
     await store.accept(KEY, KEY, ballot(10), buildCodedRecord(1, ID));
     await store.releasePin(KEY, ID, 'delete');
-    expect([listPins(store), await read(store), store.totals().pinnedBytes]).toEqual([[], INTACT, 0]);
+    expect([store.getPin(ID), await read(store), store.totals().pinnedBytes]).toEqual([null, INTACT, 0]);
   });
 
   test.each(['log', 'checkpoint'] as const)('outlives its register, and is recovered from the %s', async (from) => {

@@ -1,15 +1,13 @@
 /**
  * Runs a fault plan that includes a restore of the whole cluster (`createRestorePlan`) under S3 load, and checks I31.
  */
-import { findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
-import { equalBallots, maxBallot, ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
-import { objectKey } from '../../../../src/common/domain/hasher.ts';
-import { getKeyPosition } from '../../../../src/common/domain/ring-position.ts';
+import type { FsckPageJson } from '../../../../src/common/domain/api-types.ts';
 import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
 import { SYSTEM_POSITION, ROW_PREFIX } from '../../../../src/common/domain/partition.ts';
 import { createJobsOptions } from '../../../../src/model/jobs/jobs.ts';
 import { ObjectModel } from '../../../../src/model/object-model.ts';
 import { scanRecords } from '../../../../src/model/records/scan.ts';
+import { checkPage } from '../../../../src/maintenance/fsck/fsck.ts';
 import { reconcileSnapshots } from '../../../../src/maintenance/restore/reconciliation.ts';
 import { GARBAGE_RETENTION_MS } from '../../../../src/model/uploads/download-leases.ts';
 import type { DhtNode } from '../../../../src/node/lifecycle/dht-node.ts';
@@ -39,7 +37,6 @@ const TIMEOUT_MS = 60_000;
 const POLL_MS = 50;
 /** A part in another partition than its upload stays if no snapshot has that upload. */
 const SPREAD_PART = /#[0-9a-f]\0/;
-const ROLLBACK = /Rolled back a write.*\(name=(.*)\)/s;
 
 export async function runRestoreSimulation(seed: number, code: ErasureCode | null = null): Promise<SeedReport> {
   const sim = new Simulation({
@@ -69,7 +66,7 @@ function getRetentionMs({ faults, initialNodes }: FaultPlan): number {
 }
 
 class RestoreRun {
-  readonly counts = { versions: 0, droppedVersions: 0, missingSnapshots: 0, rollbacks: 0, excusedKeys: 0 };
+  readonly counts = { versions: 0, droppedVersions: 0, missingSnapshots: 0, rollbacks: 0, checkedVersions: 0 };
   readonly faults: FaultRunner;
   readonly #sim: Simulation;
   readonly #plan: FaultPlan;
@@ -88,7 +85,7 @@ class RestoreRun {
       ...FAST_SWEEPERS.shardSweeper,
       retentionMs: getRetentionMs(this.#plan),
     });
-    this.#workload = new RestoreWorkload(sim, () => this.#listModels(), code === null ? 0.1 : 0.6);
+    this.#workload = new RestoreWorkload(sim, () => this.#listModels(), code !== null);
     this.faults = new FaultRunner({
       sim,
       cluster: this.#cluster,
@@ -97,7 +94,9 @@ class RestoreRun {
       restoreObserver: {
         onFirstSnapshot: () => {
           this.#workload.isBeforeSnapshots = false;
-          if (code !== null) this.#watchRollbacks();
+          sim.transcript.watch((_atMs, _source, text) => {
+            if (text.includes('Rolled back a write')) this.counts.rollbacks++;
+          });
         },
         onRestore: (missingSnapshots) => {
           this.#workload.isRunning = false;
@@ -115,8 +114,8 @@ class RestoreRun {
     await Promise.all([this.#injectFaults(), workload.run()]);
     await this.#waitUntilServing();
     this.counts.versions = await workload.check();
-    this.counts.excusedKeys = workload.excusedNames.size;
     await this.#checkShards(findMissingShards);
+    if (this.#cluster.shards.layout !== null) await this.#runFsck();
     await workload.overwriteAll();
     await this.#collectGarbage();
     await workload.check();
@@ -129,33 +128,21 @@ class RestoreRun {
     this.#cluster.stopChecks();
   }
 
-  /**
-   * Excuses the documented limit: if a replica was behind at the first snapshot, and another was too or has no
-   * snapshot, the rollback of a head may find no record of its last acknowledged value.
-   */
-  #watchRollbacks(): void {
-    const lags = new Map(this.#workload.listNames().map((name) => [name, this.#countLaggingReplicas(name)]));
-    this.#sim.transcript.watch((_atMs, _source, text) => {
-      const name = ROLLBACK.exec(text)?.[1];
-      if (name === undefined) return;
-      this.counts.rollbacks++;
-      const lag = lags.get(name) ?? 0;
-      const isReported = text.includes('may have been acknowledged');
-      if (isReported && lag > 0 && lag + this.counts.missingSnapshots > 1) this.#workload.excusedNames.add(name);
-    });
-  }
-
-  /** Counts the replicas that are down or lack the newest record of a head. */
-  #countLaggingReplicas(name: string): number {
-    const layout = this.#cluster.newestLayout();
-    if (layout === null) return Infinity;
-    const key = objectKey(name, layout.keyBits);
-    const versions = findReplicaSets(layout, getKeyPosition(key, layout.keyBits)).all.map((nodeId) => {
-      const replica = this.#cluster.programs().find((instance) => instance.status().nodeId === nodeId);
-      return replica?.store.getSummary(key)?.version ?? ZERO_BALLOT;
-    });
-    const newest = versions.reduce(maxBallot);
-    return versions.filter((version) => !equalBallots(version, newest)).length;
+  /** A deep check also compares the shards that the restore has rebuilt. */
+  async #runFsck(): Promise<void> {
+    const [node, process] = assertDefined(
+      [...this.#models].find(([candidate]) => candidate === this.#cluster.programs()[0]?.service),
+      'a node',
+    );
+    const { buckets, ciphers, uploadData } = assertDefined(process, 'a model').model;
+    const deps = { registers: node.objects, replicas: node, buckets, ciphers, uploadData, clock: this.#sim.clock };
+    let cursor: string | null = null;
+    do {
+      const page: FsckPageJson = await checkPage(deps, { prefix: '', isDeep: true, cursor });
+      if (page.findings.length > 0) throw new Violation(`I31: fsck reports ${JSON.stringify(page.findings)}`);
+      this.counts.checkedVersions += page.versions;
+      ({ cursor } = page);
+    } while (cursor !== null);
   }
 
   async #checkShards(listViolations: typeof findGarbage): Promise<void> {

@@ -49,22 +49,16 @@ export class RestoreWorkload {
   readonly #keys = (['versioned', 'plain'] as const).flatMap((bucket) =>
     Array.from({ length: KEYS_PER_BUCKET }, (_, i): Key => ({ bucket, key: `k${i}`, writes: [] })),
   );
-  readonly #largeBodyRate: number;
+  readonly #isCoded: boolean;
   #labelCount = 0;
-  /** The full names of the keys that may have lost acknowledged writes. Their versions must still be readable. */
-  readonly excusedNames = new Set<string>();
   isRunning = true;
   isBeforeSnapshots = true;
 
-  constructor(sim: Simulation, listProcesses: () => readonly ModelProcess[], largeBodyRate: number) {
+  constructor(sim: Simulation, listProcesses: () => readonly ModelProcess[], isCoded: boolean) {
     this.#sim = sim;
-    this.#largeBodyRate = largeBodyRate;
+    this.#isCoded = isCoded;
     this.#random = sim.random.fork('workload');
     this.#listProcesses = listProcesses;
-  }
-
-  listNames(): string[] {
-    return this.#keys.map(formatName);
   }
 
   async createBuckets(): Promise<void> {
@@ -95,8 +89,7 @@ export class RestoreWorkload {
     for (const key of this.#keys) {
       const stored = await this.#readVersions(key);
       count += stored.size;
-      if (this.excusedNames.has(formatName(key))) continue;
-      if (key.bucket === 'plain') checkValue(key, stored.get('null') ?? null);
+      if (key.bucket === 'plain') checkValue(key, stored.get('null') ?? null, this.#isCoded);
       else checkVersions(key, stored);
     }
     return count;
@@ -209,17 +202,13 @@ export class RestoreWorkload {
   }
 
   #createContent(): string {
-    return `w${++this.#labelCount}:${chance(this.#random, this.#largeBodyRate) ? MAX_INLINE_BODY_BYTES + 1 : 20}`;
+    return `w${++this.#labelCount}:${chance(this.#random, this.#isCoded ? 0.6 : 0.1) ? MAX_INLINE_BODY_BYTES + 1 : 20}`;
   }
 
   #createAttributes() {
     const encryption = chance(this.#random, 0.3) ? ({ kind: 'sse-s3' } as const) : null;
     return { metadata: METADATA, protection: NO_PROTECTION, encryption };
   }
-}
-
-function formatName({ bucket, key }: Key): string {
-  return `${bucket}/${key}`;
 }
 
 function checkVersions({ key, writes }: Key, stored: ReadonlyMap<string, string | null>): void {
@@ -233,11 +222,11 @@ function checkVersions({ key, writes }: Key, stored: ReadonlyMap<string, string 
 }
 
 /** The value must be the last one acknowledged before the snapshots, or a later one. */
-function checkValue({ key, writes }: Key, content: string | null): void {
+function checkValue({ key, writes }: Key, content: string | null, isCoded: boolean): void {
   const first = writes.findLastIndex(({ isBeforeSnapshots }) => isBeforeSnapshots);
   const allowed = writes.slice(Math.max(first, 0)).map((write) => write.content);
-  // If all replicas stored a multipart object whose parts are lost, no snapshot has the value that it replaced.
-  if (first < 0 || writes.some(({ isMultipart }, i) => i > first && isMultipart)) allowed.push(null);
+  // If all replicas stored a multipart object whose parts are lost, only a pin has the value that it replaced (C9).
+  if (first < 0 || (!isCoded && writes.some(({ isMultipart }, i) => i > first && isMultipart))) allowed.push(null);
   // A write with an unknown outcome can take effect late.
   allowed.push(...writes.filter(({ versionId }) => versionId === null).map((write) => write.content));
   if (!allowed.includes(content)) throw new Violation(`I31: ${key} is ${content}, not one of ${allowed.join(', ')}`);

@@ -20,6 +20,7 @@ const OPTIONS = { intervalMs: 1_000, ageMinMs: 2_000, retentionMs: 20_000, retry
 const [KEY, OTHER_KEY] = [buildKeyAt(1), buildKeyAt(2)];
 const ID = bodyId(1);
 const choose = (record: ObjectRecord): Settled => ({ epoch: 1, chosen: { ballot: ballot(50), record } });
+const OLD_VALUE = tombstone(ballot(2));
 
 class Fixture {
   readonly clock = createTestClock();
@@ -33,7 +34,7 @@ class Fixture {
   sleepCount = 0;
   /** The ballot that the peers have accepted. */
   peerBallot = ballot(2);
-  onWriteBack: (name: string) => Promise<Settled | null> = () => Promise.resolve(choose(tombstone(ballot(50))));
+  onWriteBack: (name: string) => Promise<Settled | null> = () => Promise.resolve(choose(OLD_VALUE));
 
   async start(stagedBodiesMax = 100): Promise<this> {
     const { clock, unreachable } = this;
@@ -135,20 +136,28 @@ describe('the shard sweeper', () => {
     expect([await f.wait(1), await f.wait(1), f.writeBacks]).toEqual(['pinned', 'stored', [[KEY, ballot(7)]]]);
   });
 
+  test.each(['accepted', 'chosen'])('retains the shard of a missed write if a later one is %s', async (state) => {
+    const f = await new Fixture().start();
+    await f.prepare(KEY, 7);
+    if (state === 'accepted') await f.store.accept(KEY, KEY, ballot(8), tombstone(ballot(8)));
+    f.onWriteBack = () => Promise.resolve(choose(tombstone(ballot(50))));
+    expect([await f.wait(19), await f.wait(10)]).toEqual(['pinned', 'stored']);
+  });
+
   test.each([
     ['keeps a shard that a later round pins during the write-back', ID, 'pinned'],
     ['is not starved by later rounds for other bodies', bodyId(2), 'stored'],
   ])('%s', async (_title, laterId, expected) => {
     const f = await new Fixture().start();
     await f.prepare(KEY, 7);
-    f.onWriteBack = () => f.prepare(KEY, 60, laterId).then(() => choose(tombstone(ballot(50))));
+    f.onWriteBack = () => f.prepare(KEY, 60, laterId).then(() => choose(OLD_VALUE));
     expect([await f.wait(3), f.writeBacks.length]).toEqual([expected, 1]);
   });
 
   test('releases other keys while a write-back hangs, and backs off after failures', async () => {
     const f = await new Fixture().start();
     const hang = Promise.withResolvers<null>();
-    f.onWriteBack = (name) => (name === KEY ? hang.promise : Promise.resolve(choose(tombstone(ballot(50)))));
+    f.onWriteBack = (name) => (name === KEY ? hang.promise : Promise.resolve(choose(OLD_VALUE)));
     await f.prepare(KEY, 7);
     await f.wait(3);
     await f.prepare(OTHER_KEY, 7, bodyId(2));

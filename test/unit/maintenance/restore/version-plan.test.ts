@@ -30,3 +30,17 @@ test('the row of a replaced null version does not rule out a salvaged version', 
   const rows = [createVersion('2', null, NULL_VERSION_ID)];
   expect(selectIds(createVersion('5', '4'), rows, [createVersion('3', null)])).toEqual(['5', '3']);
 });
+
+test.each([
+  [undefined, ['2']],
+  ['1', ['2']],
+  ['3', []],
+])(
+  'a dropped multipart object gives way to the previous value, unless that was deleted (at %s)',
+  (deleted, expected) => {
+    const current = { ...createVersion('4', null, NULL_VERSION_ID), isComplete: false };
+    const salvaged = [createVersion('2', null, NULL_VERSION_ID)];
+    const key = { current, nullSeq: current.seq, rows: [], salvaged, deletedSeq: deleted as Seq | undefined };
+    expect(selectVersions(key).map(({ seq }) => seq)).toEqual(expected);
+  },
+);

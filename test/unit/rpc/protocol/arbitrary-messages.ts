@@ -604,6 +604,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   }),
   changes: fc.record({ kind: literal('changes'), feed: fc.string(), cursor: u64 }),
   'changes-reply': fc.record({ kind: literal('changes-reply'), cursor: u64, body: list(fc.string()) }),
+  'restore-record': fc.record({ kind: literal('restore-record'), epoch: u64, key, below: ballot }),
   'restore-shard': fc.record({ kind: literal('restore-shard'), key, bodyId, size: u64, sha256, dataShards: fc.nat(8) }),
   'restore-status': fc.record({ kind: literal('restore-status') }),
   'restore-status-reply': fc.record({

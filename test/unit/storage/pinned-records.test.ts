@@ -1,0 +1,126 @@
+/** The records that a store keeps when a coded one replaces them (C9). */
+import { hash } from 'node:crypto';
+import { expect, test } from '@jest/globals';
+import { objectKey } from '../../../src/common/domain/hasher.ts';
+import { salvageNode } from '../../../src/kv/offline/salvage.ts';
+import type { LocalStore } from '../../../src/storage/local-store.ts';
+import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
+import { assignSlot, buildCodedRecord, SHARD_BYTES, SHARD_OPTIONS, stageShard } from './shard-fixture.ts';
+import {
+  ballot,
+  bodyId,
+  buildLiveRecord,
+  createSmallLogOptions,
+  createStoreDeps,
+  DIRECTORY,
+  openStoreOrThrow,
+  tombstone,
+} from './store-fixture.ts';
+import { createTestDisk, waitTicks } from './test-disk.ts';
+
+const OPTIONS = { ...SHARD_OPTIONS, ...createSmallLogOptions(600, 1024) };
+const KEY = objectKey('x', 48);
+/** The ballot of each pinned record, and the bytes that remain of its body. */
+const HISTORY = [
+  [8, 0],
+  [7, SHARD_BYTES],
+  [6, SHARD_BYTES],
+  [5, 0],
+  [3, 12],
+  [1, 5],
+];
+
+async function putCopy(store: LocalStore, hlc: number, size: number, name = 'x'): Promise<void> {
+  const [key, bytes] = [objectKey(name, 48), Buffer.alloc(size, 'x')];
+  const record = buildLiveRecord(ballot(hlc), bodyId(hlc), size);
+  const where = size > SHARD_OPTIONS.bodies.inlineBytesMax ? 'file' : 'inline';
+  const body = { ...record.body, sha256: hash('sha256', bytes), where } as const;
+  const writer = where === 'file' ? await store.openBody(key, body.bodyId, 'size') : 'busy';
+  if (writer !== 'busy') await writer.append(bytes).then(() => writer.finish(body));
+  else if (size > 0) await store.stage(key, body.bodyId, bytes);
+  await store.accept(key, name, ballot(hlc), { ...record, body });
+}
+
+async function putCoded(store: LocalStore, hlc: number): Promise<void> {
+  await stageShard(store, KEY, bodyId(hlc));
+  await store.accept(KEY, 'x', ballot(hlc), buildCodedRecord(hlc, bodyId(hlc)));
+}
+
+/** Replaces an inline body, a full copy, a tombstone, two shards, and the head of a multipart object. */
+async function createStore(): Promise<{ disk: SimDisk; store: LocalStore }> {
+  const disk = createTestDisk('pinned records');
+  const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+  await assignSlot(store);
+  await putCopy(store, 1, 5);
+  await putCoded(store, 2);
+  await putCopy(store, 3, 12);
+  await putCoded(store, 4);
+  await store.accept(KEY, 'x', ballot(5), tombstone(ballot(5)));
+  await putCoded(store, 6);
+  await putCoded(store, 7);
+  await putCopy(store, 8, 0);
+  await putCoded(store, 9);
+  return { disk, store };
+}
+
+async function readHistory(store: LocalStore): Promise<unknown[]> {
+  const history = [];
+  let pinned = await store.loadPinnedRecord(KEY, ballot(99));
+  for (; pinned !== null; pinned = await store.loadPinnedRecord(KEY, pinned.ballot)) {
+    const stored =
+      pinned.record?.kind === 'object' ? await store.readBody(KEY, pinned.record.body.bodyId, 0, 99) : null;
+    history.push([pinned.record?.version.hlc, stored?.bytes.length ?? 0]);
+  }
+  return history;
+}
+
+async function churn(store: LocalStore, firstHlc: number): Promise<void> {
+  for (let hlc = firstHlc; hlc < firstHlc + 30; hlc++) await putCopy(store, hlc, 5, 'other');
+  await waitTicks(50);
+}
+
+test('survive checkpoints, compaction and a crash, and free their segments once released', async () => {
+  const { disk, store: first } = await createStore();
+  await churn(first, 100);
+  expect(first.maintenanceStats().removedSegments).toBeGreaterThan(0);
+  disk.crash();
+  const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+  await churn(store, 200);
+  expect(await readHistory(store)).toEqual(HISTORY);
+
+  const [oldestSegment] = disk.files().find(([path]) => path.endsWith('.seg')) ?? [];
+  for (const pin of [...store.listPins()]) await store.releasePin(KEY, pin.bodyId, 'delete');
+  await churn(store, 300);
+  const paths = disk.files().map(([path]) => path);
+  expect(paths).not.toContain(oldestSegment);
+  expect([await readHistory(store), paths.filter((path) => path.includes('/bodies/')).length]).toEqual([[], 1]);
+});
+
+test('survive a salvage that rewrites the log', async () => {
+  const { disk, store } = await createStore();
+  await store.close();
+  disk.truncateFile(`${DIRECTORY}/node.json`, 10);
+  const options = { isDryRun: false, onFinding: () => undefined };
+  const deps = createStoreDeps(disk.boot());
+  expect((await salvageNode({ ...deps, random: deps.random.fork('salvage') }, DIRECTORY, options)).outcome).toBe(
+    'rewritten',
+  );
+  const salvaged = await openStoreOrThrow(disk.boot(), OPTIONS);
+  // No restore returns to a record below the tombstone.
+  expect([await readHistory(salvaged), salvaged.totals().pinnedShards]).toEqual([HISTORY.slice(0, 4), 6]);
+});
+
+test('survive a round that stages or pins their body again', async () => {
+  const { store } = await createStore();
+  await store.stage(KEY, bodyId(1), Buffer.alloc(5, 'x'));
+  await store.pinShard(KEY, 'x', bodyId(6));
+  expect(await readHistory(store)).toEqual(HISTORY);
+});
+
+test('go with their register, unlike the shards', async () => {
+  const { store } = await createStore();
+  await store.accept(KEY, 'x', ballot(10), tombstone(ballot(10)));
+  await store.purgeTombstones([{ key: KEY, ballot: ballot(10) }]);
+  expect(await readHistory(store)).toEqual([]);
+  expect(Array.from(store.listPins(), (pin) => pin.bodyId)).toEqual([2, 4, 6, 7, 9].map((id) => bodyId(id)));
+});
