@@ -597,6 +597,8 @@ export class LocalBodies {
 
   async #readAndReport(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyRead> {
     const location = this.locate(key, bodyId);
+    // `dht fsck` probes the last byte, and a cached handle would hide a deleted file or a damaged footer from it.
+    if (length === 1 && offset + 1 === location?.size) this.#files.invalidateHandle(bodyId);
     const result = await this.#files.read(bodyId, offset, length, location?.size);
     // The file of another replica has valid checksums too. Its footer tells what it holds.
     if (result.kind === 'read' && result.isTrailerIntact && isSameShard(result.shard, location?.shard)) return result;

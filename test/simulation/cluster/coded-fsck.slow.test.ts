@@ -13,6 +13,7 @@ import { authorizeOwner, createTestObjectStore } from '../../support/object-mode
 import { corruptPiece, displaceShard, forgeShard } from '../../support/shard-damage.ts';
 import { BUCKET, buildPut } from '../../support/store-fixture.ts';
 import { createTestEncryption } from '../../support/test-encryption.ts';
+import { findBodyFiles } from '../harness/body-damage.ts';
 import type { ShardFile } from '../harness/shard-files.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { SIM_BODIES } from '../harness/sim-tuning.ts';
@@ -72,7 +73,7 @@ async function setUp(scenario: CodedScenario, coordinator: SimNode) {
       : null;
   };
   const get = (index: number): readonly [SimNode, ShardFile] => assertDefined(shards[index], 'a shard');
-  return { scenario, service, coordinator, deps, fsck, read, get, nodes: shards.map(([node]) => node) };
+  return { scenario, service, coordinator, model, deps, fsck, read, get, nodes: shards.map(([node]) => node) };
 }
 
 async function run(code: string, steps: (cluster: Awaited<ReturnType<typeof setUp>>) => Promise<void>): Promise<void> {
@@ -132,6 +133,32 @@ test('after a recovery, names an object with fewer than k shards until a lost no
     await scenario.waitUntilComplete(NAME);
     expect([await fsck(false), await fsck(true), await read()]).toEqual([[], [], true]);
   }));
+
+test.each([false, true])('finds a deleted or truncated shard that a read has left open (deep: %s)', (isDeep) =>
+  run('2+1', async ({ scenario, fsck, read, get }) => {
+    for (const damage of ['delete', 'truncate']) {
+      const [node, { path }] = get(0);
+      expect(await read()).toBe(true);
+      if (damage === 'delete') node.disk.loseFile(path);
+      else node.disk.truncateFile(path, node.disk.open(path, 'read').size - 1);
+      expect((await fsck(isDeep)).join()).toContain(`No intact shard of the object on ${node.name}`);
+      await scenario.waitUntilComplete(NAME);
+    }
+  }),
+);
+
+test.each([false, true])('finds a deleted full copy that a read has left open (deep: %s)', (isDeep) =>
+  run('2+1', async ({ scenario, service, model, fsck, get }) => {
+    const [node] = get(0);
+    await service.changeTopology({ code: 'none' });
+    await model.objects.put(authorizeOwner(BUCKET, 'x'), buildPut(Buffer.from(BODY)));
+    await scenario.sleep(SETTLE_MS);
+    expect(await fsck(isDeep)).toEqual([]);
+    for (const path of findBodyFiles(node, assertDefined(scenario.getSummary(node, NAME)?.bodyId, 'a body')))
+      node.disk.loseFile(path);
+    expect((await fsck(isDeep)).join()).toContain('under-replicated replica-missing');
+  }),
+);
 
 test('--deep judges each stripe on its own', () =>
   run('2+1', async ({ scenario, fsck, read, get }) => {
