@@ -11,17 +11,25 @@ import { findReplicaSets } from '../../cluster/ring/placement.ts';
 import { filterRanges } from '../../cluster/ring/replicated-ranges.ts';
 import { getCodeWidth } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { LostItems } from '../../common/domain/lost-items.ts';
 import { findPartitionKey, SYSTEM_POSITION } from '../../common/domain/partition.ts';
 import { KEEP, type Registers, type StagedBody, type UpdateRequest } from '../../common/domain/register-update.ts';
-import { getKeyPosition, getRingSize, type Position, type TokenRange } from '../../common/domain/ring-position.ts';
+import {
+  getKeyPosition,
+  getRingSize,
+  type ObjectKey,
+  type Position,
+  type TokenRange,
+} from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { isAtLeast } from '../../common/domain/space-level.ts';
 import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ScanEntry } from '../../storage/register-store.ts';
+import type { LostBodies } from '../bodies/lost-bodies.ts';
 import type { RepairStore } from './repair.ts';
 
 export interface RecoderDeps {
@@ -29,6 +37,7 @@ export interface RecoderDeps {
   readonly registers: Pick<Registers, 'get' | 'copyBody' | 'update' | 'discardBody'>;
   readonly views: Pick<ViewSource, 'current'>;
   readonly lostItems: LostItems;
+  readonly lostBodies: Pick<LostBodies, 'query'>;
   readonly sleeper: Sleeper;
   readonly log: Log;
   readonly rules: Rules;
@@ -55,6 +64,8 @@ const PAGE_ENTRIES = 512;
 const PAGE_DELAY_MS = 10;
 /** Bounds the memory of a batch. Beyond it, versions that shared a file may get one each. */
 const MAX_LINK_SOURCES = 10_000;
+/** Charged to the throttle for a body that waits for space, which limits the rate of such checks. */
+const SKIPPED_BODY_BYTES = 1024 * 1024;
 
 /** The bodies of one ring position that await recoding. Only they can share a file. */
 interface Batch {
@@ -142,7 +153,7 @@ export class Recoder {
     return kind === 'object' && size > this.#options.inlineBytesMax;
   }
 
-  /** Whether `dataShards` is still wanted at the position, and every replica can store its shard. */
+  /** Whether `dataShards` is still wanted at the position, and every replica is responsive. */
   #canRecode(position: Position, dataShards: number): boolean {
     const view = this.#deps.views.current();
     const code = view?.layout.code;
@@ -150,7 +161,7 @@ export class Recoder {
     const sets = findReplicaSets(view.layout, position);
     // A rebalance goes first, unless it drops replicas: it then waits for any body that still needs them.
     if (view.layout.phase === 'moving' && sets.new.length >= sets.old.length) return false;
-    const unusable = [view.unreachable, view.overload.slow, view.overload.full];
+    const unusable = [view.unreachable, view.overload.slow];
     return sets.new.length >= getCodeWidth(code) && !sets.all.some((id) => unusable.some((nodes) => nodes.has(id)));
   }
 
@@ -161,18 +172,42 @@ export class Recoder {
     for (const entry of entries) {
       if (position === SYSTEM_POSITION || !this.#canRecode(position, dataShards)) return;
       // A lower k takes more space. What remains of a low volume is for clients.
-      const lacksSpace = dataShards < entry.dataShards && isAtLeast(store.spaceView().level, 'low');
-      if (lacksSpace || lostItems.get(entry.key) !== null) continue;
+      const isLow = isAtLeast(store.spaceView().level, 'low') || this.#listFullReplicas(entry.key).length > 0;
+      if ((dataShards < entry.dataShards && isLow) || lostItems.get(entry.key) !== null) continue;
       try {
         sources ??= await this.#findLinkSources(batch, keyBits);
         const name = (await store.load(entry.key, entry))?.name;
-        if (name !== undefined) await this.#recode(name, dataShards, sources);
+        if (name !== undefined) await this.#recode(entry.key, name, dataShards, sources);
       } catch (error) {
         if (!(error instanceof DhtError)) throw error;
         this.#counts.failed++;
         log.debug('Failed to recode a body', { key: entry.key, code: error.code, detail: error.message });
       }
     }
+  }
+
+  #listFullReplicas(key: ObjectKey): readonly NodeId[] {
+    const view = this.#deps.views.current();
+    if (view === null || view.overload.full.size === 0) return [];
+    const { all } = findReplicaSets(view.layout, getKeyPosition(key, view.layout.keyBits));
+    return all.filter((nodeId) => view.overload.full.has(nodeId));
+  }
+
+  /**
+   * Returns whether the recode must use the reserve of a full replica. It may if a smaller shard replaces the file that
+   * the replica has, because a cluster that filled up during an outage could otherwise never regain that space.
+   *
+   * @throws DhtError if a full replica would end up with more data.
+   */
+  async #needsReserve(key: ObjectKey, body: RecordBody, dataShards: number): Promise<boolean> {
+    const { lostBodies, throttle } = this.#deps;
+    const full = this.#listFullReplicas(key);
+    if (full.length === 0) return false;
+    const replies = await Promise.all(full.map((nodeId) => lostBodies.query(nodeId, [{ key, bodyId: body.bodyId }])));
+    const isStored = replies.every((reports) => reports?.[0]?.state === 'intact' || reports?.[0]?.state === 'shard');
+    if (isStored && dataShards > (body.dataShards ?? 1)) return true;
+    await throttle(SKIPPED_BODY_BYTES);
+    throw new DhtError('DHT_ERR_DISK_FULL', 'a replica has no space for its shard');
   }
 
   /** Finds the bodies that an earlier batch or process has recoded, and that may have shared a file with this batch. */
@@ -192,17 +227,18 @@ export class Recoder {
   }
 
   /** @throws DhtError if the body stays as it is, or may. */
-  async #recode(name: string, dataShards: number, sources: Map<string, LinkSource>): Promise<void> {
-    const { registers, throttle, rules } = this.#deps;
+  async #recode(key: ObjectKey, name: string, dataShards: number, sources: Map<string, LinkSource>): Promise<void> {
+    const { registers, throttle } = this.#deps;
     const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     if (found.kind === 'absent') return;
     const { body } = found.record;
     if (body.where !== 'file' || (body.dataShards ?? 1) === dataShards) return;
+    const freesSpace = await this.#needsReserve(key, body, dataShards);
     const contentId = getContentId(name, body);
     const source = sources.get(contentId);
     const linkable = source && (await this.#readLinkSource(source, { ...body, dataShards }).catch(ignoreDhtError));
-    const request = { name, bytes: null, freesSpace: false };
+    const request = { name, bytes: null, freesSpace };
     const staging = await registers.copyBody(
       source && linkable
         ? { ...request, sourceName: source.name, source: linkable }
@@ -215,7 +251,7 @@ export class Recoder {
         await this.#deps.auditShards(name, found.record);
       throw new DhtError(staging.code, staging.detail);
     }
-    if (!(await replaceBody(registers, body, staging.body, rules))) return;
+    if (!(await replaceBody(this.#deps, body, staging.body, freesSpace))) return;
     this.#counts.recoded++;
     if (!linkable) sources.set(contentId, { name, verified: staging.body.descriptor });
   }
@@ -250,10 +286,10 @@ export class Recoder {
  * @throws DhtError if the update failed or its outcome is unknown.
  */
 async function replaceBody(
-  registers: Pick<Registers, 'update' | 'discardBody'>,
+  { registers, rules }: RecoderDeps,
   expected: RecordBody,
   staged: StagedBody,
-  rules: Rules,
+  freesSpace: boolean,
 ): Promise<boolean> {
   const state = { isProposed: false, isUsed: false };
   const change: UpdateRequest['change'] = ({ record }) => {
@@ -264,7 +300,8 @@ async function replaceBody(
     const { value = '', contentType, meta, hasWork = false, isHidden = false } = record;
     return { kind: 'write', value, contentType, meta, hasWork, isHidden, body: 'staged' };
   };
-  const outcome = await registers.update({ name: staged.name, change, body: staged, opId: null, isIdempotent: true });
+  const { name } = staged;
+  const outcome = await registers.update({ name, change, body: staged, opId: null, isIdempotent: true, freesSpace });
   if (!state.isProposed) registers.discardBody(staged);
   if (outcome.kind !== 'written' && outcome.kind !== 'kept') throw new DhtError(outcome.code, outcome.detail);
   return state.isUsed;

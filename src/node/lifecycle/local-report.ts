@@ -124,6 +124,7 @@ export class LocalReporter {
   #describeBodies(view: ClusterView | null): BodyState {
     const { store, repair } = this.#components;
     const { fileBodies, pinnedBytes, missingShards } = store.totals();
+    const { usedBytes, budgetBytes } = store.indexMemory();
     const isCoded = view?.layout.code !== undefined;
     const seconds = repair.catchUp.progress()?.estimatedSeconds ?? null;
     return {
@@ -136,6 +137,7 @@ export class LocalReporter {
       rebuildShare: isCoded ? sumRebuildShare(view.layout, view.self, repair.catchUp.findGainedRanges(view.self)) : 0,
       rebuildSeconds: seconds === null ? null : Math.ceil(seconds),
       hasLostRepairs: this.#hasLostRepairs(),
+      indexRatio: usedBytes / budgetBytes,
     };
   }
 

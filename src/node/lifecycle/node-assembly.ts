@@ -225,7 +225,7 @@ function createSystemRecords(
 
 function createRecoder(
   deps: Pick<RecoderDeps, 'store' | 'log' | 'rules' | 'isRestoring'> & { readonly caller: PeerCaller },
-  { member, replication, lostItems, transfers: { sleeper, rate } }: NodeCore,
+  { member, replication, lostItems, transfers: { sleeper, rate, lostBodies } }: NodeCore,
   { tuning }: NodeOptions,
 ): Recoder {
   const throttle = rate.throttleReceive;
@@ -236,8 +236,9 @@ function createRecoder(
     const checkDeps = { caller: deps.caller, clock: sleeper.clock, view, chunkBytes, scans: createScanCache() };
     await checkShards(checkDeps, { name, record, range: { offset: 0, length: record.body.size } });
   };
+  const registers = replication.coordinator;
   return new Recoder(
-    { ...deps, registers: replication.coordinator, views: member.driver, lostItems, sleeper, throttle, auditShards },
+    { ...deps, registers, views: member.driver, lostItems, lostBodies, sleeper, throttle, auditShards },
     { ...tuning.recoder, inlineBytesMax: tuning.bodies.inlineBytesMax },
   );
 }

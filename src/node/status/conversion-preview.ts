@@ -12,6 +12,7 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { computeSpaceLevel, isAtLeast } from '../../common/domain/space-level.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
+import { INDEX_FULL_RATIO } from '../../storage/index/index-budget.ts';
 import { sumShares, type VolumeUsage } from './usable-capacity.ts';
 
 type Reports = ReadonlyMap<NodeId, MemberReport>;
@@ -70,11 +71,25 @@ export function previewConversion(layout: Layout, code: ErasureCode, reports: Re
     finalVolumes: projectVolumes(current, after, reports),
     refusal:
       fullNodes.length === 0
-        ? null
+        ? checkIndexMemory(layout, after.layout, reports)
         : `${fullNodes.join(', ')} would run out of space during the conversion. Expand the volumes or add nodes ` +
           `first.${fitsInTwoSteps() ? ` ${detour}` : ''}`,
     risks: [...describeRisks(current, code), ...listShardDomainWarnings(after.layout)],
   };
+}
+
+/** Every replica has an index entry. Without memory for them, the rebalance could neither finish nor be canceled. */
+function checkIndexMemory(before: Layout, after: Layout, reports: Reports): string | null {
+  const [sharesBefore, sharesAfter] = [sumShares(before, 'old'), sumShares(after, 'old')];
+  const full = before.members.filter(({ nodeId }) => {
+    const growth = (sharesAfter.get(nodeId) ?? 0) / (sharesBefore.get(nodeId) ?? Infinity);
+    return growth * (reports.get(nodeId)?.extension?.bodies?.indexRatio ?? 0) >= INDEX_FULL_RATIO;
+  });
+  if (after.replicas <= before.replicas || full.length === 0) return null;
+  return (
+    `${full.map(({ name }) => name).join(', ')} would run out of index memory with ${after.replicas} replicas. ` +
+    'Raise --index-memory or add nodes first.'
+  );
 }
 
 function measureContents(layout: Layout, reports: Reports): Contents {
@@ -110,8 +125,8 @@ function planStep(current: Contents, from: Contents, code: ErasureCode, reports:
   const peaks = [from, after].map((each) => projectVolumes(current, { ...each, fileBodies: largest }, reports));
   const final = projectVolumes(current, after, reports);
   const pending = from.fileBodies.filter(({ dataShards }) => dataShards !== code.dataShards);
-  // The recoder pauses at these levels.
-  const limit = pending.some(({ dataShards }) => dataShards > code.dataShards) ? 'low' : 'full';
+  // Larger shards are not written to a low volume. Smaller ones free space, so they are written even to a full one.
+  const shardsGrow = pending.some(({ dataShards }) => dataShards > code.dataShards);
   const nodes = layout.members.map(({ nodeId, name }) => ({
     name,
     totalBytes: reports.get(nodeId)?.totalBytes ?? 0,
@@ -121,7 +136,7 @@ function planStep(current: Contents, from: Contents, code: ErasureCode, reports:
   }));
   const fullNodes = nodes.filter(({ totalBytes: total, usedBytes, peakBytes }) => {
     const level = computeSpaceLevel('bytes', { total, free: total - peakBytes }, 'ample');
-    return total > 0 && (pending.length > 0 || peakBytes > usedBytes) && isAtLeast(level, limit);
+    return total > 0 && (shardsGrow ? isAtLeast(level, 'low') : peakBytes > usedBytes && isAtLeast(level, 'full'));
   });
   const bytesToRewrite = Math.round(sum(pending.map(({ bytes }) => bytes)));
   return { after, bytesToRewrite, nodes, fullNodes: fullNodes.map(({ name }) => name) };

@@ -85,6 +85,8 @@ const bodyState = field.struct({
   rebuildSeconds: field.optional(field.u64),
   /** Whether this node has restarted or dropped a repair during the current rebalance. */
   hasLostRepairs: field.bool,
+  /** The fraction of the index's memory budget that is in use. */
+  indexRatio: field.f64,
 });
 export type BodyState = field.ValueOf<typeof bodyState>;
 

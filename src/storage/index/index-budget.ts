@@ -37,7 +37,7 @@ export function estimateIndexBytes({ index, names, work }: Indexes): number {
 }
 
 /** Fractions of the budget at which new keys from clients are rejected, and accepted again (hysteresis). */
-const FULL_RATIO = 0.8;
+export const INDEX_FULL_RATIO = 0.8;
 const RESUME_RATIO = 0.78;
 const MIB = 2 ** 20;
 /** The reserve for writes that free space, as a fraction of the budget. The minimum holds about 100,000 keys. */
@@ -67,7 +67,7 @@ export class IndexBudget {
 
   /** Must be called after every index mutation. */
   update(): void {
-    const isFull = this.#usedBytes >= (this.#isFull ? RESUME_RATIO : FULL_RATIO) * this.#budgetBytes;
+    const isFull = this.#usedBytes >= (this.#isFull ? RESUME_RATIO : INDEX_FULL_RATIO) * this.#budgetBytes;
     if (isFull === this.#isFull) return;
     this.#isFull = isFull;
     if (isFull)

@@ -1,5 +1,5 @@
 /** Online conversion between copies and erasure codes, and the recoding of bodies written during an outage (C7). */
-import { expect, test } from '@jest/globals';
+import { expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { getNamePosition, objectKey } from '../../../src/common/domain/hasher.ts';
 import { getLinkPrefix } from '../../../src/common/domain/ids.ts';
@@ -287,12 +287,32 @@ test('a token range that ends at the system position is recoded too', async () =
   expect(violations).toEqual([]);
 });
 
-test('recoding waits while a volume is full, and a link follows a body that was recoded meanwhile', async () => {
+test.each([0.93, 0.98])('recoding frees space on volumes that are %d full', async (usedFraction) => {
   const scenario = new CodedScenario('2+1', { tuning: FAST_RECODER });
   const violations = await scenario.runOnCluster(async (nodes) => {
     const [a, , c] = nodes as [SimNode, SimNode, SimNode];
     const { service } = scenario.getInstance(a);
-    c.fillVolume(0.93);
+    await service.changeTopology({ code: 'none' });
+    await scenario.put(a, 'file', generateText('file'));
+    await scenario.sleep(5_000);
+    // Unlike `fillVolume`, this leaves more than the bytes that no body may use.
+    const space = { ...a.disk.space(), totalBytes: 100e9, freeBytes: Math.round(100e9 * (1 - usedFraction)) };
+    const spies = nodes.map(({ disk }) => jest.spyOn(disk, 'space').mockReturnValue(space));
+    await scenario.sleep(5_000);
+    await service.changeTopology({ code: '2+1', acceptFewerReplicas: true });
+    await waitUntilConverted(scenario, service, 2, 3);
+    expect(await scenario.get(c, 'file')).toBe(generateText('file'));
+    for (const spy of spies) spy.mockRestore();
+  });
+  expect(violations).toEqual([]);
+});
+
+test('recoding waits for a full volume that lacks the body, and a link follows a recoded body', async () => {
+  const scenario = new CodedScenario('2+1', { tuning: FAST_RECODER });
+  const violations = await scenario.runOnCluster(async (nodes) => {
+    const [a, , c] = nodes as [SimNode, SimNode, SimNode];
+    const { service } = scenario.getInstance(a);
+    c.fillVolume(0.98);
     await scenario.sleep(5_000);
     await scenario.put(a, 'file', generateText('file'));
     await scenario.sleep(5_000);

@@ -165,10 +165,10 @@ export class MemoryNode implements ShardNode {
 
   async #runRecoder(store: MemoryStore, { member, replication, lostItems, transfers }: NodeCore): Promise<void> {
     const { recoder: options, bodies } = this.#options.tuning;
-    const { sleeper, rate } = transfers;
+    const { sleeper, rate, lostBodies } = transfers;
     const recoder = new Recoder(
       {
-        ...{ store, lostItems, sleeper, registers: replication.coordinator, views: member.driver },
+        ...{ store, lostItems, lostBodies, sleeper, registers: replication.coordinator, views: member.driver },
         ...{ rules: this.#deps.rules, log: new SimLog(() => undefined, {}), throttle: rate.throttleReceive },
         auditShards: () => Promise.resolve(),
         isRestoring: () => false,

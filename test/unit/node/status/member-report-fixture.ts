@@ -47,6 +47,7 @@ export function buildBodyState(overrides: Partial<BodyState> = {}): BodyState {
     rebuildShare: 0,
     rebuildSeconds: null,
     hasLostRepairs: false,
+    indexRatio: 0,
     ...overrides,
   };
 }

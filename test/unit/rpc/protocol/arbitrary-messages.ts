@@ -84,6 +84,7 @@ const bodyState = fc.record({
   rebuildShare: fc.double({ min: 0, max: 1, noNaN: true }),
   rebuildSeconds: fc.option(u64),
   hasLostRepairs: fc.boolean(),
+  indexRatio: fc.double({ min: 0, max: 1, noNaN: true }),
 });
 const extendedReport = fc
   .tuple(report, reportExtension, fc.option(bodyState))
