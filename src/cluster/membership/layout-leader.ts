@@ -93,7 +93,6 @@ export class LayoutLeader {
   #caughtUpSince: MonotonicMs | null = null;
   /** Set while a rebalance waits for a full member, and kept until that member has had time to clean up. */
   #defersLeaves = false;
-  /** The joining members of the current layout, if it is coded. */
   #joiningMembers: readonly LayoutMember[] = [];
   /** The replacements whose rebalance the current layout has aborted while another join was pending. */
   #abortedReplacements: readonly LayoutMember[] = [];
@@ -332,7 +331,7 @@ export class LayoutLeader {
       ({ nodeId, name }) =>
         this.#joins.size > 0 && layout?.members.some((member) => member.name === name && member.nodeId !== nodeId),
     );
-    this.#joiningMembers = layout?.code === undefined ? [] : layout.members.filter(({ state }) => state === 'joining');
+    this.#joiningMembers = layout?.members.filter(({ state }) => state === 'joining') ?? [];
     if (layout === null) {
       this.#joins.clear();
       this.#leaves.clear();
@@ -386,8 +385,8 @@ export class LayoutLeader {
   }
 
   /**
-   * Gives aborted replacements time to repeat their requests, so that the next rebalance includes them. Two that each
-   * need the other's predecessor to be gone would otherwise abort each other forever (L6).
+   * Gives aborted replacements time to repeat their requests, so that the next rebalance includes them. Two slow ones
+   * would otherwise abort each other forever (L6).
    */
   #awaitsReplacement(now: MonotonicMs): boolean {
     const { layoutState, times } = this.#deps;

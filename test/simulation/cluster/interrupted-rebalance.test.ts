@@ -5,6 +5,9 @@
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
+import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { Scenario } from '../../support/scenario.ts';
+import { MessageFilter } from '../harness/message-filter.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { runOnNodes } from './run-scenario.ts';
 
@@ -53,6 +56,31 @@ describe('an interrupted rebalance', () => {
       expect(listMemberNames(otherNode)).toEqual(NODE_NAMES);
       expect(getLayout(otherNode)?.members.map(({ nodeId }) => nodeId)).not.toContain(oldNodeId);
     });
+  });
+
+  test('two slow replacements do not abort each other forever', async () => {
+    const scenario = new Scenario(ALL_RULES, {}, { replicas: 5 });
+    const filter = new MessageFilter(scenario.network);
+    scenario.wrapNetwork = (endpoint, name) => filter.wrap(endpoint, name);
+    const steps = async (_: Scenario, nodes: readonly SimNode[]): Promise<void> => {
+      const [first, second, other] = nodes as [SimNode, SimNode, SimNode];
+      const startedAt = new Map<number, number>();
+      filter.hold((message) => {
+        if (message.kind !== 'page') return false;
+        const nowMs = scenario.sim.clock.nowMs();
+        if (!startedAt.has(message.epoch)) startedAt.set(message.epoch, nowMs);
+        return nowMs - (startedAt.get(message.epoch) ?? 0) < REBALANCE_ABORT_WAIT_MS;
+      });
+      for (const node of [first, second]) node.wipe([other.name]);
+      first.start();
+      await scenario.waitUntil(() => getLayout(first)?.phase === 'moving', 'the first rebalance starts');
+      second.start();
+      await scenario.waitUntilQuiescent();
+      expect(getLayout(other)?.members.map(({ nodeId }) => nodeId)).toEqual(
+        nodes.map((node) => node.currentId()).sort(),
+      );
+    };
+    await runOnNodes(5, steps, scenario);
   });
 
   test('a joining node cannot leave until it is a member', async () => {
