@@ -448,15 +448,11 @@ export class QuorumWrite {
     });
   }
 
-  /** Aborts the run if its body is missing from every node that staged it and from every current replica. */
+  /** Aborts the run if no replica can get its body. Each has also asked the previous replicas that staged it. */
   #abortIfBodyLost(round: Round): void {
     if (this.#isDone || this.#isRestaging || this.#body === null || Buffer.isBuffer(this.#body)) return;
-    if (
-      this.#downloadProgress?.isMissingOnAll(this.#body.holders) === true &&
-      this.#downloadProgress.isMissingOnAll(round.sets.all)
-    ) {
+    if (this.#downloadProgress?.isMissingOnAll(round.sets.all) === true)
       this.#finish({ kind: 'aborted', isProposed: this.#operation.hasProposed, reason: 'body-lost' });
-    }
   }
 
   /**

@@ -313,6 +313,20 @@ describe('a body that is lost between the upload and the Paxos ACCEPT', () => {
     expect(cluster.clock.nowMs).toBeLessThan(100);
   });
 
+  test('makes the put return "unknown" immediately if a node that staged it is no longer a replica', async () => {
+    const ids = cluster.nodes.map(({ id }) => id);
+    const source = new TestSource(BYTES, 20);
+    const next = source.next.bind(source);
+    source.next = () => {
+      if (source.consumedBytes === 100)
+        for (const { views } of cluster.nodes) void views.adopt(createSingleRangeLayout(3, ids, ids.slice(1)));
+      return next();
+    };
+    loseBodies(cluster, null);
+    expect((await cluster.clock.runUntilSettled(startPut(cluster.node(3), source))).kind).toBe('unknown');
+    expect(cluster.clock.nowMs).toBeLessThan(100);
+  });
+
   test('makes the put time out as "unknown" if one replica hangs, and does not block the next write', async () => {
     loseBodies(cluster, cluster.node(2).id);
     const first = startPut(cluster.node(0), new TestSource(BYTES, 20));
