@@ -164,6 +164,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   readonly #spaceGuard: SpaceGuard;
   readonly #indexBudget: IndexBudget;
   readonly #promiseCeiling: PromiseCeiling;
+  /** The pins that have deferred a discard (C3). After a restart, the body sweeper deletes their shards instead. */
+  readonly #discardedPins = new WeakSet<ShardPin>();
   /** The last update of the identity file. Never rejects. */
   #identityUpdate = Promise.resolve();
   #formatUpdate: Promise<void> | null = null;
@@ -711,6 +713,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   async discardBody(key: ObjectKey, bodyId: BodyId): Promise<void> {
     // The coordinator needs only a quorum of links, so its discard can overtake the link on a slow replica.
     await this.#bodies.waitForLink(bodyId);
+    const pin = this.getPin(bodyId);
+    if (pin?.key === key) this.#discardedPins.add(pin);
     if (this.#state.isDiscardable(key, bodyId))
       await this.#commitChange({ kind: 'discard-body', key, bodyId }, null, key);
   }
@@ -722,8 +726,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void> {
-    if (this.getPin(bodyId)?.key !== key) return Promise.resolve();
-    return this.#commitChange({ kind: 'release-pin', key, bodyId, release }, null, 'none');
+    const pin = this.getPin(bodyId);
+    if (pin?.key !== key) return Promise.resolve();
+    const isDiscarded = release === 'unpin' && this.#discardedPins.has(pin);
+    const record = { kind: 'release-pin', key, bodyId, release: isDiscarded ? 'delete' : release } as const;
+    return this.#commitChange(record, null, 'none');
   }
 
   listPins(): Iterable<ShardPin> {

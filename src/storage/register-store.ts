@@ -288,8 +288,8 @@ export interface RegisterStore {
   /** Like `readDamagedChunk`, for one of those shards. */
   readDamagedDisplacedChunk(...args: Parameters<RegisterStore['readDisplacedShard']>): Promise<DamagedChunk | null>;
   /**
-   * Drops a staged body without waiting for its TTL. Does nothing if the body is not staged, is pinned, or the key's
-   * accepted record references it. Never rejected for lack of capacity.
+   * Drops a staged body without waiting for its TTL. Does nothing if the body is not staged, or the key's accepted
+   * record references it. A pinned shard is dropped when that pin is released. Never rejected for lack of capacity.
    */
   discardBody(key: ObjectKey, bodyId: BodyId): Promise<void>;
   /**

@@ -3,9 +3,11 @@ import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { HLC_STEPS_PER_MS } from '../../../src/common/domain/ballot.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
+import { KEEP } from '../../../src/common/domain/register-update.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { KEY_BITS } from '../../support/scenario.ts';
+import { stageText } from '../../support/staged-writes.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 
 type Nodes = readonly [SimNode, SimNode, SimNode];
@@ -56,6 +58,24 @@ test('a pin outlasts a write-back below its promise, which a clock that is far a
     await s.waitUntil(() => store.getPin(bodyId) === null, 'the pin is released');
     expect(round.messages).toHaveLength(2);
     expect(s.getSummary(b, 'x')?.accepted.hlc).toBeGreaterThan(ahead.hlc);
+  });
+  expect(violations).toEqual([]);
+});
+
+test('the shards of a discarded body are swept while a member is down', async () => {
+  const s = new CodedScenario('2+1', { nodeCount: 4 });
+  const violations = await s.runOnCluster(async (nodes) => {
+    const replicas = s.listReplicas('x');
+    for (const node of nodes) if (!replicas.includes(node)) node.crash();
+    const registers = s.getInstance(replicas[0] as SimNode).service.objects;
+    const body = await stageText(registers, 'x', generateText('refused'));
+    expect((await registers.update({ name: 'x', opId: null, body, change: () => KEEP })).kind).toBe('kept');
+    await s.sleep(100);
+    registers.discardBody(body);
+    await s.sleep(100);
+    expect(replicas.flatMap((node) => s.listShards(node))).toHaveLength(3);
+    await s.sleep(5_000);
+    expect(replicas.flatMap((node) => s.listShards(node))).toHaveLength(0);
   });
   expect(violations).toEqual([]);
 });
