@@ -7,6 +7,7 @@ import type {
   StagedBody,
   StageOutcome,
   UpdateOutcome,
+  UpdateRequest,
 } from '../../src/common/domain/register-update.ts';
 import type { ObjectModel } from '../../src/model/object-model.ts';
 import { readAllBytes } from '../../src/model/uploads/upload-data.ts';
@@ -33,14 +34,14 @@ export async function stageText(registers: Registers, name: string, text: string
   return requireStaged(await registers.stage(name, Buffer.from(text)));
 }
 
-export function commitBody(registers: Registers, body: StagedBody, freesSpace = false): Promise<UpdateOutcome> {
+export function commitBody(registers: Registers, body: StagedBody, overrides: Partial<UpdateRequest> = {}): Promise<UpdateOutcome> {
   const write = { value: '', contentType: '', meta: [], body: 'staged', hasWork: false, isHidden: false } as const;
   return registers.update({
     name: body.name,
     opId: null,
     body,
-    freesSpace,
     change: () => ({ kind: 'write', ...write }),
+    ...overrides,
   });
 }
 

@@ -19,6 +19,8 @@ export interface LinkFanOutOptions {
   readonly callTimeoutMs: number;
   /** How long to wait for a quorum after the first link. */
   readonly graceMs: number;
+  /** Replicas that are asked, but not waited for once another has linked. */
+  readonly suspected: ReadonlySet<NodeId> | null;
 }
 
 export class LinkFanOut {
@@ -58,7 +60,9 @@ export class LinkFanOut {
     for (const nodeId of this.#sets.all) this.#calls.set(nodeId, this.#link(nodeId));
     const allReplied = Promise.all(this.#calls.values());
     await Promise.race([this.#firstLink.promise, allReplied]);
-    await this.#deps.sleeper.withTimeout(Promise.race([this.#quorumLinked.promise, allReplied]), this.#options.graceMs);
+    const { graceMs, suspected } = this.#options;
+    const awaited = suspected && Promise.all([...this.#calls].flatMap(([id, call]) => (suspected.has(id) ? [] : call)));
+    await this.#deps.sleeper.withTimeout(Promise.race([this.#quorumLinked.promise, awaited ?? allReplied]), graceMs);
     if (this.holders.length > 0 && !this.#withSpace.isImpossible()) return null;
     this.abort();
     return this.#outOfSpace ?? { code: 'DHT_ERR_NO_QUORUM', detail: 'no reachable replica has the data to be copied' };

@@ -227,7 +227,8 @@ export class UploadFanOut {
         ({ sender }) => sender.state === 'sending' && this.#pushedBytes - sender.ackedBytes > lagBytes,
       );
       if (laggingReplicas.length === 0) return true;
-      const needsRebuild = dataShards > 1 && laggingReplicas.some(({ nodeId }) => isUsable(nodeId));
+      const needsRebuild =
+        dataShards > 1 && laggingReplicas.some(({ nodeId, sender }) => isUsable(nodeId) && !sender.isUnreachable);
       const { baseMs, fraction } = needsRebuild ? SHARD_GRACE : COPY_GRACE;
       const now = sleeper.clock.monotonicNow();
       const graceMs = Math.min(baseMs, baseMs + fraction * elapsedMs(this.#startedAt, now) - this.#waitedMs);
@@ -257,7 +258,8 @@ export class UploadFanOut {
 
   /**
    * Waits until a quorum of senders satisfies the predicate (during a rebalance, in both the old and the new replica
-   * set). Settles for k shards if the others fail or stall. Returns false if too many senders were dropped.
+   * set). Settles for k shards if the others fail, stall or are unreachable.
+   * Returns false if too many senders were dropped.
    */
   async #waitForQuorum(predicate: SenderPredicate): Promise<boolean> {
     const { sets, dataShards, isRecode } = this.#task;
@@ -270,10 +272,14 @@ export class UploadFanOut {
         continue;
       }
       const spare = dataShards === 1 ? readable : this.#tallyShards(predicate);
-      if (spare.isReached || spare.isImpossible()) return true;
+      if (spare.isReached || spare.isImpossible(this.#findUnreachable())) return true;
       if ((await this.#deps.sleeper.withTimeout(this.#waitForChange(), SHARD_GRACE.baseMs)) === null)
         for (const { sender } of this.#replicas) if (!predicate(sender)) sender.drop();
     }
+  }
+
+  #findUnreachable(): ReadonlySet<NodeId> {
+    return new Set(this.#replicas.flatMap(({ nodeId, sender }) => (sender.isUnreachable ? [nodeId] : [])));
   }
 
   #tallyShards(predicate: SenderPredicate): JointQuorum {

@@ -20,7 +20,7 @@ import { parseOutOfSpace, type WriteRejection } from './rejection.ts';
 export interface UploadSenderDeps {
   readonly caller: PeerCaller;
   readonly sleeper: Sleeper;
-  /** Called when the replica acknowledges more bytes or the sender reaches a final state. */
+  /** Called when the replica acknowledges more bytes or becomes unreachable, or the sender reaches a final state. */
   readonly onChange: () => void;
 }
 
@@ -69,6 +69,7 @@ export class UploadSender {
   #failingSince: MonotonicMs | null = null;
   #outOfSpaceRejection: WriteRejection | null = null;
   #hasFailed = false;
+  #isUnreachable = false;
 
   constructor(deps: UploadSenderDeps, options: UploadSenderOptions, task: UploadSenderTask) {
     this.#deps = deps;
@@ -96,6 +97,11 @@ export class UploadSender {
    */
   get hasFailed(): boolean {
     return this.#hasFailed;
+  }
+
+  /** Whether the latest request for a shard found no connection. The sender still retries. Never set for a copy. */
+  get isUnreachable(): boolean {
+    return this.#isUnreachable;
   }
 
   push(offset: number, bytes: Buffer): void {
@@ -136,17 +142,19 @@ export class UploadSender {
     const request = { kind: freesSpace ? 'stage-freeing' : 'stage', name, bodyId, offset, body: bytes } as const;
     void this.#deps.caller.call<ChunkKind>(target, request, this.#options.callTimeoutMs).then((outcome) => {
       this.#inFlight--;
-      if (this.#state !== 'sending') return;
-      if (this.#dropIfOutOfSpace(outcome)) return;
+      if (!this.#recordOutcome(outcome)) return;
       this.#handleReply(outcome.kind === 'reply' && outcome.reply.kind === 'stage-reply' ? outcome.reply : null);
     });
   }
 
-  /** Drops a replica that is out of space, because retrying cannot help. Returns whether it was dropped. */
-  #dropIfOutOfSpace(outcome: CallOutcome<ChunkKind | EndKind>): boolean {
+  /** Drops a replica that is out of space, because retrying cannot help. Returns whether the sender continues. */
+  #recordOutcome(outcome: CallOutcome<ChunkKind | EndKind>): boolean {
+    if (this.#state !== 'sending') return false;
+    this.#isUnreachable = this.#task.shard !== null && outcome.kind === 'not-sent';
+    if (this.#isUnreachable) this.#deps.onChange();
     this.#outOfSpaceRejection = parseOutOfSpace(outcome.kind === 'reply' ? outcome.reply : null);
     if (this.#outOfSpaceRejection !== null) this.drop();
-    return this.#outOfSpaceRejection !== null;
+    return this.#outOfSpaceRejection === null;
   }
 
   #handleReply(reply: StageReply | null): void {
@@ -194,8 +202,7 @@ export class UploadSender {
       shard === null ? { kind: 'stage-end', ...fields } : { kind: 'shard-end', ...fields, shard };
     void this.#deps.caller.call<EndKind>(target, request, this.#options.callTimeoutMs).then((outcome) => {
       this.#inFlight--;
-      if (this.#state !== 'sending') return;
-      if (this.#dropIfOutOfSpace(outcome)) return;
+      if (!this.#recordOutcome(outcome)) return;
       const reply = outcome.kind === 'reply' && outcome.reply.kind === 'stage-end-reply' ? outcome.reply : null;
       if (reply?.state === 'stored') {
         this.#state = 'stored';

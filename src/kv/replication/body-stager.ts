@@ -219,9 +219,11 @@ export class BodyStager {
     const { caller, largeBodies, random, options, rules } = this.#context;
     const sourceBodyId = source.body.bodyId;
     const bodyId = rules.ownLink ? deriveLinkId(sourceBodyId, random.hex(8)) : sourceBodyId;
+    // Unlike a majority, k + 1 links can be out of reach for a whole outage.
+    const suspected = source.body.dataShards === undefined ? null : view.unreachable;
     const fanOut = new LinkFanOut(
       { caller, sleeper: largeBodies.sleeper, rules },
-      { callTimeoutMs: options.bodies.progressTimeoutMs, graceMs: options.callTimeoutMs },
+      { callTimeoutMs: options.bodies.progressTimeoutMs, graceMs: options.callTimeoutMs, suspected },
       view.layout,
       sets,
       { kind: 'link', name, bodyId, sourceName, sourceBodyId, freesSpace },

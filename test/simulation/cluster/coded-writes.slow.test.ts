@@ -100,6 +100,14 @@ describe('a coded upload', () => {
     });
   });
 
+  test.each(['2+1', '2+2'])('on %s does not wait for a replica that refuses connections', async (code) => {
+    await run(code, async ({ scenario, registers, victim }) => {
+      const startMs = scenario.sim.clock.nowMs();
+      requireStaged(await stageInterrupted(registers, () => victim.crash()));
+      expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(1_500);
+    });
+  });
+
   test('waits for a replica that stalls briefly, so that it needs no rebuild', async () => {
     await run('2+2', async (cast) => {
       const { scenario, registers, victim } = cast;
@@ -185,6 +193,30 @@ describe('the commit of a coded body', () => {
     });
   });
 
+  test('fails without retrying if all its shards have vanished', async () => {
+    await run('2+1', async ({ scenario, registers }) => {
+      const body = await stageText(registers, 'x', TEXT);
+      registers.discardBody(body);
+      await scenario.sleep(100);
+      const startMs = scenario.sim.clock.nowMs();
+      expect(await commitBody(registers, body)).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' });
+      expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(500);
+    });
+  });
+
+  test('is not applied if the client has given up during restaging', async () => {
+    await run('2+1', async (cast) => {
+      const { scenario, registers, victim } = cast;
+      const body = await stageText(registers, 'x', TEXT);
+      victim.crash();
+      const isClientWaiting = (): boolean => body.descriptor.dataShards !== undefined;
+      expect(await commitBody(registers, body, { isClientWaiting })).toMatchObject({ kind: 'not-applied' });
+      await scenario.sleep(PROPAGATION_MS);
+      scenario.hold(({ kind }) => kind === 'shard-fetch');
+      await expectCommit(cast, await stageText(registers, 'x', TEXT), 1);
+    });
+  });
+
   test('does not restage it because of one lost PREPARE', async () => {
     await run('2+1', async (cast) => {
       const body = await stageText(cast.registers, 'x', TEXT);
@@ -232,6 +264,17 @@ describe('a link of a coded body', () => {
     });
   });
 
+  test('does not wait for a silent replica that is known to be down', async () => {
+    await run('2+1', async ({ scenario, registers, coordinator, victim }) => {
+      await scenario.put(coordinator, 'x', TEXT);
+      victim.pause();
+      await scenario.sleep(PROPAGATION_MS);
+      const startMs = scenario.sim.clock.nowMs();
+      requireStaged(await copyToRow(registers, 'x'));
+      expect(scenario.sim.clock.nowMs() - startMs).toBeLessThan(500);
+    });
+  });
+
   test.each(['up', 'down'])('frees space on full volumes while the third replica is %s', async (state) => {
     await run('2+1', async (cast) => {
       const { scenario, nodes, registers, coordinator, victim } = cast;
@@ -241,7 +284,7 @@ describe('a link of a coded body', () => {
       if (state === 'down') victim.crash();
       expect(await copyToRow(registers, 'x')).toMatchObject({ code: 'DHT_ERR_DISK_FULL' });
       const link = requireStaged(await copyToRow(registers, 'x', { freesSpace: true }));
-      expect(await commitBody(registers, link, true)).toMatchObject({ kind: 'written' });
+      expect(await commitBody(registers, link, { freesSpace: true })).toMatchObject({ kind: 'written' });
       expect((await readText(registers, getRowName('x'))).text === text).toBe(true);
     });
   });
