@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globa
 import { S3 } from '@aws-sdk/client-s3';
 import { request, type IncomingMessage } from 'node:http';
 import { setTimeout } from 'node:timers/promises';
-import { KEEP_ALIVE_INTERVAL_MS } from '../../src/api/http/keep-alive.ts';
+import { CONTINUE_INTERVAL_MS, KEEP_ALIVE_INTERVAL_MS } from '../../src/api/http/keep-alive.ts';
 import { XML_DECLARATION } from '../../src/api/s3/xml.ts';
 import { NodeClock } from '../../src/platform/runtime/node-clock.ts';
 import { ROOT_KEY, S3Gateway } from '../support/s3-gateway.ts';
@@ -101,6 +101,24 @@ describe.each([
     expect((await send()).status).toBe(503);
     expect(timers.size).toBe(0);
   });
+});
+
+test.each([
+  ['/files/target', { expect: '100-continue' }, 5],
+  ['/v1/objects/files/target', { expect: '100-continue' }, 5],
+  ['/files/target', {}, 0],
+])('a slow commit of an upload to %s with %j sends %d interim responses', async (path, expectHeader, count) => {
+  beforeUpdate(() => {
+    for (let i = 0; i < 10; i++) elapse(CONTINUE_INTERVAL_MS);
+  });
+  const headers = { ...expectHeader, authorization: `Bearer ${ROOT_KEY.id}:${ROOT_KEY.secret}` };
+  const statuses: (number | undefined)[] = [];
+  const response = await new Promise<IncomingMessage>((resolve) => {
+    const call = request(`http://${gateway.host}${path}`, { method: 'PUT', headers, agent: false }, resolve);
+    call.on('information', ({ statusCode }) => statuses.push(statusCode)).end(Buffer.alloc(200_000));
+  });
+  expect(statuses).toEqual(Array(count).fill(100));
+  expect(response.resume().headers.etag).toBeDefined();
 });
 
 test('the AWS SDK parses both a late result and a late error', async () => {

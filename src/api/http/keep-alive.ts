@@ -9,6 +9,27 @@ import type { Clock } from '../../common/ports/clock.ts';
 /** Well below the read timeouts of S3 clients and reverse proxies, which start at 30 seconds. */
 export const KEEP_ALIVE_INTERVAL_MS = 5_000;
 
+/** Below the 30-second read timeout of the AWS SDK for Java, and far above the duration of an ordinary commit. */
+export const CONTINUE_INTERVAL_MS = 25_000;
+/** Go's HTTP client, in older releases, fails a request at its sixth interim response. */
+const MAX_CONTINUE_REPEATS = 4;
+
+/**
+ * Keeps the connection of a received upload from timing out while it is restaged, by repeating "100 Continue". The
+ * final headers cannot be sent early, because they are the result. Call it only if the client has asked for that
+ * status: some clients and proxies take any other interim response, or an unexpected one, for the final response.
+ */
+export function repeatContinue(res: ServerResponse, clock: Clock): void {
+  let count = 0;
+  const send = (): void => {
+    if (res.closed || res.headersSent) return;
+    res.writeContinue();
+    if (++count < MAX_CONTINUE_REPEATS) timer = clock.after(CONTINUE_INTERVAL_MS, send);
+  };
+  let timer = clock.after(CONTINUE_INTERVAL_MS, send);
+  res.once('close', () => timer.cancel());
+}
+
 export interface KeepAliveOptions {
   readonly delayMs: number;
   /** Alternating names and values. If they are sent, the headers of the final response are not. */

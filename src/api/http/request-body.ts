@@ -11,8 +11,10 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import { freeBuffer } from '../../common/domain/body-memory.ts';
-import { checkBodyGuard, hasRequestBody, sendContinue } from './body-collector.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { checkBodyGuard, expectsContinue, hasRequestBody, sendContinue } from './body-collector.ts';
 import { ChunkQueue } from './chunk-queue.ts';
+import { repeatContinue } from './keep-alive.ts';
 
 const READ_AHEAD_BYTES = CHUNK_BYTES;
 
@@ -20,6 +22,8 @@ export interface RequestBodyOptions {
   readonly maxBytes: number;
   /** Called once per chunk, in order, on arrival. */
   readonly onBytes: (bytes: Buffer) => void;
+  /** If set, a client that expects "100 Continue" is kept waiting after the end of the body (`repeatContinue`). */
+  readonly clock?: Clock;
 }
 
 interface PendingRead {
@@ -105,6 +109,8 @@ export class RequestBody implements BodySource {
     if (!this.#req.complete || !checkBodyGuard(this.#req)) return this.#fail('aborted');
     if (this.#state !== 'flowing') return;
     this.#state = 'ended';
+    const { clock } = this.#options;
+    if (clock !== undefined && expectsContinue(this.#req)) repeatContinue(this.#res, clock);
     this.#chunks.flush();
     this.#completePendingRead((pendingRead) => pendingRead.resolve(this.#dequeue()));
   };

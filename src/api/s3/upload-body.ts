@@ -94,6 +94,7 @@ class UploadBody implements BodySource {
       // Allows for aws-chunked framing.
       maxBytes: 2 * maxBytes,
       onBytes: (bytes) => context.recordReceived(bytes.length),
+      clock: context.clock,
     });
   }
 

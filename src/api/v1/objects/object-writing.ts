@@ -44,6 +44,7 @@ export async function putObject(
   const source = new RequestBody(req, context.res, {
     maxBytes,
     onBytes: (bytes) => context.recordReceived(bytes.length),
+    clock: context.clock,
   });
   const data = { next: () => source.next(), free: (chunk: Buffer) => source.free(chunk), size: length };
   try {
