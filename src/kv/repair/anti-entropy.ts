@@ -61,6 +61,7 @@ export class AntiEntropy {
   #retryMs: number;
   /** True after an outage, while this node may be missing writes. */
   #isRecovering = false;
+  #isPrecaution = false;
   #passStartedAt: MonotonicMs | null = null;
   #syncedAt: MonotonicMs | null = null;
   #isStopped = false;
@@ -74,6 +75,11 @@ export class AntiEntropy {
   /** Returns the number of peers still to compare after an outage, or null if the node is not known to be behind. */
   progress(): { readonly peersLeft: number } | null {
     return this.#isRecovering && this.#pendingPeers.size > 0 ? { peersLeft: this.#pendingPeers.size } : null;
+  }
+
+  /** Whether the pass that `progress` reports follows no outage of this node. */
+  get isPrecaution(): boolean {
+    return this.#isPrecaution;
   }
 
   /** Start time of the last completed pass, or null. This replica has every write that was chosen before then. */
@@ -92,9 +98,14 @@ export class AntiEntropy {
     else if (isFirst || this.#timer === null) this.#scheduleNextPass();
   }
 
-  /** Starts a pass immediately, because the node may have missed writes while down, partitioned or paused. */
-  startAfterOutage(): void {
+  /**
+   * Starts a pass immediately, because the node may have missed writes while down, partitioned or paused.
+   *
+   * @param isPrecaution - The only reason is that another node may have lost hints.
+   */
+  startAfterOutage(isPrecaution = false): void {
     if (this.#isStopped) return;
+    this.#isPrecaution = isPrecaution;
     this.#cancel();
     this.#startPass(true);
   }

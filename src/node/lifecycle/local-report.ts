@@ -78,7 +78,7 @@ export class LocalReporter {
   /** @param startsSync - Starts an anti-entropy pass, unless one is already running after an outage. */
   async report(startsSync: boolean): Promise<MemberReport> {
     const { repair, transfers } = this.#components;
-    if (startsSync && repair.antiEntropy.progress() === null) repair.antiEntropy.startAfterOutage();
+    if (startsSync && repair.antiEntropy.progress() === null) repair.antiEntropy.startAfterOutage(true);
     const isPending = (): boolean =>
       (startsSync && repair.antiEntropy.progress() !== null) || (this.#isServing && this.#getFsckResults() === null);
     for (let waitedMs = 0; waitedMs < REPLY_WAIT_MS && isPending(); waitedMs += REPLY_POLL_MS)
@@ -91,6 +91,9 @@ export class LocalReporter {
     const { totalBytes, freeBytes, level, isStalled } = store.spaceView();
     const view = member.driver.current();
     const fsck = this.#isServing ? this.#getFsckResults() : null;
+    // `syncAgeMs` already shows that a precautionary pass is due, and the tolerance of a code must tell the two apart.
+    const isPrecaution = repair.antiEntropy.isPrecaution && view?.layout.code !== undefined;
+    const isSyncing = repair.antiEntropy.progress() !== null && !isPrecaution;
     return {
       nodeId: store.nodeId,
       isServing: this.#isServing,
@@ -101,7 +104,7 @@ export class LocalReporter {
       isIndexFull: store.indexMemory().isFull,
       corruptCount: repair.corruptions.pendingCount,
       ...this.#describeRepair(),
-      isCatchingUp: repair.antiEntropy.progress() !== null || systemRecords.isRestorePending() || fsck === null,
+      isCatchingUp: isSyncing || systemRecords.isRestorePending() || fsck === null,
       fsck: {
         damagedVersions: fsck?.damaged ?? 0,
         finishedAtMs: fsck?.lastRun ? Date.parse(fsck.lastRun.finishedAt) : 0,

@@ -83,20 +83,18 @@ function describeCluster(input: HealthInput, layout: Layout): Cluster {
   const { reports, liveness } = input;
   // A member that is alive but silent is not counted as down: a slow reply must not be reported as an outage.
   const isUp = (nodeId: NodeId): boolean => reports.get(nodeId)?.isServing ?? liveness(nodeId) === 'alive';
-  const behind = findMembersBehind(layout, reports);
+  const lagging = findLaggingMembers(reports);
+  const behind = new Set([...lagging, ...findUnverifiedMembers(layout, reports).map(({ nodeId }) => nodeId)]);
   const isComplete = (nodeId: NodeId): boolean => {
     const report = reports.get(nodeId);
-    return report?.isServing === true && !behind.has(nodeId) && report.corruptCount === 0 && !lacksShards(report);
+    return report?.isServing === true && !lagging.has(nodeId) && report.corruptCount === 0 && !lacksShards(report);
   };
-  const coding = buildCodingView({ layout, reports, isUp, isComplete });
+  const coding = buildCodingView({ layout, reports, isUp, isComplete, isVerified: (nodeId) => !behind.has(nodeId) });
   return { ...input, layout, isUp, behind, dataShards: findMaxDataShards(layout, reports), coding };
 }
 
-function findMembersBehind(layout: Layout, reports: HealthInput['reports']): ReadonlySet<NodeId> {
-  const targets = new Set([
-    ...findUnverifiedMembers(layout, reports).map(({ nodeId }) => nodeId),
-    ...[...reports.values()].flatMap(({ overdueHintTargets }) => overdueHintTargets),
-  ]);
+function findLaggingMembers(reports: HealthInput['reports']): ReadonlySet<NodeId> {
+  const targets = new Set([...reports.values()].flatMap(({ overdueHintTargets }) => overdueHintTargets));
   const behind = [...reports.values()].filter(
     ({ nodeId, isServing, isCatchingUp, overdueKeys }) =>
       isServing && (targets.has(nodeId) || isCatchingUp || overdueKeys > 0),

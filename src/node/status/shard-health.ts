@@ -19,8 +19,10 @@ export interface CodingInput {
   readonly layout: Layout;
   readonly reports: Reports;
   readonly isUp: NodeFilter;
-  /** Whether the member has reported and nothing suggests that it lacks a shard. */
+  /** Whether the member has reported and nothing shows that it lacks a shard. */
   readonly isComplete: NodeFilter;
+  /** Whether anti-entropy has ruled out that the member missed a write unnoticed. */
+  readonly isVerified: NodeFilter;
 }
 
 /** Returns the largest k of any stored or new body. It is 1 if all bodies are full copies. */
@@ -59,13 +61,13 @@ export function sumRebuildShare(layout: Layout, self: NodeId, gainedEnds: Readon
 
 /** Returns null unless the cluster writes or stores coded bodies, or has yet to sweep their shards. */
 export function buildCodingView(input: CodingInput): CodingJson | null {
-  const { layout, reports, isUp, isComplete } = input;
+  const { layout, reports, isUp } = input;
   const maxDataShards = findMaxDataShards(layout, reports);
   const { code } = layout;
   const unsweptBytes = sum(reports.values(), ({ extension }) => extension?.bodies?.pinnedBytes ?? 0);
   if (code === undefined || (Math.max(code.dataShards, maxDataShards) === 1 && unsweptBytes === 0)) return null;
   const ranges = getAllReplicaSets(layout);
-  const spareShards = Math.min(...ranges.map((sets) => countSpareShards(sets, maxDataShards, isComplete)));
+  const spareShards = Math.min(...ranges.map((sets) => countToleratedLosses(input, sets, maxDataShards)));
   const spareVotes = Math.min(...ranges.map((sets) => countSpareVotes(sets, isUp)));
   const all = estimateBodies(input, () => true);
   const pending = estimateBodies(input, ({ dataShards }) => dataShards !== code.dataShards);
@@ -82,6 +84,12 @@ export function buildCodingView(input: CodingInput): CodingJson | null {
     },
     unsweptBytes,
   };
+}
+
+/** However many replicas have missed a write, it had a spare shard when it was acknowledged (C1). */
+function countToleratedLosses({ isComplete, isVerified }: CodingInput, sets: ReplicaSets, dataShards: number): number {
+  const verified = countSpareShards(sets, dataShards, (nodeId) => isComplete(nodeId) && isVerified(nodeId));
+  return Math.max(verified, Number(sets.old.length > dataShards && sets.old.every(isComplete)));
 }
 
 function estimateMissingShards(input: CodingInput): Pick<CodingJson, 'degradedObjects' | 'rebuild'> {

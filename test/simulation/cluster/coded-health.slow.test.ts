@@ -154,6 +154,18 @@ test('is degraded for the rest of a rebalance in which a restart may have lost h
     expect((await scenario.getStatus(first)).phase).toBe('stable');
   }));
 
+test('still tolerates a loss after a join, however slow anti-entropy is', () =>
+  runWithObjects('2+1', async (scenario, first) => {
+    const hold = scenario.hold(({ kind }) => kind === 'digests');
+    scenario.join('node:4');
+    await scenario.waitUntil(() => scenario.cluster.newestLayout()?.members.length === 4, 'the rebalance starts');
+    await scenario.waitUntil(() => scenario.cluster.newestLayout()?.phase === 'stable', 'the rebalance ends');
+    await scenario.sleep(POLL_CACHE_MS);
+    expect((await getTruthfulStatus(scenario, first)).coding?.toleratedLosses).toBe(1);
+    hold.drop();
+    await expectRecovery(scenario, first);
+  }));
+
 test.each([
   ['none', []],
   ['3+2', ['too-few-replicas']],

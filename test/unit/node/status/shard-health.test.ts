@@ -85,6 +85,13 @@ describe('verdict and tolerated losses/outages', () => {
     ['4+2', 'ranges to rebuild', [{ bodies: { rebuildShare: 0.001 } }], 'degraded shards-missing 1/1'],
     ['4+2', 'a restarted node and one down', [{ isCatchingUp: true }, null], 'degraded node-down catching-up 0/0'],
     ['4+2', 'overdue hints', [{ overdueHintTargets: [getId(1)] }], 'degraded catching-up 1/1'],
+    ['2+1', 'lost hints', [{ hintLossAgeMs: 500 }], 'degraded catching-up 1/1'],
+    [
+      '2+1',
+      'lost hints and a missing shard',
+      [{ hintLossAgeMs: 500, bodies: { missingShards: 1 } }],
+      'degraded shards-missing catching-up 0/0',
+    ],
     ['4+2', 'unswept shards', [{ bodies: { pinnedBytes: 9 } }], 'healthy 2/2'],
   ])('%s with %s', (code, _, deviations, expected) => {
     expect(summarize(getStatus(buildLayout(code), deviations))).toBe(expected);
@@ -117,7 +124,7 @@ describe('verdict and tolerated losses/outages', () => {
   test('is healthy during a rebalance only while no repair may have been lost', () => {
     const layout = replaceFirst(buildLayout('4+2'), 'leaving');
     expect(summarize(getStatus(layout))).toBe('healthy 2/2');
-    expect(summarize(getStatus(layout, [{ hintLossAgeMs: 500 }]))).toBe('degraded catching-up 0/0');
+    expect(summarize(getStatus(layout, [{ hintLossAgeMs: 500 }]))).toBe('degraded catching-up 1/1');
     expect(getStatus(layout, [{ bodies: { hasLostRepairs: true } }]).causes[0]?.code).toBe('shards-unverified');
   });
 });
