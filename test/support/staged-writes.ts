@@ -34,7 +34,11 @@ export async function stageText(registers: Registers, name: string, text: string
   return requireStaged(await registers.stage(name, Buffer.from(text)));
 }
 
-export function commitBody(registers: Registers, body: StagedBody, overrides: Partial<UpdateRequest> = {}): Promise<UpdateOutcome> {
+export function commitBody(
+  registers: Registers,
+  body: StagedBody,
+  overrides: Partial<UpdateRequest> = {},
+): Promise<UpdateOutcome> {
   const write = { value: '', contentType: '', meta: [], body: 'staged', hasWork: false, isHidden: false } as const;
   return registers.update({
     name: body.name,
