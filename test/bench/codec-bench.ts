@@ -2,7 +2,7 @@
 import { randomFillSync } from 'node:crypto';
 import { allocateChunk, freeBody } from '../../src/common/domain/body-memory.ts';
 import { CHUNK_BYTES } from '../../src/common/domain/limits.ts';
-import { checkCodec, computePiece } from '../../src/common/encoding/reed-solomon.ts';
+import { checkCodec, computeCell } from '../../src/common/encoding/reed-solomon.ts';
 import type { Report } from './report.ts';
 
 const CPU_MICROSECONDS = 300_000;
@@ -30,12 +30,12 @@ function measure(sources: readonly number[], targets: readonly number[], allocat
   const start = process.cpuUsage();
   let [bytes, microseconds] = [0, 0];
   while (microseconds < CPU_MICROSECONDS) {
-    for (const pieces of stripes) for (const target of targets) computePiece(pieces, target, output);
+    for (const cells of stripes) for (const target of targets) computeCell(cells, target, output);
     bytes += STRIPES * sources.length * CHUNK_BYTES;
     const { user, system } = process.cpuUsage(start);
     microseconds = user + system;
   }
-  for (const piece of stripes.flat()) freeBody(piece.bytes);
+  for (const cell of stripes.flat()) freeBody(cell.bytes);
   freeBody(output);
   return bytes / microseconds;
 }

@@ -69,7 +69,7 @@ async function expectBody(input: GetObjectCommandInput, body: Buffer, client = s
   expect([input, hash('md5', bytes)]).toEqual([input, hash('md5', body)]);
 }
 
-/** Reads the whole version, its end, and a range across the boundaries of pieces and stripes. */
+/** Reads the whole version, its end, and a range across the boundaries of cells and stripes. */
 async function expectVersion({ input, body }: (typeof versions)[number]): Promise<void> {
   const [first, last] = [MAX_INLINE_BODY_BYTES / 2 - 1, Math.min(body.length - 2, STRIPE_BYTES + 1)];
   await expectBody(input, body);

@@ -13,21 +13,21 @@ function divide(a: number, b: number): number {
 
 /** Returns the contents of one shard of the body. */
 export function computeReferenceShard(body: Buffer, dataShards: number, index: number, chunkBytes: number): Buffer {
-  const pieces: Buffer[] = [];
+  const cells: Buffer[] = [];
   for (let offset = 0; offset < body.length; offset += dataShards * chunkBytes) {
     const stripe = body.subarray(offset, offset + dataShards * chunkBytes);
-    const piece = Buffer.alloc(Math.ceil(stripe.length / dataShards));
+    const cell = Buffer.alloc(Math.ceil(stripe.length / dataShards));
     for (let shard = 0; shard < dataShards; shard++) {
-      const data = stripe.subarray(shard * piece.length, (shard + 1) * piece.length);
-      if (shard === index) data.copy(piece);
+      const data = stripe.subarray(shard * cell.length, (shard + 1) * cell.length);
+      if (shard === index) data.copy(cell);
       if (index < dataShards) continue;
       const quotients = Uint8Array.from(LOGARITHMS, (_, byte) => divide(byte, index ^ shard));
       for (let at = 0; at < data.length; at++)
-        piece[at] = (piece[at] as number) ^ (quotients[data[at] as number] as number);
+        cell[at] = (cell[at] as number) ^ (quotients[data[at] as number] as number);
     }
-    pieces.push(piece);
+    cells.push(cell);
   }
-  return Buffer.concat(pieces);
+  return Buffer.concat(cells);
 }
 
 /** Returns every way to choose `count` of the items, each in their original order. */

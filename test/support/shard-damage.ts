@@ -12,7 +12,7 @@ export function forgeShard({ disk }: SimNode, { path }: ShardFile, offset: numbe
     if ((CRC_POLYNOMIAL >> BigInt(bit)) & 1n) disk.flipBit(path, offset + (bit >> 3), bit & 7);
 }
 
-export function corruptPiece({ disk }: SimNode, { path, chunkBytes }: ShardFile, stripe: number): void {
+export function corruptCell({ disk }: SimNode, { path, chunkBytes }: ShardFile, stripe: number): void {
   disk.flipBit(path, stripe * chunkBytes, 0);
 }
 

@@ -1,8 +1,8 @@
 /**
  * Erasure codes, and how a coded body is divided into shards.
  *
- * A stripe is k consecutive chunks of a body. Each shard holds one *piece* of every stripe: shards 0 to k - 1 hold the
- * chunks themselves, and the others hold parity. The last stripe is split into k equal pieces, padded with zeros. Piece
+ * A stripe is k consecutive chunks of a body. Each shard holds one *cell* of every stripe: shards 0 to k - 1 hold the
+ * chunks themselves, and the others hold parity. The last stripe is split into k equal cells, padded with zeros. Cell
  * s of a shard is therefore chunk s of its file.
  *
  * Source: docs/internals/erasure-coding.md#format.
@@ -65,9 +65,9 @@ export interface Stripe {
   readonly offset: number;
   /** Bytes of the body in the stripe, without padding. */
   readonly length: number;
-  /** Offset of the stripe's piece in every shard. */
-  readonly pieceOffset: number;
-  readonly pieceBytes: number;
+  /** Offset of the stripe's cell in every shard. */
+  readonly cellOffset: number;
+  readonly cellBytes: number;
 }
 
 /** Returns the stripe that contains byte `offset` of a body of `size` bytes. */
@@ -78,7 +78,7 @@ export function findStripe(size: number, dataShards: number, chunkBytes: number,
   return {
     offset: index * stripeBytes,
     length,
-    pieceOffset: index * chunkBytes,
-    pieceBytes: getShardSize(length, dataShards),
+    cellOffset: index * chunkBytes,
+    cellBytes: getShardSize(length, dataShards),
   };
 }

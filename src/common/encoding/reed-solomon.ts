@@ -10,7 +10,7 @@ import { POOL_SCRATCH_OFFSET, poolMemory } from '../domain/body-memory.ts';
 import { KERNEL_HEX } from './reed-solomon-kernel.ts';
 
 /** One shard's part of a stripe, or the same byte range of it. */
-export interface Piece {
+export interface Cell {
   /** The shard number. */
   readonly index: number;
   readonly bytes: Buffer;
@@ -46,7 +46,7 @@ const BLOCK_BYTES = 16 * 1024;
 const SOURCE_ADDRESS = POOL_SCRATCH_OFFSET;
 const OUTPUT_ADDRESS = SOURCE_ADDRESS + BLOCK_BYTES;
 const TABLES_ADDRESS = OUTPUT_ADDRESS + BLOCK_BYTES;
-/** Shorter pieces are computed faster than they are copied to the scratch area. */
+/** Shorter cells are computed faster than they are copied to the scratch area. */
 const MIN_KERNEL_BYTES = 64;
 const MAX_CACHED_SOLUTIONS = 4096;
 /** The SHA-256 of shard 5 of the stripe in `matchesKnownVector`. */
@@ -92,7 +92,7 @@ function solve(sources: readonly number[], target: number): number[] {
   return rows.map((row) => row[k] as number);
 }
 
-function getCoefficients(sources: readonly Piece[], target: number): readonly number[] {
+function getCoefficients(sources: readonly Cell[], target: number): readonly number[] {
   const indexes = sources.map(({ index }) => index);
   const key = String.fromCharCode(target, ...indexes);
   let coefficients = solutions.get(key);
@@ -123,7 +123,7 @@ function loadCodec(): Codec {
 /** Computes the bytes before `end`, a multiple of `VECTOR_BYTES`. Buffers outside the pool use its scratch area. */
 function combineVectors(
   { multiplyAdd, memory }: Kernel,
-  sources: readonly Piece[],
+  sources: readonly Cell[],
   coefficients: readonly number[],
   output: Buffer,
   end: number,
@@ -145,7 +145,7 @@ function combineVectors(
 /** Computes the bytes from `start` on. */
 function combineBytes(
   tables: Uint8Array,
-  sources: readonly Piece[],
+  sources: readonly Cell[],
   coefficients: readonly number[],
   output: Buffer,
   start: number,
@@ -161,18 +161,18 @@ function combineBytes(
 }
 
 /**
- * Computes the piece of shard `target`. This one function encodes, decodes and rebuilds. It is fastest on the buffers
+ * Computes the cell of shard `target`. This one function encodes, decodes and rebuilds. It is fastest on the buffers
  * of `allocateChunk`, which it need not copy.
  *
- * @param sources - Exactly k pieces of equal length, from distinct shards.
+ * @param sources - Exactly k cells of equal length, from distinct shards.
  * @param output - As long as a source, and not overlapping any. It need not be initialized.
  * @returns `output`.
  */
-export function computePiece(sources: readonly Piece[], target: number, output: Buffer): Buffer {
+export function computeCell(sources: readonly Cell[], target: number, output: Buffer): Buffer {
   const { length } = output;
   assert(
     sources.every(({ bytes }) => bytes.length === length),
-    'the pieces of a stripe must have equal lengths',
+    'the cells of a stripe must have equal lengths',
   );
   const coefficients = getCoefficients(sources, target);
   const { tables, kernel } = (codec ??= loadCodec());
@@ -183,20 +183,20 @@ export function computePiece(sources: readonly Piece[], target: number, output: 
 }
 
 /**
- * Returns the body's bytes in a stripe, in order and without padding. Each buffer is a data piece or a slice of one;
+ * Returns the body's bytes in a stripe, in order and without padding. Each buffer is a data cell or a slice of one;
  * only those that are not among `sources` are computed.
  *
- * @param sources - Exactly k whole pieces, from distinct shards.
+ * @param sources - Exactly k whole cells, from distinct shards.
  * @param length - The stripe's `length`.
  */
-export function decodeStripe(sources: readonly Piece[], length: number): Buffer[] {
-  const pieceBytes = sources[0]?.bytes.length ?? 0;
-  return Array.from({ length: Math.ceil(length / pieceBytes) }, (_, target) => {
+export function decodeStripe(sources: readonly Cell[], length: number): Buffer[] {
+  const cellBytes = sources[0]?.bytes.length ?? 0;
+  return Array.from({ length: Math.ceil(length / cellBytes) }, (_, target) => {
     const bytes =
       sources.find(({ index }) => index === target)?.bytes ??
-      computePiece(sources, target, Buffer.allocUnsafe(pieceBytes));
-    const rest = length - target * pieceBytes;
-    return rest < pieceBytes ? bytes.subarray(0, rest) : bytes;
+      computeCell(sources, target, Buffer.allocUnsafe(cellBytes));
+    const rest = length - target * cellBytes;
+    return rest < cellBytes ? bytes.subarray(0, rest) : bytes;
   });
 }
 
@@ -207,7 +207,7 @@ function matchesKnownVector(): boolean {
     const pattern = Uint8Array.from({ length: 257 }, (_, at) => at * (2 * index + 1) + index);
     return { index, bytes: Buffer.alloc(length, pattern) };
   });
-  return hash('sha256', computePiece(sources, 5, Buffer.alloc(length)), 'hex') === KNOWN_DIGEST;
+  return hash('sha256', computeCell(sources, 5, Buffer.alloc(length)), 'hex') === KNOWN_DIGEST;
 }
 
 /**

@@ -22,21 +22,21 @@ import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
-import type { WrongPieceTest } from '../../common/encoding/shard-audit.ts';
+import type { WrongCellTest } from '../../common/encoding/shard-audit.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
 import type { BodyIdentity, BodyWriter, RegisterStore, WriteOrigin } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
 import { ReadAheadBudget, RemoteBodyReader, type ChunkSource, type RemoteBodyReaderOptions } from './body-reader.ts';
-import { PieceFetcher } from './piece-fetcher.ts';
+import { CellFetcher } from './cell-fetcher.ts';
 import {
   createShardSource,
   findOwnShard,
-  findWrongPieces,
+  findWrongCells,
   getPaddedSize,
   listSlotPeers,
-  PieceSearch,
+  CellSearch,
   ShardEncoder,
   type RebuildOutcome,
 } from './shard-rebuild.ts';
@@ -79,7 +79,7 @@ export interface BodyDownloadTask {
 
 /**
  * `lost`: this node, the holders, the key's replicas and all reachable members replied, and some chunk is intact on
- * none of them, or some stripe has fewer than k intact pieces.
+ * none of them, or some stripe has fewer than k intact cells.
  * That is also the case after the body was replaced. `unavailable`: the same, except that a source
  * did not reply. `failed`: the disk is full or another writer has the body open. Retry later.
  * `mismatch`: the chunks of a full copy passed their checksums, but are not the body. Another source may do better.
@@ -130,14 +130,14 @@ export class BodyDownloads {
   readonly #lostOffsets = new LRUCache<BodyId, number>({ max: MAX_LOST_OFFSETS });
   readonly #slotWaiters: (() => void)[] = [];
   readonly #readAheadBudget: ReadAheadBudget;
-  readonly #pieceSearch: PieceSearch;
+  readonly #cellSearch: CellSearch;
   #activeCount = 0;
 
   constructor(deps: BodyDownloadDeps, options: BodyDownloadOptions) {
     this.#deps = deps;
     this.#options = options;
     this.#readAheadBudget = new ReadAheadBudget(options.downloadsMax * options.readAheadWindowBytes);
-    this.#pieceSearch = new PieceSearch(deps.views, deps.sleeper.clock);
+    this.#cellSearch = new CellSearch(deps.views, deps.sleeper.clock);
   }
 
   /** Returns the bytes downloaded so far, or null if the body is not being downloaded. */
@@ -244,9 +244,9 @@ export class BodyDownloads {
       return !sleeper.isStopped;
     };
     const search = (): Promise<BodyDownloadResult> =>
-      this.#pieceSearch.run(body.bodyId, {
+      this.#cellSearch.run(body.bodyId, {
         decode: (isWrong) => this.#decodeShard(task, download, shard, isWrong),
-        audit: () => findWrongPieces(new PieceFetcher(this.#deps, { key, body }), this.#options, pace),
+        audit: () => findWrongCells(new CellFetcher(this.#deps, { key, body }), this.#options, pace),
       });
     const result = isCopied ? 'stored' : ((await this.#probeLostChunk(task, download)) ?? (await search()));
     if (result === 'stored') onRebuild?.(isCopied ? 'copied' : 'decoded');
@@ -262,7 +262,7 @@ export class BodyDownloads {
     if (peers.length === 0) return false;
     const isEligible = (nodeId: NodeId): boolean => nodeId === view?.self || peers.includes(nodeId);
     const source = createShardSource(
-      new PieceFetcher(this.#deps, { key, body, isEligible }),
+      new CellFetcher(this.#deps, { key, body, isEligible }),
       shard.index,
       this.#options,
     );
@@ -275,7 +275,7 @@ export class BodyDownloads {
     task: BodyDownloadTask,
     download: Download,
     shard: ShardId,
-    isWrong?: WrongPieceTest,
+    isWrong?: WrongCellTest,
   ): Promise<RebuildOutcome> {
     const { dataShards } = shard;
     const { stream, fetcher } = this.#openStripes(task, download, { offset: 0, length: Infinity }, isWrong);
@@ -316,9 +316,9 @@ export class BodyDownloads {
     { key, body }: BodyDownloadTask,
     download: Download,
     range: ByteRange,
-    isWrong?: WrongPieceTest,
-  ): { readonly stream: BodyReader; readonly fetcher: PieceFetcher } {
-    const fetcher = new PieceFetcher(this.#deps, { key, body, isWrong });
+    isWrong?: WrongCellTest,
+  ): { readonly stream: BodyReader; readonly fetcher: CellFetcher } {
+    const fetcher = new CellFetcher(this.#deps, { key, body, isWrong });
     const source = new StripeSource(fetcher, {
       ...this.#options,
       acceptsUnverified: body.sha256 !== UNKNOWN_SHA256,

@@ -73,7 +73,7 @@ export function isLossProven(states: readonly (BodyState | null)[], evidence: Ev
   return states.includes('damaged') || (states.includes('linked-to-damaged') && !states.includes('absent'));
 }
 
-/** Like `isLossProven`, for a coded body, whose `lost` evidence is a stripe with fewer than k pieces. */
+/** Like `isLossProven`, for a coded body, whose `lost` evidence is a stripe with fewer than k cells. */
 export function isShardLossProven(
   reports: readonly (BodyReport | null)[],
   evidence: Evidence,

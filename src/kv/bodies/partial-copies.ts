@@ -6,7 +6,7 @@
  * replaced only if that gains something, and it is the first source of the new one.
  *
  * Of a coded body it is a partial copy of this node's shard. Its chunks come from files of the same shard, or are
- * decoded if their stripe still has k pieces.
+ * decoded if their stripe still has k cells.
  *
  * Cost: one read of the local copy, and another if it is replaced. Source: protocol#lost-bodies.
  */
@@ -21,9 +21,9 @@ import type { ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import { selectChunk } from '../../storage/bodies/damaged-chunks.ts';
 import type { BodyIdentity, BodyWriter, RegisterStore } from '../../storage/register-store.ts';
 import { readWithRetry } from '../../storage/unreadable.ts';
-import { freePieces, PieceFetcher } from './piece-fetcher.ts';
+import { freeCells, CellFetcher } from './cell-fetcher.ts';
 import { findOwnShard } from './shard-rebuild.ts';
-import { computePiece } from '../../common/encoding/reed-solomon.ts';
+import { computeCell } from '../../common/encoding/reed-solomon.ts';
 
 export interface PartialCopiesDeps {
   readonly caller: PeerCaller;
@@ -54,7 +54,7 @@ interface Merge extends MergeTask {
   readonly shard: ShardId | null;
   readonly fileBytes: number;
   /** Null if chunks must not be decoded. */
-  readonly fetcher: PieceFetcher | null;
+  readonly fetcher: CellFetcher | null;
 }
 
 /** `empty`: no source has any bytes. `failed`: a source did not reply or the file cannot be written. Retry later. */
@@ -132,7 +132,7 @@ export class PartialCopies {
     const shard = findOwnShard(views.current(), key, body);
     if (shard === null) return 'failed';
     const isEligible = (nodeId: NodeId): boolean => views.current()?.unreachable.has(nodeId) === false;
-    const fetcher = new PieceFetcher(this.#deps, { key, body, isEligible });
+    const fetcher = new CellFetcher(this.#deps, { key, body, isEligible });
     return await this.#merge({ ...task, shard, fileBytes: getShardSize(body.size, shard.dataShards), fetcher });
   }
 
@@ -253,17 +253,17 @@ export class PartialCopies {
 
   async #decodeChunk(
     { shard, isBackground }: Merge,
-    fetcher: PieceFetcher,
+    fetcher: CellFetcher,
     { offset, length }: RequestOf<'body-chunk'>,
   ): Promise<Buffer | null> {
     const index = shard?.index ?? 0;
     const timeoutMs = this.#options.callTimeoutMs;
-    const { pieces, foundCount } = await fetcher.fetch({ wanted: [index], offset, length, timeoutMs });
+    const { cells, foundCount } = await fetcher.fetch({ wanted: [index], offset, length, timeoutMs });
     if (isBackground) await this.#deps.throttle(foundCount * length);
-    if (pieces === null) return null;
-    const found = pieces.find((piece) => piece.index === index);
-    const bytes = found ? Buffer.from(found.bytes) : computePiece(pieces, index, Buffer.alloc(length));
-    freePieces(pieces);
+    if (cells === null) return null;
+    const found = cells.find((cell) => cell.index === index);
+    const bytes = found ? Buffer.from(found.bytes) : computeCell(cells, index, Buffer.alloc(length));
+    freeCells(cells);
     return bytes;
   }
 

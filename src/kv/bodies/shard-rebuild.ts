@@ -13,22 +13,22 @@ import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyReader } from '../../common/domain/object-operation.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import { UNKNOWN_SHA256 } from '../../common/domain/stored-object.ts';
-import type { Piece } from '../../common/encoding/reed-solomon.ts';
+import type { Cell } from '../../common/encoding/reed-solomon.ts';
 import {
   auditBody,
-  createWrongPieceTest,
-  type HeldPiece,
-  type WrongPieceTest,
+  createWrongCellTest,
+  type HeldCell,
+  type WrongCellTest,
 } from '../../common/encoding/shard-audit.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
 import type { BodyIdentity } from '../../storage/register-store.ts';
 import type { ChunkSource, RemoteBodyReaderOptions } from './body-reader.ts';
-import { freePieces, type PieceFetcher } from './piece-fetcher.ts';
-import { derivePiece } from './stripe-source.ts';
+import { freeCells, type CellFetcher } from './cell-fetcher.ts';
+import { deriveCell } from './stripe-source.ts';
 
-/** How a download ended. `mismatch`: the pieces were intact by their checksums, but are not the body. */
+/** How a download ended. `mismatch`: the cells were intact by their checksums, but are not the body. */
 export type RebuildOutcome = 'stored' | 'failed' | 'unavailable' | 'lost' | 'mismatch';
 
 const MAX_SEARCH_DELAY_MS = 86_400_000;
@@ -50,7 +50,7 @@ export function listSlotPeers({ layout, self, unreachable }: ClusterView, key: O
 
 /** Supplies one shard's file. It never waits for a node, because decoding is the alternative. */
 export function createShardSource(
-  fetcher: PieceFetcher,
+  fetcher: CellFetcher,
   index: number,
   { chunkBytes, callTimeoutMs }: RemoteBodyReaderOptions,
 ): ChunkSource {
@@ -58,10 +58,10 @@ export function createShardSource(
     plan: (offset, end) => [Math.min(chunkBytes, end - offset)],
     fetch: async (offset, [length = 0], isCanceled) => {
       const request = { wanted: [index], offset, length, timeoutMs: callTimeoutMs, isExact: true, isCanceled };
-      const { pieces } = await fetcher.fetch(request);
-      if (pieces === null) return { isMissingEverywhere: false, shouldWait: false };
-      freePieces(pieces.filter((piece) => piece.index !== index));
-      return pieces.filter((piece) => piece.index === index).map(({ bytes }) => bytes);
+      const { cells } = await fetcher.fetch(request);
+      if (cells === null) return { isMissingEverywhere: false, shouldWait: false };
+      freeCells(cells.filter((cell) => cell.index !== index));
+      return cells.filter((cell) => cell.index === index).map(({ bytes }) => bytes);
     },
   };
 }
@@ -71,28 +71,28 @@ export function getPaddedSize({ size, dataShards = 1 }: BodyIdentity): number {
   return getShardSize(size, dataShards) * dataShards;
 }
 
-/** Turns the pieces of a padded body into the pieces of one shard. The caller must free them with `freeBody`. */
+/** Turns the cells of a padded body into the cells of one shard. The caller must free them with `freeBody`. */
 export class ShardEncoder implements BodyReader {
-  readonly #pieces: BodyReader;
+  readonly #cells: BodyReader;
   readonly #body: BodyIdentity;
   readonly #shard: ShardId;
   readonly #digest = createHash('sha256');
   #offset = 0;
 
-  constructor(pieces: BodyReader, body: BodyIdentity, shard: ShardId) {
-    this.#pieces = pieces;
+  constructor(cells: BodyReader, body: BodyIdentity, shard: ShardId) {
+    this.#cells = cells;
     this.#body = body;
     this.#shard = shard;
   }
 
-  /** @throws DhtError DHT_ERR_DATA_DAMAGED, in place of the end, if the pieces were not the body. */
+  /** @throws DhtError DHT_ERR_DATA_DAMAGED, in place of the end, if the cells were not the body. */
   async next(): Promise<Buffer | null> {
     const { dataShards, index } = this.#shard;
-    const stripe: Piece[] = [];
+    const stripe: Cell[] = [];
     let output: Buffer | undefined;
     try {
       while (stripe.length < dataShards) {
-        const bytes = await this.#pieces.next();
+        const bytes = await this.#cells.next();
         if (bytes === null) return this.#verify();
         stripe.push({ index: stripe.length, bytes });
         const dataBytes = Math.max(0, this.#body.size - this.#offset);
@@ -100,14 +100,14 @@ export class ShardEncoder implements BodyReader {
         this.#offset += bytes.length;
         if (bytes.subarray(dataBytes).some((byte) => byte !== 0)) throw createMismatchError();
       }
-      return (output = stripe[index]?.bytes ?? derivePiece(stripe, index));
+      return (output = stripe[index]?.bytes ?? deriveCell(stripe, index));
     } finally {
-      freePieces(stripe.filter(({ bytes }) => bytes !== output));
+      freeCells(stripe.filter(({ bytes }) => bytes !== output));
     }
   }
 
   cancel(): void {
-    this.#pieces.cancel();
+    this.#cells.cancel();
   }
 
   #verify(): null {
@@ -126,9 +126,9 @@ type SearchResult = Exclude<RebuildOutcome, 'mismatch'>;
 /** The steps of one search. */
 interface SearchSteps {
   /** Decodes the shard and stores it. */
-  readonly decode: (isWrong?: WrongPieceTest) => Promise<RebuildOutcome>;
-  /** Usually `findWrongPieces`. */
-  readonly audit: () => Promise<WrongPieceTest | Exclude<SearchResult, 'stored'>>;
+  readonly decode: (isWrong?: WrongCellTest) => Promise<RebuildOutcome>;
+  /** Usually `findWrongCells`. */
+  readonly audit: () => Promise<WrongCellTest | Exclude<SearchResult, 'stored'>>;
 }
 
 /** Consecutive searches that read a whole body in vain. */
@@ -140,8 +140,8 @@ interface FailedSearch {
   readonly endedAt: MonotonicMs;
 }
 
-/** Looks for k pieces of each stripe that decode to a body. */
-export class PieceSearch {
+/** Looks for k cells of each stripe that decode to a body. */
+export class CellSearch {
   readonly #views: ViewSource;
   readonly #clock: Clock;
   readonly #failures = new LRUCache<BodyId, FailedSearch>({ maxSize: MAX_FAILED_SEARCHES, sizeCalculation: () => 1 });
@@ -169,7 +169,7 @@ export class PieceSearch {
     if (first !== 'mismatch') return first;
     const finding = await audit();
     const second = typeof finding === 'function' ? await decode(finding) : finding;
-    // After another mismatch, the pieces are no longer those of the audit.
+    // After another mismatch, the cells are no longer those of the audit.
     const result = second === 'mismatch' ? 'unavailable' : second;
     if (result === 'lost' || result === 'unavailable')
       this.#failures.set(bodyId, { result, sources, firstStartedAt, endedAt: this.#clock.monotonicNow() });
@@ -178,26 +178,26 @@ export class PieceSearch {
 }
 
 /**
- * Compares all pieces of a body that has failed to decode. The result is `lost` only if every node has replied.
+ * Compares all cells of a body that has failed to decode. The result is `lost` only if every node has replied.
  *
  * @param throttle - Receives the bytes that are transferred or hashed, whichever are more. Returns false to give up.
  */
-export async function findWrongPieces(
-  fetcher: PieceFetcher,
+export async function findWrongCells(
+  fetcher: CellFetcher,
   { chunkBytes, callTimeoutMs }: RemoteBodyReaderOptions,
   throttle: (bytes: number) => Promise<boolean>,
 ): ReturnType<SearchSteps['audit']> {
   const { body, dataShards } = fetcher;
   const silent = new Set<NodeId>();
-  let pieces: readonly HeldPiece<string>[] = [];
+  let cells: readonly HeldCell<string>[] = [];
   let isCanceled = false;
   const wrong = await auditBody({ ...body, dataShards }, chunkBytes, async (stripe, decodingCount) => {
-    freePieces(pieces);
-    pieces = await fetcher.fetchAll({ offset: stripe.pieceOffset, length: stripe.pieceBytes }, callTimeoutMs, silent);
-    isCanceled = !(await throttle(Math.max(pieces.length * stripe.pieceBytes, decodingCount * stripe.length)));
-    return isCanceled ? [] : pieces;
+    freeCells(cells);
+    cells = await fetcher.fetchAll({ offset: stripe.cellOffset, length: stripe.cellBytes }, callTimeoutMs, silent);
+    isCanceled = !(await throttle(Math.max(cells.length * stripe.cellBytes, decodingCount * stripe.length)));
+    return isCanceled ? [] : cells;
   });
-  freePieces(pieces);
-  if (wrong !== null) return createWrongPieceTest(wrong);
+  freeCells(cells);
+  if (wrong !== null) return createWrongCellTest(wrong);
   return isCanceled ? 'failed' : silent.size > 0 ? 'unavailable' : 'lost';
 }

@@ -1,6 +1,6 @@
 /**
- * Copies buffers of any length into stripes of k equal pieces, which are the data shards' chunks. With k = 1, a stripe
- * is simply a chunk. The caller owns the pieces. Source: docs/internals/erasure-coding.md#format.
+ * Copies buffers of any length into stripes of k equal cells, which are the data shards' chunks. With k = 1, a stripe
+ * is simply a chunk. The caller owns the cells. Source: docs/internals/erasure-coding.md#format.
  */
 import { allocateChunk, freeBody } from '../../common/domain/body-memory.ts';
 import { getShardSize } from '../../common/domain/erasure-code.ts';
@@ -29,25 +29,25 @@ export class StripeSplitter {
     }
   }
 
-  /** Returns the last, incomplete stripe as k shorter pieces padded with zeros, or null if there is none. */
+  /** Returns the last, incomplete stripe as k shorter cells padded with zeros, or null if there is none. */
   flush(): Buffer[] | null {
     const length = this.#filledBytes;
     if (length === 0) return null;
     const chunks = this.#takeChunks();
-    const pieceBytes = getShardSize(length, this.#dataShards);
-    const pieces = Array.from({ length: this.#dataShards }, (_, i) => {
-      const piece = allocateChunk(pieceBytes);
+    const cellBytes = getShardSize(length, this.#dataShards);
+    const cells = Array.from({ length: this.#dataShards }, (_, i) => {
+      const cell = allocateChunk(cellBytes);
       let filled = 0;
-      const at = i * pieceBytes;
-      while (filled < pieceBytes && at + filled < length) {
+      const at = i * cellBytes;
+      while (filled < cellBytes && at + filled < length) {
         const chunk = chunks[Math.floor((at + filled) / this.#chunkBytes)] as Buffer;
         const start = (at + filled) % this.#chunkBytes;
-        filled += chunk.copy(piece, filled, start, Math.min(chunk.length, start + length - at - filled));
+        filled += chunk.copy(cell, filled, start, Math.min(chunk.length, start + length - at - filled));
       }
-      return piece.fill(0, filled);
+      return cell.fill(0, filled);
     });
     for (const chunk of chunks) freeBody(chunk);
-    return pieces;
+    return cells;
   }
 
   #takeChunks(): Buffer[] {

@@ -1,7 +1,7 @@
 /**
  * Uploads a large body from the coordinator to all replicas, before the Paxos round that commits it. Splits the source
- * into stripes, hashes it unless the source does, and passes each replica's piece to its sender, including this node's.
- * Full copies are the case k = 1, in which every replica gets the same piece.
+ * into stripes, hashes it unless the source does, and passes each replica's cell to its sender, including this node's.
+ * Full copies are the case k = 1, in which every replica gets the same cell.
  *
  * Flow control: the source is read only while a quorum of replicas each have fewer than `windowBytes` unacknowledged.
  * With three copies, the second fastest therefore sets the rate. A replica more than `lagBytes` behind is dropped and
@@ -26,7 +26,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import type { BodySource } from '../../common/domain/object-operation.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
-import { computePiece, type Piece } from '../../common/encoding/reed-solomon.ts';
+import { computeCell, type Cell } from '../../common/encoding/reed-solomon.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import { createShardQuorum } from '../register/shard-count.ts';
@@ -104,8 +104,8 @@ interface Replica {
 interface Shard {
   readonly index: number;
   readonly senders: readonly UploadSender[];
-  /** Pieces not yet written by every sender, each with its end offset. */
-  pieces: { readonly bytes: Buffer; readonly endBytes: number }[];
+  /** Cells not yet written by every sender, each with its end offset. */
+  cells: { readonly bytes: Buffer; readonly endBytes: number }[];
 }
 
 type SenderPredicate = (sender: UploadSender) => boolean;
@@ -144,7 +144,7 @@ export class UploadFanOut {
     this.#shards = [...new Set(sets.all.map(getIndex))].map((index) => ({
       index,
       senders: this.#replicas.filter(({ nodeId }) => getIndex(nodeId) === index).map(({ sender }) => sender),
-      pieces: [],
+      cells: [],
     }));
   }
 
@@ -186,18 +186,18 @@ export class UploadFanOut {
     for (const { sender } of this.#replicas) sender.abort();
   }
 
-  /** Sends each shard its piece of a stripe. Returns false if a recode's parity does not decode to the data. */
+  /** Sends each shard its cell of a stripe. Returns false if a recode's parity does not decode to the data. */
   #push(stripe: readonly Buffer[]): boolean {
     const data = stripe.map((bytes, index) => ({ index, bytes }));
     const offset = this.#pushedBytes;
-    const pieceBytes = (stripe[0] as Buffer).length;
-    this.#pushedBytes += pieceBytes;
-    for (const { index, senders, pieces } of this.#shards) {
+    const cellBytes = (stripe[0] as Buffer).length;
+    this.#pushedBytes += cellBytes;
+    for (const { index, senders, cells } of this.#shards) {
       if (senders.every(({ state }) => state !== 'sending')) continue;
-      const bytes = stripe[index] ?? computePiece(data, index, allocateChunk(pieceBytes));
+      const bytes = stripe[index] ?? computeCell(data, index, allocateChunk(cellBytes));
       if (this.#task.isRecode && index >= data.length && !isParityValid(data, { index, bytes })) return false;
       for (const sender of senders) sender.push(offset, bytes);
-      if (!senders.some(({ hasFailed }) => hasFailed)) pieces.push({ bytes, endBytes: this.#pushedBytes });
+      if (!senders.some(({ hasFailed }) => hasFailed)) cells.push({ bytes, endBytes: this.#pushedBytes });
     }
     return true;
   }
@@ -238,13 +238,13 @@ export class UploadFanOut {
     }
   }
 
-  /** Frees pieces that their replicas have written. After a send failure, they are left to the garbage collector. */
-  #freePieces(shard: Shard): void {
-    if (shard.senders.some(({ hasFailed }) => hasFailed)) shard.pieces = [];
+  /** Frees cells that their replicas have written. After a send failure, they are left to the garbage collector. */
+  #freeCells(shard: Shard): void {
+    if (shard.senders.some(({ hasFailed }) => hasFailed)) shard.cells = [];
     const writtenBytes = Math.min(...shard.senders.map(({ ackedBytes }) => ackedBytes));
-    while (shard.pieces[0] !== undefined && shard.pieces[0].endBytes <= writtenBytes) {
-      freeBody(shard.pieces[0].bytes);
-      shard.pieces.shift();
+    while (shard.cells[0] !== undefined && shard.cells[0].endBytes <= writtenBytes) {
+      freeBody(shard.cells[0].bytes);
+      shard.cells.shift();
     }
   }
 
@@ -295,7 +295,7 @@ export class UploadFanOut {
   }
 
   #onChange(): void {
-    for (const shard of this.#shards) this.#freePieces(shard);
+    for (const shard of this.#shards) this.#freeCells(shard);
     for (const { nodeId, sender } of this.#replicas) {
       if (sender.state === 'stored' && !this.#holders.includes(nodeId)) this.#holders.push(nodeId);
     }
@@ -309,10 +309,10 @@ function isStored({ state }: UploadSender): boolean {
   return state === 'stored';
 }
 
-/** Whether the first data piece can be decoded from this parity piece and the other data pieces. */
-function isParityValid(data: readonly Piece[], parity: Piece): boolean {
-  const decoded = computePiece([...data.slice(1), parity], 0, allocateChunk(parity.bytes.length));
-  const isValid = decoded.equals((data[0] as Piece).bytes);
+/** Whether the first data cell can be decoded from this parity cell and the other data cells. */
+function isParityValid(data: readonly Cell[], parity: Cell): boolean {
+  const decoded = computeCell([...data.slice(1), parity], 0, allocateChunk(parity.bytes.length));
+  const isValid = decoded.equals((data[0] as Cell).bytes);
   freeBody(decoded);
   return isValid;
 }

@@ -1,12 +1,12 @@
 /** Decodes a coded body from the shard files of stopped nodes. Each stripe may use different files. */
 import { findStripe, type Stripe } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { computePiece, decodeStripe } from '../../common/encoding/reed-solomon.ts';
+import { computeCell, decodeStripe } from '../../common/encoding/reed-solomon.ts';
 import {
   auditBody,
-  createWrongPieceTest,
-  type HeldPiece,
-  type WrongPieceTest,
+  createWrongCellTest,
+  type HeldCell,
+  type WrongCellTest,
 } from '../../common/encoding/shard-audit.ts';
 import type { BodyCopy } from '../../storage/read-only-store.ts';
 
@@ -31,8 +31,8 @@ export class ShardDecoder {
   readonly #body: CodedBody;
   /** In order of preference. */
   readonly #copies: readonly ShardCopy[];
-  /** The result of the audit, once a stripe has needed one. The final SHA-256 is too late to avoid a wrong piece. */
-  #isWrong: WrongPieceTest | null = null;
+  /** The result of the audit, once a stripe has needed one. The final SHA-256 is too late to avoid a wrong cell. */
+  #isWrong: WrongCellTest | null = null;
 
   constructor(deps: ShardDecoderDeps, body: CodedBody, copies: readonly ShardCopy[]) {
     this.#deps = deps;
@@ -48,51 +48,51 @@ export class ShardDecoder {
     const { chunkBytes } = (this.#copies[0] as ShardCopy).shard;
     const stripe = findStripe(size, dataShards, chunkBytes, offset);
     const needsSpare = this.#deps.isVerified && this.#isWrong === null;
-    const pieces = await this.#readPieces(stripe, dataShards + Number(needsSpare));
-    const [spare] = pieces.splice(dataShards);
-    if (pieces.length < dataShards) this.#fail(`its data at offset ${stripe.offset}`, pieces.length);
-    if (spare && !computePiece(pieces, spare.index, Buffer.allocUnsafe(stripe.pieceBytes)).equals(spare.bytes)) {
+    const cells = await this.#readCells(stripe, dataShards + Number(needsSpare));
+    const [spare] = cells.splice(dataShards);
+    if (cells.length < dataShards) this.#fail(`its data at offset ${stripe.offset}`, cells.length);
+    if (spare && !computeCell(cells, spare.index, Buffer.allocUnsafe(stripe.cellBytes)).equals(spare.bytes)) {
       await this.#audit(chunkBytes);
       return await this.read(offset);
     }
-    return Buffer.concat(decodeStripe(pieces, stripe.length)).subarray(offset - stripe.offset);
+    return Buffer.concat(decodeStripe(cells, stripe.length)).subarray(offset - stripe.offset);
   }
 
-  /** Returns up to `count` pieces. The first k are from distinct shards, and the others from any. */
-  async #readPieces(stripe: Stripe, count: number): Promise<HeldPiece<ShardCopy>[]> {
+  /** Returns up to `count` cells. The first k are from distinct shards, and the others from any. */
+  async #readCells(stripe: Stripe, count: number): Promise<HeldCell<ShardCopy>[]> {
     const { dataShards } = this.#body;
-    const distinct: HeldPiece<ShardCopy>[] = [];
-    const others: HeldPiece<ShardCopy>[] = [];
-    for await (const piece of this.#listPieces(stripe)) {
-      if (this.#isWrong?.(piece, stripe.pieceOffset) === true) continue;
-      const isNew = distinct.length < dataShards && !distinct.some(({ index }) => index === piece.index);
-      (isNew ? distinct : others).push(piece);
+    const distinct: HeldCell<ShardCopy>[] = [];
+    const others: HeldCell<ShardCopy>[] = [];
+    for await (const cell of this.#listCells(stripe)) {
+      if (this.#isWrong?.(cell, stripe.cellOffset) === true) continue;
+      const isNew = distinct.length < dataShards && !distinct.some(({ index }) => index === cell.index);
+      (isNew ? distinct : others).push(cell);
       if (distinct.length === dataShards && dataShards + others.length >= count) break;
     }
     return distinct.length < dataShards ? distinct : [...distinct, ...others].slice(0, count);
   }
 
-  /** Yields the intact pieces, and then those whose checksum is lost, if the caller can verify them. */
-  async *#listPieces({ pieceOffset, pieceBytes }: Stripe): AsyncGenerator<HeldPiece<ShardCopy>, void, void> {
+  /** Yields the intact cells, and then those whose checksum is lost, if the caller can verify them. */
+  async *#listCells({ cellOffset, cellBytes }: Stripe): AsyncGenerator<HeldCell<ShardCopy>, void, void> {
     const damaged: ShardCopy[] = [];
     for (const holder of this.#copies) {
-      const bytes = await holder.read(pieceOffset).catch(this.#deps.onDamage);
-      if (bytes?.length === pieceBytes) yield { holder, index: holder.shard.index, bytes };
+      const bytes = await holder.read(cellOffset).catch(this.#deps.onDamage);
+      if (bytes?.length === cellBytes) yield { holder, index: holder.shard.index, bytes };
       else if (this.#deps.isVerified) damaged.push(holder);
     }
     for (const holder of damaged) {
-      const chunk = await holder.readDamaged?.(pieceOffset).catch(() => undefined);
-      if (chunk?.checksum === null && chunk.bytes.length === pieceBytes)
+      const chunk = await holder.readDamaged?.(cellOffset).catch(() => undefined);
+      if (chunk?.checksum === null && chunk.bytes.length === cellBytes)
         yield { holder, index: holder.shard.index, bytes: chunk.bytes, isUnverified: true };
     }
   }
 
   async #audit(chunkBytes: number): Promise<void> {
-    const found = await auditBody(this.#body, chunkBytes, (stripe) => this.#readPieces(stripe, Infinity));
+    const found = await auditBody(this.#body, chunkBytes, (stripe) => this.#readCells(stripe, Infinity));
     const wrong = found ?? new Map<ShardCopy, never>();
     for (const { shard } of wrong.keys())
       this.#deps.onDamage(new DhtError('DHT_ERR_DATA_DAMAGED', `${shard.path} does not match the other shards`));
-    this.#isWrong = createWrongPieceTest(wrong);
+    this.#isWrong = createWrongCellTest(wrong);
   }
 
   #fail(subject: string, count: number): never {

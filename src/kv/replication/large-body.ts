@@ -17,7 +17,7 @@ import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
 import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
 import { RemoteBodyReader, type ChunkSource } from '../bodies/body-reader.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
-import { PieceFetcher } from '../bodies/piece-fetcher.ts';
+import { CellFetcher } from '../bodies/cell-fetcher.ts';
 import { StripeSource } from '../bodies/stripe-source.ts';
 import type { OperationContext } from './operation-context.ts';
 
@@ -58,12 +58,12 @@ function createFetcher(
   name: string,
   body: RecordBody,
   holders: readonly NodeId[],
-): PieceFetcher {
+): CellFetcher {
   const key = objectKey(name, assertDefined(views.current(), 'the layout of a record').layout.keyBits);
-  return new PieceFetcher({ caller, views, sleeper: largeBodies.sleeper }, { key, body, holders });
+  return new CellFetcher({ caller, views, sleeper: largeBodies.sleeper }, { key, body, holders });
 }
 
-function openStripes(context: OperationContext, name: string, body: RecordBody, fetcher: PieceFetcher): BodyOpener {
+function openStripes(context: OperationContext, name: string, body: RecordBody, fetcher: CellFetcher): BodyOpener {
   return (range) => {
     let isDegraded = false;
     const onDecoded = (): void => {
@@ -156,9 +156,9 @@ async function locateShards(
   const fetcher = createFetcher(context, name, body, []);
   const open = openStripes(context, name, body, fetcher);
   const probe = { wanted: [...Array(fetcher.dataShards).keys()], offset: 0, length: 0, timeoutMs };
-  if ((await fetcher.fetch(probe)).pieces !== null) return { open, isDamaged: false };
-  const { pieces, silent } = await fetcher.fetch({ ...probe, acceptsUnverified: true });
-  if (pieces !== null) return { open, isDamaged: true };
+  if ((await fetcher.fetch(probe)).cells !== null) return { open, isDamaged: false };
+  const { cells, silent } = await fetcher.fetch({ ...probe, acceptsUnverified: true });
+  if (cells !== null) return { open, isDamaged: true };
   for (const { nodeId } of rankTargets(context, name, []))
     if (nodeId !== null && !silent.includes(nodeId)) onMissing?.(nodeId);
   return null;

@@ -10,7 +10,7 @@ import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { findNextOwner, findOwner } from '../../cluster/ring/owner.ts';
 import { findMember, findOrdinaryReplicas, findReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { ExplainView, Liveness } from './node-service.ts';
-import { fetchPieces } from './shard-check.ts';
+import { fetchCells } from './shard-check.ts';
 
 export interface ExplainDeps {
   readonly caller: PeerCaller;
@@ -71,8 +71,8 @@ async function findShard(
   const body = accepted?.record.kind === 'object' ? accepted.record.body : null;
   if (body?.dataShards === undefined) return null;
   const { size, dataShards } = body;
-  const pieces = await fetchPieces(caller, target, objectKey(name, view.layout.keyBits), body);
-  const index = pieces?.find(({ holder }) => holder === target.nodeId)?.index ?? null;
+  const cells = await fetchCells(caller, target, objectKey(name, view.layout.keyBits), body);
+  const index = cells?.find(({ holder }) => holder === target.nodeId)?.index ?? null;
   return { shard: { index, dataShards, size: getShardSize(size, dataShards) } };
 }
 

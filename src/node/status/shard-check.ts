@@ -14,12 +14,12 @@ import {
   auditStripe,
   finishAudit,
   startAudit,
-  type HeldPiece,
+  type HeldCell,
   type ShardAudit,
 } from '../../common/encoding/shard-audit.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { ShardCheck, ShardReport } from '../../common/ports/replica-checker.ts';
-import { fetchNodePieces } from '../../rpc/peer/node-pieces.ts';
+import { fetchNodeCells } from '../../rpc/peer/node-cells.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import { CALL_TIMEOUT_MS, checkRecord } from './replica-check.ts';
 
@@ -43,7 +43,7 @@ interface Scan {
   readonly bodyId: BodyId;
   readonly offset: number;
   readonly audit: ShardAudit<string>;
-  /** The replicas that did not supply every piece. */
+  /** The replicas that did not supply every cell. */
   readonly incomplete: ReadonlySet<NodeId>;
   readonly isDecodable: boolean;
 }
@@ -75,16 +75,16 @@ export function checkShards(deps: ShardCheckDeps, query: ShardQuery): Promise<Sh
 
 /**
  * Reads a range of each shard on a node. The default, its last byte, shows that it is present and not truncated.
- * See `fetchNodePieces` for the result.
+ * See `fetchNodeCells` for the result.
  */
-export function fetchPieces(
+export function fetchCells(
   caller: PeerCaller,
   target: PeerTarget & { readonly nodeId: NodeId },
   key: ObjectKey,
   body: RecordBody,
   range: ByteRange = { offset: getShardSize(body.size, body.dataShards) - 1, length: 1 },
-): Promise<HeldPiece<string>[] | null> {
-  return fetchNodePieces(caller, target, { key, body, ...range, timeoutMs: CALL_TIMEOUT_MS });
+): Promise<HeldCell<string>[] | null> {
+  return fetchNodeCells(caller, target, { key, body, ...range, timeoutMs: CALL_TIMEOUT_MS });
 }
 
 class ShardChecker {
@@ -122,7 +122,7 @@ class ShardChecker {
       replica.hasRecord = found === true;
     };
     await Promise.all(this.#replicas.map(describe));
-    await this.#fetchPieces();
+    await this.#fetchCells();
     await Promise.all(this.#replicas.map((replica) => this.#probe(replica)));
     const isCorrupt = range !== null && !(await this.#scan(range));
     const reports = this.#replicas.flatMap(({ nodeId, isReachable, hasRecord, state }) => {
@@ -134,21 +134,21 @@ class ShardChecker {
     return { reports, shardCount: this.#shardCount, isCorrupt };
   }
 
-  /** An empty read fails if the replica knows of damage anywhere in the file. Its other pieces still count. */
+  /** An empty read fails if the replica knows of damage anywhere in the file. Its other cells still count. */
   async #probe(replica: Replica): Promise<void> {
     if (!replica.isReachable || replica.state !== 'intact') return;
     const { body } = this.#query.record;
-    const pieces = await fetchPieces(this.#deps.caller, replica, this.#key, body, { offset: 0, length: 0 });
-    if (pieces?.some(({ holder }) => holder === replica.nodeId) === false) replica.state = 'missing';
+    const cells = await fetchCells(this.#deps.caller, replica, this.#key, body, { offset: 0, length: 0 });
+    if (cells?.some(({ holder }) => holder === replica.nodeId) === false) replica.state = 'missing';
   }
 
   /** Reads the same range from every replica, and records the results. Like a GET, falls back to the other members. */
-  async #fetchPieces(range?: ByteRange): Promise<HeldPiece<string>[]> {
+  async #fetchCells(range?: ByteRange): Promise<HeldCell<string>[]> {
     const { caller, view } = this.#deps;
     const { body } = this.#query.record;
     const fetches = this.#replicas.map(async (replica) => {
       const { nodeId, isReachable } = replica;
-      const found = isReachable ? await fetchPieces(caller, replica, this.#key, body, range) : null;
+      const found = isReachable ? await fetchCells(caller, replica, this.#key, body, range) : null;
       if (found === null) replica.isReachable = false;
       const own = found?.find(({ holder }) => holder === nodeId);
       // The shard of another slot can be decoded, but leaves this slot empty.
@@ -156,15 +156,15 @@ class ShardChecker {
       replica.index = own?.index ?? replica.index;
       return found ?? [];
     });
-    const pieces = (await Promise.all(fetches)).flat();
-    if (countShards(pieces) < this.#dataShards) {
+    const cells = (await Promise.all(fetches)).flat();
+    if (countShards(cells) < this.#dataShards) {
       const others = view.layout.members
         .filter(({ nodeId }) => !this.#sets.all.includes(nodeId) && !view.unreachable.has(nodeId))
-        .map(async (member) => (await fetchPieces(caller, member, this.#key, body, range)) ?? []);
-      pieces.push(...(await Promise.all(others)).flat());
+        .map(async (member) => (await fetchCells(caller, member, this.#key, body, range)) ?? []);
+      cells.push(...(await Promise.all(others)).flat());
     }
-    this.#shardCount = Math.min(this.#shardCount, countShards(pieces));
-    return pieces;
+    this.#shardCount = Math.min(this.#shardCount, countShards(cells));
+    return cells;
   }
 
   /** Audits the stripes that start in the range. Returns false if they end the body, and it is corrupt. */
@@ -194,31 +194,31 @@ class ShardChecker {
 
   async #scanStripe(scan: Scan): Promise<Scan> {
     const stripe = findStripe(this.#query.record.body.size, this.#dataShards, this.#deps.chunkBytes, scan.offset);
-    const pieces = await this.#fetchPieces({ offset: stripe.pieceOffset, length: stripe.pieceBytes });
-    const audit = auditStripe(scan.audit, this.#dataShards, stripe, pieces);
-    for (const { bytes } of pieces) freeBody(bytes);
-    const lacking = this.#sets.all.filter((nodeId) => !pieces.some(({ holder }) => holder === nodeId));
+    const cells = await this.#fetchCells({ offset: stripe.cellOffset, length: stripe.cellBytes });
+    const audit = auditStripe(scan.audit, this.#dataShards, stripe, cells);
+    for (const { bytes } of cells) freeBody(bytes);
+    const lacking = this.#sets.all.filter((nodeId) => !cells.some(({ holder }) => holder === nodeId));
     return {
       bodyId: scan.bodyId,
       offset: scan.offset + stripe.length,
       audit,
       incomplete: new Set([...scan.incomplete, ...lacking]),
-      isDecodable: scan.isDecodable && countShards(pieces) >= this.#dataShards,
+      isDecodable: scan.isDecodable && countShards(cells) >= this.#dataShards,
     };
   }
 
   /** Has each wrong shard rebuilt. That makes its whole file unreadable, so k other files must be complete. */
   async #finish({ bodyId, audit, incomplete, isDecodable }: Scan): Promise<boolean> {
     const wrong = finishAudit(audit, this.#query.record.body.sha256);
-    // An earlier range has reported the missing pieces.
+    // An earlier range has reported the missing cells.
     if (wrong === null) return !isDecodable;
     const others = this.#replicas.filter(({ nodeId }) => !wrong.has(nodeId) && !incomplete.has(nodeId));
     for (const replica of this.#replicas) {
-      const [piece] = wrong.get(replica.nodeId) ?? [];
-      if (piece === undefined) continue;
+      const [cell] = wrong.get(replica.nodeId) ?? [];
+      if (cell === undefined) continue;
       replica.state = 'wrong';
       if (countShards(others) < this.#dataShards) continue;
-      const request = { kind: 'shard-mismatch', key: this.#key, bodyId, ...piece } as const;
+      const request = { kind: 'shard-mismatch', key: this.#key, bodyId, ...cell } as const;
       const outcome = await this.#deps.caller.call<'shard-mismatch'>(replica, request, CALL_TIMEOUT_MS);
       if (outcome.kind === 'reply' && outcome.reply.kind === 'shard-mismatch-reply') replica.state = 'rejected';
     }
@@ -226,6 +226,6 @@ class ShardChecker {
   }
 }
 
-function countShards(pieces: readonly { readonly index: number | null }[]): number {
-  return new Set(pieces.flatMap(({ index }) => index ?? [])).size;
+function countShards(cells: readonly { readonly index: number | null }[]): number {
+  return new Set(cells.flatMap(({ index }) => index ?? [])).size;
 }

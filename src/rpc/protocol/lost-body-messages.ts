@@ -63,7 +63,7 @@ export const LOST_BODY_MESSAGES = defineMessages({
     fields: { epoch: field.u64, key: field.key, bodyId: field.bodyId },
   },
   'body-handover-reply': { type: 0xef, minVersion: 8, fields: { isDone: field.bool } },
-  /** Reports a piece that passes its checksum but is wrong. If the receiver still has it, it rebuilds its shard. */
+  /** Reports a cell that passes its checksum but is wrong. If the receiver still has it, it rebuilds its shard. */
   'shard-mismatch': {
     type: 0xf8,
     minVersion: 9,

@@ -4,7 +4,7 @@
  *
  * It is the file `repair/<body ID>.shard-<k>-<number>`, which the log does not name. It never counts as stored, but is
  * served under its number until the body sweeper deletes it. If the number is displaced again, each damaged file may
- * have pieces that the other lacks, so the later name gets a `+`. Source: docs/internals/erasure-coding.md#c8.
+ * have cells that the other lacks, so the later name gets a `+`. Source: docs/internals/erasure-coding.md#c8.
  */
 import type { ShardId } from '../../common/domain/erasure-code.ts';
 import { isValidId, type BodyId } from '../../common/domain/ids.ts';

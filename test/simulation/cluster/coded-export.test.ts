@@ -8,7 +8,7 @@ import { ReadOnlyStore } from '../../../src/storage/read-only-store.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { listSubsets } from '../../support/reference-shards.ts';
 import { KEY_BITS } from '../../support/scenario.ts';
-import { corruptPiece, displaceShard, forgeShard } from '../../support/shard-damage.ts';
+import { corruptCell, displaceShard, forgeShard } from '../../support/shard-damage.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { createTestRandom } from '../../unit/storage/test-disk.ts';
 import { exportCopy } from '../harness/offline-copy.ts';
@@ -68,13 +68,13 @@ test.each(['2+1', '4+2'])('%s exports from every k directories, and says what fe
   }),
 );
 
-test('exports an object whose files are all damaged, until one stripe has fewer than k pieces', () =>
+test('exports an object whose files are all damaged, until one stripe has fewer than k cells', () =>
   runWithObject('2+1', async ({ nodes, get, exportFrom }) => {
     crashAll(nodes);
-    for (const index of [0, 1, 2]) corruptPiece(...get(index), index);
+    for (const index of [0, 1, 2]) corruptCell(...get(index), index);
     expect(await exportFrom()).toBe('first');
 
-    corruptPiece(...get(0), 1);
+    corruptCell(...get(0), 1);
 
     expect(await exportFrom()).toBe(`its data at offset ${2 * chunkBytes} needs 1 more shard (1 of 2 found intact)`);
   }));
@@ -87,18 +87,18 @@ test('uses a shard without its footer, and one that has lost all its checksums',
     third.disk.truncateFile(truncated.path, truncated.length);
     expect(await exportFrom([second, third])).toBe('first');
 
-    corruptPiece(third, truncated, 0);
+    corruptCell(third, truncated, 0);
 
     expect(await exportFrom([second, third])).toBe('its data does not match its SHA-256');
   }));
 
-test('uses the other pieces of two files that lack checksums and are wrong in different stripes', () =>
+test('uses the other cells of two files that lack checksums and are wrong in different stripes', () =>
   runWithObject('2+1', async ({ nodes, get, exportFrom }) => {
     crashAll(nodes);
     for (const index of [0, 1]) {
       const [node, shard] = get(index);
       node.disk.truncateFile(shard.path, shard.length);
-      corruptPiece(node, shard, index);
+      corruptCell(node, shard, index);
     }
     expect(await exportFrom()).toBe('first');
   }));

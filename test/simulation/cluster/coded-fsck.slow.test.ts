@@ -10,7 +10,7 @@ import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { MemoryObjects } from '../../support/memory-objects.ts';
 import { authorizeOwner, createTestObjectStore } from '../../support/object-model-factory.ts';
-import { corruptPiece, displaceShard, forgeShard } from '../../support/shard-damage.ts';
+import { corruptCell, displaceShard, forgeShard } from '../../support/shard-damage.ts';
 import { BUCKET, buildPut } from '../../support/store-fixture.ts';
 import { createTestEncryption } from '../../support/test-encryption.ts';
 import { findBodyFiles } from '../harness/body-damage.ts';
@@ -114,7 +114,7 @@ test('counts a displaced shard, although its slot is empty', () =>
     await displaceShard(node, shard);
     node.start();
     await scenario.sleep(5_000);
-    corruptPiece(...get(damaged), 1);
+    corruptCell(...get(damaged), 1);
     expect(await fsck(true)).toEqual([expect.stringMatching(/^under-replicated replica-missing.*Intact shards: 2,/)]);
   }));
 
@@ -162,7 +162,7 @@ test.each([false, true])('finds a deleted full copy that a read has left open (d
 
 test('--deep judges each stripe on its own', () =>
   run('2+1', async ({ scenario, fsck, read, get }) => {
-    for (const index of [0, 1, 2]) corruptPiece(...get(index), index);
+    for (const index of [0, 1, 2]) corruptCell(...get(index), index);
     expect(await fsck(false)).toEqual([]);
     expect(await fsck(true)).toEqual([expect.stringMatching(/^under-replicated replica-missing/)]);
     await scenario.waitUntilComplete(NAME);
@@ -186,10 +186,10 @@ test.each([
   }),
 );
 
-test('--deep keeps a wrong shard that has a piece which the others need', () =>
+test('--deep keeps a wrong shard that has a cell which the others need', () =>
   run('2+1', async ({ fsck, get }) => {
     forgeShard(...get(0), 100);
-    corruptPiece(...get(1), 5);
+    corruptCell(...get(1), 5);
 
     expect(await fsck(true)).toEqual([expect.stringMatching(`^damaged data-corrupt.* on ${get(0)[0].name} .*cannot`)]);
     expect(get(0)[0].instance()?.store.totals().missingShards).toBe(0);
@@ -212,7 +212,7 @@ test.each(['adopt', 'discard'])('an object with fewer than k shards is reported,
   run('2+1', async ({ scenario, service, coordinator, deps, fsck, read, get, nodes }) => {
     await expect(discardLost(deps, REQUEST)).rejects.toMatchObject(CONFLICT);
     for (const node of nodes) node.expectLostBodies();
-    for (const index of [0, 2]) corruptPiece(...get(index), 1);
+    for (const index of [0, 2]) corruptCell(...get(index), 1);
     expect(await fsck(true)).toEqual([expect.stringMatching(/^damaged data-missing.*Intact shards: 1, needed: 2/)]);
     await scenario.sleep(15_000);
     await service.refreshReports();
@@ -233,7 +233,7 @@ test('an object is not discarded while a node that is down may have the missing 
   run('2+1', async ({ scenario, coordinator, deps, fsck, read, get, nodes }) => {
     const [down = 0, damaged = 0] = [0, 1, 2].filter((index) => nodes[index] !== coordinator);
     get(down)[0].crash();
-    corruptPiece(...get(damaged), 1);
+    corruptCell(...get(damaged), 1);
 
     expect(await fsck(true)).toEqual([expect.stringMatching(/^unavailable no-quorum/)]);
     await expect(discardLost(deps, REQUEST)).rejects.toMatchObject({ code: 'DHT_ERR_NO_QUORUM' });

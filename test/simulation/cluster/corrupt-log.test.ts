@@ -4,7 +4,7 @@ import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import type { Scenario } from '../../support/scenario.ts';
-import { corruptPiece } from '../../support/shard-damage.ts';
+import { corruptCell } from '../../support/shard-damage.ts';
 import { runOnThreeNodes, type ThreeNodeSteps } from './run-scenario.ts';
 
 const OBJECT_KEYS = Array.from({ length: 12 }, (_, i) => `file ${i}`);
@@ -52,7 +52,7 @@ describe('a node with a corrupt log', () => {
       await scenario.sleep(2_000);
       c.crash();
       expect(c.corruptLog()).toBe(true);
-      corruptPiece(b, assertDefined(scenario.findShard(b, 'x'), 'a shard'), 0);
+      corruptCell(b, assertDefined(scenario.findShard(b, 'x'), 'a shard'), 0);
       await scenario.sleep(20_000);
       c.start();
       await scenario.waitUntilQuiescent();

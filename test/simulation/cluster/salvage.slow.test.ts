@@ -6,7 +6,7 @@ import type { Random } from '../../../src/common/ports/random.ts';
 import { salvageNode } from '../../../src/kv/offline/salvage.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import type { Scenario } from '../../support/scenario.ts';
-import { corruptPiece } from '../../support/shard-damage.ts';
+import { corruptCell } from '../../support/shard-damage.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { createTestRandom } from '../../unit/storage/test-disk.ts';
 import type { ShardFile } from '../harness/shard-files.ts';
@@ -129,7 +129,7 @@ test.each(CODED_CASES)('$damaged of $code rejoin with shards that are needed, se
       expect(await damageAndSalvage(scenario, node, DAMAGE_BYTES.sector, random)).toMatchObject({ needsPeers: true });
     }
     last.expectLostBodies();
-    for (const shard of shards) corruptPiece(last, shard, 0);
+    for (const shard of shards) corruptCell(last, shard, 0);
     for (const node of salvaged) node.start();
     await scenario.waitUntilQuiescent();
     for (const node of salvaged) expect(oldIds).not.toContain(node.currentId());

@@ -38,10 +38,10 @@ async function store(scenario: CodedScenario, node: SimNode): Promise<{ fixture:
   return { fixture, versionId };
 }
 
-/** Flips one bit in each of these shards' pieces. */
-function flipBits(scenario: CodedScenario, pieces: readonly (readonly [slot: number, stripe: number])[]): void {
+/** Flips one bit in each of these shards' cells. */
+function flipBits(scenario: CodedScenario, cells: readonly (readonly [slot: number, stripe: number])[]): void {
   const replicas = scenario.listReplicas(NAME);
-  const flips = pieces.map(([slot, stripe]) => {
+  const flips = cells.map(([slot, stripe]) => {
     const { disk } = at(replicas, slot);
     const { path } = assertDefined(scenario.findShard(at(replicas, slot), NAME), 'a shard');
     return () => disk.flipBit(path, stripe * CHUNK + 9, 0);
@@ -167,8 +167,8 @@ test('a body whose footers are all cut off is repaired', () =>
     expect((await fixture.read('a')) === TEXT).toBe(true);
   }));
 
-describe('a stripe with fewer than k pieces', () => {
-  test('fails only its own reads, survives new versions, and clears when a piece returns', () =>
+describe('a stripe with fewer than k cells', () => {
+  test('fails only its own reads, survives new versions, and clears when a cell returns', () =>
     run('2+1', async (scenario, nodes) => {
       const { fixture, versionId } = await store(scenario, at(nodes, 0));
       const damaged = at(scenario.listReplicas(NAME), 2);
@@ -179,9 +179,9 @@ describe('a stripe with fewer than k pieces', () => {
       await waitForLostCount(scenario, fixture, 2);
       expect(await fixture.open('a').catch(toCode)).toBe(DATA_LOST);
       const { open } = await fixture.open('a', null, true, true);
-      const readPiece = (piece: number): Promise<string> =>
-        readAllBytes(open({ offset: piece * CHUNK, length: 50 })).then(String, toCode);
-      expect([await readPiece(2), await readPiece(3)]).toEqual([DATA_LOST, TEXT.slice(3 * CHUNK, 3 * CHUNK + 50)]);
+      const readCell = (cell: number): Promise<string> =>
+        readAllBytes(open({ offset: cell * CHUNK, length: 50 })).then(String, toCode);
+      expect([await readCell(2), await readCell(3)]).toEqual([DATA_LOST, TEXT.slice(3 * CHUNK, 3 * CHUNK + 50)]);
 
       await fixture.put('a', 'newer');
       await scenario.sleep(10_000);
@@ -211,7 +211,7 @@ describe('a stripe with fewer than k pieces', () => {
   test.each([
     ['2+1', [0, 2]],
     ['6+2', [0, 1, 7]],
-  ] as const)('%s: keeps its pieces when their nodes leave', (code, slots) =>
+  ] as const)('%s: keeps its cells when their nodes leave', (code, slots) =>
     run(
       code,
       async (scenario, nodes) => {

@@ -1,6 +1,6 @@
 /**
  * Damages the body files of one object on any number of replicas, and says what must remain readable. Chunk s of a file
- * is its piece of stripe s. Full copies are the case k = 1.
+ * is its cell of stripe s. Full copies are the case k = 1.
  */
 import { getLinkPrefix, type BodyId } from '../../../src/common/domain/ids.ts';
 import type { Random } from '../../../src/common/ports/random.ts';
@@ -29,25 +29,25 @@ export function findBodyFiles(node: SimNode, bodyId: BodyId): readonly string[] 
   return [...new Map(findBodyPaths(node, bodyId).map((path) => [node.disk.getFileId(path), path])).values()];
 }
 
-/** Returns, for each stripe, how many distinct pieces are intact in some file, including files that were set aside. */
-export function countIntactPieces(nodes: readonly SimNode[], target: DamageTarget): number[] {
+/** Returns, for each stripe, how many distinct cells are intact in some file, including files that were set aside. */
+export function countIntactCells(nodes: readonly SimNode[], target: DamageTarget): number[] {
   const { bodyId, fileBytes, chunkBytes, shards } = target;
   const files = nodes.flatMap(({ disk }) => [...disk.snapshot(getLinkPrefix(bodyId)).values()]);
   return Array.from({ length: countChunks(fileBytes, chunkBytes) }, (_, stripe) => {
-    const getPiece = (file: Buffer): Buffer =>
+    const getCell = (file: Buffer): Buffer =>
       file.subarray(stripe * chunkBytes, Math.min((stripe + 1) * chunkBytes, fileBytes));
-    return shards.filter((shard) => files.some((file) => getPiece(file).equals(getPiece(shard)))).length;
+    return shards.filter((shard) => files.some((file) => getCell(file).equals(getCell(shard)))).length;
   });
 }
 
-/** Returns whether the node has any bytes of the piece at this offset. A partial copy has zeros where it has none. */
-export function hasPieceRemains(node: SimNode, target: DamageTarget, offset: number): boolean {
+/** Returns whether the node has any bytes of the cell at this offset. A partial copy has zeros where it has none. */
+export function hasCellRemains(node: SimNode, target: DamageTarget, offset: number): boolean {
   const { bodyId, fileBytes, chunkBytes } = target;
   const start = offset - (offset % chunkBytes);
   const files = node.disk.snapshot(getLinkPrefix(bodyId));
-  const getPiece = (path: string): Buffer | undefined =>
+  const getCell = (path: string): Buffer | undefined =>
     files.get(path)?.subarray(start, Math.min(start + chunkBytes, fileBytes));
-  return findBodyPaths(node, bodyId).some((path) => getPiece(path)?.some((byte) => byte !== 0));
+  return findBodyPaths(node, bodyId).some((path) => getCell(path)?.some((byte) => byte !== 0));
 }
 
 /** Returns `count` distinct items. */
@@ -86,7 +86,7 @@ export function restoreChunk(node: SimNode, { bodyId, chunkBytes }: DamageTarget
 }
 
 /**
- * Damages every replica, but leaves k pieces of each stripe intact.
+ * Damages every replica, but leaves k cells of each stripe intact.
  *
  * @returns Whether some chunk may have no checksum left, so that only a rebuild can verify it.
  */

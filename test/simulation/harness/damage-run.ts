@@ -14,7 +14,7 @@
  * - No garbage remains after quiescence.
  *
  * With a code k+m, the cluster has k + m nodes or one more, and the invariants hold per stripe: "intact somewhere"
- * means that k distinct pieces are intact, and the remaining pieces of a stripe that has fewer are never destroyed.
+ * means that k distinct cells are intact, and the remaining cells of a stripe that has fewer are never destroyed.
  *
  * Source: protocol#corruption, protocol#salvage, protocol#time, protocol#sweeping.
  */
@@ -38,12 +38,12 @@ import type { SalvageFinding, SalvageResult } from '../../../src/common/ports/of
 import { decidePut } from '../../support/conditional-writes.ts';
 import { computeReferenceShard } from '../../support/reference-shards.ts';
 import {
-  countIntactPieces,
+  countIntactCells,
   damageRecoverably,
   findBodyFiles,
   findBodyPaths,
   flipEverywhere,
-  hasPieceRemains,
+  hasCellRemains,
   pickDistinct,
   restoreChunk,
   type DamageTarget,
@@ -74,8 +74,8 @@ const CLOCK_TOLERANCE_MS = 1_000;
 const BURST_BYTES = 6;
 /** Time for a node to sample its free space, and for the others to learn of it. */
 const SPACE_GOSSIP_MS = 5_000;
-/** Keeps the pieces of the last stripe long enough to be told apart by their bytes. */
-const MIN_PIECE_BYTES = 16;
+/** Keeps the cells of the last stripe long enough to be told apart by their bytes. */
+const MIN_CELL_BYTES = 16;
 /** The period of an object's contents. */
 const PATTERN_LENGTH = 61;
 const TIMEOUT_MS = 120_000;
@@ -89,7 +89,7 @@ interface StoredObject extends DamageTarget {
   readonly bytes: Buffer;
   /** The file offset of a byte that is intact in fewer than k shards. */
   lostAt: number | null;
-  /** How many pieces of the lost stripe must remain. */
+  /** How many cells of the lost stripe must remain. */
   survivorCount: number;
   needsRebuild: boolean;
   /** A file that is restored while one of its links is being rebuilt ends up as two files. */
@@ -285,7 +285,7 @@ class DamageRun {
     this.#count('lost chunk');
     const random = this.#random;
     object.lostAt = random.intBelow(object.fileBytes);
-    // Usually the stripe is only one piece short.
+    // Usually the stripe is only one cell short.
     object.survivorCount = object.dataShards === 1 ? 0 : object.dataShards - pick(random, [1, 1, 1, 2]);
     const survivors = pickDistinct(random, this.#findReplicas(object.names[0]), object.survivorCount);
     flipEverywhere(
@@ -310,22 +310,22 @@ class DamageRun {
     await this.#checkReads();
   }
 
-  /** Restores only as many pieces as are needed, so that the cluster must have kept the others. */
+  /** Restores only as many cells as are needed, so that the cluster must have kept the others. */
   #restoreStripe(object: StoredObject, lostAt: number): void {
     const [name] = object.names;
     const replicas = this.#findReplicas(name);
     const { slots } = findReplicaSets(assertDefined(this.#layout, 'a layout'), getNamePosition(name, KEY_BITS));
-    const countPieces = (nodes: readonly SimNode[]): number =>
-      countIntactPieces(nodes, object)[Math.floor(lostAt / object.chunkBytes)] ?? 0;
+    const countCells = (nodes: readonly SimNode[]): number =>
+      countIntactCells(nodes, object)[Math.floor(lostAt / object.chunkBytes)] ?? 0;
     do {
-      const isDamaged = (node: SimNode): boolean => object.dataShards === 1 || countPieces([node]) === 0;
-      const holders = replicas.filter((node) => hasPieceRemains(node, object, lostAt) && isDamaged(node));
+      const isDamaged = (node: SimNode): boolean => object.dataShards === 1 || countCells([node]) === 0;
+      const holders = replicas.filter((node) => hasCellRemains(node, object, lostAt) && isDamaged(node));
       if (holders.length === 0) throw new Error(`Too little remains of the lost stripe of "${name}".`);
       const node = pick(this.#random, holders);
       const index = object.dataShards === 1 ? 0 : slots?.get(assertDefined(node.currentId(), 'a node ID'));
       restoreChunk(node, object, assertDefined(object.shards[index ?? -1], 'a shard'), lostAt);
       object.restoredNodes.add(node);
-    } while (object.dataShards > 1 && countPieces(replicas) < object.dataShards);
+    } while (object.dataShards > 1 && countCells(replicas) < object.dataShards);
   }
 
   /** Rebalancing with a lost body must complete, and leave the other objects fully replicated. */
@@ -424,12 +424,12 @@ class DamageRun {
     const size =
       k === 1
         ? chunkBytes + 1 + this.#random.intBelow(5 * chunkBytes)
-        : k * (chunkBytes * (1 + this.#random.intBelow(3)) + MIN_PIECE_BYTES) +
-          this.#random.intBelow(k * (chunkBytes - MIN_PIECE_BYTES));
+        : k * (chunkBytes * (1 + this.#random.intBelow(3)) + MIN_CELL_BYTES) +
+          this.#random.intBelow(k * (chunkBytes - MIN_CELL_BYTES));
     const bytes = Buffer.alloc(size, this.#random.hex(PATTERN_LENGTH));
-    const { offset, pieceBytes } = findStripe(size, k, chunkBytes, size - 1);
-    // Pieces are recognized by their bytes, so one of two equal pieces would count as both.
-    if (k > 1 && pieceBytes % PATTERN_LENGTH === 0) for (let i = 0; i < k; i++) bytes[offset + i * pieceBytes] = i;
+    const { offset, cellBytes } = findStripe(size, k, chunkBytes, size - 1);
+    // Cells are recognized by their bytes, so one of two equal cells would count as both.
+    if (k > 1 && cellBytes % PATTERN_LENGTH === 0) for (let i = 0; i < k; i++) bytes[offset + i * cellBytes] = i;
     const registers = this.#pickRegisters();
     await this.#write(name, await registers.stage(name, Buffer.from(bytes)), registers);
     const found = await registers.get({ name, consistency: 'linearizable', wantBody: false });
@@ -465,9 +465,9 @@ class DamageRun {
   #checkChunks(): void {
     for (const object of this.#objects) {
       const lostStripe = object.lostAt === null ? null : Math.floor(object.lostAt / object.chunkBytes);
-      for (const [stripe, count] of countIntactPieces(this.#cluster.nodes(), object).entries()) {
+      for (const [stripe, count] of countIntactCells(this.#cluster.nodes(), object).entries()) {
         if (count < (stripe === lostStripe ? object.survivorCount : object.dataShards))
-          this.#sim.fail(`stripe ${stripe} of "${object.names[0]}" has only ${count} intact pieces left`);
+          this.#sim.fail(`stripe ${stripe} of "${object.names[0]}" has only ${count} intact cells left`);
       }
     }
   }

@@ -252,7 +252,7 @@ describe('a displaced shard', () => {
     expect([await readDisplaced(store), disk.files().filter(([path]) => path.includes('.shard-'))]).toEqual([null, []]);
   });
 
-  test('is not replaced by a later file of its number that lacks other pieces', async () => {
+  test('is not replaced by a later file of its number that lacks other cells', async () => {
     const { disk, store: first } = await createStore();
     await putShard(first, KEY, ID, 1);
     for (const offset of [0, CHUNK_BYTES]) {
@@ -264,10 +264,10 @@ describe('a displaced shard', () => {
     const reads = [0, CHUNK_BYTES].map((offset) =>
       store.readDisplacedShard(ID, SLOT, SHARD_BYTES, offset, CHUNK_BYTES),
     );
-    expect(Buffer.concat((await Promise.all(reads)).flatMap((piece) => piece?.bytes ?? []))).toEqual(getShard());
+    expect(Buffer.concat((await Promise.all(reads)).flatMap((cell) => cell?.bytes ?? []))).toEqual(getShard());
   });
 
-  test('serves the pieces whose checksums are lost to a caller that verifies them', async () => {
+  test('serves the cells whose checksums are lost to a caller that verifies them', async () => {
     const { disk, store } = await createStore();
     await putShard(store, KEY, ID, 1);
     disk.truncateFile(PATH, SHARD_BYTES);

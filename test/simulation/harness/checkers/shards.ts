@@ -281,10 +281,10 @@ function joinDataShards(shards: readonly StoredShard[], { dataShards, size }: Sc
   const data = Array.from({ length: dataShards }, (_, i) => shards.find(({ index }) => index === i) ?? []).flat();
   if (data[0] === undefined || data.length < dataShards) return null;
   const { length, chunkBytes } = data[0];
-  const pieces: Buffer[] = [];
+  const cells: Buffer[] = [];
   for (let offset = 0; offset < length; offset += chunkBytes)
-    pieces.push(...data.map(({ file }) => file.read(offset, Math.min(chunkBytes, length - offset))));
-  return Buffer.concat(pieces, size);
+    cells.push(...data.map(({ file }) => file.read(offset, Math.min(chunkBytes, length - offset))));
+  return Buffer.concat(cells, size);
 }
 
 function formatSlots(slots: Iterable<number>): string {

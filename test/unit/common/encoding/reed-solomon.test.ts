@@ -5,7 +5,7 @@ import { KERNEL_MODULE_PATH, renderKernelModule } from '../../../../scripts/gene
 import { allocateChunk, freeBody } from '../../../../src/common/domain/body-memory.ts';
 import { findStripe, getCodeWidth, getShardSize, parseCode } from '../../../../src/common/domain/erasure-code.ts';
 import { CHUNK_BYTES } from '../../../../src/common/domain/limits.ts';
-import { checkCodec, computePiece, decodeStripe, type Piece } from '../../../../src/common/encoding/reed-solomon.ts';
+import { checkCodec, computeCell, decodeStripe, type Cell } from '../../../../src/common/encoding/reed-solomon.ts';
 import { computeReferenceShard, listSubsets } from '../../../support/reference-shards.ts';
 
 const DIGITS = [1, 2, 3, 4, 5, 6, 7, 8, 9];
@@ -15,7 +15,7 @@ function createBytes(length: number): Buffer {
   return hash('shake256', String(length), { outputEncoding: 'buffer', outputLength: length });
 }
 
-function split(stripe: Buffer, dataShards: number): Piece[] {
+function split(stripe: Buffer, dataShards: number): Cell[] {
   const length = getShardSize(stripe.length, dataShards);
   const padded = Buffer.concat([stripe], dataShards * length);
   return Array.from({ length: dataShards }, (_, index) => ({
@@ -40,7 +40,7 @@ test('shards match the golden file', () => {
   for (const [k, shards] of Object.entries(golden.shardsByDataShards)) {
     const data = split(Buffer.from(golden.body), Number(k));
     const output = Buffer.alloc(getShardSize(golden.body.length, Number(k)));
-    expect(shards.map((_, index) => computePiece(data, index, output).toString('hex'))).toEqual(shards);
+    expect(shards.map((_, index) => computeCell(data, index, output).toString('hex'))).toEqual(shards);
   }
 });
 
@@ -55,16 +55,16 @@ test.each(CODES)('$dataShards+$parityShards decodes from every k shards, around 
     const shards = indexes.map((index) => computeReferenceShard(body, k, index, chunkBytes));
     expect(shards.map(({ length }) => length)).toEqual(indexes.map(() => getShardSize(size, k)));
     for (let offset = 0; offset < size; offset += k * chunkBytes) {
-      const { length, pieceOffset, pieceBytes } = findStripe(size, k, chunkBytes, offset);
-      const pieces = shards.map((shard, index) => ({
+      const { length, cellOffset, cellBytes } = findStripe(size, k, chunkBytes, offset);
+      const cells = shards.map((shard, index) => ({
         index,
-        bytes: shard.subarray(pieceOffset, pieceOffset + pieceBytes),
+        bytes: shard.subarray(cellOffset, cellOffset + cellBytes),
       }));
-      for (const subset of listSubsets(pieces, k)) {
+      for (const subset of listSubsets(cells, k)) {
         const sources = size % 2 === 0 ? subset : subset.toReversed();
         const isDecoded = Buffer.concat(decodeStripe(sources, length)).equals(body.subarray(offset, offset + length));
-        const isRebuilt = pieces.every(({ index, bytes }) =>
-          computePiece(sources, index, Buffer.alloc(pieceBytes, 0xff)).equals(bytes),
+        const isRebuilt = cells.every(({ index, bytes }) =>
+          computeCell(sources, index, Buffer.alloc(cellBytes, 0xff)).equals(bytes),
         );
         if (!isDecoded || !isRebuilt) failures.push(`size ${size} from ${sources.map(({ index }) => index).join()}`);
       }
@@ -74,7 +74,7 @@ test.each(CODES)('$dataShards+$parityShards decodes from every k shards, around 
 });
 
 test.each([1, 63, 64, 65, 16_384, 16_400, 40_007])(
-  'a piece of %i bytes is correct in and outside the pool, at any alignment, and its neighbors are untouched',
+  'a cell of %i bytes is correct in and outside the pool, at any alignment, and its neighbors are untouched',
   (length) => {
     const stripe = createBytes(2 * length);
     const expected = computeReferenceShard(stripe, 2, 3, length);
@@ -86,7 +86,7 @@ test.each([1, 63, 64, 65, 16_384, 16_400, 40_007])(
         bytes: (slices[index] as Buffer).fill(bytes),
       }));
 
-      const output = computePiece(sources, 3, slices[2] as Buffer);
+      const output = computeCell(sources, 3, slices[2] as Buffer);
 
       expect(output.equals(expected)).toBe(true);
       expect(Buffer.concat(sources.map(({ bytes }) => bytes)).equals(stripe)).toBe(true);
@@ -98,9 +98,9 @@ test.each([1, 63, 64, 65, 16_384, 16_400, 40_007])(
 );
 
 test('rejects duplicate shards and unequal lengths', () => {
-  const piece = { index: 0, bytes: Buffer.alloc(4) };
-  expect(() => computePiece([piece, piece], 2, Buffer.alloc(4))).toThrow('distinct');
-  expect(() => computePiece([piece, { index: 1, bytes: Buffer.alloc(3) }], 2, Buffer.alloc(4))).toThrow('equal');
+  const cell = { index: 0, bytes: Buffer.alloc(4) };
+  expect(() => computeCell([cell, cell], 2, Buffer.alloc(4))).toThrow('distinct');
+  expect(() => computeCell([cell, { index: 1, bytes: Buffer.alloc(3) }], 2, Buffer.alloc(4))).toThrow('equal');
 });
 
 describe('the scalar fallback', () => {
@@ -122,7 +122,7 @@ describe('the scalar fallback', () => {
     const stripe = createBytes(3000);
 
     expect(fresh.checkCodec()).toBe('scalar');
-    expect(fresh.computePiece(split(stripe, 3), 4, Buffer.alloc(1000))).toEqual(
+    expect(fresh.computeCell(split(stripe, 3), 4, Buffer.alloc(1000))).toEqual(
       computeReferenceShard(stripe, 3, 4, 1000),
     );
   });

@@ -19,13 +19,13 @@ async function findWrong(k: number, indexes: readonly number[], flips: readonly 
     tail.writeUInt8(tail.readUInt8() ^ (holder + 1));
   }
   const identity = { size: body.length, sha256: hash('sha256', body), dataShards: k };
-  const wrong = await auditBody(identity, CHUNK_BYTES, ({ pieceOffset, pieceBytes }) =>
+  const wrong = await auditBody(identity, CHUNK_BYTES, ({ cellOffset, cellBytes }) =>
     Promise.resolve(
       shards.map((shard, holder) => {
         return {
           holder,
           index: indexes[holder] as number,
-          bytes: shard.subarray(pieceOffset, pieceOffset + pieceBytes),
+          bytes: shard.subarray(cellOffset, cellOffset + cellBytes),
         };
       }),
     ),

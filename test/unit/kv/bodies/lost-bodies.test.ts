@@ -28,7 +28,7 @@ test("a peer's conclusion is adopted only if a chunk is still missing", () => {
   expect(isLossProven(['lost', 'lost', 'damaged'], 'failed')).toBe(true);
 });
 
-describe('a coded body with a stripe of fewer than k pieces', () => {
+describe('a coded body with a stripe of fewer than k cells', () => {
   /** Each report is a state and the order of its accepted ballot. */
   const decide = (reports: string, evidence: 'lost' | 'unavailable' = 'lost'): boolean =>
     isShardLossProven(

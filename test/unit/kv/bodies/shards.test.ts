@@ -7,7 +7,7 @@ import type { BodyId, NodeId } from '../../../../src/common/domain/ids.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { ReadAheadBudget, RemoteBodyReader } from '../../../../src/kv/bodies/body-reader.ts';
 import { BodyDownloads } from '../../../../src/kv/bodies/download.ts';
-import { PieceFetcher } from '../../../../src/kv/bodies/piece-fetcher.ts';
+import { CellFetcher } from '../../../../src/kv/bodies/cell-fetcher.ts';
 import { NO_SHARD_REPLY } from '../../../../src/kv/bodies/shard-fetch.ts';
 import { StripeSource } from '../../../../src/kv/bodies/stripe-source.ts';
 import type { PeerCaller, PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
@@ -79,7 +79,7 @@ class Cluster {
   /** Returns the bytes, or the error code. */
   read(offset = 0, length = Infinity, { budget = this.budget } = {}): Promise<Buffer | string> {
     const { deps, body } = this.#connect(OUTSIDER);
-    const source = new StripeSource(new PieceFetcher(deps, { key: KEY, body }), OPTIONS);
+    const source = new StripeSource(new CellFetcher(deps, { key: KEY, body }), OPTIONS);
     const task = { source, size: body.size, range: { offset, length }, isInFile: true };
     const reader = new RemoteBodyReader({ ...deps, readAheadBudget: budget }, OPTIONS, task);
     const readAll = async (): Promise<Buffer> => {
@@ -191,7 +191,7 @@ describe('a read of a coded body', () => {
     expect(cluster.budget.tryAcquire(1000 * CHUNK)).toBe(true);
   });
 
-  test('succeeds if every shard is damaged, but each stripe has k pieces', async () => {
+  test('succeeds if every shard is damaged, but each stripe has k cells', async () => {
     const cluster = new Cluster();
     for (let stripe = 0; stripe < STRIPE_COUNT; stripe++)
       for (const node of [stripe % 6, (stripe + 3) % 6]) cluster.peer(node).corruptStripes.add(stripe);
@@ -214,7 +214,7 @@ describe('a read of a coded body', () => {
     expect(await cluster.read()).toEqual(cluster.bytes);
   });
 
-  test('never uses a piece without a checksum', async () => {
+  test('never uses a cell without a checksum', async () => {
     const cluster = new Cluster();
     for (const node of [0, 1, 2]) cluster.peer(node).stripesWithoutChecksum.add(1);
     expect(await cluster.read()).toBe('DHT_ERR_BODY_GONE');
@@ -251,7 +251,7 @@ describe('a rebuild', () => {
     expect(await cluster.rebuild(OUTSIDER, 4)).toEqual(cluster.getShard(4));
   });
 
-  test('uses the intact pieces of its own file, and pieces that only the SHA-256 can verify', async () => {
+  test('uses the intact cells of its own file, and cells that only the SHA-256 can verify', async () => {
     const cluster = new Cluster();
     cluster.peer(0).corruptStripes.add(1);
     for (const node of [1, 2]) cluster.peer(node).corruptStripes.add(2);
@@ -259,7 +259,7 @@ describe('a rebuild', () => {
     expect(await cluster.rebuild(0)).toEqual(cluster.getShard(0));
   });
 
-  test('uses a piece that fails the checksums of a damaged trailer last', async () => {
+  test('uses a cell that fails the checksums of a damaged trailer last', async () => {
     const cluster = new Cluster();
     cluster.peer(0).file = null;
     // Stripe 0 is wrong on node 1, which stripe 1 needs.
@@ -270,7 +270,7 @@ describe('a rebuild', () => {
     expect(await cluster.rebuild(0)).toEqual(cluster.getShard(0));
   });
 
-  test('uses the other pieces of two files that lack checksums and are wrong in different stripes', async () => {
+  test('uses the other cells of two files that lack checksums and are wrong in different stripes', async () => {
     const cluster = new Cluster();
     cluster.peer(0).file = null;
     for (const node of [1, 2]) {
@@ -281,7 +281,7 @@ describe('a rebuild', () => {
     expect(await cluster.rebuild(0)).toEqual(cluster.getShard(0));
   });
 
-  test('does not report a loss after a wrong piece has stood in for that of a silent node', async () => {
+  test('does not report a loss after a wrong cell has stood in for that of a silent node', async () => {
     const cluster = new Cluster();
     cluster.peer(0).file = null;
     cluster.falsify(1, 3);
@@ -311,10 +311,10 @@ describe('a rebuild', () => {
   test.each([
     ['finds the one choice among 125', [1, 2, 3].map((node) => [node, node] as const), true],
     ['reports a loss if no choice is right', [1, 2, 3, 4].flatMap((at) => [[1, at] as const, [2, at] as const]), false],
-  ])('with several wrong shards, %s', async (_title, pieces, isRecoverable) => {
+  ])('with several wrong shards, %s', async (_title, cells, isRecoverable) => {
     const cluster = new Cluster();
     cluster.peer(0).file = null;
-    for (const [node, stripe] of pieces) cluster.falsify(node, stripe * CHUNK + node);
+    for (const [node, stripe] of cells) cluster.falsify(node, stripe * CHUNK + node);
     expect(await cluster.rebuild(0)).toEqual(isRecoverable ? cluster.getShard(0) : 'lost');
   });
 
@@ -328,7 +328,7 @@ describe('a rebuild', () => {
   test.each([
     ['up', 'lost'],
     ['down', 'unavailable'],
-  ] as const)('without k right pieces and with the last node %s, reports the body as %s', async (state, result) => {
+  ] as const)('without k right cells and with the last node %s, reports the body as %s', async (state, result) => {
     for (const damage of ['corrupt', 'wrong']) {
       const cluster = new Cluster();
       cluster.peer(0).file = null;

@@ -3,15 +3,15 @@ import { getShardSize } from '../../common/domain/erasure-code.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { RecordBody } from '../../common/domain/stored-object.ts';
-import type { HeldPiece } from '../../common/encoding/shard-audit.ts';
+import type { HeldCell } from '../../common/encoding/shard-audit.ts';
 import type { ReplyOf } from '../protocol/message.ts';
 import type { PeerCaller, PeerTarget } from './peer-caller.ts';
 
-export interface NodePiecesRequest extends ByteRange {
+export interface NodeCellsRequest extends ByteRange {
   readonly key: ObjectKey;
   readonly body: Pick<RecordBody, 'bodyId' | 'size' | 'dataShards'>;
   readonly timeoutMs: number;
-  /** Includes the pieces whose checksum is lost. The range must be one chunk. */
+  /** Includes the cells whose checksum is lost. The range must be one chunk. */
   readonly acceptsUnverified?: boolean;
 }
 
@@ -19,14 +19,14 @@ export interface NodePiecesRequest extends ByteRange {
  * Fetches a range of each shard that a node has of a body. The holder of its own file is its node ID, and that of a
  * displaced shard is another string. Returns null if the node does not reply.
  */
-export async function fetchNodePieces(
+export async function fetchNodeCells(
   caller: PeerCaller,
   target: PeerTarget & { readonly nodeId: string },
-  { key, body, offset, length, timeoutMs, acceptsUnverified: wantsDamaged = false }: NodePiecesRequest,
-): Promise<HeldPiece<string>[] | null> {
+  { key, body, offset, length, timeoutMs, acceptsUnverified: wantsDamaged = false }: NodeCellsRequest,
+): Promise<HeldCell<string>[] | null> {
   const { bodyId, size, dataShards } = body;
   const fields = { key, bodyId, fileBytes: getShardSize(size, dataShards), offset, length, wantsDamaged };
-  const pieces: HeldPiece<string>[] = [];
+  const cells: HeldCell<string>[] = [];
   const preferredIndexes: (number | null)[] = [null];
   for (const preferredIndex of preferredIndexes) {
     const request = { kind: 'shard-fetch', ...fields, preferredIndex } as const;
@@ -36,11 +36,11 @@ export async function fetchNodePieces(
     if (preferredIndex === null) preferredIndexes.push(...reply.displaced);
     const index = findUsableIndex(reply, dataShards, length, wantsDamaged);
     // A node that lacks the range in a displaced shard returns its own file again.
-    if (index === null || pieces.some((piece) => piece.index === index && piece.bytes.equals(reply.body))) continue;
+    if (index === null || cells.some((cell) => cell.index === index && cell.bytes.equals(reply.body))) continue;
     const holder = preferredIndex === null ? target.nodeId : `${target.nodeId} ${index}`;
-    pieces.push({ holder, index, bytes: reply.body, isUnverified: reply.state !== 'intact' });
+    cells.push({ holder, index, bytes: reply.body, isUnverified: reply.state !== 'intact' });
   }
-  return pieces;
+  return cells;
 }
 
 /** Returns the shard number if the reply has usable bytes. */

@@ -1,6 +1,6 @@
 /**
  * Fetches the same byte range of several shards of one body: the wanted shards if they respond in time, and otherwise
- * any k. Every range is fetched independently, so a damaged file still supplies its intact pieces.
+ * any k. Every range is fetched independently, so a damaged file still supplies its intact cells.
  *
  * A slot only predicts which shard a node has; the reply decides. Members without a slot, such as previous replicas,
  * are asked when the replicas do not suffice, and so are the displaced shards that replies name. A node that fails or
@@ -14,35 +14,35 @@ import type { NodeId } from '../../common/domain/ids.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
-import type { Piece } from '../../common/encoding/reed-solomon.ts';
-import type { HeldPiece, WrongPieceTest } from '../../common/encoding/shard-audit.ts';
+import type { Cell } from '../../common/encoding/reed-solomon.ts';
+import type { HeldCell, WrongCellTest } from '../../common/encoding/shard-audit.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { findMember, findReplicaSets, isRemoved, type ReplicaSets } from '../../cluster/ring/placement.ts';
-import { fetchNodePieces, findUsableIndex } from '../../rpc/peer/node-pieces.ts';
+import { fetchNodeCells, findUsableIndex } from '../../rpc/peer/node-cells.ts';
 import type { PeerCaller, PeerTarget } from '../../rpc/peer/peer-caller.ts';
 import type { BodyIdentity } from '../../storage/register-store.ts';
 import type { ShardFetchReply } from './shard-fetch.ts';
 
-export interface PieceFetcherDeps {
+export interface CellFetcherDeps {
   readonly caller: PeerCaller;
   readonly sleeper: Sleeper;
   readonly views: ViewSource;
 }
 
-export interface PieceFetcherTask {
+export interface CellFetcherTask {
   readonly key: ObjectKey;
   readonly body: BodyIdentity;
   /** Nodes that may have a shard. Unless they are replicas, they need not reply. */
   readonly holders?: readonly NodeId[];
   /** If set, no other nodes are asked. */
   readonly isEligible?: (nodeId: NodeId) => boolean;
-  /** These pieces count as absent. Only whole pieces can be recognized. */
-  readonly isWrong?: WrongPieceTest | undefined;
+  /** These cells count as absent. Only whole cells can be recognized. */
+  readonly isWrong?: WrongCellTest | undefined;
 }
 
-export interface PieceRequest {
+export interface CellRequest {
   /** Shard numbers. */
   readonly wanted: readonly number[];
   /** In the shard files. A length of 0 only probes for them. */
@@ -56,12 +56,12 @@ export interface PieceRequest {
   readonly isCanceled?: () => boolean;
 }
 
-export interface PieceResult {
+export interface CellResult {
   /** Includes the wanted shards, or else k distinct ones. The caller must free them. Null if there are too few. */
-  readonly pieces: readonly Piece[] | null;
+  readonly cells: readonly Cell[] | null;
   /** The number of distinct shards that supplied the range. */
   readonly foundCount: number;
-  /** The nodes that may have the range but did not reply. Complete only if `pieces` is null. */
+  /** The nodes that may have the range but did not reply. Complete only if `cells` is null. */
   readonly silent: readonly NodeId[];
 }
 
@@ -70,41 +70,41 @@ interface Candidate {
   /** The expected shard number. */
   readonly index: number | undefined;
   readonly rank: number;
-  /** Whether its silence leaves the existence of a piece in doubt. */
+  /** Whether its silence leaves the existence of a cell in doubt. */
   readonly mustReply: boolean;
   /** Whether it stands for a displaced shard of the node, instead of its own file. */
   readonly isDisplaced?: boolean;
 }
 
 interface Round {
-  readonly request: PieceRequest;
+  readonly request: CellRequest;
   /** Best first. */
   readonly untried: Candidate[];
   /** The hedge timer of each call in flight, or null once the call is overdue. */
   readonly calls: Map<Candidate, Timer | null>;
-  readonly pieces: Map<number, Piece>;
-  /** Pieces without a checksum, the most plausible first. */
-  readonly unverified: Piece[];
+  readonly cells: Map<number, Cell>;
+  /** Cells without a checksum, the most plausible first. */
+  readonly unverified: Cell[];
   readonly silent: NodeId[];
   /** Null once the round has ended. */
-  resolve: ((result: PieceResult) => void) | null;
+  resolve: ((result: CellResult) => void) | null;
 }
 
 const RANKS = { healthy: 0, suspect: 1, withoutSlot: 2, unreachable: 3 } as const;
-/** Longer than the hedge delay for records, because a piece queues behind the reader's own read-ahead. */
+/** Longer than the hedge delay for records, because a cell queues behind the reader's own read-ahead. */
 const HEDGE_DELAY_MS = 200;
 const SUSPICION_MS = 10_000;
 
-export class PieceFetcher {
+export class CellFetcher {
   readonly body: BodyIdentity;
   readonly dataShards: number;
-  readonly #deps: PieceFetcherDeps;
-  readonly #task: PieceFetcherTask;
+  readonly #deps: CellFetcherDeps;
+  readonly #task: CellFetcherTask;
   /** The shard number in each node's latest reply. */
   readonly #indexes = new Map<NodeId, number>();
   readonly #suspectedAt = new Map<NodeId, MonotonicMs>();
 
-  constructor(deps: PieceFetcherDeps, task: PieceFetcherTask) {
+  constructor(deps: CellFetcherDeps, task: CellFetcherTask) {
     this.body = task.body;
     this.dataShards = task.body.dataShards ?? 1;
     this.#deps = deps;
@@ -112,30 +112,30 @@ export class PieceFetcher {
   }
 
   /** Never rejects. */
-  fetch(request: PieceRequest): Promise<PieceResult> {
+  fetch(request: CellRequest): Promise<CellResult> {
     const isUnwanted = ({ index }: Candidate): number => Number(!request.wanted.includes(index ?? -1));
     const untried = this.#listCandidates().sort((a, b) => a.rank - b.rank || isUnwanted(a) - isUnwanted(b));
     return new Promise((resolve) => {
-      this.#advance({ request, untried, calls: new Map(), pieces: new Map(), unverified: [], silent: [], resolve });
+      this.#advance({ request, untried, calls: new Map(), cells: new Map(), unverified: [], silent: [], resolve });
     });
   }
 
   /**
    * Fetches one chunk of every file, even if its checksum is lost. Never rejects.
    *
-   * @param silent - The nodes that are not asked again. Receives those that may have a piece but do not reply.
+   * @param silent - The nodes that are not asked again. Receives those that may have a cell but do not reply.
    */
-  async fetchAll(range: ByteRange, timeoutMs: number, silent: Set<NodeId>): Promise<HeldPiece<string>[]> {
+  async fetchAll(range: ByteRange, timeoutMs: number, silent: Set<NodeId>): Promise<HeldCell<string>[]> {
     const request = { key: this.#task.key, body: this.body, ...range, timeoutMs, acceptsUnverified: true };
     const fetches = this.#listCandidates().map(async ({ nodeId, mustReply }) => {
-      const pieces = silent.has(nodeId) ? [] : await fetchNodePieces(this.#deps.caller, this.#resolve(nodeId), request);
-      if (pieces === null && mustReply) silent.add(nodeId);
-      return pieces ?? [];
+      const cells = silent.has(nodeId) ? [] : await fetchNodeCells(this.#deps.caller, this.#resolve(nodeId), request);
+      if (cells === null && mustReply) silent.add(nodeId);
+      return cells ?? [];
     });
     return (await Promise.all(fetches)).flat();
   }
 
-  /** Estimates how many distinct shards exist. A new replica counts only once it has supplied a piece. */
+  /** Estimates how many distinct shards exist. A new replica counts only once it has supplied a cell. */
   countShards(): number {
     const view = this.#deps.views.current();
     const old = view === null ? [] : this.#findSets(view).old;
@@ -182,20 +182,20 @@ export class PieceFetcher {
   }
 
   #advance(round: Round): void {
-    const { request, pieces, calls, untried } = round;
+    const { request, cells, calls, untried } = round;
     const needed = request.isExact === true ? Infinity : this.dataShards;
-    if (pieces.size >= needed || request.wanted.every((index) => pieces.has(index))) return this.#end(round, true);
+    if (cells.size >= needed || request.wanted.every((index) => cells.has(index))) return this.#end(round, true);
     if (request.isCanceled?.() === true) return this.#end(round, false);
     for (const candidate of selectCandidates(round, needed)) {
       untried.splice(untried.indexOf(candidate), 1);
       this.#start(round, candidate);
     }
     if (calls.size > 0) return;
-    for (const piece of round.unverified.splice(0)) {
-      if (pieces.size < needed && !pieces.has(piece.index)) pieces.set(piece.index, piece);
-      else freeBody(piece.bytes);
+    for (const cell of round.unverified.splice(0)) {
+      if (cells.size < needed && !cells.has(cell.index)) cells.set(cell.index, cell);
+      else freeBody(cell.bytes);
     }
-    this.#end(round, pieces.size >= needed);
+    this.#end(round, cells.size >= needed);
   }
 
   #start(round: Round, candidate: Candidate): void {
@@ -214,8 +214,8 @@ export class PieceFetcher {
       if (candidate.isDisplaced !== true) this.#recordReply(round, candidate, index, reply?.displaced ?? []);
       if (reply === null) {
         if (candidate.mustReply) round.silent.push(nodeId);
-      } else if (index === null || round.resolve === null || round.pieces.has(index)) freeBody(reply.body);
-      else addPiece(round, { index, bytes: reply.body }, reply);
+      } else if (index === null || round.resolve === null || round.cells.has(index)) freeBody(reply.body);
+      else addCell(round, { index, bytes: reply.body }, reply);
       if (round.resolve !== null) this.#advance(round);
     });
   }
@@ -231,7 +231,7 @@ export class PieceFetcher {
   }
 
   /** Returns the shard number if the reply has usable bytes. */
-  #validate(reply: ShardFetchReply | null, { offset, length, acceptsUnverified = false }: PieceRequest): number | null {
+  #validate(reply: ShardFetchReply | null, { offset, length, acceptsUnverified = false }: CellRequest): number | null {
     if (reply === null) return null;
     const index = findUsableIndex(reply, this.dataShards, length, acceptsUnverified);
     return index === null || this.#task.isWrong?.({ index, bytes: reply.body }, offset) === true ? null : index;
@@ -242,7 +242,7 @@ export class PieceFetcher {
     return { nodeId, advertise: (layout && findMember(layout, nodeId)?.advertise) ?? '' };
   }
 
-  async #call({ nodeId, index, isDisplaced }: Candidate, request: PieceRequest): Promise<ShardFetchReply | null> {
+  async #call({ nodeId, index, isDisplaced }: Candidate, request: CellRequest): Promise<ShardFetchReply | null> {
     const { offset, length, timeoutMs, acceptsUnverified = false } = request;
     const outcome = await this.#deps.caller.call<'shard-fetch'>(
       this.#resolve(nodeId),
@@ -262,24 +262,24 @@ export class PieceFetcher {
   }
 
   #end(round: Round, isComplete: boolean): void {
-    const pieces = [...round.pieces.values()];
+    const cells = [...round.cells.values()];
     for (const timer of round.calls.values()) timer?.cancel();
-    freePieces(isComplete ? round.unverified : [...pieces, ...round.unverified]);
-    round.resolve?.({ pieces: isComplete ? pieces : null, foundCount: pieces.length, silent: round.silent });
+    freeCells(isComplete ? round.unverified : [...cells, ...round.unverified]);
+    round.resolve?.({ cells: isComplete ? cells : null, foundCount: cells.length, silent: round.silent });
     round.resolve = null;
   }
 }
 
-function addPiece(round: Round, piece: Piece, { state, recoveredChecksums }: ShardFetchReply): void {
-  if (state === 'intact' || round.request.length === 0) round.pieces.set(piece.index, piece);
-  // A piece that fails the checksums of a damaged trailer is rarely intact.
-  else if (recoveredChecksums.length > 0) round.unverified.push(piece);
-  else round.unverified.unshift(piece);
+function addCell(round: Round, cell: Cell, { state, recoveredChecksums }: ShardFetchReply): void {
+  if (state === 'intact' || round.request.length === 0) round.cells.set(cell.index, cell);
+  // A cell that fails the checksums of a damaged trailer is rarely intact.
+  else if (recoveredChecksums.length > 0) round.unverified.push(cell);
+  else round.unverified.unshift(cell);
 }
 
 /** Selects the nodes to ask now, assuming that every call that is not overdue will succeed. */
-function selectCandidates({ request, untried, calls, pieces }: Round, needed: number): readonly Candidate[] {
-  const expected = new Set<number | NodeId>(pieces.keys());
+function selectCandidates({ request, untried, calls, cells }: Round, needed: number): readonly Candidate[] {
+  const expected = new Set<number | NodeId>(cells.keys());
   for (const [{ index, nodeId }, timer] of calls) if (timer !== null) expected.add(index ?? nodeId);
   if (expected.size >= needed) return [];
   const direct = request.wanted
@@ -294,9 +294,9 @@ function selectCandidates({ request, untried, calls, pieces }: Round, needed: nu
     if (expected.add(id).size >= needed) return selected;
   }
   // The remaining nodes are expected to have duplicates, but one of them may have another shard than its slot's.
-  return selected.length === 0 && expected.size === pieces.size ? [...untried] : selected;
+  return selected.length === 0 && expected.size === cells.size ? [...untried] : selected;
 }
 
-export function freePieces(pieces: readonly Piece[]): void {
-  for (const { bytes } of pieces) freeBody(bytes);
+export function freeCells(cells: readonly Cell[]): void {
+  for (const { bytes } of cells) freeBody(bytes);
 }
