@@ -59,7 +59,7 @@ import { SimCluster } from './sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import { between, chance, pick, type SimRandom } from './sim-random.ts';
-import { FAST_SWEEPERS, toRingOptions } from './sim-tuning.ts';
+import { FAST_SWEEPERS, SMALL_CACHES, toRingOptions } from './sim-tuning.ts';
 import { Simulation } from './simulation.ts';
 
 const KEY_BITS = 48;
@@ -684,6 +684,7 @@ function createCluster(
       bodies: { ...BODY_LIMITS, inlineBytesMax: 1024, chunkBytes, lingerMs: 50 },
       store: {
         ...store,
+        ...SMALL_CACHES,
         segmentBytes: 2 ** 14,
         // Damage takes effect at once.
         recordCacheBytes: 0,

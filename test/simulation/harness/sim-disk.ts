@@ -320,8 +320,9 @@ export class SimDisk {
 
   list(path: string): string[] {
     const names = new Set<string>();
+    const prefix = `${path}/`;
     for (const entry of [...this.#entries.keys(), ...this.#directories]) {
-      if (entry.startsWith(`${path}/`)) names.add(entry.slice(path.length + 1).split('/', 1)[0] ?? '');
+      if (entry.startsWith(prefix)) names.add(entry.slice(prefix.length).split('/', 1)[0] ?? '');
     }
     return [...names].sort();
   }

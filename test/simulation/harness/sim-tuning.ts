@@ -23,6 +23,9 @@ export const SIM_BODIES: BodyLimits = {
   handlesMax: 64,
 };
 
+/** Each start of a node allocates its caches. At their usual size, a few starts cause a full garbage collection. */
+export const SMALL_CACHES = { recordCacheBytes: 2 ** 19, bodyCacheBytes: 2 ** 20 };
+
 /** Makes sweeps race with writes and faults. */
 export const FAST_SWEEPERS = {
   bodySweeper: { intervalMs: 500, intervalMaxMs: 2_000, callTimeoutMs: 3_000 },

@@ -15,7 +15,7 @@ import { SimCluster } from '../sim-cluster.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../sim-network.ts';
 import type { SimNode } from '../sim-node.ts';
 import { between, pick, type SimRandom } from '../sim-random.ts';
-import { drawTargetCode, FAST_RECODER, FAST_SWEEPERS, toRingOptions } from '../sim-tuning.ts';
+import { drawTargetCode, FAST_RECODER, FAST_SWEEPERS, SMALL_CACHES, toRingOptions } from '../sim-tuning.ts';
 import { Simulation } from '../simulation.ts';
 import { countEvents, runFinalChecks } from './final-checks.ts';
 import type { Endpoint } from './s3-client.ts';
@@ -239,6 +239,7 @@ export function createCluster(
       ...FAST_RECODER,
       store: {
         ...NODE_TUNING.store,
+        ...SMALL_CACHES,
         segmentBytes: 2 ** 20,
         space: { ...space, ballastBytes: 4096, ballastChunkBytes: 1024 },
       },
