@@ -248,14 +248,14 @@ export class ReadOnlyStore {
     const size = getShardSize(body.size, dataShards);
     const metadata = await readBodyMetadata(file, bodyId).catch(() => null);
     const isMismatch = !isInPlace && (await checkBodyFile(file, bodyId).catch(() => null)) === 'mismatch';
-    const shard = metadata === null && isInPlace ? indexed : metadata?.shard;
+    const chunkBytes = metadata?.chunkBytes ?? this.#deps.chunkBytes ?? BODY_LIMITS.chunkBytes;
+    const checksums = metadata ?? (await recoverBodyChecksums(file, bodyId, size, chunkBytes).catch(() => null));
+    const shard = checksums?.shard ?? (metadata === null && isInPlace ? indexed : undefined);
     const isOtherBody = isMismatch || (metadata !== null && !describesBody(metadata, body));
     if (isOtherBody || shard?.dataShards !== dataShards) {
       await file.close();
       throw createDamageError(`${isOtherBody ? 'SHA-256 mismatch' : 'unknown shard number'} in ${path}`);
     }
-    const chunkBytes = metadata?.chunkBytes ?? this.#deps.chunkBytes ?? BODY_LIMITS.chunkBytes;
-    const checksums = metadata ?? (await recoverBodyChecksums(file, bodyId, size, chunkBytes).catch(() => null));
     return {
       ...(shard && { shard: { index: shard.index, chunkBytes, path } }),
       read: async (offset) => {

@@ -33,6 +33,7 @@ import { BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { checksum, CHECKSUM_BLOCK_BYTES } from '../../common/encoding/checksum.ts';
 import type { DiskFile } from '../../common/ports/disk.ts';
+import { correctFrame } from '../log/damaged-batch.ts';
 import { catchUnreadable } from '../unreadable.ts';
 
 export const BODY_FOOTER_BYTES = 80;
@@ -56,7 +57,7 @@ export interface BodyChecksums {
   readonly table: Buffer;
   /** Set only if the trailer is damaged. A chunk is also intact if it matches its entry in one of these tables. */
   readonly spareTables?: readonly Buffer[];
-  /** Absent for a full copy, and if the trailer is damaged. */
+  /** Absent for a full copy, and if more than one bit of the trailer is damaged. */
   readonly shard?: ShardId | undefined;
 }
 
@@ -232,7 +233,16 @@ export async function recoverBodyChecksums(
     trailer.copy(lastBlocks, at, end - CHUNK_CHECKSUM_BYTES, end);
   }
   const spareTables = blockBytes === 0 ? [] : [lastBlocks, getTable(0)];
-  return { size, chunkBytes, blockBytes: 0, table: getTable(blocksBytes), spareTables };
+  const shard = recoverShardId(trailer.subarray(-BODY_FOOTER_BYTES), getTable(blocksBytes), bodyId);
+  return { size, chunkBytes, blockBytes: 0, table: getTable(blocksBytes), spareTables, ...(shard && { shard }) };
+}
+
+/** Reads a footer despite one flipped bit. Without a log, the intact chunks of the file would otherwise be useless. */
+function recoverShardId(footer: Buffer, table: Buffer, bodyId: BodyId): ShardId | undefined {
+  const frame = Buffer.concat([footer.subarray(CRC_OFFSET, CRC_DATA_OFFSET), table, footer.subarray(CRC_DATA_OFFSET)]);
+  if (!correctFrame(frame)) return undefined;
+  const crc = frame.subarray(0, CRC_DATA_OFFSET - CRC_OFFSET);
+  return parseFooter(Buffer.concat([MAGIC, crc, frame.subarray(crc.length + table.length)]), bodyId)?.shard;
 }
 
 function isFooterIntact(footer: Buffer, table: Buffer): boolean {

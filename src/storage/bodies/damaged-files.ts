@@ -63,7 +63,8 @@ export async function readDamagedChunk(
   }
   const recovered = await catchUnreadable(recoverBodyChecksums(file, bodyId, size, chunkBytes));
   const tables = recovered === null ? [] : [recovered.table, ...(recovered.spareTables ?? [])];
-  return { bytes, checksum: null, recoveredChecksums: tables.flatMap(readEntry) };
+  const shard = recovered?.shard;
+  return { bytes, checksum: null, recoveredChecksums: tables.flatMap(readEntry), ...(shard && { shard }) };
 }
 
 export class DamagedFiles {

@@ -12,7 +12,7 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { BodyBytes, DamagedChunk, UnreferencedBody } from '../register-store.ts';
 import { catchUnreadable, readWithRetry } from '../unreadable.ts';
-import { getBodyPath, getRepairDirectory, readBodyMetadata, recoverBodyChecksums } from './body-format.ts';
+import { getBodyPath, getRepairDirectory, inferBodySize, readBodyMetadata, recoverBodyChecksums } from './body-format.ts';
 import { readVerified } from './body-range.ts';
 import { checkBodyFile, readDamagedChunk, withFile } from './damaged-files.ts';
 import { isLinkUnsupported, removeIfExists } from './disk-errors.ts';
@@ -89,12 +89,16 @@ export class DisplacedShards {
    */
   async keep(key: ObjectKey | null, bodyId: BodyId, incoming: ShardId, logged: ShardId | undefined): Promise<void> {
     const footer = await readWithRetry(() =>
-      withFile(this.#deps.disk, getBodyPath(this.#directory, bodyId), async (file) => ({
-        metadata: await readBodyMetadata(file, bodyId),
-      })).then((found) => found ?? ('missing' as const)),
+      withFile(this.#deps.disk, getBodyPath(this.#directory, bodyId), async (file) => {
+        const metadata = await readBodyMetadata(file, bodyId);
+        if (metadata !== null) return metadata;
+        const size = inferBodySize(await file.size(), this.#chunkBytes);
+        const recovered = await catchUnreadable(recoverBodyChecksums(file, bodyId, size, this.#chunkBytes));
+        return { shard: recovered?.shard ?? logged };
+      }).then((found) => found ?? ('missing' as const)),
     );
     if (footer === 'missing') return;
-    const shard = footer?.metadata ? footer.metadata.shard : logged;
+    const shard = footer === null ? logged : footer.shard;
     if (shard?.dataShards !== incoming.dataShards || shard.index === incoming.index) return;
     const linking = this.#enqueue(() => this.#link(key, bodyId, shard));
     // A file that cannot be read may not be linkable either, and must not block its repair.

@@ -608,7 +608,7 @@ export class LocalBodies {
       else this.#markCorrupt(key, bodyId, { kind: 'corrupt', offset }, 'is corrupt');
     }
     if (result.kind !== 'read' || result.isTrailerIntact) return result;
-    return { ...result, shard: this.#findUnchangedShard(key, bodyId, location) };
+    return { ...result, shard: result.shard ?? this.#findUnchangedShard(key, bodyId, location) };
   }
 
   /** Returns the shard that the index names for a file without a footer, unless that changed since `before`. */

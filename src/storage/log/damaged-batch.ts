@@ -196,6 +196,14 @@ function computeSyndrome(payload: Buffer, start: number, end: number): number {
   return (crc32(payload.subarray(start + CRC_BYTES, end)) ^ payload.readUInt32BE(start)) >>> 0;
 }
 
+/** Corrects up to one flipped bit in a CRC32 and the data that follows it. Returns whether they match afterward. */
+export function correctFrame(frame: Buffer): boolean {
+  if (computeSyndrome(frame, 0, frame.length) === 0) return true;
+  const correction = locateFlippedBit(frame, 0, frame.length);
+  if (correction !== null) frame[correction.offset] = correction.byte;
+  return correction !== null;
+}
+
 function locateFlippedBit(payload: Buffer, start: number, end: number): Correction | null {
   const syndrome = computeSyndrome(payload, start, end);
   const flip = (offset: number, bit: number): Correction => ({ offset, byte: payload.readUInt8(offset) ^ (1 << bit) });

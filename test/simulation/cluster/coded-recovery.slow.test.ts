@@ -125,7 +125,8 @@ test.each(['intact', 'damaged'])('a returning node does not take an old shard fo
       scenario.listShards(node).map(({ bodyId, index }) => `${bodyId} ${index}`);
     const shards = [...survivors, returning].flatMap(listShards);
     if (footer === 'damaged')
-      for (const { path, file } of scenario.listShards(returning)) returning.disk.flipBit(path, file.size - 1, 0);
+      for (const { path, file } of scenario.listShards(returning))
+        for (const bit of [0, 1]) returning.disk.flipBit(path, file.size - 1, bit);
     const countFiles = (): number => returning.disk.files().filter(([path]) => path.includes('/bodies/')).length;
     const joins = scenario.hold(({ kind }) => kind === 'join');
     returning.start();

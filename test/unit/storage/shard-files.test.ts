@@ -56,6 +56,11 @@ const verify = async (store: LocalStore): Promise<boolean> =>
 const remove = (store: LocalStore, hlc = 9): Promise<void> =>
   store.accept(KEY, KEY, ballot(hlc), tombstone(ballot(hlc)));
 
+/** The footer then names shard 0, and is beyond correction. */
+function destroyFooter(disk: SimDisk, path = PATH): void {
+  for (const offset of [14, 79]) disk.flipBit(path, FILE_BYTES - BODY_FOOTER_BYTES + offset, 1);
+}
+
 async function createStore(
   options: Partial<LocalStoreOptions> = {},
   deps: Partial<LocalStoreDeps> = {},
@@ -112,8 +117,7 @@ describe('a shard file', () => {
     await putShard(first, KEY, ID, 1);
     await stageShard(first, OTHER_KEY, bodyId(2));
     const store = await restart(disk, first, from);
-    // The footer now names shard 0.
-    for (const id of [ID, bodyId(2)]) disk.flipBit(getBodyPath(DIRECTORY, id), FILE_BYTES - BODY_FOOTER_BYTES + 14, 1);
+    for (const id of [ID, bodyId(2)]) destroyFooter(disk, getBodyPath(DIRECTORY, id));
     expect([await read(store), await read(store, OTHER_KEY, bodyId(2))]).toEqual([INTACT, INTACT]);
     expect((await store.readDamagedChunk(KEY, ID, 0, CHUNK_BYTES))?.shard).toEqual(SHARD);
     expect([store.hasBody(KEY, ID), store.pinShard(KEY, KEY, ID), store.totals().missingShards]).toEqual([
@@ -138,8 +142,23 @@ describe('a shard file', () => {
     expect([store.totals().missingShards, store.totals().fileBodies[2]?.count]).toEqual([1, 1]);
     disk.write(disk.open(PATH, 'create'), 0, bytes);
     expect(await read(store)).toEqual(INTACT);
-    disk.flipBit(PATH, FILE_BYTES - 1, 0);
+    destroyFooter(disk);
     expect(await read(store)).toEqual({ ...INTACT, shard: undefined });
+  });
+
+  test('that the log does not name keeps its number if any one bit of its footer flips', async () => {
+    const { disk, store: first } = await createStore();
+    await putShard(first, KEY, ID, 1);
+    const bytes = disk.snapshot().get(PATH) ?? Buffer.alloc(0);
+    disk.loseFile(PATH);
+    const store = await restart(disk, first);
+    disk.write(disk.open(PATH, 'create'), 0, bytes);
+    for (let bit = 0; bit < 8 * BODY_FOOTER_BYTES; bit++) {
+      const flip = (): void => disk.flipBit(PATH, FILE_BYTES - 1 - (bit >> 3), bit & 7);
+      flip();
+      expect([await read(store), (await store.readDamagedChunk(KEY, ID, 0, 1))?.shard]).toEqual([INTACT, SHARD]);
+      flip();
+    }
   });
 
   test('copied from another replica is served under its true number, and fails the scrub', async () => {
@@ -224,6 +243,7 @@ describe('a displaced shard', () => {
     ['a write', 'intact'],
     ['a write', 'without a footer'],
     ['a write', 'unknown to the log'],
+    ['a write', 'unknown to the log, with a flipped bit in its footer'],
     ['a link to identical data', 'intact'],
     ['a link to identical data', 'unknown to the log'],
     ['a new link', 'unknown to the log'],
@@ -232,14 +252,15 @@ describe('a displaced shard', () => {
     const { disk, store: first } = await createStore();
     await putShard(first, KEY, ID, 1);
     const bytes = disk.snapshot().get(PATH) ?? Buffer.alloc(0);
-    if (state === 'without a footer') disk.flipBit(PATH, FILE_BYTES - 1, 0);
-    if (state === 'unknown to the log') disk.loseFile(PATH);
+    if (state === 'without a footer') destroyFooter(disk);
+    if (state.startsWith('unknown')) disk.loseFile(PATH);
     const second = await restart(disk, first);
-    if (state === 'unknown to the log') {
+    if (state.startsWith('unknown')) {
       const file = disk.open(PATH, 'create');
       disk.write(file, 0, bytes);
       file.markSynced(file.changeCount);
     }
+    if (state.includes('flipped')) disk.flipBit(PATH, FILE_BYTES - 1, 0);
     await assignSlot(second, 0);
     await stageShard(second, OTHER_KEY, LINK, 0);
     if (method === 'a write without hard links') disk.failNext('link', 'EMLINK');
