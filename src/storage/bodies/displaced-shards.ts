@@ -12,7 +12,13 @@ import type { ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Disk, DiskFile } from '../../common/ports/disk.ts';
 import type { BodyBytes, DamagedChunk, UnreferencedBody } from '../register-store.ts';
 import { catchUnreadable, readWithRetry } from '../unreadable.ts';
-import { getBodyPath, getRepairDirectory, inferBodySize, readBodyMetadata, recoverBodyChecksums } from './body-format.ts';
+import {
+  getBodyPath,
+  getRepairDirectory,
+  inferBodySize,
+  readBodyMetadata,
+  recoverBodyChecksums,
+} from './body-format.ts';
 import { readVerified } from './body-range.ts';
 import { checkBodyFile, readDamagedChunk, withFile } from './damaged-files.ts';
 import { isLinkUnsupported, removeIfExists } from './disk-errors.ts';

@@ -32,7 +32,13 @@ export function findBodyFiles(node: SimNode, bodyId: BodyId): readonly string[] 
 /** Returns, for each stripe, how many distinct cells are intact in some file, including files that were set aside. */
 export function countIntactCells(nodes: readonly SimNode[], target: DamageTarget): number[] {
   const { bodyId, fileBytes, chunkBytes, shards } = target;
-  const files = nodes.flatMap(({ disk }) => [...disk.snapshot(getLinkPrefix(bodyId)).values()]);
+  const files = nodes.flatMap(({ disk }) =>
+    Array.from(disk.snapshot(getLinkPrefix(bodyId)), ([path, bytes]) => {
+      for (const offset of disk.open(path, 'read').badOffsets)
+        if (offset < bytes.length) bytes[offset] = ~bytes.readUInt8(offset);
+      return bytes;
+    }),
+  );
   return Array.from({ length: countChunks(fileBytes, chunkBytes) }, (_, stripe) => {
     const getCell = (file: Buffer): Buffer =>
       file.subarray(stripe * chunkBytes, Math.min((stripe + 1) * chunkBytes, fileBytes));
@@ -88,7 +94,7 @@ export function restoreChunk(node: SimNode, { bodyId, chunkBytes }: DamageTarget
 /**
  * Damages every replica, but leaves k cells of each stripe intact.
  *
- * @returns Whether some chunk may have no checksum left, so that only a rebuild can verify it.
+ * @returns The replica whose file has lost its checksums and footer, so that only a rebuild can verify it, if any.
  */
 export function damageRecoverably(
   random: Random,
@@ -96,7 +102,7 @@ export function damageRecoverably(
   target: DamageTarget,
   mayLoseChecksums: boolean,
   onFault: (kind: string) => void,
-): boolean {
+): SimNode | null {
   const { bodyId, fileBytes: size, chunkBytes, dataShards } = target;
   const keepers = Array.from({ length: countChunks(size, chunkBytes) }, () =>
     pickDistinct(random, replicas, dataShards),
@@ -132,5 +138,5 @@ export function damageRecoverably(
       }
     }
   }
-  return withoutChecksums !== null;
+  return withoutChecksums;
 }

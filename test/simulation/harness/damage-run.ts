@@ -15,6 +15,7 @@
  *
  * With a code k+m, the cluster has k + m nodes or one more, and the invariants hold per stripe: "intact somewhere"
  * means that k distinct cells are intact, and the remaining cells of a stripe that has fewer are never destroyed.
+ * A cell needs its shard number, which is lost if both the trailer of its file and its node's log are.
  *
  * Source: protocol#corruption, protocol#salvage, protocol#time, protocol#sweeping.
  */
@@ -23,7 +24,7 @@ import { BODY_LIMITS } from '../../../src/common/domain/body-limits.ts';
 import { findStripe, getShardSize, type ErasureCode } from '../../../src/common/domain/erasure-code.ts';
 import { DhtError } from '../../../src/common/domain/error-catalog.ts';
 import { getNamePosition, objectKey } from '../../../src/common/domain/hasher.ts';
-import { getLinkPrefix } from '../../../src/common/domain/ids.ts';
+import { getLinkPrefix, type NodeId } from '../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../src/common/domain/layout.ts';
 import type { ByteRange } from '../../../src/common/domain/object-operation.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
@@ -56,6 +57,7 @@ import { RecordOracle } from './record-oracle.ts';
 import { createDhtInstance } from './dht-program.ts';
 import type { SeedReport } from './memory/register-run.ts';
 import { SimCluster } from './sim-cluster.ts';
+import { SEGMENT_SUFFIX } from './sim-disk.ts';
 import { HEALTHY_NETWORK, SimNetwork } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import { between, chance, pick, type SimRandom } from './sim-random.ts';
@@ -91,7 +93,8 @@ interface StoredObject extends DamageTarget {
   lostAt: number | null;
   /** How many cells of the lost stripe must remain. */
   survivorCount: number;
-  needsRebuild: boolean;
+  /** The replica whose file has lost its checksums and footer, and its slot at that time. */
+  withoutTrailer: { readonly node: SimNode; readonly slot: number | undefined } | null;
   /** A file that is restored while one of its links is being rebuilt ends up as two files. */
   readonly restoredNodes: Set<SimNode>;
 }
@@ -218,7 +221,8 @@ class DamageRun {
       if (chance(this.#random, 0.7)) {
         const replicas = this.#findReplicas(object.names[0]);
         // A node rebuilds a file without checksums only while it is a replica.
-        object.needsRebuild = damageRecoverably(this.#random, replicas, object, !hasJoin, (kind) => this.#count(kind));
+        const node = damageRecoverably(this.#random, replicas, object, !hasJoin, (kind) => this.#count(kind));
+        object.withoutTrailer = node && { node, slot: this.#findSlot(object, node) };
       } else this.#loseChunk(object);
     }
   }
@@ -304,7 +308,7 @@ class DamageRun {
     for (const object of this.#objects) {
       if (object.lostAt !== null) this.#restoreStripe(object, object.lostAt);
       object.lostAt = null;
-      object.needsRebuild = false;
+      object.withoutTrailer = null;
     }
     await this.#waitForRepair();
     await this.#checkReads();
@@ -314,7 +318,6 @@ class DamageRun {
   #restoreStripe(object: StoredObject, lostAt: number): void {
     const [name] = object.names;
     const replicas = this.#findReplicas(name);
-    const { slots } = findReplicaSets(assertDefined(this.#layout, 'a layout'), getNamePosition(name, KEY_BITS));
     const countCells = (nodes: readonly SimNode[]): number =>
       countIntactCells(nodes, object)[Math.floor(lostAt / object.chunkBytes)] ?? 0;
     do {
@@ -322,7 +325,7 @@ class DamageRun {
       const holders = replicas.filter((node) => hasCellRemains(node, object, lostAt) && isDamaged(node));
       if (holders.length === 0) throw new Error(`Too little remains of the lost stripe of "${name}".`);
       const node = pick(this.#random, holders);
-      const index = object.dataShards === 1 ? 0 : slots?.get(assertDefined(node.currentId(), 'a node ID'));
+      const index = object.dataShards === 1 ? 0 : this.#findSlot(object, node);
       restoreChunk(node, object, assertDefined(object.shards[index ?? -1], 'a shard'), lostAt);
       object.restoredNodes.add(node);
     } while (object.dataShards > 1 && countCells(replicas) < object.dataShards);
@@ -453,7 +456,7 @@ class DamageRun {
       shards: dataShards === 1 ? [bytes] : Array.from({ length: this.#replicaCount }, computeShard),
       lostAt: null,
       survivorCount: 0,
-      needsRebuild: false,
+      withoutTrailer: null,
       restoredNodes: new Set(),
     };
   }
@@ -482,6 +485,7 @@ class DamageRun {
 
   async #checkExport(): Promise<void> {
     this.#noteRebuiltNodes();
+    const unnumbered = this.#findUnnumbered(({ disk }) => disk.hasCorruptFile(SEGMENT_SUFFIX));
     const { bodies, reasons, mayBeOutdated } = await exportCopy(this.#sim, this.#cluster.nodes(), '', this.#chunkBytes);
     const check = (name: string, expected: Buffer | undefined, isBodyLost = false): void => {
       const actual = bodies.get(name);
@@ -491,7 +495,20 @@ class DamageRun {
       this.#sim.fail(`the export of "${name}" is ${actual ? 'wrong' : absence}`);
     };
     for (const [name, value] of this.#values) check(name, value === ABSENT ? undefined : Buffer.from(value));
-    for (const { names, bytes, lostAt } of this.#objects) for (const name of names) check(name, bytes, lostAt !== null);
+    for (const object of this.#objects)
+      for (const name of object.names) check(name, object.bytes, object.lostAt !== null || unnumbered.includes(object));
+  }
+
+  /** Returns the objects with a stripe that needs a file without a trailer, if `lacksNumber` holds for that file. */
+  #findUnnumbered(lacksNumber: (node: SimNode, hasOtherSlot: boolean) => boolean): readonly StoredObject[] {
+    return this.#objects.filter((object) => {
+      if (object.withoutTrailer === null || object.dataShards === 1) return false;
+      const { node, slot } = object.withoutTrailer;
+      if (findBodyPaths(node, object.bodyId).every((path) => node.disk.isIntact(path))) return false;
+      const others = this.#cluster.nodes().filter((other) => other !== node);
+      const isNeeded = countIntactCells(others, object).some((count) => count < object.dataShards);
+      return isNeeded && lacksNumber(node, this.#findSlot(object, node) !== slot);
+    });
   }
 
   async #checkSmallKeys(): Promise<void> {
@@ -534,7 +551,7 @@ class DamageRun {
       }
       if (failure === LOST && this.#records.mayBeLost(name)) continue;
       if (lostAt === null) {
-        if (failure !== null && !object.needsRebuild)
+        if (failure !== null && object.withoutTrailer === null)
           this.#sim.fail(`"${name}" can't be read although each chunk is intact somewhere: ${failure}`);
         continue;
       }
@@ -609,7 +626,9 @@ class DamageRun {
     };
     if (!(await this.#sim.waitUntil(isSettled, TIMEOUT_MS, 50)))
       throw new Error(`The cluster is not quiescent: ${this.#cluster.describeInstability() ?? ''}`);
-    if (!this.#isPredictable) throw new UnpredictableLoss();
+    // A node that has rejoined tries such a file only as the shard of its new slot.
+    if (!this.#isPredictable || this.#findUnnumbered((_, hasOtherSlot) => hasOtherSlot).length > 0)
+      throw new UnpredictableLoss();
     this.#noteRebuiltNodes();
     this.#hasRebuiltNode = false;
     for (const node of this.#cluster.nodes()) {
@@ -636,6 +655,12 @@ class DamageRun {
     return this.#cluster
       .nodes()
       .filter((node) => all.some((nodeId) => nodeId === (node.instance()?.status().nodeId ?? this.#nodeIds.get(node))));
+  }
+
+  #findSlot({ names: [name] }: StoredObject, node: SimNode): number | undefined {
+    const layout = assertDefined(this.#cluster.newestLayout() ?? this.#layout, 'a layout');
+    const nodeId = node.instance()?.status().nodeId ?? this.#nodeIds.get(node);
+    return findReplicaSets(layout, getNamePosition(name, KEY_BITS)).slots?.get(nodeId as NodeId);
   }
 
   #pickRegisters(): Registers {
