@@ -6,7 +6,7 @@ import { selectCode } from '../harness/sim-tuning.ts';
 /** Its snapshots are inconsistent. If the mutant "objects are not reconciled" survives, choose another such seed. */
 const SEED = 15;
 /** It lacks a snapshot, and rolls writes back. */
-const CODED_SEED = 28;
+const CODED_SEED = 29;
 
 test('a restore from snapshots keeps what was acknowledged before the first one (I31)', async () => {
   const { violation, counts } = await runRestoreSimulation(SEED);
