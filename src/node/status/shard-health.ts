@@ -110,7 +110,7 @@ function estimateMissingShards(input: CodingInput): Pick<CodingJson, 'degradedOb
   const seconds = states.flatMap((state) => (state.rebuildShare > 0 ? [state.rebuildSeconds ?? Infinity] : []));
   const estimatedSeconds = Math.max(...seconds);
   return {
-    degradedObjects: Math.min(Math.max(coded.count, knownCount), roundNonzero(downShare * coded.count) + shardsLeft),
+    degradedObjects: Math.min(Math.max(coded.count, 1), roundNonzero(downShare * coded.count) + shardsLeft),
     rebuild: {
       shardsLeft,
       bytesLeft: coded.count === 0 ? 0 : Math.round((shardsLeft * coded.shardBytes) / coded.count),

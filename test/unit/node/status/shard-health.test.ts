@@ -136,6 +136,14 @@ test('counts every object of a down node as degraded, with nothing to rebuild ye
   });
 });
 
+test('counts an object once, however many of its shards are missing', () => {
+  const damaged = { bodies: { missingShards: 100 } };
+  expect(getStatus(buildLayout('4+2'), [damaged, damaged]).coding).toMatchObject({
+    degradedObjects: 100,
+    rebuild: { shardsLeft: 200 },
+  });
+});
+
 test('shows the progress of a replacement in stored bytes', () => {
   const byCode = [{ dataShards: 4, count: 75, bytes: 90_000 }];
   const newcomer = { bodies: { byCode, rebuildShare: 0.25, rebuildSeconds: 7 } };
