@@ -15,7 +15,7 @@ export interface StripeSourceOptions extends Pick<RemoteBodyReaderOptions, 'chun
   /** As a last resort, uses cells whose checksum is lost. The caller must verify the whole body. */
   readonly acceptsUnverified?: boolean;
   /** Whether to wait for a node that has not replied. The default is to wait for all of them. */
-  readonly shouldWaitFor?: (nodeId: NodeId) => boolean;
+  readonly shouldWaitFor?: ((nodeId: NodeId) => boolean) | undefined;
   /** Called for each fetch that needed parity. */
   readonly onDecoded?: () => void;
 }

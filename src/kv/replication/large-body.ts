@@ -18,7 +18,7 @@ import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/place
 import { RemoteBodyReader, type ChunkSource } from '../bodies/body-reader.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
 import { CellFetcher } from '../bodies/cell-fetcher.ts';
-import { StripeSource } from '../bodies/stripe-source.ts';
+import { StripeSource, type StripeSourceOptions } from '../bodies/stripe-source.ts';
 import type { OperationContext } from './operation-context.ts';
 
 export type BodyOpener = (range: ByteRange) => BodyReader;
@@ -40,15 +40,20 @@ export function createMemoryBodyOpener(bytes: Buffer): BodyOpener {
   };
 }
 
-/** Opens a stored or staged body on its replicas, preferring this node and then reachable `holders`. */
+/**
+ * Opens a stored or staged body on its replicas, preferring this node and then reachable `holders`.
+ *
+ * @param shouldWaitFor - See `StripeSourceOptions`. Applies only to a coded body.
+ */
 export function createReplicaBodyOpener(
   context: OperationContext,
   name: string,
   body: RecordBody,
   holders: readonly NodeId[],
+  shouldWaitFor?: StripeSourceOptions['shouldWaitFor'],
 ): BodyOpener {
   if (body.dataShards !== undefined)
-    return (range) => openStripes(context, name, body, createFetcher(context, name, body, holders))(range);
+    return (range) => openStripes(context, name, body, createFetcher(context, name, body, holders), shouldWaitFor)(range);
   const getReplicas = (): readonly PeerTarget[] => rankTargets(context, name, holders);
   return (range) => openReader(context, name, body, range, { getReplicas });
 }
@@ -63,14 +68,14 @@ function createFetcher(
   return new CellFetcher({ caller, views, sleeper: largeBodies.sleeper }, { key, body, holders });
 }
 
-function openStripes(context: OperationContext, name: string, body: RecordBody, fetcher: CellFetcher): BodyOpener {
+function openStripes(context: OperationContext, name: string, body: RecordBody, fetcher: CellFetcher, shouldWaitFor?: StripeSourceOptions['shouldWaitFor']): BodyOpener {
   return (range) => {
     let isDegraded = false;
     const onDecoded = (): void => {
       if (!isDegraded) context.onDegradedRead?.();
       isDegraded = true;
     };
-    const source = new StripeSource(fetcher, { ...context.options.streams, onDecoded });
+    const source = new StripeSource(fetcher, { ...context.options.streams, onDecoded, shouldWaitFor });
     return openReader(context, name, body, range, { source });
   };
 }

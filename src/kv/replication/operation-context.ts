@@ -172,7 +172,11 @@ export function shortenDeadlineIfUnreachable(
 ): MonotonicMs {
   const quorum = new JointQuorum(sets);
   for (const id of unreachableReplicas) quorum.recordFailure(id);
-  if (!quorum.isImpossible()) return deadline;
+  return quorum.isImpossible() ? shortenDeadline(context, startedAt, deadline) : deadline;
+}
+
+/** Returns the deadline for an operation that needs a replica that is unreachable. */
+export function shortenDeadline(context: OperationContext, startedAt: MonotonicMs, deadline: MonotonicMs): MonotonicMs {
   const shortDeadline = plusMs(startedAt, context.options.unreachableTimeoutMs);
   return shortDeadline < deadline ? shortDeadline : deadline;
 }

@@ -35,7 +35,7 @@ import {
   rankReplicas,
   takeBackoffDelayMs,
   getBodySourceDeps,
-  shortenDeadlineIfUnreachable,
+  shortenDeadline, shortenDeadlineIfUnreachable,
   getRemainingMs,
   type OperationContext,
 } from './operation-context.ts';
@@ -426,7 +426,9 @@ export class QuorumRead {
     });
   }
 
-  #retryUnlessBodyLost(round: Round, { body: { bodyId } }: LiveRecord): void {
+  #retryUnlessBodyLost(round: Round, { body: { bodyId, dataShards = 1 } }: LiveRecord): void {
+    if (round.sets.all.filter((id) => !round.view.unreachable.has(id)).length < dataShards)
+      this.#deadline = shortenDeadline(this.#context, this.#startedAt, this.#deadline);
     const lacksBody = (id: NodeId): boolean => round.bodyMisses.includes(id) || isRemoved(round.view.layout, id);
     if (!round.sets.all.every(lacksBody)) return this.#retry(round);
     const rounds = this.#missingBody?.bodyId === bodyId ? this.#missingBody.rounds + 1 : 1;

@@ -184,12 +184,10 @@ export async function stageAgain(
     isBodyLost: () => Promise.resolve(true),
     findRecoded: () => Promise.resolve(null),
   };
-  const reader = createReplicaBodyOpener(
-    { ...context, largeBodies },
-    name,
-    body,
-    holders,
-  )({ offset: 0, length: body.size });
+  // Unlike a response that has started, the write can be retried, so it does not wait for a node that is down.
+  const isReachable = (nodeId: NodeId): boolean => context.views.current()?.unreachable.has(nodeId) !== true;
+  const open = createReplicaBodyOpener({ ...context, largeBodies }, name, body, holders, isReachable);
+  const reader = open({ offset: 0, length: body.size });
   let readFailure = null as WriteRejection | null;
   const next = async (): Promise<Buffer | null> => {
     try {
