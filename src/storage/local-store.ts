@@ -38,7 +38,7 @@ import type { Random } from '../common/ports/random.ts';
 import { scanBodyFiles, type BodyInventory } from './bodies/body-inventory.ts';
 import { isOutOfSpace, toBodyWriteError } from './bodies/disk-errors.ts';
 import { getBodyPath, getStagedPath } from './bodies/body-format.ts';
-import { findReferences, type BodyReference } from './bodies/body-references.ts';
+import { findReferences, listPartitionBodies, type BodyReference } from './bodies/body-references.ts';
 import { LogCache } from './log/log-cache.ts';
 import { LocalBodies } from './bodies/local-bodies.ts';
 import { writeIdentity, type Identity } from './volume/identity-file.ts';
@@ -117,7 +117,7 @@ export interface LocalStoreOptions {
   /** Test only: reuses the node ID after a disk wipe, violating R16. */
   readonly reuseIdAfterWipe: boolean;
   /** Test only: disables parts of C3, or C8. */
-  readonly rules?: PinRules & Partial<Pick<Rules, 'keepDisplaced'>>;
+  readonly rules?: PinRules & Partial<Pick<Rules, 'keepDisplaced' | 'keepLinked'>>;
 }
 
 export type OpenOutcome =
@@ -497,11 +497,40 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   }
 
   readBody(key: ObjectKey, bodyId: BodyId, offset: number, length: number, size?: number): Promise<BodyBytes | null> {
-    return this.#bodies.read(key, bodyId, offset, length, size).catch(throwReadError);
+    return this.#bodies.readAnyLink(key, bodyId, offset, length, size).catch(throwReadError);
   }
 
   hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean {
     return this.#bodies.hasPartial(key, bodyId);
+  }
+
+  hasDamagedVersion(key: ObjectKey): boolean {
+    const { index } = this.#state;
+    return this.#mayNeedRemains() && listPartitionBodies(index, key).some((body) => this.#needsRemains(body));
+  }
+
+  /** Spares a healthy node the scan of an object's versions. */
+  #mayNeedRemains(): boolean {
+    if (this.#options.rules?.keepLinked === false) return false;
+    const memberCount = this.layout()?.members.length ?? Infinity;
+    return this.#bodies.hasDamage() || this.#state.index.fileBodies.some(({ count }, k) => count > 0 && k > memberCount);
+  }
+
+  /** After a forced recovery, a body may need more shards than there are members, although each has its own. */
+  #needsRemains({ key, bodyId }: BodyReference): boolean {
+    const summary = this.getSummary(key);
+    if (summary?.bodyId !== bodyId) return false;
+    return !this.hasBody(key, bodyId) || summary.dataShards > (this.layout()?.members.length ?? Infinity);
+  }
+
+  /**
+   * Offers what this node has of `source` under the ID of `link`, which has the same data and is damaged on some
+   * replica. Disk errors propagate.
+   *
+   * @returns False if `source` is only another name of the link's file, so that deleting it loses nothing.
+   */
+  shareRemains(source: UnreferencedBody, link: BodyReference): Promise<boolean> {
+    return this.#bodies.shareRemains({ key: source.key ?? link.key, bodyId: source.bodyId }, link);
   }
 
   listDisplacedShards(bodyId: BodyId): readonly number[] {
@@ -519,8 +548,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   /** Returns the bodies that have displaced shards, if an accepted record references them. */
   async findDisplacedBodies(): Promise<readonly BodyReference[]> {
     const { displaced } = this.#bodies;
-    const bodies = displaced.listBodies();
-    const references = bodies.length === 0 ? [] : await this.findReferences(bodies);
+    const bodies = displaced.listForLookup();
+    const references = bodies.length === 0 ? [] : await findReferences(this.#state.index, bodies, this.#deps.clock);
     for (const { bodyId, key } of references) displaced.setKey(bodyId, key);
     return references;
   }
@@ -641,6 +670,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   ): Promise<void> {
     const location = record.kind === 'object' ? this.#bodies.locate(key, record.body.bodyId) : null;
     const bodyAt = location?.at ?? 0;
+    if (record.kind === 'object' && record.body.dataShards !== undefined)
+      this.#bodies.displaced.setKey(record.body.bodyId, key);
     const commit = this.#commitChange(
       { kind: 'accept', key, name, ballot, bodyAt, shard: location?.shard, record },
       null,
@@ -807,9 +838,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     };
   }
 
-  /** Returns the accepted records, readable or not, that reference these bodies. */
+  /** Returns the accepted records, readable or not, that reference these bodies or a damaged link to one. */
   findReferences(bodies: readonly UnreferencedBody[]): Promise<readonly BodyReference[]> {
-    return findReferences(this.#state.index, bodies, this.#deps.clock);
+    const isWanted = this.#mayNeedRemains() ? (link: BodyReference): boolean => this.#needsRemains(link) : undefined;
+    return findReferences(this.#state.index, bodies, this.#deps.clock, isWanted);
   }
 
   openBody(

@@ -275,6 +275,8 @@ export interface RegisterStore {
   linkPartialBody(key: ObjectKey, body: BodyIdentity, origin?: WriteOrigin): Promise<void>;
   /** Returns whether the body is staged, or stored for the accepted record, but is known to be corrupt. */
   hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean;
+  /** Returns whether a record at the key's ring position, such as another version, has a missing or damaged body. */
+  hasDamagedVersion(key: ObjectKey): boolean;
   /** Returns the numbers of the body's shards that this node has kept when it replaced their file (C8). */
   listDisplacedShards(bodyId: BodyId): readonly number[];
   /** Like `readBody`, for one of those shards. */

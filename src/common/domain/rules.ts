@@ -130,6 +130,8 @@ export interface Rules {
   readonly keepDisplaced: boolean;
   /** C8: a shard from an earlier membership neither expires nor is evicted. */
   readonly keepPrevious: boolean;
+  /** R15, C8: a body is kept while a record references a damaged link to the same data. */
+  readonly keepLinked: boolean;
 }
 
 export const ALL_RULES: Rules = {
@@ -194,4 +196,5 @@ export const ALL_RULES: Rules = {
   recodeCas: true,
   keepDisplaced: true,
   keepPrevious: true,
+  keepLinked: true,
 };

@@ -7,6 +7,9 @@
  * claim. One is not enough: a replica can reply before an ACCEPT arrives, and the coordinator after it has finished.
  * If any member does not reply, nothing is deleted.
  *
+ * A version gets a new body ID whenever it moves between the head and a row. A member therefore also claims a damaged
+ * *link* to the same data, for which the body is kept and offered to repair.
+ *
  * A displaced shard is also deleted as soon as it is spare (erasure-coding.md#c8), even during a rebalance, which may
  * need its space.
  *
@@ -18,10 +21,11 @@ import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts
 import { getShardSize } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { objectKey } from '../../common/domain/hasher.ts';
-import type { BodyId, NodeId } from '../../common/domain/ids.ts';
+import { getLinkPrefix, type BodyId, type NodeId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
-import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
+import { isUnsupported, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PeerReply, ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import { MAX_CLAIM_BODIES } from '../../rpc/protocol/stage-messages.ts';
 import type { BodyReference } from '../../storage/bodies/body-references.ts';
@@ -43,6 +47,7 @@ export interface BodySweeperDeps {
     | 'findDisplacedBodies'
     | 'listDisplacedShards'
     | 'dropDisplacedShards'
+    | 'shareRemains'
   >;
   readonly holds: BodyHolds;
   readonly caller: PeerCaller;
@@ -68,10 +73,14 @@ interface Claim {
   readonly isStored: boolean;
 }
 
+type Claims = ReadonlyMap<BodyId, readonly Claim[]>;
+
 /** What the last pass found out about a candidate. */
 interface Finding {
   readonly key: ObjectKey | null;
   readonly isGarbage: boolean;
+  /** The register of a damaged link. It stands in for an unknown key, so that the members need no scan. */
+  readonly linkKey: ObjectKey | undefined;
 }
 
 const PROBE_TIMEOUT_MS = 2_000;
@@ -113,9 +122,42 @@ export class BodySweeper {
       const name = holds.findName(bodyId);
       return name === null ? [] : [{ bodyId, key: objectKey(name, layout.keyBits), isStored: false }];
     });
-    const references = await store.findReferences(bodies);
-    const referenced = references.map(({ bodyId, key }) => ({ bodyId, key, isStored: store.hasBody(key, bodyId) }));
+    const isStored = ({ bodyId, key }: BodyReference): boolean =>
+      store.hasBody(key, bodyId) && (store.getSummary(key)?.dataShards ?? 1) <= layout.members.length;
+    const referenced = (await store.findReferences(bodies)).map((body) => ({ ...body, isStored: isStored(body) }));
     return { kind: 'claims-reply', body: [...held, ...referenced] };
+  }
+
+  /**
+   * Returns those of the bodies that must be kept for a damaged link on one of the replicas, and offers them to its
+   * repair. Returns null unless every replica replies.
+   */
+  async keepLinked(
+    layout: Layout,
+    replicas: readonly NodeId[],
+    bodies: readonly BodyReference[],
+  ): Promise<ReadonlySet<BodyId> | null> {
+    const members = layout.members.filter(({ nodeId }) => replicas.includes(nodeId));
+    const claims = await this.#fetchClaims({ ...layout, members }, bodies, true);
+    return claims && new Set((await this.#shareRemains(bodies, claims)).keys());
+  }
+
+  /** Returns the bodies that must be kept, each with the key of a damaged link. */
+  async #shareRemains(bodies: readonly UnreferencedBody[], claims: Claims): Promise<Map<BodyId, ObjectKey>> {
+    const damaged = [...claims].flatMap(([bodyId, list]) => {
+      const claim = list.find(({ isStored }) => !isStored);
+      return claim === undefined ? [] : [{ bodyId, key: claim.key }];
+    });
+    const links = Map.groupBy(damaged, ({ bodyId }) => getLinkPrefix(bodyId));
+    const kept = new Map<BodyId, ObjectKey>();
+    for (const body of bodies) {
+      for (const link of links.get(getLinkPrefix(body.bodyId)) ?? []) {
+        if (link.bodyId === body.bodyId) continue;
+        // The next pass repeats what has failed.
+        if (await this.#deps.store.shareRemains(body, link).catch(() => true)) kept.set(body.bodyId, link.key);
+      }
+    }
+    return kept;
   }
 
   /** Returns null while records are moving or being restored, or may have been lost in a restart (R16). */
@@ -167,14 +209,19 @@ export class BodySweeper {
       .listUnreferenced(intervalMs)
       .map(({ bodyId, key }) => ({ bodyId, key: key ?? previous.get(bodyId)?.key ?? null }));
     // An empty request spares the members their scans while one of them cannot reply, as during an upgrade.
-    if (candidates.some(({ key }) => key === null) && (await this.#fetchClaims(view, [])) === null) return false;
+    if (candidates.some(({ key }) => key === null) && (await this.#fetchClaims(view.layout, [])) === null) return false;
     for (let start = 0; start < candidates.length; start += MAX_CLAIM_BODIES) {
       const batch = candidates.slice(start, start + MAX_CLAIM_BODIES);
-      const claims = await this.#fetchClaims(view, batch);
+      const queries = batch.map(({ bodyId, key }) => ({ bodyId, key: key ?? previous.get(bodyId)?.linkKey ?? null }));
+      const claims = await this.#fetchClaims(view.layout, queries);
+      const linked = claims && (await this.#shareRemains(batch, claims));
       if (claims === null || this.#getSettledView()?.layout.epoch !== view.layout.epoch) return false;
       const garbage = batch.filter(({ bodyId, key }) => {
         const bodyClaims = claims.get(bodyId) ?? [];
-        const finding = { key: key ?? bodyClaims[0]?.key ?? null, isGarbage: isGarbage(view, bodyClaims) };
+        const linkKey = linked?.get(bodyId);
+        // A query with the link's key proves nothing about the body's own register.
+        const isLinked = (linkKey ?? previous.get(bodyId)?.linkKey) !== undefined;
+        const finding = { key: key ?? bodyClaims[0]?.key ?? null, isGarbage: !isLinked && isGarbage(view, bodyClaims), linkKey };
         this.#findings.set(bodyId, finding);
         return finding.isGarbage && previous.get(bodyId)?.isGarbage === true;
       });
@@ -184,8 +231,12 @@ export class BodySweeper {
     return true;
   }
 
-  /** Returns null unless every member replies. */
-  async #fetchClaims({ layout }: ClusterView, body: readonly UnreferencedBody[]): Promise<Map<BodyId, Claim[]> | null> {
+  /**
+   * Returns null unless every member replies.
+   *
+   * @param skipsOldPeers - Members that run release 0.3.0 need not reply.
+   */
+  async #fetchClaims(layout: Layout, body: readonly UnreferencedBody[], skipsOldPeers = false): Promise<Claims | null> {
     const request = { kind: 'claims', epoch: layout.epoch, body } as const;
     const outcomes = await Promise.all(
       layout.members.map(({ nodeId, advertise }) =>
@@ -194,6 +245,7 @@ export class BodySweeper {
     );
     const claims = new Map<BodyId, Claim[]>();
     for (const outcome of outcomes) {
+      if (skipsOldPeers && isUnsupported(outcome)) continue;
       if (outcome.kind !== 'reply' || outcome.reply.kind !== 'claims-reply') return null;
       for (const { bodyId, key, isStored } of outcome.reply.body)
         claims.set(bodyId, [...(claims.get(bodyId) ?? []), { nodeId: outcome.from, key, isStored }]);

@@ -41,7 +41,7 @@ import { HintSender, type HintSenderOptions } from './hint-sender.ts';
 import { KeyRepair, type KeyRepairOptions } from './key-repair.ts';
 import { LostBodyRecheck } from './lost-body-recheck.ts';
 import type { WriteBackKeyFn } from './minority-record.ts';
-import { ReplicaCleanup } from './replica-cleanup.ts';
+import { ReplicaCleanup, type ReplicaCleanupDeps } from './replica-cleanup.ts';
 import { RepairMetrics } from './repair-metrics.ts';
 import { RepairSource, type SourceRequest } from './repair-source.ts';
 import { TombstoneGc, type TombstoneGcOptions } from './tombstone-gc.ts';
@@ -76,6 +76,7 @@ export interface RepairDeps {
   /** Reports the end tokens of all ranges that this node has finished streaming in this epoch. */
   readonly onCaughtUp: (epoch: Epoch, rangeEnds: readonly Position[]) => void;
   readonly onCleanupDone: () => void;
+  readonly keepLinked?: ReplicaCleanupDeps['keepLinked'];
   /** Whether this node has yet to restore the system records after a recovery. */
   readonly isRestorePending: () => boolean;
   /** Whether a restore from snapshots is unfinished. */
@@ -182,6 +183,7 @@ export class Repair {
         log,
         writeBackKey: (name, epoch) => deps.coordinator.writeBackInEpoch(name, epoch),
         offerLostRecords: (replicas) => this.recordHandover.offer(replicas),
+        keepLinked: deps.keepLinked,
         onDone: deps.onCleanupDone,
       },
       { ...pageOptions, retryMs, maxWriteBacksPerPass: options.maxWriteBacksPerPass },

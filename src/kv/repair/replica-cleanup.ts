@@ -9,6 +9,7 @@
  *
  * No replica acknowledges a lost body. Instead, each must confirm that it has copied whatever this node has of it.
  * A shard of a lost body whose slot no longer exists has no successor, so it is kept.
+ * So is a body whose version has moved to another register and is damaged there, until that is repaired or deleted.
  * The replicas have only a placeholder for a lost record, so a corrupt record is set aside before it is deleted.
  *
  * A record that no majority holds even though all replicas replied is a "minority record"; minority-record.ts resolves
@@ -29,6 +30,7 @@ import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { majoritySize } from '../register/joint-quorum.ts';
 import { findMember, getAllReplicaSets, type ReplicaSets } from '../../cluster/ring/placement.ts';
 import type { RegisterStore, ScanEntry } from '../../storage/register-store.ts';
+import type { BodySweeper } from '../bodies/body-sweeper.ts';
 import type { BodyRef, LostBodies } from '../bodies/lost-bodies.ts';
 import { splitWrappingRange } from './split-wrapping-range.ts';
 import { resolveMinorityRecord, type WriteBackKeyFn } from './minority-record.ts';
@@ -44,6 +46,8 @@ export interface ReplicaCleanupDeps {
   readonly writeBackKey: WriteBackKeyFn;
   /** The replicas acknowledge a lost record like any other, so this precedes every deletion. */
   readonly offerLostRecords: (replicas: readonly NodeId[]) => Promise<void>;
+  /** Absent if there is no body sweeper. */
+  readonly keepLinked?: BodySweeper['keepLinked'] | undefined;
   readonly onDone: () => void;
 }
 
@@ -62,6 +66,14 @@ export interface ReplicaCleanupOptions {
  */
 type AckStatus = 'all' | 'minority' | 'pending' | 'kept';
 
+/** The arrays are parallel. `acks` has the statuses before lost bodies and minority records are resolved. */
+interface Page {
+  readonly entries: readonly ScanEntry[];
+  readonly acks: readonly AckStatus[];
+  readonly isDeletable: boolean[];
+  readonly isKept: boolean[];
+}
+
 /** Stands for the body of a tombstone, which every replica reports as absent. */
 const NO_BODY_ID = '0'.repeat(ID_HEX_LENGTH) as BodyId;
 const READ_CONCURRENCY = 8;
@@ -77,6 +89,8 @@ export class ReplicaCleanup {
   #keysLeft = 0;
   #bytesLeft = 0;
   #isDone = false;
+  /** Whether this pass has kept a body for a damaged link. That does not delay a leave, but needs another pass. */
+  #hasLinkedBodies = false;
 
   constructor(deps: ReplicaCleanupDeps, options: ReplicaCleanupOptions) {
     this.#deps = deps;
@@ -126,6 +140,7 @@ export class ReplicaCleanup {
     this.#writeBacksLeft = this.#options.maxWriteBacksPerPass;
     let bytesLeft = 0;
     let released = 0;
+    this.#hasLinkedBodies = false;
     for (const range of getAllReplicaSets(layout)) {
       if (self === undefined || range.new.includes(self)) continue;
       for (const subrange of splitWrappingRange({ from: range.from, to: range.end }, layout.keyBits)) {
@@ -148,6 +163,7 @@ export class ReplicaCleanup {
       });
     this.#isDone = keysLeft === 0;
     if (!this.#isDone) return this.#scheduleRetry(passId, layout);
+    if (this.#hasLinkedBodies) this.#scheduleRetry(passId, layout);
     this.#deps.onDone();
   }
 
@@ -166,14 +182,11 @@ export class ReplicaCleanup {
       const { entries, isLast } = store.scan(subrange, after, this.#options.pageEntriesMax);
       if (entries.length > 0) {
         await this.#deps.offerLostRecords(range.new);
-        const ackStatuses = await this.#resolveLostBodies(
-          layout,
-          range,
-          entries,
-          await this.#collectAcks(layout, range, entries),
-        );
+        const acks = await this.#collectAcks(layout, range, entries);
+        const ackStatuses = await this.#resolveLostBodies(layout, range, entries, acks);
         const isDeletable = ackStatuses.map((status) => status === 'all' || !this.#deps.rules.cleanupRequiresAllAcks);
         const isKept = await this.#resolveMinorityRecords(layout, entries, ackStatuses, isDeletable);
+        await this.#keepLinkedBodies(layout, range, { entries, acks, isDeletable, isKept });
         const setAside = async ({ key }: ScanEntry, i: number): Promise<void> => {
           if (isDeletable[i] === true && !(await store.setAsideIfCorrupt(key))) isDeletable[i] = false;
         };
@@ -191,6 +204,24 @@ export class ReplicaCleanup {
       }
       if (isLast) return counts;
       after = entries.at(-1)?.key ?? null;
+    }
+  }
+
+  /** A replica that has a damaged version withholds its acknowledgment, so the other records need no check. */
+  async #keepLinkedBodies(layout: Layout, range: ReplicaSets, page: Page): Promise<void> {
+    const { entries, acks, isDeletable, isKept } = page;
+    const suspects = entries.flatMap(({ key, bodyId }, i) =>
+      bodyId !== null && acks[i] !== 'all' && (isDeletable[i] === true || isKept[i] === true) ? { key, bodyId, i } : [],
+    );
+    const { keepLinked, rules } = this.#deps;
+    if (suspects.length === 0 || keepLinked === undefined || !rules.cleanupRequiresAllAcks) return;
+    const bodies = suspects.map(({ key, bodyId }) => ({ key, bodyId }));
+    const linked = await keepLinked(layout, range.new, bodies);
+    for (const { bodyId, i } of suspects) {
+      if (linked?.has(bodyId) === false) continue;
+      isDeletable[i] = false;
+      isKept[i] ||= linked !== null;
+      this.#hasLinkedBodies = true;
     }
   }
 
@@ -257,7 +288,7 @@ export class ReplicaCleanup {
     entries: readonly ScanEntry[],
     ackStatuses: readonly AckStatus[],
     isDeletable: boolean[],
-  ): Promise<readonly boolean[]> {
+  ): Promise<boolean[]> {
     const isKept = ackStatuses.map((status) => status === 'kept');
     await Promise.all(
       entries.map(async (entry, i) => {

@@ -25,6 +25,7 @@ import type {
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { type LoadedRecord, type RegisterSummary, type RegisterStore } from '../../storage/register-store.ts';
 import { checkEpochMismatch } from './epoch-mismatch.ts';
+import { getPositionDigits } from '../../storage/bodies/body-references.ts';
 import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/corrupt-copy.ts';
 
 export interface SyncSourceDeps {
@@ -138,14 +139,24 @@ export class SyncSource {
   /**
    * Reports for each key whether this node durably stores the given record or a newer one with its body (`stored`), or
    * has purged its tombstone. `receipts` is the protocol's name for these acknowledgments.
+   *
+   * The body of a replaced record may complete a damaged version, so that record is `missing` too. The sender then
+   * asks for claims before it deletes the body.
    */
   async serveAcknowledgments(request: AcknowledgmentsRequest): Promise<AcknowledgmentsReply | StaleEpochReply> {
     const { store, views, rules } = this.#deps;
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const staleEpochReply = checkEpochMismatch(views, request.epoch, rules);
     if (staleEpochReply !== null) return staleEpochReply;
+    const isDamagedAt = new Map<string, boolean>();
+    const hasDamagedVersion = (key: ObjectKey): boolean => {
+      const position = getPositionDigits(key);
+      if (!isDamagedAt.has(position)) isDamagedAt.set(position, store.hasDamagedVersion(key));
+      return isDamagedAt.get(position) === true;
+    };
     const states = request.entries.map(({ key, accepted }): AcknowledgmentsReply['states'][number] => {
       const indexEntry = store.getSummary(key);
+      if (compareBallots(indexEntry?.accepted ?? ZERO_BALLOT, accepted) !== 0 && hasDamagedVersion(key)) return 'missing';
       if (indexEntry !== null && indexEntry.kind !== 'none') {
         const hasBody = indexEntry.bodyId === null || store.hasBody(key, indexEntry.bodyId);
         return hasBody && compareBallots(indexEntry.accepted, accepted) >= 0 ? 'stored' : 'missing';

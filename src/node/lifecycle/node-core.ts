@@ -71,6 +71,7 @@ export function buildCore(
   options: NodeCoreOptions,
   names: Pick<PeerIdentity, 'name' | 'advertise'>,
 ): NodeCore {
+  const { getSweeper } = deps;
   const { clock, meter, rules, log, random, caller, store, operations, onCleanupDone, getSystemRecords, capacity } =
     deps;
   const { tuning } = options;
@@ -108,6 +109,7 @@ export function buildCore(
       transfers,
       coordinator,
       onCleanupDone,
+      keepLinked: getSweeper && ((...args) => getSweeper().keepLinked(...args)),
       onCaughtUp,
       isRestorePending,
       isRestoring,
@@ -128,7 +130,7 @@ export function buildCore(
     capacity,
     health,
     isRestoring,
-    getSweeper: deps.getSweeper,
+    getSweeper,
     listPeers: deps.listPeers,
   });
   const halt = (): void => {

@@ -28,6 +28,7 @@ import {
 } from '../protocol/hello.ts';
 import type { Channel, PeerMessage } from '../protocol/message.ts';
 import { getMinProtocolVersion } from '../protocol/message.ts';
+import { UNSUPPORTED_DETAIL } from './peer-caller.ts';
 import { buildHello, type LocalNode } from './local-node.ts';
 import type { PeerMeters } from './peer-meters.ts';
 import { MIN_PROGRESS_BYTES } from './peer-options.ts';
@@ -178,7 +179,7 @@ export class FrameStream {
     if (!this.supports(message.kind))
       return {
         kind: 'not-sent',
-        detail: `${message.kind} is not supported by negotiated protocol version ${this.#version}`,
+        detail: `${message.kind} ${UNSUPPORTED_DETAIL} ${this.#version}`,
       };
     const { local, meters } = this.#deps;
     const envelope: Envelope = { reqId, epoch: local.epoch(), timeoutMs: remainingMs };

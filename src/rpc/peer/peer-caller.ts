@@ -19,6 +19,13 @@ export type CallFailure =
 export type CallOutcome<K extends RequestKind> =
   { readonly kind: 'reply'; readonly from: NodeId; readonly reply: ReplyOf<K> } | CallFailure;
 
+export const UNSUPPORTED_DETAIL = 'is not supported by negotiated protocol version';
+
+/** Returns whether the request was not sent because the peer's protocol version lacks it. */
+export function isUnsupported(outcome: CallOutcome<RequestKind>): boolean {
+  return outcome.kind === 'not-sent' && outcome.detail.includes(UNSUPPORTED_DETAIL);
+}
+
 export interface PeerCaller {
   /** Never rejects. `timeoutMs` covers connecting, sending and waiting. The peer is sent the time that remains. */
   call<K extends RequestKind>(

@@ -109,14 +109,17 @@ export const STAGE_MESSAGES = defineMessages({
     minVersion: 8,
     fields: { unreferencedBytes: field.u64, setAsideBytes: field.u64 },
   },
-  /** A body can be both held and referenced. `isStored` is true for a record whose body the member stores. */
+  /**
+   * A body can be held, referenced, and have a damaged link, which is listed under its own ID. `isStored` is true for a
+   * record whose body the member stores.
+   */
   'claims-reply': {
     type: 0xe7,
     minVersion: 8,
     fields: {
       body: field.bodyList(
         field.struct({ bodyId: field.bodyId, key: field.key, isStored: field.bool }),
-        2 * MAX_CLAIM_BODIES,
+        3 * MAX_CLAIM_BODIES,
         37,
       ),
     },

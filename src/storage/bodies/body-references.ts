@@ -1,6 +1,6 @@
 /** Finds the records that reference given bodies. The index has no mapping from body IDs to keys. */
-import type { BodyId } from '../../common/domain/ids.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
+import { MAX_KEY_BITS, type ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { BUCKET_COUNT } from '../index/bucket-table.ts';
 import { readEntryIds, visitLogPositions } from '../index/entry-format.ts';
@@ -15,18 +15,47 @@ export interface BodyReference {
 /** Index entries scanned before yielding to the event loop. */
 const SCAN_BATCH_SIZE = 5_000;
 
-/** Returns at most one reference per body. Scans the whole index if any of the bodies has no key. */
+/** Returns the bodies of the records at the key's ring position, which include all versions of the object. */
+export function listPartitionBodies(index: KeyIndex, key: ObjectKey): BodyReference[] {
+  const position = Number.parseInt(getPositionDigits(key), 16);
+  const references: BodyReference[] = [];
+  index.scan({ first: position, last: position }, null, (other, { bodyId }) => {
+    if (bodyId !== null) references.push({ bodyId, key: other });
+    return 'continue';
+  });
+  return references;
+}
+
+export function getPositionDigits(key: ObjectKey): string {
+  return key.slice(0, MAX_KEY_BITS / 4);
+}
+
+/**
+ * Returns the reference to each body, and for each link prefix at most one to a link that `isWanted` accepts.
+ * Scans the whole index if any of the bodies has no key.
+ */
 export async function findReferences(
   index: KeyIndex,
   bodies: readonly UnreferencedBody[],
   clock: Clock,
+  isWanted?: (link: BodyReference) => boolean,
 ): Promise<readonly BodyReference[]> {
   const references: BodyReference[] = [];
   const keyless = new Set<BodyId>();
+  const partitions = new Map<string, ObjectKey>();
   for (const { bodyId, key } of bodies) {
     if (key === null) keyless.add(bodyId);
     else if (index.find(key)?.bodyId === bodyId) references.push({ bodyId, key });
+    if (key !== null && isWanted !== undefined) partitions.set(getPositionDigits(key), key);
   }
+  const prefixes = new Set(isWanted && bodies.map(({ bodyId }) => getLinkPrefix(bodyId)));
+  const addIfWanted = (link: BodyReference): void => {
+    const prefix = getLinkPrefix(link.bodyId);
+    if (!prefixes.has(prefix) || isWanted?.(link) !== true) return;
+    prefixes.delete(prefix);
+    references.push(link);
+  };
+  for (const key of partitions.values()) listPartitionBodies(index, key).forEach(addIfWanted);
   let scanned = 0;
   for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1)) {
     if (keyless.size === 0) break;
@@ -34,6 +63,7 @@ export async function findReferences(
     visitLogPositions(entries, (_recordAt, _recordBytes, _bodyAt, _bodyBytes, entryAt) => {
       const reference = readEntryIds(bucket, entries, entryAt);
       if (keyless.delete(reference.bodyId)) references.push(reference);
+      else if (prefixes.size > 0) addIfWanted(reference);
       scanned++;
     });
     if (scanned < SCAN_BATCH_SIZE) continue;

@@ -52,6 +52,10 @@ export class DamageMarks {
     this.#directory = getRepairDirectory(directory);
   }
 
+  get size(): number {
+    return this.#marks.size;
+  }
+
   get(bodyId: BodyId): DamageMark | undefined {
     return this.#marks.size === 0 ? undefined : this.#marks.get(bodyId);
   }

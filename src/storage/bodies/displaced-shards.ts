@@ -20,6 +20,7 @@ import {
   recoverBodyChecksums,
 } from './body-format.ts';
 import { readVerified } from './body-range.ts';
+import type { BodyReference } from './body-references.ts';
 import { checkBodyFile, readDamagedChunk, withFile } from './damaged-files.ts';
 import { isLinkUnsupported, removeIfExists } from './disk-errors.ts';
 
@@ -37,6 +38,8 @@ export interface DisplacedFile {
 interface Entry {
   /** Null if unknown, as after a restart. */
   key: ObjectKey | null;
+  /** Whether the index has been scanned for its key. A record that is accepted later supplies the key itself. */
+  wasLookedUp?: boolean;
   files: readonly DisplacedFile[];
 }
 
@@ -73,6 +76,15 @@ export class DisplacedShards {
     return Array.from(this.#entries, ([bodyId, { key }]) => ({ bodyId, key }));
   }
 
+  /** Like `listBodies`, but returns a body without a key only once, because finding its record scans the index. */
+  listForLookup(): UnreferencedBody[] {
+    return Array.from(this.#entries).flatMap(([bodyId, entry]) => {
+      if (entry.key === null && entry.wasLookedUp === true) return [];
+      entry.wasLookedUp = true;
+      return { bodyId, key: entry.key };
+    });
+  }
+
   listIndexes(bodyId: BodyId): readonly number[] {
     const entry = this.#entries.get(bodyId);
     return entry === undefined ? [] : [...new Set(entry.files.map(({ shard }) => shard.index))];
@@ -94,8 +106,31 @@ export class DisplacedShards {
    * @param logged - What the log says that the file holds. It counts only if the footer is damaged.
    */
   async keep(key: ObjectKey | null, bodyId: BodyId, incoming: ShardId, logged: ShardId | undefined): Promise<void> {
+    const isDisplaced = ({ dataShards, index }: ShardId): boolean =>
+      dataShards === incoming.dataShards && index !== incoming.index;
+    await this.#keepFile({ key, bodyId }, bodyId, logged, isDisplaced);
+  }
+
+  /**
+   * Makes the shards of `sourceId` displaced shards of a link to the same data. Disk errors propagate.
+   *
+   * @param own - Null to omit the source's own file. See `keep` for `logged`.
+   */
+  async inherit(link: BodyReference, sourceId: BodyId, own: { logged: ShardId | undefined } | null): Promise<void> {
+    if (own !== null) await this.#keepFile(link, sourceId, own.logged, () => true);
+    for (const { shard, path } of this.#entries.get(sourceId)?.files ?? [])
+      await this.#enqueue(() => this.#link(link, shard, path));
+  }
+
+  async #keepFile(
+    target: UnreferencedBody,
+    bodyId: BodyId,
+    logged: ShardId | undefined,
+    isWanted: (shard: ShardId) => boolean,
+  ): Promise<void> {
+    const source = getBodyPath(this.#directory, bodyId);
     const footer = await readWithRetry(() =>
-      withFile(this.#deps.disk, getBodyPath(this.#directory, bodyId), async (file) => {
+      withFile(this.#deps.disk, source, async (file) => {
         const metadata = await readBodyMetadata(file, bodyId);
         if (metadata !== null) return metadata;
         const size = inferBodySize(await file.size(), this.#chunkBytes);
@@ -105,15 +140,15 @@ export class DisplacedShards {
     );
     if (footer === 'missing') return;
     const shard = footer === null ? logged : footer.shard;
-    if (shard?.dataShards !== incoming.dataShards || shard.index === incoming.index) return;
-    const linking = this.#enqueue(() => this.#link(key, bodyId, shard));
+    if (shard === undefined || !isWanted(shard)) return;
+    const linking = this.#enqueue(() => this.#link(target, shard, source));
     // A file that cannot be read may not be linkable either, and must not block its repair.
     await (footer === null ? catchUnreadable(linking) : linking);
   }
 
-  async #link(key: ObjectKey | null, bodyId: BodyId, shard: ShardId): Promise<void> {
+  async #link({ key, bodyId }: UnreferencedBody, shard: ShardId, source: string): Promise<void> {
     const { disk, syncDirectory } = this.#deps;
-    const [source, directory] = [getBodyPath(this.#directory, bodyId), getRepairDirectory(this.#directory)];
+    const directory = getRepairDirectory(this.#directory);
     const earlier = this.#entries.get(bodyId)?.files.filter((file) => file.shard.index === shard.index) ?? [];
     if (!(await this.#isRedundant(source, earlier))) {
       let path = `${directory}/${bodyId}.shard-${shard.dataShards}-${shard.index}`;

@@ -25,6 +25,7 @@ import { BodyFiles } from './body-files.ts';
 import { getWholeSize, readBodyMetadata, type BodyFileMetadata } from './body-format.ts';
 import type { BodyRead } from './body-handles.ts';
 import type { BodyInventory } from './body-inventory.ts';
+import type { BodyReference } from './body-references.ts';
 import { isOutOfSpace } from './disk-errors.ts';
 import { DamageMarks, type DamageMark } from './damage-marks.ts';
 import { checkBodyFile, DamagedFiles, withFile } from './damaged-files.ts';
@@ -84,6 +85,8 @@ const MAX_VERIFIED_FILES = 4096;
 /** A link counts as a verified replica, so it must not rely on a check that later damage may have outdated. */
 const VERIFICATION_MAX_AGE_MS = 60_000;
 const MAX_READ_ERRORS = 256;
+/** The next pass of the sweeper or of cleanup restores a forgotten entry. */
+const MAX_SHARED_REMAINS = 16_384;
 const CORRUPT: DamageMark = { kind: 'corrupt', offset: 0 };
 
 export class LocalBodies {
@@ -100,6 +103,11 @@ export class LocalBodies {
   readonly #verifiedFiles = new LRUCache<string, { bodyId: BodyId; at: MonotonicMs }>({ max: MAX_VERIFIED_FILES });
   /** By link prefix, the body that last passed the scrub. It visits the versions of a key one after another. */
   readonly #scrubbedFiles = new LRUCache<string, BodyId>({ max: MAX_VERIFIED_FILES });
+  /** For each link that is damaged on some replica, the local bodies with the same data. */
+  readonly #remains = new LRUCache<BodyId, readonly BodyReference[]>({
+    maxSize: MAX_SHARED_REMAINS,
+    sizeCalculation: ({ length }) => length,
+  });
   /** The marked inline bodies. */
   readonly #corruptInline = new Map<ObjectKey, BodyId>();
   /** The shards that have been marked. `countCorruptShards` removes those that no longer are. */
@@ -136,6 +144,11 @@ export class LocalBodies {
     return (
       location !== null && this.#marks.get(bodyId) === undefined && !state.isForeignShard(self, key, location.shard)
     );
+  }
+
+  /** Returns whether any body is known to be corrupt or missing. */
+  hasDamage(): boolean {
+    return this.#marks.size > 0 || this.#deps.state.index.missingBodies > 0;
   }
 
   /** Counts the shards of accepted records that are known to be corrupt. */
@@ -229,6 +242,35 @@ export class LocalBodies {
     }
     this.#cache.put(at, body);
     return { bytes: body.subarray(offset, offset + length), size };
+  }
+
+  /** Like `read`, but falls back on the full copies that `shareRemains` has offered for this body. */
+  readAnyLink(...args: Parameters<LocalBodies['read']>): Promise<BodyBytes | null> {
+    const [, linkId, ...range] = args;
+    const sources = this.#remains.size === 0 ? undefined : this.#remains.get(linkId);
+    let reading = this.read(...args);
+    for (const { key, bodyId } of sources ?? [])
+      reading = reading.then(async (found) => {
+        const stored = found ?? (await this.read(key, bodyId, ...range));
+        return stored?.shard === undefined ? stored : found;
+      });
+    return reading;
+  }
+
+  /** See `LocalStore.shareRemains`. Shards become displaced shards of the link, because a node can have several. */
+  async shareRemains(source: BodyReference, link: BodyReference): Promise<boolean> {
+    const { key, bodyId } = source;
+    const listSources = (): readonly BodyReference[] => this.#remains.get(link.bodyId) ?? [];
+    if (listSources().some((known) => known.bodyId === bodyId)) return true;
+    if (this.displaced.listIndexes(bodyId).length === 0 && this.#deps.state.hasAcceptedBody(link.key, link.bodyId)) {
+      const fileId = await this.#files.getFileId(bodyId);
+      if (fileId !== null && fileId === (await this.#files.getFileId(link.bodyId))) return false;
+    }
+    const mark = this.#marks.get(bodyId);
+    const own = mark?.kind === 'mismatch' ? null : { logged: this.locate(key, bodyId)?.shard };
+    await this.displaced.inherit(link, bodyId, own);
+    this.#remains.set(link.bodyId, [...listSources(), source]);
+    return true;
   }
 
   async #readUnlocated(

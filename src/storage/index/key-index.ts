@@ -92,6 +92,7 @@ export class KeyIndex {
   readonly #systemKeyEnd: number;
   #fileBytes = 0;
   #missingShards = 0;
+  #missingBodies = 0;
   readonly #fileBodies = Array.from({ length: MAX_REPLICATION_FACTOR }, () => ({ count: 0, bytes: 0 }));
   #beforeChange: ((bucket: number) => void) | null = null;
 
@@ -119,6 +120,10 @@ export class KeyIndex {
   /** See `StoreTotals`. */
   get fileBodies(): readonly { readonly count: number; readonly bytes: number }[] {
     return this.#fileBodies.map((totals) => ({ ...totals }));
+  }
+  /** Non-empty bodies of any kind that are not stored. */
+  get missingBodies(): number {
+    return this.#missingBodies;
   }
   /** Coded bodies without a shard file. */
   get missingShards(): number {
@@ -357,9 +362,10 @@ export class KeyIndex {
     const size = readEntrySize(format, bytes, at);
     const dataShards = readEntryShard(format, bytes, at)?.dataShards ?? 1;
     const storedBytes = getShardSize(size, dataShards);
-    const isInFile = readEntryBodyPosition(format, bytes, at) === BODY_IN_FILE;
+    const bodyAt = readEntryBodyPosition(format, bytes, at);
     this.#bodyBytes += sign * storedBytes;
-    if (isInFile) this.#fileBytes += sign * storedBytes;
+    if (bodyAt === 0 && size > 0) this.#missingBodies += sign;
+    if (bodyAt === BODY_IN_FILE) this.#fileBytes += sign * storedBytes;
     else if (dataShards > 1) this.#missingShards += sign;
     else return;
     if (this.#lookupKey.readUInt16BE(0) * 2 ** 32 + bytes.readUInt32BE(at) < this.#systemKeyEnd) return;

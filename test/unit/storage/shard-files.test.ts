@@ -305,6 +305,17 @@ describe('a displaced shard', () => {
     });
   });
 
+  test('is offered to a damaged link, with the file that has replaced it', async () => {
+    const { store } = await createStore();
+    await stageShard(store, KEY, ID, 0, 'shard');
+    await stageShard(store, KEY, ID, SLOT, 'shard');
+    const link = { key: KEY, bodyId: LINK };
+    expect(await store.shareRemains({ key: null, bodyId: ID }, link)).toBe(true);
+    await store.dropUnreferenced([{ key: KEY, bodyId: ID }], 0);
+    for (const index of [0, SLOT])
+      expect(await store.readDisplacedShard(link.bodyId, index, SHARD_BYTES, 0, 1)).toMatchObject({ shard: { index } });
+  });
+
   test('does not result from the same number, or from wrong bytes', async () => {
     const { store } = await createStore();
     await putShard(store, KEY, ID, 1);

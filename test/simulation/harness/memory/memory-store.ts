@@ -262,6 +262,10 @@ export class MemoryStore implements RepairStore {
     return false;
   }
 
+  hasDamagedVersion(): boolean {
+    return false;
+  }
+
   listDisplacedShards(): readonly number[] {
     return [];
   }

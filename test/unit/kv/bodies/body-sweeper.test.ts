@@ -1,5 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
+import { deriveLinkId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
@@ -12,11 +13,12 @@ import { createTestClock, tick } from '../../storage/test-disk.ts';
 
 const INTERVAL_MS = 1_000;
 const BODY = { bodyId: bodyId(1), key: buildKeyAt(5) };
+const LINK = { bodyId: deriveLinkId(BODY.bodyId, 'f'.repeat(16)), key: buildKeyAt(6) };
 const MEMBERS = [1, 2, 3].map((n) => buildMember(node(n), `node:${n}`, [n]));
 /** Nodes 2 and 3 replicate every key. The sweeper runs on node 1. */
 const RANGE = { end: 1 as Position, old: [node(2), node(3)], new: [node(2), node(3)], replicaStartEpochs: new Map() };
 
-type Reply = 'none' | 'stored' | 'damaged' | 'silent';
+type Reply = 'none' | 'stored' | 'damaged' | 'silent' | 'damaged link' | 'stored link';
 
 interface Conditions {
   readonly layout?: Partial<Layout>;
@@ -31,7 +33,8 @@ function createSweeper(getReply: (member: number) => Reply, conditions: Conditio
   const call = ({ nodeId }: PeerTarget): Promise<unknown> => {
     const reply = getReply(Number(nodeId));
     if (reply === 'silent') return Promise.resolve({ kind: 'no-reply' });
-    const body = reply === 'none' ? [] : [{ ...BODY, isStored: reply === 'stored' }];
+    const claimed = reply.endsWith('link') ? LINK : BODY;
+    const body = reply === 'none' ? [] : [{ ...claimed, isStored: reply.startsWith('stored') }];
     return Promise.resolve({ kind: 'reply', from: nodeId, reply: { kind: 'claims-reply', body } });
   };
   const sweeper = new BodySweeper(
@@ -44,6 +47,7 @@ function createSweeper(getReply: (member: number) => Reply, conditions: Conditio
         getSummary: () => null,
         findDisplacedBodies: () => Promise.resolve([]),
         listDisplacedShards: () => [],
+        shareRemains: () => Promise.resolve(true),
         dropDisplacedShards: () => Promise.resolve(),
         measureUnusedSpace: () => Promise.resolve({ unreferencedBytes: 0, setAsideBytes: 0 }),
       },
@@ -89,6 +93,8 @@ describe('BodySweeper', () => {
     [['none', 'stored', 'damaged'], false],
     [['stored', 'stored', 'stored'], false],
     [['none', 'stored', 'stored'], true],
+    [['none', 'stored link', 'damaged link'], false],
+    [['none', 'stored link', 'stored link'], true],
   ])('with the replies %j, deletes the copy of a node that is not a replica: %s', async (replies, isDeleted) => {
     const { runPasses } = createSweeper((member) => replies[member - 1] ?? 'silent');
     expect(await runPasses(4)).toBe(isDeleted);
