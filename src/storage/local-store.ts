@@ -513,7 +513,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   #mayNeedRemains(): boolean {
     if (this.#options.rules?.keepLinked === false) return false;
     const memberCount = this.layout()?.members.length ?? Infinity;
-    return this.#bodies.hasDamage() || this.#state.index.fileBodies.some(({ count }, k) => count > 0 && k > memberCount);
+    return (
+      this.#bodies.hasDamage() || this.#state.index.fileBodies.some(({ count }, k) => count > 0 && k > memberCount)
+    );
   }
 
   /** After a forced recovery, a body may need more shards than there are members, although each has its own. */

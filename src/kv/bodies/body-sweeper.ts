@@ -221,7 +221,11 @@ export class BodySweeper {
         const linkKey = linked?.get(bodyId);
         // A query with the link's key proves nothing about the body's own register.
         const isLinked = (linkKey ?? previous.get(bodyId)?.linkKey) !== undefined;
-        const finding = { key: key ?? bodyClaims[0]?.key ?? null, isGarbage: !isLinked && isGarbage(view, bodyClaims), linkKey };
+        const finding = {
+          key: key ?? bodyClaims[0]?.key ?? null,
+          isGarbage: !isLinked && isGarbage(view, bodyClaims),
+          linkKey,
+        };
         this.#findings.set(bodyId, finding);
         return finding.isGarbage && previous.get(bodyId)?.isGarbage === true;
       });

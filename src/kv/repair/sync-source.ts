@@ -156,7 +156,8 @@ export class SyncSource {
     };
     const states = request.entries.map(({ key, accepted }): AcknowledgmentsReply['states'][number] => {
       const indexEntry = store.getSummary(key);
-      if (compareBallots(indexEntry?.accepted ?? ZERO_BALLOT, accepted) !== 0 && hasDamagedVersion(key)) return 'missing';
+      if (compareBallots(indexEntry?.accepted ?? ZERO_BALLOT, accepted) !== 0 && hasDamagedVersion(key))
+        return 'missing';
       if (indexEntry !== null && indexEntry.kind !== 'none') {
         const hasBody = indexEntry.bodyId === null || store.hasBody(key, indexEntry.bodyId);
         return hasBody && compareBallots(indexEntry.accepted, accepted) >= 0 ? 'stored' : 'missing';

@@ -53,7 +53,8 @@ export function createReplicaBodyOpener(
   shouldWaitFor?: StripeSourceOptions['shouldWaitFor'],
 ): BodyOpener {
   if (body.dataShards !== undefined)
-    return (range) => openStripes(context, name, body, createFetcher(context, name, body, holders), shouldWaitFor)(range);
+    return (range) =>
+      openStripes(context, name, body, createFetcher(context, name, body, holders), shouldWaitFor)(range);
   const getReplicas = (): readonly PeerTarget[] => rankTargets(context, name, holders);
   return (range) => openReader(context, name, body, range, { getReplicas });
 }
@@ -68,7 +69,13 @@ function createFetcher(
   return new CellFetcher({ caller, views, sleeper: largeBodies.sleeper }, { key, body, holders });
 }
 
-function openStripes(context: OperationContext, name: string, body: RecordBody, fetcher: CellFetcher, shouldWaitFor?: StripeSourceOptions['shouldWaitFor']): BodyOpener {
+function openStripes(
+  context: OperationContext,
+  name: string,
+  body: RecordBody,
+  fetcher: CellFetcher,
+  shouldWaitFor?: StripeSourceOptions['shouldWaitFor'],
+): BodyOpener {
   return (range) => {
     let isDegraded = false;
     const onDecoded = (): void => {

@@ -35,7 +35,8 @@ import {
   rankReplicas,
   takeBackoffDelayMs,
   getBodySourceDeps,
-  shortenDeadline, shortenDeadlineIfUnreachable,
+  shortenDeadline,
+  shortenDeadlineIfUnreachable,
   getRemainingMs,
   type OperationContext,
 } from './operation-context.ts';

@@ -31,11 +31,11 @@ const ROWS: readonly Row[] = readFileSync(path.join(import.meta.dirname, 'README
   });
 
 const TEST_SOURCES = new Map(
-  ['must-fail', 'swarm'].flatMap((directory) =>
+  ['must-fail', 'swarm', 'cluster'].flatMap((directory) =>
     readdirSync(path.join(ROOT, directory))
       .filter((name) => name.endsWith('.test.ts'))
       .map((name): [string, string] => [
-        name.replace(/(?:\.slow)?\.test\.ts$/, ''),
+        (directory === 'cluster' ? '../cluster/' : '') + name.replace(/(?:\.slow)?\.test\.ts$/, ''),
         readFileSync(path.join(ROOT, directory, name), 'utf8'),
       ]),
   ),
@@ -51,8 +51,7 @@ test.each(ROWS.flatMap(({ rule, flag, tests }) => tests.map((name): [string, str
   'flag %s is disabled by test file %s (rule %s)',
   (flag, name) => {
     const source = TEST_SOURCES.get(name) ?? '';
-    expect(source.includes(`'${flag}'`) || source.includes(`{ ${flag}: `) || source.includes(`${flag}: false`)).toBe(
-      true,
-    );
+    const uses = [`'${flag}'`, `{ ${flag}: `, `{ ${flag} }`, `${flag}: false`];
+    expect(uses.some((use) => source.includes(use))).toBe(true);
   },
 );

@@ -73,8 +73,7 @@ async function returnAfterOverwrite(kind: Kind, rules: Partial<Rules>): Promise<
       scenario.findReplicas(`${BUCKET}/${key}`, survivor).includes(returning.name);
     expect(new Set([...versions.keys()].map(isReplica)).size).toBe(2);
     await scenario.sleep(30_000);
-    for (const [key, version] of versions)
-      if ((await fixture.read(key, version)) !== TEXTS[kind]) unreadable.push(key);
+    for (const [key, version] of versions) if ((await fixture.read(key, version)) !== TEXTS[kind]) unreadable.push(key);
     if (unreadable.length === 0) expect(findGarbage(scenario.cluster.nodes())).toEqual([]);
   });
   expect(violations.filter((violation) => !violation.startsWith('I33'))).toEqual([]);

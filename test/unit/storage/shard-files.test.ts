@@ -364,9 +364,9 @@ describe('a pinned shard', () => {
     await waitTicks(2);
     expect([listFiles(disk), await read(store), store.getPinnedName(KEY)]).toEqual([[ID], INTACT, 'name']);
     expect(await store.measureUnusedSpace()).toMatchObject({ unreferencedBytes: 0 });
+    // The discard was deferred.
     await store.releasePin(KEY, ID, 'unpin');
-    expect([store.listUnreferenced(0), store.getPinnedName(KEY)]).toEqual([[{ key: KEY, bodyId: ID }], null]);
-    await store.discardBody(KEY, ID);
+    expect([store.listUnreferenced(0), store.getPinnedName(KEY)]).toEqual([[], null]);
     await waitTicks(2);
     expect(listFiles(disk)).toEqual([]);
   });
