@@ -10,7 +10,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['salvaged heads are not archived', '[...rows, ...salvaged]', '[...rows]'],
     ['a stale head resurrects a version', '!stored.has(version) && !newer.isRecent', 'false'],
     ['destroyed versions stay', 'newer.prev === null || version.seq > newer.prev', 'version.seq >= newer.seq'],
-    ['a deleted value is restored', ' && seq > deletedSeq', ''],
+    ['a deleted value is restored', ' && !wasDeleted(replaced)', ''],
     ['a replaced value is not restored', '? [replaced, ...kept]', '? kept'],
   ]),
   ...createMutants('src/maintenance/restore/key-reconciler.ts', MODEL_TESTS, [

@@ -178,7 +178,8 @@ export class KeyReconciler {
       isTrusted ||
       (origin === 'head' && this.#unknownReferences > 0) ||
       (await this.#hasAllParts(upload).catch((error: unknown) => this.#skipCorruption(error))) !== false;
-    return { seq, prev, id, modifiedMs, isRecent, isComplete, origin, name, recordVersion: record.version, upload };
+    const register = { origin, name, recordVersion: record.version, stamp: toSeq(record.version) };
+    return { seq, prev, id, modifiedMs, isRecent, isComplete, upload, ...register };
   }
 
   async #hasAllParts({ uploadId, manifestId }: MultipartData): Promise<boolean> {
@@ -218,7 +219,7 @@ export class KeyReconciler {
   /** Returns false if the row has a tombstone, or if the version was replaced so long ago that one was purged. */
   async #writeRow(found: FoundVersion, newer: FoundVersion | undefined): Promise<boolean> {
     const row = toVersionRow(found.seq);
-    const stamp = toSeq(found.recordVersion);
+    const { stamp } = found;
     const { version, body } = await this.#copy(found, formatRowName(this.#key.name, row));
     const write = encodeVersionRow({ stamp, version }, body === null ? 'none' : 'staged');
     const replacedBy = newer?.prev === found.seq ? newer.seq : (newer?.prev ?? null);

@@ -8,6 +8,8 @@ export interface VersionFacts {
   readonly seq: Seq;
   readonly prev: Seq | null;
   readonly id: string;
+  /** When the register that holds it was written. */
+  readonly stamp: Seq;
   /** It may have been committed after the first snapshot. */
   readonly isRecent: boolean;
   /** False only for a recent multipart object of which no snapshot has the upload, the manifest or some part. */
@@ -26,8 +28,10 @@ export interface MergedKey<V extends VersionFacts> {
 
 /** Returns the versions to keep, newest first. The first one is current. */
 export function selectVersions<V extends VersionFacts>(key: MergedKey<V>): V[] {
-  const { current, nullSeq, rows, salvaged, deletedSeq = '' } = key;
+  const { current, nullSeq, rows } = key;
   if (current === null) return [];
+  // Of several heads with one version, the last has its latest tags and locks.
+  const salvaged = key.salvaged.toSorted((a, b) => compareDescending(a.stamp, b.stamp));
   const stored = new Set(rows);
   const isReplacedNull = ({ id, seq }: V): boolean => id === NULL_VERSION_ID && seq !== nullSeq;
   const skipsRow = ({ seq, prev }: V): boolean =>
@@ -47,13 +51,22 @@ export function selectVersions<V extends VersionFacts>(key: MergedKey<V>): V[] {
   }
   const kept = chain.filter(({ isComplete }) => isComplete);
   if (current.isComplete || current.id !== NULL_VERSION_ID) return kept;
+  // Deleting a current null version leaves no tombstone in a row, only a later head with an older version or none.
+  const wasDeleted = ({ seq }: V): boolean =>
+    seq < (key.deletedSeq ?? '') ||
+    salvaged.some((head) => head.id !== NULL_VERSION_ID && head.seq < seq && head.stamp > seq);
   // The write that replaced the null version is lost, so the key gets its previous value back.
   const [replaced] = salvaged
-    .filter(({ id, seq, isComplete }) => id === NULL_VERSION_ID && isComplete && seq < current.seq && seq > deletedSeq)
+    .filter(({ id, seq, isComplete }) => id === NULL_VERSION_ID && isComplete && seq < current.seq)
     .sort(compareNewestFirst);
-  return replaced !== undefined && replaced.seq > (kept[0]?.seq ?? '') ? [replaced, ...kept] : kept;
+  const isRestored = replaced !== undefined && replaced.seq > (kept[0]?.seq ?? '') && !wasDeleted(replaced);
+  return isRestored ? [replaced, ...kept] : kept;
 }
 
 function compareNewestFirst(a: VersionFacts, b: VersionFacts): number {
-  return a.seq === b.seq ? 0 : a.seq < b.seq ? 1 : -1;
+  return compareDescending(a.seq, b.seq);
+}
+
+function compareDescending(a: Seq, b: Seq): number {
+  return a === b ? 0 : a < b ? 1 : -1;
 }

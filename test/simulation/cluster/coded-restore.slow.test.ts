@@ -1,6 +1,10 @@
 /** A restore of erasure-coded clusters from snapshots (erasure-coding.md#snapshot-restore). */
 import { describe, expect, test } from '@jest/globals';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { formatSalvageName } from '../../../src/common/domain/restore.ts';
+import { reconcileSnapshots } from '../../../src/maintenance/restore/reconciliation.ts';
+import type { ObjectModel } from '../../../src/model/object-model.ts';
+import type { Version } from '../../../src/model/records/object-version.ts';
 import { scanRecords } from '../../../src/model/records/scan.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
@@ -9,6 +13,11 @@ import type { LocalStore } from '../../../src/storage/local-store.ts';
 import { buildPut } from '../../support/builders.ts';
 import { CodedScenario, generateText, type CodedScenarioOptions } from '../../support/coded-scenario.ts';
 import { createObjectService } from '../../support/conditional-writes.ts';
+import { MemoryObjects } from '../../support/memory-objects.ts';
+import { authorizeOwner, createTestObjectStore } from '../../support/object-model-factory.ts';
+import { silentLog } from '../../support/silent-log.ts';
+import { BUCKET, buildPut as buildObject, PLAIN_OBJECT } from '../../support/store-fixture.ts';
+import { createTestScope } from '../../support/test-scope.ts';
 import type { DiskSnapshot } from '../harness/sim-disk.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { FAST_SWEEPERS } from '../harness/sim-tuning.ts';
@@ -219,6 +228,67 @@ describe('an acknowledged write that one snapshot has missed, and the only other
       { rules },
     ),
   );
+});
+
+describe('a multipart object that lacks its part', () => {
+  const AUTHZ = authorizeOwner(BUCKET, 'x');
+  const createModel = (backup: Backup): ObjectModel => {
+    const { objects: registers, localReplica } = backup.getService();
+    return createTestObjectStore(new MemoryObjects(), 'model', backup.scenario.sim.clock, { registers, localReplica });
+  };
+
+  async function putMultipart({ uploads }: ObjectModel, text: string): Promise<void> {
+    const upload = await uploads.create(AUTHZ, { ...PLAIN_OBJECT, owner: 'anna', checksum: null });
+    const body = { data: Buffer.from(generateText(text)), checksumAlgorithm: null };
+    await uploads.putPart(upload, 1, { body, customerKey: null });
+    await uploads.complete(AUTHZ, upload.id, { parts: [{ number: 1, etag: null, checksum: null }] });
+  }
+
+  /** Only the last snapshot has the overwrite, so it lacks its part. */
+  async function overwriteBetweenSnapshots(backup: Backup, model: ObjectModel): Promise<void> {
+    await backup.scenario.sleep(100);
+    backup.takeSnapshots(0, 1);
+    await putMultipart(model, 'incomplete');
+    await backup.scenario.sleep(100);
+    backup.takeSnapshots(2);
+  }
+
+  async function restoreVersions(backup: Backup): Promise<readonly Version[]> {
+    await backup.restore();
+    const { objects: registers, unfinishedRestore } = backup.getService();
+    const { clock } = backup.scenario.sim;
+    const deps = { registers, clock, log: silentLog, isResponsible: () => true, onProgress: () => undefined };
+    const restore = assertDefined(unfinishedRestore, 'restore');
+    await reconcileSnapshots({ ...deps, restore, scope: createTestScope(clock) });
+    const request = { prefix: '', delimiter: null, limit: 10, after: null };
+    const { versions } = await createModel(backup).listings.listVersions(AUTHZ, request);
+    return versions.map(({ version }) => version);
+  }
+
+  test('does not give way to a null version that was deleted', () =>
+    run('2+1', async (backup) => {
+      const model = createModel(backup);
+      await model.buckets.create(BUCKET, { owner: 'anna', versioning: 'enabled' }, false);
+      await putMultipart(model, 'kept');
+      await model.buckets.update(BUCKET, () => ({ versioning: 'suspended' }));
+      await model.objects.put(AUTHZ, buildObject('deleted'));
+      await model.objects.deleteVersion(AUTHZ, 'null', { bypassesGovernance: false });
+      await overwriteBetweenSnapshots(backup, model);
+      expect((await restoreVersions(backup)).map(({ id }) => id === 'null')).toEqual([false]);
+    }));
+
+  test('gives way to the previous value with its last tags, which a replica has missed', () =>
+    run('2+1', async (backup) => {
+      const model = createModel(backup);
+      await model.buckets.create(BUCKET, { owner: 'anna' }, false);
+      await putMultipart(model, 'kept');
+      const protection = { tags: [['a', 'b']] } as const;
+      await backup.withoutFirstNode(AUTHZ.name, async () => {
+        await model.objects.updateProtection(AUTHZ, null, { event: 'ObjectTagging:Put', change: () => protection });
+        await overwriteBetweenSnapshots(backup, model);
+      });
+      expect(await restoreVersions(backup)).toMatchObject([{ protection }]);
+    }));
 });
 
 test.each([

@@ -3,7 +3,7 @@ import { NULL_VERSION_ID, type Seq } from '../../../../src/model/records/seq.ts'
 import { selectVersions, type VersionFacts } from '../../../../src/maintenance/restore/version-plan.ts';
 
 function createVersion(seq: string, prev: string | null, id = seq): VersionFacts {
-  return { seq: seq as Seq, prev: prev as Seq | null, id, isRecent: true, isComplete: true };
+  return { seq: seq as Seq, prev: prev as Seq | null, id, stamp: seq, isRecent: true, isComplete: true };
 }
 
 function selectIds(current: VersionFacts, rows: VersionFacts[], salvaged: VersionFacts[]): string[] {
@@ -44,3 +44,14 @@ test.each([
     expect(selectVersions(key).map(({ seq }) => seq)).toEqual(expected);
   },
 );
+
+test.each([
+  ['before it was written', '1', ['2', '1']],
+  ['again after its deletion', '3', ['1']],
+])('whether a null version returns if an older version was current %s', (_when, stamp, expected) => {
+  const current = { ...createVersion('4', '1', NULL_VERSION_ID), isComplete: false };
+  const older = createVersion('1', null);
+  const salvaged = [{ ...older, stamp }, createVersion('2', '1', NULL_VERSION_ID)];
+  const kept = selectVersions({ current, nullSeq: current.seq, rows: [older], salvaged });
+  expect(kept.map(({ seq }) => seq)).toEqual(expected);
+});
