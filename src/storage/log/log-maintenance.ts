@@ -18,7 +18,8 @@
  *
  * Cost: the checkpoint interval is at least the size of the last checkpoint, so checkpoints account for at most half of
  * all bytes written. Compaction copies at most one byte per byte reclaimed, or 32 under pressure. Log size is bounded
- * by `live / minLiveFraction + 3 * checkpointBytes`, plus whatever is written during a round.
+ * by `live / minLiveFraction + 3 * checkpointBytes`, plus whatever is written during a round, and the segments that
+ * pinned records keep (C9).
  *
  * Source: protocol#checkpoints; [LFS] "Segment cleaning policies".
  */
