@@ -61,7 +61,7 @@ export interface UploadTask {
   readonly isUsable: (nodeId: NodeId) => boolean;
   /** The upload is a step of freeing space, so a nearly full replica accepts it. */
   readonly freesSpace: boolean;
-  /** The body replaces the only other form of its data, so every replica must store it, and its parity is checked. */
+  /** The body replaces the only other form of its data, so all of `sets.new` must store it, and its parity is checked. */
   readonly isRecode: boolean;
 }
 
@@ -263,11 +263,11 @@ export class UploadFanOut {
    */
   async #waitForQuorum(predicate: SenderPredicate): Promise<boolean> {
     const { sets, dataShards, isRecode } = this.#task;
+    const required = isRecode ? this.#replicas.filter(({ nodeId }) => sets.new.includes(nodeId)) : [];
     for (;;) {
       const readable = this.#tally(new JointQuorum(sets, dataShards), predicate);
-      const isMissingOne = isRecode && this.#replicas.some(({ sender }) => sender.state === 'dropped');
-      if (isMissingOne || readable.isImpossible()) return false;
-      if (!readable.isReached || (isRecode && readable.voters.length < sets.all.length)) {
+      if (required.some(({ sender }) => sender.state === 'dropped') || readable.isImpossible()) return false;
+      if (!readable.isReached || !required.every(({ sender }) => predicate(sender))) {
         await this.#waitForChange();
         continue;
       }

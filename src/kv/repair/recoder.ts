@@ -124,7 +124,7 @@ export class Recoder {
   async #runPass(view: ClusterView, dataShards: number): Promise<void> {
     const { layout, self } = view;
     this.#counts = { recoded: 0, failed: 0 };
-    for (const range of filterRanges(layout, ({ old, end }) => old[0] === self && this.#canRecode(end, dataShards)))
+    for (const range of filterRanges(layout, (sets) => sets.new[0] === self && this.#canRecode(sets.end, dataShards)))
       for await (const page of this.#scan(range)) {
         if (this.#deps.views.current()?.layout.epoch !== layout.epoch) return;
         const pending = page.filter((entry) => this.#isFileBody(entry) && entry.dataShards !== dataShards);
@@ -153,7 +153,7 @@ export class Recoder {
     return kind === 'object' && size > this.#options.inlineBytesMax;
   }
 
-  /** Whether `dataShards` is still wanted at the position, and every replica is responsive. */
+  /** Whether `dataShards` is still wanted at the position, and every remaining replica is responsive. */
   #canRecode(position: Position, dataShards: number): boolean {
     const view = this.#deps.views.current();
     const code = view?.layout.code;
@@ -162,7 +162,7 @@ export class Recoder {
     // A rebalance goes first, unless it drops replicas: it then waits for any body that still needs them.
     if (view.layout.phase === 'moving' && sets.new.length >= sets.old.length) return false;
     const unusable = [view.unreachable, view.overload.slow];
-    return sets.new.length >= getCodeWidth(code) && !sets.all.some((id) => unusable.some((nodes) => nodes.has(id)));
+    return sets.new.length >= getCodeWidth(code) && !sets.new.some((id) => unusable.some((nodes) => nodes.has(id)));
   }
 
   async #recodeBatch(batch: Batch, keyBits: number): Promise<void> {

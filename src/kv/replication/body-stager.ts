@@ -175,8 +175,10 @@ export class BodyStager {
     const sets = findSets(view, name);
     const isUsable = (nodeId: NodeId): boolean => !plan.isExcluded(nodeId) && isHealthy(view, nodeId, freesSpace);
     const isCoded = layout.code !== undefined && getNamePosition(name, layout.keyBits) !== SYSTEM_POSITION;
-    const dataShards = Math.min(plan.maxDataShards, isCoded ? chooseDataShards(layout.code, sets, isUsable) : 1);
     const isRecode = purpose === 'recode';
+    // A rebalance that drops replicas waits for the recode, which therefore must not wait for those replicas.
+    const needed = isRecode ? { ...sets, old: sets.new } : sets;
+    const dataShards = Math.min(plan.maxDataShards, isCoded ? chooseDataShards(layout.code, needed, isUsable) : 1);
     if (isRecode && dataShards !== plan.maxDataShards)
       return { code: 'DHT_ERR_NO_QUORUM', detail: 'too few replicas are available for the code' };
     const weight = getUploadWeight(dataShards, sets.old.length);

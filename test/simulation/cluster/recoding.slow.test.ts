@@ -234,6 +234,31 @@ test('a lost body blocks no other, but keeps the replicas of its code until it i
   expect(violations).toEqual([]);
 });
 
+test('a body that the narrowing has overlooked is recoded while a dead replica is being replaced', async () => {
+  const scenario = new CodedScenario('3+2', { tuning: FAST_RECODER });
+  const violations = await scenario.runOnCluster(async () => {
+    const [owner, node] = scenario.listReplicas('file') as [SimNode, SimNode];
+    const { service } = scenario.getInstance(node);
+    const commit = scenario.hold((message) => message.kind === 'prepare' && message.name === 'file');
+    const put = scenario.put(node, 'file', generateText('file'));
+    await scenario.waitUntil(() => commit.messages.length > 0, 'the body is uploaded');
+    const uploads = scenario.hold(({ kind }) => kind === 'shard-end');
+    const narrowing = scenario.hold((message) => message.kind === 'layout-accept' && message.value.replicas === 3);
+    await service.changeTopology({ code: '2+1', acceptFewerReplicas: true });
+    await scenario.waitUntil(() => narrowing.messages.length > 0, 'no member reports a wide body');
+    commit.release();
+    await put;
+    narrowing.release();
+    await scenario.waitUntil(() => scenario.cluster.newestLayout()?.phase === 'moving', 'the sets are shrinking');
+    owner.wipe([node.name]);
+    uploads.drop();
+    owner.start();
+    await waitUntilConverted(scenario, service, 2, 3);
+    expect(await scenario.get(node, 'file')).toBe(generateText('file'));
+  });
+  expect(violations).toEqual([]);
+});
+
 test('an intact version is not linked to one that was lost since its recoding', async () => {
   const scenario = new CodedScenario('2+2', { tuning: FAST_RECODER });
   const violations = await scenario.runOnCluster(async (nodes) => {
