@@ -6,13 +6,16 @@
  * Checks that each epoch has one layout and that the history is linearizable. After faults stop, all nodes must
  * converge on one stable layout with the expected members, and every key must be readable. The cluster tolerates only
  * one lost disk at a time, so a disk is lost only after a majority of the other voters has adopted a stable layout.
+ *
+ * A coded cluster also gets batches of joins and leaves, changes of its code, and interrupted writes (torn-writes.ts).
  * Source: protocol#layouts, protocol#tests; [VOPR] "Liveness".
  */
-import type { ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
+import { getCodeWidth, type ErasureCode } from '../../../../src/common/domain/erasure-code.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { createInitialLayout } from '../../../../src/cluster/layout/initial-layout.ts';
+import { EMPTY_UPDATE, type LayoutUpdate } from '../../../../src/cluster/layout/layout-update.ts';
 import { isMajority } from '../../../../src/cluster/layout/next-layout.ts';
 import { MEMBERSHIP_TIMES } from '../../../../src/cluster/membership/membership-options.ts';
 import { findMember } from '../../../../src/cluster/ring/placement.ts';
@@ -27,6 +30,7 @@ import { MemoryNetwork } from './memory-network.ts';
 import { MemoryNode, type MemoryNodeOptions } from './memory-node.ts';
 import { MemoryLog } from './memory-store.ts';
 import { drawTuning, type SeedReport } from './register-run.ts';
+import { COLD_KEYS, TornWrites } from './torn-writes.ts';
 
 const OBJECT_KEYS = ['k0', 'k1', 'k2', 'k3'];
 const CLIENT_COUNT = 4;
@@ -80,6 +84,8 @@ class LayoutRun {
   readonly #counts = { epochs: 0, crashes: 0, wipes: 0, losses: 0, removals: 0, joins: 0, leaves: 0, partitions: 0 };
   readonly #code: ErasureCode | null;
   readonly #coding: MemoryCoding | null;
+  readonly #tornWrites: TornWrites | null;
+  /** The initial replication factor, which no conversion exceeds. */
   readonly #replicas: number;
   readonly #addresses: readonly string[];
   readonly #slots = new SlotChecker();
@@ -156,6 +162,7 @@ class LayoutRun {
       return host;
     });
     this.#clients = new MemoryClients(sim, this.#nodes, OBJECT_KEYS, code !== null);
+    this.#tornWrites = code && new TornWrites(sim, this.#network, this.#nodes, this.#clients);
     this.#clientCount = chance(random, code === null ? 0.6 : 0.9) ? CLIENT_COUNT : 0;
   }
 
@@ -168,6 +175,8 @@ class LayoutRun {
       this.#bootstrap(this.#code === null ? 1 + this.#random.intBelow(4) : this.#replicas + this.#random.intBelow(2));
       this.#scheduleFaults();
       this.#stopDepartedNodes();
+      this.#tornWrites?.start();
+      if (this.#code !== null) this.#narrowRepeatedly();
       this.#clients.start(this.#clientCount, MAX_THINK_TIME_MS);
       await this.#sim.clock.sleep(FAULT_PHASE_MS);
       this.#stopFaults();
@@ -225,7 +234,8 @@ class LayoutRun {
         this.#partition();
       },
     ];
-    const enabled = kinds.filter((_, i) => i === 0 || chance(random, 0.7));
+    const codedKinds = [() => this.#changeSeveralMembers(), () => this.#changeCode()];
+    const enabled = [...kinds, ...(this.#code === null ? [] : codedKinds)].filter((_, i) => i === 0 || chance(random, 0.7));
     const gapMs = between(random, 80, 500);
     const next = (): void => {
       if (!this.#isFaultPhase) return;
@@ -233,6 +243,33 @@ class LayoutRun {
       this.#sim.clock.after(between(random, 0.3, 1.7) * gapMs, next);
     };
     this.#sim.clock.after(gapMs, next);
+  }
+
+  /** The first change starts a rebalance, and the others share the next one. */
+  #changeSeveralMembers(): void {
+    const hasRoom = this.#hosts.filter(({ isOccupied }) => !isOccupied).length > 1;
+    for (let i = 0; i < 3; i++)
+      if (hasRoom) this.#join();
+      else this.#leave();
+  }
+
+  #changeCode(): void {
+    const width = 3 + this.#random.intBelow(this.#replicas - 2);
+    const parityShards = pick(this.#random, [1, 1, Math.min(2, width >> 1), width - 1]);
+    this.#requestUpdate({ ...EMPTY_UPDATE, code: { dataShards: width - parityShards, parityShards } });
+  }
+
+  /** Lowers the replication factor without waiting for the recoding, as a voter with stale reports would. */
+  #narrowRepeatedly(): void {
+    const { code, replicas } = this.#getNewestLayout();
+    if (code && replicas > getCodeWidth(code)) this.#requestUpdate({ ...EMPTY_UPDATE, replicas: getCodeWidth(code) });
+    this.#sim.clock.after(between(this.#random, 50, 600), () => this.#narrowRepeatedly());
+  }
+
+  #requestUpdate(update: LayoutUpdate): void {
+    const { epoch, voters } = this.#getNewestLayout();
+    const voter = this.#findHost(pick(this.#random, voters));
+    voter?.node.process?.core.member.driver.dispatch({ kind: 'update', epoch, update });
   }
 
   #startLater(host: Host): void {
@@ -374,6 +411,7 @@ class LayoutRun {
     if (layout.members.some(({ state }) => state === 'lost')) this.#counts.removals++;
     this.#counts.epochs = Math.max(this.#counts.epochs, layout.epoch);
     if (existing === undefined) this.#coding?.check();
+    if (existing === undefined && layout.phase === 'moving') this.#tornWrites?.onRebalance(layout);
   }
 
   #getNewestLayout(): Layout {
@@ -383,6 +421,7 @@ class LayoutRun {
   #stopFaults(): void {
     this.#isFaultPhase = false;
     this.#clients.stop();
+    this.#tornWrites?.stop();
     Object.assign(this.#network.faults, { lossRate: 0, duplicateRate: 0, slowRate: 0 });
     this.#network.blockedLinks.clear();
     for (const { isOccupied, node } of this.#hosts) if (isOccupied) node.start();
@@ -394,7 +433,7 @@ class LayoutRun {
       return;
     }
     if (this.#coding !== null) await this.#coding.waitForRepair();
-    for (const name of OBJECT_KEYS)
+    for (const name of [...OBJECT_KEYS, ...(this.#code === null ? [] : COLD_KEYS)])
       if (!(await this.#isReadable(name))) this.#sim.fail(`${name} can't be read after the faults`);
     const violation = this.#clients.findViolation();
     if (violation !== null) this.#sim.fail(violation);

@@ -78,6 +78,14 @@ export class MemoryClients {
     }
   }
 
+  /** Runs one random write as a client of its own. */
+  async write(name: string, coordinator: Coordinator): Promise<void> {
+    const client = `once${this.counts.operations++}`;
+    const roll = this.#random.float();
+    if (roll < 0.1) await relink(name, coordinator);
+    else await (roll < 0.7 ? this.#put(client, name, coordinator) : this.#delete(client, name, coordinator));
+  }
+
   #runOperation(client: string, name: string, coordinator: Coordinator): Promise<unknown> {
     const roll = this.#random.float();
     if (this.#isCoded && roll < 0.1) return relink(name, coordinator);

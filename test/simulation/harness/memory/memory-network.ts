@@ -5,7 +5,7 @@
 import type { ClusterId, Epoch } from '../../../../src/common/domain/ids.ts';
 import type { PeerIdentity, PeerTarget } from '../../../../src/common/domain/peer-identity.ts';
 import type { CallOutcome, PeerCaller, RequestHandler } from '../../../../src/rpc/peer/peer-caller.ts';
-import type { RequestKind, RequestOf } from '../../../../src/rpc/protocol/message.ts';
+import type { PeerRequest, RequestKind, RequestOf } from '../../../../src/rpc/protocol/message.ts';
 import type { ProcessGate } from '../process-gate.ts';
 import { chance, type SimRandom } from '../sim-random.ts';
 import type { SimClock } from '../sim-clock.ts';
@@ -32,6 +32,9 @@ export interface MessageFaults {
   slowRate: number;
 }
 
+/** Returns true if a request between these addresses is lost. */
+export type RequestFilter = (request: PeerRequest, from: string, to: string) => boolean;
+
 export class MemoryNetwork {
   readonly #clock: SimClock;
   readonly #random: SimRandom;
@@ -40,6 +43,8 @@ export class MemoryNetwork {
   readonly peers = new Map<string, Peer>();
   /** Blocked directions, as `from>to`. */
   readonly blockedLinks = new Set<string>();
+  /** Also apply to the requests that a node sends to itself. */
+  readonly filters = new Set<RequestFilter>();
   /** Number of requests by kind. */
   readonly requestCounts = new Map<RequestKind, number>();
 
@@ -71,7 +76,8 @@ export class MemoryNetwork {
   ): Promise<CallOutcome<K>> {
     const { identity: from } = caller;
     this.requestCounts.set(request.kind, (this.requestCounts.get(request.kind) ?? 0) + 1);
-    if (nodeId === from.nodeId)
+    const isLost = this.filters.values().some((filter) => filter(request, from.advertise, advertise));
+    if (nodeId === from.nodeId && !isLost)
       return caller.handler.handle(from, request, timeoutMs, caller.epoch()).then((reply) => ({
         kind: 'reply',
         from: from.nodeId,
@@ -95,6 +101,7 @@ export class MemoryNetwork {
           });
         });
       };
+      if (isLost) return;
       this.transmit(from.advertise, advertise, () => {
         const peer = this.peers.get(advertise);
         if (peer === undefined) {
