@@ -451,7 +451,8 @@ export class QuorumWrite {
   /** Aborts the run if no replica can get its body. Each has also asked the previous replicas that staged it. */
   #abortIfBodyLost(round: Round): void {
     if (this.#isDone || this.#isRestaging || this.#body === null || Buffer.isBuffer(this.#body)) return;
-    if (this.#downloadProgress?.isMissingOnAll(round.sets.all) === true)
+    const replicas = round.sets.all.filter((id) => !isRemoved(round.view.layout, id));
+    if (this.#downloadProgress?.isMissingOnAll(replicas) === true)
       this.#finish({ kind: 'aborted', isProposed: this.#operation.hasProposed, reason: 'body-lost' });
   }
 

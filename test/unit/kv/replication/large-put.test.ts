@@ -327,6 +327,18 @@ describe('a body that is lost between the upload and the Paxos ACCEPT', () => {
     expect(cluster.clock.nowMs).toBeLessThan(100);
   });
 
+  test('makes the put return "unknown" before its deadline if the silent replica has been removed', async () => {
+    const lostId = cluster.node(2).id;
+    for (const { views } of cluster.nodes) {
+      const { layout } = views.view;
+      const members = layout.members.map((each) => (each.nodeId === lostId ? { ...each, state: 'lost' as const } : each));
+      void views.adopt({ ...layout, epoch: layout.epoch + 1, members });
+    }
+    loseBodies(cluster, lostId);
+    expect((await cluster.clock.runUntilSettled(startPut(cluster.node(0), new TestSource(BYTES, 20)))).kind).toBe('unknown');
+    expect(cluster.clock.nowMs).toBeLessThan(5_000);
+  });
+
   test('makes the put time out as "unknown" if one replica hangs, and does not block the next write', async () => {
     loseBodies(cluster, cluster.node(2).id);
     const first = startPut(cluster.node(0), new TestSource(BYTES, 20));
