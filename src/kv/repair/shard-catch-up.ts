@@ -104,9 +104,10 @@ export class ShardCatchUp {
     const summary = store.getSummary(key);
     if (summary === null || !equalBallots(summary.accepted, accepted)) return 'unsettled';
     if (!isFinalBallot(entry, this.#task.sets.old.length, this.#task.layout.epoch)) return 'unsettled';
+    // A write-back would not help, and would preempt the recode that this range is waiting for.
+    if (summary.dataShards > 1 && this.#isTooWide(summary.dataShards)) return 'too-wide';
     if (rules.newcomerQuorum && this.#mayBeOutvoted(entry, sources)) return 'unsettled';
     if (summary.bodyId === null || summary.dataShards < 2) return 'caught-up';
-    if (this.#isTooWide(summary.dataShards)) return 'too-wide';
     const hasShard = store.hasBody(key, summary.bodyId) || lostBodies.canAcceptWithout(key, summary.bodyId);
     return hasShard ? 'caught-up' : 'unsettled';
   }

@@ -11,7 +11,10 @@ const REGISTER_SEEDS = 15;
 const SEED_OFFSET = 13;
 
 test('coded registers are linearizable and keep their shards through rebalances and changes of the code', async () => {
-  const { failures, totals } = await runSeeds((seed) => runComponent('registers', SEED_OFFSET + seed, 'random'), REGISTER_SEEDS);
+  const { failures, totals } = await runSeeds(
+    (seed) => runComponent('registers', SEED_OFFSET + seed, 'random'),
+    REGISTER_SEEDS,
+  );
   expect(failures).toEqual([]);
   expect(CODING_EVENTS.filter((event) => !totals.has(event))).toEqual([]);
 }, 300_000);
@@ -30,6 +33,10 @@ test.each([
   },
   300_000,
 );
+
+test('coded layout seed 1062: the write-backs of a shrinking range preempted the recode that it waited for', async () => {
+  expect((await runComponent('layouts', 1062, '3+2')).violation).toBeNull();
+}, 300_000);
 
 test.each(['notifications', 'offsite'] as const)(
   'the %s simulation passes on coded bodies',

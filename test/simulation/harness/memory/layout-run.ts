@@ -235,7 +235,9 @@ class LayoutRun {
       },
     ];
     const codedKinds = [() => this.#changeSeveralMembers(), () => this.#changeCode()];
-    const enabled = [...kinds, ...(this.#code === null ? [] : codedKinds)].filter((_, i) => i === 0 || chance(random, 0.7));
+    const enabled = [...kinds, ...(this.#code === null ? [] : codedKinds)].filter(
+      (_, i) => i === 0 || chance(random, 0.7),
+    );
     const gapMs = between(random, 80, 500);
     const next = (): void => {
       if (!this.#isFaultPhase) return;

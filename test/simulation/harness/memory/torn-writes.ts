@@ -55,7 +55,9 @@ export class TornWrites {
         ? [...new Set([...departing, ...sets.old])].slice(0, majoritySize(sets.old.length))
         : sets.all.filter(() => chance(this.#random, 0.5));
       const reached = ids.flatMap((id) => findMember(layout, id)?.advertise ?? []);
-      this.#writeLater(name, between(this.#random, isTargeted ? 0.4 : 0, 0.8) * PAUSE_MS, (coordinator) => this.#tear(name, coordinator, reached));
+      this.#writeLater(name, between(this.#random, isTargeted ? 0.4 : 0, 0.8) * PAUSE_MS, (coordinator) =>
+        this.#tear(name, coordinator, reached),
+      );
     }
   }
 

@@ -331,11 +331,15 @@ describe('a body that is lost between the upload and the Paxos ACCEPT', () => {
     const lostId = cluster.node(2).id;
     for (const { views } of cluster.nodes) {
       const { layout } = views.view;
-      const members = layout.members.map((each) => (each.nodeId === lostId ? { ...each, state: 'lost' as const } : each));
+      const members = layout.members.map((each) =>
+        each.nodeId === lostId ? { ...each, state: 'lost' as const } : each,
+      );
       void views.adopt({ ...layout, epoch: layout.epoch + 1, members });
     }
     loseBodies(cluster, lostId);
-    expect((await cluster.clock.runUntilSettled(startPut(cluster.node(0), new TestSource(BYTES, 20)))).kind).toBe('unknown');
+    expect((await cluster.clock.runUntilSettled(startPut(cluster.node(0), new TestSource(BYTES, 20)))).kind).toBe(
+      'unknown',
+    );
     expect(cluster.clock.nowMs).toBeLessThan(5_000);
   });
 
