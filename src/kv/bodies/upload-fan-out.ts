@@ -61,7 +61,7 @@ export interface UploadTask {
   readonly isUsable: (nodeId: NodeId) => boolean;
   /** The upload is a step of freeing space, so a nearly full replica accepts it. */
   readonly freesSpace: boolean;
-  /** The body replaces the only other form of its data, so all of `sets.new` must store it, and its parity is checked. */
+  /** The body replaces the only other form of its data, so `sets.new` must all store it. Its parity is checked. */
   readonly isRecode: boolean;
 }
 

@@ -34,7 +34,7 @@ test.each([
   300_000,
 );
 
-test('coded layout seed 1062: the write-backs of a shrinking range preempted the recode that it waited for', async () => {
+test('coded layout seed 1062: a shrinking range preempted the recode that it waited for', async () => {
   expect((await runComponent('layouts', 1062, '3+2')).violation).toBeNull();
 }, 300_000);
 

@@ -1,5 +1,5 @@
 /**
- * Leaves writes half accepted while replicas catch up (C6). Random faults hardly ever do: the coordinator retries within
+ * Leaves writes half accepted while replicas catch up (C6). Random faults rarely do: a coordinator retries within
  * milliseconds, and otherwise the next operation on a hot key settles it long before a rebalance ends.
  */
 import { findMember, findReplicaSets } from '../../../../src/cluster/ring/placement.ts';
