@@ -77,7 +77,7 @@ describe('an interrupted rebalance', () => {
       second.start();
       await scenario.waitUntilQuiescent();
       expect(getLayout(other)?.members.map(({ nodeId }) => nodeId)).toEqual(
-        nodes.map((node) => node.currentId()).sort(),
+        nodes.map((node) => node.currentId()).sort((a, b) => String(a).localeCompare(String(b))),
       );
     };
     await runOnNodes(5, steps, scenario);
