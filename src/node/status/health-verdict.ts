@@ -247,7 +247,9 @@ function checkDownMembers(cluster: Cluster): HealthCause | null {
   if (nodes.length === 0 || !getAllReplicaSets(layout).every((sets) => isRangeAvailable(sets, dataShards, isUp)))
     return null;
   const alternative = canSpareMember(layout) ? ', or run "dht leave HOST:PORT"' : '';
-  const isBeingRemoved = layout.members.every(({ nodeId, state }) => isUp(nodeId) || state === 'lost');
+  // A node that returns with an empty disk joins under the name of the member that it replaces.
+  const running = listNames(layout, isUp);
+  const isBeingRemoved = layout.members.every(({ name, state }) => running.includes(name) || state === 'lost');
   return {
     code: 'node-down',
     health: 'degraded',
@@ -459,7 +461,10 @@ function hasQuorum(sets: ReplicaSets, isCounted: (nodeId: NodeId) => boolean): b
 function describeOutage({ layout, reports, isUp }: Cluster): string {
   const absent = layout.members.filter(({ nodeId }) => !isUp(nodeId));
   const state = absent.some(({ nodeId }) => reports.has(nodeId)) ? 'down or starting' : 'down';
-  return `${absent.length} of ${layout.members.length} nodes ${absent.length === 1 ? 'is' : 'are'} ${state}`;
+  // A member and its replacement share a name, and count as one node.
+  const countNames = (members: readonly LayoutMember[]): number => new Set(members.map(({ name }) => name)).size;
+  const count = countNames(absent);
+  return `${count} of ${countNames(layout.members)} nodes ${count === 1 ? 'is' : 'are'} ${state}`;
 }
 
 /** Describes the replica set with the fewest live members, such as "2 of 3 replicas". */

@@ -101,6 +101,15 @@ describe('verdict and tolerated losses/outages', () => {
     expect(getStatus(buildLayout('4+2'), [null]).causes[0]?.nextStep).toMatch(/Replace a permanently lost node\.$/);
   });
 
+  test('advises waiting while a node with a new disk replaces its old member', () => {
+    const layout = replaceFirst(buildLayout('2+1'), 'leaving');
+    const members = layout.members.map((member) => (member.state === 'joining' ? { ...member, name: 'n0:1' } : member));
+    expect(getStatus({ ...layout, members }, [null]).causes[0]).toMatchObject({
+      summary: expect.stringContaining('1 of 3 nodes is down'),
+      nextStep: 'Wait until the data of n0:1 has been rebuilt.',
+    });
+  });
+
   test('counts the ranges with too few shards as unavailable', () => {
     const { ranges } = getStatus(buildLayout('4+1'), [null, null]);
     expect(ranges.unavailable).toBe(ranges.total);
