@@ -148,7 +148,7 @@ export class ConfigurationCheck {
         : `${wanted.name} ${wanted.value}`;
     const detail =
       `${this.#name} was started with --${wanted.name} ${wanted.value}, but the cluster uses ${current}. ` +
-      `The setting applies only at bootstrap; remove it or set it to ${current}. ` +
+      `The setting applies only at bootstrap; remove it or use --${actual.name} ${actual.value}. ` +
       `To change the cluster instead, run "dht topology ${command}".`;
     return [{ level: 'warn', message: 'Bootstrap-only setting is ignored', detail }];
   }
