@@ -249,8 +249,11 @@ export class ReplicaCleanup {
         if (!reports.every((report) => report !== undefined && compareBallots(report.accepted, accepted) >= 0)) return;
         const isReplaced = reports.every((report) => report?.state === 'absent');
         const isCoded = dataShards > 1 && !isReplaced;
+        const isComplete = dataShards <= reports.length && reports.every((report) => report?.state === 'shard');
+        // The acknowledgment was withheld only because another version is damaged.
+        if (isComplete) statuses[index] = 'all';
         // A shard that can be rebuilt must be: only then is it verified.
-        if (isCoded && !reports.some((report) => report?.state === 'lost')) statuses[index] = 'pending';
+        else if (isCoded && !reports.some((report) => report?.state === 'lost')) statuses[index] = 'pending';
         else if (isCoded && !(await this.#hasSuccessor(range, { key, bodyId }))) statuses[index] = 'kept';
         else statuses[index] = isReplaced || (await this.#handOver(layout, range, { key, bodyId })) ? 'all' : 'pending';
       }),

@@ -2,6 +2,7 @@
 import { expect, test } from '@jest/globals';
 import { ALL_RULES, type Rules } from '../../../src/common/domain/rules.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
+import { authorizeOwner } from '../../support/object-model-factory.ts';
 import { Scenario } from '../../support/scenario.ts';
 import { BUCKET } from '../../support/store-fixture.ts';
 import { Fixture } from '../cluster/model-fixture.ts';
@@ -86,4 +87,36 @@ test.each(Object.keys(TEXTS) as Kind[])('a returning node completes lost noncurr
 
 test('without keepLinked, it deletes their shards instead', async () => {
   expect(await returnAfterOverwrite('shards', { keepLinked: false })).not.toEqual([]);
+});
+
+test('a lost version does not delay a leave, although another record of its key has changed', async () => {
+  const scenario = new CodedScenario('2+1', { tuning: TUNING });
+  const violations = await scenario.run(async () => {
+    const nodes = await scenario.bootstrap(['node:1', 'node:2', 'node:3', 'node:4']);
+    const name = `${BUCKET}/a`;
+    const [first, second, leaving] = scenario.listReplicas(name) as [SimNode, SimNode, SimNode];
+    const fixture = await new Fixture(scenario, first).createBucket('enabled');
+    const version = await fixture.put('a', generateText('lost'));
+    await fixture.put('a', generateText('intact'));
+    await scenario.waitUntilSwept();
+    for (const node of nodes) node.expectLostBodies();
+    for (const node of [first, second]) {
+      const { bodyId } = scenario.getSummary(node, name) ?? {};
+      for (const shard of scenario.listShards(node)) if (shard.bodyId !== bodyId) node.disk.flipBit(shard.path, 0, 0);
+    }
+    expect(await fixture.read('a', version)).toBe(DATA_LOST);
+
+    const hold = scenario.hold(({ kind }, from) => kind === 'receipts' && from === leaving.name);
+    const leave = scenario.getInstance(leaving).service.leave();
+    await waitUntilStable(
+      scenario,
+      nodes.filter((node) => node !== leaving),
+    );
+    const update = { event: 'ObjectTagging:Put', change: () => ({ tags: [['a', 'b']] }) as const } as const;
+    await fixture.model.objects.updateProtection(authorizeOwner(BUCKET, 'a'), null, update);
+    hold.drop();
+    expect(await leave).toEqual({ kind: 'leaving' });
+    expect(await scenario.sim.waitUntil(() => leaving.instance() === null, 30_000, 100)).toBe(true);
+  });
+  expect(violations.filter((violation) => !violation.startsWith('I33'))).toEqual([]);
 });
