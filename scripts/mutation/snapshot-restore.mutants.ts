@@ -16,7 +16,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/maintenance/restore/key-reconciler.ts', MODEL_TESTS, [
     ['old damage is deleted', " || (!isRecent && origin !== 'salvage')", ''],
     ['a corrupt row holds no reference', "if (table === 'version') this.#unknownReferences++;", ''],
-    ['a corrupt head prevents the recount', 'await this.#retainUploads(salvage);', ';'],
+    ['a corrupt head prevents the recount', 'await this.#retainUploads(heads);', ';'],
     ['a purged version returns', 'toSeq(watermark) > replacedBy', 'false'],
     ['missing parts go unnoticed', 'return missing.size === 0;', 'return true;'],
     ['references are not recounted', "row.state !== 'attached' || row.refs !== next.refs", "row.state === 'open'"],

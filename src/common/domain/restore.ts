@@ -26,6 +26,11 @@ export interface RestoreProgress {
 /** Salvage rows name the partitions that need reconciliation. Those with an ID hold a head that lost the merge. */
 export const SALVAGE_PREFIX = `${ROW_PREFIX}s`;
 
+/** The rows of noncurrent versions. */
+export const VERSION_PREFIX = `${ROW_PREFIX}v`;
+/** Starts the ID of a salvage row that holds a deleted version row. The ID of a head is hexadecimal. */
+export const SALVAGED_ROW_TAG = 'v';
+
 /** A record's ballot predates its commit, and comes from another node's clock. */
 const CUT_MARGIN_MS = 5 * MAX_HLC_SKEW_MS;
 /** Node names contain no spaces, so this cannot be the coordinator of a forced recovery. */

@@ -27,7 +27,7 @@ import { objectKey } from '../../common/domain/hasher.ts';
 import { deriveLinkId, type BodyId, type NodeId } from '../../common/domain/ids.ts';
 import type { Layout, LayoutMember, RecoveryRecord } from '../../common/domain/layout.ts';
 import { isCorruptCopy, isLostRecord } from '../../common/domain/lost-record.ts';
-import { findPartitionKey } from '../../common/domain/partition.ts';
+import { findPartitionKey, PARTITION_KEY_END } from '../../common/domain/partition.ts';
 import { isReservedName } from '../../common/domain/reserved-name.ts';
 import {
   formatSalvageName,
@@ -35,6 +35,8 @@ import {
   mayFollowFirstSnapshot,
   mayHaveParts,
   SALVAGE_PREFIX,
+  SALVAGED_ROW_TAG,
+  VERSION_PREFIX,
 } from '../../common/domain/restore.ts';
 import { getKeyPosition, type ObjectKey, type TokenRange } from '../../common/domain/ring-position.ts';
 import type { LiveRecord, ObjectRecord, RecordBody } from '../../common/domain/stored-object.ts';
@@ -336,13 +338,16 @@ export class SnapshotMerge {
 
   /** Must be durable before the winner replaces the local record. Without a winner, the register is removed. */
   async #salvage({ key, name, ballot, record: winner }: Winner): Promise<void> {
-    const { store } = this.#deps;
+    const { store, layout } = this.#deps;
     const partitionKey = isReservedName(name) ? findPartitionKey(name) : name;
     if (partitionKey === null || name.startsWith(SALVAGE_PREFIX)) return;
     if (!this.#isRecent(ballot)) return;
     const summary = store.getSummary(key);
+    // The write that has deleted a version may be undone.
+    const isDeletedVersion =
+      layout.code !== undefined && name.startsWith(VERSION_PREFIX) && winner?.kind === 'tombstone';
     if (
-      partitionKey === name &&
+      (partitionKey === name || isDeletedVersion) &&
       summary?.kind === 'object' &&
       !equalBallots(summary.version, winner?.version ?? ZERO_BALLOT)
     ) {
@@ -367,7 +372,7 @@ export class SnapshotMerge {
     for (; pinned?.record && !isReservedName(pinned.name); pinned = await store.loadPinnedRecord(key, pinned.ballot)) {
       const { name, record } = pinned;
       if (equalBallots(record.version, current) || isNoOpVersion(record.version) || isLostRecord(record)) continue;
-      const rowName = formatHeadRowName(name, record.version);
+      const rowName = formatSalvageRowName(name, record.version);
       if (record.kind === 'tombstone') return await this.#storeEmptyRow(rowName, record.version);
       const hasRow = this.#isFromMerge(store.getSummary(objectKey(rowName, layout.keyBits))?.accepted ?? ZERO_BALLOT);
       if ((hasRow || (await this.#salvageHead(key, name, record))) && !mayHaveParts(name, record)) return;
@@ -388,11 +393,11 @@ export class SnapshotMerge {
     });
   }
 
-  /** Returns false if the head's body is unreadable. */
+  /** Also takes a version row. Returns false if the body is unreadable. */
   async #salvageHead(key: ObjectKey, name: string, head: LiveRecord): Promise<boolean> {
     const { store, random, layout } = this.#deps;
     const { body, version } = head;
-    const rowName = formatHeadRowName(name, version);
+    const rowName = formatSalvageRowName(name, version);
     const rowKey = objectKey(rowName, layout.keyBits);
     // The shards of all members must form one body.
     const suffix = body.dataShards === undefined ? random.hex(16) : hash('sha256', `${layout.epoch} ${rowName}`);
@@ -485,8 +490,12 @@ function findNewest(
   return byKey;
 }
 
-function formatHeadRowName(name: string, { epoch, hlc }: Ballot): string {
-  return formatSalvageName(name, `${epoch.toString(16)}-${hlc.toString(16)}`);
+function formatSalvageRowName(name: string, { epoch, hlc }: Ballot): string {
+  const id = `${epoch.toString(16)}-${hlc.toString(16)}`;
+  if (!name.startsWith(VERSION_PREFIX)) return formatSalvageName(name, id);
+  // The rows of one key can have the same clock value.
+  const rowId = name.slice(name.lastIndexOf(PARTITION_KEY_END) + 1);
+  return formatSalvageName(findPartitionKey(name) ?? name, `${SALVAGED_ROW_TAG}${rowId}-${id}`);
 }
 
 function countReplicas(members: readonly LayoutMember[], replicas: readonly NodeId[]): number {

@@ -6,7 +6,13 @@
  * Corrupt registers are skipped one by one, because the references must be recounted regardless.
  * Source: protocol#snapshot-restore.
  */
-import { equalBallots, formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
+import {
+  compareBallots,
+  equalBallots,
+  formatBallot,
+  getBallotWallMs,
+  type Ballot,
+} from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { RecoveryRecord } from '../../common/domain/layout.ts';
 import {
@@ -16,13 +22,13 @@ import {
   type RegisterState,
   type StagedBody,
 } from '../../common/domain/register-update.ts';
-import { formatSalvageName, mayFollowFirstSnapshot } from '../../common/domain/restore.ts';
+import { formatSalvageName, mayFollowFirstSnapshot, SALVAGED_ROW_TAG } from '../../common/domain/restore.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Version } from '../../model/records/object-version.ts';
 import { decodeHead, decodeRow, decodeVersionRow, encodeHead, encodeRow } from '../../model/records/record-codec.ts';
 import { encodeUploadRow, encodeVersionRow } from '../../model/records/record-codec.ts';
-import type { Head } from '../../model/records/records.ts';
+import { findPending, overlayPending, type Head } from '../../model/records/records.ts';
 import { formatRowName, toAliasRow, toVersionRow, type Table } from '../../model/records/row-names.ts';
 import { scanIncludingCorrupt, type NamedRecord } from '../../model/records/scan.ts';
 import { NULL_VERSION_ID, parseSeq, toSeq, type Seq } from '../../model/records/seq.ts';
@@ -42,7 +48,7 @@ import { selectVersions, type VersionFacts } from './version-plan.ts';
 export interface KeyReconcilerDeps {
   readonly registers: Registers;
   readonly uploadData: Pick<UploadData, 'readManifest'>;
-  readonly restore: Pick<RecoveryRecord, 'atMs'>;
+  readonly restore: Pick<RecoveryRecord, 'epoch' | 'atMs'>;
   readonly log: Log;
 }
 
@@ -72,14 +78,15 @@ export class KeyReconciler {
   /** @throws DhtError if a register is unavailable or has changed. The caller should retry. */
   async run(): Promise<void> {
     const salvage = await Array.fromAsync(this.#scan('salvage'));
+    const { heads = [], rows = [] } = Object.groupBy(salvage, ({ name }) => (this.#holdsRow(name) ? 'rows' : 'heads'));
     try {
       const snapshot = await this.#key.readHead();
       // A leftover of release 0.2 has no value (decodeHead).
       if (snapshot.found === null || snapshot.found.record.value !== undefined)
-        await this.#reconcile(snapshot, salvage);
+        await this.#reconcile(snapshot, heads, rows);
     } catch (error) {
       this.#skipCorruption(error);
-      await this.#retainUploads(salvage);
+      await this.#retainUploads(heads);
     }
     // A salvage row may be the only readable copy of a version.
     if (this.#unknownReferences === 0)
@@ -95,8 +102,13 @@ export class KeyReconciler {
     await this.#recountAll(await Array.fromAsync(this.#scan('upload')), versions);
   }
 
-  async #reconcile(snapshot: HeadSnapshot, salvage: readonly NamedRecord[]): Promise<void> {
+  async #reconcile(
+    snapshot: HeadSnapshot,
+    salvage: readonly NamedRecord[],
+    deletedRows: readonly NamedRecord[],
+  ): Promise<void> {
     const { head, found } = snapshot;
+    const nullSeq = (await this.#restoreNullRow(snapshot, salvage, deletedRows)) ?? head.nullSeq;
     await this.#applyPending(snapshot, salvage);
     const rows = await this.#readRows();
     const current = found && head.current && (await this.#describe('head', this.#key.name, found.record, head.current));
@@ -104,9 +116,11 @@ export class KeyReconciler {
     const uploads = await Array.fromAsync(this.#scan('upload'));
     if (!(await this.#key.isHeadUnchanged(snapshot))) throw new DhtError('DHT_ERR_CONFLICT', 'a key has changed');
 
-    const merged = { current, nullSeq: head.nullSeq, rows, salvaged, deletedSeq: this.#findDeletedSeq(salvage) };
+    const merged = { current, nullSeq, rows, salvaged, deletedSeq: this.#findDeletedSeq(salvage) };
     const kept = await this.#archive(selectVersions(merged), salvaged);
-    await this.#rewriteHead(snapshot, kept[0] ?? null);
+    // The next overwrite would keep a row that is newer than the head, with tags or locks that were undone.
+    const isOutdated = rows.some(({ seq, stamp }) => seq === current?.seq && stamp > current.stamp);
+    await this.#rewriteHead(snapshot, kept[0] ?? null, { nullSeq, isOutdated });
     const keptSeqs = new Set(kept.map(({ seq }) => seq));
     for (const { seq, name, recordVersion } of rows)
       if (!keptSeqs.has(seq) && !(await this.#replace(name, recordVersion, DELETE))) this.#unknownReferences++;
@@ -118,6 +132,70 @@ export class KeyReconciler {
           key: this.#key.name,
           versionId: id,
         });
+  }
+
+  /**
+   * A write that replaces a noncurrent null version deletes its row. If that write is undone, so is the deletion.
+   *
+   * @returns The version's sequence number, or null if it stays deleted or there is none.
+   */
+  async #restoreNullRow(
+    { head, found }: HeadSnapshot,
+    salvage: readonly NamedRecord[],
+    deletedRows: readonly NamedRecord[],
+  ): Promise<Seq | null> {
+    const mayDeleteRow =
+      head.current?.id === NULL_VERSION_ID && head.pending.some(({ row }) => row.table === 'version');
+    if (found === null || (deletedRows.length === 0 && !mayDeleteRow)) return null;
+    const heads = await this.#listRemainingHeads({ name: this.#key.name, record: found.record }, salvage);
+    const [last] = heads;
+    if (last === undefined) return null;
+    const lastHead = decodeHead(last.record);
+    const { nullSeq: seq, current } = lastHead;
+    if (seq === null || current === null || current.seq <= seq) return null;
+    const row = toVersionRow(seq);
+    if (heads.some(({ record }) => findPending(decodeHead(record), row)?.kind === 'delete')) return null;
+
+    const name = formatRowName(this.#key.name, row);
+    const stored = await this.#key.readRow(row).catch((error: unknown) => this.#skipCorruption(error));
+    if (stored !== null && last.name === this.#key.name) return seq;
+    const [source] = (stored === null ? deletedRows : [{ name, record: stored.record }])
+      .filter(({ record }) => decodeVersionRow(record).version.seq === seq)
+      .sort(compareNewestFirst);
+    if (source === undefined) return null;
+    // This stamp keeps the pending changes of all the heads from deleting the row again.
+    const stamp = toSeq(found.record.version);
+    await this.#tryWrite([source.name, name], async () => {
+      const { version, body } = await this.#copy({ name: source.name, origin: 'row' }, name);
+      const restored = { stamp, version: overlayPending(lastHead, row, version) ?? version };
+      const write = encodeVersionRow(restored, body === null ? 'none' : 'staged');
+      const change = ({ record }: RegisterState): RegisterChange => {
+        if (record === null || record.version.epoch >= this.#deps.restore.epoch) return KEEP;
+        // A commit deletes the row before it trims the head, so an earlier tombstone belongs to a write that stays.
+        return record.kind === 'object' || toSeq(record.version) > toSeq(last.record.version) ? write : KEEP;
+      };
+      await this.#key.updateRow(row, change, { body });
+    });
+    return seq;
+  }
+
+  /** Returns the heads, newest first, from the first one whose current version is not an incomplete null version. */
+  async #listRemainingHeads(merged: NamedRecord, salvage: readonly NamedRecord[]): Promise<readonly NamedRecord[]> {
+    const older = salvage.filter(
+      (head) => head.name !== formatSalvageName(this.#key.name, '') && compareNewestFirst(merged, head) < 0,
+    );
+    const sorted = [merged, ...older.sort(compareNewestFirst)];
+    for (const [i, { name, record }] of sorted.entries()) {
+      const { current } = decodeHead(record);
+      const origin = name === this.#key.name ? 'head' : 'salvage';
+      if (current?.id !== NULL_VERSION_ID || (await this.#describe(origin, name, record, current)).isComplete)
+        return sorted.slice(i);
+    }
+    return [];
+  }
+
+  #holdsRow(salvageName: string): boolean {
+    return salvageName.startsWith(formatSalvageName(this.#key.name, SALVAGED_ROW_TAG));
   }
 
   /** The operation history proves which of the salvaged heads were chosen. */
@@ -178,7 +256,8 @@ export class KeyReconciler {
       isTrusted ||
       (origin === 'head' && this.#unknownReferences > 0) ||
       (await this.#hasAllParts(upload).catch((error: unknown) => this.#skipCorruption(error))) !== false;
-    const register = { origin, name, recordVersion: record.version, stamp: toSeq(record.version) };
+    const stamp = origin === 'row' ? decodeVersionRow(record).stamp : toSeq(record.version);
+    const register = { origin, name, recordVersion: record.version, stamp };
     return { seq, prev, id, modifiedMs, isRecent, isComplete, upload, ...register };
   }
 
@@ -236,7 +315,11 @@ export class KeyReconciler {
   }
 
   /** Also clears the pending changes, which would otherwise overwrite the recounted references. */
-  async #rewriteHead(snapshot: HeadSnapshot, next: FoundVersion | null): Promise<void> {
+  async #rewriteHead(
+    snapshot: HeadSnapshot,
+    next: FoundVersion | null,
+    { nullSeq, isOutdated }: Pick<Head, 'nullSeq'> & { readonly isOutdated: boolean },
+  ): Promise<void> {
     const { found } = snapshot;
     const head = { ...snapshot.head, pending: [] };
     if (found === null) return;
@@ -248,7 +331,7 @@ export class KeyReconciler {
     // If the previous version is corrupt, the incomplete one stays current.
     if (copy === null) this.#unknownReferences++;
     if (isKept || copy === null) {
-      if (snapshot.head.pending.length > 0) await this.#key.replaceHead(snapshot, head);
+      if (snapshot.head.pending.length > 0 || isOutdated) await this.#key.replaceHead(snapshot, head);
       return;
     }
     const { version: current = null, body = null } = copy ?? {};
@@ -257,7 +340,7 @@ export class KeyReconciler {
       current,
       // A newer revision would let bucket replication overwrite its copy of the dropped version.
       revision: current === null ? '' : formatBallot({ ...found.record.version, ...parseSeq(current.seq) }),
-      nullSeq: current?.id === NULL_VERSION_ID ? current.seq : head.nullSeq,
+      nullSeq: current?.id === NULL_VERSION_ID ? current.seq : nullSeq,
       isArchivable: true,
     };
     await this.#replace(this.#key.name, found.record.version, encodeHead(rolledBack, body ? 'staged' : 'none'), body);
@@ -265,7 +348,10 @@ export class KeyReconciler {
   }
 
   /** Reads a version again, and stages its body for another register. */
-  async #copy(source: FoundVersion, name: string): Promise<{ version: Version; body: StagedBody | null }> {
+  async #copy(
+    source: Pick<FoundVersion, 'name' | 'origin'>,
+    name: string,
+  ): Promise<{ version: Version; body: StagedBody | null }> {
     const found = await this.#deps.registers.get({ name: source.name, consistency: 'linearizable', wantBody: true });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     const decode = (record: LiveRecord): Version | null =>
@@ -370,6 +456,10 @@ export class KeyReconciler {
       }
     }
   }
+}
+
+function compareNewestFirst(a: NamedRecord, b: NamedRecord): number {
+  return compareBallots(b.record.version, a.record.version);
 }
 
 /**

@@ -8,7 +8,7 @@ export interface VersionFacts {
   readonly seq: Seq;
   readonly prev: Seq | null;
   readonly id: string;
-  /** When the register that holds it was written. */
+  /** The version of the head that holds it, or on whose behalf its row was written. */
   readonly stamp: Seq;
   /** It may have been committed after the first snapshot. */
   readonly isRecent: boolean;

@@ -18,7 +18,7 @@ const TABLE_CODES = {
   /** Exists only during a restore from snapshots (SALVAGE_PREFIX). */
   salvage: 's',
   upload: 'u',
-  /** A noncurrent version, newest first. */
+  /** A noncurrent version, newest first (VERSION_PREFIX). */
   version: 'v',
 } as const;
 

@@ -8,11 +8,13 @@ const TIMEOUT_MS = 5_000;
 /** @see DownloadProbe */
 export async function confirmNoDownloads(
   caller: PeerCaller,
-  { layout: { members, replicas }, unreachable, overload }: ClusterView,
+  { layout: { members, replicas, code }, unreachable, overload }: ClusterView,
   { name, id: uploadId, isSpread }: DeletedUpload,
 ): Promise<boolean> {
   // Snapshots taken minutes apart could have the deletion of the parts, but not that of a version on other replicas.
-  if (isSpread && members.length > replicas && overload.full.size === 0) return false;
+  // With shards, a restore can also undo the overwrite that deleted the version.
+  const mayBeRestored = (isSpread && members.length > replicas) || (code?.dataShards ?? 1) > 1;
+  if (mayBeRestored && overload.full.size === 0) return false;
   if (members.some(({ nodeId }) => unreachable.has(nodeId))) return false;
   const request = { kind: 'download-lease', name, uploadId } as const;
   const outcomes = await Promise.all(

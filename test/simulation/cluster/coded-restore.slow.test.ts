@@ -5,8 +5,10 @@ import { formatSalvageName } from '../../../src/common/domain/restore.ts';
 import { reconcileSnapshots } from '../../../src/maintenance/restore/reconciliation.ts';
 import type { ObjectModel } from '../../../src/model/object-model.ts';
 import type { Version } from '../../../src/model/records/object-version.ts';
+import { getTablePrefix } from '../../../src/model/records/row-names.ts';
 import { scanRecords } from '../../../src/model/records/scan.ts';
-import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
+import { UploadCollector } from '../../../src/model/uploads/upload-collector.ts';
+import { readAllBytes, UploadData } from '../../../src/model/uploads/upload-data.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
@@ -53,9 +55,7 @@ class Backup {
     if (found.kind !== 'found') return found.kind;
     const { size } = found.record.body;
     try {
-      const text = String(await readAllBytes(found.open({ offset: 0, length: size })));
-      const label = text.slice(0, text.indexOf(' '));
-      return text === generateText(label, size) ? label : 'wrong bytes';
+      return toLabel(await readAllBytes(found.open({ offset: 0, length: size })));
     } catch (error) {
       return (error as { code: string }).code;
     }
@@ -67,12 +67,14 @@ class Backup {
     await this.scenario.sleep(100);
   }
 
-  /** The first node accepts no record of the key while `during` runs. */
-  async withoutFirstNode(name: string, during: () => Promise<void>): Promise<void> {
+  /** The first node accepts no record of the key, or of any key, while `during` runs. */
+  async withoutFirstNode(name: string | null, during: () => Promise<void>): Promise<void> {
     const isAboutRecords = (kind: string): boolean => ['accept', 'records-reply'].includes(kind);
     const hold = this.scenario.hold(
       (message, _from, to) =>
-        to === this.nodes[0]?.name && isAboutRecords(message.kind) && (!('name' in message) || message.name === name),
+        to === this.nodes[0]?.name &&
+        isAboutRecords(message.kind) &&
+        (!('name' in message) || message.name === (name ?? message.name)),
     );
     await during();
     hold.drop();
@@ -108,6 +110,12 @@ class Backup {
     const isServing = (node: SimNode): boolean => node.instance()?.status().state === 'serving';
     expect(await this.scenario.sim.waitUntil(() => this.#snapshots.keys().every(isServing), 30_000, 50)).toBe(true);
   }
+}
+
+function toLabel(body: Buffer): string {
+  const text = String(body);
+  const label = text.slice(0, text.indexOf(' '));
+  return text === generateText(label, body.length) ? label : 'wrong bytes';
 }
 
 async function run(
@@ -230,7 +238,7 @@ describe('an acknowledged write that one snapshot has missed, and the only other
   );
 });
 
-describe('a multipart object that lacks its part', () => {
+describe('an overwrite that lacks its data', () => {
   const AUTHZ = authorizeOwner(BUCKET, 'x');
   const createModel = (backup: Backup): ObjectModel => {
     const { objects: registers, localReplica } = backup.getService();
@@ -244,11 +252,15 @@ describe('a multipart object that lacks its part', () => {
     await uploads.complete(AUTHZ, upload.id, { parts: [{ number: 1, etag: null, checksum: null }] });
   }
 
-  /** Only the last snapshot has the overwrite, so it lacks its part. */
-  async function overwriteBetweenSnapshots(backup: Backup, model: ObjectModel): Promise<void> {
+  async function putCoded({ objects }: ObjectModel, text: string): Promise<void> {
+    await objects.put(AUTHZ, buildObject(generateText(text)));
+  }
+
+  /** Only the last snapshot has the overwrite, so it has too few shards. */
+  async function overwriteBetweenSnapshots(backup: Backup, model: ObjectModel, put = putMultipart): Promise<void> {
     await backup.scenario.sleep(100);
     backup.takeSnapshots(0, 1);
-    await putMultipart(model, 'incomplete');
+    await put(model, 'incomplete');
     await backup.scenario.sleep(100);
     backup.takeSnapshots(2);
   }
@@ -260,6 +272,20 @@ describe('a multipart object that lacks its part', () => {
     const deps = { registers, clock, log: silentLog, isResponsible: () => true, onProgress: () => undefined };
     const restore = assertDefined(unfinishedRestore, 'restore');
     await reconcileSnapshots({ ...deps, restore, scope: createTestScope(clock) });
+    return await listVersions(backup);
+  }
+
+  /** Returns the label of the body, or `absent`. */
+  async function readNullVersion(backup: Backup): Promise<string> {
+    const options = { consistency: 'linearizable', wantBody: false, versionId: 'null', customerKey: null } as const;
+    const { buckets, reader } = createModel(backup);
+    const authz = Object.assign(authorizeOwner(BUCKET, 'x'), { bucketId: (await buckets.get(BUCKET)).id });
+    const found = await reader.get(authz, options);
+    if (found.kind === 'absent') return 'absent';
+    return toLabel(await readAllBytes(found.open({ offset: 0, length: found.version.content.size })));
+  }
+
+  async function listVersions(backup: Backup): Promise<readonly Version[]> {
     const request = { prefix: '', delimiter: null, limit: 10, after: null };
     const { versions } = await createModel(backup).listings.listVersions(AUTHZ, request);
     return versions.map(({ version }) => version);
@@ -275,6 +301,73 @@ describe('a multipart object that lacks its part', () => {
       await model.objects.deleteVersion(AUTHZ, 'null', { bypassesGovernance: false });
       await overwriteBetweenSnapshots(backup, model);
       expect((await restoreVersions(backup)).map(({ id }) => id === 'null')).toEqual([false]);
+    }));
+
+  test('gives way to a multipart object although the collector has run', () =>
+    run('2+1', async (backup) => {
+      const model = createModel(backup);
+      await model.buckets.create(BUCKET, { owner: 'anna' }, false);
+      await putMultipart(model, 'kept');
+      await overwriteBetweenSnapshots(backup, model, async () => {
+        await putCoded(model, 'incomplete');
+        const { objects: registers, confirmNoDownloads, clusterTime } = backup.getService();
+        const deps = { registers, clusterTime, confirmNoDownloads, buckets: model.buckets };
+        const uploadData = new UploadData({ registers, clock: backup.scenario.sim.clock, log: silentLog });
+        const collector = new UploadCollector({ ...deps, uploadData });
+        for await (const { name } of scanRecords(registers, { prefix: getTablePrefix('upload'), limit: 10 }))
+          await collector.collect(name);
+      });
+      await restoreVersions(backup);
+      expect(await readNullVersion(backup)).toBe('kept');
+    }));
+
+  describe.each([
+    ['one part', putCoded],
+    ['a multipart upload', putMultipart],
+  ])('of %s, in a suspended bucket', (_kind, put) => {
+    async function createNoncurrentNull(backup: Backup): Promise<ObjectModel> {
+      const model = createModel(backup);
+      await model.buckets.create(BUCKET, { owner: 'anna' }, false);
+      await put(model, 'null');
+      await model.buckets.update(BUCKET, () => ({ versioning: 'enabled' }));
+      await putCoded(model, 'current');
+      await model.buckets.update(BUCKET, () => ({ versioning: 'suspended' }));
+      return model;
+    }
+
+    test('gives way to the noncurrent null version that it has replaced', () =>
+      run('2+1', async (backup) => {
+        const model = await createNoncurrentNull(backup);
+        await overwriteBetweenSnapshots(backup, model, put);
+        expect((await restoreVersions(backup)).map(({ id }) => id === 'null')).toEqual([false, true]);
+        expect(await readNullVersion(backup)).toBe('null');
+      }));
+
+    test('does not give way to one whose deletion a replica has missed', () =>
+      run('2+1', async (backup) => {
+        const model = await createNoncurrentNull(backup);
+        await backup.withoutFirstNode(null, async () => {
+          await model.objects.deleteVersion(AUTHZ, 'null', { bypassesGovernance: false });
+          await overwriteBetweenSnapshots(backup, model, put);
+        });
+        expect((await restoreVersions(backup)).map(({ id }) => id === 'null')).toEqual([false]);
+      }));
+  });
+
+  test('leaves no later change of the previous version behind', () =>
+    run('2+1', async (backup) => {
+      const model = createModel(backup);
+      await model.buckets.create(BUCKET, { owner: 'anna', versioning: 'enabled' }, false);
+      await putCoded(model, 'kept');
+      const [{ id }] = (await listVersions(backup)) as [Version];
+      await overwriteBetweenSnapshots(backup, model, async () => {
+        await putCoded(model, 'incomplete');
+        const change = () => ({ tags: [['a', 'b']] }) as const;
+        await model.objects.updateProtection(AUTHZ, id, { event: 'ObjectTagging:Put', change });
+      });
+      const restored = await restoreVersions(backup);
+      await createModel(backup).objects.put(AUTHZ, buildObject('next'));
+      expect((await listVersions(backup)).slice(1)).toEqual(restored);
     }));
 
   test('gives way to the previous value with its last tags, which a replica has missed', () =>
