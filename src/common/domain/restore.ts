@@ -26,6 +26,8 @@ export interface RestoreProgress {
 /** Salvage rows name the partitions that need reconciliation. Those with an ID hold a head that lost the merge. */
 export const SALVAGE_PREFIX = `${ROW_PREFIX}s`;
 
+/** The rows of the parts of multipart uploads. */
+export const PART_PREFIX = `${ROW_PREFIX}p`;
 /** The rows of noncurrent versions. */
 export const VERSION_PREFIX = `${ROW_PREFIX}v`;
 /** Starts the ID of a salvage row that holds a deleted version row. The ID of a head is hexadecimal. */

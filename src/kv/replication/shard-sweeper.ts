@@ -13,6 +13,7 @@ import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/rin
 import { compareBallots, equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { isLostRecord } from '../../common/domain/lost-record.ts';
+import { PART_PREFIX } from '../../common/domain/restore.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { SpaceLevel } from '../../common/domain/space-level.ts';
@@ -130,11 +131,18 @@ export class ShardSweeper {
     for (const pin of store.listPins()) {
       const ageMs = elapsedMs(pin.pinnedAt, now);
       if (ageMs < this.#options.ageMinMs) return;
-      if (ageMs < retentionMs && (pin.wasAccepted || this.#isOverwritten(pin, store.getSummary(pin.key)))) continue;
+      if (ageMs < retentionMs && this.#isRetained(pin)) continue;
       const retry = this.#retries.get(pin.key);
       const isWaiting = retry !== undefined && elapsedMs(retry.since, now) < retry.delayMs;
       if (!isWaiting && !this.#queue.has(pin.key) && !this.#settling.has(pin.key)) yield pin;
     }
+  }
+
+  #isRetained(pin: ShardPin): boolean {
+    const summary = this.#deps.store.getSummary(pin.key);
+    // The collector has already waited for readers and snapshots, and a restore does not undo the deletion of a part.
+    if (summary?.kind === 'tombstone' && pin.name.startsWith(PART_PREFIX)) return false;
+    return pin.wasAccepted || this.#isOverwritten(pin, summary);
   }
 
   #getRetentionMs(): number {

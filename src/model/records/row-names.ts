@@ -14,6 +14,7 @@ const TABLE_CODES = {
   /** The entry of an open upload for ListMultipartUploads. */
   'upload-entry': 'l',
   manifest: 'm',
+  /** See PART_PREFIX. */
   part: 'p',
   /** Exists only during a restore from snapshots (SALVAGE_PREFIX). */
   salvage: 's',

@@ -4,6 +4,7 @@ import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { HLC_STEPS_PER_MS } from '../../../src/common/domain/ballot.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
 import { KEEP } from '../../../src/common/domain/register-update.ts';
+import { getTablePrefix } from '../../../src/model/records/row-names.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { KEY_BITS } from '../../support/scenario.ts';
@@ -96,6 +97,22 @@ test('with the default delays, a replaced shard is kept until the disk is full, 
     expect([await s.put(a, 'y', generateText('v1')), await s.remove(a, 'x')]).toEqual(['not-applied', 'deleted']);
     await s.sleep(10_000);
     expect(nodes.flatMap((node) => s.listShards(node))).toEqual([]);
+  });
+  expect(violations).toEqual([]);
+});
+
+test('with the default delays, the shards of a deleted part are not kept, unlike those of other registers', async () => {
+  const s = new CodedScenario('2+1', { tuning: { shardSweeper: NODE_TUNING.shardSweeper } });
+  const violations = await s.runOnCluster(async (nodes) => {
+    const [a] = nodes as Nodes;
+    const part = `${getTablePrefix('part')}upload\0a`;
+    for (const name of ['x', part, part]) await s.put(a, name, generateText('v1'));
+    await s.remove(a, 'x');
+    await s.sleep(15_000);
+    expect(nodes.map((node) => s.listShards(node).length)).toEqual([3, 3, 3]);
+    await s.remove(a, part);
+    await s.sleep(15_000);
+    expect(nodes.map((node) => s.listShards(node).length)).toEqual([1, 1, 1]);
   });
   expect(violations).toEqual([]);
 });
