@@ -8,13 +8,13 @@ const CODED_TESTS = ['test/simulation/cluster/coded-restore.slow.test.ts'];
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/maintenance/restore/version-plan.ts', MODEL_TESTS, [
     ['salvaged heads are not archived', '[...rows, ...salvaged]', '[...rows]'],
-    ['a stale head resurrects a version', '!stored.has(version) && !newer.isRecent', 'false'],
+    ['a stale head resurrects a version', '!stored.has(version.seq) && !newer.isRecent', 'false'],
     ['destroyed versions stay', 'newer.prev === null || version.seq > newer.prev', 'version.seq >= newer.seq'],
-    ['a deleted value is restored', ' && !wasDeleted(replaced)', ''],
-    ['a replaced value is not restored', '? [replaced, ...kept]', '? kept'],
+    ['a deleted value is restored', 'seq !== null && (found?', 'seq === null || (found?'],
+    ['a replaced value is not restored', '!isRestored && ', ''],
   ]),
   ...createMutants('src/maintenance/restore/key-reconciler.ts', MODEL_TESTS, [
-    ['old damage is deleted', " || (!isRecent && origin !== 'salvage')", ''],
+    ['old damage is deleted', " || (!isRecent && (origin === 'head' || origin === 'row'))", ''],
     ['a corrupt row holds no reference', "if (table === 'version') this.#unknownReferences++;", ''],
     ['a corrupt head prevents the recount', 'await this.#retainUploads(heads);', ';'],
     ['a purged version returns', 'toSeq(watermark) > replacedBy', 'false'],
@@ -36,7 +36,13 @@ export const MUTANTS: readonly Mutant[] = [
     ['a rollback keeps its old ballot', 'isRollback ? {', 'false ? {'],
     ['an unreadable creation stays', 'await store.dropRegisters([{ key, accepted }]);', ''],
     ['a rollback hides an acknowledged write', "loss === 'certain' || ", ''],
-    ['a multipart object hides the pinned heads', 'if (this.#mayLackParts(key))', 'if (false)'],
+    ['the pinned heads are not salvaged', 'await this.#salvageHistory(key);', ''],
+  ]),
+  ...createMutants('src/model/transaction/transaction.ts', CODED_TESTS, [
+    ['the deletion of a null version is not recorded', 'encodeHead(deletesNull ?', 'encodeHead(false ?'],
+  ]),
+  ...createMutants('src/common/domain/restore.ts', CODED_TESTS, [
+    ['a deleted version row is not pinned', 'return name.startsWith(VERSION_PREFIX);', 'return false;'],
   ]),
   ...createMutants('src/kv/repair/snapshot-shards.ts', CODED_TESTS, [
     ['the shards of a link source do not count', '!store.hasBody(key, bodyId) && !this.#links.has(bodyId)', 'false'],

@@ -16,7 +16,7 @@ import type { MonotonicMs } from '../common/domain/instant.ts';
 import { ID_HEX_LENGTH, type BodyId, type NodeId } from '../common/domain/ids.ts';
 import { findLayoutRange } from '../common/domain/layout.ts';
 import { isLostRecord } from '../common/domain/lost-record.ts';
-import { mayHaveParts } from '../common/domain/restore.ts';
+import { mayBeUndone } from '../common/domain/restore.ts';
 import { getKeyPosition, type ObjectKey, type TokenRange } from '../common/domain/ring-position.ts';
 import { ALL_RULES, type Rules } from '../common/domain/rules.ts';
 import type { RecordBody } from '../common/domain/stored-object.ts';
@@ -628,16 +628,13 @@ export class StoreState {
     if (body !== null && bodyAt !== 0) this.#stagedBodies.delete(body.bodyId);
   }
 
-  /**
-   * Returns the pin for the record that this one replaces, if a set of snapshots may have the new record without enough
-   * of its shards (C9).
-   */
+  /** Returns the pin for the record that this one replaces, if a snapshot restore may return to it (C9). */
   #buildRecordPin({ key, name, record }: AcceptRecord): Omit<PinRecord, 'kind'> | null {
-    const isCoded = record.kind === 'object' && record.body.dataShards !== undefined;
-    if (!isCoded && (this.node.layout?.code === undefined || !mayHaveParts(name, record))) return null;
-    const entry = this.#rules.retainRecord ? this.index.find(key) : null;
-    if (entry === null || entry.kind === 'none' || record.kind !== 'object' || entry.bodyId === record.body.bodyId)
+    const next = record.kind === 'object' ? record.body : null;
+    if (next?.dataShards === undefined && (this.node.layout?.code === undefined || !mayBeUndone(name, record)))
       return null;
+    const entry = this.#rules.retainRecord ? this.index.find(key) : null;
+    if (entry === null || entry.kind === 'none' || entry.bodyId === (next?.bodyId ?? null)) return null;
     const { accepted: ballot, bodyId, bodyAt, recordAt, recordBytes } = entry;
     const body =
       bodyId === null || bodyAt === 0

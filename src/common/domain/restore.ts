@@ -72,7 +72,11 @@ export function mayFollowFirstSnapshot(writtenMs: number, restore: Pick<Recovery
   return writtenMs >= restore.atMs - CUT_MARGIN_MS;
 }
 
-/** Whether the record may be the head of a multipart object, whose data is in other registers. */
-export function mayHaveParts(name: string, record: ObjectRecord): boolean {
-  return record.kind === 'object' && record.body.size === 0 && record.isHidden !== true && !isReservedName(name);
+/**
+ * Whether a restore may undo the record because another register lacks its shards. It may be the head of a multipart
+ * object, or the tombstone of a null version that such a write has replaced.
+ */
+export function mayBeUndone(name: string, record: ObjectRecord): boolean {
+  if (record.kind === 'tombstone') return name.startsWith(VERSION_PREFIX);
+  return record.body.size === 0 && record.isHidden !== true && !isReservedName(name);
 }

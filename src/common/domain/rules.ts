@@ -96,7 +96,7 @@ export interface Rules {
   readonly corruptCopyIsNotAbsent: boolean;
   /** C3: a replica that accepts another record pins the shard of the previous one, instead of deleting it. */
   readonly retainShard: boolean;
-  /** C9: a replica pins the record that it replaces with one that needs other nodes' shards. */
+  /** C9: a replica pins the record that it replaces with one that a snapshot restore may undo. */
   readonly retainRecord: boolean;
   /** C9: a shard of a write that the replica has missed is kept as long as a replaced one. */
   readonly retainMissedShard: boolean;

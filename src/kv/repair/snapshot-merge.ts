@@ -33,7 +33,6 @@ import {
   formatSalvageName,
   getMergeEpoch,
   mayFollowFirstSnapshot,
-  mayHaveParts,
   SALVAGE_PREFIX,
   SALVAGED_ROW_TAG,
   VERSION_PREFIX,
@@ -170,7 +169,7 @@ export class SnapshotMerge {
       await this.#salvage({ key, name: rollback.name, ballot: newest.accepted, record: null });
       await store.dropRegisters([{ key, accepted }]);
     }
-    if (this.#mayLackParts(key)) await this.#salvagePinnedHeads(key);
+    await this.#salvageHistory(key);
   }
 
   #mayNeedRollback({ key, accepted, holders }: Candidate, replicas: readonly NodeId[]): boolean {
@@ -343,40 +342,40 @@ export class SnapshotMerge {
     if (partitionKey === null || name.startsWith(SALVAGE_PREFIX)) return;
     if (!this.#isRecent(ballot)) return;
     const summary = store.getSummary(key);
-    // The write that has deleted a version may be undone.
-    const isDeletedVersion =
-      layout.code !== undefined && name.startsWith(VERSION_PREFIX) && winner?.kind === 'tombstone';
-    if (
-      (partitionKey === name || isDeletedVersion) &&
-      summary?.kind === 'object' &&
-      !equalBallots(summary.version, winner?.version ?? ZERO_BALLOT)
-    ) {
-      const loser = (await store.load(key, summary).catch(() => null))?.record;
-      if (loser?.kind === 'object' && (await this.#salvageHead(key, name, loser))) return;
+    if (summary !== null && !equalBallots(summary.version, winner?.version ?? ZERO_BALLOT)) {
+      const isWanted =
+        layout.code === undefined ? partitionKey === name && summary.kind === 'object' : isHistory(name, winner);
+      const loser = isWanted ? (await store.load(key, summary).catch(() => null))?.record : null;
+      if (loser && (await this.#salvageRecord(key, name, loser))) return;
     }
     await this.#storeEmptyRow(formatSalvageName(partitionKey, ''), ballot);
   }
 
-  /** Whether the merged record may be that of a multipart object whose coded parts were rolled back. */
-  #mayLackParts(key: ObjectKey): boolean {
-    const { layout, isFirstPass, store } = this.#deps;
-    const summary = layout.code !== undefined && isFirstPass ? store.getSummary(key) : null;
-    return summary?.kind === 'object' && summary.size === 0 && !summary.isHidden && this.#isRecent(summary.accepted);
+  /** Salvages the pinned records, because the reconciliation may undo any recent write to the object key. */
+  async #salvageHistory(key: ObjectKey): Promise<void> {
+    const { store, layout, isFirstPass } = this.#deps;
+    const merged = layout.code !== undefined && isFirstPass ? store.getSummary(key) : null;
+    if (merged === null || !this.#isRecent(merged.accepted)) return;
+    let pinned = await store.loadPinnedRecord(key, merged.accepted);
+    for (
+      ;
+      pinned?.record && isHistory(pinned.name, merged);
+      pinned = await store.loadPinnedRecord(key, pinned.ballot)
+    ) {
+      const { name, record } = pinned;
+      const row = store.getSummary(objectKey(formatSalvageRowName(name, record.version), layout.keyBits));
+      if (!equalBallots(record.version, merged.version) && !this.#isFromMerge(row?.accepted ?? ZERO_BALLOT))
+        await this.#salvageRecord(key, name, record);
+    }
   }
 
-  /** Salvages the heads to which the reconciliation may return, down to one that needs no parts. */
-  async #salvagePinnedHeads(key: ObjectKey): Promise<void> {
-    const { store, layout } = this.#deps;
-    const { accepted = ZERO_BALLOT, version: current = ZERO_BALLOT } = store.getSummary(key) ?? {};
-    let pinned = await store.loadPinnedRecord(key, accepted);
-    for (; pinned?.record && !isReservedName(pinned.name); pinned = await store.loadPinnedRecord(key, pinned.ballot)) {
-      const { name, record } = pinned;
-      if (equalBallots(record.version, current) || isNoOpVersion(record.version) || isLostRecord(record)) continue;
-      const rowName = formatSalvageRowName(name, record.version);
-      if (record.kind === 'tombstone') return await this.#storeEmptyRow(rowName, record.version);
-      const hasRow = this.#isFromMerge(store.getSummary(objectKey(rowName, layout.keyBits))?.accepted ?? ZERO_BALLOT);
-      if ((hasRow || (await this.#salvageHead(key, name, record))) && !mayHaveParts(name, record)) return;
-    }
+  /** The tombstone of a head becomes a head without versions. Returns false if it has stored no row. */
+  async #salvageRecord(key: ObjectKey, name: string, record: ObjectRecord): Promise<boolean> {
+    if (isNoOpVersion(record.version) || isLostRecord(record)) return false;
+    if (record.kind === 'object') return await this.#salvageHead(key, name, record);
+    if (isReservedName(name)) return false;
+    await this.#storeEmptyRow(formatSalvageRowName(name, record.version), record.version);
+    return true;
   }
 
   async #storeEmptyRow(name: string, version: Ballot): Promise<void> {
@@ -488,6 +487,11 @@ function findNewest(
     }
   }
   return byKey;
+}
+
+/** Whether the reconciliation of a coded cluster needs the register's earlier records: a head, or a deleted version. */
+function isHistory(name: string, merged: { readonly kind: string } | null): boolean {
+  return merged?.kind === 'tombstone' ? name.startsWith(VERSION_PREFIX) : !isReservedName(name);
 }
 
 function formatSalvageRowName(name: string, { epoch, hlc }: Ballot): string {

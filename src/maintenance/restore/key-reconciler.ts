@@ -28,8 +28,8 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Version } from '../../model/records/object-version.ts';
 import { decodeHead, decodeRow, decodeVersionRow, encodeHead, encodeRow } from '../../model/records/record-codec.ts';
 import { encodeUploadRow, encodeVersionRow } from '../../model/records/record-codec.ts';
-import { findPending, overlayPending, type Head } from '../../model/records/records.ts';
-import { formatRowName, toAliasRow, toVersionRow, type Table } from '../../model/records/row-names.ts';
+import type { Head } from '../../model/records/records.ts';
+import { formatRowName, toAliasRow, toVersionRow, type RowId, type Table } from '../../model/records/row-names.ts';
 import { scanIncludingCorrupt, type NamedRecord } from '../../model/records/scan.ts';
 import { NULL_VERSION_ID, parseSeq, toSeq, type Seq } from '../../model/records/seq.ts';
 import { getLiveRecord, hasImportedId, hasOwnBody, KeyRegisters } from '../../model/transaction/key-registers.ts';
@@ -43,18 +43,27 @@ import {
 } from '../../model/uploads/upload-records.ts';
 import { isSpreadPart, type StoredUpload } from '../../model/uploads/upload-records.ts';
 import { UploadRegisters } from '../../model/uploads/upload-registers.ts';
-import { selectVersions, type VersionFacts } from './version-plan.ts';
+import {
+  orderHistory,
+  selectNullVersion,
+  selectVersions,
+  type NullChoice,
+  type NullState,
+  type VersionFacts,
+} from './version-plan.ts';
 
 export interface KeyReconcilerDeps {
   readonly registers: Registers;
   readonly uploadData: Pick<UploadData, 'readManifest'>;
-  readonly restore: Pick<RecoveryRecord, 'epoch' | 'atMs'>;
+  readonly restore: Pick<RecoveryRecord, 'epoch' | 'atMs'> & Partial<Pick<RecoveryRecord, 'lost'>>;
+  /** The cluster has an erasure code. */
+  readonly isCoded?: boolean;
   readonly log: Log;
 }
 
 /** A version, and the register that holds it. It omits the metadata, because a key can have very many versions. */
 interface FoundVersion extends VersionFacts, Pick<Version, 'modifiedMs'> {
-  readonly origin: 'head' | 'row' | 'salvage';
+  readonly origin: 'head' | 'row' | 'salvage' | 'deleted-row';
   readonly name: string;
   readonly recordVersion: Ballot;
   readonly upload: MultipartData | null;
@@ -108,16 +117,23 @@ export class KeyReconciler {
     deletedRows: readonly NamedRecord[],
   ): Promise<void> {
     const { head, found } = snapshot;
-    const nullSeq = (await this.#restoreNullRow(snapshot, salvage, deletedRows)) ?? head.nullSeq;
-    await this.#applyPending(snapshot, salvage);
+    const history = this.#listNullStates(snapshot, salvage);
+    await this.#applyPending(snapshot, salvage, history);
     const rows = await this.#readRows();
     const current = found && head.current && (await this.#describe('head', this.#key.name, found.record, head.current));
     const salvaged = await this.#describeSalvage(salvage);
+    const deleted = await this.#describeDeletedNulls(deletedRows);
     const uploads = await Array.fromAsync(this.#scan('upload'));
     if (!(await this.#key.isHeadUnchanged(snapshot))) throw new DhtError('DHT_ERR_CONFLICT', 'a key has changed');
 
-    const merged = { current, nullSeq, rows, salvaged, deletedSeq: this.#findDeletedSeq(salvage) };
-    const kept = await this.#archive(selectVersions(merged), salvaged);
+    const copies = [...salvaged, ...deleted];
+    const choice = this.#selectNullVersion(snapshot, history, [...(current ? [current] : []), ...rows, ...copies]);
+    const versions = selectVersions({ current, nullSeq: choice.seq, rows: [...rows, ...deleted], salvaged });
+    this.#checkPredecessors(current ? [current, ...versions] : [], [...rows, ...deleted]);
+    const kept = await this.#archive(versions, copies, choice);
+    // A row that has returned may lack a pending change of its tags or locks.
+    if (deleted.length > 0) await this.#applyPending(snapshot, salvage, history);
+    const nullSeq = choice.seq === (history[0]?.seq ?? null) ? head.nullSeq : choice.seq;
     // The next overwrite would keep a row that is newer than the head, with tags or locks that were undone.
     const isOutdated = rows.some(({ seq, stamp }) => seq === current?.seq && stamp > current.stamp);
     await this.#rewriteHead(snapshot, kept[0] ?? null, { nullSeq, isOutdated });
@@ -134,82 +150,78 @@ export class KeyReconciler {
         });
   }
 
-  /**
-   * A write that replaces a noncurrent null version deletes its row. If that write is undone, so is the deletion.
-   *
-   * @returns The version's sequence number, or null if it stays deleted or there is none.
-   */
-  async #restoreNullRow(
-    { head, found }: HeadSnapshot,
-    salvage: readonly NamedRecord[],
-    deletedRows: readonly NamedRecord[],
-  ): Promise<Seq | null> {
-    const mayDeleteRow =
-      head.current?.id === NULL_VERSION_ID && head.pending.some(({ row }) => row.table === 'version');
-    if (found === null || (deletedRows.length === 0 && !mayDeleteRow)) return null;
-    const heads = await this.#listRemainingHeads({ name: this.#key.name, record: found.record }, salvage);
-    const [last] = heads;
-    if (last === undefined) return null;
-    const lastHead = decodeHead(last.record);
-    const { nullSeq: seq, current } = lastHead;
-    if (seq === null || current === null || current.seq <= seq) return null;
-    const row = toVersionRow(seq);
-    if (heads.some(({ record }) => findPending(decodeHead(record), row)?.kind === 'delete')) return null;
-
-    const name = formatRowName(this.#key.name, row);
-    const stored = await this.#key.readRow(row).catch((error: unknown) => this.#skipCorruption(error));
-    if (stored !== null && last.name === this.#key.name) return seq;
-    const [source] = (stored === null ? deletedRows : [{ name, record: stored.record }])
-      .filter(({ record }) => decodeVersionRow(record).version.seq === seq)
-      .sort(compareNewestFirst);
-    if (source === undefined) return null;
-    // This stamp keeps the pending changes of all the heads from deleting the row again.
-    const stamp = toSeq(found.record.version);
-    await this.#tryWrite([source.name, name], async () => {
-      const { version, body } = await this.#copy({ name: source.name, origin: 'row' }, name);
-      const restored = { stamp, version: overlayPending(lastHead, row, version) ?? version };
-      const write = encodeVersionRow(restored, body === null ? 'none' : 'staged');
-      const change = ({ record }: RegisterState): RegisterChange => {
-        if (record === null || record.version.epoch >= this.#deps.restore.epoch) return KEEP;
-        // A commit deletes the row before it trims the head, so an earlier tombstone belongs to a write that stays.
-        return record.kind === 'object' || toSeq(record.version) > toSeq(last.record.version) ? write : KEEP;
-      };
-      await this.#key.updateRow(row, change, { body });
-    });
-    return seq;
+  /** Returns those of the merged head and of the salvaged ones before it, newest first. */
+  #listNullStates({ found }: HeadSnapshot, salvage: readonly NamedRecord[]): NullState[] {
+    if (found === null) return [];
+    const describe = (record: LiveRecord): NullState => {
+      const { current, nullSeq, isNullDeleted } = decodeHead(record);
+      const seq = isNullDeleted || (current?.seq ?? '') < (nullSeq ?? '') ? null : nullSeq;
+      const stamp = toSeq(record.version);
+      return { seq, isRecent: seq !== null && this.#isRecent(record, seq), since: nullSeq ?? stamp, stamp };
+    };
+    const merged = describe(found.record);
+    const heads = salvage.filter(({ name }) => name !== formatSalvageName(this.#key.name, ''));
+    return orderHistory(
+      merged,
+      heads.map(({ record }) => describe(record)),
+    );
   }
 
-  /** Returns the heads, newest first, from the first one whose current version is not an incomplete null version. */
-  async #listRemainingHeads(merged: NamedRecord, salvage: readonly NamedRecord[]): Promise<readonly NamedRecord[]> {
-    const older = salvage.filter(
-      (head) => head.name !== formatSalvageName(this.#key.name, '') && compareNewestFirst(merged, head) < 0,
-    );
-    const sorted = [merged, ...older.sort(compareNewestFirst)];
-    for (const [i, { name, record }] of sorted.entries()) {
-      const { current } = decodeHead(record);
-      const origin = name === this.#key.name ? 'head' : 'salvage';
-      if (current?.id !== NULL_VERSION_ID || (await this.#describe(origin, name, record, current)).isComplete)
-        return sorted.slice(i);
-    }
-    return [];
+  #selectNullVersion({ found }: HeadSnapshot, history: readonly NullState[], copies: FoundVersion[]): NullChoice {
+    const isExact = this.#deps.isCoded === true && this.#unknownReferences === 0;
+    const choice = selectNullVersion(history, copies, isExact);
+    // No head precedes the unreadable version, although the key is older.
+    const oldestSeq = choice.stamp === '' ? history.at(-1)?.seq : null;
+    const isHistoryShort = found && oldestSeq && found.record.createdMs < getSeqWallMs(found.record, oldestSeq);
+    if (isExact && (choice.mayBeLost || isHistoryShort)) this.#reportPossibleLoss();
+    return choice;
+  }
+
+  /** The missing snapshot may be the only one that had both a version's last head and its row. */
+  #checkPredecessors(versions: readonly FoundVersion[], rows: readonly FoundVersion[]): void {
+    const { isCoded = false, restore } = this.#deps;
+    if (!isCoded || (restore.lost ?? []).length === 0) return;
+    const stored = new Set(rows.map(({ seq }) => seq));
+    if (versions.some(({ isRecent, prev }) => isRecent && prev !== null && !stored.has(prev)))
+      this.#reportPossibleLoss();
+  }
+
+  #reportPossibleLoss(): void {
+    const fields = { key: this.#key.name };
+    this.#deps.log.error('The snapshots lack a version that may have been acknowledged before the backup', fields);
+  }
+
+  #isRecent(record: LiveRecord, seq: Seq): boolean {
+    return mayFollowFirstSnapshot(getSeqWallMs(record, seq), this.#deps.restore);
   }
 
   #holdsRow(salvageName: string): boolean {
     return salvageName.startsWith(formatSalvageName(this.#key.name, SALVAGED_ROW_TAG));
   }
 
-  /** The operation history proves which of the salvaged heads were chosen. */
-  async #applyPending(snapshot: HeadSnapshot, salvage: readonly NamedRecord[]): Promise<void> {
-    if (snapshot.found === null) return;
-    const merged = snapshot.found.record;
+  /**
+   * The operation history proves which of the salvaged heads were chosen. The row of a replaced null version stays for
+   * now, because its successor may be undone.
+   */
+  async #applyPending(
+    { found }: HeadSnapshot,
+    salvage: readonly NamedRecord[],
+    history: readonly NullState[],
+  ): Promise<void> {
+    if (found === null) return;
+    const merged = found.record;
     const chosen = salvage.filter(({ record }) =>
       merged.ops.some(({ version }) => equalBallots(version, record.version)),
     );
-    for (const head of [merged, ...chosen.map(({ record }) => record)])
-      for (const change of decodeHead(head).pending)
+    for (const head of [merged, ...chosen.map(({ record }) => record)]) {
+      const { pending, nullSeq } = decodeHead(head);
+      const isReplaced = ({ id }: RowId): boolean =>
+        history.some(({ seq }) => seq !== null && seq !== nullSeq && toVersionRow(seq).id === id);
+      for (const change of pending.filter(({ kind, row }) => kind !== 'delete' || !isReplaced(row)))
         await this.#tryWrite([formatRowName(this.#key.name, change.row)], async () => {
           if ((await this.#key.applyChanges([change], head.version)).length > 0) this.#hasCorruption = true;
         });
+    }
   }
 
   async #readRows(): Promise<FoundVersion[]> {
@@ -228,13 +240,14 @@ export class KeyReconciler {
     return salvaged;
   }
 
-  /** The row without an ID holds no head. */
-  #findDeletedSeq(salvage: readonly NamedRecord[]): Seq | undefined {
-    return salvage
-      .filter(({ name, record }) => name !== formatSalvageName(this.#key.name, '') && !decodeHead(record).current)
-      .map(({ record }) => toSeq(record.version))
-      .sort()
-      .at(-1);
+  /** Any other version was deleted explicitly, and stays deleted. */
+  async #describeDeletedNulls(rows: readonly NamedRecord[]): Promise<FoundVersion[]> {
+    const deleted: FoundVersion[] = [];
+    for (const { name, record } of rows) {
+      const { version } = decodeVersionRow(record);
+      if (version.id === NULL_VERSION_ID) deleted.push(await this.#describe('deleted-row', name, record, version));
+    }
+    return deleted;
   }
 
   async #describe(
@@ -245,18 +258,15 @@ export class KeyReconciler {
   ): Promise<FoundVersion> {
     const { seq, prev, id, modifiedMs } = version;
     const upload = version.kind === 'object' && version.content.data.kind === 'upload' ? version.content.data : null;
-    const isRecent = mayFollowFirstSnapshot(
-      getBallotWallMs({ ...record.version, ...parseSeq(seq) }),
-      this.#deps.restore,
-    );
+    const isRecent = this.#isRecent(record, seq);
     // An older version that lacks data was damaged before the snapshots, and is left to `dht fsck`.
-    const isTrusted = upload === null || (!isRecent && origin !== 'salvage');
+    const isTrusted = upload === null || (!isRecent && (origin === 'head' || origin === 'row'));
     // The version that would replace the head may be in a corrupt row.
     const isComplete =
       isTrusted ||
       (origin === 'head' && this.#unknownReferences > 0) ||
       (await this.#hasAllParts(upload).catch((error: unknown) => this.#skipCorruption(error))) !== false;
-    const stamp = origin === 'row' ? decodeVersionRow(record).stamp : toSeq(record.version);
+    const stamp = isRow(origin) ? decodeVersionRow(record).stamp : toSeq(record.version);
     const register = { origin, name, recordVersion: record.version, stamp };
     return { seq, prev, id, modifiedMs, isRecent, isComplete, upload, ...register };
   }
@@ -273,30 +283,40 @@ export class KeyReconciler {
   }
 
   /** Gives the salvaged noncurrent versions their rows. Returns the versions without those that were deleted. */
-  async #archive(versions: readonly FoundVersion[], salvaged: readonly FoundVersion[]): Promise<FoundVersion[]> {
+  async #archive(
+    versions: readonly FoundVersion[],
+    salvaged: readonly FoundVersion[],
+    nullChoice: NullChoice,
+  ): Promise<FoundVersion[]> {
+    const copies = Map.groupBy(salvaged, ({ seq }) => seq);
     const kept: FoundVersion[] = [];
     for (const [i, found] of versions.entries()) {
       const isCurrent = found.origin === 'head' || (found === versions[0] && found.id === NULL_VERSION_ID);
+      const liveAt = this.#deps.isCoded === true && found.seq === nullChoice.seq ? nullChoice.stamp : null;
       let exists = true;
       // Even an existing row can be outdated, because a promoted version keeps its row while its protection changes.
-      for (const copy of salvaged)
-        if (!isCurrent && copy.seq === found.seq) exists = await this.#tryWriteRow(copy, versions[i - 1]);
+      for (const copy of isCurrent ? [] : (copies.get(found.seq) ?? []))
+        exists = await this.#tryWriteRow(copy, versions[i - 1], liveAt);
       if (exists) kept.push(found);
     }
     return kept;
   }
 
   /** Returns false only if the row is known to have been deleted. */
-  async #tryWriteRow(found: FoundVersion, newer: FoundVersion | undefined): Promise<boolean> {
+  async #tryWriteRow(found: FoundVersion, newer: FoundVersion | undefined, liveAt: Seq | null): Promise<boolean> {
     const names = [toVersionRow(found.seq), toAliasRow(found.id)].map((row) => formatRowName(this.#key.name, row));
     let exists = true;
-    const write = async (): Promise<boolean> => (exists = await this.#writeRow(found, newer));
+    const write = async (): Promise<boolean> => (exists = await this.#writeRow(found, newer, liveAt));
     if (!(await this.#tryWrite(names, write))) this.#unknownReferences++;
     return exists;
   }
 
-  /** Returns false if the row has a tombstone, or if the version was replaced so long ago that one was purged. */
-  async #writeRow(found: FoundVersion, newer: FoundVersion | undefined): Promise<boolean> {
+  /**
+   * Returns false if the row has a tombstone, or if the version was replaced so long ago that one was purged.
+   *
+   * @param liveAt - The stamp of a head that proves that the version exists. A later tombstone is undone.
+   */
+  async #writeRow(found: FoundVersion, newer: FoundVersion | undefined, liveAt: Seq | null): Promise<boolean> {
     const row = toVersionRow(found.seq);
     const { stamp } = found;
     const { version, body } = await this.#copy(found, formatRowName(this.#key.name, row));
@@ -304,7 +324,10 @@ export class KeyReconciler {
     const replacedBy = newer?.prev === found.seq ? newer.seq : (newer?.prev ?? null);
     const change = ({ record, watermark }: RegisterState): RegisterChange => {
       if (record === null) return replacedBy !== null && toSeq(watermark) > replacedBy ? KEEP : write;
-      return record.kind === 'object' && decodeVersionRow(record).stamp < stamp ? write : KEEP;
+      if (record.kind === 'object') return decodeVersionRow(record).stamp < stamp ? write : KEEP;
+      // One from the restore's epoch on may be a client's.
+      const isUndone = liveAt !== null && toSeq(record.version) > liveAt;
+      return isUndone && record.version.epoch < this.#deps.restore.epoch ? write : KEEP;
     };
     await this.#key.updateRow(row, change, { body });
     if ((await this.#key.readRow(row)) === null) return false;
@@ -321,7 +344,7 @@ export class KeyReconciler {
     { nullSeq, isOutdated }: Pick<Head, 'nullSeq'> & { readonly isOutdated: boolean },
   ): Promise<void> {
     const { found } = snapshot;
-    const head = { ...snapshot.head, pending: [] };
+    const head = { ...snapshot.head, nullSeq, pending: [] };
     if (found === null) return;
     const isKept = head.current === null || next?.origin === 'head';
     const copy =
@@ -331,7 +354,8 @@ export class KeyReconciler {
     // If the previous version is corrupt, the incomplete one stays current.
     if (copy === null) this.#unknownReferences++;
     if (isKept || copy === null) {
-      if (snapshot.head.pending.length > 0 || isOutdated) await this.#key.replaceHead(snapshot, head);
+      if (snapshot.head.pending.length > 0 || isOutdated || nullSeq !== snapshot.head.nullSeq)
+        await this.#key.replaceHead(snapshot, head);
       return;
     }
     const { version: current = null, body = null } = copy ?? {};
@@ -340,7 +364,6 @@ export class KeyReconciler {
       current,
       // A newer revision would let bucket replication overwrite its copy of the dropped version.
       revision: current === null ? '' : formatBallot({ ...found.record.version, ...parseSeq(current.seq) }),
-      nullSeq: current?.id === NULL_VERSION_ID ? current.seq : nullSeq,
       isArchivable: true,
     };
     await this.#replace(this.#key.name, found.record.version, encodeHead(rolledBack, body ? 'staged' : 'none'), body);
@@ -355,7 +378,7 @@ export class KeyReconciler {
     const found = await this.#deps.registers.get({ name: source.name, consistency: 'linearizable', wantBody: true });
     if (found.kind === 'unavailable') throw new DhtError(found.code, found.detail);
     const decode = (record: LiveRecord): Version | null =>
-      source.origin === 'row' ? decodeVersionRow(record).version : decodeHead(record).current;
+      isRow(source.origin) ? decodeVersionRow(record).version : decodeHead(record).current;
     const version = found.kind === 'found' ? decode(found.record) : null;
     if (found.kind !== 'found' || version === null) throw new DhtError('DHT_ERR_CONFLICT', 'a version has changed');
     return { version, body: hasOwnBody(version) ? await this.#key.copyBody(source.name, found, name) : null };
@@ -458,8 +481,12 @@ export class KeyReconciler {
   }
 }
 
-function compareNewestFirst(a: NamedRecord, b: NamedRecord): number {
-  return compareBallots(b.record.version, a.record.version);
+function isRow(origin: FoundVersion['origin']): boolean {
+  return origin === 'row' || origin === 'deleted-row';
+}
+
+function getSeqWallMs({ version }: LiveRecord, seq: Seq): number {
+  return getBallotWallMs({ ...version, ...parseSeq(seq) });
 }
 
 /**

@@ -6,31 +6,25 @@
 import pMap from 'p-map';
 import { getBallotWallMs } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import type { RecoveryRecord } from '../../common/domain/layout.ts';
 import { findPartitionKey } from '../../common/domain/partition.ts';
-import type { Registers } from '../../common/domain/register-update.ts';
 import { mayFollowFirstSnapshot, SALVAGE_PREFIX } from '../../common/domain/restore.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
-import type { Log } from '../../common/ports/log.ts';
 import { SNAPSHOT_RESTORE_PREFIX } from '../../documents/reserved-names.ts';
 import { decodeRow, encodeRow } from '../../model/records/record-codec.ts';
 import { getTablePrefix } from '../../model/records/row-names.ts';
 import { scanIncludingCorrupt } from '../../model/records/scan.ts';
 import { UploadData } from '../../model/uploads/upload-data.ts';
 import type { StoredUpload } from '../../model/uploads/upload-records.ts';
-import { isCorruption, KeyReconciler } from './key-reconciler.ts';
+import { isCorruption, KeyReconciler, type KeyReconcilerDeps } from './key-reconciler.ts';
 
-export interface ReconciliationDeps {
-  readonly registers: Registers;
-  readonly restore: Pick<RecoveryRecord, 'epoch' | 'atMs'>;
+export interface ReconciliationDeps extends Omit<KeyReconcilerDeps, 'uploadData'> {
   /** Whether this node should do the work. It is safe for several to do so. */
   readonly isResponsible: () => boolean;
   readonly onProgress: (detail: string) => void;
   readonly scope: TaskScope;
   readonly clock: Clock;
-  readonly log: Log;
 }
 
 const POLL_MS = 250;

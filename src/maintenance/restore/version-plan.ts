@@ -16,55 +16,90 @@ export interface VersionFacts {
   readonly isComplete: boolean;
 }
 
+/** What one head says about the key's null version. */
+export interface NullState {
+  /** Null if the head has no null version. */
+  readonly seq: Seq | null;
+  /** That version may have been committed after the first snapshot. */
+  readonly isRecent: boolean;
+  /** The head's `nullSeq`, even if that version was deleted, or else its stamp. */
+  readonly since: Seq;
+  /** The version of the head. */
+  readonly stamp: Seq;
+}
+
+export interface NullChoice extends Pick<NullState, 'seq' | 'stamp'> {
+  /** The key may have had a null version before the first snapshot, and the snapshots lack it. */
+  readonly mayBeLost: boolean;
+}
+
+/** Sorts by null version first, because a head that was never chosen can be newer than the one that replaced it. */
+export function orderHistory(merged: NullState, salvaged: readonly NullState[]): NullState[] {
+  const earlier = salvaged.filter(({ stamp }) => stamp < merged.stamp);
+  return [
+    merged,
+    ...earlier.sort((a, b) => compareDescending(a.since, b.since) || compareDescending(a.stamp, b.stamp)),
+  ];
+}
+
+/**
+ * Returns to the newest head whose null version is readable or was deleted. Only the null version is ever destroyed
+ * implicitly, by the next one, so this undoes everything that an unreadable write has destroyed. It never passes the
+ * head of the first snapshot, whose null version is readable.
+ *
+ * @param history - From `orderHistory`.
+ * @param isExact - The heads record every deletion, so a version without a copy was unreadable, and not deleted.
+ */
+export function selectNullVersion(
+  history: readonly NullState[],
+  copies: readonly VersionFacts[],
+  isExact: boolean,
+): NullChoice {
+  const copiesBySeq = Map.groupBy(copies, ({ seq }) => seq);
+  for (const { seq, isRecent, stamp } of history) {
+    const found = seq === null ? undefined : copiesBySeq.get(seq);
+    const isUnreadable = seq !== null && (found?.every(({ isComplete }) => !isComplete) ?? isExact);
+    if (!isUnreadable || !isRecent) return { seq, stamp, mayBeLost: isUnreadable };
+  }
+  return { seq: null, stamp: '', mayBeLost: false };
+}
+
 export interface MergedKey<V extends VersionFacts> {
   readonly current: V | null;
+  /** From `selectNullVersion`. */
   readonly nullSeq: Seq | null;
   readonly rows: readonly V[];
   /** The current versions of the heads that lost the merge. Some were never chosen, or were deleted later. */
   readonly salvaged: readonly V[];
-  /** The newest of those heads that had no versions, or was a tombstone. */
-  readonly deletedSeq?: Seq | undefined;
 }
 
 /** Returns the versions to keep, newest first. The first one is current. */
-export function selectVersions<V extends VersionFacts>(key: MergedKey<V>): V[] {
-  const { current, nullSeq, rows } = key;
+export function selectVersions<V extends VersionFacts>({ current, nullSeq, rows, salvaged }: MergedKey<V>): V[] {
   if (current === null) return [];
-  // Of several heads with one version, the last has its latest tags and locks.
-  const salvaged = key.salvaged.toSorted((a, b) => compareDescending(a.stamp, b.stamp));
-  const stored = new Set(rows);
+  const stored = new Set(rows.map(({ seq }) => seq));
   const isReplacedNull = ({ id, seq }: V): boolean => id === NULL_VERSION_ID && seq !== nullSeq;
   const skipsRow = ({ seq, prev }: V): boolean =>
     rows.some((row) => row.seq < seq && row.seq > (prev ?? '') && !isReplacedNull(row));
   const chain = [current];
   let newer = current;
   for (const version of [...rows, ...salvaged].sort(compareNewestFirst)) {
-    // `prev` skips the versions that were destroyed or never chosen.
-    if (newer.prev === null || version.seq > newer.prev) continue;
+    // `prev` skips the versions that were destroyed or never chosen. An undone write has destroyed nothing.
+    const isRestored = version.seq === nullSeq && isReplacedNull(newer);
+    if (!isRestored && (newer.prev === null || version.seq > newer.prev)) continue;
     if (isReplacedNull(version)) continue;
     // If it became noncurrent before the first snapshot, it had a row. Without one, it was deleted.
-    if (!stored.has(version) && !newer.isRecent) continue;
+    if (!stored.has(version.seq) && !newer.isRecent) continue;
     // A proposal that was never chosen can skip a version that was. Only a successor's `prev` proves otherwise.
-    if (!stored.has(version) && version.seq !== newer.prev && skipsRow(version)) continue;
+    if (!stored.has(version.seq) && version.seq !== newer.prev && skipsRow(version)) continue;
     chain.push(version);
     newer = version;
   }
-  const kept = chain.filter(({ isComplete }) => isComplete);
-  if (current.isComplete || current.id !== NULL_VERSION_ID) return kept;
-  // Deleting a current null version leaves no tombstone in a row, only a later head with an older version or none.
-  const wasDeleted = ({ seq }: V): boolean =>
-    seq < (key.deletedSeq ?? '') ||
-    salvaged.some((head) => head.id !== NULL_VERSION_ID && head.seq < seq && head.stamp > seq);
-  // The write that replaced the null version is lost, so the key gets its previous value back.
-  const [replaced] = salvaged
-    .filter(({ id, seq, isComplete }) => id === NULL_VERSION_ID && isComplete && seq < current.seq)
-    .sort(compareNewestFirst);
-  const isRestored = replaced !== undefined && replaced.seq > (kept[0]?.seq ?? '') && !wasDeleted(replaced);
-  return isRestored ? [replaced, ...kept] : kept;
+  return chain.filter(({ isComplete }) => isComplete);
 }
 
+/** Of several copies of one version, the last has its latest tags and locks. */
 function compareNewestFirst(a: VersionFacts, b: VersionFacts): number {
-  return compareDescending(a.seq, b.seq);
+  return compareDescending(a.seq, b.seq) || compareDescending(a.stamp, b.stamp);
 }
 
 function compareDescending(a: Seq, b: Seq): number {

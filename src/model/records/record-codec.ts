@@ -57,6 +57,7 @@ export function decodeHead(record: LiveRecord): Head {
     current: stored.current ? fromStored(stored.current, record) : null,
     revision: stored.revision ?? EMPTY_HEAD.revision,
     nullSeq: stored.nullSeq ?? EMPTY_HEAD.nullSeq,
+    isNullDeleted: stored.isNullDeleted ?? EMPTY_HEAD.isNullDeleted,
     isArchivable: stored.isArchivable ?? EMPTY_HEAD.isArchivable,
     hasAliases: stored.hasAliases ?? EMPTY_HEAD.hasAliases,
     isAfterDiscard: stored.isAfterDiscard ?? EMPTY_HEAD.isAfterDiscard,

@@ -86,6 +86,8 @@ export interface Head {
   readonly revision: string;
   /** The latest null version, which may since have been deleted. */
   readonly nullSeq: Seq | null;
+  /** That version was deleted. Only a coded cluster records this, for its snapshot restore. */
+  readonly isNullDeleted: boolean;
   /** If false, no writer can be copying `current` to a row, so destroying it needs no tombstone there. */
   readonly isArchivable: boolean;
   /** Some version may have an imported ID. */
@@ -105,6 +107,7 @@ export const EMPTY_HEAD: Head = {
   current: null,
   revision: '',
   nullSeq: null,
+  isNullDeleted: false,
   isArchivable: false,
   hasAliases: false,
   isAfterDiscard: false,

@@ -63,6 +63,7 @@ export function buildNextHead(
     current,
     revision: next.kind === 'unchanged' ? head.revision : formatBallot(ballot),
     nullSeq: isNullAdded ? added.seq : head.nullSeq,
+    isNullDeleted: !isNullAdded && head.isNullDeleted,
     isArchivable: added === null ? next.kind === 'promoted' || head.isArchivable : !isNullAdded,
     hasAliases: head.hasAliases || (next.kind === 'added' && next.imported !== null && !isNullAdded),
     isAfterDiscard: added?.kind !== 'object' && (isDiscard || head.isAfterDiscard),

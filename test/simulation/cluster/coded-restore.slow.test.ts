@@ -1,135 +1,18 @@
 /** A restore of erasure-coded clusters from snapshots (erasure-coding.md#snapshot-restore). */
 import { describe, expect, test } from '@jest/globals';
-import { assertDefined } from '../../../src/common/domain/assert.ts';
-import { formatSalvageName } from '../../../src/common/domain/restore.ts';
-import { reconcileSnapshots } from '../../../src/maintenance/restore/reconciliation.ts';
+import type { Log } from '../../../src/common/ports/log.ts';
 import type { ObjectModel } from '../../../src/model/object-model.ts';
 import type { Version } from '../../../src/model/records/object-version.ts';
-import { getTablePrefix } from '../../../src/model/records/row-names.ts';
-import { scanRecords } from '../../../src/model/records/scan.ts';
-import { UploadCollector } from '../../../src/model/uploads/upload-collector.ts';
-import { readAllBytes, UploadData } from '../../../src/model/uploads/upload-data.ts';
-import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
-import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
+import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import { buildPut } from '../../support/builders.ts';
-import { CodedScenario, generateText, type CodedScenarioOptions } from '../../support/coded-scenario.ts';
-import { createObjectService } from '../../support/conditional-writes.ts';
-import { MemoryObjects } from '../../support/memory-objects.ts';
-import { authorizeOwner, createTestObjectStore } from '../../support/object-model-factory.ts';
+import { RETENTION_MS, runWithBackup as run, toLabel, type Backup } from '../../support/coded-backup.ts';
+import { generateText } from '../../support/coded-scenario.ts';
+import { authorizeOwner } from '../../support/object-model-factory.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { BUCKET, buildPut as buildObject, PLAIN_OBJECT } from '../../support/store-fixture.ts';
-import { createTestScope } from '../../support/test-scope.ts';
-import type { DiskSnapshot } from '../harness/sim-disk.ts';
 import type { SimNode } from '../harness/sim-node.ts';
-import { FAST_SWEEPERS } from '../harness/sim-tuning.ts';
 
-const EMPTY_VOLUME: DiskSnapshot = { directories: [], files: [] };
-const RETENTION_MS = 4_000;
 const POSSIBLE_LOSS = /error: Rolled back a write that may have been acknowledged/;
-
-/** Its requests bypass the linearizability check, because a restore undoes writes. */
-class Backup {
-  readonly scenario: CodedScenario;
-  readonly nodes: readonly SimNode[];
-  readonly #snapshots = new Map<SimNode, DiskSnapshot>();
-
-  constructor(scenario: CodedScenario, nodes: readonly SimNode[]) {
-    this.scenario = scenario;
-    this.nodes = nodes;
-  }
-
-  getService(index = this.nodes.length - 1): DhtNode {
-    return this.scenario.getInstance(this.nodes[index] as SimNode).service as DhtNode;
-  }
-
-  async put(name: string, label: string, size?: number): Promise<void> {
-    const request = buildPut(name, generateText(label, size));
-    expect((await createObjectService(this.getService().objects).put(request)).kind).toBe('stored');
-    await this.scenario.sleep(100);
-  }
-
-  /** Returns the label of the body, `absent`, or an error code. */
-  async read(name: string): Promise<string> {
-    const found = await this.getService().objects.get({ name, consistency: 'linearizable', wantBody: false });
-    if (found.kind !== 'found') return found.kind;
-    const { size } = found.record.body;
-    try {
-      return toLabel(await readAllBytes(found.open({ offset: 0, length: size })));
-    } catch (error) {
-      return (error as { code: string }).code;
-    }
-  }
-
-  async delete(name: string): Promise<void> {
-    const request = { name, opId: null, isIdempotent: true, change: () => ({ kind: 'delete' }) as const };
-    expect((await this.getService().objects.update(request)).kind).toBe('written');
-    await this.scenario.sleep(100);
-  }
-
-  /** The first node accepts no record of the key, or of any key, while `during` runs. */
-  async withoutFirstNode(name: string | null, during: () => Promise<void>): Promise<void> {
-    const isAboutRecords = (kind: string): boolean => ['accept', 'records-reply'].includes(kind);
-    const hold = this.scenario.hold(
-      (message, _from, to) =>
-        to === this.nodes[0]?.name &&
-        isAboutRecords(message.kind) &&
-        (!('name' in message) || message.name === (name ?? message.name)),
-    );
-    await during();
-    hold.drop();
-  }
-
-  expectLoss(): void {
-    this.scenario.cluster.stopChecks();
-    for (const node of this.nodes) node.expectLostBodies();
-  }
-
-  async readSalvagedHeads(name: string): Promise<string[]> {
-    const prefix = formatSalvageName(name, '');
-    const rows = await Array.fromAsync(scanRecords(this.getService().objects, { prefix, limit: 10 }));
-    return await Promise.all(rows.filter((row) => row.name !== prefix).map((row) => this.read(row.name)));
-  }
-
-  hasLogged(pattern: RegExp): boolean {
-    return this.scenario.sim.transcript.lines().some((line) => pattern.test(line));
-  }
-
-  takeSnapshots(...indexes: readonly number[]): void {
-    for (const [i, node] of this.nodes.entries())
-      if (indexes.includes(i)) this.#snapshots.set(node, node.disk.takeSnapshot());
-  }
-
-  /** Gives up the nodes without a snapshot, and stops before the reconciliation. */
-  async restore(damageDisks?: () => void): Promise<void> {
-    const without = this.nodes.filter((node) => !this.#snapshots.has(node)).map(({ name }) => name);
-    for (const node of this.nodes)
-      node.restoreBackup(this.#snapshots.get(node) ?? EMPTY_VOLUME, { id: 'backup', without });
-    damageDisks?.();
-    for (const node of this.#snapshots.keys()) node.start();
-    const isServing = (node: SimNode): boolean => node.instance()?.status().state === 'serving';
-    expect(await this.scenario.sim.waitUntil(() => this.#snapshots.keys().every(isServing), 30_000, 50)).toBe(true);
-  }
-}
-
-function toLabel(body: Buffer): string {
-  const text = String(body);
-  const label = text.slice(0, text.indexOf(' '));
-  return text === generateText(label, body.length) ? label : 'wrong bytes';
-}
-
-async function run(
-  code: string,
-  steps: (backup: Backup) => Promise<void>,
-  options?: CodedScenarioOptions,
-): Promise<void> {
-  const shardSweeper = { ...FAST_SWEEPERS.shardSweeper, retentionMs: RETENTION_MS };
-  const scenario = new CodedScenario(code, {
-    tuning: { shardSweeper, scrub: NODE_TUNING.scrub },
-    ...options,
-  });
-  expect(await scenario.runOnCluster((nodes) => steps(new Backup(scenario, nodes)))).toEqual([]);
-}
 
 test('takes the newest record that has k shards, and sweeps the others only after the restore', () =>
   run('4+2', async (backup) => {
@@ -240,10 +123,6 @@ describe('an acknowledged write that one snapshot has missed, and the only other
 
 describe('an overwrite that lacks its data', () => {
   const AUTHZ = authorizeOwner(BUCKET, 'x');
-  const createModel = (backup: Backup): ObjectModel => {
-    const { objects: registers, localReplica } = backup.getService();
-    return createTestObjectStore(new MemoryObjects(), 'model', backup.scenario.sim.clock, { registers, localReplica });
-  };
 
   async function putMultipart({ uploads }: ObjectModel, text: string): Promise<void> {
     const upload = await uploads.create(AUTHZ, { ...PLAIN_OBJECT, owner: 'anna', checksum: null });
@@ -256,6 +135,10 @@ describe('an overwrite that lacks its data', () => {
     await objects.put(AUTHZ, buildObject(generateText(text)));
   }
 
+  async function putSmall({ objects }: ObjectModel, text: string): Promise<void> {
+    await objects.put(AUTHZ, buildObject(generateText(text, 20)));
+  }
+
   /** Only the last snapshot has the overwrite, so it has too few shards. */
   async function overwriteBetweenSnapshots(backup: Backup, model: ObjectModel, put = putMultipart): Promise<void> {
     await backup.scenario.sleep(100);
@@ -265,20 +148,16 @@ describe('an overwrite that lacks its data', () => {
     backup.takeSnapshots(2);
   }
 
-  async function restoreVersions(backup: Backup): Promise<readonly Version[]> {
+  async function restoreVersions(backup: Backup, log?: Log): Promise<readonly Version[]> {
     await backup.restore();
-    const { objects: registers, unfinishedRestore } = backup.getService();
-    const { clock } = backup.scenario.sim;
-    const deps = { registers, clock, log: silentLog, isResponsible: () => true, onProgress: () => undefined };
-    const restore = assertDefined(unfinishedRestore, 'restore');
-    await reconcileSnapshots({ ...deps, restore, scope: createTestScope(clock) });
+    await backup.reconcile(log);
     return await listVersions(backup);
   }
 
   /** Returns the label of the body, or `absent`. */
   async function readNullVersion(backup: Backup): Promise<string> {
     const options = { consistency: 'linearizable', wantBody: false, versionId: 'null', customerKey: null } as const;
-    const { buckets, reader } = createModel(backup);
+    const { buckets, reader } = backup.createModel();
     const authz = Object.assign(authorizeOwner(BUCKET, 'x'), { bucketId: (await buckets.get(BUCKET)).id });
     const found = await reader.get(authz, options);
     if (found.kind === 'absent') return 'absent';
@@ -287,13 +166,13 @@ describe('an overwrite that lacks its data', () => {
 
   async function listVersions(backup: Backup): Promise<readonly Version[]> {
     const request = { prefix: '', delimiter: null, limit: 10, after: null };
-    const { versions } = await createModel(backup).listings.listVersions(AUTHZ, request);
+    const { versions } = await backup.createModel().listings.listVersions(AUTHZ, request);
     return versions.map(({ version }) => version);
   }
 
   test('does not give way to a null version that was deleted', () =>
     run('2+1', async (backup) => {
-      const model = createModel(backup);
+      const model = backup.createModel();
       await model.buckets.create(BUCKET, { owner: 'anna', versioning: 'enabled' }, false);
       await putMultipart(model, 'kept');
       await model.buckets.update(BUCKET, () => ({ versioning: 'suspended' }));
@@ -305,17 +184,12 @@ describe('an overwrite that lacks its data', () => {
 
   test('gives way to a multipart object although the collector has run', () =>
     run('2+1', async (backup) => {
-      const model = createModel(backup);
+      const model = backup.createModel();
       await model.buckets.create(BUCKET, { owner: 'anna' }, false);
       await putMultipart(model, 'kept');
       await overwriteBetweenSnapshots(backup, model, async () => {
         await putCoded(model, 'incomplete');
-        const { objects: registers, confirmNoDownloads, clusterTime } = backup.getService();
-        const deps = { registers, clusterTime, confirmNoDownloads, buckets: model.buckets };
-        const uploadData = new UploadData({ registers, clock: backup.scenario.sim.clock, log: silentLog });
-        const collector = new UploadCollector({ ...deps, uploadData });
-        for await (const { name } of scanRecords(registers, { prefix: getTablePrefix('upload'), limit: 10 }))
-          await collector.collect(name);
+        await backup.collectUploads(model);
       });
       await restoreVersions(backup);
       expect(await readNullVersion(backup)).toBe('kept');
@@ -325,10 +199,10 @@ describe('an overwrite that lacks its data', () => {
     ['one part', putCoded],
     ['a multipart upload', putMultipart],
   ])('of %s, in a suspended bucket', (_kind, put) => {
-    async function createNoncurrentNull(backup: Backup): Promise<ObjectModel> {
-      const model = createModel(backup);
+    async function createNoncurrentNull(backup: Backup, putNull = put): Promise<ObjectModel> {
+      const model = backup.createModel();
       await model.buckets.create(BUCKET, { owner: 'anna' }, false);
-      await put(model, 'null');
+      await putNull(model, 'null');
       await model.buckets.update(BUCKET, () => ({ versioning: 'enabled' }));
       await putCoded(model, 'current');
       await model.buckets.update(BUCKET, () => ({ versioning: 'suspended' }));
@@ -343,6 +217,31 @@ describe('an overwrite that lacks its data', () => {
         expect(await readNullVersion(backup)).toBe('null');
       }));
 
+    test('gives way to one whose row the only earlier snapshot has missed', () =>
+      run('2+1', async (backup) => {
+        await backup.withoutFirstNode(null, async () => {
+          const model = await createNoncurrentNull(backup, putSmall);
+          backup.takeSnapshots(0);
+          await put(model, 'incomplete');
+          backup.takeSnapshots(2);
+        });
+        await restoreVersions(backup);
+        expect(await readNullVersion(backup)).toBe('null');
+      }));
+
+    test('gives way to the previous value although a later version follows it', () =>
+      run('2+1', async (backup) => {
+        const model = await createNoncurrentNull(backup);
+        await put(model, 'kept');
+        await overwriteBetweenSnapshots(backup, model, async () => {
+          await put(model, 'incomplete');
+          await model.buckets.update(BUCKET, () => ({ versioning: 'enabled' }));
+          await putSmall(model, 'later');
+        });
+        expect((await restoreVersions(backup)).map(({ id }) => id === 'null')).toEqual([false, true, false]);
+        expect(await readNullVersion(backup)).toBe('kept');
+      }));
+
     test('does not give way to one whose deletion a replica has missed', () =>
       run('2+1', async (backup) => {
         const model = await createNoncurrentNull(backup);
@@ -354,9 +253,48 @@ describe('an overwrite that lacks its data', () => {
       }));
   });
 
+  test('a pinned head does not bring back a null version whose deletion no other record shows', () =>
+    run('2+1', async (backup) => {
+      const model = backup.createModel();
+      const options = { bypassesGovernance: false };
+      await model.buckets.create(BUCKET, { owner: 'anna', versioning: 'enabled' }, false);
+      await putCoded(model, 'kept');
+      await model.buckets.update(BUCKET, () => ({ versioning: 'suspended' }));
+      await putSmall(model, 'deleted');
+      await model.objects.deleteVersion(AUTHZ, 'null', options);
+      await model.buckets.update(BUCKET, () => ({ versioning: 'enabled' }));
+      for (const text of ['deleted too', 'current']) await putSmall(model, text);
+      await model.objects.deleteVersion(AUTHZ, (await listVersions(backup))[1]?.id ?? '', options);
+      const expected = await listVersions(backup);
+      backup.takeSnapshots(0, 1, 2);
+      expect(await restoreVersions(backup)).toEqual(expected);
+    }));
+
+  test('names a key whose previous version only the missing snapshot had', () =>
+    run('2+1', async (backup) => {
+      const model = backup.createModel(1);
+      await model.buckets.create(BUCKET, { owner: 'anna', versioning: 'enabled' }, false);
+      await backup.withoutFirstNode(null, async () => {
+        await putSmall(model, 'lost');
+        backup.takeSnapshots(0);
+      });
+      const hold = backup.scenario.hold(
+        (message, _from, to) =>
+          to === backup.nodes[2]?.name &&
+          (message.kind === 'records-reply' || (message.kind === 'accept' && message.name !== AUTHZ.name)),
+      );
+      await putSmall(model, 'current');
+      await backup.scenario.sleep(100);
+      backup.takeSnapshots(2);
+      hold.drop();
+      const errors: unknown[] = [];
+      const versions = await restoreVersions(backup, { ...silentLog, error: (_, fields) => void errors.push(fields) });
+      expect([versions.length, errors]).toEqual([1, [{ key: AUTHZ.name }]]);
+    }));
+
   test('leaves no later change of the previous version behind', () =>
     run('2+1', async (backup) => {
-      const model = createModel(backup);
+      const model = backup.createModel();
       await model.buckets.create(BUCKET, { owner: 'anna', versioning: 'enabled' }, false);
       await putCoded(model, 'kept');
       const [{ id }] = (await listVersions(backup)) as [Version];
@@ -366,13 +304,13 @@ describe('an overwrite that lacks its data', () => {
         await model.objects.updateProtection(AUTHZ, id, { event: 'ObjectTagging:Put', change });
       });
       const restored = await restoreVersions(backup);
-      await createModel(backup).objects.put(AUTHZ, buildObject('next'));
+      await backup.createModel().objects.put(AUTHZ, buildObject('next'));
       expect((await listVersions(backup)).slice(1)).toEqual(restored);
     }));
 
   test('gives way to the previous value with its last tags, which a replica has missed', () =>
     run('2+1', async (backup) => {
-      const model = createModel(backup);
+      const model = backup.createModel();
       await model.buckets.create(BUCKET, { owner: 'anna' }, false);
       await putMultipart(model, 'kept');
       const protection = { tags: [['a', 'b']] } as const;

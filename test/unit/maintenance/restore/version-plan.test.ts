@@ -1,6 +1,11 @@
 import { expect, test } from '@jest/globals';
 import { NULL_VERSION_ID, type Seq } from '../../../../src/model/records/seq.ts';
-import { selectVersions, type VersionFacts } from '../../../../src/maintenance/restore/version-plan.ts';
+import {
+  orderHistory,
+  selectNullVersion,
+  selectVersions,
+  type VersionFacts,
+} from '../../../../src/maintenance/restore/version-plan.ts';
 
 function createVersion(seq: string, prev: string | null, id = seq): VersionFacts {
   return { seq: seq as Seq, prev: prev as Seq | null, id, stamp: seq, isRecent: true, isComplete: true };
@@ -31,27 +36,32 @@ test('the row of a replaced null version does not rule out a salvaged version', 
   expect(selectIds(createVersion('5', '4'), rows, [createVersion('3', null)])).toEqual(['5', '3']);
 });
 
-test.each([
-  [undefined, ['2']],
-  ['1', ['2']],
-  ['3', []],
-])(
-  'a dropped multipart object gives way to the previous value, unless that was deleted (at %s)',
-  (deleted, expected) => {
-    const current = { ...createVersion('4', null, NULL_VERSION_ID), isComplete: false };
-    const salvaged = [createVersion('2', null, NULL_VERSION_ID)];
-    const key = { current, nullSeq: current.seq, rows: [], salvaged, deletedSeq: deleted as Seq | undefined };
-    expect(selectVersions(key).map(({ seq }) => seq)).toEqual(expected);
-  },
-);
-
-test.each([
-  ['before it was written', '1', ['2', '1']],
-  ['again after its deletion', '3', ['1']],
-])('whether a null version returns if an older version was current %s', (_when, stamp, expected) => {
+test('an undone write has not destroyed the null version that its `prev` skips', () => {
   const current = { ...createVersion('4', '1', NULL_VERSION_ID), isComplete: false };
-  const older = createVersion('1', null);
-  const salvaged = [{ ...older, stamp }, createVersion('2', '1', NULL_VERSION_ID)];
-  const kept = selectVersions({ current, nullSeq: current.seq, rows: [older], salvaged });
-  expect(kept.map(({ seq }) => seq)).toEqual(expected);
+  const salvaged = [createVersion('2', '1', NULL_VERSION_ID)];
+  const kept = selectVersions({ current, nullSeq: '2', rows: [createVersion('1', null)], salvaged });
+  expect(kept.map(({ seq }) => seq)).toEqual(['2', '1']);
+});
+
+// Version 2 is readable, 4 lacks its parts, and 6 has no copy.
+test.each([
+  ['passes unreadable versions', ['6', '4', '2'], true, '2'],
+  ['stops at a head without one', ['4', null, '2'], true, null],
+  ['stops at a version that may have been deleted', ['6', '2'], false, '6'],
+  ['ends without one', ['4'], true, null],
+])('the search for the null version %s', (_name, seqs, isExact, expected) => {
+  const history = seqs.map((seq) => ({ seq, isRecent: true, since: '', stamp: '' }));
+  const copies = [createVersion('2', null), { ...createVersion('4', null), isComplete: false }];
+  expect(selectNullVersion(history, copies, isExact)).toMatchObject({ seq: expected, mayBeLost: false });
+});
+
+test('an older value does not hide the loss of a null version from before the snapshots', () => {
+  const history = ['4', '2'].map((seq) => ({ seq, isRecent: false, since: '', stamp: '' }));
+  expect(selectNullVersion(history, [createVersion('2', null)], true)).toMatchObject({ seq: '4', mayBeLost: true });
+});
+
+test('a head that lost a race with a null version does not displace it', () => {
+  const createState = (seq: string, stamp: string) => ({ seq, isRecent: true, since: seq, stamp });
+  const history = orderHistory(createState('4', '4'), [createState('1', '3'), createState('2', '2')]);
+  expect(history.map(({ seq }) => seq)).toEqual(['4', '2', '1']);
 });
