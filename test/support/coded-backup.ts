@@ -30,6 +30,7 @@ export class Backup {
   readonly scenario: CodedScenario;
   readonly nodes: readonly SimNode[];
   readonly #snapshots = new Map<SimNode, DiskSnapshot>();
+  #restoreCount = 0;
 
   constructor(scenario: CodedScenario, nodes: readonly SimNode[]) {
     this.scenario = scenario;
@@ -99,9 +100,9 @@ export class Backup {
 
   /** Gives up the nodes without a snapshot, and stops before the reconciliation. */
   async restore(damageDisks?: () => void): Promise<void> {
+    const id = `backup-${++this.#restoreCount}`;
     const without = this.nodes.filter((node) => !this.#snapshots.has(node)).map(({ name }) => name);
-    for (const node of this.nodes)
-      node.restoreBackup(this.#snapshots.get(node) ?? EMPTY_VOLUME, { id: 'backup', without });
+    for (const node of this.nodes) node.restoreBackup(this.#snapshots.get(node) ?? EMPTY_VOLUME, { id, without });
     damageDisks?.();
     for (const node of this.#snapshots.keys()) node.start();
     const isServing = (node: SimNode): boolean => node.instance()?.status().state === 'serving';

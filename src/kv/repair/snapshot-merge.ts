@@ -343,8 +343,7 @@ export class SnapshotMerge {
     if (!this.#isRecent(ballot)) return;
     const summary = store.getSummary(key);
     if (summary !== null && !equalBallots(summary.version, winner?.version ?? ZERO_BALLOT)) {
-      const isWanted =
-        layout.code === undefined ? partitionKey === name && summary.kind === 'object' : isHistory(name, winner);
+      const isWanted = layout.code === undefined ? partitionKey === name : isHistory(name, winner);
       const loser = isWanted ? (await store.load(key, summary).catch(() => null))?.record : null;
       if (loser && (await this.#salvageRecord(key, name, loser))) return;
     }

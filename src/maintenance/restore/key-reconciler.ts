@@ -15,6 +15,7 @@ import {
 } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { RecoveryRecord } from '../../common/domain/layout.ts';
+import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';
 import {
   KEEP,
   type RegisterChange,
@@ -28,7 +29,7 @@ import type { Log } from '../../common/ports/log.ts';
 import type { Version } from '../../model/records/object-version.ts';
 import { decodeHead, decodeRow, decodeVersionRow, encodeHead, encodeRow } from '../../model/records/record-codec.ts';
 import { encodeUploadRow, encodeVersionRow } from '../../model/records/record-codec.ts';
-import type { Head } from '../../model/records/records.ts';
+import { isInBucket, type Head } from '../../model/records/records.ts';
 import { formatRowName, toAliasRow, toVersionRow, type RowId, type Table } from '../../model/records/row-names.ts';
 import { scanIncludingCorrupt, type NamedRecord } from '../../model/records/scan.ts';
 import { NULL_VERSION_ID, parseSeq, toSeq, type Seq } from '../../model/records/seq.ts';
@@ -151,16 +152,21 @@ export class KeyReconciler {
   }
 
   /** Returns those of the merged head and of the salvaged ones before it, newest first. */
-  #listNullStates({ found }: HeadSnapshot, salvage: readonly NamedRecord[]): NullState[] {
+  #listNullStates({ found, head: { bucket } }: HeadSnapshot, salvage: readonly NamedRecord[]): NullState[] {
     if (found === null) return [];
     const describe = (record: LiveRecord): NullState => {
-      const { current, nullSeq, isNullDeleted } = decodeHead(record);
-      const seq = isNullDeleted || (current?.seq ?? '') < (nullSeq ?? '') ? null : nullSeq;
+      const head = decodeHead(record);
+      const { current, nullSeq, isNullDeleted } = head;
+      // The versions of an earlier bucket with this name were deleted, and may have had another owner.
+      const isDeleted = isNullDeleted || (current?.seq ?? '') < (nullSeq ?? '') || !isInBucket(head, bucket.id);
+      const seq = isDeleted ? null : nullSeq;
       const stamp = toSeq(record.version);
       return { seq, isRecent: seq !== null && this.#isRecent(record, seq), since: nullSeq ?? stamp, stamp };
     };
     const merged = describe(found.record);
-    const heads = salvage.filter(({ name }) => name !== formatSalvageName(this.#key.name, ''));
+    const heads = salvage.filter(
+      ({ name, record }) => name !== formatSalvageName(this.#key.name, '') && !isFailedDeletion(record, found.record),
+    );
     return orderHistory(
       merged,
       heads.map(({ record }) => describe(record)),
@@ -483,6 +489,12 @@ export class KeyReconciler {
 
 function isRow(origin: FoundVersion['origin']): boolean {
   return origin === 'row' || origin === 'deleted-row';
+}
+
+/** A chosen head without versions resets the creation time. Only ballots of one epoch are ordered by their clock. */
+function isFailedDeletion(salvaged: LiveRecord, merged: LiveRecord): boolean {
+  const marginMs = salvaged.version.epoch === merged.version.epoch ? 0 : MAX_HLC_SKEW_MS;
+  return decodeHead(salvaged).current === null && merged.createdMs + marginMs < getBallotWallMs(salvaged.version);
 }
 
 function getSeqWallMs({ version }: LiveRecord, seq: Seq): number {

@@ -56,10 +56,12 @@ export function selectNullVersion(
   isExact: boolean,
 ): NullChoice {
   const copiesBySeq = Map.groupBy(copies, ({ seq }) => seq);
-  for (const { seq, isRecent, stamp } of history) {
+  for (const [i, { seq, isRecent, stamp }] of history.entries()) {
     const found = seq === null ? undefined : copiesBySeq.get(seq);
     const isUnreadable = seq !== null && (found?.every(({ isComplete }) => !isComplete) ?? isExact);
-    if (!isUnreadable || !isRecent) return { seq, stamp, mayBeLost: isUnreadable };
+    if (!isUnreadable) return { seq, stamp, mayBeLost: false };
+    // If a later head has an older null version, an earlier restore has undone this one.
+    if (!isRecent && !history.slice(i).some((other) => other.stamp > stamp)) return { seq, stamp, mayBeLost: true };
   }
   return { seq: null, stamp: '', mayBeLost: false };
 }

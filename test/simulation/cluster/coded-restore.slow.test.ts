@@ -195,6 +195,22 @@ describe('an overwrite that lacks its data', () => {
       expect(await readNullVersion(backup)).toBe('kept');
     }));
 
+  test('gives way to the previous value again if the backup follows a restore', () =>
+    run('2+1', async (backup) => {
+      const model = backup.createModel();
+      await model.buckets.create(BUCKET, { owner: 'anna' }, false);
+      await putCoded(model, 'kept');
+      await overwriteBetweenSnapshots(backup, model);
+      // The undone write is no longer recent at the second backup, but the first restore has just pinned its head.
+      for (const node of backup.nodes) node.crash();
+      await backup.scenario.sleep(330_000);
+      await restoreVersions(backup);
+      for (const i of backup.nodes.keys()) await backup.getService(i).finishRestore();
+      await overwriteBetweenSnapshots(backup, backup.createModel(2));
+      await restoreVersions(backup);
+      expect(await readNullVersion(backup)).toBe('kept');
+    }));
+
   describe.each([
     ['one part', putCoded],
     ['a multipart upload', putMultipart],

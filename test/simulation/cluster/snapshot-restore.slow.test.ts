@@ -133,6 +133,28 @@ test.each([
   }),
 );
 
+// Otherwise the stale value would return if the last write turned out to lack its parts.
+test('salvages a deletion that the first snapshot has missed', () =>
+  runOnNodes(3, async (scenario, nodes) => {
+    const [first] = nodes as [SimNode];
+    const { objects } = getNode(first);
+    const remove = () => objects.update({ name: 'x', opId: null, change: () => ({ kind: 'delete' }) });
+    for (const name of OLD_KEYS) await put(first, name);
+    const snapshots = new Map<SimNode, DiskSnapshot>();
+    for (const [i, node] of nodes.entries()) {
+      await (i === 1 ? remove() : put(first, 'x', `value ${i}`));
+      await scenario.sleep(100);
+      snapshots.set(node, node.disk.takeSnapshot());
+    }
+    for (const [node, snapshot] of snapshots) node.restoreBackup(snapshot, RESTORE);
+    for (const node of nodes) node.start();
+    await finishRestore(scenario, nodes);
+    const prefix = `${SALVAGE_PREFIX}x\0`;
+    const rows = await Array.fromAsync(scanRecords(getNode(first).objects, { prefix, limit: 10 }));
+    const heads = rows.filter(({ name }) => name !== prefix);
+    expect(await Promise.all(heads.map(({ name }) => read(first, name)))).toEqual(['value 0', '']);
+  }));
+
 // The reconciliation takes a watermark above a version's successor as proof that the version was deleted.
 test('purges no tombstone until the reconciliation is complete', () =>
   runOnNodes(

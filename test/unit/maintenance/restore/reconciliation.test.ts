@@ -240,6 +240,33 @@ describe('in an unversioned bucket', () => {
   });
 
   test.each([
+    ['was never chosen', false, ['old']],
+    ['was chosen', true, []],
+  ])('an overwrite whose parts are lost follows a salvaged deletion that %s', async (_name, isChosen, expected) => {
+    await fixture.put('old');
+    const early = takeSnapshot();
+    await fixture.advance(1_000);
+    if (isChosen) await fixture.delete();
+    const name = formatSalvageName(AUTHZ.name, 'f');
+    await fixture.registers.update({ name, opId: null, change: () => encodeRow({}) });
+    await putMultipart('incomplete');
+    rollBack(early, 'part');
+    await reconcile([early]);
+    expect(await fixture.listVersionBodies()).toEqual(expected);
+  });
+
+  test('a value of a deleted bucket does not appear in its successor', async () => {
+    await fixture.put('secret');
+    const early = takeSnapshot();
+    await fixture.delete();
+    await fixture.recreateBucket({ owner: 'anna' });
+    await putMultipart('incomplete');
+    rollBack(early, 'part');
+    await reconcile([early]);
+    expect(await fixture.listVersionBodies()).toEqual([]);
+  });
+
+  test.each([
     ['small', () => fixture.put('old')],
     ['multipart', () => putMultipart('old')],
   ])('a %s value survives an overwrite whose parts are lost', async (_name, put) => {
