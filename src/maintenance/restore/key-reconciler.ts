@@ -63,10 +63,12 @@ export interface KeyReconcilerDeps {
 }
 
 /** A version, and the register that holds it. It omits the metadata, because a key can have very many versions. */
-interface FoundVersion extends VersionFacts, Pick<Version, 'modifiedMs'> {
+interface FoundVersion extends VersionFacts, Pick<Version, 'kind' | 'modifiedMs'> {
   readonly origin: 'head' | 'row' | 'salvage' | 'deleted-row';
   readonly name: string;
   readonly recordVersion: Ballot;
+  /** Of the register. For a head, it is when the key last went from no current object to one, in Unix milliseconds. */
+  readonly createdMs: number;
   readonly upload: MultipartData | null;
 }
 
@@ -131,7 +133,7 @@ export class KeyReconciler {
     const choice = this.#selectNullVersion(snapshot, history, [...(current ? [current] : []), ...rows, ...copies]);
     const versions = selectVersions({ current, nullSeq: choice.seq, rows: [...rows, ...deleted], salvaged });
     this.#checkPredecessors(current ? [current, ...versions] : [], [...rows, ...deleted]);
-    const kept = await this.#archive(versions, copies, choice);
+    const kept = await this.#archive(await this.#omitDeletedNull(snapshot, versions), copies, choice);
     // A row that has returned may lack a pending change of its tags or locks.
     if (deleted.length > 0) await this.#applyPending(snapshot, salvage, history);
     const nullSeq = choice.seq === (history[0]?.seq ?? null) ? head.nullSeq : choice.seq;
@@ -181,6 +183,34 @@ export class KeyReconciler {
     const isHistoryShort = found && oldestSeq && found.record.createdMs < getSeqWallMs(found.record, oldestSeq);
     if (isExact && (choice.mayBeLost || isHistoryShort)) this.#reportPossibleLoss();
     return choice;
+  }
+
+  /**
+   * Omits a salvaged null version that was deleted before the dropped one was written. Replicated clusters pin no
+   * heads, so the snapshots may have only the traces of that deletion.
+   */
+  async #omitDeletedNull({ found, head }: HeadSnapshot, versions: FoundVersion[]): Promise<FoundVersion[]> {
+    const { isCoded = false, restore } = this.#deps;
+    const droppedSeq = head.nullSeq;
+    const restored = versions.find(({ id, seq }) => id === NULL_VERSION_ID && seq !== droppedSeq);
+    if (isCoded || found === null || droppedSeq === null || restored?.origin !== 'salvage') return versions;
+    const { createdMs } = found.record;
+    const isOnlyVersion = restored.kind === 'object' && restored.prev === null;
+    const isRecreated = restored.createdMs < createdMs && createdMs <= getSeqWallMs(found.record, droppedSeq);
+    let remaining = versions;
+    const inspect = ({ record }: RegisterState): RegisterChange => {
+      // A delete marker also resets the creation time, but it gives the version a row unless it destroys it.
+      // A later tombstone may be from an overwrite between the snapshots.
+      const isDeleted =
+        record?.kind === 'tombstone'
+          ? toSeq(record.version) < droppedSeq && getBallotWallMs(record.version) <= restore.atMs
+          : record === null && isOnlyVersion && isRecreated;
+      remaining = isDeleted ? versions.filter((version) => version !== restored) : versions;
+      return KEEP;
+    };
+    const row = toVersionRow(restored.seq);
+    await this.#tryWrite([formatRowName(this.#key.name, row)], () => this.#key.updateRow(row, inspect));
+    return remaining;
   }
 
   /** The missing snapshot may be the only one that had both a version's last head and its row. */
@@ -262,7 +292,7 @@ export class KeyReconciler {
     record: LiveRecord,
     version: Version,
   ): Promise<FoundVersion> {
-    const { seq, prev, id, modifiedMs } = version;
+    const { kind, seq, prev, id, modifiedMs } = version;
     const upload = version.kind === 'object' && version.content.data.kind === 'upload' ? version.content.data : null;
     const isRecent = this.#isRecent(record, seq);
     // An older version that lacks data was damaged before the snapshots, and is left to `dht fsck`.
@@ -273,8 +303,8 @@ export class KeyReconciler {
       (origin === 'head' && this.#unknownReferences > 0) ||
       (await this.#hasAllParts(upload).catch((error: unknown) => this.#skipCorruption(error))) !== false;
     const stamp = isRow(origin) ? decodeVersionRow(record).stamp : toSeq(record.version);
-    const register = { origin, name, recordVersion: record.version, stamp };
-    return { seq, prev, id, modifiedMs, isRecent, isComplete, upload, ...register };
+    const register = { origin, name, recordVersion: record.version, createdMs: record.createdMs, stamp };
+    return { kind, seq, prev, id, modifiedMs, isRecent, isComplete, upload, ...register };
   }
 
   async #hasAllParts({ uploadId, manifestId }: MultipartData): Promise<boolean> {

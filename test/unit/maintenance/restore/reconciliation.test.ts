@@ -43,8 +43,11 @@ function rollBack(snapshot: Snapshot, ...tables: readonly (Table | 'head')[]): v
 /** @param salvaged - The snapshots whose head lost the merge. Null if the snapshots of the partition agree. */
 async function reconcile(salvaged: readonly Snapshot[] | null = []): Promise<void> {
   const { registers, clock } = fixture;
-  for (const [i, snapshot] of (salvaged ?? []).entries())
-    registers.entries.set(formatSalvageName(AUTHZ.name, String(i)), assertDefined(snapshot.get(AUTHZ.name), 'head'));
+  for (const [i, snapshot] of (salvaged ?? []).entries()) {
+    const { record, body } = assertDefined(snapshot.get(AUTHZ.name), 'head');
+    const visible = record.kind === 'object' ? { ...record, isHidden: false } : record;
+    registers.entries.set(formatSalvageName(AUTHZ.name, String(i)), { record: visible, body });
+  }
   if (salvaged !== null)
     await registers.update({ name: formatSalvageName(AUTHZ.name, ''), opId: null, change: () => encodeRow({}) });
   const restore = { epoch: 2, atMs: clock.wallNow() };
@@ -253,6 +256,61 @@ describe('in an unversioned bucket', () => {
     rollBack(early, 'part');
     await reconcile([early]);
     expect(await fixture.listVersionBodies()).toEqual(expected);
+  });
+
+  test.each([
+    ['small', () => fixture.put('deleted')],
+    ['multipart', () => putMultipart('deleted')],
+  ])('a %s value stays deleted although no snapshot has its deletion', async (_name, put) => {
+    await put();
+    const stale = takeSnapshot();
+    await fixture.delete();
+    await fixture.advance(1_000);
+    await putMultipart('incomplete');
+    rollBack(stale, 'part');
+    await reconcile([stale]);
+    expect(await fixture.listVersionBodies()).toEqual([]);
+  });
+
+  test.each([
+    ['stays deleted', true, []],
+    ['returns if only the overwrite has deleted it', false, ['old']],
+  ])('a null version that was noncurrent %s', async (_name, isDeleted, expected) => {
+    await fixture.put('old');
+    const stale = takeSnapshot();
+    await fixture.configure({ versioning: 'enabled' });
+    const id = await fixture.put('newer');
+    if (isDeleted) await fixture.deleteVersion('null');
+    await fixture.configure({ versioning: 'suspended' });
+    await putMultipart('incomplete');
+    await fixture.deleteVersion(id);
+    await fixture.advance(1_000);
+    rollBack(stale, 'part');
+    await reconcile([stale]);
+    expect(await fixture.listVersionBodies()).toEqual(expected);
+  });
+
+  test('a delete marker that followed the overwrite does not count as a deletion of the value', async () => {
+    await fixture.put('old');
+    const early = takeSnapshot();
+    await putMultipart('incomplete');
+    await fixture.advance(1_000);
+    await fixture.configure({ versioning: 'enabled' });
+    await fixture.deleteVersion(await fixture.delete());
+    rollBack(early, 'part');
+    await reconcile([early]);
+    expect(await fixture.listVersionBodies()).toEqual(['old']);
+  });
+
+  test('a null delete marker survives an overwrite whose parts are lost', async () => {
+    await fixture.configure({ versioning: 'suspended' });
+    await fixture.delete();
+    const early = takeSnapshot();
+    await fixture.advance(1_000);
+    await putMultipart('incomplete');
+    rollBack(early, 'part');
+    await reconcile([early]);
+    expect(await fixture.listVersionBodies()).toEqual(['marker']);
   });
 
   test('a value of a deleted bucket does not appear in its successor', async () => {
