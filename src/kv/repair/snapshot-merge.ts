@@ -337,14 +337,13 @@ export class SnapshotMerge {
 
   /** Must be durable before the winner replaces the local record. Without a winner, the register is removed. */
   async #salvage({ key, name, ballot, record: winner }: Winner): Promise<void> {
-    const { store, layout } = this.#deps;
+    const { store } = this.#deps;
     const partitionKey = isReservedName(name) ? findPartitionKey(name) : name;
     if (partitionKey === null || name.startsWith(SALVAGE_PREFIX)) return;
     if (!this.#isRecent(ballot)) return;
     const summary = store.getSummary(key);
     if (summary !== null && !equalBallots(summary.version, winner?.version ?? ZERO_BALLOT)) {
-      const isWanted = layout.code === undefined ? partitionKey === name : isHistory(name, winner);
-      const loser = isWanted ? (await store.load(key, summary).catch(() => null))?.record : null;
+      const loser = isHistory(name, winner) ? (await store.load(key, summary).catch(() => null))?.record : null;
       if (loser && (await this.#salvageRecord(key, name, loser))) return;
     }
     await this.#storeEmptyRow(formatSalvageName(partitionKey, ''), ballot);
@@ -488,7 +487,7 @@ function findNewest(
   return byKey;
 }
 
-/** Whether the reconciliation of a coded cluster needs the register's earlier records: a head, or a deleted version. */
+/** Whether the reconciliation needs the register's earlier records: a head, or a deleted version. */
 function isHistory(name: string, merged: { readonly kind: string } | null): boolean {
   return merged?.kind === 'tombstone' ? name.startsWith(VERSION_PREFIX) : !isReservedName(name);
 }

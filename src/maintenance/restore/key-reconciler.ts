@@ -130,10 +130,13 @@ export class KeyReconciler {
     if (!(await this.#key.isHeadUnchanged(snapshot))) throw new DhtError('DHT_ERR_CONFLICT', 'a key has changed');
 
     const copies = [...salvaged, ...deleted];
-    const choice = this.#selectNullVersion(snapshot, history, [...(current ? [current] : []), ...rows, ...copies]);
+    const live = current ? [current, ...rows] : rows;
+    const candidate = this.#selectNullVersion(snapshot, history, [...live, ...copies]);
+    const isDeleted = await this.#isNullDeleted(snapshot, history, candidate, live, copies);
+    const choice = isDeleted ? { ...candidate, seq: null } : candidate;
     const versions = selectVersions({ current, nullSeq: choice.seq, rows: [...rows, ...deleted], salvaged });
     this.#checkPredecessors(current ? [current, ...versions] : [], [...rows, ...deleted]);
-    const kept = await this.#archive(await this.#omitDeletedNull(snapshot, versions), copies, choice);
+    const kept = await this.#archive(versions, copies, choice);
     // A row that has returned may lack a pending change of its tags or locks.
     if (deleted.length > 0) await this.#applyPending(snapshot, salvage, history);
     const nullSeq = choice.seq === (history[0]?.seq ?? null) ? head.nullSeq : choice.seq;
@@ -145,7 +148,7 @@ export class KeyReconciler {
       if (!keptSeqs.has(seq) && !(await this.#replace(name, recordVersion, DELETE))) this.#unknownReferences++;
     await this.#recountAll(uploads, kept);
     if (this.#unknownReferences === 0) await this.#recheckUploadRows();
-    for (const { id, isComplete } of current === null ? rows : [current, ...rows])
+    for (const { id, isComplete } of live)
       if (!isComplete)
         this.#deps.log.warn('Dropped a multipart object that was completed after the first snapshot', {
           key: this.#key.name,
@@ -186,31 +189,44 @@ export class KeyReconciler {
   }
 
   /**
-   * Omits a salvaged null version that was deleted before the dropped one was written. Replicated clusters pin no
-   * heads, so the snapshots may have only the traces of that deletion.
+   * Whether the chosen null version was destroyed by anything but a dropped write. The heads of a replicated cluster
+   * do not record that, so the snapshots may have only the traces of a deletion.
    */
-  async #omitDeletedNull({ found, head }: HeadSnapshot, versions: FoundVersion[]): Promise<FoundVersion[]> {
-    const { isCoded = false, restore } = this.#deps;
-    const droppedSeq = head.nullSeq;
-    const restored = versions.find(({ id, seq }) => id === NULL_VERSION_ID && seq !== droppedSeq);
-    if (isCoded || found === null || droppedSeq === null || restored?.origin !== 'salvage') return versions;
+  async #isNullDeleted(
+    { found, head }: HeadSnapshot,
+    history: readonly NullState[],
+    choice: NullChoice,
+    live: readonly FoundVersion[],
+    copies: readonly FoundVersion[],
+  ): Promise<boolean> {
+    const own = copies.filter(({ seq }) => seq === choice.seq);
+    const [copy] = own;
+    if (this.#deps.isCoded === true || found === null || copy === undefined) return false;
+    if (live.some(({ seq }) => seq === copy.seq)) return false;
+    // A write that was never chosen has replaced nothing. The operation history proves which ones were.
+    const commits = found.record.ops.map(({ version }) => toSeq(version)).filter((seq) => seq > choice.stamp);
+    const dropped = [head.nullSeq, ...commits.filter((seq) => history.some((state) => state.seq === seq))].filter(
+      (seq): seq is Seq => seq !== null && seq > copy.seq,
+    );
     const { createdMs } = found.record;
-    const isOnlyVersion = restored.kind === 'object' && restored.prev === null;
-    const isRecreated = restored.createdMs < createdMs && createdMs <= getSeqWallMs(found.record, droppedSeq);
-    let remaining = versions;
+    const isRecreated =
+      copy.createdMs < createdMs && dropped.some((seq) => createdMs <= getSeqWallMs(found.record, seq));
+    // A delete marker also resets the creation time, but it names the version unless it destroys it.
+    const isOnlyVersion = copy.kind === 'object' && copy.prev === null && !live.some(({ prev }) => prev === copy.seq);
+    let isDeleted = false;
     const inspect = ({ record }: RegisterState): RegisterChange => {
-      // A delete marker also resets the creation time, but it gives the version a row unless it destroys it.
-      // A later tombstone may be from an overwrite between the snapshots.
-      const isDeleted =
-        record?.kind === 'tombstone'
-          ? toSeq(record.version) < droppedSeq && getBallotWallMs(record.version) <= restore.atMs
-          : record === null && isOnlyVersion && isRecreated;
-      remaining = isDeleted ? versions.filter((version) => version !== restored) : versions;
+      isDeleted = record === null && isOnlyVersion && isRecreated;
+      if (record?.kind !== 'tombstone') return KEEP;
+      const deletedAt = toSeq(record.version);
+      // A commit first applies the pending deletions of earlier ones, so their tombstones are older than it is.
+      const isUndone = record.version.epoch < this.#deps.restore.epoch && dropped.some((seq) => seq < deletedAt);
+      // An earlier restore may have made the version current above its tombstone.
+      isDeleted = !isUndone && own.every(({ stamp }) => stamp < deletedAt);
       return KEEP;
     };
-    const row = toVersionRow(restored.seq);
+    const row = toVersionRow(copy.seq);
     await this.#tryWrite([formatRowName(this.#key.name, row)], () => this.#key.updateRow(row, inspect));
-    return remaining;
+    return isDeleted;
   }
 
   /** The missing snapshot may be the only one that had both a version's last head and its row. */
@@ -328,7 +344,7 @@ export class KeyReconciler {
     const kept: FoundVersion[] = [];
     for (const [i, found] of versions.entries()) {
       const isCurrent = found.origin === 'head' || (found === versions[0] && found.id === NULL_VERSION_ID);
-      const liveAt = this.#deps.isCoded === true && found.seq === nullChoice.seq ? nullChoice.stamp : null;
+      const liveAt = found.seq === nullChoice.seq ? nullChoice.stamp : null;
       let exists = true;
       // Even an existing row can be outdated, because a promoted version keeps its row while its protection changes.
       for (const copy of isCurrent ? [] : (copies.get(found.seq) ?? []))

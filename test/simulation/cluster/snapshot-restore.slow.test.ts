@@ -2,15 +2,21 @@
 import { describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { MAX_INLINE_BODY_BYTES } from '../../../src/common/domain/limits.ts';
-import { SALVAGE_PREFIX } from '../../../src/common/domain/restore.ts';
+import { PART_PREFIX, SALVAGE_PREFIX } from '../../../src/common/domain/restore.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import { reconcileSnapshots } from '../../../src/maintenance/restore/reconciliation.ts';
 import { scanIncludingCorrupt, scanRecords } from '../../../src/model/records/scan.ts';
 import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { SEGMENT_SUFFIX } from '../harness/sim-disk.ts';
 import { buildPut } from '../../support/builders.ts';
+import { MemoryObjects } from '../../support/memory-objects.ts';
+import { authorizeOwner, createTestObjectStore } from '../../support/object-model-factory.ts';
 import { Scenario } from '../../support/scenario.ts';
+import { silentLog } from '../../support/silent-log.ts';
+import { BUCKET, buildPut as buildObject, PLAIN_OBJECT } from '../../support/store-fixture.ts';
+import { createTestScope } from '../../support/test-scope.ts';
 import type { DiskSnapshot } from '../harness/sim-disk.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 import { runOnNodes } from './run-scenario.ts';
@@ -154,6 +160,43 @@ test('salvages a deletion that the first snapshot has missed', () =>
     const heads = rows.filter(({ name }) => name !== prefix);
     expect(await Promise.all(heads.map(({ name }) => read(first, name)))).toEqual(['value 0', '']);
   }));
+
+test.each([
+  ['returns the noncurrent null version that it replaced', false, [false, true]],
+  ['does not return a null version whose deletion the first snapshot has missed', true, [false]],
+])('a dropped multipart object %s', (_, isDeleted, expected) =>
+  runOnNodes(3, async (scenario, nodes) => {
+    const { clock } = scenario.sim;
+    const authz = authorizeOwner(BUCKET, 'x');
+    const getRegisters = () => getNode(nodes[2]).objects;
+    const createModel = () => createTestObjectStore(new MemoryObjects(), 'model', clock, { registers: getRegisters() });
+    const { buckets, objects, uploads } = createModel();
+    await buckets.create(BUCKET, { owner: 'anna' }, false);
+    for (const versioning of ['enabled', 'suspended'] as const) {
+      await objects.put(authz, buildObject(LARGE));
+      await buckets.update(BUCKET, () => ({ versioning }));
+    }
+    await scenario.sleep(100);
+    const stale = nodes[0]?.disk.takeSnapshot();
+    if (isDeleted) await objects.deleteVersion(authz, 'null', { bypassesGovernance: false });
+    const upload = await uploads.create(authz, { ...PLAIN_OBJECT, owner: 'anna', checksum: null });
+    await uploads.putPart(upload, 1, { body: { data: Buffer.from('x'), checksumAlgorithm: null }, customerKey: null });
+    await uploads.complete(authz, upload.id, { parts: [{ number: 1, etag: null, checksum: null }] });
+    for await (const { name } of scanRecords(getRegisters(), { prefix: PART_PREFIX, limit: 10 }))
+      await getRegisters().update({ name, opId: null, change: () => ({ kind: 'delete' }) });
+    await scenario.sleep(100);
+    for (const node of nodes) node.restoreBackup((node === nodes[0] && stale) || node.disk.takeSnapshot(), RESTORE);
+    for (const node of nodes) node.start();
+    await waitUntil(scenario.sim, () => nodes.every((node) => node.instance()?.status().state === 'serving'));
+
+    const restore = assertDefined(getNode(nodes[2]).unfinishedRestore, 'restore');
+    const ports = { registers: getRegisters(), clock, log: silentLog, scope: createTestScope(clock) };
+    await reconcileSnapshots({ ...ports, restore, isResponsible: () => true, onProgress: () => undefined });
+    const request = { prefix: '', delimiter: null, limit: 10, after: null };
+    const { versions } = await createModel().listings.listVersions(authz, request);
+    expect(versions.map(({ version }) => version.id === 'null')).toEqual(expected);
+  }),
+);
 
 // The reconciliation takes a watermark above a version's successor as proof that the version was deleted.
 test('purges no tombstone until the reconciliation is complete', () =>

@@ -3,7 +3,8 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { parseBallot } from '../../../../src/common/domain/ballot.ts';
 import { DhtError, type ErrorCode } from '../../../../src/common/domain/error-catalog.ts';
-import { formatSalvageName } from '../../../../src/common/domain/restore.ts';
+import { formatSalvageName, SALVAGED_ROW_TAG } from '../../../../src/common/domain/restore.ts';
+import type { WallMs } from '../../../../src/common/domain/instant.ts';
 import { encodeRow } from '../../../../src/model/records/record-codec.ts';
 import { parseRowName, type Table } from '../../../../src/model/records/row-names.ts';
 import { toSeq } from '../../../../src/model/records/seq.ts';
@@ -26,6 +27,8 @@ type Snapshot = MemoryObjects['entries'];
 
 const HOUR_MS = 3_600_000;
 let fixture: StoreFixture;
+/** Each restore takes effect once per epoch. */
+let restoreEpoch = 1;
 
 const takeSnapshot = (): Snapshot => new Map(fixture.registers.entries);
 
@@ -40,8 +43,18 @@ function rollBack(snapshot: Snapshot, ...tables: readonly (Table | 'head')[]): v
   }
 }
 
+/** Salvages the snapshot's version rows that have since been deleted, as the merge does. */
+function salvageDeletedRows(snapshot: Snapshot): void {
+  const { entries } = fixture.registers;
+  for (const [name, entry] of snapshot) {
+    const row = parseRowName(name);
+    if (row?.table === 'version' && entry.record.kind === 'object' && entries.get(name)?.record.kind === 'tombstone')
+      entries.set(formatSalvageName(AUTHZ.name, SALVAGED_ROW_TAG + row.id), entry);
+  }
+}
+
 /** @param salvaged - The snapshots whose head lost the merge. Null if the snapshots of the partition agree. */
-async function reconcile(salvaged: readonly Snapshot[] | null = []): Promise<void> {
+async function reconcile(salvaged: readonly Snapshot[] | null = [], atMs = fixture.clock.wallNow()): Promise<void> {
   const { registers, clock } = fixture;
   for (const [i, snapshot] of (salvaged ?? []).entries()) {
     const { record, body } = assertDefined(snapshot.get(AUTHZ.name), 'head');
@@ -50,7 +63,7 @@ async function reconcile(salvaged: readonly Snapshot[] | null = []): Promise<voi
   }
   if (salvaged !== null)
     await registers.update({ name: formatSalvageName(AUTHZ.name, ''), opId: null, change: () => encodeRow({}) });
-  const restore = { epoch: 2, atMs: clock.wallNow() };
+  const restore = { epoch: ++restoreEpoch, atMs };
   const deps = { registers, restore, clock, log: silentLog, isResponsible: () => true, onProgress: () => undefined };
   await fixture.run(reconcileSnapshots({ ...deps, scope: createTestScope(clock) }));
   expect(listRows(fixture, 'salvage')).toEqual([]);
@@ -302,6 +315,22 @@ describe('in an unversioned bucket', () => {
     expect(await fixture.listVersionBodies()).toEqual(['old']);
   });
 
+  test('a value behind a delete marker returns although no snapshot has its row', async () => {
+    await fixture.put('old');
+    const early = takeSnapshot();
+    await fixture.advance(1_000);
+    await fixture.configure({ versioning: 'enabled' });
+    await fixture.delete();
+    await fixture.configure({ versioning: 'suspended' });
+    await putMultipart('incomplete');
+    rollBack(early, 'part');
+    const { entries } = fixture.registers;
+    for (const [name, { record }] of entries)
+      if (parseRowName(name)?.table === 'version' && record.kind === 'tombstone') entries.delete(name);
+    await reconcile([early]);
+    expect(await fixture.listVersionBodies()).toEqual(['marker', 'old']);
+  });
+
   test('a null delete marker survives an overwrite whose parts are lost', async () => {
     await fixture.configure({ versioning: 'suspended' });
     await fixture.delete();
@@ -338,6 +367,84 @@ describe('in an unversioned bucket', () => {
     await fixture.delete();
     await collectAll(fixture);
     expect(fixture.registers.listLiveKeys().filter((name) => name.includes(`${BUCKET}/a`))).toEqual([]);
+  });
+});
+
+describe.each([
+  ['small', (body: string) => fixture.put(body)],
+  ['multipart', putMultipart],
+])('a %s noncurrent null version in a suspended bucket', (_name, put) => {
+  let newerId: string;
+  let early: Snapshot;
+  /** The last write that the first snapshot has. It can have missed later ones that were acknowledged before it. */
+  let atMs: WallMs;
+
+  beforeEach(async () => {
+    fixture = await StoreFixture.create();
+    await put('old');
+    await fixture.configure({ versioning: 'enabled' });
+    newerId = await fixture.put('newer');
+    await fixture.configure({ versioning: 'suspended' });
+    [early, atMs] = [takeSnapshot(), fixture.clock.wallNow()];
+    await fixture.advance(1_000);
+  });
+
+  async function restore(...later: readonly Snapshot[]): Promise<unknown> {
+    rollBack(early, 'part');
+    salvageDeletedRows(early);
+    await reconcile([early, ...later], atMs);
+    await collectAll(fixture);
+    return await fixture.listVersionBodies();
+  }
+
+  test('survives an overwrite whose parts are lost', async () => {
+    await putMultipart('incomplete');
+    expect([await restore(), await fixture.read('null')]).toEqual([['newer', 'old'], 'old']);
+  });
+
+  test('survives two such overwrites', async () => {
+    await putMultipart('incomplete');
+    const middle = takeSnapshot();
+    await putMultipart('incomplete too');
+    expect(await restore(middle)).toEqual(['newer', 'old']);
+  });
+
+  test('survives again if a restore has made it current above the tombstone of its row', async () => {
+    await fixture.deleteVersion(newerId);
+    early = takeSnapshot();
+    await putMultipart('incomplete');
+    expect(await restore()).toEqual(['old']);
+    [early, atMs] = [takeSnapshot(), fixture.clock.wallNow()];
+    await putMultipart('incomplete');
+    rollBack(early, 'version');
+    expect(await restore()).toEqual(['old']);
+  });
+
+  test('stays replaced by a complete overwrite', async () => {
+    await fixture.put('new');
+    expect(await restore()).toEqual(['new', 'newer']);
+  });
+
+  test.each([
+    ['suspended', false, ['newer']],
+    ['suspended', true, []],
+    ['enabled', false, ['newer']],
+    ['enabled', true, []],
+  ] as const)('stays deleted behind a dropped upload (%s, alone: %s)', async (versioning, isAlone, expected) => {
+    await fixture.deleteVersion('null');
+    await fixture.configure({ versioning });
+    await putMultipart('incomplete');
+    if (isAlone) await fixture.deleteVersion(newerId);
+    expect(await restore()).toEqual(expected);
+  });
+
+  test('stays deleted although a snapshot has an earlier overwrite that was never chosen', async () => {
+    await putMultipart('never chosen');
+    const failed = takeSnapshot();
+    rollBack(early, 'head', 'version', 'upload');
+    await fixture.deleteVersion('null');
+    await putMultipart('incomplete');
+    expect(await restore(failed)).toEqual(['newer']);
   });
 });
 
