@@ -22,14 +22,14 @@ body file remains. Needs about 300 MB of disk per minute. Run "npm run build" fi
   --minutes 20      duration of the faults; extended until each kind has occurred
   --seed N          seed for the random choices (default: random)
   --clients 4       number of recorded clients
-  --retention 480   seconds for which the nodes keep a replaced shard; a lower value shortens the final wait`;
+  --retention 480   seconds for which the nodes keep a replaced shard`;
 
 const NODE_COUNT = 6;
 /** Restarts much faster than the sources. */
 const COMPILED_SERVER = path.resolve(import.meta.dirname, '../../../dist/app/main.js');
 const HEALTHY_TIMEOUT_MS = 600_000;
-/** With the default retention, the space must return within 15 minutes. */
-const SWEEP_TIMEOUT_MS = 420_000;
+/** Independent of the retention, because the parts of a deleted multipart object always stay for 8 minutes. */
+const SWEEP_TIMEOUT_MS = 900_000;
 
 const { values } = parseToolArguments(USAGE, {
   options: {
@@ -73,7 +73,7 @@ async function checkSpace(cluster: LocalCluster, target: S3Target): Promise<stri
   console.log(`Deleting every version; the disks have ${files.length} body files with ${bytes} bytes.`);
   await emptyBucket(cluster.serviceUrl, target);
   const deletedAt = performance.now();
-  const remaining = await waitUntilFreed(cluster, retentionMs + SWEEP_TIMEOUT_MS);
+  const remaining = await waitUntilFreed(cluster, SWEEP_TIMEOUT_MS);
   const seconds = Math.round((performance.now() - deletedAt) / 1000);
   const result = `${remaining.length} body files remain ${seconds} s after the last deletion`;
   console.log(result);
