@@ -208,9 +208,13 @@ export class KeyReconciler {
     const dropped = [head.nullSeq, ...commits.filter((seq) => history.some((state) => state.seq === seq))].filter(
       (seq): seq is Seq => seq !== null && seq > copy.seq,
     );
-    const { createdMs } = found.record;
+    const isCreatedBy = ({ createdMs }: Pick<LiveRecord, 'createdMs'>, seq: Seq): boolean =>
+      copy.createdMs < createdMs && createdMs <= getSeqWallMs(found.record, seq);
+    // If the key was created again since, only a salvaged head has the creation time as of the dropped writes.
+    const witnesses = copies.filter(({ origin, seq }) => origin === 'salvage' && dropped.some((other) => other <= seq));
     const isRecreated =
-      copy.createdMs < createdMs && dropped.some((seq) => createdMs <= getSeqWallMs(found.record, seq));
+      dropped.some((seq) => isCreatedBy(found.record, seq)) ||
+      witnesses.some((witness) => dropped.every((seq) => isCreatedBy(witness, seq)));
     // A delete marker also resets the creation time, but it names the version unless it destroys it.
     const isOnlyVersion = copy.kind === 'object' && copy.prev === null && !live.some(({ prev }) => prev === copy.seq);
     let isDeleted = false;

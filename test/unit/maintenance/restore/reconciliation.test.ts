@@ -315,6 +315,25 @@ describe('in an unversioned bucket', () => {
     expect(await fixture.listVersionBodies()).toEqual(['old']);
   });
 
+  test.each([
+    ['stays deleted', true, ['marker']],
+    ['returns if it was not deleted', false, ['marker', 'old']],
+  ])('a value whose key is created again after the overwrite %s', async (_name, isDeleted, expected) => {
+    await fixture.put('old');
+    const stale = takeSnapshot();
+    await fixture.advance(1_000);
+    if (isDeleted) await fixture.delete();
+    await putMultipart('incomplete');
+    const middle = takeSnapshot();
+    await fixture.advance(1_000);
+    await fixture.configure({ versioning: 'enabled' });
+    await fixture.delete();
+    await putMultipart('incomplete too');
+    rollBack(stale, 'part');
+    await reconcile([stale, middle]);
+    expect(await fixture.listVersionBodies()).toEqual(expected);
+  });
+
   test('a value behind a delete marker returns although no snapshot has its row', async () => {
     await fixture.put('old');
     const early = takeSnapshot();
