@@ -6,13 +6,7 @@
  * Corrupt registers are skipped one by one, because the references must be recounted regardless.
  * Source: protocol#snapshot-restore.
  */
-import {
-  compareBallots,
-  equalBallots,
-  formatBallot,
-  getBallotWallMs,
-  type Ballot,
-} from '../../common/domain/ballot.ts';
+import { equalBallots, formatBallot, getBallotWallMs, type Ballot } from '../../common/domain/ballot.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { RecoveryRecord } from '../../common/domain/layout.ts';
 import { MAX_HLC_SKEW_MS } from '../../common/domain/limits.ts';

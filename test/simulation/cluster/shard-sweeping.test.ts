@@ -101,7 +101,7 @@ test('with the default delays, a replaced shard is kept until the disk is full, 
   expect(violations).toEqual([]);
 });
 
-test('with the default delays, the shards of a deleted part are not kept, unlike those of other registers', async () => {
+test('with the default delays, only the shards of a deleted part are freed at once', async () => {
   const s = new CodedScenario('2+1', { tuning: { shardSweeper: NODE_TUNING.shardSweeper } });
   const violations = await s.runOnCluster(async (nodes) => {
     const [a] = nodes as Nodes;
