@@ -20,6 +20,23 @@ export const PARTITION_KEY_END = '\0';
 export const SYSTEM_POSITION = 0 as Position;
 export const SYSTEM_REPLICAS = 5;
 
+/** The `table` character of a row's name. */
+export const TABLE_CODES = {
+  /** Maps an imported version ID to its sequence number. */
+  alias: 'a',
+  /** Events that did not fit in the head, oldest first. */
+  events: 'e',
+  /** The entry of an open upload for ListMultipartUploads. */
+  'upload-entry': 'l',
+  manifest: 'm',
+  part: 'p',
+  /** Exists only during a restore from snapshots. */
+  salvage: 's',
+  upload: 'u',
+  /** A noncurrent version, newest first. */
+  version: 'v',
+} as const;
+
 export function isSystemName(name: string): boolean {
   return name.startsWith(SYSTEM_PREFIX);
 }

@@ -1,7 +1,7 @@
 /** Shared vocabulary of a restore from volume snapshots. Source: protocol#snapshot-restore. */
 import { MAX_HLC_SKEW_MS } from './limits.ts';
 import type { Layout, RecoveryRecord } from './layout.ts';
-import { PARTITION_KEY_END, ROW_PREFIX } from './partition.ts';
+import { PARTITION_KEY_END, ROW_PREFIX, TABLE_CODES } from './partition.ts';
 import { isReservedName } from './reserved-name.ts';
 import type { ObjectRecord } from './stored-object.ts';
 
@@ -24,12 +24,12 @@ export interface RestoreProgress {
 }
 
 /** Salvage rows name the partitions that need reconciliation. Those with an ID hold a head that lost the merge. */
-export const SALVAGE_PREFIX = `${ROW_PREFIX}s`;
+export const SALVAGE_PREFIX = ROW_PREFIX + TABLE_CODES.salvage;
 
 /** The rows of the parts of multipart uploads. */
-export const PART_PREFIX = `${ROW_PREFIX}p`;
+export const PART_PREFIX = ROW_PREFIX + TABLE_CODES.part;
 /** The rows of noncurrent versions. */
-export const VERSION_PREFIX = `${ROW_PREFIX}v`;
+export const VERSION_PREFIX = ROW_PREFIX + TABLE_CODES.version;
 /** Starts the ID of a salvage row that holds a deleted version row. The ID of a head is hexadecimal. */
 export const SALVAGED_ROW_TAG = 'v';
 

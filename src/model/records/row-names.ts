@@ -3,25 +3,8 @@
  * name of its head and the partition key of its rows. These names are part of the stored format.
  */
 import { hash } from 'node:crypto';
-import { findPartitionKey, PARTITION_KEY_END, ROW_PREFIX } from '../../common/domain/partition.ts';
+import { findPartitionKey, PARTITION_KEY_END, ROW_PREFIX, TABLE_CODES } from '../../common/domain/partition.ts';
 import { invertSeq, type Seq } from './seq.ts';
-
-const TABLE_CODES = {
-  /** Maps an imported version ID to its sequence number. */
-  alias: 'a',
-  /** Events that did not fit in the head, oldest first. */
-  events: 'e',
-  /** The entry of an open upload for ListMultipartUploads. */
-  'upload-entry': 'l',
-  manifest: 'm',
-  /** See PART_PREFIX. */
-  part: 'p',
-  /** Exists only during a restore from snapshots (SALVAGE_PREFIX). */
-  salvage: 's',
-  upload: 'u',
-  /** A noncurrent version, newest first (VERSION_PREFIX). */
-  version: 'v',
-} as const;
 
 export type Table = keyof typeof TABLE_CODES;
 
