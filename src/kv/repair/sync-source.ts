@@ -7,7 +7,7 @@
  */
 import { compareBallots, maxBallot, ZERO_BALLOT } from '../../common/domain/ballot.ts';
 import { MAX_FRAME_BODY_BYTES } from '../../common/domain/limits.ts';
-import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { getKeyPosition, MAX_KEY_BITS, type ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import { MAX_RECORDS_METADATA_BYTES, measureTransferredRecord } from '../../rpc/protocol/transfer-messages.ts';
 import type {
@@ -25,7 +25,6 @@ import type {
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
 import { type LoadedRecord, type RegisterSummary, type RegisterStore } from '../../storage/register-store.ts';
 import { checkEpochMismatch } from './epoch-mismatch.ts';
-import { getPositionDigits } from '../../storage/bodies/body-references.ts';
 import { describeCorruptRecord, loadUnlessCorrupt } from '../../storage/corrupt-copy.ts';
 
 export interface SyncSourceDeps {
@@ -148,9 +147,9 @@ export class SyncSource {
     for (let barrier = views.layoutBarrier(); barrier !== null; barrier = views.layoutBarrier()) await barrier;
     const staleEpochReply = checkEpochMismatch(views, request.epoch, rules);
     if (staleEpochReply !== null) return staleEpochReply;
-    const isDamagedAt = new Map<string, boolean>();
+    const isDamagedAt = new Map<number, boolean>();
     const hasDamagedVersion = (key: ObjectKey): boolean => {
-      const position = getPositionDigits(key);
+      const position = getKeyPosition(key, MAX_KEY_BITS);
       if (!isDamagedAt.has(position)) isDamagedAt.set(position, store.hasDamagedVersion(key));
       return isDamagedAt.get(position) === true;
     };

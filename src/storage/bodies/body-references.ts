@@ -1,6 +1,6 @@
 /** Finds the records that reference given bodies. The index has no mapping from body IDs to keys. */
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
-import { MAX_KEY_BITS, type ObjectKey } from '../../common/domain/ring-position.ts';
+import { getKeyPosition, MAX_KEY_BITS, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { BUCKET_COUNT } from '../index/bucket-table.ts';
 import { readEntryIds, visitLogPositions } from '../index/entry-format.ts';
@@ -17,17 +17,13 @@ const SCAN_BATCH_SIZE = 5_000;
 
 /** Returns the bodies of the records at the key's ring position, which include all versions of the object. */
 export function listPartitionBodies(index: KeyIndex, key: ObjectKey): BodyReference[] {
-  const position = Number.parseInt(getPositionDigits(key), 16);
+  const position = getKeyPosition(key, MAX_KEY_BITS);
   const references: BodyReference[] = [];
   index.scan({ first: position, last: position }, null, (other, { bodyId }) => {
     if (bodyId !== null) references.push({ bodyId, key: other });
     return 'continue';
   });
   return references;
-}
-
-export function getPositionDigits(key: ObjectKey): string {
-  return key.slice(0, MAX_KEY_BITS / 4);
 }
 
 /**
@@ -42,11 +38,11 @@ export async function findReferences(
 ): Promise<readonly BodyReference[]> {
   const references: BodyReference[] = [];
   const keyless = new Set<BodyId>();
-  const partitions = new Map<string, ObjectKey>();
+  const partitions = new Map<Position, ObjectKey>();
   for (const { bodyId, key } of bodies) {
     if (key === null) keyless.add(bodyId);
     else if (index.find(key)?.bodyId === bodyId) references.push({ bodyId, key });
-    if (key !== null && isWanted !== undefined) partitions.set(getPositionDigits(key), key);
+    if (key !== null && isWanted !== undefined) partitions.set(getKeyPosition(key, MAX_KEY_BITS), key);
   }
   const prefixes = new Set(isWanted && bodies.map(({ bodyId }) => getLinkPrefix(bodyId)));
   const addIfWanted = (link: BodyReference): void => {
