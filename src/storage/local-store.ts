@@ -38,7 +38,7 @@ import type { Random } from '../common/ports/random.ts';
 import { scanBodyFiles, type BodyInventory } from './bodies/body-inventory.ts';
 import { isOutOfSpace, toBodyWriteError } from './bodies/disk-errors.ts';
 import { getBodyPath, getStagedPath } from './bodies/body-format.ts';
-import { findReferences, listPartitionBodies, type BodyReference } from './bodies/body-references.ts';
+import { findReferences, isFullyStored, listPartitionBodies, type BodyReference } from './bodies/body-references.ts';
 import { LogCache } from './log/log-cache.ts';
 import { LocalBodies } from './bodies/local-bodies.ts';
 import { writeIdentity, type Identity } from './volume/identity-file.ts';
@@ -518,11 +518,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     );
   }
 
-  /** After a forced recovery, a body may need more shards than there are members, although each has its own. */
-  #needsRemains({ key, bodyId }: BodyReference): boolean {
-    const summary = this.getSummary(key);
-    if (summary?.bodyId !== bodyId) return false;
-    return !this.hasBody(key, bodyId) || summary.dataShards > (this.layout()?.members.length ?? Infinity);
+  #needsRemains(body: BodyReference): boolean {
+    return this.getSummary(body.key)?.bodyId === body.bodyId && !isFullyStored(this, this.layout(), body);
   }
 
   /**

@@ -28,7 +28,7 @@ import type { Sleeper } from '../../common/pacing/sleeper.ts';
 import { isUnsupported, type PeerCaller } from '../../rpc/peer/peer-caller.ts';
 import type { PeerReply, ReplyOf, RequestOf } from '../../rpc/protocol/message.ts';
 import { MAX_CLAIM_BODIES } from '../../rpc/protocol/stage-messages.ts';
-import type { BodyReference } from '../../storage/bodies/body-references.ts';
+import { isFullyStored, type BodyReference } from '../../storage/bodies/body-references.ts';
 import type { LocalStore } from '../../storage/local-store.ts';
 import type { UnreferencedBody } from '../../storage/register-store.ts';
 import type { BodyHolds } from './body-holds.ts';
@@ -122,9 +122,8 @@ export class BodySweeper {
       const name = holds.findName(bodyId);
       return name === null ? [] : [{ bodyId, key: objectKey(name, layout.keyBits), isStored: false }];
     });
-    const isStored = ({ bodyId, key }: BodyReference): boolean =>
-      store.hasBody(key, bodyId) && (store.getSummary(key)?.dataShards ?? 1) <= layout.members.length;
-    const referenced = (await store.findReferences(bodies)).map((body) => ({ ...body, isStored: isStored(body) }));
+    const references = await store.findReferences(bodies);
+    const referenced = references.map((body) => ({ ...body, isStored: isFullyStored(store, layout, body) }));
     return { kind: 'claims-reply', body: [...held, ...referenced] };
   }
 

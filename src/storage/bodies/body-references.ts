@@ -1,11 +1,12 @@
 /** Finds the records that reference given bodies. The index has no mapping from body IDs to keys. */
 import { getLinkPrefix, type BodyId } from '../../common/domain/ids.ts';
+import type { Layout } from '../../common/domain/layout.ts';
 import { getKeyPosition, MAX_KEY_BITS, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { BUCKET_COUNT } from '../index/bucket-table.ts';
 import { readEntryIds, visitLogPositions } from '../index/entry-format.ts';
 import type { KeyIndex } from '../index/key-index.ts';
-import type { UnreferencedBody } from '../register-store.ts';
+import type { RegisterStore, UnreferencedBody } from '../register-store.ts';
 
 export interface BodyReference {
   readonly bodyId: BodyId;
@@ -14,6 +15,18 @@ export interface BodyReference {
 
 /** Index entries scanned before yielding to the event loop. */
 const SCAN_BATCH_SIZE = 5_000;
+
+/**
+ * Whether this node stores the body, and the layout has enough members to hold its k shards. After a forced recovery
+ * it may not, although each member has its own. A body that fails this test needs the remains of its other links.
+ */
+export function isFullyStored(
+  store: Pick<RegisterStore, 'hasBody' | 'getSummary'>,
+  layout: Layout | null,
+  { key, bodyId }: BodyReference,
+): boolean {
+  return store.hasBody(key, bodyId) && (store.getSummary(key)?.dataShards ?? 1) <= (layout?.members.length ?? Infinity);
+}
 
 /** Returns the bodies of the records at the key's ring position, which include all versions of the object. */
 export function listPartitionBodies(index: KeyIndex, key: ObjectKey): BodyReference[] {
