@@ -299,6 +299,18 @@ describe('a link of a coded body', () => {
     });
   });
 
+  test('is not committed while one shard is damaged and the replica of another is down', async () => {
+    await run('2+1', async ({ scenario, registers, coordinator, victim, other }) => {
+      await scenario.put(coordinator, 'x', TEXT);
+      await scenario.waitUntilComplete('x');
+      const link = requireStaged(await copyToRow(registers, 'x'));
+      victim.crash();
+      other.expectLostBodies();
+      flipEverywhere([other], (await readRegister(registers, 'x')).record.body.bodyId, 5);
+      expect(await commitBody(registers, link)).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' });
+    });
+  });
+
   test.each([
     { code: '2+1', count: 1, damage: 'damaged', state: 'readable' },
     { code: '2+1', count: 2, damage: 'damaged', state: 'unreadable' },

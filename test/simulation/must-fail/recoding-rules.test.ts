@@ -3,6 +3,7 @@ import { expect, test } from '@jest/globals';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { Rules } from '../../../src/common/domain/rules.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
+import { commitBody, readRegister, stageText } from '../../support/staged-writes.ts';
 import { FAST_RECODER } from '../harness/sim-tuning.ts';
 
 /** Overwrites an object while its recode is staged but not committed, and returns what a read then gets. */
@@ -28,4 +29,18 @@ async function overwriteDuringRecode(rules: Partial<Rules>): Promise<string | nu
 test('a recode that does not compare the body ID undoes an overwrite', async () => {
   expect(await overwriteDuringRecode({})).toBe(generateText('new'));
   expect(await overwriteDuringRecode({ recodeCas: false })).toBe(generateText('old'));
+});
+
+test('a recode keeps the rest of the record', async () => {
+  const scenario = new CodedScenario('2+1', { tuning: FAST_RECODER });
+  const violations = await scenario.runOnCluster(async ([node]) => {
+    const { service, store } = scenario.getInstance(assertDefined(node, 'a node'));
+    const rest = { value: 'v', contentType: 'a/b', meta: [['a', 'b']], hasWork: true, isHidden: true } as const;
+    const body = await stageText(service.objects, 'file', generateText('old'));
+    await commitBody(service.objects, body, { change: () => ({ kind: 'write', body: 'staged', ...rest }) });
+    await service.changeTopology({ code: 'none' });
+    await scenario.waitUntil(() => store.totals().fileBodies[1]?.count === 1, 'the body is recoded');
+    expect((await readRegister(service.objects, 'file')).record).toMatchObject(rest);
+  });
+  expect(violations).toEqual([]);
 });

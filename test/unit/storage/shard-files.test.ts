@@ -267,6 +267,8 @@ describe('a displaced shard', () => {
     if (method === 'a new link') await second.linkBody(KEY, OTHER_KEY, LINK, ID);
     else if (method.startsWith('a link')) await second.linkIdenticalBody(KEY, buildCodedRecord(1, ID).body);
     else await stageShard(second, KEY, ID, 0, 'shard');
+    // A crash may keep a name that was never synced.
+    expect(disk.takeSnapshot().files.filter(([path]) => path.includes('.shard-'))).toHaveLength(1);
     const store = await restart(disk, second);
     expect([(await read(store))?.bytes, await readDisplaced(store)]).toEqual([getShard(0), INTACT]);
     await store.dropUnreferenced(store.listUnreferenced(0), 0);

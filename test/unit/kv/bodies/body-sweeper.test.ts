@@ -5,8 +5,9 @@ import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { Position } from '../../../../src/common/domain/ring-position.ts';
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import { BodyHolds } from '../../../../src/kv/bodies/body-holds.ts';
-import { BodySweeper } from '../../../../src/kv/bodies/body-sweeper.ts';
+import { BodySweeper, type BodySweeperDeps } from '../../../../src/kv/bodies/body-sweeper.ts';
 import type { PeerCaller, PeerTarget } from '../../../../src/rpc/peer/peer-caller.ts';
+import type { RegisterSummary } from '../../../../src/storage/register-store.ts';
 import { buildLayout, buildMember } from '../../../support/builders.ts';
 import { bodyId, buildKeyAt, node } from '../../storage/store-fixture.ts';
 import { createTestClock, tick } from '../../storage/test-disk.ts';
@@ -24,13 +25,17 @@ interface Conditions {
   readonly layout?: Partial<Layout>;
   readonly isRestoring?: boolean;
   readonly isUnconfirmed?: boolean;
+  readonly store?: Partial<BodySweeperDeps['store']>;
+  /** Replies to `shard-fetch`. */
+  readonly probe?: (member: number) => object;
 }
 
 function createSweeper(getReply: (member: number) => Reply, conditions: Conditions = {}) {
   const clock = createTestClock();
   const layout = buildLayout(MEMBERS, [node(1)], [RANGE], conditions.layout);
   const dropped: unknown[] = [];
-  const call = ({ nodeId }: PeerTarget): Promise<unknown> => {
+  const call = ({ nodeId }: PeerTarget, { kind }: { readonly kind: string }): Promise<unknown> => {
+    if (kind === 'shard-fetch') return Promise.resolve({ kind: 'reply', reply: conditions.probe?.(Number(nodeId)) });
     const reply = getReply(Number(nodeId));
     if (reply === 'silent') return Promise.resolve({ kind: 'no-reply' });
     const claimed = reply.endsWith('link') ? LINK : BODY;
@@ -50,6 +55,7 @@ function createSweeper(getReply: (member: number) => Reply, conditions: Conditio
         shareRemains: () => Promise.resolve(true),
         dropDisplacedShards: () => Promise.resolve(),
         measureUnusedSpace: () => Promise.resolve({ unreferencedBytes: 0, setAsideBytes: 0 }),
+        ...conditions.store,
       },
       holds: new BodyHolds(clock),
       caller: { call } as PeerCaller,
@@ -118,5 +124,43 @@ describe('BodySweeper', () => {
   test('deletes nothing on a node that was removed from the cluster', async () => {
     const { runPasses } = createSweeper(() => 'none', { layout: { members: MEMBERS.slice(1) } });
     expect(await runPasses(4)).toBe(false);
+  });
+});
+
+describe('a displaced shard of a body with k = 2', () => {
+  const replicas = [1, 2, 3].map(node);
+  const range = { ...RANGE, old: replicas, new: replicas, slots: new Map(replicas.map((id, slot) => [id, slot])) };
+
+  /** @param files - For each slot, the number of the replica's intact shard, or the state of its own. */
+  async function isDeleted(index: number, files: readonly (number | string)[], isRestoring = false): Promise<boolean> {
+    const dropped: number[] = [];
+    const store: Conditions['store'] = {
+      findDisplacedBodies: () => Promise.resolve([BODY]),
+      getSummary: () => ({ bodyId: BODY.bodyId, size: 10, dataShards: 2 }) as RegisterSummary,
+      listDisplacedShards: () => [index],
+      dropDisplacedShards: (_, indexes) => Promise.resolve(void dropped.push(...indexes)),
+    };
+    const probe = (member: number): object => {
+      const file = files[member - 1];
+      const [state, held] = typeof file === 'number' ? ['intact', file] : [file, member - 1];
+      return { kind: 'shard-fetch-reply', state, shard: state === 'absent' ? null : { dataShards: 2, index: held } };
+    };
+    const layout = { code: { dataShards: 2, parityShards: 1 }, ranges: [range] };
+    await createSweeper(() => 'stored', { layout, store, probe, isRestoring }).runPasses(1);
+    return dropped.includes(index);
+  }
+
+  test.each([
+    [3, [0, 1, 2], true],
+    [1, [0, 1, 'absent'], true],
+    [2, [0, 1, 'absent'], false],
+    [2, [0, 1, 'damaged'], false],
+    [3, [0, 1, 0], false],
+  ])('with the number %i, next to the files %j, is deleted: %s', async (index, files, expected) => {
+    expect(await isDeleted(index, files)).toBe(expected);
+  });
+
+  test('is kept during a restore', async () => {
+    expect(await isDeleted(3, [0, 1, 2], true)).toBe(false);
   });
 });

@@ -5,7 +5,7 @@ import { KEEP } from '../../../../src/common/domain/register-update.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
 import type { RecordBody } from '../../../../src/common/domain/stored-object.ts';
 import type { UpdateIntent } from '../../../../src/kv/register/proposal.ts';
-import { chooseDataShards } from '../../../../src/kv/register/shard-count.ts';
+import { chooseDataShards, createShardQuorum } from '../../../../src/kv/register/shard-count.ts';
 import { WriteOperation, type PromiseReport, type WriteStep } from '../../../../src/kv/register/write-operation.ts';
 import { ballot, buildPutIntent, createLiveRecord, nodeId, opId } from '../../../support/register-replica.ts';
 
@@ -46,6 +46,15 @@ test.each([
   [[D], MOVING, 1],
 ])('the k of 2+1 follows the usable replicas of the smaller set (%#)', (unusable, sets, dataShards) => {
   expect(chooseDataShards({ dataShards: 2, parityShards: 1 }, sets, (id) => !unusable.includes(id))).toBe(dataShards);
+});
+
+test('a body needs shards on a majority, even if that is more than k + 1', () => {
+  const replicas = [A, B, C, D, nodeId('e'), nodeId('f')];
+  const quorum = createShardQuorum({ old: replicas, new: replicas, isMoving: false }, 2, ALL_RULES);
+  for (const id of [A, B, C]) quorum.recordVote(id);
+  expect(quorum.isReached).toBe(false);
+  quorum.recordVote(D);
+  expect(quorum.isReached).toBe(true);
 });
 
 describe('a round with a coded body', () => {

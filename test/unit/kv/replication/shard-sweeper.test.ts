@@ -1,9 +1,10 @@
 /** When the shard sweeper releases a pin, on a real store whose two peers and coordinator are scripted. */
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import { NO_OVERLOAD } from '../../../../src/cluster/ring/cluster-view.ts';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { Ballot } from '../../../../src/common/domain/ballot.ts';
 import type { NodeId } from '../../../../src/common/domain/ids.ts';
+import type { Layout } from '../../../../src/common/domain/layout.ts';
 import { describeUnreadableRecord } from '../../../../src/common/domain/lost-record.ts';
 import type { ObjectKey } from '../../../../src/common/domain/ring-position.ts';
 import { ALL_RULES } from '../../../../src/common/domain/rules.ts';
@@ -31,6 +32,8 @@ class Fixture {
   replicas: NodeId[] = [];
   isRestoring = false;
   isMember = true;
+  barrier: Promise<void> | null = null;
+  layoutChanges: Partial<Layout> = {};
   sleepCount = 0;
   /** The ballot that the peers have accepted. */
   peerBallot = ballot(2);
@@ -46,7 +49,12 @@ class Fixture {
     const current = () => {
       const ranges = layout.ranges.map((range) => ({ ...range, old: this.replicas, new: this.replicas }));
       const members = this.isMember ? layout.members : [];
-      return { self, layout: { ...layout, ranges, members }, unreachable, overload: NO_OVERLOAD };
+      return {
+        self,
+        layout: { ...layout, ranges, members, ...this.layoutChanges },
+        unreachable,
+        overload: NO_OVERLOAD,
+      };
     };
     const after: typeof clock.after = (...args) => {
       this.sleepCount++;
@@ -65,7 +73,7 @@ class Fixture {
               queueMicrotask(() => done(nodeId === self ? (store.getSummary(key)?.accepted ?? null) : this.peerBallot)),
           },
         },
-        views: { current, layoutBarrier: () => null, adopt: () => Promise.resolve() },
+        views: { current, layoutBarrier: () => this.barrier, adopt: () => Promise.resolve() },
         sleeper: new Sleeper({ ...clock, after }),
         rules: ALL_RULES,
         isRestoring: () => this.isRestoring,
@@ -179,6 +187,26 @@ describe('the shard sweeper', () => {
     expect([await f.wait(1), f.writeBacks]).toEqual(['deleted', []]);
   });
 
+  test('waits until its log is confirmed, and then exceeds the promises that a restart may have lost', async () => {
+    const f = await new Fixture().start();
+    await f.replace();
+    jest.spyOn(f.store, 'recoveredPromiseCeiling', 'get').mockReturnValue(ballot(9));
+    f.barrier = Promise.resolve();
+    expect(await f.wait(25)).toBe('pinned');
+    f.barrier = null;
+    expect([await f.wait(1), f.writeBacks]).toEqual(['deleted', [[KEY, ballot(9)]]]);
+  });
+
+  test('checks again if the layout changes during the write-back', async () => {
+    const f = await new Fixture().start();
+    await f.prepare(KEY, 7);
+    f.onWriteBack = () => {
+      f.layoutChanges = { epoch: 9 };
+      return Promise.resolve(choose(OLD_VALUE));
+    };
+    expect([await f.wait(2), await f.wait(1)]).toEqual(['pinned', 'stored']);
+  });
+
   test('keeps what a lost record might reference, be it the local or the chosen one', async () => {
     const f = await new Fixture().start();
     await f.replace(KEY, ID, describeUnreadableRecord(ballot(2)));
@@ -187,13 +215,16 @@ describe('the shard sweeper', () => {
     expect([await f.wait(40), await f.wait(0, OTHER_KEY, bodyId(2))]).toEqual(['pinned', 'pinned']);
   });
 
-  test('unpins the shards of a previous replica, unless the node is no longer a member', async () => {
+  test('unpins the shards of a previous replica only on a member, and in a stable layout', async () => {
     const f = await new Fixture().start();
     await f.replace();
     f.replicas = [node(2), node(3), node(4)];
     f.isMember = false;
     expect(await f.wait(25)).toBe('pinned');
     f.isMember = true;
+    f.layoutChanges = { phase: 'moving' };
+    expect(await f.wait(5)).toBe('pinned');
+    f.layoutChanges = {};
     expect([await f.wait(1), f.writeBacks]).toEqual(['stored', []]);
   });
 });
