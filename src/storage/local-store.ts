@@ -758,6 +758,8 @@ export class LocalStore implements RegisterStore, NodeStateStore {
   releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void> {
     const pin = this.getPin(bodyId);
     if (pin?.key !== key) return Promise.resolve();
+    // Release 0.3.0 must be able to replay the log of a cluster that has never had a code.
+    if (pin.shard === undefined) return this.#commitChange({ kind: 'discard-body', key, bodyId }, null, 'none');
     const isDiscarded = release === 'unpin' && this.#discardedPins.has(pin);
     const record = { kind: 'release-pin', key, bodyId, release: isDiscarded ? 'delete' : release } as const;
     return this.#commitChange(record, null, 'none');
@@ -777,8 +779,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
    *
    * @throws DhtError if a read fails but the record may be intact.
    */
-  async loadPinnedRecord(key: ObjectKey, below: Ballot): Promise<PinnedRecord | null> {
-    const pin = this.#state.listPinnedRecords(key).find(({ ballot }) => compareBallots(ballot, below) < 0);
+  async loadPinnedRecord(key: ObjectKey, below: Ballot, bound?: 'inclusive'): Promise<PinnedRecord | null> {
+    const limit = bound === 'inclusive' ? 1 : 0;
+    const pin = this.#state.listPinnedRecords(key).find(({ ballot }) => compareBallots(ballot, below) < limit);
     if (pin === undefined) return null;
     const { name, ballot, recordAt, recordBytes } = pin;
     const stored = this.#log.contains(recordAt)

@@ -137,6 +137,8 @@ export interface ShardPin {
   readonly key: ObjectKey;
   readonly name: string;
   readonly bodyId: BodyId;
+  /** Absent if the pin holds a full copy, or only a record. */
+  readonly shard?: ShardId | undefined;
   /** Whether a local record has referenced the shard, as opposed to only a PREPARE. */
   readonly wasAccepted: boolean;
   /** The ballot of the pinned record, if any. For a shard that was never accepted, that of its last PREPARE. */
@@ -321,7 +323,7 @@ export interface RegisterStore {
   getPin(bodyId: BodyId): ShardPin | null;
   /** Returns the name of a register that has a pinned shard, or null. */
   getPinnedName(key: ObjectKey): string | null;
-  /** Ends a pin, if it exists. The caller must check C4 in the same synchronous step. */
+  /** Ends a pin, if it exists. For a shard, the caller must check C4 in the same synchronous step. A copy is deleted. */
   releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void>;
   /** The number of pins at which `pinShard` refuses new ones. */
   readonly pinsMax: number;

@@ -208,7 +208,8 @@ export class StoreState {
         this.#releasePin(record, now);
         return;
       case 'discard-body':
-        if (this.isDiscardable(record.key, record.bodyId)) this.#stagedBodies.drop(record.bodyId);
+        if (this.isDiscardable(record.key, record.bodyId) || isPinnedCopy(this.getPin(record.bodyId)))
+          this.#stagedBodies.drop(record.bodyId);
         return;
       default:
         assertNever(record);
@@ -234,7 +235,7 @@ export class StoreState {
   #releasePin({ key, bodyId, release }: LogRecord & { kind: 'release-pin' }, now: MonotonicMs): void {
     const pin = this.#stagedBodies.getPin(bodyId);
     if (pin === null) return;
-    if (release === 'delete' || pin.at !== BODY_IN_FILE) return this.#stagedBodies.drop(bodyId);
+    if (release === 'delete') return this.#stagedBodies.drop(bodyId);
     this.#stagedBodies.delete(bodyId);
     this.#stagedBodies.add(key, bodyId, pin, now, release === 'retain' && this.#rules.keepPrevious);
   }
@@ -631,8 +632,10 @@ export class StoreState {
   /** Returns the pin for the record that this one replaces, if a snapshot restore may return to it (C9). */
   #buildRecordPin({ key, name, record }: AcceptRecord): Omit<PinRecord, 'kind'> | null {
     const next = record.kind === 'object' ? record.body : null;
-    if (next?.dataShards === undefined && (this.node.layout?.code === undefined || !mayBeUndone(name, record)))
-      return null;
+    // The snapshot of a single node is a consistent cut.
+    const { layout } = this.node;
+    const isDistributed = layout !== null && (layout.members.length > 1 || layout.code !== undefined);
+    if (next?.dataShards === undefined && !(isDistributed && mayBeUndone(name, record))) return null;
     const entry = this.#rules.retainRecord ? this.index.find(key) : null;
     if (entry === null || entry.kind === 'none' || entry.bodyId === (next?.bodyId ?? null)) return null;
     const { accepted: ballot, bodyId, bodyAt, recordAt, recordBytes } = entry;
@@ -706,6 +709,10 @@ function toRegisterSummary(entry: IndexEntry): RegisterSummary {
   const location: RecordLocation = { position: recordAt, bytes: recordBytes };
   const dataShards = entry.shard?.dataShards ?? 1;
   return { promised, accepted, version, kind, bodyId, size, dataShards, hasWork, isHidden, recordLocation: location };
+}
+
+function isPinnedCopy(pin: ShardPin | null): boolean {
+  return pin !== null && pin.shard === undefined;
 }
 
 function toPinRecord({ pinnedAt: _, ...pin }: PinnedShard): PinRecord {

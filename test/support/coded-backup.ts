@@ -114,7 +114,7 @@ export class Backup {
     const { clock } = this.scenario.sim;
     const deps = { registers, clock, log, isResponsible: () => true, onProgress: () => undefined };
     const restore = assertDefined(unfinishedRestore, 'restore');
-    await reconcileSnapshots({ ...deps, restore, isCoded: true, scope: createTestScope(clock) });
+    await reconcileSnapshots({ ...deps, restore, scope: createTestScope(clock) });
   }
 
   createModel(index?: number): ObjectModel {

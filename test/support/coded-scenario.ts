@@ -22,6 +22,8 @@ export interface CodedScenarioOptions {
   readonly tuning?: Partial<NodeTuning>;
   /** Defaults to the width of the code. */
   readonly nodeCount?: number;
+  /** The cluster has no code, and stores as many full copies as the code has shards. */
+  readonly isReplicated?: boolean;
 }
 
 /** Returns a body that is large enough to be coded. The default size gives 2+1 a full stripe and a padded one. */
@@ -37,9 +39,10 @@ export class CodedScenario extends Scenario {
   readonly #filter = new MessageFilter(this.network);
 
   /** @param codeText - For example `4+2`. */
-  constructor(codeText: string, { rules, tuning, nodeCount }: CodedScenarioOptions = {}) {
+  constructor(codeText: string, { rules, tuning, nodeCount, isReplicated = false }: CodedScenarioOptions = {}) {
     const code = assertDefined(parseCode(codeText), 'a valid code');
-    super({ ...ALL_RULES, ...rules }, { bodies: SIM_BODIES, ...FAST_SWEEPERS, ...tuning }, toRingOptions(code));
+    const ring = isReplicated ? { replicas: getCodeWidth(code) } : toRingOptions(code);
+    super({ ...ALL_RULES, ...rules }, { bodies: SIM_BODIES, ...FAST_SWEEPERS, ...tuning }, ring);
     this.code = code;
     this.#nodeCount = nodeCount ?? getCodeWidth(code);
     this.wrapNetwork = (endpoint, name) => this.#filter.wrap(endpoint, name);

@@ -35,10 +35,6 @@ export class MemoryReplica implements LocalReplica {
     return { nodeId: this.#nodeId, epoch: this.epoch, ringSize: RING_SIZE, spans: this.spans };
   }
 
-  isCoded(): boolean {
-    return false;
-  }
-
   getRank(position: number): number {
     return this.spans.some(([start, end]) => position >= start && position < end) ? 0 : 1;
   }

@@ -280,7 +280,6 @@ function createLazyReplica(node: () => DhtNode | null, startedNode: () => DhtNod
   return {
     getOwnership: () => node()?.localReplica.getOwnership() ?? null,
     getRank: (position) => node()?.localReplica.getRank(position) ?? null,
-    isCoded: () => node()?.localReplica.isCoded() ?? false,
     scanWork: (after, limit) => node()?.localReplica.scanWork(after, limit) ?? emptyPage,
     scanNames: (prefix, after, limit) => node()?.localReplica.scanNames(prefix, after, limit) ?? emptyPage,
     load: async (name) => (await node()?.localReplica.load(name)) ?? null,

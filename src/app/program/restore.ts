@@ -22,7 +22,6 @@ export async function completeRestore(node: DhtNode, { onMaintenance, scope, log
   await reconcileSnapshots({
     registers: node.objects,
     restore,
-    isCoded: node.localReplica.isCoded(),
     isResponsible,
     onProgress,
     scope,

@@ -73,10 +73,17 @@ export function mayFollowFirstSnapshot(writtenMs: number, restore: Pick<Recovery
 }
 
 /**
- * Whether a restore may undo the record because another register lacks its shards. It may be the head of a multipart
+ * Whether a restore may undo the record because the snapshots lack another register. It may be the head of a multipart
  * object, or the tombstone of a null version that such a write has replaced.
  */
 export function mayBeUndone(name: string, record: ObjectRecord): boolean {
   if (record.kind === 'tombstone') return name.startsWith(VERSION_PREFIX);
   return record.body.size === 0 && record.isHidden !== true && !isReservedName(name);
+}
+
+/** Whether the record of a version row holds a version other than the null version. */
+export function holdsVersionWithId(row: ObjectRecord): boolean {
+  if (row.kind !== 'object' || row.value === undefined) return false;
+  const { version } = JSON.parse(row.value) as { readonly version?: { readonly id: string } };
+  return version !== undefined && version.id !== 'null';
 }

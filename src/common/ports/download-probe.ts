@@ -5,9 +5,11 @@ export interface DeletedUpload {
   readonly id: string;
   /** Whether it may have parts outside the key's partition. */
   readonly isSpread: boolean;
+  /** Whether its key has a later null version, which may have replaced it. */
+  readonly isOverwritten: boolean;
 }
 
-/** Resolves to true only if every member replies that it has no download of the upload. Never rejects. */
+/** Resolves to true only if neither a download on any member nor a snapshot restore needs the parts. Never rejects. */
 export type DownloadProbe = (upload: DeletedUpload) => Promise<boolean>;
 
 /** Returns whether this node may be reading the parts of an upload. */

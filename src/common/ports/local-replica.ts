@@ -41,8 +41,6 @@ export interface LocalReplica {
    * is not a replica of the position, or cannot reach a quorum of its replicas.
    */
   getRank(position: number): number | null;
-  /** Whether the cluster's layout has an erasure code. */
-  isCoded(): boolean;
   /** Lists the records whose `hasWork` is set. Served from memory, at a cost independent of all other records. */
   scanWork(after: string | null, limit: number): LocalPage;
   /** Lists the records under a prefix, including hidden ones. Served from memory. */

@@ -46,8 +46,9 @@ import { RepairMetrics } from './repair-metrics.ts';
 import { RepairSource, type SourceRequest } from './repair-source.ts';
 import { TombstoneGc, type TombstoneGcOptions } from './tombstone-gc.ts';
 
-/** The register store, plus the operations needed to handle corruption and full disks. */
-export interface RepairStore extends RegisterStore, NodeStateStore {
+/** The register store, plus the operations needed to handle corruption and full disks. */ import type { SnapshotStore } from './snapshot-shards.ts';
+
+export interface RepairStore extends SnapshotStore, NodeStateStore {
   spaceView(): { readonly level: SpaceLevel };
   /** Verifies the register's record and body on disk. */
   verify(key: ObjectKey, pause: () => Promise<void>): Promise<VerifyResult>;

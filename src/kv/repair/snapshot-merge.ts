@@ -134,9 +134,8 @@ export class SnapshotMerge {
   }
 
   async #mergeRange(range: TokenRange, replicas: readonly NodeId[]): Promise<void> {
-    const { layout, self } = this.#deps;
-    // With a code, the local record may have to be rolled back too.
-    const sources = layout.members.filter(({ nodeId }) => nodeId !== self || layout.code !== undefined);
+    // A register that only this node has may still have to be rolled back, or have pinned records.
+    const sources = this.#deps.layout.members;
     let after: ObjectKey | null = null;
     do {
       const pages = await Promise.all(sources.map((source) => this.#fetchPage(source, range, after)));
@@ -352,7 +351,7 @@ export class SnapshotMerge {
   /** Salvages the pinned records, because the reconciliation may undo any recent write to the object key. */
   async #salvageHistory(key: ObjectKey): Promise<void> {
     const { store, layout, isFirstPass } = this.#deps;
-    const merged = layout.code !== undefined && isFirstPass ? store.getSummary(key) : null;
+    const merged = isFirstPass ? store.getSummary(key) : null;
     if (merged === null || !this.#isRecent(merged.accepted)) return;
     let pinned = await store.loadPinnedRecord(key, merged.accepted);
     for (

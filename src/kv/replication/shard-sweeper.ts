@@ -6,6 +6,8 @@
  * Usually this node's own accepted ballot qualifies, and a batched query shows that a quorum has it. Otherwise the
  * sweeper settles the key with a write-back.
  *
+ * A pinned record without a shard serves only a snapshot restore (C9), so its age alone decides.
+ *
  * Cost: nothing while there are no pins. Source: erasure-coding.md#c4.
  */
 import type { ClusterView, ViewSource } from '../../cluster/ring/cluster-view.ts';
@@ -13,11 +15,12 @@ import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/rin
 import { compareBallots, equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { isLostRecord } from '../../common/domain/lost-record.ts';
-import { PART_PREFIX } from '../../common/domain/restore.ts';
+import { holdsVersionWithId, PART_PREFIX, VERSION_PREFIX } from '../../common/domain/restore.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
 import type { SpaceLevel } from '../../common/domain/space-level.ts';
 import type { Sleeper } from '../../common/pacing/sleeper.ts';
+import type { LocalStore } from '../../storage/local-store.ts';
 import type { RegisterStore, RegisterSummary, ShardPin } from '../../storage/register-store.ts';
 import { JointQuorum } from '../register/joint-quorum.ts';
 import { isNoOpVersion } from '../register/proposal.ts';
@@ -26,7 +29,8 @@ import type { AcceptedBallots } from './accepted-ballots.ts';
 import type { Coordinator } from './coordinator.ts';
 
 export interface ShardSweeperDeps {
-  readonly store: RegisterStore & { spaceView(): { readonly level: SpaceLevel } };
+  readonly store: RegisterStore &
+    Pick<LocalStore, 'loadPinnedRecord'> & { spaceView(): { readonly level: SpaceLevel } };
   readonly coordinator: Pick<Coordinator, 'settle'> & { readonly acceptedBallots: Pick<AcceptedBallots, 'query'> };
   readonly views: ViewSource;
   readonly sleeper: Sleeper;
@@ -77,6 +81,8 @@ export class ShardSweeper {
   /** The keys that wait for a write-back, oldest first. It runs outside the passes, so that it cannot delay them. */
   readonly #queue = new Map<ObjectKey, Candidate>();
   readonly #settling = new Set<ObjectKey>();
+  /** The pins of deleted version rows that a restore may need. */
+  readonly #restorableRows = new WeakSet<ShardPin>();
   #isRunning = false;
 
   constructor(deps: ShardSweeperDeps, options: ShardSweeperOptions) {
@@ -114,7 +120,11 @@ export class ShardSweeper {
   async #sweep(): Promise<void> {
     const { store, sleeper } = this.#deps;
     for (const key of this.#retries.keys()) if (store.getPinnedName(key) === null) this.#retries.delete(key);
-    const due = [...Map.groupBy(this.#listDuePins(), ({ key }) => key)];
+    const { copies = [], shards = [] } = Object.groupBy(this.#listDuePins(), ({ shard }) =>
+      shard ? 'shards' : 'copies',
+    );
+    await this.#sweepCopies(copies);
+    const due = [...Map.groupBy(shards, ({ key }) => key)];
     for (let start = 0; start < due.length; start += BATCH_KEYS) {
       if (start > 0) await sleeper.wait(BATCH_DELAY_MS);
       const view = this.#getUsableView();
@@ -122,6 +132,23 @@ export class ShardSweeper {
       const candidates = due.slice(start, start + BATCH_KEYS).flatMap(([key, pins]) => this.#inspect(view, key, pins));
       await Promise.all(candidates.map((candidate) => this.#check(candidate)));
     }
+  }
+
+  async #sweepCopies(pins: readonly ShardPin[]): Promise<void> {
+    const { store, sleeper } = this.#deps;
+    for (const [i, pin] of pins.entries()) {
+      if (i % BATCH_KEYS === BATCH_KEYS - 1) await sleeper.wait(BATCH_DELAY_MS);
+      const isYoung = elapsedMs(pin.pinnedAt, sleeper.clock.monotonicNow()) < this.#getRetentionMs();
+      if (isYoung && (await this.#isRestorableRow(pin))) this.#restorableRows.add(pin);
+      else if (this.#getUsableView() === null) return;
+      else if (this.#isCurrent(pin)) store.releasePin(pin.key, pin.bodyId, 'delete').catch(() => undefined);
+    }
+  }
+
+  /** A version with an ID is only ever deleted explicitly, which no restore undoes. Its space returns at once. */
+  async #isRestorableRow({ key, ballot }: ShardPin): Promise<boolean> {
+    const pinned = await this.#deps.store.loadPinnedRecord(key, ballot, 'inclusive').catch(() => null);
+    return !(pinned?.record && holdsVersionWithId(pinned.record));
   }
 
   *#listDuePins(): Iterable<ShardPin> {
@@ -142,6 +169,8 @@ export class ShardSweeper {
     const summary = this.#deps.store.getSummary(pin.key);
     // The collector has already waited for readers and snapshots, and a restore does not undo the deletion of a part.
     if (summary?.kind === 'tombstone' && pin.name.startsWith(PART_PREFIX)) return false;
+    if (summary?.kind === 'tombstone' && !pin.shard && pin.name.startsWith(VERSION_PREFIX))
+      return this.#restorableRows.has(pin);
     return pin.wasAccepted || this.#isOverwritten(pin, summary);
   }
 

@@ -51,18 +51,14 @@ export interface KeyReconcilerDeps {
   readonly registers: Registers;
   readonly uploadData: Pick<UploadData, 'readManifest'>;
   readonly restore: Pick<RecoveryRecord, 'epoch' | 'atMs'> & Partial<Pick<RecoveryRecord, 'lost'>>;
-  /** The cluster has an erasure code. */
-  readonly isCoded?: boolean;
   readonly log: Log;
 }
 
 /** A version, and the register that holds it. It omits the metadata, because a key can have very many versions. */
-interface FoundVersion extends VersionFacts, Pick<Version, 'kind' | 'modifiedMs'> {
+interface FoundVersion extends VersionFacts, Pick<Version, 'modifiedMs'> {
   readonly origin: 'head' | 'row' | 'salvage' | 'deleted-row';
   readonly name: string;
   readonly recordVersion: Ballot;
-  /** Of the register. For a head, it is when the key last went from no current object to one, in Unix milliseconds. */
-  readonly createdMs: number;
   readonly upload: MultipartData | null;
 }
 
@@ -119,15 +115,13 @@ export class KeyReconciler {
     const rows = await this.#readRows();
     const current = found && head.current && (await this.#describe('head', this.#key.name, found.record, head.current));
     const salvaged = await this.#describeSalvage(salvage);
-    const deleted = await this.#describeDeletedNulls(deletedRows);
+    const deleted = await this.#describeDeletedNulls(deletedRows, history);
     const uploads = await Array.fromAsync(this.#scan('upload'));
     if (!(await this.#key.isHeadUnchanged(snapshot))) throw new DhtError('DHT_ERR_CONFLICT', 'a key has changed');
 
     const copies = [...salvaged, ...deleted];
     const live = current ? [current, ...rows] : rows;
-    const candidate = this.#selectNullVersion(snapshot, history, [...live, ...copies]);
-    const isDeleted = await this.#isNullDeleted(snapshot, history, candidate, live, copies);
-    const choice = isDeleted ? { ...candidate, seq: null } : candidate;
+    const choice = this.#selectNullVersion(snapshot, history, [...live, ...copies]);
     const versions = selectVersions({ current, nullSeq: choice.seq, rows: [...rows, ...deleted], salvaged });
     this.#checkPredecessors(current ? [current, ...versions] : [], [...rows, ...deleted]);
     const kept = await this.#archive(versions, copies, choice);
@@ -157,10 +151,12 @@ export class KeyReconciler {
       const head = decodeHead(record);
       const { current, nullSeq, isNullDeleted } = head;
       // The versions of an earlier bucket with this name were deleted, and may have had another owner.
-      const isDeleted = isNullDeleted || (current?.seq ?? '') < (nullSeq ?? '') || !isInBucket(head, bucket.id);
+      const isDeleted =
+        isNullDeleted === true || (current?.seq ?? '') < (nullSeq ?? '') || !isInBucket(head, bucket.id);
       const seq = isDeleted ? null : nullSeq;
       const stamp = toSeq(record.version);
-      return { seq, isRecent: seq !== null && this.#isRecent(record, seq), since: nullSeq ?? stamp, stamp };
+      const isCertain = isNullDeleted !== null || current?.seq === seq;
+      return { seq, isCertain, isRecent: seq !== null && this.#isRecent(record, seq), since: nullSeq ?? stamp, stamp };
     };
     const merged = describe(found.record);
     const heads = salvage.filter(
@@ -173,64 +169,18 @@ export class KeyReconciler {
   }
 
   #selectNullVersion({ found }: HeadSnapshot, history: readonly NullState[], copies: FoundVersion[]): NullChoice {
-    const isExact = this.#deps.isCoded === true && this.#unknownReferences === 0;
-    const choice = selectNullVersion(history, copies, isExact);
+    const hasAllRows = this.#unknownReferences === 0;
+    const choice = selectNullVersion(history, copies, hasAllRows);
     // No head precedes the unreadable version, although the key is older.
     const oldestSeq = choice.stamp === '' ? history.at(-1)?.seq : null;
     const isHistoryShort = found && oldestSeq && found.record.createdMs < getSeqWallMs(found.record, oldestSeq);
-    if (isExact && (choice.mayBeLost || isHistoryShort)) this.#reportPossibleLoss();
+    if (hasAllRows && (choice.mayBeLost || isHistoryShort)) this.#reportPossibleLoss();
     return choice;
-  }
-
-  /**
-   * Whether the chosen null version was destroyed by anything but a dropped write. The heads of a replicated cluster
-   * do not record that, so the snapshots may have only the traces of a deletion.
-   */
-  async #isNullDeleted(
-    { found, head }: HeadSnapshot,
-    history: readonly NullState[],
-    choice: NullChoice,
-    live: readonly FoundVersion[],
-    copies: readonly FoundVersion[],
-  ): Promise<boolean> {
-    const own = copies.filter(({ seq }) => seq === choice.seq);
-    const [copy] = own;
-    if (this.#deps.isCoded === true || found === null || copy === undefined) return false;
-    if (live.some(({ seq }) => seq === copy.seq)) return false;
-    // A write that was never chosen has replaced nothing. The operation history proves which ones were.
-    const commits = found.record.ops.map(({ version }) => toSeq(version)).filter((seq) => seq > choice.stamp);
-    const dropped = [head.nullSeq, ...commits.filter((seq) => history.some((state) => state.seq === seq))].filter(
-      (seq): seq is Seq => seq !== null && seq > copy.seq,
-    );
-    const isCreatedBy = ({ createdMs }: Pick<LiveRecord, 'createdMs'>, seq: Seq): boolean =>
-      copy.createdMs < createdMs && createdMs <= getSeqWallMs(found.record, seq);
-    // If the key was created again since, only a salvaged head has the creation time as of the dropped writes.
-    const witnesses = copies.filter(({ origin, seq }) => origin === 'salvage' && dropped.some((other) => other <= seq));
-    const isRecreated =
-      dropped.some((seq) => isCreatedBy(found.record, seq)) ||
-      witnesses.some((witness) => dropped.every((seq) => isCreatedBy(witness, seq)));
-    // A delete marker also resets the creation time, but it names the version unless it destroys it.
-    const isOnlyVersion = copy.kind === 'object' && copy.prev === null && !live.some(({ prev }) => prev === copy.seq);
-    let isDeleted = false;
-    const inspect = ({ record }: RegisterState): RegisterChange => {
-      isDeleted = record === null && isOnlyVersion && isRecreated;
-      if (record?.kind !== 'tombstone') return KEEP;
-      const deletedAt = toSeq(record.version);
-      // A commit first applies the pending deletions of earlier ones, so their tombstones are older than it is.
-      const isUndone = record.version.epoch < this.#deps.restore.epoch && dropped.some((seq) => seq < deletedAt);
-      // An earlier restore may have made the version current above its tombstone.
-      isDeleted = !isUndone && own.every(({ stamp }) => stamp < deletedAt);
-      return KEEP;
-    };
-    const row = toVersionRow(copy.seq);
-    await this.#tryWrite([formatRowName(this.#key.name, row)], () => this.#key.updateRow(row, inspect));
-    return isDeleted;
   }
 
   /** The missing snapshot may be the only one that had both a version's last head and its row. */
   #checkPredecessors(versions: readonly FoundVersion[], rows: readonly FoundVersion[]): void {
-    const { isCoded = false, restore } = this.#deps;
-    if (!isCoded || (restore.lost ?? []).length === 0) return;
+    if ((this.#deps.restore.lost ?? []).length === 0) return;
     const stored = new Set(rows.map(({ seq }) => seq));
     if (versions.some(({ isRecent, prev }) => isRecent && prev !== null && !stored.has(prev)))
       this.#reportPossibleLoss();
@@ -291,11 +241,12 @@ export class KeyReconciler {
   }
 
   /** Any other version was deleted explicitly, and stays deleted. */
-  async #describeDeletedNulls(rows: readonly NamedRecord[]): Promise<FoundVersion[]> {
+  async #describeDeletedNulls(rows: readonly NamedRecord[], history: readonly NullState[]): Promise<FoundVersion[]> {
     const deleted: FoundVersion[] = [];
     for (const { name, record } of rows) {
       const { version } = decodeVersionRow(record);
-      if (version.id === NULL_VERSION_ID) deleted.push(await this.#describe('deleted-row', name, record, version));
+      const mayReturn = history.some(({ seq, isCertain }) => seq === version.seq && isCertain);
+      if (mayReturn) deleted.push(await this.#describe('deleted-row', name, record, version));
     }
     return deleted;
   }
@@ -306,7 +257,7 @@ export class KeyReconciler {
     record: LiveRecord,
     version: Version,
   ): Promise<FoundVersion> {
-    const { kind, seq, prev, id, modifiedMs } = version;
+    const { seq, prev, id, modifiedMs } = version;
     const upload = version.kind === 'object' && version.content.data.kind === 'upload' ? version.content.data : null;
     const isRecent = this.#isRecent(record, seq);
     // An older version that lacks data was damaged before the snapshots, and is left to `dht fsck`.
@@ -317,8 +268,8 @@ export class KeyReconciler {
       (origin === 'head' && this.#unknownReferences > 0) ||
       (await this.#hasAllParts(upload).catch((error: unknown) => this.#skipCorruption(error))) !== false;
     const stamp = isRow(origin) ? decodeVersionRow(record).stamp : toSeq(record.version);
-    const register = { origin, name, recordVersion: record.version, createdMs: record.createdMs, stamp };
-    return { kind, seq, prev, id, modifiedMs, isRecent, isComplete, upload, ...register };
+    const register = { origin, name, recordVersion: record.version, stamp };
+    return { seq, prev, id, modifiedMs, isRecent, isComplete, upload, ...register };
   }
 
   async #hasAllParts({ uploadId, manifestId }: MultipartData): Promise<boolean> {
@@ -342,7 +293,7 @@ export class KeyReconciler {
     const kept: FoundVersion[] = [];
     for (const [i, found] of versions.entries()) {
       const isCurrent = found.origin === 'head' || (found === versions[0] && found.id === NULL_VERSION_ID);
-      const liveAt = found.seq === nullChoice.seq ? nullChoice.stamp : null;
+      const liveAt = found.seq === nullChoice.seq && nullChoice.isCertain ? nullChoice.stamp : null;
       let exists = true;
       // Even an existing row can be outdated, because a promoted version keeps its row while its protection changes.
       for (const copy of isCurrent ? [] : (copies.get(found.seq) ?? []))
@@ -394,7 +345,8 @@ export class KeyReconciler {
     { nullSeq, isOutdated }: Pick<Head, 'nullSeq'> & { readonly isOutdated: boolean },
   ): Promise<void> {
     const { found } = snapshot;
-    const head = { ...snapshot.head, nullSeq, pending: [] };
+    const isNullDeleted = nullSeq === snapshot.head.nullSeq ? snapshot.head.isNullDeleted : false;
+    const head = { ...snapshot.head, nullSeq, isNullDeleted, pending: [] };
     if (found === null) return;
     const isKept = head.current === null || next?.origin === 'head';
     const copy =

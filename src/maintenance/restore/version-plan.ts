@@ -20,6 +20,8 @@ export interface VersionFacts {
 export interface NullState {
   /** Null if the head has no null version. */
   readonly seq: Seq | null;
+  /** False if the head may not record that version's deletion, because release 0.3.0 has written it. */
+  readonly isCertain: boolean;
   /** That version may have been committed after the first snapshot. */
   readonly isRecent: boolean;
   /** The head's `nullSeq`, even if that version was deleted, or else its stamp. */
@@ -28,7 +30,7 @@ export interface NullState {
   readonly stamp: Seq;
 }
 
-export interface NullChoice extends Pick<NullState, 'seq' | 'stamp'> {
+export interface NullChoice extends Pick<NullState, 'seq' | 'isCertain' | 'stamp'> {
   /** The key may have had a null version before the first snapshot, and the snapshots lack it. */
   readonly mayBeLost: boolean;
 }
@@ -48,22 +50,23 @@ export function orderHistory(merged: NullState, salvaged: readonly NullState[]):
  * head of the first snapshot, whose null version is readable.
  *
  * @param history - From `orderHistory`.
- * @param isExact - The heads record every deletion, so a version without a copy was unreadable, and not deleted.
+ * @param hasAllRows - False if a version without a copy may be in a corrupt row.
  */
 export function selectNullVersion(
   history: readonly NullState[],
   copies: readonly VersionFacts[],
-  isExact: boolean,
+  hasAllRows: boolean,
 ): NullChoice {
   const copiesBySeq = Map.groupBy(copies, ({ seq }) => seq);
-  for (const [i, { seq, isRecent, stamp }] of history.entries()) {
+  for (const [i, { seq, isCertain, isRecent, stamp }] of history.entries()) {
     const found = seq === null ? undefined : copiesBySeq.get(seq);
-    const isUnreadable = seq !== null && (found?.every(({ isComplete }) => !isComplete) ?? isExact);
-    if (!isUnreadable) return { seq, stamp, mayBeLost: false };
+    const isUnreadable = seq !== null && (found?.every(({ isComplete }) => !isComplete) ?? (isCertain && hasAllRows));
+    if (!isUnreadable) return { seq, isCertain, stamp, mayBeLost: false };
     // If a later head has an older null version, an earlier restore has undone this one.
-    if (!isRecent && !history.slice(i).some((other) => other.stamp > stamp)) return { seq, stamp, mayBeLost: true };
+    if (!isRecent && !history.slice(i).some((other) => other.stamp > stamp))
+      return { seq, isCertain, stamp, mayBeLost: true };
   }
-  return { seq: null, stamp: '', mayBeLost: false };
+  return { seq: null, isCertain: true, stamp: '', mayBeLost: false };
 }
 
 export interface MergedKey<V extends VersionFacts> {

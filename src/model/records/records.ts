@@ -86,8 +86,11 @@ export interface Head {
   readonly revision: string;
   /** The latest null version, which may since have been deleted. */
   readonly nullSeq: Seq | null;
-  /** That version was deleted. Only a coded cluster records this, for its snapshot restore. */
-  readonly isNullDeleted: boolean;
+  /**
+   * Whether that version was deleted, for a snapshot restore. Null if it has always been current, or if release 0.3.0
+   * has written the head since.
+   */
+  readonly isNullDeleted: boolean | null;
   /** If false, no writer can be copying `current` to a row, so destroying it needs no tombstone there. */
   readonly isArchivable: boolean;
   /** Some version may have an imported ID. */
@@ -107,7 +110,7 @@ export const EMPTY_HEAD: Head = {
   current: null,
   revision: '',
   nullSeq: null,
-  isNullDeleted: false,
+  isNullDeleted: null,
   isArchivable: false,
   hasAliases: false,
   isAfterDiscard: false,

@@ -63,7 +63,7 @@ export function buildNextHead(
     current,
     revision: next.kind === 'unchanged' ? head.revision : formatBallot(ballot),
     nullSeq: isNullAdded ? added.seq : head.nullSeq,
-    isNullDeleted: !isNullAdded && head.isNullDeleted,
+    isNullDeleted: isNullAdded ? null : trackNullDeletion(head, change, current),
     isArchivable: added === null ? next.kind === 'promoted' || head.isArchivable : !isNullAdded,
     hasAliases: head.hasAliases || (next.kind === 'added' && next.imported !== null && !isNullAdded),
     isAfterDiscard: added?.kind !== 'object' && (isDiscard || head.isAfterDiscard),
@@ -75,6 +75,11 @@ export function buildNextHead(
   if (bucket.subscriptions.length === 0 || source === null) return committed;
   const event = describeChange(bucket, change, source, stamp);
   return event === null ? committed : publish(committed, bucket, name, { ...event, ...selectMetadata(bucket, added) });
+}
+
+function trackNullDeletion(head: Head, { destroyed }: Change, current: Head['current']): Head['isNullDeleted'] {
+  if (destroyed?.seq === head.nullSeq) return true;
+  return head.current?.seq === head.nullSeq && current?.seq !== head.nullSeq ? false : head.isNullDeleted;
 }
 
 /** Returns null if the change concerns no version. */

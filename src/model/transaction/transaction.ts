@@ -26,7 +26,6 @@ import {
 } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
 import { NO_CONFIRMED_TIME, type ClusterTime } from '../../common/ports/cluster-time.ts';
-import type { LocalReplica } from '../../common/ports/local-replica.ts';
 import { BUILT_IN_BUCKET, splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Ciphers } from '../encryption/object-cipher.ts';
@@ -60,7 +59,6 @@ export interface TransactionDeps {
   /** Throws DhtError DHT_ERR_OVERLOADED if the bucket's outbox backlog is over its limit. */
   readonly checkBacklog: (bucket: Bucket) => Promise<void>;
   readonly changeFeed?: ChangeFeed;
-  readonly localReplica?: Pick<LocalReplica, 'isCoded'>;
 }
 
 export interface TransactionRequest {
@@ -389,9 +387,7 @@ class Transaction {
     const next = buildNextHead(head, this.#bucket, change, this.#request.event, stamp, this.#request.name);
     // The head's pending changes may include the new version's identity, which the plan could not know.
     this.#proposals.push({ ...stamp, change: { ...change, pending: next.pending } });
-    const deletesNull = change.destroyed?.seq === next.nullSeq && this.#deps.localReplica?.isCoded() === true;
-    const body = typeof change.body === 'string' ? change.body : 'staged';
-    return encodeHead(deletesNull ? { ...next, isNullDeleted: true } : next, body);
+    return encodeHead(next, typeof change.body === 'string' ? change.body : 'staged');
   }
 
   async #update(

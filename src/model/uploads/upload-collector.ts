@@ -104,10 +104,16 @@ export class UploadCollector {
     if (dueInMs <= 0) return { ...DONE, freedBytes: await this.#deleteGarbage(rows, row) };
     const { confirmNoDownloads } = this.#deps;
     if (confirmNoDownloads === undefined) return { ...DONE, dueInMs };
-    if (!(await confirmNoDownloads({ ...rows.upload, isSpread: row.isSpread })))
+    const isOverwritten = await this.#isOverwritten(rows.upload, row);
+    if (!(await confirmNoDownloads({ ...rows.upload, isSpread: row.isSpread, isOverwritten })))
       return { ...DONE, dueInMs: Math.min(dueInMs, PROBE_INTERVAL_MS) };
     // The row and its manifest stay, so that a repeated CompleteMultipartUpload still gets its result.
     return { dueInMs, freedBytes: await deleteAll(rows, selectNames(rows.scanParts(row.isSpread))) };
+  }
+
+  async #isOverwritten({ name }: UploadRef, { completion }: StoredUpload): Promise<boolean> {
+    const { head } = await new KeyRegisters(this.#deps.registers, name).readHead();
+    return (head.nullSeq ?? '') > (completion?.seq ?? '');
   }
 
   /** A salvage can lose the changes to an upload's row, or the whole row, and keep a later commit that uses it. */

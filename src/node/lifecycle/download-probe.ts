@@ -1,5 +1,9 @@
 /** Asks all members whether they are downloading a deleted multipart object. Source: protocol#objects. */
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
+import { findReplicaSets } from '../../cluster/ring/placement.ts';
+import { formatBallot } from '../../common/domain/ballot.ts';
+import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
+import type { Layout } from '../../common/domain/layout.ts';
 import type { DeletedUpload } from '../../common/ports/download-probe.ts';
 import type { PeerCaller } from '../../rpc/peer/peer-caller.ts';
 
@@ -8,14 +12,16 @@ const TIMEOUT_MS = 5_000;
 /** @see DownloadProbe */
 export async function confirmNoDownloads(
   caller: PeerCaller,
-  { layout: { members, replicas, code }, unreachable, overload }: ClusterView,
-  { name, id: uploadId, isSpread }: DeletedUpload,
+  { layout, unreachable, overload }: ClusterView,
+  { name, id: uploadId, isSpread, isOverwritten }: DeletedUpload,
 ): Promise<boolean> {
+  const { members, replicas, code } = layout;
   // Snapshots taken minutes apart could have the deletion of the parts, but not that of a version on other replicas.
-  // With shards, a restore can also undo the overwrite that deleted the version.
-  const mayBeRestored = (isSpread && members.length > replicas) || (code?.dataShards ?? 1) > 1;
-  if (mayBeRestored && overload.full.size === 0) return false;
+  // A restore can also undo an overwrite and, with shards, any write that has deleted the version.
+  const mayBeRestored =
+    (isSpread && members.length > replicas) || (isOverwritten && members.length > 1) || (code?.dataShards ?? 1) > 1;
   if (members.some(({ nodeId }) => unreachable.has(nodeId))) return false;
+  if (overload.full.size === 0 && (mayBeRestored || !(await isHeadUnanimous(caller, layout, name)))) return false;
   const request = { kind: 'download-lease', name, uploadId } as const;
   const outcomes = await Promise.all(
     members.map((member) => caller.call<'download-lease'>(member, request, TIMEOUT_MS)),
@@ -23,4 +29,17 @@ export async function confirmNoDownloads(
   return outcomes.every(
     (outcome) => outcome.kind === 'reply' && outcome.reply.kind === 'download-lease-reply' && !outcome.reply.isLeased,
   );
+}
+
+/** A majority has the deletion, so then all replicas do, and no snapshot gets the deletion of the parts without it. */
+async function isHeadUnanimous(caller: PeerCaller, layout: Layout, name: string): Promise<boolean> {
+  const { all } = findReplicaSets(layout, getNamePosition(name, layout.keyBits));
+  const request = { kind: 'ballots', epoch: layout.epoch, keys: [objectKey(name, layout.keyBits)] } as const;
+  const replicas = layout.members.filter(({ nodeId }) => all.includes(nodeId));
+  const outcomes = await Promise.all(replicas.map((member) => caller.call<'ballots'>(member, request, TIMEOUT_MS)));
+  const ballots = outcomes.map((outcome) => {
+    const accepted = outcome.kind === 'reply' && outcome.reply.kind === 'ballots-reply' && outcome.reply.accepted[0];
+    return accepted ? formatBallot(accepted) : null;
+  });
+  return ballots.every((ballot) => ballot !== null && ballot === ballots[0]);
 }

@@ -47,10 +47,6 @@ export class NodeReplica implements LocalReplica {
     return { nodeId: self, epoch: layout.epoch, ringSize, spans };
   }
 
-  isCoded(): boolean {
-    return this.#deps.getView()?.layout.code !== undefined;
-  }
-
   getRank(position: number): number | null {
     const view = this.#deps.getView();
     if (view === null) return null;

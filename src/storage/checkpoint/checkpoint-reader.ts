@@ -135,6 +135,7 @@ async function readBlocks(
         const keyCount = reader.u64();
         if (!isComplete || (target !== null && keyCount !== target.state.index.registers))
           return toCorruption('blocks are missing');
+        while (target !== null && reader.remaining > 0) readItem('records', reader, target);
         return { kind: 'valid', position, sequence, bytes: source.size, segments };
       }
       while (reader.remaining > 0) {

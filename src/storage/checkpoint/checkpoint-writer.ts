@@ -96,6 +96,7 @@ class CheckpointWriter {
   readonly usage: SegmentUsage;
   readonly #index: IndexSnapshot;
   readonly #records: readonly LogRecord[];
+  readonly #pins: readonly LogRecord[];
   readonly #watermarks: readonly (readonly [number, Ballot])[];
   readonly #stagedBodies: { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] };
   #buffer = new BinaryWriter(2 * CHECKPOINT_BLOCK_BYTES);
@@ -112,7 +113,8 @@ class CheckpointWriter {
     this.#options = options;
     this.#boundary = { position: boundary.position, sequence: boundary.sequence };
     this.usage = new SegmentUsage(log.segments);
-    this.#records = [...state.node.toLogRecords(), ...state.snapshotPins()];
+    this.#records = state.node.toLogRecords();
+    this.#pins = state.snapshotPins();
     for (const pin of state.listPins()) this.usage.addPin(pin);
     this.#watermarks = state.watermarks.runs();
     // Node IDs must precede the entries that reference them.
@@ -156,13 +158,7 @@ class CheckpointWriter {
     // A concurrent write can make the snapshot emit an index bucket at any time, so write the whole index first.
     while (this.#index.advance(CHECKPOINT_BLOCK_BYTES) === 'more') await this.#flush(file);
     await this.#flush(file);
-    await this.#writeItems(file, 'records', this.#records, (writer, record) => {
-      writer.u8(getRecordTypeNumber(record.kind));
-      const offset = writer.length;
-      writer.u32(0);
-      writeLogRecord(writer, record);
-      writer.patchU32(offset, writer.length - offset - 4);
-    });
+    await this.#writeItems(file, 'records', this.#records, writeRecordItem);
     await this.#writeItems(file, 'watermarks', this.#watermarks, (writer, [bucket, watermark]) => {
       writer.u16(bucket);
       writer.ballot(watermark);
@@ -192,6 +188,7 @@ class CheckpointWriter {
     const writer = this.#ensureBlock('end');
     writer.u32(this.#blockCount - 1);
     writer.u64(this.#keyCount);
+    for (const pin of this.#pins) writeRecordItem(writer, pin);
     await this.#flush(file);
   }
 
@@ -283,4 +280,12 @@ class CheckpointWriter {
     }
     await this.#deps.throttle(bytes);
   }
+}
+
+function writeRecordItem(writer: BinaryWriter, record: LogRecord): void {
+  writer.u8(getRecordTypeNumber(record.kind));
+  const offset = writer.length;
+  writer.u32(0);
+  writeLogRecord(writer, record);
+  writer.patchU32(offset, writer.length - offset - 4);
 }

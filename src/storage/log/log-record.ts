@@ -72,7 +72,7 @@ export type LogRecord =
     }
   /** An uncommitted (staged) object body follows this record. */
   | { readonly kind: 'stage'; readonly key: ObjectKey; readonly bodyId: BodyId }
-  /** Drops a staged body, unless the key's accepted record references it. */
+  /** Drops a staged body, unless the key's accepted record references it. Also ends a pin that holds no shard. */
   | { readonly kind: 'discard-body'; readonly key: ObjectKey; readonly bodyId: BodyId }
   /** Raises the minimum Paxos promise of every key in the range. */
   | { readonly kind: 'watermark'; readonly range: TokenRange; readonly watermark: Ballot }

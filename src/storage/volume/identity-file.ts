@@ -25,7 +25,7 @@ import { parseSegmentName } from '../log/log-format.ts';
  * migrate the objects of an older directory. It writes version 3 at once, with `legacyFormat` until it has finished.
  */
 export const IDENTITY_FORMAT_VERSION = 3;
-/** Adds coded layouts, shard files and pins. A directory gets it only when needed, because it ends rollback. */
+/** Adds coded layouts, shard files and their pins. A directory gets it only when needed, because it ends rollback. */
 const CODED_FORMAT_VERSION = 4;
 /** Initial name of the log directory. It changes if the node gets a new ID after data loss (identity-renewal.ts). */
 export const INITIAL_LOG_NAME = 'log';

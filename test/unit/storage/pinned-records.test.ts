@@ -1,10 +1,11 @@
-/** The records that a store keeps when a coded one replaces them (C9). */
+/** The records that a store keeps when one that a restore may undo replaces them (C9). */
 import { hash } from 'node:crypto';
-import { expect, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
 import { salvageNode } from '../../../src/kv/offline/salvage.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
+import { buildMember } from '../../support/builders.ts';
 import { assignSlot, buildCodedRecord, SHARD_BYTES, SHARD_OPTIONS, stageShard } from './shard-fixture.ts';
 import {
   ballot,
@@ -13,6 +14,8 @@ import {
   createSmallLogOptions,
   createStoreDeps,
   DIRECTORY,
+  makeSingleNodeLayout,
+  node,
   openStoreOrThrow,
   tombstone,
 } from './store-fixture.ts';
@@ -123,4 +126,33 @@ test('go with their register, unlike the shards', async () => {
   await store.purgeTombstones([{ key: KEY, ballot: ballot(10) }]);
   expect(await readHistory(store)).toEqual([]);
   expect(Array.from(store.listPins(), (pin) => pin.bodyId)).toEqual([2, 4, 6, 7, 9].map((id) => bodyId(id)));
+});
+
+describe('without a code', () => {
+  async function replaceWithMultipart(memberCount: number): Promise<{ disk: SimDisk; store: LocalStore }> {
+    const disk = createTestDisk('pinned copies');
+    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    const members = Array.from({ length: memberCount }, (_, i) => buildMember(node(i + 1), `node:${i}`, [i]));
+    await store.adoptLayout({ ...makeSingleNodeLayout(1, null), members }, []);
+    await putCopy(store, 1, 12);
+    await putCopy(store, 2, 0);
+    return { disk, store };
+  }
+
+  test('a single node pins nothing', async () => {
+    expect(await readHistory((await replaceWithMultipart(1)).store)).toEqual([]);
+  });
+
+  test('a pin survives checkpoints, and its end survives a crash', async () => {
+    const { disk, store: first } = await replaceWithMultipart(3);
+    await churn(first, 100);
+    disk.crash();
+    const second = await openStoreOrThrow(disk.boot(), OPTIONS);
+    expect(await readHistory(second)).toEqual([[1, 12]]);
+    await second.releasePin(KEY, bodyId(1), 'delete');
+    disk.crash();
+    const third = await openStoreOrThrow(disk.boot(), OPTIONS);
+    await waitTicks(50);
+    expect([await readHistory(third), disk.files().filter(([path]) => path.includes('/bodies/'))]).toEqual([[], []]);
+  });
 });

@@ -222,6 +222,11 @@ export class MemoryStore implements RepairStore {
     return this.#state.listPins();
   }
 
+  /** No simulation restores this store from a snapshot. */
+  loadPinnedRecord(): Promise<null> {
+    return Promise.resolve(null);
+  }
+
   getPin(bodyId: BodyId): ShardPin | null {
     return this.#state.getPin(bodyId);
   }

@@ -210,8 +210,7 @@ class RestoreRun {
     if (restore !== null) {
       const isResponsible = (): boolean => localReplica.getRank(SYSTEM_POSITION) === 0;
       const scope = createTestScope(clock);
-      const cluster = { registers, restore, isCoded: localReplica.isCoded() };
-      await reconcileSnapshots({ ...cluster, isResponsible, onProgress: () => undefined, scope, clock, log });
+      await reconcileSnapshots({ registers, restore, isResponsible, onProgress: () => undefined, scope, clock, log });
       await node.finishRestore();
     }
     const { ciphers } = createTestEncryption(registers, ports);

@@ -15,7 +15,6 @@ import { createBody, describeError, identifyBody, readBody } from './s3-client.t
 interface Write {
   /** "LABEL:SIZE", or null for a delete without a version ID. */
   readonly content: string | null;
-  readonly isMultipart: boolean;
   /** Null unless the write was acknowledged. */
   versionId: string | null;
   isBeforeSnapshots: boolean;
@@ -89,7 +88,7 @@ export class RestoreWorkload {
     for (const key of this.#keys) {
       const stored = await this.#readVersions(key);
       count += stored.size;
-      if (key.bucket === 'plain') checkValue(key, stored.get('null') ?? null, this.#isCoded);
+      if (key.bucket === 'plain') checkValue(key, stored.get('null') ?? null);
       else checkVersions(key, stored);
     }
     return count;
@@ -130,7 +129,7 @@ export class RestoreWorkload {
   async #put(key: Key, { model, authz }: Connection): Promise<void> {
     const content = this.#createContent();
     const request = { ...this.#createAttributes(), body: { data: createBody(content), checksumAlgorithm: null } };
-    await this.#record(key, content, false, async () => (await model.objects.put(authz, request)).version.id);
+    await this.#record(key, content, async () => (await model.objects.put(authz, request)).version.id);
   }
 
   async #upload(key: Key, { model, authz }: Connection): Promise<void> {
@@ -141,7 +140,7 @@ export class RestoreWorkload {
     const body = { data: createBody(content), checksumAlgorithm: null };
     const { etag } = await model.uploads.putPart(upload, number, { body, customerKey: null });
     const parts = [{ number, etag, checksum: null }];
-    await this.#record(key, content, true, async () => (await model.uploads.complete(authz, upload.id, { parts })).id);
+    await this.#record(key, content, async () => (await model.uploads.complete(authz, upload.id, { parts })).id);
   }
 
   /** The new version shares the upload of a multipart object. */
@@ -152,20 +151,20 @@ export class RestoreWorkload {
     const request = { metadata: METADATA, protection: NO_PROTECTION, checksumAlgorithm: null };
     const copy = async (): Promise<string> =>
       (await model.objects.copy(authz, found, { ...request, encryption: encryption && { kind: 'sse-s3' } })).version.id;
-    await this.#record(key, identifyBody(await readBody(found)), data.kind === 'upload', copy);
+    await this.#record(key, identifyBody(await readBody(found)), copy);
   }
 
   async #delete(key: Key, { model, authz }: Connection): Promise<void> {
     const victim = key.writes.at(-pick(this.#random, [1, 1, 2, 3]));
     if (key.bucket === 'plain' || !victim?.versionId || chance(this.#random, 0.3))
-      return this.#record(key, null, false, async () => (await model.objects.delete(authz, {})).marker?.id ?? 'null');
+      return this.#record(key, null, async () => (await model.objects.delete(authz, {})).marker?.id ?? 'null');
     if (victim.deletion === 'none') victim.deletion = 'requested';
     await model.objects.deleteVersion(authz, victim.versionId, { bypassesGovernance: false });
     if (this.isBeforeSnapshots) victim.deletion = 'before-snapshots';
   }
 
-  async #record(key: Key, content: string | null, isMultipart: boolean, send: () => Promise<string>): Promise<void> {
-    const write: Write = { content, isMultipart, versionId: null, isBeforeSnapshots: false, deletion: 'none' };
+  async #record(key: Key, content: string | null, send: () => Promise<string>): Promise<void> {
+    const write: Write = { content, versionId: null, isBeforeSnapshots: false, deletion: 'none' };
     key.writes.push(write);
     write.versionId = await send();
     write.isBeforeSnapshots = this.isBeforeSnapshots;
@@ -222,11 +221,10 @@ function checkVersions({ key, writes }: Key, stored: ReadonlyMap<string, string 
 }
 
 /** The value must be the last one acknowledged before the snapshots, or a later one. */
-function checkValue({ key, writes }: Key, content: string | null, isCoded: boolean): void {
+function checkValue({ key, writes }: Key, content: string | null): void {
   const first = writes.findLastIndex(({ isBeforeSnapshots }) => isBeforeSnapshots);
   const allowed = writes.slice(Math.max(first, 0)).map((write) => write.content);
-  // If all replicas stored a multipart object whose parts are lost, only a pin has the value that it replaced (C9).
-  if (first < 0 || (!isCoded && writes.some(({ isMultipart }, i) => i > first && isMultipart))) allowed.push(null);
+  if (first < 0) allowed.push(null);
   // A write with an unknown outcome can take effect late.
   allowed.push(...writes.filter(({ versionId }) => versionId === null).map((write) => write.content));
   if (!allowed.includes(content)) throw new Violation(`I31: ${key} is ${content}, not one of ${allowed.join(', ')}`);

@@ -12,9 +12,21 @@ import type { ObjectRecord } from '../../../../src/common/domain/stored-object.t
 import { Sleeper } from '../../../../src/common/pacing/sleeper.ts';
 import type { Settled } from '../../../../src/kv/replication/coordinator.ts';
 import { ShardSweeper } from '../../../../src/kv/replication/shard-sweeper.ts';
+import type { Version } from '../../../../src/model/records/object-version.ts';
+import { encodeVersionRow } from '../../../../src/model/records/record-codec.ts';
+import { formatRowName } from '../../../../src/model/records/row-names.ts';
+import { NULL_VERSION_ID } from '../../../../src/model/records/seq.ts';
 import type { LocalStore } from '../../../../src/storage/local-store.ts';
 import { assignSlot, buildCodedRecord, putShard, SHARD_OPTIONS, stageShard } from '../../storage/shard-fixture.ts';
-import { ballot, bodyId, buildKeyAt, node, openStoreOrThrow, tombstone } from '../../storage/store-fixture.ts';
+import {
+  ballot,
+  bodyId,
+  buildKeyAt,
+  buildLiveRecord,
+  node,
+  openStoreOrThrow,
+  tombstone,
+} from '../../storage/store-fixture.ts';
 import { createTestClock, createTestDisk, tick } from '../../storage/test-disk.ts';
 
 const OPTIONS = { intervalMs: 1_000, ageMinMs: 2_000, retentionMs: 20_000, retryMaxMs: 8_000 };
@@ -111,6 +123,20 @@ describe('the shard sweeper', () => {
     f.unreachable.add(node(3));
     await f.replace();
     expect([await f.wait(19), await f.wait(1), f.writeBacks]).toEqual(['pinned', 'deleted', []]);
+  });
+
+  test.each([
+    [NULL_VERSION_ID, 'pinned'],
+    ['an-id', 'deleted'],
+  ])('leaves the deleted row of version %s %s until the retention ends', async (id, state) => {
+    const f = await new Fixture().start();
+    const name = formatRowName('b/k', { table: 'version', id: '1' });
+    const version = { kind: 'delete-marker', seq: '1', id, prev: null, modifiedMs: 0 } as Version;
+    const { value } = encodeVersionRow({ stamp: '1', version }, 'none');
+    await f.store.stage(KEY, ID, Buffer.alloc(5));
+    await f.store.accept(KEY, name, ballot(1), { ...buildLiveRecord(ballot(1), ID, 5), value });
+    await f.store.accept(KEY, name, ballot(2), tombstone(ballot(2)));
+    expect([await f.wait(3), await f.wait(16), await f.wait(1), f.writeBacks]).toEqual([state, state, 'deleted', []]);
   });
 
   test('has no timer while there are no pins', async () => {

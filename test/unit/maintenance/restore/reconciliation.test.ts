@@ -22,6 +22,7 @@ import {
   listRows,
   putPart,
 } from '../../model/uploads/upload-fixture.ts';
+import { bodyId, buildLiveRecord } from '../../storage/store-fixture.ts';
 
 type Snapshot = MemoryObjects['entries'];
 
@@ -29,6 +30,11 @@ const HOUR_MS = 3_600_000;
 let fixture: StoreFixture;
 /** Each restore takes effect once per epoch. */
 let restoreEpoch = 1;
+
+/** The state before each completed upload, whose head the replicas pin (C9). */
+let pinned: Snapshot[];
+
+beforeEach(() => void (pinned = []));
 
 const takeSnapshot = (): Snapshot => new Map(fixture.registers.entries);
 
@@ -56,9 +62,10 @@ function salvageDeletedRows(snapshot: Snapshot): void {
 /** @param salvaged - The snapshots whose head lost the merge. Null if the snapshots of the partition agree. */
 async function reconcile(salvaged: readonly Snapshot[] | null = [], atMs = fixture.clock.wallNow()): Promise<void> {
   const { registers, clock } = fixture;
-  for (const [i, snapshot] of (salvaged ?? []).entries()) {
+  for (const [i, snapshot] of (salvaged === null ? [] : [...salvaged, ...pinned.splice(0)]).entries()) {
     const { record, body } = assertDefined(snapshot.get(AUTHZ.name), 'head');
-    const visible = record.kind === 'object' ? { ...record, isHidden: false } : record;
+    const visible =
+      record.kind === 'object' ? { ...record, isHidden: false } : buildLiveRecord(record.version, bodyId(i), 0);
     registers.entries.set(formatSalvageName(AUTHZ.name, String(i)), { record: visible, body });
   }
   if (salvaged !== null)
@@ -72,6 +79,7 @@ async function reconcile(salvaged: readonly Snapshot[] | null = [], atMs = fixtu
 async function putMultipart(body: string, number = 1): Promise<string> {
   const upload = await createUpload(fixture);
   await putPart(fixture, upload, number, body);
+  if (fixture.registers.entries.has(AUTHZ.name)) pinned.push(takeSnapshot());
   return (await completeParts(fixture, upload, [number], {})).id;
 }
 
@@ -274,7 +282,7 @@ describe('in an unversioned bucket', () => {
   test.each([
     ['small', () => fixture.put('deleted')],
     ['multipart', () => putMultipart('deleted')],
-  ])('a %s value stays deleted although no snapshot has its deletion', async (_name, put) => {
+  ])('a %s value stays deleted although the first snapshot has missed its deletion', async (_name, put) => {
     await put();
     const stale = takeSnapshot();
     await fixture.delete();
@@ -437,6 +445,20 @@ describe.each([
     await putMultipart('incomplete');
     rollBack(early, 'version');
     expect(await restore()).toEqual(['old']);
+  });
+
+  test('survives although no snapshot has the head of its overwrite', async () => {
+    await fixture.put('new');
+    rollBack(early, 'head');
+    expect(await restore()).toEqual(['newer', 'old']);
+  });
+
+  test('stays deleted if release 0.3.0 has deleted it', async () => {
+    await fixture.deleteVersion('null');
+    const key = new KeyRegisters(fixture.registers, AUTHZ.name);
+    const snapshot = await key.readHead();
+    await key.replaceHead(snapshot, { ...snapshot.head, isNullDeleted: null, pending: [] });
+    expect(await restore()).toEqual(['newer']);
   });
 
   test('stays replaced by a complete overwrite', async () => {

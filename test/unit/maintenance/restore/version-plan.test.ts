@@ -47,21 +47,26 @@ test('an undone write has not destroyed the null version that its `prev` skips',
 test.each([
   ['passes unreadable versions', ['6', '4', '2'], true, '2'],
   ['stops at a head without one', ['4', null, '2'], true, null],
-  ['stops at a version that may have been deleted', ['6', '2'], false, '6'],
+  ['stops at a version that may be in a corrupt row', ['6', '2'], false, '6'],
   ['ends without one', ['4'], true, null],
-])('the search for the null version %s', (_name, seqs, isExact, expected) => {
-  const history = seqs.map((seq) => ({ seq, isRecent: true, since: '', stamp: '' }));
+])('the search for the null version %s', (_name, seqs, hasAllRows, expected) => {
+  const history = seqs.map((seq) => ({ seq, isCertain: true, isRecent: true, since: '', stamp: '' }));
   const copies = [createVersion('2', null), { ...createVersion('4', null), isComplete: false }];
-  expect(selectNullVersion(history, copies, isExact)).toMatchObject({ seq: expected, mayBeLost: false });
+  expect(selectNullVersion(history, copies, hasAllRows)).toMatchObject({ seq: expected, mayBeLost: false });
+});
+
+test('a version without a copy counts as deleted if release 0.3.0 has written its head', () => {
+  const history = ['4', '2'].map((seq) => ({ seq, isCertain: false, isRecent: true, since: '', stamp: '' }));
+  expect(selectNullVersion(history, [createVersion('2', null)], true)).toMatchObject({ seq: '4', mayBeLost: false });
 });
 
 test('an older value does not hide the loss of a null version from before the snapshots', () => {
-  const history = ['4', '2'].map((seq) => ({ seq, isRecent: false, since: '', stamp: '' }));
+  const history = ['4', '2'].map((seq) => ({ seq, isCertain: true, isRecent: false, since: '', stamp: '' }));
   expect(selectNullVersion(history, [createVersion('2', null)], true)).toMatchObject({ seq: '4', mayBeLost: true });
 });
 
 test('a head that lost a race with a null version does not displace it', () => {
-  const createState = (seq: string, stamp: string) => ({ seq, isRecent: true, since: seq, stamp });
+  const createState = (seq: string, stamp: string) => ({ seq, isCertain: true, isRecent: true, since: seq, stamp });
   const history = orderHistory(createState('4', '4'), [createState('1', '3'), createState('2', '2')]);
   expect(history.map(({ seq }) => seq)).toEqual(['4', '2', '1']);
 });

@@ -1,5 +1,5 @@
 /**
- * Searches for a history of one object key that a coded restore gets wrong (erasure-coding.md#snapshot-restore). Many
+ * Searches for a history of one object key that a restore gets wrong (erasure-coding.md#snapshot-restore). Many
  * keys share each cluster and its snapshots. Each has its own bucket, random requests and a replica that misses some.
  * RESTORE_SEEDS=FIRST-LAST selects other seeds.
  */
@@ -202,9 +202,11 @@ async function search(backup: Backup, random: SimRandom): Promise<string[]> {
   return (await Promise.all(keys.map((key) => key.check(restored, mayLose(key))))).flat();
 }
 
-test.each(Array.from({ length: LAST_SEED - FIRST_SEED + 1 }, (_, i) => FIRST_SEED + i))(
-  'a restore keeps the versions of the first snapshot (seed %i)',
-  async (seed) => {
+const SEEDS = Array.from({ length: LAST_SEED - FIRST_SEED + 1 }, (_, i) => FIRST_SEED + i);
+
+test.each(SEEDS.flatMap((seed) => [['coded', seed] as const, ['replicated', seed] as const]))(
+  'a %s restore keeps the versions of the first snapshot (seed %i)',
+  async (storage, seed) => {
     const random = new SimRandom(`restore ${seed}`);
     const [code, nodeCount] = pick(random, [
       ['2+1', 3],
@@ -213,8 +215,9 @@ test.each(Array.from({ length: LAST_SEED - FIRST_SEED + 1 }, (_, i) => FIRST_SEE
       ['3+2', 5],
     ] as const);
     const tuning = { shardSweeper: { ...FAST_SWEEPERS.shardSweeper, retentionMs: 480_000 } };
+    const options = { nodeCount, tuning, isReplicated: storage === 'replicated' };
     let problems: string[] = [];
-    await runWithBackup(code, async (backup) => void (problems = await search(backup, random)), { nodeCount, tuning });
+    await runWithBackup(code, async (backup) => void (problems = await search(backup, random)), options);
     expect(problems).toEqual([]);
   },
 );
