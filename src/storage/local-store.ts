@@ -558,6 +558,10 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#bodies.displaced.drop(bodyId, indexes);
   }
 
+  invalidateBodyHandle(key: ObjectKey, bodyId: BodyId): void {
+    this.#bodies.invalidateHandle(key, bodyId);
+  }
+
   markWrongShard(key: ObjectKey, bodyId: BodyId): void {
     this.#bodies.markWrongShard(key, bodyId);
   }

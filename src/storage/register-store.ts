@@ -339,6 +339,8 @@ export interface RegisterStore {
    * @param size - The file's size. With it, a file that no record references yet is read too, as after a rebuilt log.
    */
   readBody(key: ObjectKey, bodyId: BodyId, offset: number, length: number, size?: number): Promise<BodyBytes | null>;
+  /** Makes the next read of a stored body reopen its file. */
+  invalidateBodyHandle(key: ObjectKey, bodyId: BodyId): void;
   /** Marks a shard file whose CRCs match, but whose bytes are wrong. It is unreadable until it is replaced. */
   markWrongShard(key: ObjectKey, bodyId: BodyId): void;
   /** Reads one chunk without verifying it. Returns null if this node has no copy of the body. */

@@ -343,6 +343,7 @@ export class Replica {
     const key = objectKey(request.name, layout.keyBits);
     // An empty read is a client's probe, which must fail before the response starts. Repair still gets intact chunks.
     if (request.length === 0 && lostBodies.isLost(key, request.bodyId)) return NO_BODY_REPLY;
+    if (request.reopensFile === true) store.invalidateBodyHandle(key, request.bodyId);
     try {
       const stored = await readWithRetry(
         () => store.readBody(key, request.bodyId, request.offset, Math.min(request.length, MAX_FRAME_BODY_BYTES)),
@@ -365,6 +366,7 @@ export class Replica {
   async readShard(request: RequestOf<'shard-fetch'>): Promise<ShardFetchReply | FaultReply> {
     const { store, lostBodies } = this.#deps;
     const { key, bodyId, length } = request;
+    if (request.reopensFile === true) store.invalidateBodyHandle(key, bodyId);
     // An intact shard of another slot still counts, because it may be one of k that have returned.
     const isHidden = length === 0 && lostBodies.isLost(key, bodyId) && store.hasPartialBody(key, bodyId);
     return await serveShardFetch(this.#deps, request, isHidden).catch(() => buildReadFault('read-failed'));

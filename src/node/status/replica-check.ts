@@ -56,16 +56,11 @@ async function readReplica(caller: PeerCaller, target: PeerTarget, query: Replic
   const hasRecord = await checkRecord(caller, target, name, record);
   if (hasRecord === null) return null;
   const { bodyId, size, where } = record.body;
-  // Only a read of the last byte makes the replica reopen the file. The reads below then fail if it is gone.
-  if (where === 'file' && range.offset === 0 && range.length > 1) {
-    const probe = { kind: 'body-fetch', bodyId, name, offset: size - 1, length: 1 } as const;
-    await caller.call<'body-fetch'>(target, probe, CALL_TIMEOUT_MS);
-  }
   const digest = createHash('sha256');
   const end = range.offset + range.length;
   for (let offset = range.offset; offset < end; offset += CHUNK_BYTES) {
     const length = Math.min(CHUNK_BYTES, end - offset);
-    const request = { kind: 'body-fetch', bodyId, name, offset, length } as const;
+    const request = { kind: 'body-fetch', bodyId, name, offset, length, reopensFile: offset === range.offset } as const;
     const fetched = await caller.call<'body-fetch'>(target, request, CALL_TIMEOUT_MS);
     if (fetched.kind !== 'reply' || fetched.reply.kind !== 'body-fetch-reply') return null;
     const { body } = fetched.reply;

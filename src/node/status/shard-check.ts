@@ -82,9 +82,10 @@ export function fetchCells(
   target: PeerTarget & { readonly nodeId: NodeId },
   key: ObjectKey,
   body: RecordBody,
-  range: ByteRange = { offset: getShardSize(body.size, body.dataShards) - 1, length: 1 },
+  range?: ByteRange,
 ): Promise<HeldCell<string>[] | null> {
-  return fetchNodeCells(caller, target, { key, body, ...range, timeoutMs: CALL_TIMEOUT_MS });
+  const probe = { offset: getShardSize(body.size, body.dataShards) - 1, length: 1, reopensFile: true };
+  return fetchNodeCells(caller, target, { key, body, ...(range ?? probe), timeoutMs: CALL_TIMEOUT_MS });
 }
 
 class ShardChecker {

@@ -13,6 +13,8 @@ export interface NodeCellsRequest extends ByteRange {
   readonly timeoutMs: number;
   /** Includes the cells whose checksum is lost. The range must be one chunk. */
   readonly acceptsUnverified?: boolean;
+  /** See `shard-fetch`. */
+  readonly reopensFile?: boolean;
 }
 
 /**
@@ -22,14 +24,22 @@ export interface NodeCellsRequest extends ByteRange {
 export async function fetchNodeCells(
   caller: PeerCaller,
   target: PeerTarget & { readonly nodeId: string },
-  { key, body, offset, length, timeoutMs, acceptsUnverified: wantsDamaged = false }: NodeCellsRequest,
+  {
+    key,
+    body,
+    offset,
+    length,
+    timeoutMs,
+    acceptsUnverified: wantsDamaged = false,
+    reopensFile = false,
+  }: NodeCellsRequest,
 ): Promise<HeldCell<string>[] | null> {
   const { bodyId, size, dataShards } = body;
   const fields = { key, bodyId, fileBytes: getShardSize(size, dataShards), offset, length, wantsDamaged };
   const cells: HeldCell<string>[] = [];
   const preferredIndexes: (number | null)[] = [null];
   for (const preferredIndex of preferredIndexes) {
-    const request = { kind: 'shard-fetch', ...fields, preferredIndex } as const;
+    const request = { kind: 'shard-fetch', ...fields, preferredIndex, reopensFile } as const;
     const outcome = await caller.call<'shard-fetch'>(target, request, timeoutMs);
     if (outcome.kind !== 'reply' || outcome.reply.kind !== 'shard-fetch-reply') return null;
     const { reply } = outcome;

@@ -51,14 +51,20 @@ interface MessageDefinition extends Partial<MessageEntry<never, unknown>>, Parti
   readonly type: number;
   /** In wire order. At most one field can be stored in the frame body. */
   readonly fields?: Fields;
+  /** Names an optional boolean that follows the fields only if it is true. Older builds ignore it. */
+  readonly appendedFlag?: string;
   /** Checks constraints between decoded fields, and throws DecodeError if one is violated. */
   readonly validate?: (message: never) => void;
 }
 
+type FlagOf<Definition> = Definition extends { appendedFlag: infer Name extends string }
+  ? Partial<Readonly<Record<Name, boolean>>>
+  : unknown;
+
 type MessageOf<Kind, Definition> = Definition extends { read: (...args: never) => infer Message }
   ? Message
   : Definition extends { fields: infer F }
-    ? FieldValues<{ kind: { read: () => Kind } } & F>
+    ? FieldValues<{ kind: { read: () => Kind } } & F> & FlagOf<Definition>
     : never;
 
 type Entries<T> = {
@@ -74,7 +80,7 @@ export function defineMessages<const T extends Record<string, MessageDefinition>
 
 function buildEntry(
   kind: string,
-  { fields = {}, validate, ...overrides }: MessageDefinition,
+  { fields = {}, appendedFlag, validate, ...overrides }: MessageDefinition,
 ): MessageEntry<never, unknown> {
   const codecs = Object.entries(fields) as [string, Codec<unknown> | BodyCodec<unknown>][];
   return {
@@ -87,11 +93,13 @@ function buildEntry(
         if (codec.isBody) body = codec.write(metadata, message[name]);
         else codec.write(metadata, message[name]);
       }
+      if (appendedFlag !== undefined && message[appendedFlag] === true) metadata.bool(true);
       return body;
     },
     read: (metadata, body) => {
       const message: Record<string, unknown> = { kind };
       for (const [name, codec] of codecs) message[name] = codec.read(metadata, body);
+      if (appendedFlag !== undefined && metadata.remaining > 0) message[appendedFlag] = metadata.bool();
       validate?.(message as never);
       return message;
     },

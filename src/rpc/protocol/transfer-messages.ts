@@ -60,6 +60,8 @@ export const TRANSFER_MESSAGES = defineMessages({
     channel: 'body',
     replies: ['body-fetch-reply'],
     fields: { bodyId: field.bodyId, name: field.name, offset: field.u64, length: field.u32 },
+    /** For `dht fsck`, because a cached handle would hide a deleted file or a damaged footer. */
+    appendedFlag: 'reopensFile',
   },
   'body-fetch-reply': {
     type: 0x51,
@@ -89,6 +91,8 @@ export const TRANSFER_MESSAGES = defineMessages({
       /** If the receiver has the range in a displaced shard with this number, it returns that instead (C8). */
       preferredIndex: field.optional(field.u8),
     },
+    /** As in `body-fetch`. */
+    appendedFlag: 'reopensFile',
   },
   'shard-fetch-reply': {
     type: 0x75,

@@ -639,8 +639,6 @@ export class LocalBodies {
 
   async #readAndReport(key: ObjectKey, bodyId: BodyId, offset: number, length: number): Promise<BodyRead> {
     const location = this.locate(key, bodyId);
-    // `dht fsck` probes the last byte, and a cached handle would hide a deleted file or a damaged footer from it.
-    if (length === 1 && offset + 1 === location?.size) this.#files.invalidateHandle(bodyId);
     const result = await this.#files.read(bodyId, offset, length, location?.size);
     // The file of another replica has valid checksums too. Its footer tells what it holds.
     if (result.kind === 'read' && result.isTrailerIntact && isSameShard(result.shard, location?.shard)) return result;
@@ -656,6 +654,11 @@ export class LocalBodies {
   /** Returns the shard that the index names for a file without a footer, unless that changed since `before`. */
   #findUnchangedShard(key: ObjectKey, bodyId: BodyId, before: BodyLocation | null): ShardId | undefined {
     return isSameShard(before?.shard, this.locate(key, bodyId)?.shard) ? before?.shard : undefined;
+  }
+
+  /** Keeps the handle of a replaced body, because a download in progress could not reopen its file. */
+  invalidateHandle(key: ObjectKey, bodyId: BodyId): void {
+    if (this.locate(key, bodyId) !== null) this.#files.invalidateHandle(bodyId);
   }
 
   markWrongShard(key: ObjectKey, bodyId: BodyId): void {

@@ -94,6 +94,20 @@ describe('a shard file', () => {
     expect(store.diskBytes() - store.totals().logBytes).toBe(SHARD_BYTES);
   });
 
+  test('is reopened on request, but not for a read of its last byte, or once it is unlinked', async () => {
+    const { disk, store } = await createStore();
+    await putShard(store, KEY, ID, 1);
+    await putShard(store, OTHER_KEY, LINK, 1);
+    await Promise.all([read(store), read(store, OTHER_KEY, LINK)]);
+    disk.loseFile(PATH);
+    expect(await store.readBody(KEY, ID, SHARD_BYTES - 1, 1)).not.toBeNull();
+    await store.dropRegisters([{ key: OTHER_KEY, accepted: ballot(1) }]);
+    await waitTicks(2);
+    store.invalidateBodyHandle(KEY, ID);
+    store.invalidateBodyHandle(OTHER_KEY, LINK);
+    expect([await read(store), await read(store, OTHER_KEY, LINK), listFiles(disk)]).toEqual([null, INTACT, []]);
+  });
+
   test('must have the length of a shard', async () => {
     const { store } = await createStore();
     const writer = await store.openBody(KEY, ID, 'size');

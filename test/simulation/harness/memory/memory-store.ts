@@ -283,6 +283,10 @@ export class MemoryStore implements RepairStore {
     return Promise.resolve(null);
   }
 
+  invalidateBodyHandle(): void {
+    // The in-memory store has no files.
+  }
+
   markWrongShard(): void {
     throw new Error('The in-memory store has no wrong shards');
   }

@@ -390,7 +390,15 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   ballots: fc.record({ kind: literal('ballots'), epoch, keys: list(key) }),
   'ballots-reply': fc.record({ kind: literal('ballots-reply'), epoch, accepted: list(orNull(ballot)) }),
   'stale-epoch': fc.record({ kind: literal('stale-epoch'), epoch, layout: orNull(layout) }),
-  'body-fetch': fc.record({ kind: literal('body-fetch'), bodyId, name, offset: u64, length: count }),
+  // The golden frames cover these requests without their appended flag.
+  'body-fetch': fc.record({
+    kind: literal('body-fetch'),
+    bodyId,
+    name,
+    offset: u64,
+    length: count,
+    reopensFile: fc.constant(true),
+  }),
   'body-fetch-reply': fc.record({
     kind: literal('body-fetch-reply'),
     hasBody: fc.boolean(),
@@ -525,6 +533,7 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
     length: count,
     wantsDamaged: fc.boolean(),
     preferredIndex: orNull(fc.nat(8)),
+    reopensFile: fc.constant(true),
   }),
   'shard-fetch-reply': fc.record({
     kind: literal('shard-fetch-reply'),
