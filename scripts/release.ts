@@ -90,6 +90,11 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ...Object.entries(COMPONENT_SEEDS).map(([part, seeds]) => [...SWARM, '--part', part, '--seeds', String(seeds)]),
     ],
   },
+  'restore-search': {
+    description: 'snapshot restores of random key histories, replicated and coded',
+    commands: [[...JEST, 'cluster/restore-search']],
+    environment: { RESTORE_SEEDS: '1-100' },
+  },
   shrinking: {
     description: 'the minimization of a failing simulation',
     commands: [[...JEST, 'must-fail/shrinking']],
