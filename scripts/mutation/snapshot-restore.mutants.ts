@@ -4,6 +4,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 const MODEL_TESTS = ['reconciliation', 'version-plan'].map((name) => `test/unit/maintenance/restore/${name}.test.ts`);
 const CLUSTER_TESTS = ['test/simulation/cluster/snapshot-restore.slow.test.ts'];
 const CODED_TESTS = ['test/simulation/cluster/coded-restore.slow.test.ts'];
+const SEARCH_TESTS = ['test/simulation/cluster/restore-search.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/maintenance/restore/version-plan.ts', MODEL_TESTS, [
@@ -38,8 +39,12 @@ export const MUTANTS: readonly Mutant[] = [
     ['a rollback hides an acknowledged write', "loss === 'certain' || ", ''],
     ['the pinned heads are not salvaged', 'await this.#salvageHistory(key);', ''],
   ]),
-  ...createMutants('src/model/transaction/transaction.ts', CODED_TESTS, [
-    ['the deletion of a null version is not recorded', 'encodeHead(deletesNull ?', 'encodeHead(false ?'],
+  ...createMutants('src/model/transaction/next-head.ts', MODEL_TESTS, [
+    ['the deletion of a null version is not recorded', 'head.nullSeq) return true;', 'head.nullSeq) return false;'],
+    ['the archiving of a null version is not recorded', '? false : head.isNullDeleted', '? null : head.isNullDeleted'],
+  ]),
+  ...createMutants('src/storage/store-state.ts', SEARCH_TESTS, [
+    ['a replicated cluster pins nothing', 'layout.members.length > 1 || ', ''],
   ]),
   ...createMutants('src/common/domain/restore.ts', CODED_TESTS, [
     ['a deleted version row is not pinned', 'return name.startsWith(VERSION_PREFIX);', 'return false;'],
