@@ -2,6 +2,7 @@
 import { MAX_HLC_SKEW_MS } from './limits.ts';
 import type { Layout, RecoveryRecord } from './layout.ts';
 import { PARTITION_KEY_END, ROW_PREFIX, TABLE_CODES } from './partition.ts';
+import { isLostRecord } from './lost-record.ts';
 import { isReservedName } from './reserved-name.ts';
 import type { ObjectRecord } from './stored-object.ts';
 
@@ -83,7 +84,7 @@ export function mayBeUndone(name: string, record: ObjectRecord): boolean {
 
 /** Whether the record of a version row holds a version other than the null version. */
 export function holdsVersionWithId(row: ObjectRecord): boolean {
-  if (row.kind !== 'object' || row.value === undefined) return false;
+  if (row.kind !== 'object' || row.value === undefined || isLostRecord(row)) return false;
   const { version } = JSON.parse(row.value) as { readonly version?: { readonly id: string } };
   return version !== undefined && version.id !== 'null';
 }

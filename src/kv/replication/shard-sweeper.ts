@@ -139,6 +139,8 @@ export class ShardSweeper {
     for (const [i, pin] of pins.entries()) {
       if (i % BATCH_KEYS === BATCH_KEYS - 1) await sleeper.wait(BATCH_DELAY_MS);
       const isYoung = elapsedMs(pin.pinnedAt, sleeper.clock.monotonicNow()) < this.#getRetentionMs();
+      // The pins were listed while they ran short, and no longer do.
+      if (isYoung && this.#isRetained(pin)) continue;
       if (isYoung && (await this.#isRestorableRow(pin))) this.#restorableRows.add(pin);
       else if (this.#getUsableView() === null) return;
       else if (this.#isCurrent(pin)) store.releasePin(pin.key, pin.bodyId, 'delete').catch(() => undefined);

@@ -139,6 +139,25 @@ describe('the shard sweeper', () => {
     expect([await f.wait(3), await f.wait(16), await f.wait(1), f.writeBacks]).toEqual([state, state, 'deleted', []]);
   });
 
+  test('releases the pin of a lost version row that was deleted', async () => {
+    const f = await new Fixture().start();
+    const name = formatRowName('b/k', { table: 'version', id: '1' });
+    await f.store.accept(KEY, name, ballot(1), describeUnreadableRecord(ballot(1)));
+    await f.store.accept(KEY, name, ballot(2), tombstone(ballot(2)));
+    expect(f.store.totals().pinnedShards).toBe(1);
+    await f.wait(20);
+    expect(f.store.totals().pinnedShards).toBe(0);
+  });
+
+  test('releases the oldest replaced heads when pins run short, and reads none of the others', async () => {
+    const f = await new Fixture().start(10);
+    const load = jest.spyOn(f.store, 'loadPinnedRecord');
+    for (let i = 1; i <= 7; i++) await f.store.accept(KEY, 'b/k', ballot(i), buildLiveRecord(ballot(i), bodyId(i), 0));
+    await f.wait(3);
+    expect(Array.from(f.store.listPins(), (pin) => pin.ballot.hlc)).toEqual([3, 4, 5, 6]);
+    expect(load).not.toHaveBeenCalled();
+  });
+
   test('has no timer while there are no pins', async () => {
     const f = await new Fixture().start();
     await f.wait(5);
