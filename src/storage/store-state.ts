@@ -626,7 +626,9 @@ export class StoreState {
     // An intact inline body replaces the file of its partial copy.
     else if (replaced.fileBodyId !== null && (replaced.fileBodyId !== body?.bodyId || bodyAt > BODY_IN_FILE))
       this.#retireFile(record, replaced.fileBodyId, replaced.shardFile, now);
-    if (body !== null && bodyAt !== 0) this.#stagedBodies.delete(body.bodyId);
+    // The loss of a pinned copy is not logged either. After a replay, its release would delete the repaired file.
+    if (body !== null && (bodyAt !== 0 || isPinnedCopy(this.getPin(body.bodyId))))
+      this.#stagedBodies.delete(body.bodyId);
   }
 
   /** Returns the pin for the record that this one replaces, if a snapshot restore may return to it (C9). */

@@ -1,7 +1,10 @@
 /** The records that a store keeps when one that a restore may undo replaces them (C9). */
 import { hash } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import { objectKey } from '../../../src/common/domain/hasher.ts';
+import type { BodyId } from '../../../src/common/domain/ids.ts';
+import type { ObjectKey } from '../../../src/common/domain/ring-position.ts';
 import { salvageNode } from '../../../src/kv/offline/salvage.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
 import type { SimDisk } from '../../simulation/harness/sim-disk.ts';
@@ -33,13 +36,19 @@ const HISTORY = [
   [1, 5],
 ];
 
+async function stageFile(store: LocalStore, key: ObjectKey, id: BodyId, bytes: Buffer): Promise<void> {
+  const writer = await store.openBody(key, id, 'size');
+  if (writer === 'busy') throw new Error('Expected a writer.');
+  await writer.append(bytes);
+  await writer.finish({ size: bytes.length, sha256: hash('sha256', bytes) });
+}
+
 async function putCopy(store: LocalStore, hlc: number, size: number, name = 'x'): Promise<void> {
   const [key, bytes] = [objectKey(name, 48), Buffer.alloc(size, 'x')];
   const record = buildLiveRecord(ballot(hlc), bodyId(hlc), size);
   const where = size > SHARD_OPTIONS.bodies.inlineBytesMax ? 'file' : 'inline';
   const body = { ...record.body, sha256: hash('sha256', bytes), where } as const;
-  const writer = where === 'file' ? await store.openBody(key, body.bodyId, 'size') : 'busy';
-  if (writer !== 'busy') await writer.append(bytes).then(() => writer.finish(body));
+  if (where === 'file') await stageFile(store, key, body.bodyId, bytes);
   else if (size > 0) await store.stage(key, body.bodyId, bytes);
   await store.accept(key, name, ballot(hlc), { ...record, body });
 }
@@ -141,6 +150,21 @@ describe('without a code', () => {
 
   test('a single node pins nothing', async () => {
     expect(await readHistory((await replaceWithMultipart(1)).store)).toEqual([]);
+  });
+
+  test('a replay does not pin a missing file that was accepted and repaired afterward', async () => {
+    const { disk, store: first } = await replaceWithMultipart(3);
+    const { record } = assertDefined(await first.loadPinnedRecord(KEY, ballot(2)), 'a pin');
+    for (const [path] of disk.files()) if (path.includes('/bodies/')) disk.loseFile(path);
+    first.invalidateBodyHandle(KEY, bodyId(1));
+    expect(await first.readBody(KEY, bodyId(1), 0, 12)).toBeNull();
+    await first.accept(KEY, 'x', ballot(3), assertDefined(record, 'a record'));
+    await stageFile(first, KEY, bodyId(1), Buffer.alloc(12, 'x'));
+    disk.crash();
+    const second = await openStoreOrThrow(disk.boot(), OPTIONS);
+    for (const pin of [...second.listPins()]) await second.releasePin(KEY, pin.bodyId, 'delete');
+    await waitTicks(50);
+    expect(disk.files().filter(([path]) => path.includes('/bodies/'))).toHaveLength(1);
   });
 
   test('a pin survives checkpoints, and its end survives a crash', async () => {
