@@ -110,7 +110,7 @@ export class KeyReconciler {
     deletedRows: readonly NamedRecord[],
   ): Promise<void> {
     const { head, found } = snapshot;
-    const history = this.#listNullStates(snapshot, salvage);
+    const history = await this.#confirmNullStates(snapshot, this.#listNullStates(snapshot, salvage), deletedRows);
     await this.#applyPending(snapshot, salvage, history);
     const rows = await this.#readRows();
     const current = found && head.current && (await this.#describe('head', this.#key.name, found.record, head.current));
@@ -149,10 +149,13 @@ export class KeyReconciler {
     if (found === null) return [];
     const describe = (record: LiveRecord): NullState => {
       const head = decodeHead(record);
-      const { current, nullSeq, isNullDeleted } = head;
+      const { current, nullSeq, isNullDeleted, pending } = head;
+      const nullRowId = nullSeq && toVersionRow(nullSeq).id;
       // The versions of an earlier bucket with this name were deleted, and may have had another owner.
       const isDeleted =
-        isNullDeleted === true || (current?.seq ?? '') < (nullSeq ?? '') || !isInBucket(head, bucket.id);
+        (isNullDeleted ?? pending.some(({ kind, row }) => kind === 'delete' && row.id === nullRowId)) ||
+        (current?.seq ?? '') < (nullSeq ?? '') ||
+        !isInBucket(head, bucket.id);
       const seq = isDeleted ? null : nullSeq;
       const stamp = toSeq(record.version);
       const isCertain = isNullDeleted !== null || current?.seq === seq;
@@ -166,6 +169,34 @@ export class KeyReconciler {
       merged,
       heads.map(({ record }) => describe(record)),
     );
+  }
+
+  /**
+   * A key can keep the uncertain state of release 0.3.0 for years. The tombstone of the version's row resolves it: a
+   * commit first applies the deletions of earlier ones, so the version existed at every commit before that tombstone.
+   */
+  async #confirmNullStates(
+    { found, head }: HeadSnapshot,
+    history: readonly NullState[],
+    deletedRows: readonly NamedRecord[],
+  ): Promise<NullState[]> {
+    // A write that was never chosen has replaced nothing. The operation history proves which ones were.
+    const commits = new Set([head.nullSeq, ...(found?.record.ops ?? []).map(({ version }) => toSeq(version))]);
+    const overwrites = history.flatMap(({ seq }) => (seq !== null && commits.has(seq) ? [seq] : [])).sort();
+    const confirmed = new Set<NullState>();
+    for (const deletedSeq of new Set(deletedRows.map(({ record }) => decodeVersionRow(record).version.seq))) {
+      const state = history.find(({ seq }) => seq === deletedSeq);
+      if (state === undefined || state.isCertain) continue;
+      // That release pins nothing, so the head of an explicit deletion before the overwrite may be on no snapshot.
+      const liveAt = overwrites.find((seq) => seq > state.stamp) ?? state.stamp;
+      const inspect = ({ record }: RegisterState): RegisterChange => {
+        if (record?.kind === 'tombstone' && toSeq(record.version) > liveAt) confirmed.add(state);
+        return KEEP;
+      };
+      const row = toVersionRow(deletedSeq);
+      await this.#tryWrite([formatRowName(this.#key.name, row)], () => this.#key.updateRow(row, inspect));
+    }
+    return history.map((state) => (confirmed.has(state) ? { ...state, isCertain: true } : state));
   }
 
   #selectNullVersion({ found }: HeadSnapshot, history: readonly NullState[], copies: FoundVersion[]): NullChoice {

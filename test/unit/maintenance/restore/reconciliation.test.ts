@@ -6,7 +6,8 @@ import { DhtError, type ErrorCode } from '../../../../src/common/domain/error-ca
 import { formatSalvageName, SALVAGED_ROW_TAG } from '../../../../src/common/domain/restore.ts';
 import type { WallMs } from '../../../../src/common/domain/instant.ts';
 import { encodeRow } from '../../../../src/model/records/record-codec.ts';
-import { parseRowName, type Table } from '../../../../src/model/records/row-names.ts';
+import type { Head } from '../../../../src/model/records/records.ts';
+import { parseRowName, toVersionRow, type Table } from '../../../../src/model/records/row-names.ts';
 import { toSeq } from '../../../../src/model/records/seq.ts';
 import { reconcileSnapshots } from '../../../../src/maintenance/restore/reconciliation.ts';
 import { KeyRegisters } from '../../../../src/model/transaction/key-registers.ts';
@@ -453,12 +454,49 @@ describe.each([
     expect(await restore()).toEqual(['newer', 'old']);
   });
 
-  test('stays deleted if release 0.3.0 has deleted it', async () => {
-    await fixture.deleteVersion('null');
-    const key = new KeyRegisters(fixture.registers, AUTHZ.name);
-    const snapshot = await key.readHead();
-    await key.replaceHead(snapshot, { ...snapshot.head, isNullDeleted: null, pending: [] });
-    expect(await restore()).toEqual(['newer']);
+  describe('behind a head of release 0.3.0', () => {
+    async function removeHeadField(changes: Partial<Head> = {}): Promise<void> {
+      const key = new KeyRegisters(fixture.registers, AUTHZ.name);
+      const snapshot = await key.readHead();
+      await key.replaceHead(snapshot, { ...snapshot.head, isNullDeleted: null, ...changes });
+    }
+
+    beforeEach(async () => {
+      await removeHeadField();
+      early = takeSnapshot();
+    });
+
+    test.each([1, 2])('survives %i overwrites whose parts are lost', async (count) => {
+      for (let i = 0; i < count; i++) await putMultipart('incomplete');
+      expect(await restore()).toEqual(['newer', 'old']);
+    });
+
+    test('survives although no snapshot has the head of its overwrite', async () => {
+      await fixture.put('new');
+      rollBack(early, 'head');
+      expect(await restore()).toEqual(['newer', 'old']);
+    });
+
+    test('stays deleted if that release has deleted it', async () => {
+      await fixture.deleteVersion('null');
+      await removeHeadField({ pending: [] });
+      expect(await restore()).toEqual(['newer']);
+    });
+
+    test('stays deleted if the head still lists the deletion as pending', async () => {
+      const key = new KeyRegisters(fixture.registers, AUTHZ.name);
+      const row = toVersionRow(assertDefined((await key.readHead()).head.nullSeq, 'a null version'));
+      await removeHeadField({ pending: [{ kind: 'delete', row }] });
+      await key.updateRow(row, () => ({ kind: 'delete' }));
+      expect(await restore()).toEqual(['newer']);
+    });
+
+    test('stays deleted behind a dropped upload although no snapshot has the head of its deletion', async () => {
+      await fixture.deleteVersion('null');
+      await putMultipart('incomplete');
+      pinned = [];
+      expect(await restore()).toEqual(['newer']);
+    });
   });
 
   test('stays replaced by a complete overwrite', async () => {
