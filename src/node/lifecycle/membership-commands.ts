@@ -256,8 +256,8 @@ export class MembershipCommands {
   }
 
   #getLayoutChangeDeps(): LayoutChangeDeps {
-    const isStopped = (): boolean => this.#node.getTermination() !== null;
-    return { driver: this.#components.member.driver, clock: this.#node.deps.clock, isStopped };
+    const { member, transfers } = this.#components;
+    return { driver: member.driver, sleeper: transfers.sleeper };
   }
 }
 

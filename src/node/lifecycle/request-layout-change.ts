@@ -2,12 +2,12 @@
 import type { MembershipDriver } from '../../cluster/membership/driver/membership-driver.ts';
 import type { Epoch } from '../../common/domain/ids.ts';
 import type { Layout } from '../../common/domain/layout.ts';
-import type { Clock } from '../../common/ports/clock.ts';
+import type { Sleeper } from '../../common/pacing/sleeper.ts';
 
 export interface LayoutChangeDeps {
   readonly driver: Pick<MembershipDriver, 'current' | 'dispatch'>;
-  readonly clock: Clock;
-  readonly isStopped: () => boolean;
+  /** Stops with the node. */
+  readonly sleeper: Sleeper;
 }
 
 export interface LayoutChangeTimes {
@@ -23,7 +23,7 @@ export interface LayoutChangeTimes {
  * @returns A later layout, which may lack the change, or null if the time is up or the node has stopped.
  */
 export async function requestLayoutChange(
-  { driver, clock, isStopped }: LayoutChangeDeps,
+  { driver, sleeper }: LayoutChangeDeps,
   epoch: Epoch,
   request: Parameters<MembershipDriver['dispatch']>[0],
   { timeoutMs, pollMs, resendMs }: LayoutChangeTimes,
@@ -31,10 +31,8 @@ export async function requestLayoutChange(
   for (let waitedMs = 0; ; waitedMs += pollMs) {
     const layout = driver.current()?.layout;
     if (layout !== undefined && layout.epoch !== epoch) return layout;
-    if (isStopped() || waitedMs >= timeoutMs) return null;
+    if (sleeper.isStopped || waitedMs >= timeoutMs) return null;
     if (waitedMs % resendMs === 0) driver.dispatch(request);
-    await new Promise<void>((resolve) => {
-      clock.after(pollMs, resolve);
-    });
+    await sleeper.wait(pollMs);
   }
 }

@@ -94,6 +94,22 @@ test.each([-20, 0, 20])('a removal and a higher factor %d ms later cannot leave 
   });
 });
 
+test('a shutdown ends the wait for the voters and leaves no timer', async () => {
+  await runOnNodes(4, async (scenario) => {
+    const node = scenario.getNode('node:1');
+    const { service } = scenario.getInstance(node);
+    // The layout checker must have seen the earlier factor.
+    await scenario.sleep(1_000);
+    const { epoch } = service.ring();
+    const outcomes: string[] = [];
+    void service.changeTopology({ replicationFactor: 4 }).then(({ outcome }) => outcomes.push(outcome));
+    await scenario.waitUntil(() => service.ring().epoch !== epoch, 'the change');
+    expect(outcomes).toEqual([]);
+    await node.stop();
+    expect(outcomes).toEqual(['applied']);
+  });
+});
+
 test('an aborted rebalance keeps the higher factor and is retried', async () => {
   await runWithObjects(5, async (scenario, service) => {
     const nodes = service.ring().members.map(({ name }) => scenario.getNode(name));
