@@ -114,7 +114,7 @@ export class StoreState {
     this.work = new WorkIndex({ hashName, isLive: (key) => this.index.hasWork(key) });
     this.#stagedBodies = new StagedBodies({
       countMax: options.stagedBodiesMax,
-      timeToLiveMs: options.bodies.stagingTtlMs,
+      limits: options.bodies,
       expiresPins: !this.#rules.noExpiry,
       onEvict: (bodyId, { at }) => {
         if (at === BODY_IN_FILE) this.#forgottenBodyFiles.add(hashBodyId(bodyId));

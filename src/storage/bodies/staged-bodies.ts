@@ -15,6 +15,7 @@
  * Source: protocol R6, R7, R14; erasure-coding.md#c3, C8, C9.
  */
 import { compareBallots } from '../../common/domain/ballot.ts';
+import type { BodyLimits } from '../../common/domain/body-limits.ts';
 import type { ShardId } from '../../common/domain/erasure-code.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
@@ -36,7 +37,8 @@ type StagedBody = BodyLocation & { readonly key: ObjectKey | null; readonly stag
 
 export interface StagedBodiesOptions {
   readonly countMax: number;
-  readonly timeToLiveMs: number;
+  /** Read on each use, because a simulation raises the TTL when its faults end. */
+  readonly limits: Pick<BodyLimits, 'stagingTtlMs'>;
   /** Test only: violates C3. */
   readonly expiresPins: boolean;
   /** Called when a body expires, is evicted or is dropped. */
@@ -160,7 +162,7 @@ export class StagedBodies {
   }
 
   #isExpired(stagedAt: MonotonicMs, now: MonotonicMs): boolean {
-    return elapsedMs(stagedAt, now) >= this.#options.timeToLiveMs;
+    return elapsedMs(stagedAt, now) >= this.#options.limits.stagingTtlMs;
   }
 
   /** Updates the log position without resetting the TTL. */

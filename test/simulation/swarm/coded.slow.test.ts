@@ -24,6 +24,7 @@ test.each([
   [1300785, 'writes whose copies had expired preempted catch-up until their deadline'],
   [1300944, 'a recode whose copies had expired blocked the next one until its deadline'],
   [1300311, 'the shards of every recode expired before its PREPARE'],
+  [4100228, 'the shards of every recode expired after 100 ms, although the faults had stopped'],
   [1300689, 'every failed recode left a new pin'],
   [1301034, 'the write-backs of five replicas preempted each other forever'],
 ])(

@@ -423,6 +423,7 @@ class LayoutRun {
   #stopFaults(): void {
     this.#isFaultPhase = false;
     this.#clients.stop();
+    this.#coding?.stopExpiry();
     this.#tornWrites?.stop();
     Object.assign(this.#network.faults, { lossRate: 0, duplicateRate: 0, slowRate: 0 });
     this.#network.blockedLinks.clear();

@@ -9,7 +9,7 @@ import type { MemoryNode } from './memory-node.ts';
 
 const CHECK_INTERVAL_MS = 20;
 const REPAIR_TIMEOUT_MS = 30_000;
-/** Expiry outlasts the faults, so the first shard of a recode must be able to survive until the last is stored. */
+/** With less, hardly any coded write would commit, because its first shard must survive until the last is stored. */
 const MIN_STAGING_TTL_MS = 100;
 
 /** Makes bodies of a few bytes large, and lets sweeps and recodes race with writes. */
@@ -63,6 +63,11 @@ export class MemoryCoding {
     this.#checker.observe(nodes, layout);
     const reporter = nodes.find(({ process }) => (process?.core.lostItems.count ?? 0) > 0);
     if (reporter !== undefined) this.#sim.abort(`${reporter.name} reports a lost body, but every body had k shards`);
+  }
+
+  /** A short staging TTL is a fault: if it is less than an upload takes, no recode ever commits. */
+  stopExpiry(): void {
+    for (const node of this.#getCluster().nodes) node.resetStagingTtl();
   }
 
   /** Fails the run unless every body reaches the layout's code on all its replicas, and every pin is swept. */

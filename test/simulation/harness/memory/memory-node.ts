@@ -5,6 +5,7 @@
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
 import type { BodyId, Epoch, NodeId } from '../../../../src/common/domain/ids.ts';
+import { STAGING_TTL_MS } from '../../../../src/common/domain/limits.ts';
 import type { ObjectKey } from '../../../../src/common/domain/ring-position.ts';
 import type { Rules } from '../../../../src/common/domain/rules.ts';
 import { Recoder } from '../../../../src/kv/repair/recoder.ts';
@@ -176,6 +177,11 @@ export class MemoryNode implements ShardNode {
       { ...options, inlineBytesMax: bodies.inlineBytesMax },
     );
     for (; !sleeper.isStopped; recoder.runIfDue()) await sleeper.wait(RECODER_TICK_MS);
+  }
+
+  /** Restores the production TTL, also in the running process. */
+  resetStagingTtl(): void {
+    Object.assign(this.#options.tuning.bodies, { stagingTtlMs: STAGING_TTL_MS });
   }
 
   currentId(): NodeId {

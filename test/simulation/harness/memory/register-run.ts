@@ -266,6 +266,7 @@ class RegisterRun {
   #stopFaults(): void {
     this.#isFaultPhase = false;
     this.#clients.stop();
+    this.#coding?.stopExpiry();
     Object.assign(this.#network.faults, { lossRate: 0, duplicateRate: 0 });
     this.#network.blockedLinks.clear();
   }
