@@ -4,11 +4,17 @@ import { createSwarmRun } from '../harness/swarm-run.ts';
 
 const MAX_SEEDS = 200;
 /** Where to start the search for the rules that few seeds detect. */
-const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = { unlinkAfterAccept: 177 };
+const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = {
+  unlinkAfterAccept: 177,
+  purgeRequiresAllReplicas: 21,
+  purgeRechecksTombstone: 35,
+  emptyDiskGetsNewId: 10,
+};
 
 /** Asserts that the full-node simulation finds a violation with the rule disabled, and that the first one matches. */
 export async function expectViolation(rule: keyof Rules, message: RegExp): Promise<void> {
-  for (let seed = KNOWN_SEEDS[rule] ?? 1; seed <= MAX_SEEDS; seed++) {
+  const firstSeed = KNOWN_SEEDS[rule] ?? 1;
+  for (let seed = firstSeed; seed < firstSeed + MAX_SEEDS; seed++) {
     const { violations } = await createSwarmRun({ seed, linesMax: 0, rules: { ...ALL_RULES, [rule]: false } }).run();
     if (violations[0] === undefined) continue;
     expect(violations[0]).toMatch(message);

@@ -5,8 +5,11 @@ import { findFirstViolation } from '../../support/seed-search.ts';
 
 const MAX_SEEDS = 1000;
 const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = {
-  adoptHighest: 743,
-  catchUpResetsOnNewEpoch: 83,
+  acceptedIsNotDecided: 198,
+  adoptHighest: 1001,
+  rebalanceWaitsForCatchUp: 26,
+  catchUpResetsOnNewEpoch: 104,
+  abortsWithoutMajority: 30,
   leavingNodeAwaitsQuorum: 74,
 };
 

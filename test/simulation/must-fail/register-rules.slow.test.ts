@@ -15,6 +15,17 @@ import { createSingleRangeLayout, ReplicaCluster } from '../../support/replica-c
 
 /** Each test disables one safety rule of the per-key Paxos register and expects a consistency violation. */
 const MAX_SEEDS = 1000;
+const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = {
+  replyAfterFsync: 793,
+  retryChecksPurgedHistory: 314,
+  emptyDiskGetsNewId: 18,
+  readWriteBack: 26,
+  retainedCatchUp: 14,
+  discardsStaleRanges: 90,
+  epochFence: 91,
+  requiresNewSetQuorum: 86,
+  purgeReconcilesReplicas: 12,
+};
 
 const historyEntry = (
   invokeAt: number,
@@ -44,7 +55,8 @@ describe('the register simulation finds a violation with a rule disabled:', () =
   test.each(cases)(
     '%s',
     async (_title, rule) => {
-      const failure = await findFirstViolation(runRegisters, { ...ALL_RULES, [rule]: false }, MAX_SEEDS);
+      const rules = { ...ALL_RULES, [rule]: false };
+      const failure = await findFirstViolation(runRegisters, rules, MAX_SEEDS, KNOWN_SEEDS[rule]);
       expect(failure).not.toBeNull();
       console.log(`${rule} disabled: caught by seed ${assertDefined(failure, 'seed').seed}`);
     },
