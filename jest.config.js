@@ -6,6 +6,10 @@
  * fails in a test as it would in production.
  */
 import { availableParallelism } from 'node:os';
+import path from 'node:path';
+
+// The tests start hundreds of processes from the TypeScript sources. Caching halves the CPU time of each start.
+process.env.NODE_COMPILE_CACHE ??= path.join(import.meta.dirname, 'node_modules/.cache/node-compile-cache');
 
 const SLOW = '\\.slow\\.test\\.ts$';
 
