@@ -101,7 +101,6 @@ export const CRASH_SCENARIOS: readonly Scenario[] = [
     description: 'restarts a node with SIGTERM; the membership does not change',
     replicas: 3,
     requiredCapabilities: [],
-    isShort: true,
     steps: async (cluster, context) => {
       const before = await cluster.nodes[0]?.ring();
       const detection = watchDetection(cluster, 1, HEALTHY_TIMEOUT_MS);

@@ -164,7 +164,8 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
     isShort: true,
     steps: async (cluster, context) => {
       const before = await listMemberIds(cluster);
-      for (const [i, fault] of (['hang', 403, 404, 500] as const).entries()) {
+      const faults = context.isQuick ? (['hang', 404] as const) : (['hang', 403, 404, 500] as const);
+      for (const [i, fault] of faults.entries()) {
         const ordinal = i % 3;
         await cluster.setApiFault(fault);
         context.logAction(`API fault ${String(fault)}; SIGTERM of node ${ordinal}`);
@@ -189,13 +190,14 @@ export const MEMBERSHIP_SCENARIOS: readonly Scenario[] = [
   {
     number: 13,
     name: 'cold-start',
-    description: 'bootstraps five times with random pod and DNS delays; each attempt forms exactly one cluster',
+    description: 'bootstraps repeatedly with random pod and DNS delays; each attempt forms exactly one cluster',
     replicas: 3,
     requiredCapabilities: ['bootstrap'],
     isShort: true,
     steps: async (cluster, context) => {
-      for (let i = 0; i < 5; i++) {
-        context.logAction(`bootstrap ${i + 1} of 5`);
+      const rounds = context.isQuick ? 2 : 5;
+      for (let i = 0; i < rounds; i++) {
+        context.logAction(`bootstrap ${i + 1} of ${rounds}`);
         const ids = await cluster.bootstrapNewCluster(() => context.random.float());
         if (ids.size !== 1) context.fail(`bootstrap formed ${ids.size} clusters: ${[...ids].join(', ')}`);
       }

@@ -15,6 +15,7 @@ const CLUSTER_CONCURRENCY = Math.max(2, Math.min(3, availableParallelism() - 1))
 const SCENARIO_TIMEOUT_MS = 900_000;
 const TEST_TIMEOUT_MS = 1_800_000;
 const MAIN = path.join(import.meta.dirname, 'main.ts');
+const OPTIONS = ['--quick', '--busy', '--clients', '3'];
 
 interface ScenarioRun {
   readonly code: number | null;
@@ -32,7 +33,7 @@ function spawnScenario(name: string): Promise<ScenarioRun> {
   return new Promise((resolve) => {
     const child = spawn(
       process.execPath,
-      [MAIN, '--scenario', ...name.split(' '), '--busy', '--clients', '3', '--directory', path.join(directory, name)],
+      [MAIN, '--scenario', ...name.split(' '), ...OPTIONS, '--directory', path.join(directory, name)],
       { stdio: ['ignore', 'pipe', 'pipe'], timeout: SCENARIO_TIMEOUT_MS, killSignal: 'SIGKILL' },
     );
     let text = '';
