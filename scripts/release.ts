@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { findK6 } from '../loadtest/runner/k6-binary.ts';
 import { requireProgram } from '../test/e2e/clients/installed.ts';
+import { BROWSER_PATH } from '../test/e2e/console/console-fixture.ts';
 import { requireOldCommit } from '../test/e2e/upgrade/old-build.ts';
 import { CODED_COMPONENTS, type Component } from '../test/simulation/harness/component-swarm.ts';
 import { exitWithUsage, parseToolArguments } from '../test/support/tool-arguments.ts';
@@ -57,6 +58,21 @@ const SUITES: Readonly<Record<string, Suite>> = {
       ['test/e2e/minio-go/main.ts', '--suite', minioGoDir],
       ['test/e2e/minio-go/main.ts', '--suite', minioGoDir, '--tls'],
     ],
+  },
+  'long-forms': {
+    description: 'the tests that CI shortens; needs promtool, Helm, Chromium, aws, mc, rclone and restic',
+    checkPrerequisites: () => {
+      requireCommand('promtool', '--version');
+      requireCommand('helm', 'version');
+      if (BROWSER_PATH === null) throw new Error('Chromium is not installed.');
+      (['aws', 'mc', 'rclone', 'restic'] as const).forEach(requireProgram);
+    },
+    commands: [
+      [...JEST, 'swarm/full-node.slow', 'swarm/layouts.slow', 'every-crash-point', 'objects/listing-costs'],
+      [...JEST, 'observability/rules.slow', 'node-loss.slow', 'memory-attacks.slow'],
+      [...JEST, '--runInBand', 'clients/s3.clients', 'console/console.browser'],
+    ],
+    environment: { LONG_RUN: '1' },
   },
   mutation: {
     description: 'mutation testing of the checks that guard deletions and permissions',
@@ -147,7 +163,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
     description: 'imports thousands of versions from MinIO while killing the importer and nodes; needs minio',
     checkPrerequisites: () => (['mc', 'minio', 'rclone'] as const).forEach(requireProgram),
     commands: [[...JEST, 'migration.clients']],
-    environment: { IMPORT_LONG_RUN: '1' },
+    environment: { LONG_RUN: '1' },
   },
   notifications: {
     description: 'bucket notifications while nodes and the receiver fail, and at the backlog limit; needs mc',
@@ -186,7 +202,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       [...JEST, 'declaration.release'],
       [...JEST, 'upgrade.release'],
     ],
-    environment: { KUBE_LONG_RUN: '1' },
+    environment: { LONG_RUN: '1' },
   },
   'coded-kube': {
     description: 'installs 2+1, scales it and kills pods under k6; needs Helm, k6, a cluster and DHT_TEST_IMAGE',

@@ -13,6 +13,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
 import aws4 from 'aws4';
 import pMap from 'p-map';
+import { IS_LONG_RUN } from '../support/long-run.ts';
 import { readPeakRssMiB, readRssMiB } from '../support/process-memory.ts';
 import {
   encodeChunks,
@@ -24,7 +25,7 @@ import {
 } from '../support/raw-request.ts';
 import { RealCluster, type RealNode } from '../support/real-cluster.ts';
 
-const ATTACK_MS = 1000 * Number(process.env['ATTACK_SECONDS'] ?? 30);
+const ATTACK_MS = 1000 * Number(process.env['ATTACK_SECONDS'] ?? (IS_LONG_RUN ? 30 : 10));
 const MEMORY_LIMIT_MIB = 1024;
 const HEAP_LIMIT = '--max-old-space-size=512';
 /** Each connection is abandoned after this long on average, and replaced. */

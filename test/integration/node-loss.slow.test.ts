@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process';
 import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import { afterEach, describe, expect, test } from '@jest/globals';
+import { IS_LONG_RUN } from '../support/long-run.ts';
 import { RealCluster, waitUntil, type RealNode } from '../support/real-cluster.ts';
 
 const ENTRY_POINT = path.resolve(import.meta.dirname, '../../src/app/main.ts');
@@ -51,7 +52,7 @@ async function isDown(observer: RealNode, node: RealNode): Promise<boolean> {
 }
 
 describe('permanent node loss', () => {
-  test.each([2, 3])(
+  test.each(IS_LONG_RUN ? [2, 3] : [3])(
     'the sole survivor of %i nodes recovers with every object and accepts new nodes',
     async (count) => {
       const nodes = await startCluster(count);

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
 import { randomBytes } from 'node:crypto';
 import type { NodeView, RingView } from '../../../src/node/status/node-service.ts';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
 import { computeWorstCaseMovedBytes, type SizedObject } from '../../support/rebalance-bytes.ts';
 import {
   KubeClient,
@@ -41,8 +42,15 @@ const REAP_TIMEOUT_MS = 300_000;
  */
 const MAX_STREAMED_RATIO = 1.5;
 const OBJECT_COUNT = 120;
-/** Set by `npm run test:release -- kube`. CI runs a short form. */
-const IS_LONG_RUN = process.env['KUBE_LONG_RUN'] === '1';
+const SCALE_STEPS = IS_LONG_RUN ? [5, 3, 1, 3] : [5, 3];
+/**
+ * Set by every Helm command after the first install, so that only the first upgrade replaces the pods. The short form
+ * lowers the ten-second waits before a pod stops and between the pods of a rollout.
+ */
+const COMMON_VALUES = [
+  'podAnnotations.upgraded=once',
+  ...(IS_LONG_RUN ? [] : ['shutdown.drainDelaySeconds=3', 'minReadySeconds=3']),
+];
 
 const missingPrerequisite = findMissingPrerequisite();
 if (missingPrerequisite !== null) throw new Error(missingPrerequisite);
@@ -59,6 +67,10 @@ describe('Helm chart on Kubernetes', () => {
   afterAll(async () => {
     await client.deleteNamespace();
   });
+
+  function installRelease(release: string, ...values: readonly string[]): Promise<void> {
+    return install(client, release, ...COMMON_VALUES, ...values);
+  }
 
   async function storeObjects(): Promise<void> {
     for (let i = 0; i < OBJECT_COUNT; i++) {
@@ -163,12 +175,27 @@ describe('Helm chart on Kubernetes', () => {
     expect(await runHelm('test', RELEASE, '--namespace', client.namespace)).toContain('Succeeded');
   });
 
+  // Must be the first upgrade. The pods that it replaces still have the default drain delay.
+  test('completes a rolling restart without failed requests', async () => {
+    const before = (await client.listPods(RELEASE)).map(({ uid }) => uid);
+    await runUnderLoad('rolling restart', async () => {
+      await installRelease(RELEASE);
+      await pollUntil(
+        async () => (await client.listPods(RELEASE)).every(({ uid, isReady }) => isReady && !before.includes(uid)),
+        TERMINATION_TIMEOUT_MS,
+        'every pod is replaced',
+      );
+    });
+    await waitUntilStable(3);
+    expect(await findLostKeys(url)).toEqual([]);
+  });
+
   const scaleMethods: [string, (replicas: number) => Promise<void>][] = [
-    ['helm upgrade', (replicas) => install(client, RELEASE, `replicaCount=${replicas}`)],
+    ['helm upgrade', (replicas) => installRelease(RELEASE, `replicaCount=${replicas}`)],
   ];
   if (IS_LONG_RUN) scaleMethods.push(['kubectl scale', (replicas) => client.scale(RELEASE, replicas)]);
-  test.each(scaleMethods)('scales to 5, 3, 1 and 3 nodes with %s without data loss', async (method, scale) => {
-    for (const replicas of [5, 3, 1, 3]) {
+  test.each(scaleMethods)('scales up and down with %s without data loss', async (method, scale) => {
+    for (const replicas of SCALE_STEPS) {
       const before = new Set(
         (await client.core.listNamespacedPersistentVolumeClaim({ namespace: client.namespace })).items.map(
           ({ metadata }) => metadata?.name,
@@ -198,20 +225,6 @@ describe('Helm chart on Kubernetes', () => {
       );
       for (const claim of before) expect(after).toContain(claim);
     }
-  });
-
-  test('completes a rolling restart without failed requests', async () => {
-    const before = (await client.listPods(RELEASE)).map(({ uid }) => uid);
-    await runUnderLoad('rolling restart', async () => {
-      await install(client, RELEASE, `podAnnotations.restarted=${randomBytes(4).toString('hex')}x`);
-      await pollUntil(
-        async () => (await client.listPods(RELEASE)).every(({ uid, isReady }) => isReady && !before.includes(uid)),
-        TERMINATION_TIMEOUT_MS,
-        'every pod is replaced',
-      );
-    });
-    await waitUntilStable(3);
-    expect(await findLostKeys(url)).toEqual([]);
   });
 
   test('stays available when a pod is force-deleted', async () => {
@@ -324,7 +337,7 @@ describe('Helm chart on Kubernetes', () => {
       TERMINATION_TIMEOUT_MS,
       'no pod is left',
     );
-    await install(client, RELEASE);
+    await installRelease(RELEASE);
     await client.waitUntilReady(RELEASE, 3, READY_TIMEOUT_MS);
     url = await client.getServiceUrl(RELEASE);
     await waitUntilStable(3);
@@ -338,7 +351,7 @@ describe('Helm chart on Kubernetes', () => {
   if (IS_LONG_RUN)
     test('removes a node that was killed before it could leave', async () => {
       const helmValues = ['membership.reapAfterSeconds=60'];
-      await install(client, RELEASE, ...helmValues, 'replicaCount=4');
+      await installRelease(RELEASE, ...helmValues, 'replicaCount=4');
       await client.waitUntilReady(RELEASE, 4, READY_TIMEOUT_MS);
       await waitUntilStable(4);
       // Force deletion kills the pod during the drain delay, before the node can leave the cluster.
@@ -346,12 +359,11 @@ describe('Helm chart on Kubernetes', () => {
       await client.deletePod(`${RELEASE}-3`, 0);
       await waitUntilStable(3, REAP_TIMEOUT_MS);
       expect(await findLostKeys(url)).toEqual([]);
-      await install(client, RELEASE);
+      await installRelease(RELEASE);
     });
 
   test('stays isolated from a second release that uses zones and network policies', async () => {
-    await install(
-      client,
+    await installRelease(
       'other',
       'replicaCount=2',
       'gateway.auth.anonymous=true',
@@ -416,8 +428,7 @@ describe('Helm chart on Kubernetes', () => {
       namespace: client.namespace,
       body: { metadata: { name: 'existing' }, stringData },
     });
-    await install(
-      client,
+    await installRelease(
       'no-api',
       'kubernetes.enabled=false',
       'cluster.existingSecret=existing',
@@ -444,7 +455,7 @@ describe('Helm chart on Kubernetes', () => {
     };
     const deploy = async (...values: readonly string[]): Promise<void> => {
       const [before] = await client.listPods('open');
-      await install(client, 'open', 'replicaCount=1', 'shutdown.drainDelaySeconds=0', ...values);
+      await installRelease('open', 'replicaCount=1', 'shutdown.drainDelaySeconds=0', ...values);
       await pollUntil(
         async () =>
           (await client.listPods('open')).some(({ uid, isReady }) => isReady && uid !== before?.uid) &&

@@ -4,12 +4,14 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { spawnSync } from 'node:child_process';
-import { readdirSync } from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { parse } from 'yaml';
 import { CHART, HELM, ROOT, parseManifests, readText, render } from '../chart/chart-files.ts';
 import { listMetricNames } from './exported-metrics.ts';
 import { toMetricName, extractSeriesNames } from './series-names.ts';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
 
 interface Rule {
   readonly alert?: string;
@@ -21,6 +23,9 @@ interface Rule {
 }
 interface Groups {
   readonly groups: readonly { readonly name: string; readonly rules: readonly Rule[] }[];
+}
+interface PromtoolTests {
+  readonly tests: readonly { readonly promql_expr_test: readonly { readonly expr: string }[] }[];
 }
 
 const RULES_FILE = path.join(CHART, 'files/rules.yaml');
@@ -83,10 +88,31 @@ describe('alert rules', () => {
 const testWithPromtool = spawnSync('promtool', ['--version']).status === 0 ? test : test.skip;
 if (testWithPromtool === test.skip) console.warn('Skipping alert unit tests: promtool is not on the PATH');
 
+/**
+ * Writes one test file per case, with the recording rules and only the alerts that the case queries. promtool
+ * evaluates every loaded rule at every step, which takes minutes with all of them.
+ */
+function splitPromtoolTests(directory: string): readonly string[] {
+  const suite = parse(readText(PROMTOOL_TESTS)) as PromtoolTests;
+  const { groups } = parse(readText(RULES_FILE)) as Groups;
+  return suite.tests.map((testCase, i) => {
+    const queries = testCase.promql_expr_test.map(({ expr }) => expr).join();
+    const isNeeded = ({ alert }: Rule): boolean => alert === undefined || queries.includes(`alertname="${alert}"`);
+    const neededGroups = groups.map((group) => ({ ...group, rules: group.rules.filter(isNeeded) }));
+    const [rulesFile, testFile] = [path.join(directory, `${i}.rules.yaml`), path.join(directory, `${i}.yaml`)];
+    writeFileSync(rulesFile, JSON.stringify({ groups: neededGroups }));
+    writeFileSync(testFile, JSON.stringify({ ...suite, rule_files: [rulesFile], tests: [testCase] }));
+    return testFile;
+  });
+}
+
 testWithPromtool(
   'promtool unit tests pass',
   () => {
-    const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', PROMTOOL_TESTS], { encoding: 'utf8' });
+    const directory = mkdtempSync(path.join(tmpdir(), 'dht-promtool-'));
+    const files = IS_LONG_RUN ? [PROMTOOL_TESTS] : splitPromtoolTests(directory);
+    const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', ...files], { encoding: 'utf8' });
+    rmSync(directory, { recursive: true });
     expect(`${stdout}${stderr}`).toContain('SUCCESS');
     expect(status).toBe(0);
   },

@@ -1,6 +1,6 @@
 /**
  * Runs the commands in docs/guides/migrate.md, migrating from a real MinIO server to a real cluster, and kills the
- * importer and nodes midway. IMPORT_LONG_RUN=1 selects the long form.
+ * importer and nodes midway.
  */
 import { spawn } from 'node:child_process';
 import { hash, randomBytes } from 'node:crypto';
@@ -14,6 +14,7 @@ import { gzipSync } from 'node:zlib';
 import { S3, type ObjectVersion, type PutObjectCommandInput } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import pMap from 'p-map';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../../support/gateway-certificate.ts';
 import { RealCluster, reservePorts, type RealNode } from '../../support/real-cluster.ts';
 import { startServer } from './background-server.ts';
@@ -22,10 +23,9 @@ import { requireProgram, run } from './installed.ts';
 const ROOT = path.resolve(import.meta.dirname, '../../..');
 const MAIN = `${ROOT}/src/app/main.ts`;
 const [KEY, SECRET] = ['root-key', 'root-secret'];
-const SIZE =
-  process.env['IMPORT_LONG_RUN'] === '1'
-    ? { keys: 400, history: 1100, parts: 10, kills: 3, timeoutMs: 1_800_000 }
-    : { keys: 40, history: 3, parts: 2, kills: 1, timeoutMs: 600_000 };
+const SIZE = IS_LONG_RUN
+  ? { keys: 400, history: 1100, parts: 10, kills: 3, timeoutMs: 1_800_000 }
+  : { keys: 40, history: 3, parts: 2, kills: 1, timeoutMs: 600_000 };
 const HEADERS = {
   ContentType: 'text/css',
   ContentEncoding: 'gzip',

@@ -7,10 +7,12 @@ import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { installNodePackages, NODE_DIRECTORY, requirePythonProgram, requireProgram, run } from './installed.ts';
 import { S3Cluster } from './s3-cluster.ts';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
 
 /** Large enough for a multipart upload. The boto3 and AWS SDK scripts test 100 MB objects separately. */
 const LARGE_BYTES = 30_000_000;
 const SETUP_TIMEOUT_MS = 600_000;
+const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32-FO', 'CRC32C', 'CRC32C-FO', 'CRC64NVME', 'SHA1', 'SHA256'];
 
 const python = requirePythonProgram('python');
 installNodePackages();
@@ -24,6 +26,9 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
   afterAll(async () => {
     await cluster.stop();
   });
+
+  /** The short form runs the SDKs over both schemes, and most command-line clients over only one. */
+  const runsOver = (shortFormScheme: typeof scheme): boolean => IS_LONG_RUN || scheme === shortFormScheme;
 
   /** Creates a directory tree with one large, one empty and several small files. */
   function createTree(name: string): string {
@@ -69,10 +74,10 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
     expect(await aws(1, 'ls')).not.toContain(bucket);
   }
 
-  test('awscli 1', () => testAws(requirePythonProgram('aws'), 'awscli1'));
-  test('awscli 2', () => testAws(requireProgram('aws'), 'awscli2'));
+  if (runsOver('http')) test('awscli 1', () => testAws(requirePythonProgram('aws'), 'awscli1'));
+  if (runsOver('https')) test('awscli 2', () => testAws(requireProgram('aws'), 'awscli2'));
 
-  test('s3cmd', async () => {
+  async function testS3cmd(): Promise<void> {
     const files = createTree('s3cmd');
     const downloadDirectory = cluster.directory('s3cmd-back');
     const s3cmd = (index: 0 | 1, ...args: readonly string[]): Promise<string> => {
@@ -89,9 +94,11 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
     await s3cmd(1, 'sync', 's3://s3cmd/files/', `${downloadDirectory}/`);
     await expectSameContent(files, downloadDirectory);
     await s3cmd(0, 'rb', '--recursive', '--force', 's3://s3cmd');
-  });
+  }
 
-  test('rclone', async () => {
+  if (runsOver('http')) test('s3cmd', testS3cmd);
+
+  async function testRclone(): Promise<void> {
     const executable = requireProgram('rclone');
     const files = createTree('rclone');
     const downloadDirectory = path.join(cluster.directory('rclone'), 'back');
@@ -120,9 +127,11 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
     await runRclone('check', files, 'one:rclone/files');
     await runRclone('purge', 'one:rclone');
     expect(await runRclone('lsd', 'other:')).not.toContain('rclone');
-  });
+  }
 
-  test('restic, with a node killed during the restore', async () => {
+  if (runsOver('https')) test('rclone', testRclone);
+
+  async function testRestic(): Promise<void> {
     const executable = requireProgram('restic');
     const files = createTree('restic');
     const downloadDirectory = path.join(cluster.directory('restic'), 'back');
@@ -139,7 +148,9 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
     await restore;
     await expectSameContent(files, path.join(downloadDirectory, files));
     await cluster.restart(2);
-  });
+  }
+
+  if (runsOver('https')) test('restic, with a node killed during the restore', testRestic);
 
   describe('mc', () => {
     function mc(args: readonly string[], input: Buffer | string = ''): Promise<string> {
@@ -168,7 +179,7 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
       }
     });
 
-    test.each(['CRC32', 'CRC32-FO', 'CRC32C', 'CRC32C-FO', 'CRC64NVME', 'SHA1', 'SHA256'])(
+    test.each(runsOver('http') ? CHECKSUM_ALGORITHMS : ['CRC32C'])(
       'cp --checksum %s, single-part and multipart',
       async (algorithm) => {
         const directory = cluster.directory('mc-checksum');
@@ -184,14 +195,16 @@ describe.each(['http', 'https'] as const)('over %s', (scheme) => {
       },
     );
 
-    test('versions and undo', async () => {
-      await mc(['mb', '--with-versioning', 'one/mc-versions']);
-      for (const text of ['first', 'second']) await mc(['pipe', '--part-size', '5MiB', 'one/mc-versions/object'], text);
-      await mc(['rm', 'one/mc-versions/object']);
-      expect(await mc(['ls', '--versions', 'other/mc-versions'])).toMatch(/v3 DEL.*\n.*v2 PUT.*\n.*v1 PUT/);
-      await mc(['undo', '--last', '2', 'other/mc-versions/object']);
-      expect(await mc(['cat', 'one/mc-versions/object'])).toBe('first');
-      await mc(['rb', '--force', 'one/mc-versions']);
-    });
+    if (runsOver('http'))
+      test('versions and undo', async () => {
+        await mc(['mb', '--with-versioning', 'one/mc-versions']);
+        for (const text of ['first', 'second'])
+          await mc(['pipe', '--part-size', '5MiB', 'one/mc-versions/object'], text);
+        await mc(['rm', 'one/mc-versions/object']);
+        expect(await mc(['ls', '--versions', 'other/mc-versions'])).toMatch(/v3 DEL.*\n.*v2 PUT.*\n.*v1 PUT/);
+        await mc(['undo', '--last', '2', 'other/mc-versions/object']);
+        expect(await mc(['cat', 'one/mc-versions/object'])).toBe('first');
+        await mc(['rb', '--force', 'one/mc-versions']);
+      });
   });
 });

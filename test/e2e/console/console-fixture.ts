@@ -103,10 +103,12 @@ export async function signIn(page: Page, { id, secret }: typeof ROOT_CREDENTIALS
   await page.getByRole('button', { name: 'Sign in' }).click();
 }
 
-export async function createBucket(page: Page, name: string): Promise<void> {
+/** Enabling versioning, the console's default, takes several seconds. */
+export async function createBucket(page: Page, name: string, { isVersioned = true } = {}): Promise<void> {
   await page.getByRole('navigation', { name: 'Console' }).getByRole('link', { name: 'Buckets' }).click();
   await page.getByRole('button', { name: 'Create bucket' }).click();
   await page.getByLabel('Name').fill(name);
+  if (!isVersioned) await page.getByLabel('Enable versioning').uncheck();
   await page.getByRole('button', { name: 'Create', exact: true }).click();
   await page.getByRole('grid').waitFor();
 }

@@ -19,18 +19,21 @@ import {
   upload,
 } from './console-fixture.ts';
 import { buildPlaybackScript, recordVideo, createSilentWav } from './media.ts';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
 
 const describeWithBrowser = BROWSER_PATH === null ? describe.skip : describe;
 if (BROWSER_PATH === null) console.warn('Skipping browser tests: Chromium not found');
 
+/** Parts are 16 MiB, so the node is killed with most of them still to send. */
+const [LARGE_FILE_MIB, PARTS_BEFORE_KILL] = IS_LONG_RUN ? [1024, 10] : [256, 3];
 /** Uploading 1 GiB takes about 50 s of CPU time; the rest is headroom for a loaded machine. */
 const LARGE_UPLOAD_TIMEOUT_MS = 240_000;
 
-/** Writes a sparse 1 GiB file in which each MiB starts with its index, so that misordered parts are detected. */
+/** Writes a sparse file in which each MiB starts with its index, so that misordered parts are detected. */
 async function writeLargeFile(file: string): Promise<void> {
   const handle = await open(file, 'w');
-  await handle.truncate(2 ** 30);
-  for (let i = 0; i < 1024; i++) await handle.write(`MiB ${i}`, i * 2 ** 20);
+  await handle.truncate(LARGE_FILE_MIB * 2 ** 20);
+  for (let i = 0; i < LARGE_FILE_MIB; i++) await handle.write(`MiB ${i}`, i * 2 ** 20);
   await handle.close();
 }
 
@@ -105,7 +108,7 @@ describeWithBrowser('console', () => {
 
   test('opens, shares and deletes a key containing ".." without accessing another bucket', async () => {
     const page = await fixture.openSignedIn();
-    await createBucket(page, 'payroll');
+    await createBucket(page, 'payroll', { isVersioned: false });
     await upload(page, [createTextFile('pay.txt', 'confidential')]);
     await createBucket(page, 'inbox');
     const put = { headers: { 'x-console': '1', 'content-type': 'text/plain' }, data: 'injected' };
@@ -131,7 +134,7 @@ describeWithBrowser('console', () => {
     const page = await fixture.open();
     await page.goto(fixture.url.replace('localhost', 'console.s3.localhost'));
     await signIn(page, ROOT_CREDENTIALS);
-    await createBucket(page, 'hosted');
+    await createBucket(page, 'hosted', { isVersioned: false });
     await upload(page, [createTextFile('a.txt', '1')]);
     await findEntry(page, 'a.txt').click();
     await page.getByText('Share with a presigned URL').click();
@@ -168,7 +171,7 @@ describeWithBrowser('console', () => {
 
   test('shows an object that was uploaded while the listing was in flight', async () => {
     const page = await fixture.openSignedIn();
-    await createBucket(page, 'late');
+    await createBucket(page, 'late', { isVersioned: false });
     const uploaded = Promise.withResolvers<undefined>();
     await page.route('**/gateway/late?list-type=2*', async (route) => {
       const response = await route.fetch();
@@ -185,7 +188,7 @@ describeWithBrowser('console', () => {
 
   test('uploads dropped files and directories recursively', async () => {
     const page = await fixture.openSignedIn();
-    await createBucket(page, 'dropped');
+    await createBucket(page, 'dropped', { isVersioned: false });
     const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-console-'));
     await mkdir(path.join(directory, 'trip/day 1'), { recursive: true });
     await writeFile(path.join(directory, 'note.txt'), 'a file');
@@ -214,7 +217,7 @@ describeWithBrowser('console', () => {
 
   test('plays audio and video previews', async () => {
     const page = await fixture.openSignedIn();
-    await createBucket(page, 'media');
+    await createBucket(page, 'media', { isVersioned: false });
     await upload(page, [
       { name: 'tone.wav', mimeType: 'audio/wav', buffer: createSilentWav() },
       { name: 'video.webm', mimeType: 'video/webm', buffer: await recordVideo(page) },
@@ -232,7 +235,7 @@ describeWithBrowser('console', () => {
   });
 
   test(
-    'a 1 GiB multipart upload completes intact when the serving node is killed and restarted',
+    `a ${LARGE_FILE_MIB} MiB multipart upload completes intact when the serving node is killed and restarted`,
     async () => {
       const page = await fixture.openSignedIn();
       await createBucket(page, 'videos');
@@ -242,13 +245,13 @@ describeWithBrowser('console', () => {
       const [node, other] = fixture.cluster.nodes;
       if (node === undefined || other === undefined) throw new Error('the cluster has fewer than two nodes');
       let partCount = 0;
-      const tenPartsUploaded = new Promise<void>((resolve) => {
+      const firstPartsUploaded = new Promise<void>((resolve) => {
         page.on('response', (response) => {
-          if (response.url().includes('partNumber=') && ++partCount === 10) resolve();
+          if (response.url().includes('partNumber=') && ++partCount === PARTS_BEFORE_KILL) resolve();
         });
       });
       await page.getByLabel('Files to upload').setInputFiles(file);
-      await tenPartsUploaded;
+      await firstPartsUploaded;
       node.kill('SIGKILL');
       await node.exited;
       await page.getByText('Retrying').waitFor();
@@ -266,7 +269,7 @@ describeWithBrowser('console', () => {
 
   test('renders only the visible rows of a 100,000-object listing', async () => {
     const page = await fixture.openSignedIn();
-    await createBucket(page, 'many');
+    await createBucket(page, 'many', { isVersioned: false });
     await page.route('**/gateway/many?list-type=2*', async (route) => {
       const from = Number(new URL(route.request().url()).searchParams.get('continuation-token') ?? 0);
       const files = Array.from(

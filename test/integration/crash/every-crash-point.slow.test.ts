@@ -10,6 +10,7 @@ import { describe, expect, test } from '@jest/globals';
 import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { SimDiskOperation } from '../../simulation/harness/sim-disk.ts';
 import { CrashRun } from './crash-run.ts';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
 
 /** Wraps a disk so that it skips an fsync required for durability. */
 function skipFsync(skippedFsync: 'checkpoint fsync' | 'directory fsync'): (disk: Disk) => Disk {
@@ -41,7 +42,7 @@ function skipFsync(skippedFsync: 'checkpoint fsync' | 'directory fsync'): (disk:
 }
 
 describe('crash recovery', () => {
-  test.each([1, 2, 3])(
+  test.each(IS_LONG_RUN ? [1, 2, 3] : [1])(
     'changes stay atomic and durable after a crash at any operation and a crash during recovery (workload %i)',
     async (workload) => {
       const baseline = await new CrashRun(`every ${workload}`).run();
@@ -74,7 +75,7 @@ describe('crash recovery', () => {
   );
 
   test('survives crashes at random points of long workloads', async () => {
-    for (let seed = 0; seed < 60; seed++) {
+    for (let seed = 0; seed < (IS_LONG_RUN ? 60 : 15); seed++) {
       const outcome = await new CrashRun(`long ${seed}`, { steps: 150, crashAt: 100 + ((seed * 7919) % 1500) }).run();
       expect({ seed, failure: outcome.failure }).toEqual({ seed, failure: null });
     }

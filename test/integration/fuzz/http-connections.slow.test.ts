@@ -28,7 +28,7 @@ import { waitUntil } from '../../support/real-cluster.ts';
 import { silentLog } from '../../support/silent-log.ts';
 import { BASE_NODE_OPTIONS } from '../../support/node-options.ts';
 
-const CLIENT_COUNT = Number(process.env['HTTP_FUZZ_CLIENTS'] ?? 600);
+const CLIENT_COUNT = Number(process.env['HTTP_FUZZ_CLIENTS'] ?? 300);
 const CONCURRENCY = 12;
 /** Time after which a client that does not half-close disconnects. */
 const LINGER_MS = 40;

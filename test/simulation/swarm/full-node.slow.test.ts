@@ -7,10 +7,11 @@ import path from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import type { SwarmTotals } from '../harness/swarm-summary.ts';
 import { findCoverageGaps, formatTotals } from '../harness/swarm-summary.ts';
+import { IS_LONG_RUN } from '../../support/long-run.ts';
 
 const HARNESS_DIRECTORY = path.resolve(import.meta.dirname, '../harness');
-/** `npm run test:release -- swarm` runs more. */
-const SEEDS = 150;
+/** Enough to inject every kind of fault. `npm run test:release -- swarm` runs thousands. */
+const SEEDS = IS_LONG_RUN ? 150 : 50;
 const JOBS = 2;
 /** To check determinism, every Nth seed runs twice and the digests of the two traces are compared. */
 const REPEAT_EVERY = 20;

@@ -9,6 +9,7 @@ import { encodeHead, encodeVersionRow } from '../../../../src/model/records/reco
 import { EMPTY_HEAD, type Head } from '../../../../src/model/records/records.ts';
 import { formatRowName, toVersionRow } from '../../../../src/model/records/row-names.ts';
 import { formatVersionId, toSeq, type Seq } from '../../../../src/model/records/seq.ts';
+import { IS_LONG_RUN } from '../../../support/long-run.ts';
 import { buildRecord, MeasuredCluster, type ListingCost } from '../../../support/measured-cluster.ts';
 import { authorizeOwner } from '../../../support/object-model-factory.ts';
 import { createTestEncryption } from '../../../support/test-encryption.ts';
@@ -77,7 +78,7 @@ function buildVersion(n: number, kind: Version['kind']): Version {
   };
 }
 
-test('a page costs the same at 100 and 100,000 versions of a key, at the start and at the end', async () => {
+test('a page costs the same at 100 and at thousands of versions of a key, at the start and at the end', async () => {
   const measurePages = async (count: number): Promise<readonly ListingCost[]> => {
     const fixture = new Fixture();
     fixture.seedKey('a', count);
@@ -94,7 +95,7 @@ test('a page costs the same at 100 and 100,000 versions of a key, at the start a
     }
     return costs;
   };
-  expect(await measurePages(100_000)).toEqual(await measurePages(100));
+  expect(await measurePages(IS_LONG_RUN ? 100_000 : 10_000)).toEqual(await measurePages(100));
 }, 120_000);
 
 test('keys without noncurrent versions need no listing of rows', async () => {
