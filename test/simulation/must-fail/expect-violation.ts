@@ -6,7 +6,8 @@ const MAX_SEEDS = 200;
 /** Where to start the search for the rules that few seeds detect. */
 const KNOWN_SEEDS: Partial<Record<keyof Rules, number>> = {
   unlinkAfterAccept: 177,
-  purgeRequiresAllReplicas: 21,
+  repairRespectsPromise: 10,
+  purgeRequiresAllReplicas: 34,
   purgeRechecksTombstone: 35,
   emptyDiskGetsNewId: 10,
 };
