@@ -641,10 +641,12 @@ export class StoreState {
     const entry = this.#rules.retainRecord ? this.index.find(key) : null;
     if (entry === null || entry.kind === 'none' || entry.bodyId === (next?.bodyId ?? null)) return null;
     const { accepted: ballot, bodyId, bodyAt, recordAt, recordBytes } = entry;
-    const body =
+    const body: BodyLocation & { readonly bodyId: BodyId } =
       bodyId === null || bodyAt === 0
         ? { bodyId: hash('sha256', key + formatBallot(ballot)).slice(0, ID_HEX_LENGTH) as BodyId, at: 0, size: 0 }
         : { bodyId, ...toBodyLocation(entry) };
+    // No pin ends during a restore, whose merge can replace millions of records. It salvages those that it needs.
+    if (body.shard === undefined && this.#stagedBodies.getPinTotals().pinnedShards >= this.pinsMax) return null;
     return { key, name, ...body, wasAccepted: true, ballot, recordAt, recordBytes };
   }
 

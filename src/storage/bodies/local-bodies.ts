@@ -781,7 +781,8 @@ export class LocalBodies {
   updateInlineMarks(record: LogRecord): void {
     if (record.kind === 'stage') this.#marks.delete(record.bodyId);
     if (this.#corruptInline.size === 0) return;
-    const keys = record.kind === 'accept' ? [record.key] : record.kind === 'drop-registers' ? record.keys : [];
+    const hasKey = record.kind === 'accept' || record.kind === 'discard-body';
+    const keys = hasKey ? [record.key] : record.kind === 'drop-registers' ? record.keys : [];
     for (const key of keys) {
       const bodyId = this.#corruptInline.get(key);
       if (bodyId === undefined || this.hasPartial(key, bodyId)) continue;

@@ -6,7 +6,7 @@
  *   header      = magic 8 | crc 4 | version 4 | key bits 4 | log position 8 | sequence 8 | nodeId 16 | zeros 12
  *   block       = crc 4 | type 1 | payload length 4 | payload
  *
- *   records     = (type 1 | length 4 | log record)*     node state, encoded as log records
+ *   records     = (type 1 | length 4 | log record)*     node state and the pins of shards, as log records
  *   watermarks  = (first bucket 2 | ballot)*            highest purged tombstone ballot per bucket range
  *   node-ids    = (nodeId 16)*                          referenced by index from `entries`, which follow
  *   entries     = (bucket 2 | length 4 | length of full entries 4 | compact entry 64 * | full entry 96 *)*
@@ -14,7 +14,7 @@
  *   work-names  = (length 4 | block)*                   likewise, the names of the registers with work
  *   staged      = (bodyId 16 | position 8 | size 8)*    uploaded but uncommitted bodies, oldest first
  *   segments    = (number 4 | position 8 | end 8)*      log segments that start before the checkpoint
- *   end         = preceding block count 4 | key count 8 | records     the pins, here because release 0.3.0 skips them
+ *   end         = preceding block count 4 | key count 8 | records     the other pins, because release 0.3.0 skips them
  *
  * A bucket is a hash bucket of the key index; see entry-format.ts for its entries. A large bucket is split into
  * consecutive items. Older versions are still readable. Version 2 has no `work-names`, record flags or split buckets.

@@ -96,7 +96,8 @@ class CheckpointWriter {
   readonly usage: SegmentUsage;
   readonly #index: IndexSnapshot;
   readonly #records: readonly LogRecord[];
-  readonly #pins: readonly LogRecord[];
+  /** These share one block, which their limit keeps below MAX_CHECKPOINT_BLOCK_BYTES. Shards have no limit. */
+  readonly #pinnedCopies: readonly LogRecord[];
   readonly #watermarks: readonly (readonly [number, Ballot])[];
   readonly #stagedBodies: { readonly ids: readonly BodyId[]; readonly locations: readonly BodyLocation[] };
   #buffer = new BinaryWriter(2 * CHECKPOINT_BLOCK_BYTES);
@@ -113,8 +114,9 @@ class CheckpointWriter {
     this.#options = options;
     this.#boundary = { position: boundary.position, sequence: boundary.sequence };
     this.usage = new SegmentUsage(log.segments);
-    this.#records = state.node.toLogRecords();
-    this.#pins = state.snapshotPins();
+    const pins = state.snapshotPins();
+    this.#records = [...state.node.toLogRecords(), ...pins.filter(({ shard }) => shard !== undefined)];
+    this.#pinnedCopies = pins.filter(({ shard }) => shard === undefined);
     for (const pin of state.listPins()) this.usage.addPin(pin);
     this.#watermarks = state.watermarks.runs();
     // Node IDs must precede the entries that reference them.
@@ -188,7 +190,7 @@ class CheckpointWriter {
     const writer = this.#ensureBlock('end');
     writer.u32(this.#blockCount - 1);
     writer.u64(this.#keyCount);
-    for (const pin of this.#pins) writeRecordItem(writer, pin);
+    for (const pin of this.#pinnedCopies) writeRecordItem(writer, pin);
     await this.#flush(file);
   }
 

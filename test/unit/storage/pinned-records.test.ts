@@ -140,7 +140,7 @@ test('go with their register, unlike the shards', async () => {
 describe('without a code', () => {
   async function replaceWithMultipart(memberCount: number): Promise<{ disk: SimDisk; store: LocalStore }> {
     const disk = createTestDisk('pinned copies');
-    const store = await openStoreOrThrow(disk.boot(), OPTIONS);
+    const store = await openStoreOrThrow(disk.boot(), { ...OPTIONS, stagedBodiesMax: 3 });
     const members = Array.from({ length: memberCount }, (_, i) => buildMember(node(i + 1), `node:${i}`, [i]));
     await store.adoptLayout({ ...makeSingleNodeLayout(1, null), members }, []);
     await putCopy(store, 1, 12);
@@ -150,6 +150,26 @@ describe('without a code', () => {
 
   test('a single node pins nothing', async () => {
     expect(await readHistory((await replaceWithMultipart(1)).store)).toEqual([]);
+  });
+
+  test('pins stop at their limit while nothing releases them, as during a restore', async () => {
+    const { disk, store } = await replaceWithMultipart(3);
+    for (let hlc = 3; hlc < 13; hlc++) await putCopy(store, hlc, hlc % 2 === 0 ? 0 : 12);
+    await waitTicks(50);
+    expect(store.totals().pinnedShards).toBe(3);
+    expect(disk.files().filter(([path]) => path.includes('/bodies/'))).toHaveLength(3);
+  });
+
+  test('the damage mark of an inline body ends with its pin', async () => {
+    const { disk, store } = await replaceWithMultipart(3);
+    const record = buildLiveRecord(ballot(3), bodyId(3), 5);
+    await store.stage(KEY, bodyId(3), Buffer.from('wrong'));
+    await store.accept(KEY, 'x', ballot(3), record);
+    expect((await store.verify(KEY, () => Promise.resolve())).isIntact).toBe(false);
+    await putCopy(store, 4, 0);
+    await store.releasePin(KEY, bodyId(3), 'delete');
+    await store.close();
+    expect(disk.files().filter(([path]) => path.includes('/repair/'))).toEqual([]);
   });
 
   test('a replay does not pin a missing file that was accepted and repaired afterward', async () => {
