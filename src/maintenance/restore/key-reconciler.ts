@@ -128,9 +128,10 @@ export class KeyReconciler {
     // A row that has returned may lack a pending change of its tags or locks.
     if (deleted.length > 0) await this.#applyPending(snapshot, salvage, history);
     const nullSeq = choice.seq === (history[0]?.seq ?? null) ? head.nullSeq : choice.seq;
+    const isNullDeleted = nullSeq === head.nullSeq ? head.isNullDeleted : choice.isCertain ? false : null;
     // The next overwrite would keep a row that is newer than the head, with tags or locks that were undone.
     const isOutdated = rows.some(({ seq, stamp }) => seq === current?.seq && stamp > current.stamp);
-    await this.#rewriteHead(snapshot, kept[0] ?? null, { nullSeq, isOutdated });
+    await this.#rewriteHead(snapshot, kept[0] ?? null, { nullSeq, isNullDeleted, isOutdated });
     const keptSeqs = new Set(kept.map(({ seq }) => seq));
     for (const { seq, name, recordVersion } of rows)
       if (!keptSeqs.has(seq) && !(await this.#replace(name, recordVersion, DELETE))) this.#unknownReferences++;
@@ -373,10 +374,9 @@ export class KeyReconciler {
   async #rewriteHead(
     snapshot: HeadSnapshot,
     next: FoundVersion | null,
-    { nullSeq, isOutdated }: Pick<Head, 'nullSeq'> & { readonly isOutdated: boolean },
+    { nullSeq, isNullDeleted, isOutdated }: Pick<Head, 'nullSeq' | 'isNullDeleted'> & { readonly isOutdated: boolean },
   ): Promise<void> {
     const { found } = snapshot;
-    const isNullDeleted = nullSeq === snapshot.head.nullSeq ? snapshot.head.isNullDeleted : false;
     const head = { ...snapshot.head, nullSeq, isNullDeleted, pending: [] };
     if (found === null) return;
     const isKept = head.current === null || next?.origin === 'head';

@@ -496,6 +496,9 @@ describe.each([
       await putMultipart('incomplete');
       pinned = [];
       expect(await restore()).toEqual(['newer']);
+      // A later restore must not take the version for one that exists.
+      const { head } = await new KeyRegisters(fixture.registers, AUTHZ.name).readHead();
+      expect(head.isNullDeleted).not.toBe(false);
     });
   });
 
