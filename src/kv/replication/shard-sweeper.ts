@@ -15,6 +15,7 @@ import { findMember, findReplicaSets, type ReplicaSets } from '../../cluster/rin
 import { compareBallots, equalBallots, maxBallot, ZERO_BALLOT, type Ballot } from '../../common/domain/ballot.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { isLostRecord } from '../../common/domain/lost-record.ts';
+import { isReservedName } from '../../common/domain/reserved-name.ts';
 import { holdsVersionWithId, PART_PREFIX, VERSION_PREFIX } from '../../common/domain/restore.ts';
 import { getKeyPosition, type ObjectKey } from '../../common/domain/ring-position.ts';
 import type { Rules } from '../../common/domain/rules.ts';
@@ -168,6 +169,8 @@ export class ShardSweeper {
   }
 
   #isRetained(pin: ShardPin): boolean {
+    // Every pass visits all pins, and an index lookup for each would block the event loop for tens of milliseconds.
+    if (pin.wasAccepted && !isReservedName(pin.name)) return true;
     const summary = this.#deps.store.getSummary(pin.key);
     // The collector has already waited for readers and snapshots, and a restore does not undo the deletion of a part.
     if (summary?.kind === 'tombstone' && pin.name.startsWith(PART_PREFIX)) return false;
