@@ -44,10 +44,10 @@ import type { WriteBackKeyFn } from './minority-record.ts';
 import { ReplicaCleanup, type ReplicaCleanupDeps } from './replica-cleanup.ts';
 import { RepairMetrics } from './repair-metrics.ts';
 import { RepairSource, type SourceRequest } from './repair-source.ts';
+import type { SnapshotStore } from './snapshot-shards.ts';
 import { TombstoneGc, type TombstoneGcOptions } from './tombstone-gc.ts';
 
-/** The register store, plus the operations needed to handle corruption and full disks. */ import type { SnapshotStore } from './snapshot-shards.ts';
-
+/** The register store, plus the operations needed to handle corruption and full disks. */
 export interface RepairStore extends SnapshotStore, NodeStateStore {
   spaceView(): { readonly level: SpaceLevel };
   /** Verifies the register's record and body on disk. */
