@@ -502,6 +502,14 @@ describe.each([
     });
   });
 
+  test('stays deleted although only the head has its deletion', async () => {
+    await fixture.deleteVersion('null');
+    await fixture.configure({ versioning: 'enabled' });
+    await fixture.put('new');
+    rollBack(early, 'version');
+    expect(await restore()).toEqual(['new', 'newer']);
+  });
+
   test('stays replaced by a complete overwrite', async () => {
     await fixture.put('new');
     expect(await restore()).toEqual(['new', 'newer']);
