@@ -1,8 +1,10 @@
 /** Uploads, links and restaging on coded clusters. Source: docs/internals/erasure-coding.md#writes. */
 import { describe, expect, jest, test } from '@jest/globals';
+import { assertDefined } from '../../../src/common/domain/assert.ts';
 import type { Registers, StagedBody, StageOutcome } from '../../../src/common/domain/register-update.ts';
 import { CodedScenario, generateText } from '../../support/coded-scenario.ts';
 import { authorizeOwner } from '../../support/object-model-factory.ts';
+import { forgeShard } from '../../support/shard-damage.ts';
 import {
   commitBody,
   copyToRow,
@@ -307,6 +309,38 @@ describe('a link of a coded body', () => {
       victim.crash();
       other.expectLostBodies();
       flipEverywhere([other], (await readRegister(registers, 'x')).record.body.bodyId, 5);
+      expect(await commitBody(registers, link)).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' });
+    });
+  });
+
+  test('is not committed while a replica that is down has the shard that would expose a wrong one', async () => {
+    await run('2+2', async ({ scenario, registers, coordinator }) => {
+      await scenario.put(coordinator, 'x', TEXT);
+      await scenario.waitUntilComplete('x');
+      const others = scenario.listReplicas('x').filter((node) => node !== coordinator);
+      const [damaged, forged, down] = others as [SimNode, SimNode, SimNode];
+      const { bodyId } = (await readRegister(registers, 'x')).record.body;
+      down.crash();
+      damaged.expectLostBodies();
+      flipEverywhere([damaged], bodyId, 5);
+      forgeShard(forged, assertDefined(scenario.findShard(forged, 'x'), 'a shard'), 5);
+      // The read makes the replica notice its damage.
+      await readText(registers, 'x');
+      await scenario.sleep(PROPAGATION_MS);
+      const outcome = await commitBody(registers, requireStaged(await copyToRow(registers, 'x')));
+      expect(outcome).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' });
+    });
+  });
+
+  test('is not committed if its shards have vanished and its source was replaced', async () => {
+    await run('2+1', async ({ scenario, registers, coordinator }) => {
+      await scenario.put(coordinator, 'x', TEXT);
+      const link = requireStaged(await copyToRow(registers, 'x'));
+      registers.discardBody(link);
+      await scenario.put(coordinator, 'x', 'small');
+      await scenario.waitUntilSwept();
+      // A replica serves a deleted file until it is idle.
+      await scenario.sleep(PROPAGATION_MS);
       expect(await commitBody(registers, link)).toMatchObject({ kind: 'not-applied', code: 'DHT_ERR_NO_QUORUM' });
     });
   });
