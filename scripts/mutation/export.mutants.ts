@@ -3,6 +3,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const TESTS = ['test/integration/offline-export.slow.test.ts'];
 const CODED_TESTS = ['test/simulation/cluster/coded-export.test.ts'];
+const PIN_TESTS = ['test/unit/storage/pinned-records.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
@@ -27,8 +28,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/kv/offline/stopped-nodes.ts', CODED_TESTS, [
     ['an acknowledged coded write is skipped', 'behind.length >= majoritySize(old.length)', 'behind.length > 0'],
   ]),
-  ...createMutants('src/kv/offline/salvage.ts', CODED_TESTS, [
+  ...createMutants('src/kv/offline/salvage.ts', PIN_TESTS, [
     ['salvage drops the pins', 'of state.snapshotPins()', 'of []'],
+  ]),
+  ...createMutants('src/kv/offline/salvage.ts', CODED_TESTS, [
     ['salvage drops the shard numbers', 'storedAt === BODY_IN_FILE ? indexed : undefined', 'undefined'],
   ]),
   ...createMutants('src/platform/runtime/export-directory.ts', TESTS, [

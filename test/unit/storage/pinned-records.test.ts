@@ -91,6 +91,18 @@ async function churn(store: LocalStore, firstHlc: number): Promise<void> {
   await waitTicks(50);
 }
 
+/** Forces a salvage to rewrite the log, and reopens the store. */
+async function salvage({ disk, store }: { disk: SimDisk; store: LocalStore }): Promise<LocalStore> {
+  await store.close();
+  disk.truncateFile(`${DIRECTORY}/node.json`, 10);
+  const options = { isDryRun: false, onFinding: () => undefined };
+  const deps = createStoreDeps(disk.boot());
+  expect((await salvageNode({ ...deps, random: deps.random.fork('salvage') }, DIRECTORY, options)).outcome).toBe(
+    'rewritten',
+  );
+  return await openStoreOrThrow(disk.boot(), OPTIONS);
+}
+
 test('survive checkpoints, compaction and a crash, and free their segments once released', async () => {
   const { disk, store: first } = await createStore();
   await churn(first, 100);
@@ -109,17 +121,18 @@ test('survive checkpoints, compaction and a crash, and free their segments once 
 });
 
 test('survive a salvage that rewrites the log', async () => {
-  const { disk, store } = await createStore();
-  await store.close();
-  disk.truncateFile(`${DIRECTORY}/node.json`, 10);
-  const options = { isDryRun: false, onFinding: () => undefined };
-  const deps = createStoreDeps(disk.boot());
-  expect((await salvageNode({ ...deps, random: deps.random.fork('salvage') }, DIRECTORY, options)).outcome).toBe(
-    'rewritten',
-  );
-  const salvaged = await openStoreOrThrow(disk.boot(), OPTIONS);
+  const salvaged = await salvage(await createStore());
   // No restore returns to a record below the tombstone.
   expect([await readHistory(salvaged), salvaged.totals().pinnedShards]).toEqual([HISTORY.slice(0, 4), 6]);
+});
+
+test('a salvage also keeps a shard that only a PREPARE has pinned', async () => {
+  const { disk, store } = await createStore();
+  await stageShard(store, KEY, bodyId(10));
+  await store.pinShard(KEY, 'x', bodyId(10));
+  const salvaged = await salvage({ disk, store });
+  expect(salvaged.getPin(bodyId(10))).toMatchObject({ name: 'x', wasAccepted: false });
+  expect((await salvaged.readBody(KEY, bodyId(10), 0, 99))?.bytes).toHaveLength(SHARD_BYTES);
 });
 
 test('survive a round that stages or pins their body again', async () => {
