@@ -4,7 +4,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 const MODEL_TESTS = ['reconciliation', 'version-plan'].map((name) => `test/unit/maintenance/restore/${name}.test.ts`);
 const CLUSTER_TESTS = ['test/simulation/cluster/snapshot-restore.slow.test.ts'];
 const CODED_TESTS = ['test/simulation/cluster/coded-restore.slow.test.ts'];
-const SEARCH_TESTS = ['test/simulation/cluster/restore-search.slow.test.ts'];
+const REPLICATED_TESTS = ['test/simulation/cluster/replicated-restore.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/maintenance/restore/version-plan.ts', MODEL_TESTS, [
@@ -43,10 +43,10 @@ export const MUTANTS: readonly Mutant[] = [
     ['the deletion of a null version is not recorded', 'head.nullSeq) return true;', 'head.nullSeq) return false;'],
     ['the archiving of a null version is not recorded', '? false : head.isNullDeleted', '? null : head.isNullDeleted'],
   ]),
-  ...createMutants('src/storage/store-state.ts', SEARCH_TESTS, [
+  ...createMutants('src/storage/store-state.ts', REPLICATED_TESTS, [
     ['a replicated cluster pins nothing', 'layout.members.length > 1 || ', ''],
   ]),
-  ...createMutants('src/common/domain/restore.ts', CODED_TESTS, [
+  ...createMutants('src/common/domain/restore.ts', REPLICATED_TESTS, [
     ['a deleted version row is not pinned', 'return name.startsWith(VERSION_PREFIX);', 'return false;'],
   ]),
   ...createMutants('src/kv/repair/snapshot-shards.ts', CODED_TESTS, [

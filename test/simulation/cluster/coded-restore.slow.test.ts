@@ -1,15 +1,20 @@
 /** A restore of erasure-coded clusters from snapshots (erasure-coding.md#snapshot-restore). */
 import { describe, expect, test } from '@jest/globals';
-import type { Log } from '../../../src/common/ports/log.ts';
 import type { ObjectModel } from '../../../src/model/object-model.ts';
 import type { Version } from '../../../src/model/records/object-version.ts';
-import { readAllBytes } from '../../../src/model/uploads/upload-data.ts';
 import type { LocalStore } from '../../../src/storage/local-store.ts';
-import { RETENTION_MS, runWithBackup as run, toLabel, type Backup } from '../../support/coded-backup.ts';
-import { generateText } from '../../support/coded-scenario.ts';
-import { authorizeOwner } from '../../support/object-model-factory.ts';
+import {
+  AUTHZ,
+  listVersions,
+  putCoded,
+  putMultipart,
+  putSmall,
+  readNullVersion,
+  restoreVersions,
+} from '../../support/backup-objects.ts';
+import { RETENTION_MS, runWithBackup as run, type Backup } from '../../support/coded-backup.ts';
 import { silentLog } from '../../support/silent-log.ts';
-import { BUCKET, buildPut as buildObject, PLAIN_OBJECT } from '../../support/store-fixture.ts';
+import { BUCKET, buildPut as buildObject } from '../../support/store-fixture.ts';
 import type { SimNode } from '../harness/sim-node.ts';
 
 const POSSIBLE_LOSS = /error: Rolled back a write that may have been acknowledged/;
@@ -122,23 +127,6 @@ describe('an acknowledged write that one snapshot has missed, and the only other
 });
 
 describe('an overwrite that lacks its data', () => {
-  const AUTHZ = authorizeOwner(BUCKET, 'x');
-
-  async function putMultipart({ uploads }: ObjectModel, text: string): Promise<void> {
-    const upload = await uploads.create(AUTHZ, { ...PLAIN_OBJECT, owner: 'anna', checksum: null });
-    const body = { data: Buffer.from(generateText(text)), checksumAlgorithm: null };
-    await uploads.putPart(upload, 1, { body, customerKey: null });
-    await uploads.complete(AUTHZ, upload.id, { parts: [{ number: 1, etag: null, checksum: null }] });
-  }
-
-  async function putCoded({ objects }: ObjectModel, text: string): Promise<void> {
-    await objects.put(AUTHZ, buildObject(generateText(text)));
-  }
-
-  async function putSmall({ objects }: ObjectModel, text: string): Promise<void> {
-    await objects.put(AUTHZ, buildObject(generateText(text, 20)));
-  }
-
   /** Only the last snapshot has the overwrite, so it has too few shards. */
   async function overwriteBetweenSnapshots(backup: Backup, model: ObjectModel, put = putMultipart): Promise<void> {
     await backup.scenario.sleep(100);
@@ -146,28 +134,6 @@ describe('an overwrite that lacks its data', () => {
     await put(model, 'incomplete');
     await backup.scenario.sleep(100);
     backup.takeSnapshots(2);
-  }
-
-  async function restoreVersions(backup: Backup, log?: Log): Promise<readonly Version[]> {
-    await backup.restore();
-    await backup.reconcile(log);
-    return await listVersions(backup);
-  }
-
-  /** Returns the label of the body, or `absent`. */
-  async function readNullVersion(backup: Backup): Promise<string> {
-    const options = { consistency: 'linearizable', wantBody: false, versionId: 'null', customerKey: null } as const;
-    const { buckets, reader } = backup.createModel();
-    const authz = Object.assign(authorizeOwner(BUCKET, 'x'), { bucketId: (await buckets.get(BUCKET)).id });
-    const found = await reader.get(authz, options);
-    if (found.kind === 'absent') return 'absent';
-    return toLabel(await readAllBytes(found.open({ offset: 0, length: found.version.content.size })));
-  }
-
-  async function listVersions(backup: Backup): Promise<readonly Version[]> {
-    const request = { prefix: '', delimiter: null, limit: 10, after: null };
-    const { versions } = await backup.createModel().listings.listVersions(AUTHZ, request);
-    return versions.map(({ version }) => version);
   }
 
   test('does not give way to a null version that was deleted', () =>
