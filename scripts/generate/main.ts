@@ -6,6 +6,7 @@ import { exitWithUsage, parseToolArguments } from '../../test/support/tool-argum
 const GENERATORS: Readonly<Record<string, string>> = {
   settings: './settings-reference.ts',
   metrics: './metrics-reference.ts',
+  differences: './minio-differences.ts',
   dashboards: '../../charts/dashboards/main.ts',
   chart: './chart-readme.ts',
   k8s: './k8s-base.ts',
@@ -19,6 +20,7 @@ Runs the given generators, or all except screenshots.
 
   settings      docs/reference/settings.md and errors.md
   metrics       docs/reference/metrics.md
+  differences   the differences from MinIO in docs/guides/minio-drop-in.md
   dashboards    the Grafana dashboards in the chart
   chart         the values table in the chart's README
   k8s           k8s/base; requires Helm

@@ -1,4 +1,8 @@
-/** Reviewed differences between this server's responses and MinIO's. In each case this server follows AWS. */
+/**
+ * The table of known differences between the S3 APIs of dht and MinIO. docs/guides/minio-drop-in.md lists it
+ * (`npm run generate -- differences`), and the differential test tolerates nothing else, so a tolerated difference is
+ * always a documented one. The comment on a tolerance names the source of dht's behavior.
+ */
 import type { Request, Result } from './endpoint.ts';
 
 export interface Comparison {
@@ -13,21 +17,28 @@ export interface Comparison {
  * A request that the two servers reject differently, or that only one rejects. `ours` and `minio` match the HTTP status
  * and error code, such as "404 NoSuchKey".
  */
-interface OutcomeDifference {
+interface OutcomeTolerance {
   readonly operations: RegExp;
   readonly ours: RegExp;
   readonly minio: RegExp;
   readonly when?: (comparison: Comparison) => boolean;
-  readonly reason: string;
 }
 
 /** A field that differs between two successful responses. */
-interface FieldDifference {
+interface FieldTolerance {
   readonly operations: RegExp;
   readonly field: RegExp;
   /** Returns whether this known difference explains the two values. A missing field is passed as "". */
   readonly explains: (ours: string, minio: string, comparison: Comparison) => boolean;
-  readonly reason: string;
+}
+
+/** A row of the guide. The texts are Markdown, with links relative to docs/guides. */
+export interface Difference {
+  readonly subject: string;
+  readonly dht: string;
+  readonly minio: string;
+  /** How the difference shows in the differential test. Omitted if the test sends no such request. */
+  readonly tolerances?: readonly (OutcomeTolerance | FieldTolerance)[];
 }
 
 const isMissingFromMinio = (_ours: string, minio: string): boolean => minio === '';
@@ -37,183 +48,310 @@ const equalIgnoring =
   (ours: string, minio: string): boolean =>
     ours.replace(pattern, '') === minio.replace(pattern, '');
 
-const OUTCOME_DIFFERENCES: readonly OutcomeDifference[] = [
-  {
-    operations: /^PutObject$/,
-    ours: /^400 BadDigest/,
-    minio: /^400 XAmzContentChecksumMismatch/,
-    reason: 'A checksum mismatch is BadDigest (S3 API Reference, "Error responses").',
-  },
-  {
-    operations: /^(?:DeleteObject|PutObjectRetention)$/,
-    ours: /^403 AccessDenied/,
-    minio: /^400 InvalidRequest/,
-    reason: 'Object Lock denies with 403 (S3 User Guide, "How deletes work with S3 Object Lock").',
-  },
-  {
-    operations: /^GetObject(?:Retention|LegalHold)$/,
-    ours: /^404 NoSuchObjectLockConfiguration/,
-    minio: /^400 NoSuchObjectLockConfiguration/,
-    reason: 'NoSuchObjectLockConfiguration is 404 (S3 API Reference, "Error responses").',
-  },
-  {
-    operations: /Copy/,
-    ours: /^400 InvalidRequest/,
-    minio: /^405 MethodNotAllowed/,
-    reason: 'Copying a delete marker by version ID is 400 (S3 API Reference, CopyObject).',
-  },
-  {
-    operations: /Tagging|Retention|LegalHold|Copy/,
-    ours: /^404 NoSuchKey/,
-    minio: /^405 MethodNotAllowed/,
-    reason: 'A key whose current version is a delete marker is 404 (S3 User Guide, "Working with delete markers").',
-  },
-  {
-    operations: /^(?:Get|Head)Object$/,
-    ours: /^404/,
-    minio: /^(?:304|412)/,
-    reason: 'Preconditions are ignored if the response would be 404 without them (RFC 9110, 13.2.1).',
-  },
-  {
-    operations: /^(?:(?:Get|Head)Object|UploadPartCopy)$/,
-    ours: /^(?:304|412)/,
-    minio: /^416/,
-    reason: 'Preconditions are evaluated before the range (RFC 9110, 13.2.2).',
-  },
-  {
-    operations: /^(?:Get|Head)Object$/,
-    ours: /^200/,
-    minio: /^206/,
-    when: ({ ours, minio }) => ours['content-length'] === '0' && minio['content-length'] === '0',
-    reason: 'A suffix range of an empty object has no valid Content-Range (RFC 9110, 14.4).',
-  },
-  {
-    operations: /^UploadPartCopy$/,
-    ours: /^416 InvalidRange/,
-    minio: /^400 InvalidArgument/,
-    reason: 'A range that ends beyond the source is InvalidRange (ceph/s3-tests, test_multipart_copy_invalid_range).',
-  },
-];
-
-const FIELD_DIFFERENCES: readonly FieldDifference[] = [
-  {
-    operations: /^(?:CopyObject|CompleteMultipartUpload)$/,
-    field: /^(?:etag|x-amz-checksum-.*)$/,
-    explains: isMissingFromOurs,
-    reason: 'These operations return the ETag and checksum in the body only (S3 API Reference, response syntax).',
-  },
-  {
-    operations: /^(?:PutObject|CopyObject|UploadPart)$/,
-    field: /^(?:x-amz-checksum-type|Checksum.*)$/,
-    explains: isMissingFromMinio,
-    reason: 'MinIO omits checksum members of the response (S3 API Reference, PutObject and CopyObjectResult).',
-  },
-  {
-    operations: /^ListObject/,
-    field: /^(?:Contents|Version)$/,
-    explains: equalIgnoring(/Checksum(?:Algorithm|Type)=\w+, /g),
-    reason: 'MinIO omits ChecksumAlgorithm and ChecksumType (S3 API Reference, Object and ObjectVersion).',
-  },
-  {
-    operations: /^ListObjectVersions$/,
-    field: /^DeleteMarker$/,
-    explains: equalIgnoring(/Size=0, StorageClass=STANDARD, /g),
-    reason: 'A delete marker has no size or storage class (S3 API Reference, DeleteMarkerEntry).',
-  },
-  {
-    operations: /^ListObjects/,
-    field: /^(?:CommonPrefixes|KeyCount|IsTruncated)$/,
-    explains: (_ours, _minio, { ours, minio, isVersioned }) => {
-      const [ourPrefixes = [], minioPrefixes = []] = [ours, minio].map(
-        (result) => result['CommonPrefixes']?.split('\n') ?? [],
-      );
-      return (
-        isVersioned &&
-        ourPrefixes.length < minioPrefixes.length &&
-        ourPrefixes.every((prefix) => minioPrefixes.includes(prefix))
-      );
+/** The rows of each section of the guide. */
+export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
+  Access: [
+    {
+      subject: 'Requests for versions, and uploads with tags or an ACL',
+      dht: 'Need [more permissions](identity-policies.md#policies-written-for-minio)',
+      minio: 'Need only the action for the object',
     },
-    reason: 'MinIO lists a prefix whose keys are all deleted (S3 API Reference, ListObjectsV2).',
-  },
-  {
-    operations: /^ListObjects/,
-    field: /^(?:CommonPrefixes|KeyCount)$/,
-    explains: (_ours, _minio, { request, ours, minio }) => {
-      const marker = request.query?.['marker'] ?? request.query?.['start-after'] ?? '';
-      const [first = '', ...rest] = minio['CommonPrefixes']?.split('\n') ?? [];
-      const prefix = /^\(Prefix=(.+)\)$/.exec(first)?.[1];
-      return prefix !== undefined && marker.startsWith(prefix) && rest.join('\n') === (ours['CommonPrefixes'] ?? '');
+    {
+      subject: 'A bucket policy',
+      dht: 'Applies to everyone',
+      minio: 'Applies only to anonymous clients',
     },
-    reason: 'A common prefix that does not sort after the marker is omitted (S3 API Reference, ListObjects).',
-  },
-  {
-    operations: /^DeleteObject$/,
-    field: /^x-amz-(?:delete-marker|version-id)$/,
-    explains: (_ours, minio, { request, ours }) =>
-      minio === '' && ours['x-amz-version-id'] === (request.query?.['versionId'] ?? 'null'),
-    reason: 'MinIO does not report a null delete marker or echo a missing version (S3 API Reference, DeleteObject).',
-  },
-  {
-    operations: /^DeleteObjects$/,
-    field: /^Deleted$/,
-    explains: equalIgnoring(
-      /DeleteMarker=true, (?=.*, VersionId=)|DeleteMarkerVersionId=(?:null, |\S+ (?=.*, VersionId=))/g,
-    ),
-    reason: 'MinIO does not always report null or removed delete markers (S3 API Reference, DeletedObject).',
-  },
-  {
-    operations: /^ListMultipartUploads$/,
-    field: /^(?:Upload|MaxUploads)$/,
-    explains: equalIgnoring(/StorageClass=STANDARD, |^10000?$/g),
-    reason: 'MinIO omits StorageClass and defaults to 10,000 uploads (S3 API Reference, ListMultipartUploads).',
-  },
-  {
-    operations: /^ListParts$/,
-    field: /^MaxParts$/,
-    explains: (ours, minio) => ours === '1000' && minio === '10000',
-    reason: 'The default is 1,000 parts (S3 API Reference, ListParts).',
-  },
-  {
-    operations: /^DeleteObjects$/,
-    field: /^Error$/,
-    explains: (ours, minio) => ours === minio.replaceAll('Code=InvalidRequest', 'Code=AccessDenied'),
-    reason: 'Object Lock denies with AccessDenied (S3 User Guide, "How deletes work with S3 Object Lock").',
-  },
-  {
-    operations: /Tagging|Retention|LegalHold/,
-    field: /^x-amz-version-id$/,
-    explains: isMissingFromMinio,
-    reason: 'MinIO does not always identify the version (S3 API Reference, GetObjectTagging).',
-  },
-  {
-    operations: /./,
-    field: /^x-amz-(?:copy-source-)?version-id$/,
-    explains: (ours, minio) => ours === 'null' && minio === '',
-    reason: 'The null version has the ID "null" (S3 User Guide, "Adding objects to versioning-suspended buckets").',
-  },
-  {
-    operations: /Copy/,
-    field: /^x-amz-copy-source-version-id$/,
-    explains: isMissingFromMinio,
-    reason: 'MinIO does not always identify the source version (S3 API Reference, UploadPartCopy).',
-  },
-];
+    {
+      subject: "A bucket policy's Deny of `s3:GetObject` or `s3:DeleteObject`",
+      dht: 'Does not cover requests with a version ID',
+      minio: 'Covers them',
+    },
+    {
+      subject: 'An upload with `x-amz-acl: public-read`',
+      dht:
+        'Stays private, because new buckets have `IgnorePublicAcls`. `aws s3api delete-public-access-block` ' +
+        'publishes it, even afterward.',
+      minio: 'The ACL is ignored',
+    },
+    {
+      subject: 'Scripts in an HTML object',
+      dht: 'Do not run, because of `Content-Security-Policy: sandbox`',
+      minio: 'Run',
+    },
+  ],
+  Features: [
+    {
+      subject:
+        '`mc version enable --excluded-prefixes`, `mc ilm rule add --expire-all-object-versions`, Snowball ' +
+        'archive uploads',
+      dht: 'Rejected',
+      minio: 'Supported',
+    },
+    {
+      subject: 'User metadata and tags in listings',
+      dht: 'Never included; use HeadObject',
+      minio: 'Included if a MinIO SDK asks',
+    },
+    {
+      subject: '[Events](notifications.md) for tagging and expiration',
+      dht: '`ObjectTagging:*` and `LifecycleExpiration:*`',
+      minio: '`ObjectCreated:*` and `ObjectRemoved:*`',
+    },
+    {
+      subject: '`*` in the prefix or suffix of a notification rule',
+      dht: 'Rejected',
+      minio: 'A wildcard',
+    },
+  ],
+  'Objects and listings': [
+    {
+      subject: 'Deleting a missing key in a versioned bucket',
+      dht: 'Adds a delete marker',
+      minio: 'Does nothing',
+    },
+    {
+      subject: 'PutObject with `If-Match` on a missing key',
+      dht: 'Fails',
+      minio: 'Succeeds',
+    },
+    {
+      subject: 'Copying an object onto itself',
+      dht: 'Writes a new object or version',
+      minio: 'May update it in place',
+    },
+    {
+      subject: 'The versioning state of a multipart upload',
+      dht: 'That at its completion',
+      minio: 'That at its creation',
+    },
+    {
+      subject: 'A common prefix whose keys are all deleted, or that does not sort after the marker',
+      dht: 'Omitted',
+      minio: 'Listed',
+      tolerances: [
+        // S3 API Reference, ListObjectsV2
+        {
+          operations: /^ListObjects/,
+          field: /^(?:CommonPrefixes|KeyCount|IsTruncated)$/,
+          explains: (_ours, _minio, { ours, minio, isVersioned }) => {
+            const [ourPrefixes = [], minioPrefixes = []] = [ours, minio].map(
+              (result) => result['CommonPrefixes']?.split('\n') ?? [],
+            );
+            return (
+              isVersioned &&
+              ourPrefixes.length < minioPrefixes.length &&
+              ourPrefixes.every((prefix) => minioPrefixes.includes(prefix))
+            );
+          },
+        },
+        // S3 API Reference, ListObjects
+        {
+          operations: /^ListObjects/,
+          field: /^(?:CommonPrefixes|KeyCount)$/,
+          explains: (_ours, _minio, { request, ours, minio }) => {
+            const marker = request.query?.['marker'] ?? request.query?.['start-after'] ?? '';
+            const [first = '', ...rest] = minio['CommonPrefixes']?.split('\n') ?? [];
+            const prefix = /^\(Prefix=(.+)\)$/.exec(first)?.[1];
+            return (
+              prefix !== undefined && marker.startsWith(prefix) && rest.join('\n') === (ours['CommonPrefixes'] ?? '')
+            );
+          },
+        },
+      ],
+    },
+    {
+      subject: 'The default page size of ListParts and ListMultipartUploads',
+      dht: '1,000',
+      minio: '10,000',
+      tolerances: [
+        // S3 API Reference, ListMultipartUploads
+        {
+          operations: /^ListMultipartUploads$/,
+          field: /^(?:Upload|MaxUploads)$/,
+          explains: equalIgnoring(/StorageClass=STANDARD, |^10000?$/g),
+        },
+        // S3 API Reference, ListParts
+        {
+          operations: /^ListParts$/,
+          field: /^MaxParts$/,
+          explains: (ours, minio) => ours === '1000' && minio === '10000',
+        },
+      ],
+    },
+    {
+      subject: 'Checksums, version IDs, delete markers and storage classes in responses',
+      dht: 'Where AWS returns them',
+      minio: 'Sometimes missing, or in additional places',
+      tolerances: [
+        // S3 API Reference, response syntax
+        {
+          operations: /^(?:CopyObject|CompleteMultipartUpload)$/,
+          field: /^(?:etag|x-amz-checksum-.*)$/,
+          explains: isMissingFromOurs,
+        },
+        // S3 API Reference, PutObject and CopyObjectResult
+        {
+          operations: /^(?:PutObject|CopyObject|UploadPart)$/,
+          field: /^(?:x-amz-checksum-type|Checksum.*)$/,
+          explains: isMissingFromMinio,
+        },
+        // S3 API Reference, Object and ObjectVersion
+        {
+          operations: /^ListObject/,
+          field: /^(?:Contents|Version)$/,
+          explains: equalIgnoring(/Checksum(?:Algorithm|Type)=\w+, /g),
+        },
+        // S3 API Reference, DeleteMarkerEntry
+        {
+          operations: /^ListObjectVersions$/,
+          field: /^DeleteMarker$/,
+          explains: equalIgnoring(/Size=0, StorageClass=STANDARD, /g),
+        },
+        // S3 API Reference, DeleteObject
+        {
+          operations: /^DeleteObject$/,
+          field: /^x-amz-(?:delete-marker|version-id)$/,
+          explains: (_ours, minio, { request, ours }) =>
+            minio === '' && ours['x-amz-version-id'] === (request.query?.['versionId'] ?? 'null'),
+        },
+        // S3 API Reference, DeletedObject
+        {
+          operations: /^DeleteObjects$/,
+          field: /^Deleted$/,
+          explains: equalIgnoring(
+            /DeleteMarker=true, (?=.*, VersionId=)|DeleteMarkerVersionId=(?:null, |\S+ (?=.*, VersionId=))/g,
+          ),
+        },
+        // S3 API Reference, GetObjectTagging
+        { operations: /Tagging|Retention|LegalHold/, field: /^x-amz-version-id$/, explains: isMissingFromMinio },
+        // S3 User Guide, "Adding objects to versioning-suspended buckets"
+        {
+          operations: /./,
+          field: /^x-amz-(?:copy-source-)?version-id$/,
+          explains: (ours, minio) => ours === 'null' && minio === '',
+        },
+        // S3 API Reference, UploadPartCopy
+        { operations: /Copy/, field: /^x-amz-copy-source-version-id$/, explains: isMissingFromMinio },
+      ],
+    },
+  ],
+  'Status codes': [
+    {
+      subject: 'A wrong checksum',
+      dht: '400 `BadDigest`',
+      minio: '400 `XAmzContentChecksumMismatch`',
+      tolerances: [
+        // S3 API Reference, "Error responses"
+        { operations: /^PutObject$/, ours: /^400 BadDigest/, minio: /^400 XAmzContentChecksumMismatch/ },
+      ],
+    },
+    {
+      subject: 'A change that Object Lock forbids',
+      dht: '403 `AccessDenied`',
+      minio: '400 `InvalidRequest`',
+      tolerances: [
+        // S3 User Guide, "How deletes work with S3 Object Lock"
+        {
+          operations: /^(?:DeleteObject|PutObjectRetention)$/,
+          ours: /^403 AccessDenied/,
+          minio: /^400 InvalidRequest/,
+        },
+        // S3 User Guide, "How deletes work with S3 Object Lock"
+        {
+          operations: /^DeleteObjects$/,
+          field: /^Error$/,
+          explains: (ours, minio) => ours === minio.replaceAll('Code=InvalidRequest', 'Code=AccessDenied'),
+        },
+      ],
+    },
+    {
+      subject: 'Reading a retention or legal hold that is not set',
+      dht: '404',
+      minio: '400',
+      tolerances: [
+        // S3 API Reference, "Error responses"
+        {
+          operations: /^GetObject(?:Retention|LegalHold)$/,
+          ours: /^404 NoSuchObjectLockConfiguration/,
+          minio: /^400 NoSuchObjectLockConfiguration/,
+        },
+      ],
+    },
+    {
+      subject: 'Copying a delete marker, or using its tags or locks',
+      dht: '404, or 400 for a copy by version ID',
+      minio: '405',
+      tolerances: [
+        // S3 API Reference, CopyObject
+        { operations: /Copy/, ours: /^400 InvalidRequest/, minio: /^405 MethodNotAllowed/ },
+        // S3 User Guide, "Working with delete markers"
+        { operations: /Tagging|Retention|LegalHold|Copy/, ours: /^404 NoSuchKey/, minio: /^405 MethodNotAllowed/ },
+      ],
+    },
+    {
+      subject: 'A conditional read of a deleted key',
+      dht: '404',
+      minio: '304 or 412',
+      tolerances: [
+        // RFC 9110, 13.2.1
+        { operations: /^(?:Get|Head)Object$/, ours: /^404/, minio: /^(?:304|412)/ },
+      ],
+    },
+    {
+      subject: 'A failed condition together with an invalid range',
+      dht: '304 or 412',
+      minio: '416',
+      tolerances: [
+        // RFC 9110, 13.2.2
+        { operations: /^(?:(?:Get|Head)Object|UploadPartCopy)$/, ours: /^(?:304|412)/, minio: /^416/ },
+      ],
+    },
+    {
+      subject: 'A suffix range of an empty object',
+      dht: '200',
+      minio: '206',
+      tolerances: [
+        // RFC 9110, 14.4
+        {
+          operations: /^(?:Get|Head)Object$/,
+          ours: /^200/,
+          minio: /^206/,
+          when: ({ ours, minio }) => ours['content-length'] === '0' && minio['content-length'] === '0',
+        },
+      ],
+    },
+    {
+      subject: 'UploadPartCopy beyond the end of the source',
+      dht: '416 `InvalidRange`',
+      minio: '400 `InvalidArgument`',
+      tolerances: [
+        // ceph/s3-tests, test_multipart_copy_invalid_range
+        { operations: /^UploadPartCopy$/, ours: /^416 InvalidRange/, minio: /^400 InvalidArgument/ },
+      ],
+    },
+  ],
+};
 
-/** Returns the fields whose differences are not explained by any listed rule. */
+const TOLERANCES = Object.values(DIFFERENCES)
+  .flat()
+  .flatMap(({ tolerances = [] }) => tolerances);
+
+/** Returns the fields whose differences are not explained by any row of the table. */
 export function findUnexplainedFields(comparison: Comparison): string[] {
   const { request, ours, minio } = comparison;
+  const tolerances = TOLERANCES.filter(({ operations }) => operations.test(request.operation));
   const formatOutcome = (result: Result): string => `${result['status'] ?? ''} ${result['code'] ?? ''}`;
   if (formatOutcome(ours) !== formatOutcome(minio)) {
-    const isIntended = OUTCOME_DIFFERENCES.some(
+    const isIntended = tolerances.some(
       (rule) =>
-        rule.operations.test(request.operation) &&
+        'ours' in rule &&
         rule.ours.test(formatOutcome(ours)) &&
         rule.minio.test(formatOutcome(minio)) &&
         (rule.when?.(comparison) ?? true),
     );
     return isIntended ? [] : ['status'];
   }
-  const rules = FIELD_DIFFERENCES.filter(({ operations }) => operations.test(request.operation));
+  const rules = tolerances.filter((rule) => 'field' in rule);
   return Object.keys({ ...ours, ...minio }).filter(
     (field) =>
       ours[field] !== minio[field] &&

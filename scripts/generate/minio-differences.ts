@@ -1,0 +1,20 @@
+/** `npm run generate -- differences` writes the differences from MinIO into the guide. A test checks the result. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { DIFFERENCES } from '../../test/e2e/clients/differential/differences.ts';
+
+export const MINIO_GUIDE_PATH = path.resolve(import.meta.dirname, '../../docs/guides/minio-drop-in.md');
+
+/** Returns `guide` with its tables of differences regenerated. */
+export function updateDifferences(guide: string): string {
+  const [, before, after] = /^(.*<!-- differences: begin[^\n]*\n).*(<!-- differences: end -->.*)$/s.exec(guide) ?? [];
+  if (before === undefined || after === undefined) throw new Error('The guide has no markers for the differences.');
+  const tables = Object.entries(DIFFERENCES).map(([title, differences]) => {
+    const rows = differences.map(({ subject, dht, minio }) => `| ${subject} | ${dht} | ${minio} |\n`);
+    return `| ${title} | dht | MinIO |\n|---|---|---|\n${rows.join('')}`;
+  });
+  return [before, ...tables, after].join('\n');
+}
+
+if (process.argv[1] === import.meta.filename)
+  writeFileSync(MINIO_GUIDE_PATH, updateDifferences(readFileSync(MINIO_GUIDE_PATH, 'utf8')));
