@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * Launcher for `dht`. It runs on any Node version so that it can report one that is too old. `npx dht` and the npm
- * scripts use the Node binary that `npm ci` installs in node_modules.
+ * Configures the runtime and loads the program. It runs on any Node version so that it can report one that is too old.
+ * `bin/dht` and the npm scripts start it with the Node binary that npm installs in node_modules.
  *
  * The libuv thread pool gets 16 threads, because with the default of 4 a few slow fsyncs block all other file I/O. The
  * pool reads its size on first use, so it is set before the program loads. An existing value takes precedence.
@@ -37,8 +37,8 @@ function fail(message) {
 const nodeMajor = Number.parseInt(process.versions.node, 10);
 if (nodeMajor < MIN_NODE_MAJOR) {
   fail(
-    `Node ${MIN_NODE_MAJOR} or later is required (found ${process.versions.node}). Run "npx dht" to use the ` +
-      'Node binary installed by "npm ci", which itself requires only Node 20.19',
+    `Node ${MIN_NODE_MAJOR} or later is required (found ${process.versions.node}). Run bin/dht, which uses the ` +
+      'Node binary that npm installs as an optional dependency',
   );
 }
 if (!existsSync(main)) fail('not built yet. Run "npm run build" or "npm start" first');

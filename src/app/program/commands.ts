@@ -1,4 +1,3 @@
-import { relative } from 'node:path';
 import { EXIT } from '../../cli/commands/exit-code.ts';
 import { SETTINGS } from '../config/settings.ts';
 import { createMetricsApp } from '../../api/admin/metrics-app.ts';
@@ -19,6 +18,7 @@ import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
 import { NodeLocalPorts } from '../../platform/runtime/node-local-ports.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
+import { getProgramCommand } from '../../platform/runtime/program-command.ts';
 import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
 import { MAX_ADMIN_CONNECTIONS, ADMIN_DRAIN_MS, HTTP_STALL_THRESHOLDS } from './limits.ts';
 
@@ -86,14 +86,4 @@ function createMetricsServer(clock: NodeClock, random: NodeRandom): MetricsServe
       return { port: server.port, close: () => server.close(ADMIN_DRAIN_MS) };
     },
   };
-}
-
-/** Returns the Node binary and script path of this process, relative to the working directory where possible. */
-export function getProgramCommand(): readonly string[] {
-  const script = process.argv[1] ?? '';
-  const shorten = (path: string): string => {
-    const relativePath = relative(process.cwd(), path);
-    return relativePath.startsWith('..') ? path : `./${relativePath}`;
-  };
-  return [shorten(process.execPath), shorten(script)];
 }

@@ -81,7 +81,7 @@ function planNextProcess(
   ];
   return {
     name: formatAddress(address),
-    command: formatShellCommand([...(isElsewhere ? ['npx', 'dht'] : program), 'node', ...flags.flat()]),
+    command: formatShellCommand([...(isElsewhere ? ['dht'] : program), 'node', ...flags.flat()]),
     isElsewhere,
   };
 }

@@ -258,7 +258,7 @@ async function addKey(context: CommandContext, user: string, flags: NewKeyFlags)
     printNotice(
       context.deps.terminal,
       'the cluster now requires authentication, because it has an access key. To use this key, set ' +
-        `DHT_TOKEN=ACCESS_KEY:SECRET_KEY. Unless ${user} has the admin role, restart a node (or "npm start") with ` +
+        `DHT_TOKEN=ACCESS_KEY:SECRET_KEY. Unless ${user} has the admin role, restart a node (or "dht dev") with ` +
         'DHT_ROOT_ACCESS_KEY and DHT_ROOT_SECRET_KEY set to administer the cluster.',
     );
 }

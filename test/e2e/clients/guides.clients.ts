@@ -62,11 +62,10 @@ async function checkExamples(examples: readonly Example[], node: RealNode, other
     .join('\n')
     .replaceAll('http://localhost:8080', node.url)
     .replaceAll('http://localhost:8084', otherNode.url)
-    .replaceAll('http://localhost:9464', node.adminUrl)
-    .replaceAll('npx dht', `"${process.execPath}" "${ROOT}/bin/dht.js"`);
+    .replaceAll('http://localhost:9464', node.adminUrl);
   const cwd = await mkdtemp(path.join(directory, 'page-'));
   const env = {
-    PATH: [path.dirname(aws), process.env['PATH']].join(path.delimiter),
+    PATH: [`${ROOT}/bin`, path.dirname(aws), process.env['PATH']].join(path.delimiter),
     HOME: cwd,
     DHT_URL: node.url,
     AWS_EC2_METADATA_DISABLED: 'true',

@@ -132,9 +132,8 @@ function runNextBlock(text: string): Promise<string> {
     .replaceAll('http://dht:9000', targetUrl)
     .replaceAll('http://localhost:8080', targetUrl)
     .replaceAll(/\b(?:\w+_ACCESS_)?KEY\b/g, KEY)
-    .replaceAll(/\b(?:\w+_SECRET_KEY|SECRET)\b/g, SECRET)
-    .replaceAll('npx dht', `"${process.execPath}" "${MAIN}"`);
-  return run('sh', ['-ec', script], { cwd: directory, env: getEnvironment() });
+    .replaceAll(/\b(?:\w+_SECRET_KEY|SECRET)\b/g, SECRET);
+  return run('sh', ['-ec', `dht() { "${process.execPath}" "${MAIN}" "$@"; }\n${script}`], { cwd: directory, env: getEnvironment() });
 }
 
 function startImport(...flags: readonly string[]): { kill: () => void; result: Promise<object> } {

@@ -45,7 +45,7 @@ test('the command for a remote node includes a seed address but never the secret
   const { describeNextNode } = createFromArgs(['--host', 'a.example'], { DHT_CLUSTER_SECRET: secret });
   expect(describeNextNode('b.example', ['a.example:7400'])).toEqual({
     name: 'b.example:7400',
-    command: 'npx dht node --host b.example --cluster-secret-file secret --join a.example:7400',
+    command: 'dht node --host b.example --cluster-secret-file secret --join a.example:7400',
     isElsewhere: true,
   });
   expect(describeNextNode("b'; rm -rf", []).command).toContain(`--host 'b'\\''; rm -rf'`);
