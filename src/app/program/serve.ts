@@ -31,6 +31,7 @@ import { NodeNetwork } from '../../platform/runtime/node-network.ts';
 import { NodeRandom } from '../../platform/runtime/node-random.ts';
 import { onStopSignal } from '../../platform/runtime/process-signals.ts';
 import { getBuildInfo, readProgramVersion } from '../../platform/runtime/program-version.ts';
+import { notifySystemd } from '../../platform/runtime/systemd.ts';
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
 import {
   loadClusterSecret,
@@ -147,6 +148,7 @@ export async function serve(
   // Until the node has started there is nothing to drain, so exit immediately.
   let onSignal: (signal: string) => void = () => exitProcess(EXIT.OK);
   onStopSignal((signal) => {
+    if (supervisor === null) notifySystemd('STOPPING', log);
     onSignal(signal);
   });
   supervisor?.attach({ scope: processScope, state, servers, stop: () => onSignal('supervisor') });
@@ -185,7 +187,10 @@ export async function serve(
 
   const dropSecondSecret = (): void => network.dropSecondSecret();
   const provisioning = { services, hasSecret: secret !== null, whenRestored, dropSecondSecret, migrateToken };
-  const onProvisioned = (): void => void (state.isProvisioned = true);
+  const onProvisioned = (): void => {
+    state.isProvisioned = true;
+    if (supervisor === null && state.drainReason === null) notifySystemd('READY', log);
+  };
   startBackgroundWork(settings, node, { ...provisioning, onProvisioned, refuse }, { scope, log });
   const shutdown = new GracefulShutdown(settings, { scope, log, node, gateway, installation });
   onSignal = (signal) => {

@@ -133,7 +133,10 @@ function runNextBlock(text: string): Promise<string> {
     .replaceAll('http://localhost:8080', targetUrl)
     .replaceAll(/\b(?:\w+_ACCESS_)?KEY\b/g, KEY)
     .replaceAll(/\b(?:\w+_SECRET_KEY|SECRET)\b/g, SECRET);
-  return run('sh', ['-ec', `dht() { "${process.execPath}" "${MAIN}" "$@"; }\n${script}`], { cwd: directory, env: getEnvironment() });
+  return run('sh', ['-ec', `dht() { "${process.execPath}" "${MAIN}" "$@"; }\n${script}`], {
+    cwd: directory,
+    env: getEnvironment(),
+  });
 }
 
 function startImport(...flags: readonly string[]): { kill: () => void; result: Promise<object> } {

@@ -38,6 +38,8 @@ export interface NodeReport {
   readonly state: 'waiting' | 'ready' | 'stalled' | 'closed' | 'failed' | 'left';
   readonly reason: string;
   readonly isMember: boolean;
+  /** Whether the root key and the configured buckets are stored. */
+  readonly isProvisioned?: boolean;
   /** Whether the failure applies to the nodes of all drives, so that the supervisor must exit. */
   readonly isFatal?: boolean;
   /** The node's own admin port on the loopback interface. */

@@ -28,6 +28,7 @@ import { onStopSignal } from '../../../platform/runtime/process-signals.ts';
 import { getBuildInfo } from '../../../platform/runtime/program-version.ts';
 import { withFileTimeout } from '../../../platform/runtime/read-timeout.ts';
 import { acceptConnections } from '../../../platform/runtime/supervised-process.ts';
+import { notifySystemd } from '../../../platform/runtime/systemd.ts';
 import { listDataDirectories } from '../../config/data-directories.ts';
 import {
   findMultiDriveConflict,
@@ -92,6 +93,7 @@ export async function supervise(settings: NodeSettings, log: Log): Promise<void>
   onStopSignal((signal) => {
     if (supervisor.isStopping) return;
     log.info('Supervisor stopping', { signal });
+    notifySystemd('STOPPING', log);
     void supervisor.stop(gateway.close).then(() => {
       log.info('Supervisor stopped');
       exitProcess(EXIT.OK);
@@ -100,6 +102,7 @@ export async function supervise(settings: NodeSettings, log: Log): Promise<void>
   const ports = { httpPort: gateway.port, adminPort, consolePort: consoleListener.port };
   await supervisor.start(ports);
   log.info('Supervisor listening', { ...ports, drives: supervisor.listStatuses().length });
+  if (await supervisor.waitUntilServing()) notifySystemd('READY', log);
 }
 
 /** Opens the admin port and the optional probe port. Returns the bound admin port. */

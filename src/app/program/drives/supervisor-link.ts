@@ -90,7 +90,8 @@ export class SupervisorLink implements Supervision {
     const health = this.#finalState ?? assessHealth(state);
     // Makes keep-alive clients reconnect, and so move to another node.
     servers.gateway.drain(this.#isDraining || health.state !== 'ready');
-    this.#send({ ...health, isMember: state.node?.readiness().isOk === true, adminPort: servers.ports.adminPort });
+    const isMember = state.node?.readiness().isOk === true;
+    this.#send({ ...health, isMember, isProvisioned: state.isProvisioned, adminPort: servers.ports.adminPort });
   }
 
   #handle(command: Exclude<NodeCommand, { kind: 'start' }>, connection: Connection | undefined): void {

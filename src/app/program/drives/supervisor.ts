@@ -22,6 +22,7 @@ import {
   type Manifest,
 } from './drive-plan.ts';
 import {
+  assessHost,
   listDriveWarnings,
   listRoutable,
   selectPrimary,
@@ -55,6 +56,7 @@ export class Supervisor {
   #primary: string | null = null;
   #connectionCount = 0;
   #hasMember = false;
+  #isProvisioned = false;
   #hasFatalFailure = false;
   #isReconciling = false;
   readonly #scope: TaskScope;
@@ -69,8 +71,9 @@ export class Supervisor {
         new Drive(directory, {
           ...deps,
           proxyToken: this.proxyToken,
-          onReport: ({ isMember, isFatal = false }) => {
+          onReport: ({ isMember, isProvisioned = false, isFatal = false }) => {
             this.#hasMember ||= isMember;
+            this.#isProvisioned ||= isProvisioned;
             this.#hasFatalFailure ||= isFatal;
           },
           onExit: () => this.#handleExit(),
@@ -116,6 +119,11 @@ export class Supervisor {
         `no drive is usable. ${listDriveWarnings(this.listStatuses()).join('. ')}`,
       );
     this.#scope.every(TICK_MS, 'supervision', () => this.#tick(ports), { startsNow: true });
+  }
+
+  /** Waits until a node is ready, and the root key and buckets exist. Returns false if the supervisor stops first. */
+  waitUntilServing(): Promise<boolean> {
+    return this.#scope.waitUntil(() => this.#isProvisioned && assessHost(this.listStatuses()).isOk, TICK_MS);
   }
 
   /**
