@@ -3,6 +3,7 @@ import { createMutants, type Mutant } from './mutant.ts';
 
 const SERVER = 'src/compat/minio/server';
 const PLAN_TESTS = ['test/unit/compat/minio/server-plan.test.ts'];
+const TOKEN_TESTS = ['test/integration/prometheus-token.test.ts'];
 const ROUTE_TESTS = ['test/unit/compat/minio/minio-routes.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -31,6 +32,13 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants('src/compat/minio/minio-routes.ts', ROUTE_TESTS, [
     ['claims the keys of a virtual host', "hostBucket(req) !== ''", 'false'],
+  ]),
+  ...createMutants('src/compat/minio/prometheus-token.ts', TOKEN_TESTS, [
+    ['a token of any issuer is accepted', "z.literal('prometheus')", 'z.string()'],
+    ['an expired token is accepted', 'claims.exp * 1000 <= nowMs', 'false'],
+  ]),
+  ...createMutants('src/api/http/authenticator.ts', TOKEN_TESTS, [
+    ['a token with any signature is accepted', '&& token.verify(key.secret)', ''],
   ]),
   ...createMutants('src/compat/minio/health-routes.ts', ROUTE_TESTS, [
     ['handles a signed read of an object', 'req.headers.authorization !== undefined', 'false'],

@@ -82,6 +82,8 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
     ],
   },
   { port: 'gateway', allowed: DIRECT_ADMINS, routes: ['POST /minio/admin/v3/dht/import-iam'] },
+  // A presigned URL addresses a bucket named "minio".
+  { port: 'gateway', allowed: [...DIRECT_ADMINS, 'viewer', 'presigned'], routes: ['GET /minio/v2/metrics/cluster'] },
   {
     port: 'admin',
     allowed: [...DIRECT_CALLERS, ...VIEWERS].filter((caller) => caller !== 'presigned'),

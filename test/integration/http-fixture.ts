@@ -21,6 +21,7 @@ import { getContext, withRequestContext } from '../../src/api/http/request-conte
 import { MemoryBudget } from '../../src/api/http/memory-budget.ts';
 import { createHostBucketResolver } from '../../src/api/s3/host-bucket.ts';
 import { createLazyAdminApi } from '../../src/compat/minio/admin/lazy-admin-api.ts';
+import { MetricsRoute } from '../../src/compat/minio/metrics-route.ts';
 import { MinioRoutes } from '../../src/compat/minio/minio-routes.ts';
 import { FsckResultStore } from '../../src/maintenance/fsck/result-store.ts';
 import { PromMeter } from '../../src/platform/metrics/prom-meter.ts';
@@ -283,6 +284,7 @@ export class HttpFixture {
             hostBucket,
             isReady: () => fixture.isStarted,
             fetchClusterHealth: fetchCluster,
+            metrics: new MetricsRoute({ ...deps, metrics: meter, isPublic: false }),
             serveAdmin: createLazyAdminApi(minioAdmin, metrics),
           }),
         services: {

@@ -1,5 +1,5 @@
 import type { RequestListener } from 'node:http';
-import { CheckLiveness, GetMetrics } from '../../common/operations/process.ts';
+import { CheckLiveness, GetMetrics, type GetMinioMetrics } from '../../common/operations/process.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { addOperations, implement, type Implementation } from '../http/dispatcher.ts';
 import { addFallbackHandlers, createExpressApp, sendText } from '../http/express-app.ts';
@@ -11,9 +11,13 @@ export interface MetricsSource {
   text(): Promise<string>;
 }
 
-export function implementMetrics(clock: Clock, metrics: MetricsSource): Implementation {
+export function implementMetrics(
+  clock: Clock,
+  metrics: MetricsSource,
+  operation: typeof GetMetrics | typeof GetMinioMetrics = GetMetrics,
+): Implementation {
   const render = coalesce(clock, async () => Buffer.from(await metrics.text()));
-  return implement(GetMetrics, async (_input, context) => sendText(context, 200, metrics.contentType, await render()));
+  return implement(operation, async (_input, context) => sendText(context, 200, metrics.contentType, await render()));
 }
 
 /** Serves the metrics and the liveness probe of a process other than a node, such as the canary. */

@@ -74,6 +74,12 @@ export interface AuthRejection {
   readonly s3Error: S3Error;
 }
 
+/** A token that an access key has signed for one purpose. */
+export interface DelegatedCredential {
+  readonly id: string;
+  readonly verify: (secret: string) => boolean;
+}
+
 interface FoundSession {
   readonly key: ResolvedAccessKey;
   /** Looks the session up again. */
@@ -146,6 +152,17 @@ export class Authenticator {
     const signature = this.#parseSignature(req, bodyHash);
     if (signature === null) return createIdentity(ANONYMOUS);
     return await this.#authenticateAndAudit(req, this.#verifySignature(req, signature));
+  }
+
+  /** Authenticates the key's user. The caller must have checked that the token is meant for this request. */
+  authenticateDelegated(req: IncomingMessage, token: DelegatedCredential): Promise<RequestIdentity | AuthRejection> {
+    const attempt = async (): Promise<RequestIdentity | AuthRejection> => {
+      const key = await findAndAuditKey(req, token.id, this.#getKeyFinder(req));
+      const isValid = key !== null && token.verify(key.secret);
+      await this.throttle?.check(req, { mechanism: 'token', keyId: key?.id ?? '', isValid, isDelegated: true });
+      return isValid ? createIdentity(key.user) : rejectUnauthorized('Invalid credentials.');
+    };
+    return this.#authenticateAndAudit(req, attempt());
   }
 
   async #authenticateAndAudit(

@@ -6,7 +6,6 @@ import { isLoopback } from '../../common/domain/node-address.ts';
 import { MAX_OBJECT_BYTES } from '../../common/domain/limits.ts';
 import { createAdminApp } from '../../api/admin/admin-app.ts';
 import { createHealthChecks, type HealthDeps } from '../../api/admin/health.ts';
-import { createMetricsApp } from '../../api/admin/metrics-app.ts';
 import { createProbesApp } from '../../api/admin/probes-app.ts';
 import { createConsoleApp } from '../../api/console/console-app.ts';
 import { SignInLinks } from '../../api/console/sign-in-links.ts';
@@ -18,6 +17,7 @@ import { encodeRawProblem } from '../../api/http/problem.ts';
 import { getForwardedClient } from '../../api/http/remote-client.ts';
 import { RequestIds } from '../../api/http/request-ids.ts';
 import { SignInThrottle } from '../../api/http/sign-in-throttle.ts';
+import { MetricsRoute } from '../../compat/minio/metrics-route.ts';
 import { MinioRoutes, reserveMinioHost } from '../../compat/minio/minio-routes.ts';
 import { translatePortFlags } from '../../compat/minio/server/server-arguments.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
@@ -44,6 +44,7 @@ import { HttpServer, type HttpServerOptions } from '../../platform/runtime/http-
 import { NODE_HEAP } from '../../platform/runtime/node-heap.ts';
 import { getProgramCommand } from '../../platform/runtime/program-command.ts';
 import type { TlsIdentity } from '../../platform/runtime/tls-identity.ts';
+import { createSupervisorMetrics } from './drives/drive-metrics.ts';
 import { createDeploymentPlatform } from './hosting.ts';
 import type { GatewayServices } from './gateway-services.ts';
 import { ADMIN_DRAIN_MS, HTTP_STALL_THRESHOLDS } from './limits.ts';
@@ -74,7 +75,7 @@ const PREFERRED_CONSOLE_PORT = 9080;
 /** What a node knows about the drive supervisor, which owns the configured ports. */
 export interface Supervision {
   readonly warnings: readonly string[];
-  readonly ports: { readonly httpPort: number };
+  readonly ports: { readonly httpPort: number; readonly adminPort: number };
   /** Whether the request came through the supervisor's admin port. */
   hasForwarded(req: Parameters<App>[0]): boolean;
 }
@@ -336,12 +337,18 @@ function createGateway(context: AppContext, access: Authenticator): App {
 }
 
 function createMinioRoutes(context: AppContext, access: Authenticator, metrics: OperationMetrics): RouteHandler {
-  const { state, clock, hostBucket } = context;
+  const { settings, state, clock, hostBucket, supervisor, meter } = context;
   return new MinioRoutes({
     clock,
     hostBucket,
-    ...(context.minio?.hasPublicMetrics === true && {
-      metricsApp: createMetricsApp({ ...context, metrics: context.meter }),
+    metrics: new MetricsRoute({
+      clock,
+      access,
+      metrics:
+        supervisor === null
+          ? meter
+          : createSupervisorMetrics(getBindInterfaces(settings).adminListen, supervisor.ports.adminPort, meter),
+      isPublic: context.minio?.hasPublicMetrics === true,
     }),
     serveAdmin: createMinioAdminApi(context, access, metrics),
     isReady: () =>

@@ -1,7 +1,7 @@
 /** Operations that describe the process, and work before its node has started. */
 import { z } from 'zod';
 import { healthSchema } from '../domain/api-types.ts';
-import { ANYONE, AUTHENTICATED, defineOperation } from './operation.ts';
+import { ANYONE, AUTHENTICATED, defineOperation, PERMANENT_DIRECT } from './operation.ts';
 
 const OPEN = { port: 'admin', credentials: ANYONE, requires: 'process' } as const;
 const PROBE = { ...OPEN, permission: 'public', output: healthSchema } as const;
@@ -50,6 +50,18 @@ export const GetMetrics = defineOperation({
   summary: 'Get Prometheus metrics',
   ...OPEN,
   permission: 'none',
+  outputType: 'text/plain',
+});
+
+/** Served by the MinIO adapter. The gateway port is not private, so this needs the role that the console requires. */
+export const GetMinioMetrics = defineOperation({
+  name: 'GetMinioMetrics',
+  route: 'GET /minio/v2/metrics/cluster',
+  summary: 'Get Prometheus metrics; also accepts the token of "mc admin prometheus generate"',
+  port: 'gateway',
+  permission: 'viewer',
+  credentials: PERMANENT_DIRECT,
+  requires: 'process',
   outputType: 'text/plain',
 });
 

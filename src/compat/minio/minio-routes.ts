@@ -4,22 +4,19 @@
  * "minio" is a valid bucket name, so only the paths that MinIO's clients use are claimed. Any other path under /minio/,
  * and every virtual-hosted-style or console request, addresses a bucket.
  */
-import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { RouteHandler } from '../../api/gateway-app.ts';
 import { parseRequestTarget } from '../../api/http/request-target.ts';
-import { isPossiblySigned } from '../../api/http/signature.ts';
 import { getContext } from '../../api/http/request-context.ts';
-import { GetMetrics } from '../../common/operations/process.ts';
 import { HealthRoutes, type HealthRoutesDeps } from './health-routes.ts';
 
 const ADMIN_PATH = /^\/minio\/admin\/v\d+\//;
-const METRICS_URL = /^\/minio\/(?:v2\/metrics\/(?:cluster|node)|metrics\/v3|prometheus\/metrics)$/;
 
 export interface MinioRoutesDeps extends HealthRoutesDeps {
   /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
   readonly hostBucket: (req: IncomingMessage) => string;
-  /** Serves /metrics without authentication. If omitted, the gateway port has no metrics. */
-  readonly metricsApp?: RequestListener;
+  /** If omitted, the gateway port has no metrics. */
+  readonly metrics?: RouteHandler;
   /** Serves /minio/admin/vN/. It must authenticate and authorize each request, and always send a response. */
   readonly serveAdmin?: (req: IncomingMessage, res: ServerResponse) => void;
 }
@@ -35,19 +32,11 @@ export class MinioRoutes implements RouteHandler {
 
   tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
     if (req.url?.includes('/minio/') !== true) return false;
-    const { hostBucket, serveAdmin } = this.#deps;
+    const { hostBucket, serveAdmin, metrics } = this.#deps;
     if (hostBucket(req) !== '' || getContext(req).isConsole) return false;
     if (serveAdmin === undefined || !ADMIN_PATH.test(parseRequestTarget(req.url).path))
-      return this.#health.tryHandle(req, res) || this.#tryServeMetrics(req, res);
+      return this.#health.tryHandle(req, res) || metrics?.tryHandle(req, res) === true;
     serveAdmin(req, res);
-    return true;
-  }
-
-  #tryServeMetrics(req: IncomingMessage, res: ServerResponse): boolean {
-    const { metricsApp } = this.#deps;
-    if (metricsApp === undefined || req.method !== 'GET' || !METRICS_URL.test(req.url ?? '')) return false;
-    if (isPossiblySigned(req)) return false;
-    metricsApp(Object.assign(req, { url: GetMetrics.path }), res);
     return true;
   }
 }

@@ -1,5 +1,33 @@
+import type { MetricsSource } from '../../../api/admin/metrics-app.ts';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { formatAddress } from '../../../common/domain/node-address.ts';
+import { GetMetrics } from '../../../common/operations/process.ts';
 import type { Meter } from '../../../common/ports/meter.ts';
+import { NodeHttpClient } from '../../../platform/runtime/node-http-client.ts';
+import { LOOPBACK } from '../../config/parse-settings.ts';
 import type { DriveStatus } from './drive-state.ts';
+
+const MAX_HOST_METRICS_BYTES = 64 * 2 ** 20;
+const HOST_METRICS_TIMEOUT_MS = 10_000;
+
+/**
+ * Returns the merged metrics of all drives, from the supervisor's admin port. A gateway connection reaches any node of
+ * the host, so that node's own counters would jump between scrapes.
+ */
+export function createSupervisorMetrics(listen: string, port: number, { contentType }: MetricsSource): MetricsSource {
+  const http = new NodeHttpClient({ bytesMax: MAX_HOST_METRICS_BYTES });
+  const host = listen === '::' || listen === '0.0.0.0' ? LOOPBACK : listen;
+  const url = `http://${formatAddress({ host, port })}${GetMetrics.path}`;
+  const request = { method: 'GET', url, headers: {}, body: null, idleTimeoutMs: HOST_METRICS_TIMEOUT_MS } as const;
+  return {
+    contentType,
+    text: async () => {
+      const response = await http.send(request).catch(() => null);
+      if (response?.status !== 200) throw new DhtError('DHT_ERR_NOT_READY', 'The drive supervisor sent no metrics.');
+      return response.body.toString('utf8');
+    },
+  };
+}
 
 export function registerDriveMetrics(meter: Meter, listStatuses: () => readonly DriveStatus[]): void {
   const labels = { labelNames: ['drive'], initial: listStatuses().map(({ directory }) => ({ drive: directory })) };

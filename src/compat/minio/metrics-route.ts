@@ -1,0 +1,57 @@
+/** Serves dht's metrics at the paths that Prometheus scrapes from MinIO. No other route accepts a Prometheus token. */
+import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import { createMetricsApp, implementMetrics, type MetricsSource } from '../../api/admin/metrics-app.ts';
+import type { RouteHandler } from '../../api/gateway-app.ts';
+import type { Authenticator } from '../../api/http/authenticator.ts';
+import { addOperations } from '../../api/http/dispatcher.ts';
+import { addFallbackHandlers, createExpressApp } from '../../api/http/express-app.ts';
+import type { CallerSource } from '../../api/http/gate.ts';
+import { parseRequestTarget } from '../../api/http/request-target.ts';
+import { isPossiblySigned } from '../../api/http/signature.ts';
+import { GetMetrics, GetMinioMetrics } from '../../common/operations/process.ts';
+import type { Clock } from '../../common/ports/clock.ts';
+import { parsePrometheusToken } from './prometheus-token.ts';
+
+const METRICS_PATH =
+  /^\/minio\/(?:v2\/metrics\/(?:cluster|node|bucket|resource)|metrics\/v3(?:\/.*)?|prometheus\/metrics)$/;
+
+export interface MetricsRouteDeps {
+  readonly clock: Clock;
+  readonly metrics: MetricsSource;
+  readonly access: Authenticator;
+  /** Whether no credentials are needed. */
+  readonly isPublic: boolean;
+}
+
+export class MetricsRoute implements RouteHandler {
+  readonly #isPublic: boolean;
+  readonly #app: RequestListener;
+
+  constructor(deps: MetricsRouteDeps) {
+    this.#isPublic = deps.isPublic;
+    this.#app = deps.isPublic ? createMetricsApp(deps) : createPrivateApp(deps);
+  }
+
+  /** Leaves a signed request to the bucket named "minio", and an anonymous one too unless the metrics are public. */
+  tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
+    if (req.method !== 'GET' || !METRICS_PATH.test(parseRequestTarget(req.url ?? '').path)) return false;
+    if (isPossiblySigned(req) || (!this.#isPublic && req.headers.authorization === undefined)) return false;
+    this.#app(Object.assign(req, { url: (this.#isPublic ? GetMetrics : GetMinioMetrics).path }), res);
+    return true;
+  }
+}
+
+function createPrivateApp({ clock, metrics, access }: MetricsRouteDeps): RequestListener {
+  const callers: CallerSource = {
+    hosts: access.hosts,
+    isSignedForBucket: (req) => access.isSignedForBucket(req),
+    authenticate: (req) => {
+      const token = parsePrometheusToken(req.headers.authorization ?? '', clock.wallNow());
+      return token === null ? access.authenticate(req) : access.authenticateDelegated(req, token);
+    },
+  };
+  const app = createExpressApp();
+  addOperations(app.router, [implementMetrics(clock, metrics, GetMinioMetrics)], { access: callers });
+  addFallbackHandlers(app);
+  return app;
+}
