@@ -50,7 +50,7 @@ function App(): JSX.Element | null {
         showErrorToast(failure);
       });
     }
-    if (location.pathname === '/oidc/callback') {
+    if (['/oidc/callback', '/oauth_callback'].includes(location.pathname)) {
       const query = location.search;
       // The authorization code is single-use, so remove it from the URL.
       history.replaceState(null, '', '/');

@@ -13,6 +13,7 @@ import { encodeKeyPath } from '../../common/domain/url-path.ts';
 import { CreateShareLink } from '../../common/operations/console.ts';
 import type { AccessRule } from '../../common/operations/operation.ts';
 import { isBucketName } from '../../model/buckets/bucket.ts';
+import { MINIO_CALLBACK_PATH } from '../../iam/oidc/provider-config.ts';
 import { CALLBACK_PATH } from '../../iam/oidc/provider.ts';
 import { addOperations, requireAccess } from '../http/dispatcher.ts';
 import { sendProblem, sendText, addFallbackHandlers, createExpressApp } from '../http/express-app.ts';
@@ -64,7 +65,7 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
   };
   const app = createExpressApp();
   app.use((_req, _res, next) => access.requireKnownMode('last-known').then(() => next()));
-  app.get(['/', CALLBACK_PATH], createPageHandler(options.page ?? NOT_BUILT_PAGE));
+  app.get(['/', CALLBACK_PATH, MINIO_CALLBACK_PATH], createPageHandler(options.page ?? NOT_BUILT_PAGE));
   app.use((req, _res, next) => {
     const context = getContext(req);
     context.isConsole = true;

@@ -13,8 +13,7 @@ import type { Random } from '../../common/ports/random.ts';
 import { restrictUser, type User } from '../../iam/access/principal.ts';
 import type { Federation } from '../../iam/oidc/federation.ts';
 import { OidcError } from '../../iam/oidc/oidc-error.ts';
-import type { ConsoleConfig } from '../../iam/oidc/provider-config.ts';
-import type { Provider } from '../../iam/oidc/provider.ts';
+import type { Provider, SignInClient } from '../../iam/oidc/provider.ts';
 import type { SsoSession, SsoSessions } from '../../iam/oidc/sso-sessions.ts';
 import type { SessionCredentials } from '../../iam/sts/session-token.ts';
 import { MIN_DURATION_SECONDS, SessionError, type Sessions } from '../../iam/sts/sessions.ts';
@@ -41,7 +40,8 @@ export interface FederatedCaller extends SsoSession {
 /** Distinguishes the session cookie from that of an access key, which has no colon. */
 const COOKIE_PREFIX = 'sso:';
 const SIGN_IN_SECONDS = 15 * 60;
-const SIGN_IN_COOKIE = /^([\w-]+)\.([\da-f]{64})$/;
+/** The provider, the secret and, if the provider's client has no URL, the page's origin in base64url. */
+const SIGN_IN_COOKIE = /^([\w-]+)\.([\da-f]{64})(?:\.([\w-]+))?$/;
 const SECRET_BYTES = 32;
 
 export function hasSsoCookie(req: IncomingMessage): boolean {
@@ -67,12 +67,13 @@ export class SingleSignOn {
    * @param origin - Of the console page. The cookie would be lost if the provider redirected to another one.
    */
   async start(req: IncomingMessage, name: string, origin: string): Promise<{ url: string; cookie: string }> {
-    const { provider, client } = this.#findClient(name);
+    const { provider, client } = this.#findClient(name, origin);
     getAudit(req)?.set({ provider: name });
     if (origin !== client.url) throw invalidRequest(`To sign in with this provider, open ${client.url}.`);
     const secret = this.#deps.random.hex(SECRET_BYTES);
     const url = await provider.startSignIn(client, secret).catch(rethrowAsDhtError);
-    return { url, cookie: formatCookie(req, 'sign-in', `${name}.${secret}`, SIGN_IN_SECONDS) };
+    const suffix = provider.config.console?.url === null ? `.${Buffer.from(origin).toString('base64url')}` : '';
+    return { url, cookie: formatCookie(req, 'sign-in', `${name}.${secret}${suffix}`, SIGN_IN_SECONDS) };
   }
 
   /**
@@ -82,17 +83,20 @@ export class SingleSignOn {
    */
   async finish(req: IncomingMessage, query: string): Promise<{ caller: FederatedCaller | null; cookies: string[] }> {
     const { federation, ssoSessions, clock } = this.#deps;
-    const [, name, secret = ''] = SIGN_IN_COOKIE.exec(readCookie(req, 'sign-in')) ?? [];
+    const [, name, secret = '', origin = ''] = SIGN_IN_COOKIE.exec(readCookie(req, 'sign-in')) ?? [];
     if (name === undefined)
       throw new DhtError('DHT_ERR_UNAUTHORIZED', 'The sign-in has expired, or was started in another browser.');
-    const { provider, client } = this.#findClient(name);
+    const { provider, client } = this.#findClient(name, Buffer.from(origin, 'base64url').toString());
     getAudit(req)?.set({ provider: name });
-    const mapping = provider.finishSignIn(client, secret, query).then((identity) => {
+    const mapping = provider.finishSignIn(client, secret, query).then(async (identity) => {
       getAudit(req)?.set({ subject: identity.subject });
-      return federation.mapToGroups(identity);
+      return { identity, parent: await federation.mapToPermissions(identity) };
     });
-    const parent = await federation.providers.count(mapping).catch(rethrowAsDhtError);
-    const session = { parent, expiresMs: clock.wallNow() + client.sessionSeconds * 1000 };
+    const { identity, parent } = await federation.providers.count(mapping).catch(rethrowAsDhtError);
+    const nowMs = clock.wallNow();
+    // As in MinIO, a session with a provider's policies ends with the token, but lasts at least 15 minutes.
+    const maxExpiresMs = parent.policies ? Math.max(identity.expiresMs, nowMs + MIN_DURATION_SECONDS * 1000) : Infinity;
+    const session = { parent, expiresMs: Math.min(nowMs + client.sessionSeconds * 1000, maxExpiresMs) };
     const value = COOKIE_PREFIX + (await ssoSessions.create(session));
     const cookies = [formatCookie(req, 'session', value, client.sessionSeconds), formatCookie(req, 'sign-in')];
     return { caller: await this.#resolve(session), cookies };
@@ -135,11 +139,13 @@ export class SingleSignOn {
     return user && { ...session, user: restrictUser(user, { expiresMs: session.expiresMs }) };
   }
 
-  #findClient(name: string): { readonly provider: Provider; readonly client: ConsoleConfig } {
+  #findClient(name: string, origin: string): { readonly provider: Provider; readonly client: SignInClient } {
     const provider = this.#deps.federation.providers.find(name);
     if (provider?.config.console === undefined)
       throw new DhtError('DHT_ERR_NOT_FOUND', 'This provider is not configured for the console.');
-    return { provider, client: provider.config.console };
+    const url = provider.config.console.url ?? origin;
+    if (!/^https?:/.test(url) || URL.parse(url)?.origin !== url) throw invalidRequest('Invalid origin.');
+    return { provider, client: { ...provider.config.console, url } };
   }
 }
 

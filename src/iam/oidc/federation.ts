@@ -1,11 +1,15 @@
-/** Maps the identities that providers vouch for to users and groups. */
+/** Maps the identities that providers vouch for to users, groups and policies. */
+import { hash } from 'node:crypto';
+import { deniesService } from '../access/identity-policy.ts';
 import type { User } from '../access/principal.ts';
 import { isSameWebIdentity, type WebIdentity } from '../access/web-identity.ts';
 import type { Identities } from '../identity/identities.ts';
+import { BUILT_IN_POLICIES } from '../identity/policies.ts';
 import type { FederatedParent, SessionParent, WebIdentityParent } from '../sts/session-token.ts';
 import type { WebIdentityTrust } from '../sts/sessions.ts';
 import { quote } from './jwt.ts';
 import { OidcError } from './oidc-error.ts';
+import type { ProviderConfig } from './provider-config.ts';
 import type { VerifiedIdentity } from './provider.ts';
 import type { Providers } from './providers.ts';
 
@@ -14,7 +18,7 @@ export interface FederationDeps {
   readonly identities: Identities;
 }
 
-/** Each group is looked up for every request. */
+/** Each group or policy is looked up for every request. */
 export const MAX_MAPPED_GROUPS = 100;
 
 export class Federation implements WebIdentityTrust {
@@ -26,8 +30,10 @@ export class Federation implements WebIdentityTrust {
     this.#identities = identities;
   }
 
-  hasProvider(name: string, kind: SessionParent['kind']): boolean {
+  hasProvider(name: string, kind: SessionParent['kind'], configHash?: string): boolean {
     const provider = this.providers.find(name);
+    if (provider?.config.policySource !== undefined) return configHash === hashConfig(provider.config);
+    if (configHash !== undefined) return false;
     return provider !== undefined && (kind !== 'federated' || provider.config.groupsClaim !== undefined);
   }
 
@@ -46,12 +52,37 @@ export class Federation implements WebIdentityTrust {
     );
   }
 
-  /**
-   * Keeps only the groups that exist here, because a provider may list thousands.
-   *
-   * @throws OidcError if none exists, none is enabled, or too many exist.
-   */
-  async mapToGroups({ provider, subject, readProfile }: VerifiedIdentity): Promise<FederatedParent> {
+  /** @throws OidcError unless the identity has groups or policies in this cluster. */
+  async mapToPermissions(identity: VerifiedIdentity): Promise<FederatedParent> {
+    const config = this.providers.find(identity.provider)?.config;
+    return await (config?.policySource ? this.#mapToPolicies(identity, config) : this.#mapToGroups(identity));
+  }
+
+  /** A claim may name policies that do not exist, because it often lists groups. All of a role's must exist. */
+  async #mapToPolicies(identity: VerifiedIdentity, config: ProviderConfig): Promise<FederatedParent> {
+    const { provider, subject } = identity;
+    const { name, policies: asserted = [] } = identity.readProfile();
+    const store = this.#identities.policies;
+    const existing = new Set([...BUILT_IN_POLICIES.map((policy) => policy.name), ...(await store.listNames())]);
+    const { names = [], missing = [] } = Object.groupBy(new Set(asserted), (policy) =>
+      existing.has(policy) ? 'names' : 'missing',
+    );
+    const owner = `${quote(name)} of provider "${provider}"`;
+    if (missing.length > 0 && config.policySource?.kind === 'role')
+      throw new OidcError('denied', `The role of provider "${provider}" has missing policies: ${quote(missing)}.`);
+    if (names.length === 0)
+      throw new OidcError('denied', `The policy claim of ${owner} names no policy that exists: ${quote(asserted)}.`);
+    if (names.length > MAX_MAPPED_GROUPS)
+      throw new OidcError('denied', `${owner} has too many policies (limit ${MAX_MAPPED_GROUPS}).`);
+    // MinIO's console signs in through STS, so the Deny covers both.
+    if (deniesService((await store.resolve(names)).policy, 'sts'))
+      throw new OidcError('denied', `A policy of ${owner} denies STS.`);
+    const policies = { names, configHash: hashConfig(config) };
+    return { kind: 'federated', provider, subject, name, groups: [], policies };
+  }
+
+  /** Keeps only the groups that exist here, because a provider may list thousands. */
+  async #mapToGroups({ provider, subject, readProfile }: VerifiedIdentity): Promise<FederatedParent> {
     const { name, groups: asserted } = readProfile();
     const existing = new Set(asserted.length === 0 ? [] : await this.#identities.groups.listNames());
     const groups = [...new Set(asserted)].filter((group) => existing.has(group));
@@ -66,4 +97,9 @@ export class Federation implements WebIdentityTrust {
       throw new OidcError('denied', `The groups of ${owner} are disabled in this cluster: ${quote(groups)}.`);
     return { kind: 'federated', provider, subject, name, groups };
   }
+}
+
+/** Covers the settings that decide who gets which policies, so that changing one ends the provider's sessions. */
+function hashConfig({ discoveryUrl, audiences, policySource }: ProviderConfig): string {
+  return hash('sha256', JSON.stringify([discoveryUrl, audiences, policySource]), 'base64url');
 }

@@ -48,13 +48,16 @@ export function checkAudience({ aud }: JsonObject, accepted: readonly string[]):
   throw new OidcError('audience', `The token's audience ${quote(aud)} is not accepted. Expected ${quote(accepted)}.`);
 }
 
-/** @throws OidcError */
-export function checkValidityPeriod({ exp, nbf = 0 }: JsonObject, nowMs: number): void {
+/**
+ * @param graceMs - For how long an expired token is accepted.
+ * @throws OidcError
+ */
+export function checkValidityPeriod({ exp, nbf = 0 }: JsonObject, nowMs: number, graceMs = CLOCK_TOLERANCE_MS): void {
   if (!isTime(exp) || !isTime(nbf))
     throw new OidcError('claims', 'The token must have an "exp" claim, and "exp" and "nbf" must be numeric dates.');
   const format = (ms: number): string => new Date(ms).toISOString();
   const now = `The server time is ${format(nowMs)}.`;
-  if (exp * 1000 + CLOCK_TOLERANCE_MS <= nowMs)
+  if (exp * 1000 + graceMs <= nowMs)
     throw new OidcError('expired', `The token expired at ${format(exp * 1000)}. ${now}`);
   if (nbf * 1000 - CLOCK_TOLERANCE_MS > nowMs)
     throw new OidcError('claims', `The token is not valid before ${format(nbf * 1000)}. ${now}`);
@@ -72,6 +75,16 @@ export function readGroupsClaim(claims: JsonObject, name: string): readonly stri
   const groups = [findClaim(claims, name) ?? []].flat();
   if (groups.every((group) => typeof group === 'string')) return groups;
   throw new OidcError('claims', `The "${name}" claim must be a string or an array of strings.`);
+}
+
+/**
+ * Reads the comma-separated policy names in a claim. As in MinIO, its name is never a path.
+ *
+ * @throws OidcError
+ */
+export function readPolicyClaim(claims: JsonObject, name: string): readonly string[] {
+  const lists = Object.hasOwn(claims, name) ? readGroupsClaim(claims, name) : [];
+  return lists.flatMap((list) => list.split(',')).flatMap((policy) => policy.trim() || []);
 }
 
 /**

@@ -34,8 +34,9 @@ export class ProviderClient {
     return path === undefined ? null : (await this.#deps.files.read(path, MAX_FILE_BYTES)).toString('utf8').trim();
   }
 
-  async fetchJson(url: string): Promise<JsonObject> {
-    const token = await this.readFile(this.#config.tokenFile);
+  /** @param accessToken - Replaces the token in `tokenFile`. */
+  async fetchJson(url: string, accessToken?: string): Promise<JsonObject> {
+    const token = accessToken ?? (await this.readFile(this.#config.tokenFile));
     const headers = {
       accept: 'application/json, application/jwk-set+json',
       ...(token !== null && { authorization: `Bearer ${token}` }),

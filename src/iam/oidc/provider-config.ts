@@ -9,7 +9,10 @@ import { isLoopback } from '../../common/domain/node-address.ts';
 import { PROVIDER_NAME } from '../../common/domain/identity-names.ts';
 
 const MAX_PROVIDERS = 20;
-const MAX_SESSION_SECONDS = 12 * 3600;
+export const MAX_SESSION_SECONDS = 12 * 3600;
+export const DEFAULT_SCOPES = ['openid', 'profile', 'email'];
+/** The path of the redirect URI that is registered for MinIO's console. */
+export const MINIO_CALLBACK_PATH = '/oauth_callback';
 
 const text = z.string().min(1).max(1024);
 const origin = text.refine(
@@ -27,7 +30,7 @@ const consoleSchema = z.strictObject({
   scopes: z
     .array(z.string().regex(/^[!#-[\]-~]+$/, 'Expected one scope'))
     .refine((scopes) => scopes.includes('openid'), 'Must include "openid"')
-    .default(['openid', 'profile', 'email']),
+    .default(DEFAULT_SCOPES),
   sessionSeconds: z.int().min(60).max(MAX_SESSION_SECONDS).default(MAX_SESSION_SECONDS),
 });
 
@@ -49,8 +52,31 @@ const providerFields = z.strictObject({
   console: consoleSchema.optional(),
 });
 
-export type ProviderConfig = z.infer<typeof providerFields>;
-export type ConsoleConfig = z.infer<typeof consoleSchema>;
+/** Gives a provider's users named policies instead of groups, as MinIO does. */
+export type PolicySource = (
+  | { readonly kind: 'claim'; readonly claim: string }
+  | { readonly kind: 'role'; readonly roleId: string; readonly policies: readonly string[] }
+) & {
+  /** Whether the UserInfo endpoint must confirm a token, and supplies the claims that it lacks. */
+  readonly usesUserInfo: boolean;
+};
+
+/** The additions to the file format are for the variables of `dht server`. */
+export interface ProviderConfig extends Omit<z.infer<typeof providerFields>, 'console'> {
+  /** The URL of the discovery document, which then determines the issuer. */
+  readonly discoveryUrl?: string;
+  readonly policySource?: PolicySource;
+  readonly console?: ConsoleConfig | undefined;
+}
+
+export interface ConsoleConfig extends Omit<z.infer<typeof consoleSchema>, 'url' | 'scopes'> {
+  /** Null for the origin at which a sign-in starts. The provider accepts only redirect URIs that are registered. */
+  readonly url: string | null;
+  readonly callbackPath?: string;
+  readonly clientSecret?: string;
+  /** Null for all that the provider supports. */
+  readonly scopes: readonly string[] | null;
+}
 
 const providersSchema = z
   .array(

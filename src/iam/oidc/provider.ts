@@ -18,11 +18,12 @@ import {
   quote,
   readGroupsClaim,
   readNameClaim,
+  readPolicyClaim,
   rejectUnverified,
 } from './jwt.ts';
 import { OidcError, OutageError } from './oidc-error.ts';
 import { ProviderClient, type ProviderClientDeps } from './provider-client.ts';
-import { isAllowedUrl, type ConsoleConfig, type ProviderConfig } from './provider-config.ts';
+import { DEFAULT_SCOPES, isAllowedUrl, type ConsoleConfig, type ProviderConfig } from './provider-config.ts';
 import { RemoteDocument } from './remote-document.ts';
 
 export interface ProviderDeps extends ProviderClientDeps {
@@ -36,11 +37,15 @@ export interface Profile {
   readonly name: string;
   /** As the provider asserts them. Empty unless it has a `groupsClaim`. */
   readonly groups: readonly string[];
+  /** The names of policies, which may not exist. Only a provider with a `policySource` has any. */
+  readonly policies?: readonly string[];
 }
 
 export interface VerifiedIdentity extends WebIdentity {
   readonly issuer: string;
   readonly audience: string;
+  /** When the token expires, in Unix milliseconds. */
+  readonly expiresMs: number;
   /**
    * Only federated users need a profile. The token of a service account often has no name claim.
    *
@@ -48,6 +53,9 @@ export interface VerifiedIdentity extends WebIdentity {
    */
   readonly readProfile: () => Profile;
 }
+
+/** A client whose URL is known. */
+export type SignInClient = ConsoleConfig & { readonly url: string };
 
 /** The path of the redirect URI, below the console's URL. */
 export const CALLBACK_PATH = '/oidc/callback';
@@ -79,13 +87,20 @@ export class Provider {
   }
 
   async getIssuer(): Promise<string> {
+    if (this.config.discoveryUrl !== undefined) return (await this.#metadata.get()).issuer;
     return this.config.issuer ?? (await this.#ownIssuer.get());
   }
 
-  /** Verifies a token for AssumeRoleWithWebIdentity. */
-  async verifyToken(token: string): Promise<VerifiedIdentity> {
+  /**
+   * Verifies a token for AssumeRoleWithWebIdentity.
+   *
+   * @param accessToken - For the UserInfo endpoint, if the provider's `policySource` uses it.
+   */
+  async verifyToken(token: string, accessToken?: string): Promise<VerifiedIdentity> {
     const { claims, ...identity } = await this.#verify(token, this.config.audiences);
-    return { ...identity, readProfile: () => this.#readProfile(claims) };
+    const usesUserInfo = this.config.policySource?.usesUserInfo === true;
+    const userInfo = usesUserInfo ? await this.#fetchUserInfo(identity.subject, accessToken) : {};
+    return { ...identity, readProfile: () => this.#readProfile(claims, userInfo) };
   }
 
   /**
@@ -93,16 +108,16 @@ export class Provider {
    *
    * @param secret - Random, and known only to this browser. `finishSignIn` needs it again, on any node.
    */
-  async startSignIn(client: ConsoleConfig, secret: string): Promise<string> {
+  async startSignIn(client: SignInClient, secret: string): Promise<string> {
     const flow = await this.#createFlow(client, secret);
     const url = flow.metadata['authorization_endpoint'];
     if (typeof url === 'string' && isAllowedUrl(url, this.config))
-      return await this.#deps.protocol.buildAuthorizationUrl(flow, client.scopes);
+      return await this.#deps.protocol.buildAuthorizationUrl(flow, client.scopes ?? listSupportedScopes(flow.metadata));
     throw this.#toUnavailableError(new Error(`authorization_endpoint ${quote(url)} is not an https URL`));
   }
 
   /** @param query - The query string of the callback. */
-  async finishSignIn(client: ConsoleConfig, secret: string, query: string): Promise<VerifiedIdentity> {
+  async finishSignIn(client: SignInClient, secret: string, query: string): Promise<VerifiedIdentity> {
     if (this.#activeSignIns >= MAX_CONCURRENT_SIGN_INS)
       throw new OidcError('unavailable', `Too many concurrent sign-ins (limit ${MAX_CONCURRENT_SIGN_INS}).`);
     this.#activeSignIns++;
@@ -120,7 +135,7 @@ export class Provider {
     const redeemed = await this.#deps.protocol.redeemCode({
       ...flow,
       query,
-      clientSecret: await this.#reportFailure(this.#client.readFile(client.clientSecretFile)),
+      clientSecret: client.clientSecret ?? (await this.#reportFailure(this.#client.readFile(client.clientSecretFile))),
       send: (request) => this.#track(this.#client.send(request)),
     });
     const { claims, ...identity } = await this.#verify(redeemed.idToken, [client.clientId]);
@@ -130,18 +145,31 @@ export class Provider {
     if (needed.includes('email')) needed.push('email_verified');
     const isComplete = needed.every((name) => findClaim(claims, name) !== undefined);
     const hasUserInfo = 'userinfo_endpoint' in flow.metadata;
-    const userInfo = isComplete || !hasUserInfo ? {} : await redeemed.fetchUserInfo(identity.subject);
+    const usesUserInfo = this.config.policySource?.usesUserInfo ?? (!isComplete && hasUserInfo);
+    const userInfo = usesUserInfo ? await redeemed.fetchUserInfo(identity.subject) : {};
     return { ...identity, readProfile: () => this.#readProfile(claims, userInfo) };
   }
 
-  async #createFlow({ url, clientId }: ConsoleConfig, secret: string): Promise<CodeFlow> {
+  async #fetchUserInfo(subject: string, accessToken = ''): Promise<JsonObject> {
+    if (!/^[!-~]+$/.test(accessToken))
+      throw new OidcError('claims', `Provider "${this.config.name}" requires a WebIdentityAccessToken.`);
+    const url = String((await this.#metadata.get())['userinfo_endpoint']);
+    const userInfo = await this.#client.fetchJson(url, accessToken).catch((error: unknown) => {
+      if (error instanceof OutageError) throw this.#toUnavailableError(error);
+      throw new OidcError('denied', `Cannot fetch the UserInfo of the access token: ${describe(error)}`);
+    });
+    if (userInfo['sub'] !== subject) throw new OidcError('claims', 'The access token belongs to another subject.');
+    return userInfo;
+  }
+
+  async #createFlow({ url, callbackPath = CALLBACK_PATH, clientId }: SignInClient, secret: string): Promise<CodeFlow> {
     // The provider's name is part of each value, so that the response of one provider is useless with another.
     const derive = (use: string): string =>
       createHmac('sha256', secret).update(`${this.config.name} ${use}`).digest('base64url');
     return {
       metadata: await this.#metadata.get(),
       clientId,
-      redirectUri: url + CALLBACK_PATH,
+      redirectUri: url + callbackPath,
       state: derive('state'),
       nonce: derive('nonce'),
       codeVerifier: derive('code verifier'),
@@ -155,11 +183,16 @@ export class Provider {
     const { header, claims } = decodeJwt(token);
     const issuer = await this.getIssuer();
     await this.#verifySignature(token, header);
-    const audience = checkAudience(claims, audiences);
-    checkValidityPeriod(claims, this.#deps.clock.wallNow());
+    if (claims['iss'] !== issuer)
+      throw new OidcError('issuer', `The token's issuer ${quote(claims['iss'])} is not ${quote(issuer)}.`);
+    // MinIO also accepts a token that was issued to its client for another audience, such as Keycloak's access tokens.
+    const isOwnClient = this.config.policySource && 'aud' in claims && audiences.some((id) => id === claims['azp']);
+    const audience = checkAudience(isOwnClient ? { aud: claims['azp'] } : claims, audiences);
+    // It accepts no token after its expiry.
+    checkValidityPeriod(claims, this.#deps.clock.wallNow(), this.config.policySource && 0);
     const subject = readNameClaim(claims, 'sub');
     rejectUnverified(claims, 'sub', [subject]);
-    return { provider: this.config.name, subject, issuer, audience, claims };
+    return { provider: this.config.name, subject, issuer, audience, expiresMs: Number(claims['exp']) * 1000, claims };
   }
 
   async #verifySignature(token: string, { kid, alg }: JsonObject): Promise<void> {
@@ -178,16 +211,19 @@ export class Provider {
   }
 
   #readProfile(tokenClaims: JsonObject, userInfo: JsonObject = {}): Profile {
-    const { nameClaim, groupsClaim } = this.config;
+    const { nameClaim, groupsClaim, policySource } = this.config;
     const claims = { ...userInfo, ...tokenClaims };
     const name = readNameClaim(claims, nameClaim);
     const groups = groupsClaim === undefined ? [] : readGroupsClaim(claims, groupsClaim);
+    const policies =
+      policySource?.kind === 'claim' ? readPolicyClaim(claims, policySource.claim) : policySource?.policies;
     // One source may have the address and the other its mark, and neither may override a mark of the other.
     for (const source of [claims, { ...tokenClaims, ...userInfo }]) {
       rejectUnverified(source, nameClaim, [name]);
       if (groupsClaim !== undefined) rejectUnverified(source, groupsClaim, groups);
+      if (policySource?.kind === 'claim') rejectUnverified(source, policySource.claim, policies ?? []);
     }
-    return { name, groups };
+    return { name, groups, ...(policies && { policies }) };
   }
 
   async #readOwnIssuer(): Promise<string> {
@@ -197,6 +233,11 @@ export class Provider {
   }
 
   async #fetchMetadata(): Promise<CodeFlow['metadata']> {
+    if (this.config.discoveryUrl !== undefined) {
+      const { issuer, ...metadata } = await this.#client.fetchJson(this.config.discoveryUrl);
+      if (typeof issuer !== 'string') throw new Error('its discovery document names no issuer');
+      return { ...metadata, issuer };
+    }
     const issuer = await this.getIssuer();
     const metadata = await this.#client.fetchJson(`${issuer.replace(/\/$/, '')}/.well-known/openid-configuration`);
     if (metadata['issuer'] !== issuer)
@@ -235,6 +276,10 @@ export class Provider {
     const message = `Provider "${provider}" is unavailable: ${detail}`;
     return error instanceof OutageError ? new OutageError(message) : new OidcError('unavailable', message);
   }
+}
+
+function listSupportedScopes({ scopes_supported: scopes }: JsonObject): readonly string[] {
+  return Array.isArray(scopes) ? [...new Set(['openid', ...scopes.map(String)])] : DEFAULT_SCOPES;
 }
 
 function describe(error: unknown): string {

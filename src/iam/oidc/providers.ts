@@ -47,6 +47,22 @@ export class Providers {
   }
 
   /**
+   * Selects among the providers with a `policySource`, which may share an issuer: the one with the role, or else the
+   * one that reads a claim. Returns null if there are none.
+   *
+   * @throws OidcError
+   */
+  selectByRole(roleId: string | undefined): Provider | null {
+    const sources = this.#providers.map(({ config }) => config.policySource);
+    if (sources.every((source) => source === undefined)) return null;
+    const provider =
+      this.#providers[sources.findIndex((source) => source?.kind === 'role' && source.roleId === roleId)] ??
+      this.#providers[sources.findIndex((source) => source?.kind === 'claim')];
+    if (provider === undefined) throw new OidcError('denied', 'RoleArn must name the role of a provider.');
+    return provider;
+  }
+
+  /**
    * Verifies a web identity token with the provider of its issuer.
    *
    * @throws OidcError

@@ -22,7 +22,7 @@ export interface WebIdentityParent {
   readonly user: string;
 }
 
-/** The subject of an OIDC token, with the permissions of the groups that its provider listed. */
+/** The subject of an OIDC token, with the permissions of the groups or policies that its provider listed. */
 export interface FederatedParent {
   readonly kind: 'federated';
   readonly provider: string;
@@ -30,6 +30,8 @@ export interface FederatedParent {
   /** For display, such as an email address. */
   readonly name: string;
   readonly groups: readonly string[];
+  /** Replaces `groups`, which is then empty, so that an older node rejects the session. */
+  readonly policies?: { readonly names: readonly string[]; readonly configHash: string };
 }
 
 export type SessionParent = KeyParent | WebIdentityParent | FederatedParent;

@@ -29,8 +29,12 @@ import {
 
 /** Decides which OIDC subjects are still trusted. It is consulted for every request, so it must not call a provider. */
 export interface WebIdentityTrust {
-  /** Whether the provider is configured, and may vouch for this kind of parent. */
-  hasProvider(name: string, kind: SessionParent['kind']): boolean;
+  /**
+   * Whether the provider is configured, and may vouch for this kind of parent.
+   *
+   * @param configHash - Of a parent with policies.
+   */
+  hasProvider(name: string, kind: SessionParent['kind'], configHash?: string): boolean;
   isTrusted(user: User, parent: WebIdentityParent): boolean | Promise<boolean>;
 }
 
@@ -51,6 +55,8 @@ export interface SessionRequest {
   readonly name: string;
   /** Null for one hour, or for the maximum duration if that is shorter. */
   readonly durationSeconds: number | null;
+  /** Unix milliseconds. The session expires no later. */
+  readonly maxExpiresMs?: number;
   /** An identity policy as JSON text, or null. */
   readonly policy: string | null;
   readonly policyNames: readonly string[];
@@ -118,7 +124,8 @@ export class Sessions {
    * @param request - The caller must have authenticated its parent.
    * @throws SessionError
    */
-  async issue({ parent, name, durationSeconds, policy, policyNames }: SessionRequest): Promise<ResolvedSession> {
+  async issue(request: SessionRequest): Promise<ResolvedSession> {
+    const { parent, name, durationSeconds, maxExpiresMs = Infinity, policy, policyNames } = request;
     const { keyring, identities, clock, random } = this.#deps;
     const requestedExpiryMs = clock.wallNow() + this.#checkDuration(durationSeconds) * 1000;
     const inlinePolicy = policy === null ? [] : parseIdentityPolicy(policy);
@@ -128,7 +135,8 @@ export class Sessions {
     const policies = [resolved.user.policy ?? [], ...listLimitPolicies(resolved.user)].flat();
     if (deniesService(policies, 'sts')) throw new SessionError('AccessDenied', 'A policy of the caller denies STS.');
     // Clients see the expiry in whole seconds.
-    const expiresMs = Math.floor(Math.min(requestedExpiryMs, resolved.expiresMs ?? Infinity) / 1000) * 1000;
+    const expiresMs =
+      Math.floor(Math.min(requestedExpiryMs, maxExpiresMs, resolved.expiresMs ?? Infinity) / 1000) * 1000;
     const claims = { parent, userId: getUserId(resolved.user), name, expiresMs, policy, policyNames };
     for (const policyName of policyNames)
       if ((await identities.policies.read(policyName)) === null)
@@ -199,10 +207,11 @@ export class Sessions {
       const key = await findKey(parent.id, freshness);
       return key !== null && toKeyParent(key).fingerprint === parent.fingerprint ? key : null;
     }
-    if (trust?.hasProvider(parent.provider, parent.kind) !== true) return null;
+    const configHash = parent.kind === 'federated' ? parent.policies?.configHash : undefined;
+    if (trust?.hasProvider(parent.provider, parent.kind, configHash) !== true) return null;
     // Without a group, the user would still have what ACLs and bucket policies allow to any authenticated user.
     if (parent.kind === 'federated')
-      return (await identities.groups.hasEnabled(parent.groups))
+      return parent.policies !== undefined || (await identities.groups.hasEnabled(parent.groups))
         ? { user: await this.#createFederatedUser(parent) }
         : null;
     const user = await identities.findUser(parent.user);
@@ -210,8 +219,11 @@ export class Sessions {
   }
 
   /** The name and the ID contain ":", so neither can match a stored user in an ACL or a policy. */
-  async #createFederatedUser({ provider, subject, name, groups }: FederatedParent): Promise<User> {
-    const { policy, roles } = await this.#deps.identities.resolveGroups(groups);
+  async #createFederatedUser({ provider, subject, name, groups, policies }: FederatedParent): Promise<User> {
+    const { identities } = this.#deps;
+    const { policy, roles } = await (policies
+      ? identities.policies.resolve(policies.names)
+      : identities.resolveGroups(groups));
     return {
       kind: 'user',
       // A "/" in ${aws:username} would reach into another user's prefix.

@@ -1,10 +1,13 @@
 /**
  * AssumeRoleWithWebIdentity: temporary credentials for an OIDC token. The request is not signed. RoleArn names the user
  * to act as. Without it, or with the role "oidc/groups", the session has the permissions of the token's groups.
+ * With the providers of `dht server`, RoleArn selects the provider, which determines the policies.
  *
  * @see STS API Reference, AssumeRoleWithWebIdentity; docs/guides/single-sign-on.md
  */
 import { OidcError, type OidcFailure } from '../../../iam/oidc/oidc-error.ts';
+import type { VerifiedIdentity } from '../../../iam/oidc/provider.ts';
+import type { SessionParent } from '../../../iam/sts/session-token.ts';
 import type { XmlNode } from '../../s3/xml.ts';
 import { StsError, type StsCode } from '../sts-error.ts';
 import {
@@ -21,6 +24,9 @@ import {
 const GROUPS_ROLE = 'oidc/groups';
 const ROLE_ARN = new RegExp(`^arn:(?:aws|minio):iam::[\\w-]*:role/([\\w.@-]{1,63}|${GROUPS_ROLE})$`);
 
+/** The region is ignored. */
+const MINIO_ROLE_ARN = /^arn:minio:iam:[\w-]*::role\/([\w-]+)$/;
+
 const ERROR_CODES: Readonly<Partial<Record<OidcFailure, StsCode>>> = {
   denied: 'AccessDenied',
   expired: 'ExpiredTokenException',
@@ -28,7 +34,7 @@ const ERROR_CODES: Readonly<Partial<Record<OidcFailure, StsCode>>> = {
 };
 
 export const assumeRoleWithWebIdentity: StsAction = {
-  parameters: ['RoleArn', 'WebIdentityToken', ...SESSION_PARAMETERS],
+  parameters: ['RoleArn', 'WebIdentityToken', 'WebIdentityAccessToken', ...SESSION_PARAMETERS],
   async handle(request) {
     try {
       return await assumeRole(request);
@@ -41,27 +47,42 @@ export const assumeRoleWithWebIdentity: StsAction = {
 };
 
 async function assumeRole(request: StsRequest): Promise<readonly XmlNode[]> {
-  const { parameters, context, service } = request;
+  const { parameters, service } = request;
   const { federation } = service;
   // A token file often ends with a newline, which the SDKs send along.
   const token = parameters.get('WebIdentityToken')?.trim();
   if (token === undefined) throw validationError('WebIdentityToken is required.');
-  const user = parseRoleArn(parameters.get('RoleArn'));
   const options = parseSessionOptions(request);
-  context.audit?.set({ targetUser: user });
-  const authenticate = async () => {
-    const identity = await federation.providers.verifyToken(token);
-    context.audit?.set({ provider: identity.provider, subject: identity.subject });
-    const parent = await (user === null ? federation.mapToGroups(identity) : federation.mapToUser(identity, user));
-    return { identity, parent };
-  };
-  const { identity, parent } = await federation.providers.count(authenticate());
+  const { identity, parent } = await federation.providers.count(authenticate(request, token));
+  // As in MinIO, a session with a provider's policies ends with the token, unless the request has a duration.
+  const endsWithToken = 'policies' in parent && options.durationSeconds === null;
   return [
-    ...(await issueSession(request, parent, options)),
+    ...(await issueSession(
+      request,
+      parent,
+      endsWithToken ? { ...options, maxExpiresMs: identity.expiresMs } : options,
+    )),
     ['SubjectFromWebIdentityToken', identity.subject],
     ['Audience', identity.audience],
     ['Provider', identity.issuer],
   ];
+}
+
+async function authenticate(
+  { parameters, context, service: { federation } }: StsRequest,
+  token: string,
+): Promise<{ readonly identity: VerifiedIdentity; readonly parent: SessionParent }> {
+  const arn = parameters.get('RoleArn');
+  const provider = federation.providers.selectByRole(MINIO_ROLE_ARN.exec(arn ?? '')?.[1]);
+  const user = provider === null ? parseRoleArn(arn) : null;
+  context.audit?.set({ targetUser: user });
+  const identity = await (provider ?? federation.providers).verifyToken(
+    token,
+    parameters.get('WebIdentityAccessToken'),
+  );
+  context.audit?.set({ provider: identity.provider, subject: identity.subject });
+  const parent = await (user === null ? federation.mapToPermissions(identity) : federation.mapToUser(identity, user));
+  return { identity, parent };
 }
 
 /** Returns the name of the user, or null for the token's groups. */

@@ -283,7 +283,7 @@ describe('console sign-in', () => {
     const fixture = new Fixture({ groupsClaim: 'groups', console: CONSOLE });
     const [provider] = fixture.providers.list();
     if (provider?.config.console === undefined) throw new Error('no console client');
-    return { fixture, provider, client: provider.config.console };
+    return { fixture, provider, client: { ...provider.config.console, url: 'https://console.example' } };
   }
 
   test('does not send the browser to a script URL', async () => {
@@ -319,7 +319,9 @@ describe('console sign-in', () => {
     const provider = fixture.providers.find('corp');
     const client = provider?.config.console;
     if (provider === undefined || client === undefined) throw new Error('The provider has no console.');
-    const profile = provider.finishSignIn(client, 'secret', '').then(({ readProfile }) => readProfile().name);
+    const profile = provider
+      .finishSignIn({ ...client, url: 'https://console.example' }, 'secret', '')
+      .then(({ readProfile }) => readProfile().name);
     expect(await profile.catch(describeRefusal)).toMatch(row.isValid ? /^a@b$/ : /^claims: .*not verified/);
   });
 });
