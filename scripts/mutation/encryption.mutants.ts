@@ -20,6 +20,15 @@ export const MUTANTS: readonly Mutant[] = [
     ['a disabled key is usable', 'key?.isEnabled === false', 'false'],
     ['rotation drops old versions', '[...key.versions, material]', '[material]'],
   ]),
+  ...createMutants(
+    'src/model/encryption/external-key.ts',
+    ['test/unit/model/encryption/external-key.test.ts'],
+    [
+      ['any external key is used', 'fingerprint === this.id?.fingerprint', 'true'],
+      ['a node replaces the external key', 'record.isEnabled || this.#has(record)', 'this.#has(record)'],
+      ['a disabled external key is usable', '&& !record.isEnabled', '&& false'],
+    ],
+  ),
   ...createMutants('src/iam/identity/keyring.ts', KEYRING_TESTS, [
     ['decryption creates a keyring', "use === 'encrypt'", 'true'],
     ['a lost keyring is replaced', 'of [KEY_PREFIX, KMS_KEY_PREFIX]', 'of []'],

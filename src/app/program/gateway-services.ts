@@ -13,6 +13,7 @@ import { MAX_RANGE_BYTES } from '../../services/bucket-replication/target-client
 import { ConfigBackup } from '../../maintenance/config-backup/config-backup.ts';
 import { Declarations } from '../../services/declaration/declarations.ts';
 import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
+import { ExternalKey, type ExternalKeySetting } from '../../model/encryption/external-key.ts';
 import type { KmsKeys } from '../../model/encryption/kms-keys.ts';
 import { FsckResultStore } from '../../maintenance/fsck/result-store.ts';
 import { AuthModeTracker } from '../../iam/identity/auth-mode.ts';
@@ -53,6 +54,7 @@ export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaul
   readonly mayReuseRootKey?: boolean;
   /** The console's interface. Defaults to the gateway's. */
   readonly consoleListen?: string | null | undefined;
+  readonly kmsKey?: ExternalKeySetting | null | undefined;
   readonly scope: TaskScope;
   readonly clock: Clock;
   readonly random: Random;
@@ -70,6 +72,7 @@ export interface GatewayServices extends S3Service {
   readonly authMode: AuthModeTracker;
   readonly keyring: Keyring;
   readonly kmsKeys: KmsKeys;
+  readonly externalKey: ExternalKey;
   readonly federation: Federation;
   readonly ssoSessions: SsoSessions;
   /** The stored records. Change webhooks and targets through their services, which check more. */
@@ -120,8 +123,10 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
   // The other nodes could not read a keyring that was created with a revoked root key.
   const wrappingKeys = (): readonly Buffer[] =>
     clusterSecret()?.accepted.map(deriveWrappingKey) ?? (authRequirement.isRootKeyRevoked ? [] : formerKeys());
+  const externalKey = new ExternalKey({ documents, clock }, deps.kmsKey ?? null);
   const encryption = createEncryptionServices({
     documents,
+    externalKey,
     clock,
     random: random.fork('encryption'),
     wrappingKeys,
@@ -231,6 +236,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     authMode,
     keyring,
     kmsKeys,
+    externalKey,
     federation,
     ssoSessions: new SsoSessions({ documents, keyring, clusterTime, random: random.fork('single sign-on') }),
     wrappingKeys,

@@ -142,7 +142,7 @@ export const RotateKmsKey = defineOperation({
   ...ADMIN_WRITE,
   effects: [],
   output: api.kmsKeySchema,
-  errors: { ...KMS_KEY_ERRORS, DHT_ERR_CONFLICT: 'The key has too many versions.' },
+  errors: { ...KMS_KEY_ERRORS, DHT_ERR_CONFLICT: 'The key is external, or has too many versions.' },
 });
 
 export const DisableKmsKey = defineOperation({

@@ -93,6 +93,8 @@ async function planReplacement(deps: RecordDiscardDeps, record: string, lost: Li
     case 'keyring':
     case 'kms-key':
       return { effect: `Everything that it encrypts stays UNREADABLE. Only ${IMPORT_ADVICE}` };
+    case 'external-kms-key':
+      return { effect: 'The next MINIO_KMS_SECRET_KEY that a node uses is registered, and is enabled.' };
     case 'auth-required':
       return {
         value: {},

@@ -6,8 +6,11 @@
  *   body key     derived from the object key and a salt; encrypts one body or part
  *   name key     derived from the object's name and the master key or customer's key; the same for every write,
  *                and the key of all MACs
+ *
+ * An external key (external-key.ts) takes the place of both the master key and the KMS key.
  */
-import { hkdfSync } from 'node:crypto';
+import { hash, hkdfSync } from 'node:crypto';
+import { assertDefined } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { BodyReader, BodySource, ByteRange } from '../../common/domain/object-operation.ts';
@@ -15,7 +18,8 @@ import type { Random } from '../../common/ports/random.ts';
 import { deriveKey, unwrap, wrap } from '../../iam/identity/key-wrapping.ts';
 import type { Keyring, KeyUse } from '../../iam/identity/keyring.ts';
 import { decryptBytes, decryptRange, encryptBytes, encryptSource } from './chunked-gcm.ts';
-import type { KmsKeys } from './kms-keys.ts';
+import type { ExternalKey } from './external-key.ts';
+import { DEFAULT_KMS_KEY_ID, isCoveredBy, type KmsKeys } from './kms-keys.ts';
 import {
   createCtrDecipher,
   decryptCtrReader,
@@ -32,6 +36,7 @@ import {
   type CustomerKey,
   type Encryption,
   type EncryptionRequest,
+  type ExternalKeyId,
   type ManagedKey,
   type ObjectCipher,
 } from './object-cipher.ts';
@@ -39,25 +44,36 @@ import {
 export interface KeyringCiphersDeps {
   readonly keyring: Keyring;
   readonly kmsKeys: KmsKeys;
+  /** If absent, no external key is looked for. */
+  readonly externalKey?: ExternalKey | undefined;
   readonly random: Random;
 }
 
 interface CipherKeys {
   readonly dataKey: Buffer;
   readonly nameKey: Buffer;
-  /** False if the data key is wrapped with a KMS key version that has been rotated out. */
+  /** False if a new data key would be wrapped with a newer KMS key version, or with an external key. */
   readonly isNewest: boolean;
   readonly opId?: string | null;
 }
 
 const ALGORITHM = 'aes-256-gcm';
 const ETAG_HEX_DIGITS = 32;
+/** A stored ETag under an external key ends with this character, which base64 lacks, and the key's fingerprint. */
+const FINGERPRINT_SEPARATOR = '.';
 
 export class KeyringCiphers implements Ciphers {
   readonly #deps: KeyringCiphersDeps;
 
   constructor(deps: KeyringCiphersDeps) {
     this.#deps = deps;
+  }
+
+  applyDefaults(selected: EncryptionRequest | null): EncryptionRequest | null {
+    const { id = null, encryptsAll = false } = this.#deps.externalKey ?? {};
+    const isDefaultKey =
+      selected === null ? encryptsAll : selected.kind === 'sse-kms' && selected.keyId === DEFAULT_KMS_KEY_ID;
+    return id !== null && isDefaultKey ? { kind: 'sse-kms', keyId: `arn:aws:kms:${id.name}` } : selected;
   }
 
   async create(name: string, request: EncryptionRequest, opId: string | null = null): Promise<ObjectCipher> {
@@ -68,14 +84,17 @@ export class KeyringCiphers implements Ciphers {
       const encryption = { kind: 'sse-c', nonce, keyCheck: deriveKeyCheck(key, nonce), algorithm: ALGORITHM } as const;
       return new DataKeyCipher(name, encryption, { ...deriveCustomerKeys(name, key), opId }, random);
     }
-    const kmsKey = request.kind === 'sse-kms' ? await this.#deps.kmsKeys.getMaterial(request.keyId, null) : null;
-    const nameKey = await this.#getNameKey('encrypt', name);
+    const { kmsKeys } = this.#deps;
+    const external = await kmsKeys.selectExternalKey(request);
+    const kmsKey = request.kind === 'sse-kms' && !external ? await kmsKeys.getMaterial(request.keyId, null) : null;
+    const nameKey = await (external ? this.#getExternalNameKey(external, name) : this.#getNameKey('encrypt', name));
     const dataKey = Buffer.from(random.hex(KEY_BYTES), 'hex');
     const wrappedKey = wrap(deriveKey(kmsKey?.key ?? nameKey, 'wrapping', name), dataKey, 'data key', random);
     const encryption: Encryption = {
       ...toManagedKey(request),
       wrappedKey,
       ...(kmsKey !== null && { keyVersion: kmsKey.version }),
+      ...(external && { externalKey: { name: external.name, fingerprint: external.fingerprint } }),
       algorithm: ALGORITHM,
     };
     return new DataKeyCipher(name, encryption, { dataKey, nameKey, isNewest: true, opId }, random);
@@ -99,7 +118,10 @@ export class KeyringCiphers implements Ciphers {
   }
 
   async revealEtag(name: string, stored: string): Promise<string> {
-    return revealDigest(await this.#getNameKey('decrypt', name), stored, 'ETag');
+    const [digest = '', fingerprint] = stored.split(FINGERPRINT_SEPARATOR);
+    if (fingerprint === undefined) return revealDigest(await this.#getNameKey('decrypt', name), stored, 'ETag');
+    const nameKey = this.#deps.externalKey?.derive(fingerprint, 'name', name);
+    return nameKey ? revealDigest(nameKey, digest, 'ETag') : hash('sha256', stored, 'hex').slice(0, ETAG_HEX_DIGITS);
   }
 
   async protectEtag(name: string, etag: string): Promise<string | null> {
@@ -112,7 +134,11 @@ export class KeyringCiphers implements Ciphers {
   }
 
   async #unwrapKeys(name: string, encryption: Encryption & ManagedKey): Promise<CipherKeys> {
-    const { keyring, kmsKeys } = this.#deps;
+    const { keyring, kmsKeys, externalKey } = this.#deps;
+    if (encryption.externalKey !== undefined) {
+      const nameKey = await this.#getExternalNameKey(encryption.externalKey, name);
+      return { dataKey: unwrapDataKey(nameKey, name, encryption.wrappedKey), nameKey, isNewest: true };
+    }
     const nameKey = await this.#getNameKey('decrypt', name);
     if (encryption.algorithm === 'aes-256-ctr') {
       if (encryption.kind === 'sse-kms') await kmsKeys.rejectIfDisabled(encryption.keyId);
@@ -121,9 +147,13 @@ export class KeyringCiphers implements Ciphers {
     }
     const { wrappedKey, keyVersion = 0 } = encryption;
     const kmsKey = encryption.kind === 'sse-kms' ? await kmsKeys.getMaterial(encryption.keyId, keyVersion) : null;
-    const dataKey = unwrap(deriveKey(kmsKey?.key ?? nameKey, 'wrapping', name), wrappedKey, 'data key');
-    if (dataKey === null) throw new DhtError('DHT_ERR_DATA_DAMAGED', "Cannot decrypt the object's data key.");
-    return { dataKey, nameKey, isNewest: kmsKey?.isNewest ?? true };
+    const dataKey = unwrapDataKey(kmsKey?.key ?? nameKey, name, wrappedKey);
+    const isSuperseded = externalKey?.id ? isCoveredBy(encryption, externalKey.id.name) : false;
+    return { dataKey, nameKey, isNewest: !isSuperseded && (kmsKey?.isNewest ?? true) };
+  }
+
+  #getExternalNameKey(id: ExternalKeyId, name: string): Promise<Buffer> {
+    return assertDefined(this.#deps.externalKey, 'the external key').deriveIfEnabled(id, 'name', name);
   }
 
   #getNameKey(use: KeyUse, name: string): Promise<Buffer> {
@@ -183,7 +213,10 @@ class DataKeyCipher implements ObjectCipher {
 
   protectEtag(etag: string): string {
     // Listings return the ETag of an SSE-C object without its key.
-    return this.encryption.kind === 'sse-c' ? etag : protectDigest(this.#keys.nameKey, etag, 'ETag', this.#random);
+    if (this.encryption.kind === 'sse-c') return etag;
+    const { externalKey } = this.encryption;
+    const stored = protectDigest(this.#keys.nameKey, etag, 'ETag', this.#random);
+    return externalKey === undefined ? stored : stored + FINGERPRINT_SEPARATOR + externalKey.fingerprint;
   }
 
   protectChecksum(value: string): string {
@@ -213,6 +246,12 @@ class DataKeyCipher implements ObjectCipher {
   #deriveBodyKey(salt: string): Buffer {
     return Buffer.from(hkdfSync('sha256', this.#objectKey, salt, 'body', KEY_BYTES));
   }
+}
+
+function unwrapDataKey(key: Buffer, name: string, wrappedKey: string): Buffer {
+  const dataKey = unwrap(deriveKey(key, 'wrapping', name), wrappedKey, 'data key');
+  if (dataKey === null) throw new DhtError('DHT_ERR_DATA_DAMAGED', "Cannot decrypt the object's data key.");
+  return dataKey;
 }
 
 function deriveCustomerKeys(name: string, customerKey: Buffer): CipherKeys {

@@ -11,7 +11,8 @@ import { DocumentCache, THROTTLED_SETTINGS_CACHE } from '../../documents/documen
 import type { Document, DocumentPage, Documents, NamePage } from '../../documents/documents.ts';
 import { KMS_KEY_PREFIX } from '../../documents/reserved-names.ts';
 import type { Keyring } from '../../iam/identity/keyring.ts';
-import { KEY_BYTES } from './object-cipher.ts';
+import type { ExternalKey, ExternalKeyRecord } from './external-key.ts';
+import { KEY_BYTES, type ManagedKey } from './object-cipher.ts';
 
 /** The key for requests that name none. It is created on first use. */
 export const DEFAULT_KMS_KEY_ID = 'aws/s3';
@@ -19,6 +20,7 @@ export const DEFAULT_KMS_KEY_ID = 'aws/s3';
 export interface KmsKeysDeps {
   readonly documents: Documents;
   readonly keyring: Keyring;
+  readonly externalKey?: ExternalKey | undefined;
   readonly clock: Clock;
   readonly random: Random;
 }
@@ -69,7 +71,9 @@ export class KmsKeys {
 
   /** Lists keys in no particular order. */
   async list(page: NamePage = {}): Promise<DocumentPage<KmsKeyView>> {
-    return await this.#deps.documents.readPage(KMS_KEY_PREFIX, page, (document) => toView(parseKey(document)));
+    const stored = await this.#deps.documents.readPage(KMS_KEY_PREFIX, page, (document) => toView(parseKey(document)));
+    const external = (page.after ?? '') === '' ? await this.#deps.externalKey?.findRecord() : null;
+    return external ? { ...stored, items: [toExternalView(external), ...stored.items] } : stored;
   }
 
   /** @throws DhtError DHT_ERR_REQUEST_INVALID for an invalid name, DHT_ERR_CONFLICT if the key exists. */
@@ -79,7 +83,7 @@ export class KmsKeys {
         'DHT_ERR_REQUEST_INVALID',
         'A KMS key name must have 1 to 128 characters: letters, digits and . _ -, starting with a letter or digit.',
       );
-    const key = await this.#insert(name);
+    const key = (await this.#findExternal(name)) === null ? await this.#insert(name) : null;
     if (key === null) throw new DhtError('DHT_ERR_CONFLICT', `KMS key ${name} already exists.`);
     return toView(key);
   }
@@ -87,9 +91,11 @@ export class KmsKeys {
   /**
    * Adds a key version for new writes. Existing objects keep theirs.
    *
-   * @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if the key has too many versions.
+   * @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_CONFLICT if the key is external or has too many versions.
    */
   async rotate(id: string): Promise<KmsKeyView> {
+    if ((await this.#findExternal(id)) !== null)
+      throw new DhtError('DHT_ERR_CONFLICT', `KMS key ${id} is not stored in the cluster, and cannot be rotated.`);
     const material = await this.#generateMaterial(toKeyName(id));
     return await this.#update(id, (key) => {
       if (key.versions.length >= MAX_VERSIONS)
@@ -104,7 +110,20 @@ export class KmsKeys {
    * @throws DhtError DHT_ERR_NOT_FOUND
    */
   async setEnabled(id: string, isEnabled: boolean): Promise<KmsKeyView> {
+    const record = await this.#findExternal(id);
+    const external = record && (await this.#deps.externalKey?.setEnabled(record, isEnabled));
+    if (external && (await this.#deps.documents.read(toDocumentName(id))) === null) return toExternalView(external);
+    // A stored key of the same name protects the objects from before the external key.
     return await this.#update(id, (key) => ({ ...key, isEnabled }));
+  }
+
+  /** Returns the cluster's external key if new data with this encryption must use it, whether or not this node has it. */
+  async selectExternalKey(key: ManagedKey): Promise<ExternalKeyRecord | null> {
+    const { externalKey } = this.#deps;
+    const record = await externalKey?.register();
+    // Disabling the key and removing it from the nodes retires it.
+    if (!record || (!record.isEnabled && externalKey?.id === null)) return null;
+    return isCoveredBy(key, record.name) ? record : null;
   }
 
   /**
@@ -147,6 +166,11 @@ export class KmsKeys {
   async importKey(key: PortableKmsKey): Promise<boolean> {
     const stored = await this.#convertVersions(key, 'encrypt');
     return await this.#deps.documents.write(toDocumentName(key.name), stored, { kind: 'absent' });
+  }
+
+  async #findExternal(id: string): Promise<ExternalKeyRecord | null> {
+    const record = await this.#deps.externalKey?.findRecord();
+    return record && toKeyName(record.name) === toKeyName(id) ? record : null;
   }
 
   async #convertVersions(key: StoredKmsKey, direction: 'encrypt' | 'decrypt'): Promise<StoredKmsKey> {
@@ -192,6 +216,11 @@ export class KmsKeys {
   }
 }
 
+/** Whether the encryption names the external key, or leaves the choice of the key to the server. */
+export function isCoveredBy(key: ManagedKey, externalName: string): boolean {
+  return key.kind === 'sse-s3' || [DEFAULT_KMS_KEY_ID, toKeyName(externalName)].includes(toKeyName(key.keyId));
+}
+
 /** Stored objects hold the ID that the client sent, so this mapping must never change. */
 function toKeyName(id: string): string {
   return id.replace(ID_PREFIX, '');
@@ -208,6 +237,10 @@ function toContext(name: string): string {
 
 function parseKey({ value }: Document): StoredKmsKey {
   return value as StoredKmsKey;
+}
+
+function toExternalView({ name, isEnabled, createdMs }: ExternalKeyRecord): KmsKeyView {
+  return { name, isEnabled, version: 1, createdMs, rotatedMs: null };
 }
 
 function toView({ name, isEnabled, createdMs, rotatedMs, versions }: StoredKmsKey): KmsKeyView {

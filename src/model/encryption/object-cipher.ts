@@ -18,8 +18,19 @@ export type ManagedKey = { readonly kind: 'sse-s3' } | { readonly kind: 'sse-kms
 
 export type EncryptionRequest = ManagedKey | { readonly kind: 'sse-c'; readonly customerKey: CustomerKey };
 
-/** `keyVersion` is the version of the KMS key that wraps the data key. Without it, the master key does. */
-type WrappedKey = ManagedKey & { readonly wrappedKey: string; readonly keyVersion?: number };
+/** Identifies a key that is not stored (external-key.ts). */
+export interface ExternalKeyId {
+  readonly name: string;
+  /** Hex. */
+  readonly fingerprint: string;
+}
+
+/** The data key is wrapped with `externalKey`, with version `keyVersion` of the KMS key, or else with the master key. */
+type WrappedKey = ManagedKey & {
+  readonly wrappedKey: string;
+  readonly keyVersion?: number;
+  readonly externalKey?: ExternalKeyId;
+};
 
 /**
  * `nonce` makes the object's key unique, although the client reuses its own key. `keyCheck` is an HMAC of the nonce
@@ -79,6 +90,8 @@ export interface ObjectCipher {
 
 /** `name` is the object's full name, "bucket/key", to which keys are bound. */
 export interface Ciphers {
+  /** Returns the encryption of a new object, given what the request or else its bucket selects. */
+  applyDefaults(selected: EncryptionRequest | null): EncryptionRequest | null;
   /**
    * Returns a cipher with a new data key.
    *
@@ -92,7 +105,10 @@ export interface Ciphers {
    * @throws ModelError InvalidRequest if the SSE-C key is missing, wrong or not applicable, or KmsKeyDisabled.
    */
   open(name: string, encryption: Encryption | null, customerKey: CustomerKey | null): Promise<ObjectCipher | null>;
-  /** Decrypts a stored ETag for which `isProtectedEtag` holds. Needs only the keyring. */
+  /**
+   * Decrypts a stored ETag for which `isProtectedEtag` holds. If that needs an external key which this node lacks,
+   * returns an opaque ETag, so that the object can still be listed and deleted.
+   */
   revealEtag(name: string, stored: string): Promise<string>;
   /** Encrypts ETags that a client sent, for `revealEtag`. Returns null without a cluster secret. */
   protectEtag(name: string, etag: string): Promise<string | null>;

@@ -151,7 +151,9 @@ export class Objects {
     const { content } = source.version;
     const origin = { versionId: source.requestedVersionId, version: source.version };
     const isWithinKey = source.name === authz.name;
-    if (isWithinKey && canShareContent(source, request, await findAuthorizedBucket(this.#deps.buckets, authz)))
+    const bucket = isWithinKey ? await findAuthorizedBucket(this.#deps.buckets, authz) : null;
+    const encryption = bucket && this.#deps.ciphers.applyDefaults(request.encryption ?? bucket.encryption ?? null);
+    if (isWithinKey && canShareContent(source, request, encryption))
       return await this.#share(authz, { ...origin, isShared: true }, request);
     const reader = source.open({ offset: 0, length: content.size });
     const data = { next: () => reader.next(), free: (chunk: Buffer) => reader.free?.(chunk), size: content.size };
@@ -259,7 +261,7 @@ export class Objects {
     checkMetadataSize(request);
     const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
     const guard = createGuard(authz, precondition, 'key');
-    const encryption = request.encryption ?? bucket.encryption ?? null;
+    const encryption = this.#deps.ciphers.applyDefaults(request.encryption ?? bucket.encryption ?? null);
     const cipher =
       encryption === null ? null : await this.#deps.ciphers.create(authz.name, encryption, request.identity?.opId);
     const size = getDeclaredSize(request.body);
@@ -451,8 +453,11 @@ function measureGrowth(version: ObjectVersion, set: Partial<ObjectProtection>): 
 }
 
 /** A small body is cheap to rewrite, which also gives the copy the checksum that AWS would. */
-function canShareContent({ version: { content }, cipher }: FoundObject, request: CopyObject, bucket: Bucket): boolean {
-  const encryption = request.encryption ?? bucket.encryption ?? null;
+function canShareContent(
+  { version: { content }, cipher }: FoundObject,
+  request: CopyObject,
+  encryption: EncryptionRequest | null,
+): boolean {
   const isSameEncryption =
     cipher === null || encryption === null ? cipher === encryption : cipher.satisfies(encryption);
   const isSameChecksum =

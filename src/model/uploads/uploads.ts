@@ -149,7 +149,7 @@ export class Uploads {
     // An upload is dated before its first write, so only this read reaches the clocks of a quorum that has returned.
     await clusterTime.waitForSample()?.then(() => new UploadRegisters(registers, { name, id: UNUSED_ID }).readRow());
     const bucket = await findAuthorizedBucket(this.#deps.buckets, authz);
-    const encryption = request.encryption ?? bucket.encryption;
+    const encryption = ciphers.applyDefaults(request.encryption ?? bucket.encryption);
     const cipher = encryption === null ? null : await ciphers.create(name, encryption);
     const initiatedMs = Math.floor(clusterTime.getTimestamp());
     // The time prefix makes the upload IDs of a key sort by initiation time.

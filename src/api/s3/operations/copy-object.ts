@@ -59,7 +59,8 @@ async function attemptCopy(request: S3Request, authz: Authorization, bucket: Buc
     isClientWaiting: request.context.isClientWaiting,
   };
   const sourceHeaders = buildSourceVersionHeader(source);
-  request.keepAlive([...sourceHeaders, ...buildEncryptionHeaders(request, encryption ?? bucket.encryption)], {
+  const effective = request.store.ciphers.applyDefaults(encryption ?? bucket.encryption);
+  request.keepAlive([...sourceHeaders, ...buildEncryptionHeaders(request, effective)], {
     createsVersion: bucket.versioning === 'enabled',
   });
   const { version } = await request.store.objects.copy(authz, source.object, copy);
