@@ -9,7 +9,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['an unverified email address is accepted', 'mark !== undefined &&', 'false &&'],
     ['an unverified email address is accepted in another claim', 'value.toLowerCase() === email', 'false'],
     ['any audience is accepted', '[aud].flat().includes(candidate)', 'true'],
-    ['expired tokens are accepted', 'exp * 1000 + CLOCK_TOLERANCE_MS <= nowMs', 'false'],
+    ['expired tokens are accepted', 'exp * 1000 + graceMs <= nowMs', 'false'],
     ['tokens are accepted early', 'nbf * 1000 - CLOCK_TOLERANCE_MS > nowMs', 'false'],
   ]),
   ...createMutants('src/iam/oidc/providers.ts', UNIT, [['any issuer is accepted', '&& issuer.value === iss', '']]),
@@ -30,12 +30,25 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/iam/oidc/provider-client.ts', UNIT, [
     ['keys are fetched over plain HTTP', '!isAllowedUrl(url, this.#config)', 'false'],
   ]),
+  ...createMutants('src/iam/oidc/provider.ts', HTTP, [
+    ['a provider that a role selects accepts any issuer', "claims['iss'] !== issuer", 'false'],
+    [
+      'any authorized party is accepted',
+      "isOwnClient ? { aud: claims['azp'] }",
+      "'azp' in claims ? { aud: audiences }",
+    ],
+    ["another subject's UserInfo is used", "userInfo['sub'] !== subject", 'false'],
+  ]),
   ...createMutants('src/iam/access/web-identity.ts', HTTP, [
     ['trust ignores the provider', 'a.provider === b.provider &&', ''],
     ['trust ignores the subject', '&& a.subject === b.subject', ''],
   ]),
   ...createMutants('src/iam/oidc/federation.ts', HTTP, [
     ['sessions outlive their provider', 'provider !== undefined &&', 'provider === undefined ||'],
+    ['sessions outlive a change of the variables', 'configHash === hashConfig(provider.config)', 'true'],
+    ['a provider from a file vouches for policies', 'if (configHash !== undefined) return false;', ''],
+    ['a role works without one of its policies', 'missing.length > 0', 'false'],
+    ['a subject without a policy signs in', 'names.length === 0', 'false'],
     ['sessions outlive the groupsClaim', 'provider.config.groupsClaim !== undefined', 'true'],
     ['a subject without a group signs in', 'if (groups.length === 0)', 'if (false)'],
     ['a subject with only disabled groups signs in', '!(await this.#identities.groups.hasEnabled(groups))', 'false'],

@@ -122,6 +122,45 @@ test('a server keeps its data when the credentials change and change back', asyn
   expect(third.stderr).not.toContain('"level":"error"');
 }, 120_000);
 
+test('a directory becomes a bucket once, and encrypted objects need the KMS key', async () => {
+  const secret = Buffer.from('0123456789abcdefghijklmnopqrstuv');
+  const kms = { MINIO_KMS_SECRET_KEY: `blue:${secret.toString('base64')}`, MINIO_KMS_AUTO_ENCRYPTION: 'on' };
+  const first = startServer(FIRST_KEY, { ...kms, DHT_PORT: String(await reservePortRange(1)) });
+  let host = await waitUntilLive(first);
+  const getStatus = async (line: string, body?: string): Promise<number> =>
+    (await send(host, FIRST_KEY, line, body)).status;
+  for (const name of ['deleted', 'late']) fs.mkdirSync(path.join(directory, 'data', name));
+  await waitUntil(
+    async () => (await getStatus('PUT /late/a', 'confidential')) === 200,
+    () => first.stderr,
+  );
+  expect(await getStatus('DELETE /deleted')).toBe(204);
+  first.process.kill('SIGTERM');
+  await first.exit;
+  const files = fs.readdirSync(directory, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
+  const stored = Buffer.concat(files.map((file) => fs.readFileSync(path.join(file.parentPath, file.name))));
+  const forms = ['confidential', secret, secret.toString('hex'), secret.toString('base64')];
+  expect(forms.filter((form) => stored.includes(form) || first.stderr.includes(form.toString()))).toEqual([]);
+
+  const wrong = startServer(FIRST_KEY, { MINIO_KMS_SECRET_KEY: `blue:${Buffer.alloc(32).toString('base64')}` });
+  expect([await wrong.exit, wrong.stderr]).toEqual([2, expect.stringContaining('is a different key')]);
+
+  const keyless = startServer(FIRST_KEY);
+  host = await waitUntilLive(keyless);
+  expect(await (await send(host, FIRST_KEY, 'GET /late/a')).text()).toContain('MINIO_KMS_SECRET_KEY is not set');
+  expect([await getStatus('GET /late'), await getStatus('GET /deleted')]).toEqual([200, 404]);
+  keyless.process.kill('SIGTERM');
+  await keyless.exit;
+
+  const exportTo = (output: string, variables: Record<string, string>): Program =>
+    new Program(
+      ['export', '--data-dir', 'data/.dht', '--cluster-secret-file', 'data/.dht/cluster-secret', '-o', output],
+      variables,
+    );
+  expect([await exportTo('without', {}).exit, await exportTo('with', kms).exit]).toEqual([1, 0]);
+  expect(fs.readFileSync(path.join(directory, 'with/objects/late/a'), 'utf8')).toBe('confidential');
+}, 120_000);
+
 test.each(['--address', '--console-address'])('names %s if its port is in use', async (flag) => {
   const occupant = createServer().listen(0, '127.0.0.1').unref();
   await once(occupant, 'listening');

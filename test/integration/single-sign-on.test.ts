@@ -2,6 +2,8 @@
 import * as s3 from '@aws-sdk/client-s3';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import type { MonotonicMs, WallMs } from '../../src/common/domain/instant.ts';
+import { translateOpenId } from '../../src/compat/minio/server/openid-variables.ts';
+import { ServerEnvironment } from '../../src/compat/minio/server/server-environment.ts';
 import { Documents } from '../../src/documents/documents.ts';
 import { SSO_SESSIONS_PREFIX } from '../../src/documents/reserved-names.ts';
 import { MAX_MAPPED_GROUPS } from '../../src/iam/oidc/federation.ts';
@@ -44,6 +46,16 @@ function configure(fields: object = {}): void {
     node.singleSignOn.federation.providers.configure(parseProviders(JSON.stringify([{ ...corp, ...fields }, other])));
 }
 
+/** @param settings - MinIO's variables, without their prefix. */
+function configureMinio(settings: Readonly<Record<string, string>> = {}): void {
+  const CONFIG_URL = `${issuer.url}/discovery`;
+  const role = { CONFIG_URL_CI: CONFIG_URL, CLIENT_ID_CI: 'minio-client-app', ROLE_POLICY_CI: 'writeonly' };
+  const entries = Object.entries({ CONFIG_URL_CORP: CONFIG_URL, CLIENT_ID_CORP: 'dht', ...role, ...settings });
+  const variables = Object.fromEntries(entries.map(([name, value]) => [`MINIO_IDENTITY_OPENID_${name}`, value]));
+  const providers = translateOpenId(new ServerEnvironment(variables), true, []);
+  for (const node of [first, second]) node.singleSignOn.federation.providers.configure(providers);
+}
+
 function callAsRoot(method: string, path: string, body?: object): Promise<Response> {
   const headers = { authorization: `Bearer ${ROOT.id}:${ROOT.secret}` };
   return fetch(`http://127.0.0.1:${first.port}${path}`, { method, headers, body: body ? JSON.stringify(body) : null });
@@ -79,6 +91,7 @@ beforeAll(async () => {
 
 beforeEach(async () => {
   clock.wallOffsetMs = 0;
+  issuer.userInfo = null;
   stopIssuer = await issuer.listen();
   configure();
   await saveGroup('readers', ['readonly']);
@@ -225,6 +238,79 @@ describe('AssumeRoleWithWebIdentity', () => {
     expect((await callAsRoot('POST', `/v1/users/${user}/trust`, body)).status).toBe(status);
   });
 
+  describe("with MinIO's variables", () => {
+    /** As MinIO prints it for this client ID. */
+    const ROLE = { RoleArn: 'arn:minio:iam:::role/nOybJqMNzNmroqEKq5D0EUsRZw0' };
+    const READS = ['ok', 'AccessDenied'];
+    const inSeconds = (seconds: number): number => Math.floor(Date.now() / 1000) + seconds;
+
+    beforeEach(() => configureMinio());
+
+    test.each<[Record<string, unknown>, string | null]>([
+      [{ policy: 'unknown, readonly' }, null],
+      [{ policy: ['readonly'] }, 'app'],
+      [{ policy: 'readonly', aud: 'account', azp: 'dht' }, null],
+    ])('the claims %j select policies, also with the role %s', async (claims, role) => {
+      expect(await probe(await assume(issuer.sign(claims), role))).toEqual(READS);
+    });
+
+    test.each<[Record<string, unknown>, string]>([
+      [{}, 'AccessDenied'],
+      [{ policy: 'readers' }, 'AccessDenied'],
+      [{ policy: 'readonly', aud: 'minio-client-app' }, 'InvalidIdentityToken'],
+      [{ policy: 'readonly', aud: 'account', azp: 'other' }, 'InvalidIdentityToken'],
+      [{ policy: 'readonly', iss: 'other' }, 'InvalidIdentityToken'],
+      [{ policy: 'readonly', email: 'readonly', email_verified: false }, 'InvalidIdentityToken'],
+      [{ policy: 'readonly', exp: inSeconds(-1) }, 'ExpiredTokenException'],
+    ])('the claims %j are refused', async (claims, code) => {
+      expect((await assume(issuer.sign(claims), null)).get('Code')).toBe(code);
+    });
+
+    test('the name of the claim is not a path', async () => {
+      configureMinio({ CLAIM_NAME_CORP: 'a.b' });
+      expect((await assume(issuer.sign({ a: { b: 'readonly' } }), null)).get('Code')).toBe('AccessDenied');
+    });
+
+    test("a role gives only its own policies, only to its client's tokens, and only if all exist", async () => {
+      const token = issuer.sign({ aud: 'minio-client-app', policy: 'consoleAdmin' });
+      expect(await probe(await assume(token, null, ROLE))).toEqual(['AccessDenied', 'ok']);
+      expect((await assume(issuer.sign({ policy: 'readonly' }), null, ROLE)).get('Code')).toBe('InvalidIdentityToken');
+      configureMinio({ ENABLE_CORP: 'off' });
+      expect((await assume(token, null)).get('Code')).toBe('AccessDenied');
+      configureMinio({ ROLE_POLICY_CI: 'writeonly,missing' });
+      expect((await assume(token, null, ROLE)).get('Code')).toBe('AccessDenied');
+    });
+
+    test.each<[string, () => void]>([
+      ['is disabled', () => configureMinio({ ENABLE_CORP: 'off' })],
+      ['has another client', () => configureMinio({ CLIENT_ID_CORP: 'new' })],
+      ['has another claim', () => configureMinio({ CLAIM_NAME_CORP: 'groups' })],
+      ['is replaced by one from a file', () => configure()],
+    ])('a session ends if its provider %s', async (_case, reconfigure) => {
+      const session = await assume(issuer.sign({ policy: 'readonly' }), null);
+      reconfigure();
+      expect(await probe(session)).toEqual(REVOKED);
+    });
+
+    test('a session ends with its token, unless it has a duration', async () => {
+      const exp = inSeconds(100);
+      const getExpiry = async (parameters: object): Promise<number> =>
+        Date.parse((await assume(issuer.sign({ policy: 'readonly', exp }), null, parameters)).get('Expiration') ?? '');
+      expect(await getExpiry({})).toBe(exp * 1000);
+      expect(await getExpiry({ DurationSeconds: '900' })).toBeGreaterThan(exp * 1000);
+    });
+
+    test('UserInfo supplies the claim only if it is enabled, and only for the same subject', async () => {
+      const access = { WebIdentityAccessToken: 'access' };
+      issuer.userInfo = { sub: 'app', policy: 'readonly' };
+      expect((await assume(issuer.sign(), null, access)).get('Code')).toBe('AccessDenied');
+      configureMinio({ CLAIM_USERINFO_CORP: 'on' });
+      expect(await probe(await assume(issuer.sign(), null, access))).toEqual(READS);
+      expect((await assume(issuer.sign({ sub: 'bob' }), null, access)).get('Code')).toBe('InvalidIdentityToken');
+      expect((await assume(issuer.sign({ policy: 'readonly' }), null)).get('Code')).toBe('InvalidIdentityToken');
+    });
+  });
+
   test('only an administrator can change the trust', async () => {
     await change('PUT', '/v1/users/app', { roles: ['viewer', 'operator'] });
     await change('POST', '/v1/users/app/keys', { accessKey: 'app-key', secretKey: 'app-secret' });
@@ -305,6 +391,18 @@ describe('console sign-in', () => {
     stopIssuer();
     const statuses = [getStatus('corp', 'https://x'), getStatus('other', CLIENT.url), getStatus('corp', CLIENT.url)];
     expect(await Promise.all(statuses)).toEqual([400, 404, 503]);
+  });
+
+  test("with MinIO's variables, uses its redirect URI and the claim's policies, until the token expires", async () => {
+    issuer.userInfo = { sub: 'ann', policy: 'readonly' };
+    configureMinio({ CLIENT_ID_CORP: CLIENT.clientId, CLIENT_SECRET_CORP: 'secret' });
+    expect((await start()).parameters.get('redirect_uri')).toBe(`${CLIENT.url}/oauth_callback`);
+    expect((await call(first, '', 'GET', '/oauth_callback')).headers.get('content-type')).toContain('text/html');
+    expect((await signIn()).status).toBe(401);
+    const cookie = getCookie(await signIn({ policy: 'readonly', exp: Math.floor(Date.now() / 1000) + 1000 }));
+    expect(await read(cookie)).toBe(200);
+    clock.wallOffsetMs += 1000_000;
+    expect(await read(cookie)).toBe(401);
   });
 
   test('rejects a cookie with a wrong signature', async () => {

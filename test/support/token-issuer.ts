@@ -9,6 +9,8 @@ const encode = (value: unknown): string => Buffer.from(JSON.stringify(value)).to
 
 export class TokenIssuer {
   url = 'https://issuer.example';
+  /** If set, the UserInfo of every access token. */
+  userInfo: Fields | null = null;
   #generation = 0;
   #keys = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 
@@ -28,9 +30,14 @@ export class TokenIssuer {
 
   getDocument(path: string): Fields {
     const { url } = this;
+    if (path === '/userinfo') return this.userInfo ?? {};
     if (path.endsWith('/keys'))
       return { keys: [{ ...this.#keys.publicKey.export({ format: 'jwk' }), kid: `key-${this.#generation}` }] };
-    const endpoints = { authorization_endpoint: `${url}/authorize`, token_endpoint: `${url}/token` };
+    const endpoints = {
+      authorization_endpoint: `${url}/authorize`,
+      token_endpoint: `${url}/token`,
+      ...(this.userInfo && { userinfo_endpoint: `${url}/userinfo` }),
+    };
     return { issuer: url, jwks_uri: `${url}/keys`, id_token_signing_alg_values_supported: ['ES256'], ...endpoints };
   }
 

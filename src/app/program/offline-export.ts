@@ -6,17 +6,21 @@ import type { Log } from '../../common/ports/log.ts';
 import type { OfflineCluster, OfflineClusterOptions, OfflineExport } from '../../common/ports/offline-export.ts';
 import type { SalvageOptions, SalvageResult } from '../../common/ports/offline-salvage.ts';
 import type { Random } from '../../common/ports/random.ts';
+import { readKmsKey } from '../../compat/minio/server/kms-variables.ts';
+import { ServerEnvironment } from '../../compat/minio/server/server-environment.ts';
 import { createOfflineRegisters } from '../../kv/offline/offline-registers.ts';
 import { salvageNode } from '../../kv/offline/salvage.ts';
 import { createRunningError, findDirectories, StoppedNodes } from '../../kv/offline/stopped-nodes.ts';
 import { Documents } from '../../documents/documents.ts';
 import { createEncryptionServices } from '../../model/encryption/encryption-services.ts';
+import { ExternalKey } from '../../model/encryption/external-key.ts';
 import { ObjectExport } from '../../maintenance/export/object-export.ts';
 import type { Keyring } from '../../iam/identity/keyring.ts';
 import { deriveWrappingKey, parseClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import { checkExportDirectory, NodeExportDirectory } from '../../platform/runtime/export-directory.ts';
 import { isDirectoryLocked, NodeDisk } from '../../platform/runtime/node-disk.ts';
 import { findSecretCorrection, readLocalSecret, type SecretCorrection } from './secret-correction.ts';
+import { createServerFiles } from './server-files.ts';
 
 export interface OfflineExportDeps {
   readonly clock: Clock;
@@ -78,7 +82,9 @@ async function findDamagedSecret({ log }: OfflineExportDeps, nodes: StoppedNodes
 }
 
 async function openCluster(deps: OfflineExportDeps, options: OfflineClusterOptions): Promise<OfflineCluster> {
-  const { clusterSecret, rootSecretKey } = options;
+  const { clusterSecret, rootSecretKey, environment = {} } = options;
+  const files = createServerFiles();
+  const kmsKey = await readKmsKey(await ServerEnvironment.load(environment, files), files);
   const rootSecrets = rootSecretKey === null ? [] : [Buffer.from(rootSecretKey)];
   let secrets = clusterSecret === null ? rootSecrets : parseClusterSecret(clusterSecret).accepted;
   const nodes = await StoppedNodes.open(
@@ -86,9 +92,11 @@ async function openCluster(deps: OfflineExportDeps, options: OfflineClusterOptio
     options.directories.map((directory) => resolve(directory)),
   );
   const registers = createOfflineRegisters(nodes, deps.log);
+  const documents = new Documents(registers);
   const { keyring, ciphers } = createEncryptionServices({
     ...deps,
-    documents: new Documents(registers),
+    documents,
+    externalKey: new ExternalKey({ ...deps, documents }, kmsKey),
     wrappingKeys: () => secrets.map(deriveWrappingKey),
     isReadOnly: true,
   });

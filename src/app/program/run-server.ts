@@ -4,15 +4,13 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
 import { parseServerArguments, SERVER_HELP, translatePortFlags } from '../../compat/minio/server/server-arguments.ts';
 import { rejectSetting } from '../../compat/minio/server/server-error.ts';
-import type { ServerFiles } from '../../compat/minio/server/server-files.ts';
 import { planServer, type ServerPlan } from '../../compat/minio/server/server-plan.ts';
-import { NodeDisk } from '../../platform/runtime/node-disk.ts';
-import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
 import { ProcessTerminal } from '../../platform/runtime/process-terminal.ts';
 import { parseSettings } from '../config/parse-settings.ts';
 import type { NodeSettings } from '../config/settings.ts';
 import { runProcess } from './run-node.ts';
 import { serve } from './serve.ts';
+import { createServerFiles } from './server-files.ts';
 
 export async function runServer(args: readonly string[]): Promise<void> {
   try {
@@ -30,16 +28,6 @@ export async function runServer(args: readonly string[]): Promise<void> {
     const isUsageError = error instanceof DhtError && error.code === 'DHT_ERR_SETTING_INVALID';
     process.exitCode = isUsageError ? EXIT.USAGE : EXIT.ERROR;
   }
-}
-
-function createServerFiles(): ServerFiles {
-  const disk = new NodeDisk();
-  const files = new NodeLocalFiles();
-  return {
-    list: (directory) => disk.list(directory),
-    isDirectory: (path) => files.isDirectory(path),
-    read: (path, maxBytes) => files.read(path, maxBytes),
-  };
 }
 
 function toSettings({ environment, rootKey }: ServerPlan): NodeSettings {

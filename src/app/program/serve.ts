@@ -52,7 +52,8 @@ import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
 import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
-import { checkInitialNodes, type RefusalError } from './refusal.ts';
+import { checkKmsKey, watchVolumes } from './provision-server.ts';
+import { checkInitialNodes, RefusalError } from './refusal.ts';
 import { toNodeOptions } from './node-options.ts';
 import { watchOidcProviders } from './oidc-providers.ts';
 import { loadDeclaredWebhooks } from './declared-webhooks.ts';
@@ -122,6 +123,7 @@ export async function serve(
     declaredWebhooks: await loadDeclaredWebhooks(settings, files),
     mayReuseRootKey: minio !== null,
     consoleListen: minio?.consoleListen,
+    kmsKey: minio?.kmsKey,
     bucketDefaults: minio === null ? {} : MINIO_BUCKET_DEFAULTS,
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
@@ -132,6 +134,7 @@ export async function serve(
     log,
     meter,
   });
+  services.federation.providers.configure(minio?.oidcProviders ?? []);
   await watchOidcProviders(settings, { scope, files, log }, services.federation.providers);
   const servers = await openServers(
     settings,
@@ -191,7 +194,7 @@ export async function serve(
     state.isProvisioned = true;
     if (supervisor === null && state.drainReason === null) notifySystemd('READY', log);
   };
-  startBackgroundWork(settings, node, { ...provisioning, onProvisioned, refuse }, { scope, log });
+  startBackgroundWork(settings, node, { ...provisioning, onProvisioned, refuse, minio }, { scope, log });
   const shutdown = new GracefulShutdown(settings, { scope, log, node, gateway, installation });
   onSignal = (signal) => {
     state.drainReason = 'draining: the node received a stop signal';
@@ -212,6 +215,7 @@ interface Provisioning {
   readonly dropSecondSecret: () => void;
   readonly migrateToken?: InstallationRootKey['migrateToken'];
   readonly onProvisioned?: () => void;
+  readonly minio?: ServerOptions | null;
   /** Exits the process. */
   readonly refuse: (error: RefusalError) => void;
 }
@@ -220,12 +224,13 @@ interface Provisioning {
 export function startBackgroundWork(
   { buckets, declarationFile }: NodeSettings,
   node: DhtNode,
-  { services, hasSecret, whenRestored, dropSecondSecret, migrateToken, onProvisioned, refuse }: Provisioning,
+  { services, hasSecret, whenRestored, dropSecondSecret, migrateToken, onProvisioned, refuse, minio }: Provisioning,
   { scope, log }: { readonly scope: TaskScope; readonly log: Log },
 ): void {
   const { store, keyring, identities, authRequirement } = services;
   const provision = async (): Promise<void> => {
-    // This comes first, because a new root key must not revoke the one that the keyring is still wrapped with.
+    if (minio) await checkKmsKey(services, log);
+    // This comes early, because a new root key must not revoke the one that the keyring is still wrapped with.
     await keyring.rewrap();
     if (keyring.isSecondSecretRevoked) {
       dropSecondSecret();
@@ -238,6 +243,7 @@ export function startBackgroundWork(
     for (const name of buckets)
       if ((await store.buckets.find(name).catch((error: unknown) => ignoreLost(error) ?? 'lost')) === null)
         await store.buckets.create(name, { owner: 'root' }, true);
+    if (minio) await watchVolumes(minio, services, scope, log);
     if (declarationFile !== null) services.declarations.watch(declarationFile, createFileReader(scope.clock));
   };
   const provisionWhenReady = async (): Promise<void> => {
@@ -247,6 +253,7 @@ export function startBackgroundWork(
         node.setKeyringFailure(null);
         return onProvisioned?.();
       } catch (error) {
+        if (error instanceof RefusalError) return refuse(error);
         if (error instanceof DhtError && error.code === 'DHT_ERR_SECRET_NEEDED') node.setKeyringFailure(error.message);
         else log.warn('Cannot store the root key and the configured buckets yet; retrying', { detail: String(error) });
       }

@@ -50,10 +50,11 @@ async function runExport(context: CommandContext, prefix: string, flags: ExportF
   if (flags.dataDir.includes('')) throw createUsageError('--data-dir must not be empty');
   const offline = await context.deps.loadOfflineExport();
   const clusterSecret = await resolveClusterSecret(context);
-  const rootSecretKey = context.options.environment['DHT_ROOT_SECRET_KEY'] ?? null;
+  const { environment } = context.options;
+  const rootSecretKey = environment['DHT_ROOT_SECRET_KEY'] ?? null;
   await offline.checkOutput(flags.output, flags.dataDir);
   const cluster = await offline
-    .openCluster({ directories: flags.dataDir, clusterSecret, rootSecretKey })
+    .openCluster({ directories: flags.dataDir, clusterSecret, rootSecretKey, environment })
     .catch(throwConflictIfRunning);
   try {
     for (const range of cluster.skipped) printNotice(context.deps.terminal, describeSkippedRange(range));

@@ -9,6 +9,8 @@ export interface OfflineClusterOptions {
   readonly clusterSecret: string | null;
   /** Wraps the keyring of a cluster that has no cluster secret. */
   readonly rootSecretKey: string | null;
+  /** May provide MINIO_KMS_SECRET_KEY, as for `dht server`. */
+  readonly environment?: Readonly<Record<string, string | undefined>>;
 }
 
 /** How much of the ring the directories hold. Shares are fractions from 0 to 1. */

@@ -225,6 +225,14 @@ export class Buckets {
       : new ModelError('BucketAlreadyExists', 'The requested bucket name is not available.');
   }
 
+  /** Creates a bucket unless one with this valid name exists or has ever existed. Any number of nodes may try at once. */
+  async createOnce(name: string, owner: string): Promise<'created' | 'exists' | 'deleted'> {
+    const record = await this.#readRecord(name);
+    if (record !== null) return record.state === 'deleted' ? 'deleted' : 'exists';
+    const isCreated = await this.#insert(name, { ...newBucket(owner), ...this.#deps.bucketDefaults }, null);
+    return isCreated ? 'created' : 'exists';
+  }
+
   /** Whether release 0.3.0 has stored objects under a name that no bucket has. */
   hasUnadoptedObjects(name: string): Promise<boolean> {
     return this.#hasVersions(name, BUILT_IN_STAMP.id);

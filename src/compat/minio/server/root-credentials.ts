@@ -1,16 +1,14 @@
 /** Reads the root key from MinIO's variables. There is no default. */
-import { posix } from 'node:path';
 import type { Credential } from '../../../iam/identity/identities.ts';
 import type { ServerEnvironment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
-import { readText, type ServerFiles } from './server-files.ts';
+import { readSecret, type ServerFiles } from './server-files.ts';
 
 /** In order of precedence. */
 const VARIABLE_PAIRS = [
   ['MINIO_ROOT_USER', 'MINIO_ROOT_PASSWORD'],
   ['MINIO_ACCESS_KEY', 'MINIO_SECRET_KEY'],
 ] as const;
-const DOCKER_SECRETS_DIRECTORY = '/run/secrets';
 /** The limits are MinIO's. A space, comma or equals sign cannot appear in a signed request's credential. */
 const ACCESS_KEY = /^(?!.*[,=])[\x21-\x7e]{3,128}$/;
 const MIN_SECRET_BYTES = 8;
@@ -24,9 +22,7 @@ export async function readRootKey(environment: ServerEnvironment, files: ServerF
   const readVariable = async (name: string): Promise<string | undefined> => {
     const value = environment.take(name);
     const file = environment.take(`${name}_FILE`);
-    if (file === undefined) return value;
-    const path = file.includes('/') ? file : posix.join(DOCKER_SECRETS_DIRECTORY, file);
-    return (await readText(files, path, `${name}_FILE`)).trim();
+    return file === undefined ? value : await readSecret(files, file, `${name}_FILE`);
   };
   for (const [idName, secretName] of VARIABLE_PAIRS) {
     const [id, secret] = [await readVariable(idName), await readVariable(secretName)];

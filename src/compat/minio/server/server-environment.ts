@@ -13,20 +13,26 @@ const OFF = /^(?:off|false|f|0|disabled)$/i;
 /** Variables that are satisfied without any action: dht never contacts a vendor and always fsyncs. */
 const SATISFIED = /^MINIO_(?:UPDATE(?:_\w+)?|CI_CD|OPTS|FS_OSYNC|DRIVE_SYNC)$/;
 
-/** Ignoring one of these would weaken security or lose events. Each has its advice. */
+/**
+ * Ignoring one of these would weaken security, lose events or logs, or use space that the operator meant to save. Each
+ * has its advice. The remaining variables of MinIO only tune its internals or decorate its console.
+ */
 const UNSUPPORTED: readonly (readonly [RegExp, string])[] = [
-  [
-    /^MINIO_(?:KMS_AUTO_ENCRYPTION|SSE_AUTO_ENCRYPTION)$/,
-    'set default encryption on each bucket (mc encrypt set sse-s3 ALIAS/BUCKET)',
-  ],
-  [
-    /^MINIO_(?:KMS|SSE)_/,
-    'encryption is built in and needs no KMS. Its master key is protected by the cluster secret, which is stored on ' +
-      'the volume unless DHT_CLUSTER_SECRET_FILE is set. Create named keys with "dht kms add"',
-  ],
-  [/^MINIO_IDENTITY_OPENID_/, 'configure the provider in DHT_OIDC_PROVIDERS_FILE'],
+  [/^MINIO_SSE_AUTO_ENCRYPTION$/, 'use MINIO_KMS_AUTO_ENCRYPTION'],
+  [/^MINIO_(?:KMS|SSE)_/, 'dht contacts no key server. MINIO_KMS_SECRET_KEY keeps a key off the volume'],
+  [/^MINIO_IDENTITY_OPENID_(?:VENDOR|KEYCLOAK_)/, 'dht does not ask Keycloak whether a user is still enabled'],
+  [/^MINIO_IDENTITY_OPENID_/, 'it is not a setting of an OpenID provider'],
   [/^MINIO_(?:IDENTITY|POLICY|IAM|ETCD)_/, 'dht stores users and evaluates policies itself'],
   [/^MINIO_AUDIT_/, 'write the audit log to a file or standard output with DHT_AUDIT_LOG'],
+  [/^MINIO_LOGGER_/, 'collect the log from standard error'],
+  [/^MINIO_LAMBDA_|^MINIO_API_SELECT_PARQUET$/, 'dht does not transform or query objects'],
+  [/^MINIO_COMPRESS(?:(?:ION)?_ENABLE)?$/, 'dht does not compress objects, so they may need more space'],
+  [/^MINIO_API_OBJECT_MAX_VERSIONS$/, 'limit versions with NewerNoncurrentVersions in a lifecycle rule'],
+  [/^MINIO_API_STALE_UPLOADS_EXPIRY$/, 'use AbortIncompleteMultipartUpload in a lifecycle rule'],
+  [/^MINIO_API_SYNC_EVENTS$/, 'events are stored with the write, and delivered after its response'],
+  [/^MINIO_BROWSER_(?:HSTS_SECONDS|CONTENT_SECURITY_POLICY|REFERRER_POLICY)$/, 'set the header in a reverse proxy'],
+  [/^MINIO_ROOTD(?:RIVE|ISK)_THRESHOLD_SIZE$/, 'dht does not recognize an unmounted drive by its size'],
+  [/^MINIO_DNS_WEBHOOK_/, 'dht does not register buckets in DNS; use a wildcard record'],
   [/^MINIO_NOTIFY_/, 'only webhook targets without client certificates are supported'],
   [/^MINIO_STS_DURATION$/, 'limit the lifetime of temporary credentials with DHT_STS_MAX_DURATION, in seconds'],
   [/^MINIO_BROWSER_SESSION_DURATION$/, 'a console session ends after 12 hours'],
@@ -36,6 +42,9 @@ const UNSUPPORTED: readonly (readonly [RegExp, string])[] = [
   [/^MINIO_INTERFACE$/, 'bind an address with --address HOST:PORT'],
   [/^MINIO_CONFIG$/, 'use flags and environment variables'],
 ];
+
+/** With the value "off" or 0, these ask for nothing. */
+const SWITCH = /_(?:ENABLE(?:_\w+)?|AUTO_ENCRYPTION|WORM|COMPRESS|SELECT_PARQUET|SYNC_EVENTS|HSTS_SECONDS)$/;
 
 const ALTERNATIVES: Readonly<Record<string, string>> = {
   MINIO_DEFAULT_BUCKETS: '; list the buckets in DHT_BUCKETS',
@@ -92,7 +101,7 @@ export class ServerEnvironment {
   }
 
   #isFeatureOff(name: string): boolean {
-    return /_(?:ENABLE(?:_\w+)?|AUTO_ENCRYPTION|WORM)$/.test(name) && OFF.test(this.variables[name] ?? '');
+    return SWITCH.test(name) && OFF.test(this.variables[name] ?? '');
   }
 }
 

@@ -1,4 +1,5 @@
 /** Read-only file access for `dht server`, which decides whether to start before it writes anything. */
+import { posix } from 'node:path';
 import { rejectSetting } from './server-error.ts';
 
 export interface ServerFiles {
@@ -9,6 +10,7 @@ export interface ServerFiles {
   read(path: string, maxBytes: number): Promise<Buffer>;
 }
 
+export const DOCKER_SECRETS_DIRECTORY = '/run/secrets';
 const MAX_FILE_BYTES = 64 * 1024;
 
 /** @param source - The variable that names the file, for the error message. */
@@ -18,4 +20,9 @@ export async function readText(files: ServerFiles, path: string, source: string)
   } catch (error) {
     return rejectSetting(`cannot read ${source}: ${error instanceof Error ? error.message : String(error)}`);
   }
+}
+
+/** Like `readText`, but trims the text, and looks up a plain name among Docker's secrets. */
+export async function readSecret(files: ServerFiles, file: string, source: string): Promise<string> {
+  return (await readText(files, file.includes('/') ? file : posix.join(DOCKER_SECRETS_DIRECTORY, file), source)).trim();
 }

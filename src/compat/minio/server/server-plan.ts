@@ -2,6 +2,10 @@
 import { posix } from 'node:path';
 import type { CorsRule } from '../../../model/buckets/bucket.ts';
 import type { Credential } from '../../../iam/identity/identities.ts';
+import type { ProviderConfig } from '../../../iam/oidc/provider-config.ts';
+import type { ExternalKeySetting } from '../../../model/encryption/external-key.ts';
+import { readKmsKey } from './kms-variables.ts';
+import { translateOpenId } from './openid-variables.ts';
 import { readRootKey } from './root-credentials.ts';
 import { parseListenAddress, selectDirectory, type ListenAddress, type ServerArguments } from './server-arguments.ts';
 import { ServerEnvironment, type Environment } from './server-environment.ts';
@@ -19,7 +23,7 @@ const ALL_INTERFACES = '::';
 /** A browser does not expand "*" for a request with credentials, so the headers that SDKs need are also named. */
 const EXPOSED_HEADERS = ['ETag', 'Content-Range', 'Accept-Ranges', 'x-amz-version-id', 'x-amz-request-id', '*'];
 
-/** The behavior of `dht server` that no setting of `dht node` selects. */
+/** The behavior of `dht server` that no setting of `dht node` selects. Contains secrets, and must stay in memory. */
 export interface ServerOptions {
   /** The interface of the console, or null if it is off. */
   readonly consoleListen: string | null;
@@ -29,6 +33,10 @@ export interface ServerOptions {
   readonly hasPublicMetrics: boolean;
   /** No node has run on the volume, so its peer port can still be chosen. */
   readonly isNewVolume: boolean;
+  /** The directories in which an empty directory becomes a bucket. */
+  readonly volumes: readonly string[];
+  readonly oidcProviders: readonly ProviderConfig[];
+  readonly kmsKey: ExternalKeySetting | null;
 }
 
 export interface ServerPlan {
@@ -65,7 +73,6 @@ export async function planServer(
     ...translateVariables(inputs),
     ...(await translateCertificates(inputs)),
     DHT_DATA_DIR: volume.dataDirectory,
-    DHT_BUCKETS: [...volume.buckets, environment.variables['DHT_BUCKETS'] ?? []].flat().join(','),
     DHT_HTTP_LISTEN: httpListen,
     DHT_HTTP_PORT: String(gateway.port),
     DHT_CONSOLE_PORT: String(webConsole?.port ?? 0),
@@ -73,8 +80,11 @@ export async function planServer(
   const options = {
     consoleListen: webConsole && (webConsole.host ?? httpListen),
     defaultCors: readDefaultCors(environment),
-    hasPublicMetrics: readMetricsAccess(inputs),
+    hasPublicMetrics: readMetricsAccess(environment),
     isNewVolume: volume.node === null,
+    volumes: [volume.directory],
+    oidcProviders: translateOpenId(environment, webConsole !== null, inputs.warnings),
+    kmsKey: await readKmsKey(environment, files),
   };
   inputs.warnings.push(...environment.reviewUnused());
   return { environment: mergeVariables(inputs, translated), rootKey, options, warnings: inputs.warnings };
@@ -84,8 +94,7 @@ function mergeVariables({ environment, warnings }: Inputs, translated: Environme
   const merged = { ...environment.variables };
   for (const [name, value] of Object.entries(translated)) {
     if (value === undefined) continue;
-    if (name !== 'DHT_BUCKETS' && (merged[name] ?? value) !== value)
-      warnings.push(`${name} is overridden by MinIO's settings`);
+    if ((merged[name] ?? value) !== value) warnings.push(`${name} is overridden by MinIO's settings`);
     merged[name] = value;
   }
   return merged;
@@ -185,10 +194,9 @@ function readDefaultCors(environment: ServerEnvironment): readonly CorsRule[] {
   return [{ id: null, origins, methods, headers: ['*'], exposedHeaders: EXPOSED_HEADERS, maxAgeSeconds: null }];
 }
 
-function readMetricsAccess({ environment, warnings }: Inputs): boolean {
+function readMetricsAccess(environment: ServerEnvironment): boolean {
   const type = environment.take('MINIO_PROMETHEUS_AUTH_TYPE')?.toLowerCase();
-  if (type === 'jwt') warnings.push('MINIO_PROMETHEUS_AUTH_TYPE=jwt has no effect; metrics are on the admin port only');
-  else if (type !== undefined && type !== 'public')
+  if (type !== undefined && type !== 'public' && type !== 'jwt')
     rejectSetting(`invalid MINIO_PROMETHEUS_AUTH_TYPE "${type}": expected public or jwt`);
   return type === 'public';
 }

@@ -14,10 +14,10 @@ const PLACEHOLDERS = ['.gitkeep', '.keep', '.gitignore', '.DS_Store'];
 const MAX_LISTED_NAMES = 10;
 
 export interface ServerVolume {
+  readonly directory: string;
   readonly dataDirectory: string;
   /** The name of the node that has run on this volume, or null for a new volume. */
   readonly node: { readonly host: string; readonly port: number } | null;
-  readonly buckets: readonly string[];
   readonly warnings: readonly string[];
 }
 
@@ -32,8 +32,7 @@ export async function inspectVolume(files: ServerFiles, directory: string): Prom
   const dataDirectory = posix.join(directory, DATA_DIRECTORY);
   const node = await findNode(files, dataDirectory);
   const entries: Record<EntryKind, string[]> = { bucket: [], 'invalid-name': [], file: [], data: [] };
-  for (const name of names)
-    if (!name.startsWith('.') && name !== 'lost+found') entries[await classifyEntry(files, directory, name)].push(name);
+  for (const name of names.filter(isVisibleEntry)) entries[await classifyEntry(files, directory, name)].push(name);
   // A stray file must not keep a node from serving the data that it already has.
   if (entries.data.length > 0 && node === null)
     rejectVolume(
@@ -48,7 +47,7 @@ export async function inspectVolume(files: ServerFiles, directory: string): Prom
     ...warn('file', 'these files are not served'),
     ...warn('invalid-name', 'these directories are not valid bucket names'),
   ];
-  return { dataDirectory, node, buckets: entries.bucket, warnings };
+  return { directory, dataDirectory, node, warnings };
 }
 
 /**
@@ -80,7 +79,11 @@ async function findNode(files: ServerFiles, dataDirectory: string): Promise<Serv
   return matches[0] ?? null;
 }
 
-async function classifyEntry(files: ServerFiles, directory: string, name: string): Promise<EntryKind> {
+export function isVisibleEntry(name: string): boolean {
+  return !name.startsWith('.') && name !== 'lost+found';
+}
+
+export async function classifyEntry(files: ServerFiles, directory: string, name: string): Promise<EntryKind> {
   const path = posix.join(directory, name);
   // A dangling symbolic link counts as a file.
   if (!(await files.isDirectory(path).catch(() => false))) return 'file';

@@ -122,7 +122,7 @@ describe('the root key', () => {
   test('can come from MINIO_CONFIG_ENV_FILE, whose variables are checked like the others', async () => {
     const load = (text: string) => plan('/data', { MINIO_CONFIG_ENV_FILE: '/env' }, { '/env': text });
     expect((await load('export MINIO_ROOT_USER="admin"\n')).rootKey?.id).toBe('admin');
-    await expect(load('MINIO_KMS_AUTO_ENCRYPTION=on')).rejects.toThrow('MINIO_KMS_AUTO_ENCRYPTION');
+    await expect(load('MINIO_WORM=on')).rejects.toThrow('MINIO_WORM');
     await expect(load('# comment\r\n\nhunter2')).rejects.toThrow(/^invalid line 3 in \w+: expected NAME=VALUE$/);
   });
 
@@ -165,9 +165,12 @@ describe('other variables', () => {
   });
 
   test.each([
-    'MINIO_KMS_AUTO_ENCRYPTION',
-    'MINIO_KMS_SECRET_KEY',
-    'MINIO_IDENTITY_OPENID_CLIENT_SECRET',
+    'MINIO_KMS_KES_ENDPOINT',
+    'MINIO_IDENTITY_OPENID_UNKNOWN',
+    'MINIO_LOGGER_WEBHOOK_ENABLE',
+    'MINIO_COMPRESSION_ENABLE',
+    'MINIO_API_OBJECT_MAX_VERSIONS',
+    'MINIO_BROWSER_HSTS_SECONDS',
     'MINIO_IDENTITY_LDAP_SERVER_ADDR',
     'MINIO_POLICY_PLUGIN_URL',
     'MINIO_AUDIT_WEBHOOK_ENABLE_PRIMARY',
@@ -181,10 +184,10 @@ describe('other variables', () => {
   });
 
   test('that are unknown, turn a feature off or are overridden get a warning', async () => {
-    const variables = { MINIO_BUCKET: 'a', MINIO_KMS_AUTO_ENCRYPTION: 'off', DHT_HTTP_PORT: '1' };
+    const variables = { MINIO_BUCKET: 'a', MINIO_COMPRESSION_ENABLE: 'off', DHT_HTTP_PORT: '1' };
     expect((await plan('/data', variables)).warnings).toEqual([
       'MINIO_BUCKET has no effect',
-      'MINIO_KMS_AUTO_ENCRYPTION has no effect',
+      'MINIO_COMPRESSION_ENABLE has no effect',
       "DHT_HTTP_PORT is overridden by MinIO's settings",
     ]);
   });
@@ -231,6 +234,75 @@ describe('webhook variables', () => {
   });
 });
 
+describe('the KMS key', () => {
+  const key = Buffer.alloc(32, 7).toString('base64');
+  const tree = { '/run/secrets/kms': `blue:${key}\n` };
+
+  test.each<[Variables, Tree]>([
+    [{ MINIO_KMS_SECRET_KEY: `blue:${key}` }, {}],
+    [{ MINIO_KMS_SECRET_KEY: `blue:${key}`, MINIO_KMS_SECRET_KEY_FILE: 'kms_master_key' }, {}],
+    [{ MINIO_KMS_SECRET_KEY_FILE: 'kms' }, tree],
+    [{}, { '/run/secrets/kms_master_key': `blue:${key}` }],
+  ])('is read from %j and %j', async (variables, files) => {
+    const { options, settings, warnings } = await plan('/data', variables, files);
+    expect([options.kmsKey, warnings]).toEqual([{ name: 'blue', key, encryptsAll: false }, []]);
+    expect(JSON.stringify(settings)).not.toContain(key);
+  });
+
+  test.each<[Variables, string]>([
+    [{ MINIO_KMS_SECRET_KEY: key }, 'expected NAME:KEY'],
+    [{ MINIO_KMS_SECRET_KEY: `blue:AAAA${key}` }, 'expected NAME:KEY'],
+    [{ MINIO_KMS_SECRET_KEY: `blue:${key}`, MINIO_KMS_SECRET_KEY_FILE: 'kms' }, 'not both'],
+    [{ MINIO_KMS_SECRET_KEY_FILE: 'missing' }, 'cannot read'],
+    [{ MINIO_KMS_AUTO_ENCRYPTION: 'on' }, 'requires MINIO_KMS_SECRET_KEY'],
+  ])('is rejected with %j, and not quoted', async (variables, message) => {
+    const error = String(await plan('/data', variables, tree).catch((failure: unknown) => failure));
+    expect(error).toContain(message);
+    expect(error).not.toContain(key);
+  });
+});
+
+describe('OpenID variables', () => {
+  const CONFIG_URL = 'https://idp.example/.well-known/openid-configuration';
+  const planProviders = (settings: Variables, others: Variables = {}) => {
+    const entries = Object.entries({ CONFIG_URL, CLIENT_ID: 'minio', ...settings });
+    const variables = Object.fromEntries(entries.map(([name, value]) => [`MINIO_IDENTITY_OPENID_${name}`, value]));
+    return plan('/data', { ...variables, ...others });
+  };
+
+  test('declare each enabled provider', async () => {
+    const { options, warnings } = await planProviders(
+      {
+        ...{ CLAIM_PREFIX: 'x/', SCOPES: 'email, groups', CLIENT_SECRET: 'secret' },
+        ...{ CONFIG_URL_MY_APP: CONFIG_URL, CLIENT_ID_MY_APP: 'app', ROLE_POLICY_MY_APP: 'a,b' },
+        ...{ REDIRECT_URI_DYNAMIC_MY_APP: 'on', ENABLE_OLD: 'off', CLIENT_ID_OLD: 'old', VENDOR_OLD: 'keycloak' },
+      },
+      { MINIO_BROWSER_REDIRECT_URL: 'https://console.example' },
+    );
+    const client = { url: 'https://console.example', clientSecret: 'secret', scopes: ['openid', 'email', 'groups'] };
+    expect(options.oidcProviders).toMatchObject([
+      { name: 'openid', allowHttp: false, policySource: { claim: 'x/policy' }, console: client },
+      { name: 'my-app', audiences: ['app'], policySource: { policies: ['a', 'b'] }, console: { url: null } },
+    ]);
+    expect(warnings).toEqual([expect.stringContaining('*_OLD is disabled')]);
+  });
+
+  test.each<[Variables, string]>([
+    [{ CLIENT_ID: '' }, 'CLIENT_ID is required'],
+    [{ CLIENT_SECRET_FILE: '/secret' }, 'CONFIG_URL_FILE is required'],
+    [{ CONFIG_URL: 'idp.example' }, 'expected an http or https URL'],
+    [{ ROLE_POLICY: 'a', CLAIM_NAME: 'groups' }, 'not both'],
+    [{ ROLE_POLICY: 'a,,b' }, 'comma-separated'],
+    [{ VENDOR: 'keycloak' }, 'VENDOR is not supported'],
+    [{ REDIRECT_URI: 'https://example.org/minio/oauth_callback' }, 'subpath'],
+    [{ CONFIG_URL_B: CONFIG_URL, CLIENT_ID_B: 'b' }, 'all providers but one'],
+    [{ CONFIG_URL_B: CONFIG_URL, CLIENT_ID_B: 'minio', ROLE_POLICY_B: 'a' }, 'the same'],
+    [{ CONFIG_URL_OPENID: CONFIG_URL, CLIENT_ID_OPENID: 'b', ROLE_POLICY_OPENID: 'a' }, 'must differ'],
+  ])('%j are rejected', async (settings, message) => {
+    await expect(planProviders(settings)).rejects.toThrow(message);
+  });
+});
+
 describe('certificates', () => {
   test.each([
     ['/data', '/root/.minio/certs'],
@@ -248,11 +320,11 @@ describe('certificates', () => {
 });
 
 describe('the volume', () => {
-  test('has a bucket for each empty directory', async () => {
+  test('is watched for directories, and has a warning for each entry that cannot be a bucket', async () => {
     const paths = ['loki-data/', 'kept/.gitkeep', 'lost+found/#12', '.snapshot/a', 'Bad_Name/', 'notes.txt'];
     const tree = Object.fromEntries(paths.map((path) => [`/data/${path}`, '']));
-    const { settings, warnings } = await plan('/data', { DHT_BUCKETS: 'extra' }, tree);
-    expect(settings.buckets).toEqual(['loki-data', 'kept', 'extra']);
+    const { settings, options, warnings } = await plan('/data', { DHT_BUCKETS: 'extra' }, tree);
+    expect([settings.buckets, options.volumes]).toEqual([['extra'], ['/data']]);
     expect(warnings).toEqual([expect.stringContaining('notes.txt'), expect.stringContaining('Bad_Name')]);
   });
 

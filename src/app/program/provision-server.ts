@@ -1,0 +1,34 @@
+/** The part of a node's provisioning that only `dht server` has. */
+import { ignoreLost } from '../../common/domain/lost-record.ts';
+import type { TaskScope } from '../../common/pacing/task-scope.ts';
+import type { Log } from '../../common/ports/log.ts';
+import { watchBucketDirectories } from '../../compat/minio/server/bucket-directories.ts';
+import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
+import type { GatewayServices } from './gateway-services.ts';
+import { RefusalError } from './refusal.ts';
+import { createServerFiles } from './server-files.ts';
+
+/**
+ * A node without the cluster's KMS key starts, so that losing the key does not also cost the unencrypted objects.
+ *
+ * @throws RefusalError if the node has another key than the cluster.
+ */
+export async function checkKmsKey({ externalKey }: GatewayServices, log: Log): Promise<void> {
+  const record = await externalKey.register().catch(ignoreLost);
+  if (record?.isEnabled !== true || record.fingerprint === externalKey.id?.fingerprint) return;
+  const detail = externalKey.describeMismatch(record);
+  if (externalKey.id === null)
+    return log.error('Objects under the KMS key can be neither read nor written', { detail });
+  throw new RefusalError(
+    `${detail} Use the key that the cluster was first given. If it is lost, see docs/guides/encryption.md`,
+  );
+}
+
+export function watchVolumes(
+  { volumes }: ServerOptions,
+  { store }: GatewayServices,
+  scope: TaskScope,
+  log: Log,
+): Promise<void> {
+  return watchBucketDirectories({ files: createServerFiles(), buckets: store.buckets, scope, log }, volumes);
+}
