@@ -40,7 +40,8 @@ test('only health checks, metrics and API descriptions bypass the gate', async (
       if (!body.includes('"detail":"The node is starting')) served.push(operation.path);
     }
   expect(served).toEqual(expect.arrayContaining(['/livez', '/readyz', '/metrics']));
-  expect(served.filter((path) => !/^\/(\w+z(\/\w+)?|metrics|v1\/openapi\.json)$/.test(path))).toEqual([]);
+  const expected = /^\/(\w+z(\/\w+)?|metrics|minio\/v2\/metrics\/cluster|v1\/openapi\.json)$/;
+  expect(served.filter((path) => !expected.test(path))).toEqual([]);
 });
 
 test('only a viewer learns what the node is waiting for', async () => {

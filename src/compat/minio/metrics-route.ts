@@ -2,11 +2,12 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { createMetricsApp, implementMetrics, type MetricsSource } from '../../api/admin/metrics-app.ts';
 import type { RouteHandler } from '../../api/gateway-app.ts';
-import type { Authenticator } from '../../api/http/authenticator.ts';
+import { createRejection, type Authenticator } from '../../api/http/authenticator.ts';
 import { addOperations } from '../../api/http/dispatcher.ts';
 import { addFallbackHandlers, createExpressApp } from '../../api/http/express-app.ts';
 import type { CallerSource } from '../../api/http/gate.ts';
 import { parseRequestTarget } from '../../api/http/request-target.ts';
+import { S3Error } from '../../api/http/s3-error.ts';
 import { isPossiblySigned } from '../../api/http/signature.ts';
 import { GetMetrics, GetMinioMetrics } from '../../common/operations/process.ts';
 import type { Clock } from '../../common/ports/clock.ts';
@@ -14,6 +15,8 @@ import { parsePrometheusToken } from './prometheus-token.ts';
 
 const METRICS_PATH =
   /^\/minio\/(?:v2\/metrics\/(?:cluster|node|bucket|resource)|metrics\/v3(?:\/.*)?|prometheus\/metrics)$/;
+
+const MISSING_TOKEN = 'Send the token of "mc admin prometheus generate", or set MINIO_PROMETHEUS_AUTH_TYPE=public.';
 
 export interface MetricsRouteDeps {
   readonly clock: Clock;
@@ -32,10 +35,10 @@ export class MetricsRoute implements RouteHandler {
     this.#app = deps.isPublic ? createMetricsApp(deps) : createPrivateApp(deps);
   }
 
-  /** Leaves a signed request to the bucket named "minio", and an anonymous one too unless the metrics are public. */
+  /** Leaves a signed request to the bucket named "minio". */
   tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
     if (req.method !== 'GET' || !METRICS_PATH.test(parseRequestTarget(req.url ?? '').path)) return false;
-    if (isPossiblySigned(req) || (!this.#isPublic && req.headers.authorization === undefined)) return false;
+    if (isPossiblySigned(req)) return false;
     this.#app(Object.assign(req, { url: (this.#isPublic ? GetMetrics : GetMinioMetrics).path }), res);
     return true;
   }
@@ -46,7 +49,10 @@ function createPrivateApp({ clock, metrics, access }: MetricsRouteDeps): Request
     hosts: access.hosts,
     isSignedForBucket: (req) => access.isSignedForBucket(req),
     authenticate: (req) => {
-      const token = parsePrometheusToken(req.headers.authorization ?? '', clock.wallNow());
+      const { authorization } = req.headers;
+      if (authorization === undefined && !access.isAuthDisabled)
+        return Promise.resolve(createRejection('DHT_ERR_FORBIDDEN', new S3Error('AccessDenied', MISSING_TOKEN)));
+      const token = parsePrometheusToken(authorization ?? '', clock.wallNow());
       return token === null ? access.authenticate(req) : access.authenticateDelegated(req, token);
     },
   };

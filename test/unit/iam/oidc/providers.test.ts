@@ -82,7 +82,13 @@ describe('token verification', () => {
   test('returns the identity, with groups only if the provider may assert them', async () => {
     const fixture = new Fixture();
     const token = fixture.issuer.sign({ aud: ['x', 'dht'], email: 'a@b', groups: ['g'], realm: { roles: ['r'] } });
-    const identity = { provider: 'corp', issuer: CONFIG.issuer, subject: 'app', audience: 'dht' };
+    const identity = {
+      provider: 'corp',
+      issuer: CONFIG.issuer,
+      subject: 'app',
+      audience: 'dht',
+      expiresMs: expect.any(Number),
+    };
     const { readProfile, ...verified } = await fixture.providers.verifyToken(token);
     expect([verified, readProfile()]).toEqual([identity, { name: 'app', groups: [] }]);
     fixture.configure({ nameClaim: 'email', groupsClaim: 'realm.roles' });
