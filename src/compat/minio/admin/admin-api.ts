@@ -27,6 +27,7 @@ import { POLICY_CALLS } from './policy-calls.ts';
 import { QUOTA_CALLS } from './quota-calls.ts';
 import { INFO_CALLS } from './server-info.ts';
 import { SERVICE_ACCOUNT_CALLS } from './service-account-calls.ts';
+import { SERVICE_CALLS } from './service-calls.ts';
 import { USER_CALLS } from './user-calls.ts';
 
 export interface AdminApiDeps extends BodyCipherDeps {
@@ -43,6 +44,7 @@ export const CALLS: ReadonlyMap<string, AdminCall> = new Map(
     ...POLICY_CALLS,
     ...GROUP_CALLS,
     ...QUOTA_CALLS,
+    ...SERVICE_CALLS,
   }),
 );
 

@@ -55,6 +55,8 @@ export const IDENTITY_ACCESS = { ...ADMIN_KEY, effects: [] } as const;
 
 export const noQuery = z.strictObject({});
 export const accessKeyQuery = z.strictObject({ accessKey: z.string() });
+/** A query parameter that may be repeated. */
+export const repeatedParameter = z.union([z.string().transform((value) => [value]), z.array(z.string())]);
 export const statusSchema = z.enum(['enabled', 'disabled']);
 
 /** @throws DhtError DHT_ERR_REQUEST_INVALID */

@@ -2,11 +2,19 @@
 import { z } from 'zod';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { parseIdentityPolicy } from '../../../iam/access/identity-policy.ts';
-import type { GroupChange } from '../../../iam/identity/groups.ts';
+import type { GroupChange, GroupRecord } from '../../../iam/identity/groups.ts';
 import type { Identities } from '../../../iam/identity/identities.ts';
 import { BUILT_IN_POLICIES, type PolicyRecord } from '../../../iam/identity/policies.ts';
 import { requireGroup, requireUser } from './accounts.ts';
-import { IDENTITY_ACCESS, defineCall, noQuery, parseBody, type AdminCall, type CallRequest } from './admin-call.ts';
+import {
+  IDENTITY_ACCESS,
+  defineCall,
+  noQuery,
+  parseBody,
+  repeatedParameter,
+  type AdminCall,
+  type CallRequest,
+} from './admin-call.ts';
 import { AdminError } from './admin-error.ts';
 import { extendExclusions } from './policy-exclusions.ts';
 
@@ -18,6 +26,11 @@ const setPolicyQuery = z.strictObject({
   policyName: z.string(),
   userOrGroup: z.string(),
   isGroup: z.enum(['true', 'false']),
+});
+const entitiesQuery = z.strictObject({
+  user: repeatedParameter.default([]),
+  group: repeatedParameter.default([]),
+  policy: repeatedParameter.default([]),
 });
 
 /** Stands in for a lost policy in a listing, and has the same effect. */
@@ -74,6 +87,13 @@ export const POLICY_CALLS = {
   }),
   'POST idp/builtin/policy/attach': defineAssociation('attach'),
   'POST idp/builtin/policy/detach': defineAssociation('detach'),
+  'GET idp/builtin/policy-entities': defineCall({
+    operation: 'ListPolicyAttachments',
+    access: IDENTITY_ACCESS,
+    query: entitiesQuery,
+    isResponseEncrypted: true,
+    run: listAttachments,
+  }),
   'PUT set-user-or-group-policy': defineCall({
     operation: 'SetPolicies',
     access: IDENTITY_ACCESS,
@@ -114,6 +134,45 @@ async function setPolicies(request: CallRequest<z.infer<typeof setPolicyQuery>>)
   // `detach` is for the audit log. It may already be outdated.
   const detach = holder.policies.filter((name) => !attach.includes(name));
   await holder.update({ attach, detach, detachOthers: true });
+}
+
+/** As in MinIO, a name that is unknown or has no attachment is omitted. So is a lost record, which grants nothing. */
+async function listAttachments({ services, query }: CallRequest<z.infer<typeof entitiesQuery>>): Promise<object> {
+  const { identities, clock } = services;
+  const [{ items: users }, { items: groups }] = await Promise.all([
+    identities.listUsers({ skipsLost: true }),
+    identities.groups.list({ skipsLost: true }),
+  ]);
+  const mapGroups = (names: readonly string[]): readonly object[] =>
+    groups
+      .filter(({ name, policies }) => names.includes(name) && policies.length > 0)
+      .map(({ name, policies }) => ({ group: name, policies }));
+  const [usersByPolicy, groupsByPolicy] = [indexByPolicy(users), indexByPolicy(groups)];
+  const isUnfiltered = Object.values(query).every((names) => names.length === 0);
+  return {
+    timestamp: new Date(clock.wallNow()).toISOString(),
+    userMappings: users
+      .filter(({ name }) => query.user.includes(name))
+      .map((user) => ({ user: user.name, policies: user.policies, memberOfMappings: mapGroups(user.groups) }))
+      .filter(({ policies, memberOfMappings }) => policies.length + memberOfMappings.length > 0),
+    groupMappings: mapGroups(query.group),
+    policyMappings: [...new Set([...usersByPolicy.keys(), ...groupsByPolicy.keys()])]
+      .filter((policy) => isUnfiltered || query.policy.includes(policy))
+      .sort()
+      .map((policy) => ({ policy, users: usersByPolicy.get(policy), groups: groupsByPolicy.get(policy) })),
+  };
+}
+
+/** Returns the names of the holders of each policy. */
+function indexByPolicy(holders: readonly Pick<GroupRecord, 'name' | 'policies'>[]): ReadonlyMap<string, string[]> {
+  const index = new Map<string, string[]>();
+  for (const { name, policies } of holders)
+    for (const policy of policies) {
+      const names = index.get(policy) ?? [];
+      names.push(name);
+      index.set(policy, names);
+    }
+  return index;
 }
 
 interface PolicyHolder {

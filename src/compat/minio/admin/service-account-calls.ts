@@ -11,7 +11,15 @@ import {
   requireUser,
   ROOT_STAND_IN,
 } from './accounts.ts';
-import { IDENTITY_ACCESS, accessKeyQuery, defineCall, noQuery, parseBody, type CallRequest } from './admin-call.ts';
+import {
+  IDENTITY_ACCESS,
+  accessKeyQuery,
+  defineCall,
+  noQuery,
+  parseBody,
+  repeatedParameter,
+  type CallRequest,
+} from './admin-call.ts';
 import { AdminError } from './admin-error.ts';
 import { extendExclusions } from './policy-exclusions.ts';
 
@@ -52,7 +60,7 @@ const updateBody = z.strictObject({
 });
 const bulkQuery = z.strictObject({
   listType: z.enum(['all', 'users-only', 'sts-only', 'svcacc-only']).optional(),
-  users: z.union([z.string().transform((name) => [name]), z.array(z.string())]).optional(),
+  users: repeatedParameter.optional(),
   all: z.enum(['true', 'false']).optional(),
 });
 

@@ -2,6 +2,7 @@ import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { createRootStandIn, NO_PERMISSIONS, ROOT_STAND_IN } from '../../../../../src/compat/minio/admin/accounts.ts';
 import { CALLS, MAX_CONCURRENT_CALLS } from '../../../../../src/compat/minio/admin/admin-api.ts';
+import { SERVICE_CALLS } from '../../../../../src/compat/minio/admin/service-calls.ts';
 import { SYSTEM_PREFIX } from '../../../../../src/common/domain/partition.ts';
 import { KEY_PREFIX } from '../../../../../src/documents/reserved-names.ts';
 import type { Credential } from '../../../../../src/iam/identity/identities.ts';
@@ -10,7 +11,14 @@ import { generateCiphertext } from '../../../../support/fuzz-requests.ts';
 import { fc } from '../../../../support/property-testing.ts';
 import { ROOT_KEY } from '../../../../support/s3-gateway.ts';
 import { buildPresignedQuery } from '../../../../support/sign-request.ts';
-import { createPolicy, createStatement, startAdminApi, TEMPORARY_KEY, type AdminFixture } from './admin-fixture.ts';
+import {
+  cipher,
+  createPolicy,
+  createStatement,
+  startAdminApi,
+  TEMPORARY_KEY,
+  type AdminFixture,
+} from './admin-fixture.ts';
 
 const ANNA = { id: 'anna', secret: 'secret-of-anna' };
 const ROBOT = { id: 'robot', secret: 'secret-of-robot' };
@@ -98,6 +106,45 @@ test('other versions ask for a fallback, and other calls are not implemented', a
   expect((await api.call('GET info')).result).toMatchObject({ mode: 'online', buckets: { count: 1 } });
   for (const version of [3, 4])
     expect(await api.call('POST heal/', { version })).toMatchObject({ status: 501, code: 'NotImplemented' });
+});
+
+test('a restart is reported as a dry run, and other service actions are not implemented', async () => {
+  for (const query of ['action=restart', 'action=restart&dry-run=false&type=2'])
+    expect((await api.call(`POST service?${query}`)).result).toEqual({ action: 'restart', dryRun: true, results: [] });
+  for (const action of ['stop', 'freeze']) expect((await api.call(`POST service?action=${action}`)).status).toBe(501);
+});
+
+test.each([
+  ['region name=us-east-1', 200],
+  ['site region="us-east-1"', 200],
+  ['region name=eu-west-1', 501],
+  ['region name=us-east-1\napi root_access=off', 501],
+  ['notify_webhook:a auth_token=hidden', 501],
+])('the setting %j is accepted only if it is in effect', async (setting, expected) => {
+  const body = await cipher.encrypt(ROOT_KEY.secret, Buffer.from(setting));
+  const { status, result } = await api.call('PUT set-config-kv', { body });
+  expect(status).toBe(expected);
+  expect(JSON.stringify([result, api.auditEntries])).not.toContain('hidden');
+});
+
+test('policy entities are listed by policy, user or group', async () => {
+  for (const user of [ANNA, ROBOT, { id: 'bob', secret: 'secret-of-bob' }]) await addUser(user);
+  await api.call('PUT update-group-members', { body: { group: 'staff', members: ['bob'], isRemove: false } });
+  await attach('readwrite');
+  await attach('readwrite,readonly', { group: 'staff' });
+  const list = async (query: string) => (await api.call(`GET idp/builtin/policy-entities?${query}`)).result;
+  const empty = { timestamp: expect.any(String), userMappings: [], groupMappings: [], policyMappings: [] };
+  const staff = { group: 'staff', policies: ['readonly', 'readwrite'] };
+  const readonly = { policy: 'readonly', groups: ['staff'] };
+  const readwrite = { policy: 'readwrite', users: ['anna'], groups: ['staff'] };
+  expect(await list('')).toEqual({ ...empty, policyMappings: [readonly, readwrite] });
+  expect(await list('policy=readonly&policy=unknown')).toEqual({ ...empty, policyMappings: [readonly] });
+  expect(await list('group=staff&user=robot&user=unknown')).toEqual({ ...empty, groupMappings: [staff] });
+  const userMappings = [
+    { user: 'anna', policies: ['readwrite'], memberOfMappings: [] },
+    { user: 'bob', policies: [], memberOfMappings: [staff] },
+  ];
+  expect(await list('user=anna&user=bob')).toEqual({ ...empty, userMappings });
 });
 
 test('listings name lost users, keys and policies', async () => {
@@ -365,7 +412,8 @@ test('fuzzed calls never cause an internal error', async () => {
       const names = Object.keys((query as unknown as { readonly shape: object }).shape).toSorted();
       const parameters = names.map((name) => `${name}=${encodeURIComponent(String(texts.next().value))}`);
       const { status } = await api.call(`${line}?${parameters.join('&')}`, line.startsWith('GET') ? {} : { body });
-      expect([200, 204, 400, 404]).toContain(status);
+      const isPartlyImplemented = line in SERVICE_CALLS;
+      expect([200, 204, 400, isPartlyImplemented ? 501 : 404]).toContain(status);
     },
   );
   await fc.assert(property, { numRuns: 400 });

@@ -31,7 +31,7 @@ export interface CallInit {
   readonly version?: number;
 }
 
-const ENCRYPTED_REQUEST = /^\w+ (?:add-user|(?:add|update)-service-account|idp\/)/;
+const ENCRYPTED_REQUEST = /^\w+ (?:add-user|(?:add|update)-service-account|idp\/builtin\/policy\/)/;
 const [clock, random] = [new NodeClock(), new NodeRandom()];
 const deriveQuickly: DeriveArgon2Key = ({ password, salt }) =>
   Promise.resolve(hash('sha256', password + salt.toString('hex'), 'buffer'));

@@ -1,0 +1,41 @@
+/** `mc admin service restart` and `mc admin config set`. Neither changes anything, because settings are variables. */
+import { z } from 'zod';
+import { ADMIN_KEY, defineCall, noQuery } from './admin-call.ts';
+import { AdminError } from './admin-error.ts';
+
+const REGION_SETTING = /^(?:region name|site region)=("?)([\w-]+)\1$/;
+
+export const SERVICE_CALLS = {
+  // Provisioning jobs restart MinIO to apply earlier calls. Here none is pending, so every restart is a dry run.
+  'POST service': defineCall({
+    operation: 'CheckRestart',
+    access: { ...ADMIN_KEY, effects: [] },
+    // The other parameters only choose how to restart.
+    query: z.object({ action: z.string() }),
+    run: async ({ services, query: { action } }) => {
+      if (action !== 'restart')
+        throw new AdminError('NotImplemented', 'This service action is not implemented. Stop dht with SIGTERM');
+      const { members } = await services.fetchCluster();
+      const results = members.map(({ advertise, liveness }) => ({
+        host: advertise,
+        ...(liveness !== 'alive' && { err: 'The node is offline' }),
+      }));
+      return { action, dryRun: true, results };
+    },
+  }),
+  'PUT set-config-kv': defineCall({
+    operation: 'CheckSetting',
+    access: { ...ADMIN_KEY, effects: [] },
+    query: noQuery,
+    isRequestEncrypted: true,
+    run: ({ services, body }) => {
+      if (REGION_SETTING.exec(body.toString('utf8').trim())?.[2] === services.region) return Promise.resolve();
+      // The setting is not echoed, because it may contain a secret.
+      throw new AdminError(
+        'NotImplemented',
+        'Changing a setting at run time is not implemented. This server is dht: set the equivalent MINIO_* variable ' +
+          'on the server instead. See docs/guides/minio-drop-in.md',
+      );
+    },
+  }),
+};
