@@ -39,14 +39,29 @@ COPY --from=build /build/node_modules node_modules
 COPY --from=build /build/dist dist
 RUN ln -s /opt/dht/bin/dht.js /usr/local/bin/dht && chmod a+rx bin/dht.js
 
-# A drop-in replacement for MinIO's image: docker build --target minio-compat. See docs/guides/minio-drop-in.md.
-# Like that image, it runs as root, because existing deployments mount root-owned volumes. Its sh is bash for the same
+# Replaces MinIO's server and client images: docker build --target minio-compat. See docs/guides/minio-drop-in.md.
+# Like them, it runs as root, because existing deployments mount root-owned volumes. Its sh is bash for the same
 # reason: start commands use bash syntax, and rely on "sh -c" replacing itself with the last command.
 FROM runtime AS minio-compat
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates curl \
   && rm -rf /var/lib/apt/lists/* /usr/local/bin/docker-entrypoint.sh \
   && ln -sf bash /bin/sh \
   && mkdir -m 0777 /data
+# MinIO's client is Debian 13's package, which also runs on this base. The pattern admits Debian's rebuilds and fixes of
+# that release, because they replace it in the archive. Later releases lack "mc config host", which many scripts use.
+# dpkg installs it, so that no other package can come from Debian 13.
+ARG MC_VERSION=0.0~20250403-3
+RUN cd /tmp \
+  && echo 'deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian trixie main' >mc.list \
+  && set -- -o Dir::Etc::SourceList=/tmp/mc.list -o Dir::Etc::SourceParts=- \
+  && apt-get "$@" update && apt-get "$@" download "minio-client=$MC_VERSION*" \
+  && dpkg --install minio-client_*.deb \
+  && mkdir -p /licenses/mc \
+  && dpkg-deb --fsys-tarfile minio-client_*.deb | tar -xO ./usr/share/doc/minio-client/copyright >/licenses/mc/LICENSE \
+  && dpkg-query --show --showformat 'The source of minio-client is at\nhttps://snapshot.debian.org/package/minio-client/${source:Version}/\n\nIt links these Debian source packages, which are in the same archive:\n${Built-Using}\n' \
+    minio-client >/licenses/mc/SOURCE \
+  && rm -rf mc.list minio-client_*.deb /var/lib/apt/lists/*
+LABEL org.opencontainers.image.licenses="Apache-2.0 AND AGPL-3.0-or-later"
 COPY src/compat/minio/bin/ /usr/bin/
 ENV DHT_URL=http://localhost:9000
 WORKDIR /

@@ -101,8 +101,6 @@ test('a server keeps its data when the credentials change and change back', asyn
   await expectPublicAclsIgnored(host);
   // Init scripts seed a bucket only if `mc mb` succeeds.
   expect((await send(host, FIRST_KEY, 'PUT /minio')).status).toBe(409);
-  const env = { ...process.env, MC_HOST_local: `http://user:password@${host}` };
-  expect((await run(`${BIN}/mc`, ['ready', 'local'], { env })).stdout).toBe("The cluster 'local' is ready\n");
   first.process.kill('SIGKILL');
   await first.exit;
 
@@ -199,20 +197,46 @@ test("a volume with MinIO's data is left unchanged", async () => {
   expect(fs.readdirSync(directory, { recursive: true })).toEqual(['data', 'data/.minio.sys']);
 });
 
-test.each([
-  ['server /data --quiet', 'server|/data|--quiet|'],
-  ['minio -S /certs server server', 'server|-S|/certs|server|'],
-  ['dht status', 'status|'],
-])('the entry point passes "%s" to dht', async (commandLine, expected) => {
-  fs.writeFileSync(path.join(directory, 'dht'), '#!/bin/sh\nprintf "%s|" "$@"', { mode: 0o755 });
-  const env = { PATH: `${directory}:${BIN}` };
-  expect((await run(`${BIN}/docker-entrypoint.sh`, commandLine.split(' '), { env })).stdout).toBe(expected);
-});
+/** Runs a script of the image. The programs that it starts print their arguments, and save $HOME in the file "home". */
+async function runScript(commandLine: string, variables: Record<string, string> = {}): Promise<string> {
+  for (const name of ['dht', 'minio-client'])
+    fs.writeFileSync(
+      path.join(directory, name),
+      `#!/bin/sh\nprintf "%s|" ${name} "$@"\nprintf %s "$HOME" >${directory}/home`,
+      { mode: 0o755 },
+    );
+  const [script = '', ...args] = commandLine.split(' ');
+  const env = { PATH: `${directory}:${BIN}:/bin`, HOME: directory, ...variables };
+  return (await run(`${BIN}/${script}`, args, { env })).stdout;
+}
 
 test.each([
-  ['mc', 'mb local/bucket', 'supports only'],
-  ['mc', 'ready other', 'unknown alias'],
-  ['minio', 'gateway s3', 'only supported command'],
-])('"%s %s" fails and says why', async (script, commandLine, message) => {
-  await expect(run(`${BIN}/${script}`, commandLine.split(' '))).rejects.toThrow(message);
+  ['server /data --quiet', 'dht|server|/data|--quiet|'],
+  ['minio -S /certs server server', 'dht|server|-S|/certs|server|'],
+  ['--quiet server ls', 'dht|server|--quiet|ls|'],
+  ['dht status', 'dht|status|'],
+  ['mc mb local/policy', 'minio-client|mb|local/policy|'],
+  ['--insecure ls server', 'minio-client|--insecure|ls|server|'],
+  ['-C policy ls policy', 'minio-client|-C|policy|ls|policy|'],
+  ['-C dir policy set public a/b', 'minio-client|-C|dir|anonymous|set|public|a/b|'],
+  ['policy download a/b', 'minio-client|anonymous|set|download|a/b|'],
+  ['admin policy add a name file', 'minio-client|admin|policy|create|a|name|file|'],
+  ['admin service restart a', 'minio-client|--json|admin|service|restart|a|'],
+])('the entry point runs "%s" as %s', async (commandLine, expected) => {
+  expect(await runScript(`docker-entrypoint.sh ${commandLine}`)).toBe(expected);
+});
+
+test('mc replaces an unwritable home with a private directory', async () => {
+  const getHome = async (HOME: string): Promise<string> => {
+    await runScript('mc ready local', { HOME, TMPDIR: directory });
+    return fs.readFileSync(path.join(directory, 'home'), 'utf8');
+  };
+  const fallback = path.join(directory, `mc-${String(process.geteuid?.())}`);
+  expect(await getHome(directory)).toBe(directory);
+  expect(await getHome('/dev/null')).toBe(fallback);
+  expect(fs.statSync(fallback).mode & 0o777).toBe(0o700);
+});
+
+test('"minio gateway" fails and says why', async () => {
+  await expect(runScript('minio gateway s3')).rejects.toThrow('only supported command');
 });

@@ -8,12 +8,13 @@ import path from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import type { V1Container, V1Pod, V1Probe } from '@kubernetes/client-node';
 import { requireProgram } from '../../e2e/clients/installed.ts';
+import { PROVISIONING_SCRIPT, SERVER_VARIABLES } from '../../support/minio-provisioning.ts';
 import { KubeClient, pollUntil, runCommand } from './kube-client.ts';
 
 interface Pattern {
   readonly name: string;
   /** Compose's `entrypoint` is `command`, and its `command` is `args`. */
-  readonly start: Pick<V1Container, 'command' | 'args'>;
+  readonly start: Pick<V1Container, 'command' | 'args' | 'securityContext'>;
   readonly environment: Readonly<Record<string, string>>;
   readonly probe: V1Probe | null;
   /** The buckets that the start command creates. */
@@ -39,6 +40,23 @@ const LANGFUSE: Pattern = {
     failureThreshold: 5,
   },
   buckets: ['langfuse'],
+};
+/** Has neither a home directory nor a writable /tmp. */
+const RESTRICTED = { runAsUser: 12345, runAsGroup: 12345, readOnlyRootFilesystem: true };
+const SELF_PROVISIONING: Pattern = {
+  ...LANGFUSE,
+  name: 'self-provisioning',
+  start: {
+    command: [
+      'sh',
+      '-c',
+      '(until mc alias set own http://localhost:9000 minio miniosecret; do sleep 1; done; mc mb own/seeded) & ' +
+        'exec minio server /data',
+    ],
+    securityContext: RESTRICTED,
+  },
+  probe: { exec: { command: ['sh', '-c', 'mc ready local && mc ls own/seeded'] }, timeoutSeconds: 10 },
+  buckets: ['seeded'],
 };
 const MILVUS: Pattern = {
   name: 'milvus',
@@ -97,7 +115,9 @@ async function createPod({ name, start, environment, probe }: Pattern, claimName
     volumeMounts: [{ name: 'data', mountPath: name === MILVUS.name ? '/minio_data' : '/data' }],
   };
   const volumes = [{ name: 'data', persistentVolumeClaim: { claimName } }];
-  const body = { metadata: { name }, spec: { restartPolicy: 'Never', containers: [container], volumes } };
+  const securityContext = start.securityContext === undefined ? {} : { fsGroup: RESTRICTED.runAsGroup };
+  const spec = { restartPolicy: 'Never', securityContext, containers: [container], volumes };
+  const body = { metadata: { name }, spec };
   await kube.core.createNamespacedPod({ namespace, body });
 }
 
@@ -124,6 +144,18 @@ async function startServer(pattern: Pattern, claimName: string): Promise<string>
   return address;
 }
 
+/** Runs the image in place of minio/mc until it exits, and returns its log. */
+async function runClientPod(name: string, start: Omit<V1Container, 'name'>): Promise<string> {
+  const containers = [{ name: 'mc', image: IMAGE, imagePullPolicy: 'IfNotPresent', ...start }];
+  const body = { metadata: { name }, spec: { restartPolicy: 'Never', containers } };
+  await kube.core.createNamespacedPod({ namespace, body });
+  const readPhase = async (): Promise<string> => (await readPod(name)).status?.phase ?? '';
+  await pollUntil(async () => /Succeeded|Failed/.test(await readPhase()), START_TIMEOUT_MS, `${name} exits`);
+  const log = await kube.core.readNamespacedPodLog({ namespace, name });
+  if ((await readPhase()) === 'Failed') throw new Error(`${name} failed: ${log}`);
+  return log;
+}
+
 async function deletePod(name: string): Promise<void> {
   await kube.deletePod(name, 600);
   const isGone = async (): Promise<boolean> =>
@@ -148,25 +180,29 @@ afterAll(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-test.each([LANGFUSE, MILVUS, LOKI, TESTCONTAINERS])('$name starts and serves objects', async (pattern) => {
-  const { name, buckets } = pattern;
-  const address = await startServer(pattern, await createVolume(name));
-  expect((await runMc('ls', name)).match(/\S+(?=\/$)/gm) ?? []).toEqual(buckets);
-  await runMc('mb', '--region', 'auto', `${name}/created`);
-  await runMc('cp', file, `${name}/${buckets[0] ?? 'created'}/`);
-  expect(await runMc('cat', `${name}/${buckets[0] ?? 'created'}/hello.txt`)).toBe('hello');
-  expect(await runMc('ready', name)).toContain('is ready');
-  expect((await fetch(`http://${address}:9001/`)).status).toBe(200);
-  expect(await kube.core.readNamespacedPodLog({ namespace, name })).not.toContain('has no effect');
-  await deletePod(name);
-});
+test.each([LANGFUSE, SELF_PROVISIONING, MILVUS, LOKI, TESTCONTAINERS])(
+  '$name starts and serves objects',
+  async (pattern) => {
+    const { name, buckets } = pattern;
+    const address = await startServer(pattern, await createVolume(name));
+    expect((await runMc('ls', name)).match(/\S+(?=\/$)/gm) ?? []).toEqual(buckets);
+    await runMc('mb', '--region', 'auto', `${name}/created`);
+    await runMc('cp', file, `${name}/${buckets[0] ?? 'created'}/`);
+    expect(await runMc('cat', `${name}/${buckets[0] ?? 'created'}/hello.txt`)).toBe('hello');
+    expect(await runMc('ready', name)).toContain('is ready');
+    expect((await fetch(`http://${address}:9001/`)).status).toBe(200);
+    expect(await kube.core.readNamespacedPodLog({ namespace, name })).not.toContain('has no effect');
+    await deletePod(name);
+  },
+);
 
 test('pyiceberg serves a public bucket on a virtual host, also from a new Pod with new credentials', async () => {
   const volume = await createVolume(PYICEBERG.name);
-  await startServer(PYICEBERG, volume);
-  await runMc('mb', 'pyiceberg/warehouse');
-  // Current releases of mc have renamed "policy set" to "anonymous set".
-  await runMc('anonymous', 'set', 'public', 'pyiceberg/warehouse');
+  const url = `http://${await startServer(PYICEBERG, volume)}:9000`;
+  const script = `until (/usr/bin/mc config host add minio ${url} admin password) do sleep 1; done;
+    /usr/bin/mc rm -r --force minio/warehouse; /usr/bin/mc mb minio/warehouse;
+    /usr/bin/mc policy set public minio/warehouse`;
+  await runClientPod('pyiceberg-init', { command: ['/bin/sh', '-c', script] });
   await runMc('cp', file, 'pyiceberg/warehouse/');
   await deletePod(PYICEBERG.name);
 
@@ -176,6 +212,23 @@ test('pyiceberg serves a public bucket on a virtual host, also from a new Pod wi
   const curlArguments = ['-sf', '--noproxy', '*', '--resolve', `warehouse.minio:9000:${address}`];
   expect(await runCommand('curl', [...curlArguments, 'http://warehouse.minio:9000/hello.txt'])).toBe('hello');
   await deletePod('renamed');
+});
+
+test('the image provisions a server in place of minio/mc, and carries the license of mc', async () => {
+  const server = { ...TESTCONTAINERS, name: 'provisioned', environment: SERVER_VARIABLES };
+  const url = `http://${await startServer(server, await createVolume(server.name))}:9000`;
+  const env = Object.entries({ ...SERVER_VARIABLES, URL: url }).map(([name, value]) => ({ name, value }));
+  const script = `cd /dev/shm; ${PROVISIONING_SCRIPT}`;
+  const log = await runClientPod('job', { command: ['/bin/sh', '-c', script], env, securityContext: RESTRICTED });
+  expect(log).toContain('Provisioned');
+
+  const { MINIO_ROOT_USER: user, MINIO_ROOT_PASSWORD: password } = SERVER_VARIABLES;
+  const alias = [{ name: 'MC_HOST_store', value: url.replace('//', `//${user}:${password}@`) }];
+  await runClientPod('arguments', { args: ['mb', 'store/second'], env: alias });
+  expect(await runClientPod('command', { args: ['mc', 'ls', 'store'], env: alias })).toContain('second/');
+  const notices = await runClientPod('license', { command: ['cat', '/licenses/mc/SOURCE', '/licenses/mc/LICENSE'] });
+  expect(notices).toMatch(/package\/minio-client\/0.*madmin-go.*GNU AFFERO GENERAL PUBLIC LICENSE/s);
+  await deletePod(server.name);
 });
 
 test.each([
