@@ -9,6 +9,7 @@ RUN npm ci --ignore-scripts --omit=optional
 COPY tsconfig.json tsconfig.build.json ./
 COPY src src
 COPY console console
+COPY scripts/licenses.ts scripts/
 # Drop our optional dependencies, since the image provides Node.js. Keep the transitive optional CRC32 binary.
 RUN node_modules/.bin/tsc -p tsconfig.build.json \
   && node console/build.js \

@@ -19,6 +19,7 @@ const SUITES = {
   chaos: { files: ['test/**/*.chaos.ts'], isSerial: true },
   clients: { files: ['test/**/*.clients.ts'], isSerial: true, testTimeout: 600_000 },
   browser: { files: ['test/**/*.browser.ts'], isSerial: true, testTimeout: 120_000 },
+  install: { files: ['test/**/*.install.ts'], isSerial: true, testTimeout: 300_000 },
   k6: { files: ['test/**/*.k6.ts'], testTimeout: 180_000 },
   kube: { files: ['test/**/*.kube.ts'], isSerial: true, testTimeout: 600_000 },
   release: { files: ['test/**/*.release.ts'], isSerial: true, testTimeout: 600_000 },

@@ -41,7 +41,7 @@ if (nodeMajor < MIN_NODE_MAJOR) {
       'Node binary that npm installs as an optional dependency',
   );
 }
-if (!existsSync(main)) fail('not built yet. Run "npm run build" or "npm start" first');
+if (!existsSync(main)) fail('not built yet. Run "npm run build" in the checkout, also before "npm pack"');
 
 process.env.UV_THREADPOOL_SIZE ??= '16';
 process.env.MALLOC_ARENA_MAX ??= '2';

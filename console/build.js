@@ -1,11 +1,13 @@
 /** Bundles the console into one HTML file with inline script and style, so that its CSP can block all other sources. */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { pathToFileURL } from 'node:url';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import * as esbuild from 'esbuild-wasm';
+import { formatLicenses } from '../scripts/licenses.ts';
 
 /** Limit on the gzipped size. */
 const MAX_PAGE_BYTES = 200 * 1024;
+const PACKAGE_DIRECTORY = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/;
 
 /** Reduces each operation to its `Endpoint`, which keeps the schemas and zod out of the page. */
 const stripSchemas = {
@@ -22,7 +24,7 @@ const stripSchemas = {
 };
 
 const consoleDirectory = new URL('.', import.meta.url);
-const { outputFiles } = await esbuild.build({
+const { outputFiles, metafile } = await esbuild.build({
   entryPoints: ['main.tsx', 'style.css'],
   absWorkingDir: new URL('page', consoleDirectory).pathname,
   outdir: 'out',
@@ -30,6 +32,7 @@ const { outputFiles } = await esbuild.build({
   plugins: [stripSchemas],
   minify: true,
   write: false,
+  metafile: true,
   format: 'iife',
   target: 'es2022',
   jsx: 'automatic',
@@ -46,3 +49,8 @@ if (byteCount > MAX_PAGE_BYTES)
   throw new Error(`Console page is too large (${byteCount} bytes gzipped, limit ${MAX_PAGE_BYTES}).`);
 mkdirSync(new URL('../dist', consoleDirectory), { recursive: true });
 writeFileSync(new URL('../dist/console.html', consoleDirectory), page);
+
+// Minification removes the license notices of the bundled packages.
+const packages = new Set(Object.keys(metafile.inputs).flatMap((file) => file.match(PACKAGE_DIRECTORY) ?? []));
+const packageDirectories = [...packages].map((name) => fileURLToPath(new URL(`page/${name}`, consoleDirectory)));
+writeFileSync(new URL('../dist/console-licenses.txt', consoleDirectory), formatLicenses(packageDirectories));

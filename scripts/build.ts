@@ -5,7 +5,7 @@ import { existsSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:
 import path from 'node:path';
 
 const INPUTS = ['src/**/*.ts', 'console/**/*.*', 'tsconfig*.json', 'package*.json'];
-const OUTPUTS = ['dist/app/main.js', 'dist/console.html'];
+const OUTPUTS = ['dist/app/main.js', 'dist/console.html', 'dist/console-licenses.txt'];
 const DIGEST_FILE = 'dist/.source-digest';
 
 process.chdir(path.resolve(import.meta.dirname, '..'));

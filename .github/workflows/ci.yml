@@ -17,7 +17,7 @@ jobs:
       fail-fast: false
       matrix:
         # The steps of .ci/run, except cluster and cluster-chaos: hosted runners have no cluster tooling.
-        step: [test, lint, slow, chaos, clients, browser, k6]
+        step: [test, lint, install, slow, chaos, clients, browser, k6]
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5

@@ -1,4 +1,4 @@
-# Pushing a tag such as v0.2.0 publishes the amd64 and arm64 images, the OCI Helm chart and the release notes.
+# Pushing a tag such as v0.2.0 publishes the images, the OCI Helm chart, the archives, the npm package and the release notes.
 name: Release
 on:
   push:
@@ -24,6 +24,12 @@ jobs:
           test -s "$RUNNER_TEMP/notes.md"
           echo "VERSION=$version" >> "$GITHUB_ENV"
           echo "OWNER=${GITHUB_REPOSITORY_OWNER,,}" >> "$GITHUB_ENV"
+      - uses: actions/setup-node@v5
+        with:
+          node-version-file: .nvmrc
+          package-manager-cache: false
+      - name: Build the archives and the npm package
+        run: npm ci && npm run package -- --output "$RUNNER_TEMP/release"
       - uses: docker/setup-qemu-action@v3
       - uses: docker/setup-buildx-action@v3
       - uses: docker/login-action@v3
@@ -60,7 +66,7 @@ jobs:
           helm push "$RUNNER_TEMP/dht-$VERSION.tgz" "oci://$REGISTRY/$OWNER/charts"
         env:
           TOKEN: ${{ secrets.GITHUB_TOKEN }}
-      - name: Publish the release notes
-        run: gh release create "$GITHUB_REF_NAME" --verify-tag --title "$VERSION" --notes-file "$RUNNER_TEMP/notes.md"
+      - name: Publish the release notes and files
+        run: gh release create "$GITHUB_REF_NAME" --verify-tag --title "$VERSION" --notes-file "$RUNNER_TEMP/notes.md" "$RUNNER_TEMP"/release/*
         env:
           GH_TOKEN: ${{ github.token }}

@@ -68,7 +68,8 @@ ${commands.map(({ name, flags }) => `    ${name}) flags=(${formatFlags(flags)}) 
     _files
   fi
 }
-compdef _dht dht
+# When autoloaded from fpath, this file is the body of the first call.
+if [[ "$funcstack[1]" == _dht ]]; then _dht "$@"; else compdef _dht dht; fi
 `;
 }
 
