@@ -66,7 +66,8 @@ function buildArchive(npmPackage: string, platform: string): string {
   fs.writeFileSync(path.join(directory, 'THIRD-PARTY-LICENSES.txt'), licenses + consoleLicenses);
   for (const entry of DOCUMENTS) fs.cpSync(path.join(ROOT, entry), path.join(directory, entry), { recursive: true });
   fs.mkdirSync(path.join(directory, 'packaging/completions'));
-  for (const [file, script] of completions) fs.writeFileSync(path.join(directory, 'packaging/completions', file), script);
+  for (const [file, script] of completions)
+    fs.writeFileSync(path.join(directory, 'packaging/completions', file), script);
   // The service's user must be able to read the files, whatever their modes in the checkout.
   run('chmod', ['-R', 'u+w,go-w,a+rX', directory]);
   const exclusions = UNUSED_FILES.map((pattern) => `--exclude=${pattern}`);

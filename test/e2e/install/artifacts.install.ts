@@ -20,7 +20,9 @@ const OBJECT_BYTES = 6 * 2 ** 20;
 
 const directory = fs.realpathSync(fs.mkdtempSync(path.join(tmpdir(), 'dht-install-')));
 
-beforeAll(() => run(process.execPath, ['scripts/package.ts', '--platform', PLATFORM, '--output', directory], { cwd: ROOT }));
+beforeAll(() =>
+  run(process.execPath, ['scripts/package.ts', '--platform', PLATFORM, '--output', directory], { cwd: ROOT }),
+);
 afterAll(() => fs.rmSync(directory, { recursive: true, force: true }));
 
 /** Each installs `PREFIX/bin/dht`, and returns the directory of the program. */
@@ -101,18 +103,23 @@ describe.each(['archive', 'npm'] as const)('installed from the %s file', (kind) 
       Promise.all(Object.keys(dependencies).map((name) => import(name)))
         .then(() => import('./dist/common/encoding/crc32.js'))
         .then((crc32) => console.log(String(crc32.IS_CRC32_ACCELERATED)));`;
-    expect(await run(node, ['--input-type=commonjs', '-e', script], { cwd: root, env: bareEnvironment })).toBe('true\n');
+    expect(await run(node, ['--input-type=commonjs', '-e', script], { cwd: root, env: bareEnvironment })).toBe(
+      'true\n',
+    );
   });
 
   if (kind === 'archive')
     test('it includes the licenses, the completions and a valid systemd unit', async () => {
       const licenses = fs.readFileSync(`${root}/THIRD-PARTY-LICENSES.txt`, 'utf8');
-      for (const text of ['Copyright Node.js contributors', '= express ', '= preact ']) expect(licenses).toContain(text);
+      for (const text of ['Copyright Node.js contributors', '= express ', '= preact '])
+        expect(licenses).toContain(text);
       expect(fs.readdirSync(`${root}/packaging/completions`).sort()).toEqual(['_dht', 'dht.bash', 'dht.fish']);
       if (process.platform !== 'linux') return;
       const unit = fs.readFileSync(`${root}/packaging/systemd/dht.service`, 'utf8');
       fs.writeFileSync(`${cwd}/dht.service`, unit.replace('ExecStart=dht', `ExecStart=${cwd}/bin/dht`));
       // An unknown key is only a warning.
-      expect(await run('sh', ['-c', 'systemd-analyze verify ./dht.service 2>&1'], { cwd })).not.toContain('dht.service');
+      expect(await run('sh', ['-c', 'systemd-analyze verify ./dht.service 2>&1'], { cwd })).not.toContain(
+        'dht.service',
+      );
     });
 });
