@@ -21,7 +21,9 @@ const MIN_FAULT_TOLERANT_REPLICAS = 3;
 /** These parameters address an object in a bucket named "minio". Others, such as a cache buster, are ignored. */
 const S3_QUERY = /(?:^|&)(?:X-Amz-Signature|Signature|versionId)=/;
 
-export type ClusterHealth = Pick<RingView, 'health' | 'causes' | 'replicas'> & { readonly members: readonly unknown[] };
+export type ClusterHealth = Pick<RingView, 'health' | 'causes' | 'replicas'> & {
+  readonly members: readonly { readonly machine: string }[];
+};
 
 export interface HealthRoutesDeps {
   readonly clock: Clock;
@@ -92,6 +94,8 @@ function isReadable({ causes }: ClusterHealth): boolean {
   return causes.every(({ health, code }) => health !== 'unavailable' || code === 'writes-rejected');
 }
 
+/** The drives of a host stop together. An unlabeled node counts as a host. */
 function toleratesNodeOutage({ health, replicas, members }: ClusterHealth): boolean {
-  return health === 'healthy' && Math.min(replicas, members.length) >= MIN_FAULT_TOLERANT_REPLICAS;
+  const hosts = new Set(members.map(({ machine }, index) => machine || index));
+  return health === 'healthy' && Math.min(replicas, hosts.size) >= MIN_FAULT_TOLERANT_REPLICAS;
 }

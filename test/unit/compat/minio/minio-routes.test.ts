@@ -8,7 +8,8 @@ import { MinioRoutes, type MinioRoutesDeps } from '../../../../src/compat/minio/
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
 import { createFakeRequest } from '../../../support/fake-request.ts';
 
-const HEALTHY: ClusterHealth = { health: 'healthy', causes: [], replicas: 3, members: [1, 2, 3] };
+const toMembers = (...machines: string[]): ClusterHealth['members'] => machines.map((machine) => ({ machine }));
+const HEALTHY: ClusterHealth = { health: 'healthy', causes: [], replicas: 3, members: toMembers('', '', '') };
 const CHECKS = ['live', 'ready', 'cluster', 'cluster/read', 'cluster?maintenance=true'];
 
 function createRoutes(overrides: Partial<MinioRoutesDeps> = {}): MinioRoutes {
@@ -45,7 +46,8 @@ function withCause(health: 'degraded' | 'unavailable', code: ClusterHealth['caus
 
 test.each([
   ['a healthy cluster', HEALTHY, [200, 200, 200, 200, 200]],
-  ['two nodes', { ...HEALTHY, members: [1, 2] }, [200, 200, 200, 200, 412]],
+  ['two nodes', { ...HEALTHY, members: toMembers('', '') }, [200, 200, 200, 200, 412]],
+  ['two hosts', { ...HEALTHY, members: toMembers('a', 'a', 'b', 'b') }, [200, 200, 200, 200, 412]],
   ['a degraded cluster', withCause('degraded', 'maintenance'), [200, 200, 200, 200, 412]],
   ['full nodes', withCause('unavailable', 'writes-rejected'), [200, 200, 503, 200, 503]],
   ['a lost quorum', withCause('unavailable', 'no-quorum'), [200, 200, 503, 503, 503]],
