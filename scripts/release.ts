@@ -227,6 +227,10 @@ const SUITES: Readonly<Record<string, Suite>> = {
     },
     commands: [[...JEST, 'minio-compat.release']],
   },
+  'minio-cluster': {
+    description: 'dht server on several drives and hosts: formation, wiped hosts, pools and replaced drives',
+    commands: [[...JEST, 'minio-cluster.release']],
+  },
   'coded-uploads': {
     description: 'fails a replica at every moment of a coded write, and during 1 GiB uploads; measures the disk use',
     commands: [

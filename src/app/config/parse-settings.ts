@@ -25,9 +25,10 @@ function fail(message: string): never {
 
 /**
  * @param args - The arguments after `dht node`.
+ * @param isEnrolled - Whether the cluster secret comes from other hosts, so that none needs to be configured.
  * @returns The settings, a help request, or a one-line error that names the invalid setting.
  */
-export function parseSettings(args: readonly string[], environment: Environment): SettingsOutcome {
+export function parseSettings(args: readonly string[], environment: Environment, isEnrolled = false): SettingsOutcome {
   try {
     const flags = readFlags(args);
     if (flags === 'help') return { kind: 'help' };
@@ -36,7 +37,7 @@ export function parseSettings(args: readonly string[], environment: Environment)
     checkCombinations(settings);
     checkCode(settings);
     checkDrives(settings);
-    checkListeners(settings);
+    checkListeners(settings, isEnrolled);
     return { kind: 'settings', settings };
   } catch (error) {
     if (error instanceof InvalidSettingError) return { kind: 'invalid', message: error.message };
@@ -174,7 +175,7 @@ export function findMultiDriveConflict({ port, noJoin, leavePolicy, kubernetesSe
 }
 
 /** Rejects port conflicts, and non-loopback listeners that have no cluster secret. */
-function checkListeners(settings: NodeSettings): void {
+function checkListeners(settings: NodeSettings, isEnrolled: boolean): void {
   const { listen, httpListen, adminListen } = getBindInterfaces(settings);
   const conflict = findPortConflict([
     { flag: '--port', host: listen, port: settings.port },
@@ -184,7 +185,8 @@ function checkListeners(settings: NodeSettings): void {
     { flag: '--probe-port', host: listen, port: settings.probePort },
   ]);
   if (conflict !== null) fail(conflict);
-  if ((settings.clusterSecret ?? settings.clusterSecretFile ?? settings.kubernetesSecret) !== null) return;
+  if (isEnrolled || (settings.clusterSecret ?? settings.clusterSecretFile ?? settings.kubernetesSecret) !== null)
+    return;
   if (!settings.insecureTransport && !(isLoopback(settings.host) && isLoopback(listen))) {
     fail(
       `${describeExposingFlag(settings)} is not a loopback address, so --cluster-secret-file is required. ` +

@@ -30,7 +30,7 @@ export function toNodeOptions(
     }),
     ring: { keyBits, replicas, tokensPerNode: tokens, candidatesPerToken: candidates, ...(code && { code }) },
     explicitRing: {
-      ...(code && { code }),
+      ...(isExplicit('code') && code && { code }),
       ...(isExplicit('replicas') && { replicas }),
       ...(isExplicit('keyBits') && { keyBits }),
       ...(isExplicit('tokens') && { tokensPerNode: tokens }),

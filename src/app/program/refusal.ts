@@ -1,5 +1,6 @@
 import { formatCode, getCodeWidth } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import type { Log } from '../../common/ports/log.ts';
 import type { NodeSettings } from '../config/settings.ts';
 
 /** The settings forbid the node to bootstrap or serve a cluster. Starting it again would not help. */
@@ -19,4 +20,21 @@ export function checkInitialNodes({ code, join, bootstrapExpect }: NodeSettings)
       `${width} nodes in --join and set --bootstrap-expect ${width}, or give --data-dir that many drives. To start ` +
       `smaller, omit --code, add nodes, and run "dht topology code ${formatCode(code)}"`,
   );
+}
+
+/**
+ * Returns the error to exit with if the cluster has less parity than MINIO_STORAGE_CLASS_STANDARD requires. More is
+ * only logged, so that a host with an outdated variable still restarts after a conversion.
+ */
+export function checkParity(
+  parity: number,
+  cluster: { readonly replicas: number; readonly coding?: { readonly parityShards: number } | undefined },
+  log: Log,
+): RefusalError | null {
+  const actual = cluster.coding?.parityShards ?? cluster.replicas - 1;
+  const detail =
+    `MINIO_STORAGE_CLASS_STANDARD is EC:${parity}, but the cluster has a parity of ${actual}. The variable applies ` +
+    'only to a new cluster. Remove it, and change the code with "dht topology code"';
+  if (actual > parity) log.warn('Bootstrap-only setting is ignored', { detail });
+  return actual < parity ? new RefusalError(detail) : null;
 }

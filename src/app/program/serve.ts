@@ -53,7 +53,7 @@ import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
 import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
 import { checkKmsKey, watchVolumes } from './provision-server.ts';
-import { checkInitialNodes, RefusalError } from './refusal.ts';
+import { checkInitialNodes, checkParity, RefusalError } from './refusal.ts';
 import { toNodeOptions } from './node-options.ts';
 import { watchOidcProviders } from './oidc-providers.ts';
 import { loadDeclaredWebhooks } from './declared-webhooks.ts';
@@ -154,7 +154,8 @@ export async function serve(
     if (supervisor === null) notifySystemd('STOPPING', log);
     onSignal(signal);
   });
-  supervisor?.attach({ scope: processScope, state, servers, stop: () => onSignal('supervisor') });
+  const { authRequirement } = services;
+  supervisor?.attach({ scope: processScope, state, servers, authRequirement, stop: () => onSignal('supervisor') });
 
   state.waitReason = 'waiting for the cluster secret';
   secret = await loadClusterSecret(settings, { files, clock, random, log }, installation);
@@ -186,6 +187,11 @@ export async function serve(
   const { host, port, nodeId } = node.view();
   log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
   monitorStartup(settings, node, { scope, log });
+  scope.run('parity-check', async () => {
+    if (typeof minio?.parity !== 'number' || !(await waitUntilReady(node, scope))) return;
+    const error = checkParity(minio.parity, node.ring(), log);
+    if (error !== null) refuse(error);
+  });
   if (installation !== null) monitorInstallation(installation, node, scope, log);
 
   const dropSecondSecret = (): void => network.dropSecondSecret();

@@ -77,6 +77,13 @@ export interface TransportKey {
   readonly psk: Buffer;
 }
 
+/** Keys that do not come from a cluster secret. */
+export interface TransportKeys {
+  readonly outgoing: TransportKey;
+  /** Returns the key for a client's PSK identity, or null to reject the handshake. */
+  readonly findIncoming: (identity: string, address: string | undefined) => Buffer | null;
+}
+
 export function deriveTransportKey(secret: Uint8Array): TransportKey {
   return {
     identity: deriveSecret(secret, 'transport key id').toString('hex', 0, 8),

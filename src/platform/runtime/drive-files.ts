@@ -13,7 +13,7 @@ export const CONFIRMATION_FILE = 'new-drive';
 export const SECRET_FILE = 'cluster-secret';
 const MAX_FILE_BYTES = 1024 * 1024;
 
-export interface DriveContents {
+interface DriveLocation {
   readonly realPath: string;
   readonly device: number;
   /** Device and inode. Distinguishes the directory from the mount point that an unmount leaves at its path. */
@@ -22,6 +22,9 @@ export interface DriveContents {
   /** Whether /etc/fstab lists a file system for this directory that is not mounted. */
   readonly isUnmounted: boolean;
   readonly isWritable: boolean;
+}
+
+export interface DriveContents extends DriveLocation {
   readonly isConfirmed: boolean;
   /** The entries that are named like a node directory, `<host>_<port>`. */
   readonly nodeDirectories: readonly string[];
@@ -29,15 +32,74 @@ export interface DriveContents {
   readonly hasNodeData: boolean;
   readonly manifestText: string | null;
   readonly secret: string | null;
+  /** Set for `dht server`, whose data directory is a subdirectory of the volume that the operator names. */
+  readonly volume?: {
+    readonly directory: string;
+    /** The data directory or, if it is missing, its nearest ancestor. The fields above describe this one. */
+    readonly existing: string;
+    /** Whether `setUpDrive` must run before anything else is written. */
+    readonly needsSetUp: boolean;
+  };
 }
 
 /** Changes nothing. Never settles if the drive hangs. @throws Error with the system error in `code`. */
 export async function readDrive(directory: string): Promise<DriveContents> {
   const realPath = await fs.realpath(directory);
   const names = await fs.readdir(realPath);
+  const nodeDirectories = listNodeDirectories(names);
+  return {
+    ...(await readLocation(realPath)),
+    isConfirmed: names.includes(CONFIRMATION_FILE),
+    nodeDirectories,
+    hasNodeData: await hasNodeData(realPath, nodeDirectories),
+    manifestText: await readManifestText(realPath),
+    secret: await readIfPresent(path.join(realPath, SECRET_FILE)),
+  };
+}
+
+/** Like `readDrive`, for `dht server`. A missing directory counts as an empty one on its ancestor's file system. */
+export async function readVolumeDrive(dataDirectory: string): Promise<DriveContents> {
+  const directory = path.dirname(dataDirectory);
+  const isConfirmed = await exists(path.join(directory, CONFIRMATION_FILE));
+  let existing = dataDirectory;
+  while (!(await exists(existing))) existing = path.dirname(existing);
+  const volume = { directory, existing, needsSetUp: isConfirmed || existing !== dataDirectory };
+  if (existing === dataDirectory) {
+    const contents = await readDrive(dataDirectory);
+    return { ...contents, isConfirmed: isConfirmed || contents.isConfirmed, volume };
+  }
+  const location = await readLocation(await fs.realpath(existing));
+  const realPath = path.join(location.realPath, path.relative(existing, dataDirectory));
+  const nothing = { nodeDirectories: [], hasNodeData: false, manifestText: null, secret: null };
+  return { ...location, ...nothing, realPath, isConfirmed, volume };
+}
+
+/**
+ * Creates the data directory of `dht server`, and confirms it until it has a manifest. Otherwise a crash between the
+ * manifests of two drives would leave the second looking unmounted.
+ */
+export async function setUpDrive(dataDirectory: string, { directoryId, volume }: DriveContents): Promise<void> {
+  await rejectIfUnmounted(volume?.existing ?? dataDirectory, directoryId);
+  const disk = new NodeDisk();
+  await disk.makeDirectory(dataDirectory);
+  await fs.writeFile(path.join(dataDirectory, CONFIRMATION_FILE), '');
+  await disk.syncDirectory(dataDirectory);
+  await fs.rm(path.join(path.dirname(dataDirectory), CONFIRMATION_FILE), { force: true });
+}
+
+async function exists(file: string): Promise<boolean> {
+  try {
+    await fs.stat(file);
+    return true;
+  } catch (error) {
+    if (getErrnoCode(error) === 'ENOENT') return false;
+    throw error;
+  }
+}
+
+async function readLocation(realPath: string): Promise<DriveLocation> {
   const directoryId = await readDirectoryId(realPath);
   const { dev: device } = await fs.stat(realPath);
-  const nodeDirectories = listNodeDirectories(names);
   return {
     realPath,
     device,
@@ -48,11 +110,6 @@ export async function readDrive(directory: string): Promise<DriveContents> {
       () => true,
       () => false,
     ),
-    isConfirmed: names.includes(CONFIRMATION_FILE),
-    nodeDirectories,
-    hasNodeData: await hasNodeData(realPath, nodeDirectories),
-    manifestText: await readManifestText(realPath),
-    secret: await readIfPresent(path.join(realPath, SECRET_FILE)),
   };
 }
 

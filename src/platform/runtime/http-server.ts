@@ -193,10 +193,12 @@ export class HttpServer {
     this.#state.isDraining = isDraining;
   }
 
-  /** Serves a connection that another process has accepted. */
+  /** Serves a connection that another listener has accepted. */
   adopt(socket: Socket): void {
-    if (this.#server.listening) this.#server.emit('connection', socket);
-    else socket.destroy();
+    if (!this.#server.listening) return void socket.destroy();
+    this.#server.emit('connection', socket);
+    // A connection that this process has accepted itself is paused. TLS reads from the handle instead.
+    if (!(this.#server instanceof https.Server) && socket.readableFlowing === false) socket.resume();
   }
 
   /** Stops listening and closes each connection after its next response. Destroys any still open after `graceMs`. */

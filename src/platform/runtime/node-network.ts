@@ -15,7 +15,7 @@ import type { NodeAddress } from '../../common/domain/node-address.ts';
 import type { ByteNetwork, ByteStream, Listener, RejectedConnection } from '../../common/ports/byte-network.ts';
 import { bindServer } from './bind-server.ts';
 import { ConnectionSlots, getConnectionKey, type ConnectionSlot } from './connection-slots.ts';
-import { deriveTransportKey, type ClusterSecret, type TransportKey } from './cluster-secret.ts';
+import { deriveTransportKey, type ClusterSecret, type TransportKey, type TransportKeys } from './cluster-secret.ts';
 import { NameResolver, type LookupResult } from './name-resolver.ts';
 import { NodeStream } from './node-stream.ts';
 
@@ -29,6 +29,8 @@ const HANDSHAKE_TIMEOUT_MS = 5000;
 export interface NodeNetworkOptions {
   /** Null for plain TCP. */
   readonly secret: ClusterSecret | null;
+  /** Used in place of `secret`. */
+  readonly keys?: TransportKeys;
   /** Called after each DNS lookup. */
   readonly onLookup?: (result: LookupResult) => void;
   /** Maximum concurrent incoming TLS handshakes (see connection-slots.ts). Unlimited by default. */
@@ -40,13 +42,15 @@ export class NodeNetwork implements ByteNetwork {
   /** The key for outgoing connections, or null for plain TCP. */
   readonly #activeKey: TransportKey | null;
   readonly #acceptedKeys: Map<string, Buffer>;
+  readonly #findKey: TransportKeys['findIncoming'];
   readonly #handshakesMax: number;
 
   constructor(options: NodeNetworkOptions) {
-    const { secret, onLookup, handshakesMax = Infinity } = options;
+    const { secret, keys, onLookup, handshakesMax = Infinity } = options;
     this.#handshakesMax = handshakesMax;
     this.#resolver = new NameResolver(onLookup);
-    this.#activeKey = secret === null ? null : deriveTransportKey(secret.active);
+    this.#activeKey = keys?.outgoing ?? (secret === null ? null : deriveTransportKey(secret.active));
+    this.#findKey = keys?.findIncoming ?? ((identity) => this.#acceptedKeys.get(identity) ?? null);
     this.#acceptedKeys = new Map(
       secret?.accepted.map((accepted) => {
         const { identity, psk } = deriveTransportKey(accepted);
@@ -137,7 +141,7 @@ export class NodeNetwork implements ByteNetwork {
     const server = tls.createServer({
       ...TLS_OPTIONS,
       handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
-      pskCallback: (_socket, identity) => this.#acceptedKeys.get(identity) ?? null,
+      pskCallback: (socket, identity) => this.#findKey(identity, socket.remoteAddress),
     });
     const slots = new ConnectionSlots(this.#handshakesMax);
     const handshakes = new Map<string, ConnectionSlot>();

@@ -90,6 +90,22 @@ export function planDrives(settings: NodeSettings, drives: readonly Inspection[]
   return { decisions, manifest: reviseManifest(known, { basePort: settings.port, initialPorts, nodes }) };
 }
 
+/** Whether no readable drive shows any trace of a node. */
+export function isUnusedHost(drives: readonly Inspection[]): boolean {
+  return drives.every((it) => it.kind !== 'readable' || (it.manifestText === null && it.nodeDirectories.length === 0));
+}
+
+/**
+ * Returns why an unused host of `dht server` must not start. It needs all its drives, because the other hosts derive
+ * their ports from the arguments, and because a missing one may hold a cluster.
+ */
+export function listFirstStartProblems(settings: NodeSettings, drives: readonly Inspection[]): readonly string[] {
+  return drives.flatMap((drive) => {
+    const finding = examineDrive(settings, drive, drives, null);
+    return 'reason' in finding ? [`${drive.directory}: ${finding.reason}`] : [];
+  });
+}
+
 /** Records that the cluster exists, after which no node of this host bootstraps one. */
 export function markBootstrapped(manifest: Manifest): Manifest {
   return reviseManifest(manifest, { ...manifest, initialPorts: [] });
@@ -156,7 +172,8 @@ function examineDrive(
   const isPresent = drive.isConfirmed || drive.manifestText !== null || drive.hasNodeData;
   const suspicion = isPresent ? null : suspectMountPoint(drive, all, record);
   if (suspicion !== null) {
-    const advice = `Mount the drive. If this is a new drive, run: touch ${drive.directory}/${CONFIRMATION_FILE}`;
+    const file = `${drive.volume?.directory ?? drive.directory}/${CONFIRMATION_FILE}`;
+    const advice = `Mount the drive. If this is a new drive, run: touch ${file}`;
     return { kind: 'unknown', reason: `the directory holds no data, ${suspicion}. ${advice}` };
   }
   if (drive.nodeDirectories.length > 0) return identifyNode(settings.host, drive.nodeDirectories, record);

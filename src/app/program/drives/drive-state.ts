@@ -1,4 +1,5 @@
 /** The messages between the supervisor and its nodes, and the routing and restart decisions. Does no I/O. */
+import type { ServerOptions } from '../../../compat/minio/server/server-plan.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 
 /** The first argument of a supervised node. Its settings, which may contain secrets, arrive as a message. */
@@ -23,6 +24,8 @@ export type NodeCommand =
   | {
       readonly kind: 'start';
       readonly settings: NodeSettings;
+      /** Null unless the command is `dht server`. */
+      readonly minio: ServerOptions | null;
       /** Identifies the data directory that the supervisor inspected. */
       readonly directoryId: string;
       readonly ports: PublicPorts;
@@ -30,14 +33,22 @@ export type NodeCommand =
     }
   | { readonly kind: 'connection'; readonly server: 'gateway' | 'console' }
   | { readonly kind: 'warnings'; readonly warnings: readonly string[] }
+  | { readonly kind: 'check-root-key'; readonly id: number }
   /** The steps of a shutdown, in order. */
   | { readonly kind: 'drain' | 'close-gateway' | 'stop' };
+
+/** According to a quorum. `unknown` if there is none, or the node has yet to store its key. */
+export type RootKeyVerdict = 'current' | 'revoked' | 'unknown';
 
 export interface NodeReport {
   /** `waiting` nodes respond, but are not ready. `closed` nodes serve only their peers. */
   readonly state: 'waiting' | 'ready' | 'stalled' | 'closed' | 'failed' | 'left';
   readonly reason: string;
   readonly isMember: boolean;
+  /** Absent until the node has read its drive. */
+  readonly hasCluster?: boolean;
+  /** The reply to `check-root-key`. */
+  readonly rootKeyCheck?: { readonly id: number; readonly verdict: RootKeyVerdict };
   /** Whether the root key and the configured buckets are stored. */
   readonly isProvisioned?: boolean;
   /** Whether the failure applies to the nodes of all drives, so that the supervisor must exit. */

@@ -1,12 +1,21 @@
 /** One drive of the supervisor: its files, its node process and its restart backoff. */
 import type { NodeSettings } from '../../config/settings.ts';
 import { formatAddress } from '../../../common/domain/node-address.ts';
+import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
-import { readDrive, writeDrive } from '../../../platform/runtime/drive-files.ts';
+import type { ServerOptions } from '../../../compat/minio/server/server-plan.ts';
+import {
+  readDrive,
+  readVolumeDrive,
+  setUpDrive,
+  writeDrive,
+  type DriveContents,
+} from '../../../platform/runtime/drive-files.ts';
 import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
 import { withFileTimeout } from '../../../platform/runtime/read-timeout.ts';
 import { SupervisedProcess, type Connection, type ProcessExit } from '../../../platform/runtime/supervised-process.ts';
+import type { Grant } from '../enrollment/enrollment-rules.ts';
 import type { Inspection } from './drive-plan.ts';
 import {
   assessNode,
@@ -16,6 +25,7 @@ import {
   type NodeCommand,
   type NodeReport,
   type PublicPorts,
+  type RootKeyVerdict,
 } from './drive-state.ts';
 
 export const DRIVE_TIMEOUT_MS = 5_000;
@@ -25,11 +35,14 @@ const RECHECK_MS = 2_000;
 const HANDOFF_TIMEOUT_MS = 15_000;
 /** Loading the program is slow when all nodes start at once on a busy host. */
 const STARTUP_TIMEOUT_FACTOR = 5;
+const ROOT_KEY_CHECK_TIMEOUT_MS = 3_000;
 
 export interface DriveDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly proxyToken: string;
+  /** Set if the command is `dht server`. */
+  readonly minio?: ServerOptions | undefined;
   readonly onReport: (report: NodeReport) => void;
   readonly onExit: () => void;
 }
@@ -50,6 +63,9 @@ export class Drive {
   #isKilled = false;
   #isStopping = false;
   #hasPendingIo = false;
+  #secret: string | null = null;
+  readonly #rootKeyChecks = new Map<number, (verdict: RootKeyVerdict) => void>();
+  #nextCheckId = 0;
 
   constructor(directory: string, deps: DriveDeps) {
     this.directory = directory;
@@ -69,6 +85,11 @@ export class Drive {
   /** Whether it is time to try starting the node. */
   get isDue(): boolean {
     return this.#process === null && this.#report?.state !== 'left' && this.#deps.clock.monotonicNow() >= this.#dueAtMs;
+  }
+
+  /** Whether the node is running and has no cluster. */
+  get isEmpty(): boolean {
+    return this.state === 'waiting' && this.#report?.hasCluster === false;
   }
 
   get state(): DriveStatus['state'] {
@@ -94,8 +115,9 @@ export class Drive {
   /** Never rejects. */
   async inspect(): Promise<Inspection> {
     const { directory } = this;
+    const read = this.#deps.minio === undefined ? readDrive : readVolumeDrive;
     try {
-      return { directory, kind: 'readable', ...(await this.#access(() => readDrive(directory))) };
+      return { directory, kind: 'readable', ...(await this.#access(() => read(directory))) };
     } catch (error) {
       const isMissing = getErrnoCode(error) === 'ENOENT';
       const detail = isMissing
@@ -107,6 +129,21 @@ export class Drive {
 
   write(directoryId: string, manifestText: string, secret: string | null): Promise<void> {
     return this.#access(() => writeDrive(this.directory, directoryId, manifestText, secret));
+  }
+
+  setUp(contents: DriveContents): Promise<void> {
+    return this.#access(() => setUpDrive(this.directory, contents));
+  }
+
+  /** Returns the node's cluster secret only if a quorum confirms now that the node's root key is the current one. */
+  async requestGrant(): Promise<Grant> {
+    const [id, secret] = [this.#nextCheckId++, this.#secret];
+    const { promise, resolve } = Promise.withResolvers<RootKeyVerdict>();
+    this.#rootKeyChecks.set(id, resolve);
+    this.send({ kind: 'check-root-key', id });
+    const verdict = await new Sleeper(this.#deps.clock).withTimeout(promise, ROOT_KEY_CHECK_TIMEOUT_MS);
+    this.#rootKeyChecks.delete(id);
+    return verdict === 'current' && secret !== null ? { secret } : { isRevoked: verdict === 'revoked' };
   }
 
   /** Records why the node cannot start. */
@@ -127,22 +164,24 @@ export class Drive {
   }
 
   #spawn(settings: NodeSettings, directoryId: string, ports: PublicPorts): void {
-    const { clock, log, proxyToken, onReport } = this.#deps;
+    const { clock, log, proxyToken, minio = null, onReport } = this.#deps;
     const startedAtMs = clock.monotonicNow();
     const child = new SupervisedProcess<NodeCommand, NodeReport>([DRIVE_NODE_COMMAND, this.directory], (report) => {
       if (this.#process !== child) return;
       this.#report = report;
       this.#heardAtMs = clock.monotonicNow();
+      if (report.rootKeyCheck) this.#rootKeyChecks.get(report.rootKeyCheck.id)?.(report.rootKeyCheck.verdict);
       onReport(report);
     });
     this.#process = child;
     this.#report = null;
     this.#heardAtMs = startedAtMs;
     this.#name = formatAddress(settings);
+    this.#secret = settings.clusterSecret;
     this.#isKilled = false;
     this.#sentWarnings = '';
     this.#starts++;
-    child.send({ kind: 'start', settings, directoryId, ports, proxyToken });
+    child.send({ kind: 'start', settings, minio, directoryId, ports, proxyToken });
     log.info('Started the node of a drive', { drive: this.directory, node: this.#name, pid: child.pid });
     void child.exited.then((exit) => this.#handleExit(exit, clock.monotonicNow() - startedAtMs));
   }

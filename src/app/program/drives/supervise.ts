@@ -13,6 +13,8 @@ import { EXIT } from '../../../cli/commands/exit-code.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
+import { translatePortFlags } from '../../../compat/minio/server/server-arguments.ts';
+import type { ServerOptions } from '../../../compat/minio/server/server-plan.ts';
 import { mergeExpositions } from '../../../platform/metrics/merge-expositions.ts';
 import { PromMeter } from '../../../platform/metrics/prom-meter.ts';
 import { readManifestText } from '../../../platform/runtime/drive-files.ts';
@@ -27,7 +29,7 @@ import { NodeRandom } from '../../../platform/runtime/node-random.ts';
 import { onStopSignal } from '../../../platform/runtime/process-signals.ts';
 import { getBuildInfo } from '../../../platform/runtime/program-version.ts';
 import { withFileTimeout } from '../../../platform/runtime/read-timeout.ts';
-import { acceptConnections } from '../../../platform/runtime/supervised-process.ts';
+import { acceptConnections, type Connection } from '../../../platform/runtime/supervised-process.ts';
 import { notifySystemd } from '../../../platform/runtime/systemd.ts';
 import { listDataDirectories } from '../../config/data-directories.ts';
 import {
@@ -43,7 +45,7 @@ import { DRIVE_TIMEOUT_MS } from './drive.ts';
 import { registerDriveMetrics } from './drive-metrics.ts';
 import { parseManifest } from './drive-plan.ts';
 import { assessHost, PROXY_TOKEN_HEADER } from './drive-state.ts';
-import { Supervisor } from './supervisor.ts';
+import { Supervisor, type SupervisorDeps } from './supervisor.ts';
 
 /** Below Prometheus's default scrape timeout, so that one hung node does not hide the metrics of the others. */
 const SCRAPE_TIMEOUT_MS = 5_000;
@@ -54,6 +56,8 @@ interface AdminDeps {
   readonly log: Log;
   readonly requestIds: RequestIds;
   readonly supervisor: Supervisor;
+  /** Translates a port flag of `dht node` for the running command. */
+  readonly toSetting: (flag: string) => string;
 }
 
 /** True for several directories, and for the last one of a former list, whose node may have a port above --port. */
@@ -77,19 +81,39 @@ async function rejectAmbiguousList(dataDir: string, clock: Clock): Promise<void>
     );
 }
 
-export async function supervise(settings: NodeSettings, log: Log): Promise<void> {
+/** What `dht server` adds to the supervisor. */
+export interface SupervisedServer extends Pick<SupervisorDeps, 'enroll'> {
+  readonly minio: ServerOptions;
+  /** Serves a gateway connection while the host waits for the cluster secret. */
+  readonly serveWaiting?: (connection: Connection) => void;
+}
+
+export async function supervise(settings: NodeSettings, log: Log, server?: SupervisedServer): Promise<void> {
   const conflict = findMultiDriveConflict(settings);
   if (conflict !== null) throw new DhtError('DHT_ERR_SETTING_INVALID', conflict);
   const clock = new NodeClock();
   await rejectAmbiguousList(settings.dataDir, clock);
   const random = new NodeRandom();
-  const supervisor = new Supervisor(settings, { clock, random, log, exit: exitProcess });
+  const supervisor = new Supervisor(settings, { ...server, clock, random, log, exit: exitProcess });
   const { httpListen } = getBindInterfaces(settings);
-  const accept = (server: 'gateway' | 'console', port: number): ReturnType<typeof acceptConnections> =>
-    acceptConnections(httpListen, port, (connection) => supervisor.route(server, connection));
-  const gateway = await withPortHint('--http-port', accept('gateway', settings.httpPort));
-  const adminPort = await openAdminPorts(settings, { clock, log, requestIds: new RequestIds(random), supervisor });
-  const consoleListener = await bindConsolePort(settings, (port) => accept('console', port));
+  const toSetting = (flag: string): string => (server === undefined ? flag : translatePortFlags(flag));
+  const routeGateway = (connection: Connection): void =>
+    supervisor.isEnrolling && server?.serveWaiting
+      ? server.serveWaiting(connection)
+      : supervisor.route('gateway', connection);
+  const gateway = await withPortHint(
+    toSetting('--http-port'),
+    acceptConnections(httpListen, settings.httpPort, routeGateway),
+  );
+  const requestIds = new RequestIds(random);
+  const adminPort = await openAdminPorts(settings, { clock, log, requestIds, supervisor, toSetting });
+  const consoleListen = server === undefined ? httpListen : server.minio.consoleListen;
+  const acceptConsole = (host: string, port: number): ReturnType<typeof acceptConnections> =>
+    acceptConnections(host, port, (connection) => supervisor.route('console', connection));
+  const consoleListener =
+    consoleListen === null
+      ? null
+      : await bindConsolePort(settings, (port) => acceptConsole(consoleListen, port), toSetting('--console-port'));
   onStopSignal((signal) => {
     if (supervisor.isStopping) return;
     log.info('Supervisor stopping', { signal });
@@ -99,15 +123,16 @@ export async function supervise(settings: NodeSettings, log: Log): Promise<void>
       exitProcess(EXIT.OK);
     });
   });
-  const ports = { httpPort: gateway.port, adminPort, consolePort: consoleListener.port };
+  const ports = { httpPort: gateway.port, adminPort, consolePort: consoleListener?.port ?? 0 };
   await supervisor.start(ports);
+  if (supervisor.isStopping) return;
   log.info('Supervisor listening', { ...ports, drives: supervisor.listStatuses().length });
   if (await supervisor.waitUntilServing()) notifySystemd('READY', log);
 }
 
 /** Opens the admin port and the optional probe port. Returns the bound admin port. */
 async function openAdminPorts(settings: NodeSettings, deps: AdminDeps): Promise<number> {
-  const { requestIds, supervisor } = deps;
+  const { requestIds, supervisor, toSetting } = deps;
   const { listen, adminListen } = getBindInterfaces(settings);
   const limits = getConfiguredConnectionLimits(settings);
   const memoryBudget = new MemoryBudget(deps.clock);
@@ -129,25 +154,36 @@ async function openAdminPorts(settings: NodeSettings, deps: AdminDeps): Promise<
     driveCount: supervisor.listStatuses().length,
     forward: (req, res) => forwardToPrimary(settings, supervisor, req, res),
   });
-  const admin = await withPortHint('--admin-port', start(app, adminListen, settings.adminPort, limits.admin));
+  const admin = await withPortHint(
+    toSetting('--admin-port'),
+    start(app, adminListen, settings.adminPort, limits.admin),
+  );
   if (settings.probePort !== null)
-    await withPortHint('--probe-port', start(createProbesApp(checks), listen, settings.probePort, limits.probes));
+    await withPortHint(
+      toSetting('--probe-port'),
+      start(createProbesApp(checks), listen, settings.probePort, limits.probes),
+    );
   return admin.port;
 }
 
+function assessSupervisor(supervisor: Supervisor): ReturnType<typeof assessHost> {
+  const enrolling = { isOk: false, reason: 'waiting for other hosts; the log says which, and why' };
+  return supervisor.isEnrolling ? enrolling : assessHost(supervisor.listStatuses());
+}
+
 function createHostChecks(supervisor: Supervisor): HealthChecks {
-  const assess = (): ReturnType<typeof assessHost> => assessHost(supervisor.listStatuses());
+  const assess = (): ReturnType<typeof assessHost> => assessSupervisor(supervisor);
   const draining = { isOk: false, reason: 'draining: the supervisor received a stop signal' };
   return [
     [CheckLiveness, () => ({ isOk: true, reason: 'the process is responsive' })],
     [CheckReadiness, () => (supervisor.isStopping ? draining : assess())],
-    [CheckStartup, () => ({ ...assess(), isOk: supervisor.getPrimary() !== undefined })],
+    [CheckStartup, () => ({ ...assess(), isOk: supervisor.isEnrolling || supervisor.getPrimary() !== undefined })],
   ];
 }
 
 function forwardToPrimary(settings: NodeSettings, supervisor: Supervisor, ...[req, res]: Parameters<App>): void {
   const port = supervisor.getPrimary()?.adminPort ?? null;
-  if (port === null) throw new DhtError('DHT_ERR_NOT_READY', assessHost(supervisor.listStatuses()).reason);
+  if (port === null) throw new DhtError('DHT_ERR_NOT_READY', assessSupervisor(supervisor).reason);
   const { address, scheme } = getForwardedClient(req, settings.trustedProxies) ?? getContext(req).remote;
   proxyToLoopback(req, res, port, {
     'x-forwarded-for': address ?? 'unknown',

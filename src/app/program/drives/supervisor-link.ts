@@ -3,6 +3,8 @@ import { isSameToken } from '../../../api/http/credentials.ts';
 import type { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { assertNever } from '../../../common/domain/assert.ts';
+import type { ServerOptions } from '../../../compat/minio/server/server-plan.ts';
+import type { AuthRequirement } from '../../../iam/identity/auth-requirement.ts';
 import type { NodeTermination } from '../../../node/lifecycle/node-options.ts';
 import { exitProcess } from '../../../platform/runtime/exit-process.ts';
 import { connectToParent, type Connection } from '../../../platform/runtime/supervised-process.ts';
@@ -13,18 +15,21 @@ import {
   type NodeCommand,
   type NodeReport,
   type PublicPorts,
+  type RootKeyVerdict,
 } from './drive-state.ts';
 
 export interface SupervisedNode {
   readonly scope: TaskScope;
   readonly state: ServerState;
   readonly servers: Servers;
+  readonly authRequirement: AuthRequirement;
   /** Starts the node's graceful shutdown. */
   readonly stop: () => void;
 }
 
 export class SupervisorLink implements Supervision {
   readonly settings: NodeSettings;
+  readonly minio: ServerOptions | null;
   readonly directoryId: string;
   readonly ports: PublicPorts;
   warnings: readonly string[] = [];
@@ -35,10 +40,11 @@ export class SupervisorLink implements Supervision {
   #finalState: Pick<NodeReport, 'state' | 'reason'> | null = null;
 
   private constructor(
-    { settings, directoryId, ports, proxyToken }: Extract<NodeCommand, { kind: 'start' }>,
+    { settings, minio, directoryId, ports, proxyToken }: Extract<NodeCommand, { kind: 'start' }>,
     send: (report: NodeReport) => void,
   ) {
     this.settings = settings;
+    this.minio = minio;
     this.directoryId = directoryId;
     this.ports = ports;
     this.#proxyToken = proxyToken;
@@ -84,14 +90,22 @@ export class SupervisorLink implements Supervision {
     this.#report();
   }
 
-  #report(): void {
+  #report(reply: Pick<NodeReport, 'rootKeyCheck'> = {}): void {
     if (this.#node === null) return;
     const { state, servers } = this.#node;
-    const health = this.#finalState ?? assessHealth(state);
+    const health = this.#finalState ?? assessHealth(state, this.minio !== null);
     // Makes keep-alive clients reconnect, and so move to another node.
     servers.gateway.drain(this.#isDraining || health.state !== 'ready');
     const isMember = state.node?.readiness().isOk === true;
-    this.#send({ ...health, isMember, isProvisioned: state.isProvisioned, adminPort: servers.ports.adminPort });
+    const cluster = state.node && { hasCluster: state.node.clusterId !== null };
+    this.#send({
+      ...health,
+      ...cluster,
+      ...reply,
+      isMember,
+      isProvisioned: state.isProvisioned,
+      adminPort: servers.ports.adminPort,
+    });
   }
 
   #handle(command: Exclude<NodeCommand, { kind: 'start' }>, connection: Connection | undefined): void {
@@ -100,6 +114,10 @@ export class SupervisorLink implements Supervision {
         return connection === undefined ? undefined : this.#node?.servers[command.server]?.adopt(connection);
       case 'warnings':
         return void (this.warnings = command.warnings);
+      case 'check-root-key':
+        return void checkRootKey(this.#node).then((verdict) =>
+          this.#report({ rootKeyCheck: { id: command.id, verdict } }),
+        );
       case 'drain':
         this.#isDraining = true;
         return this.#report();
@@ -115,11 +133,30 @@ export class SupervisorLink implements Supervision {
   }
 }
 
-function assessHealth(state: ServerState): Pick<NodeReport, 'state' | 'reason'> {
+/** Provisioning has made the node's key the current one, so it remains that until it is revoked. */
+export async function checkRootKey(
+  node: {
+    readonly state: Pick<ServerState, 'isProvisioned'>;
+    readonly authRequirement: Pick<AuthRequirement, 'refresh' | 'isRootKeyRevoked'>;
+  } | null,
+): Promise<RootKeyVerdict> {
+  if (node?.state.isProvisioned !== true) return 'unknown';
+  try {
+    await node.authRequirement.refresh();
+  } catch {
+    return 'unknown';
+  }
+  return node.authRequirement.isRootKeyRevoked ? 'revoked' : 'current';
+}
+
+/** @param needsProvisioning - MinIO's health checks need it, and must not alternate between the nodes of a port. */
+function assessHealth(state: ServerState, needsProvisioning: boolean): Pick<NodeReport, 'state' | 'reason'> {
   if (state.blockedReason !== null) return { state: 'stalled', reason: state.blockedReason };
   if (state.drainReason !== null) return { state: 'closed', reason: state.drainReason };
   if (state.node === null) return { state: 'waiting', reason: state.waitReason ?? 'the node is starting' };
   if (state.maintenanceReason !== null) return { state: 'waiting', reason: state.maintenanceReason };
   const { isOk, reason } = state.node.readiness();
+  if (isOk && needsProvisioning && !state.isProvisioned)
+    return { state: 'waiting', reason: 'the node has yet to store the root key and the configured buckets' };
   return { state: isOk ? 'ready' : 'waiting', reason };
 }

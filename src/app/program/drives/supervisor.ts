@@ -9,12 +9,17 @@ import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { Random } from '../../../common/ports/random.ts';
+import { selectVolume, type ServerOptions } from '../../../compat/minio/server/server-plan.ts';
 import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts';
 import type { Connection } from '../../../platform/runtime/supervised-process.ts';
+import type { Grant } from '../enrollment/enrollment-rules.ts';
+import type { EnrollingDrives, EnrollmentOptions } from '../enrollment/enrollment.ts';
 import { Drive } from './drive.ts';
 import {
   deriveNodeSettings,
   findSharedDevices,
+  isUnusedHost,
+  listFirstStartProblems,
   markBootstrapped,
   planDrives,
   type DriveDecision,
@@ -44,9 +49,20 @@ export interface SupervisorDeps {
   readonly random: Random;
   readonly log: Log;
   readonly exit: (code: number) => void;
+  /** Set if the command is `dht server`. */
+  readonly minio?: ServerOptions | undefined;
+  /** Set if the cluster secret is shared with other hosts. */
+  readonly enroll?: Enroll | undefined;
 }
 
-export class Supervisor {
+/** Resolves to the cluster secret, or to null if the scope stops first. */
+export type Enroll = (
+  scope: TaskScope,
+  drives: EnrollingDrives,
+  found: Pick<EnrollmentOptions, 'storedSecret' | 'isUnused'>,
+) => Promise<string | null>;
+
+export class Supervisor implements EnrollingDrives {
   readonly proxyToken: string;
   readonly #settings: NodeSettings;
   readonly #deps: SupervisorDeps;
@@ -56,6 +72,7 @@ export class Supervisor {
   #primary: string | null = null;
   #connectionCount = 0;
   #hasMember = false;
+  #hasCluster = false;
   #isProvisioned = false;
   #hasFatalFailure = false;
   #isReconciling = false;
@@ -70,9 +87,11 @@ export class Supervisor {
       (directory) =>
         new Drive(directory, {
           ...deps,
+          minio: deps.minio && selectVolume(deps.minio, directory),
           proxyToken: this.proxyToken,
-          onReport: ({ isMember, isProvisioned = false, isFatal = false }) => {
+          onReport: ({ isMember, hasCluster = false, isProvisioned = false, isFatal = false }) => {
             this.#hasMember ||= isMember;
+            this.#hasCluster ||= hasCluster;
             this.#isProvisioned ||= isProvisioned;
             this.#hasFatalFailure ||= isFatal;
           },
@@ -83,6 +102,24 @@ export class Supervisor {
 
   get isStopping(): boolean {
     return this.#scope.isStopped;
+  }
+
+  /** Whether the nodes cannot start until another host provides the cluster secret. */
+  get isEnrolling(): boolean {
+    return this.#deps.enroll !== undefined && this.#secret === null;
+  }
+
+  get hasSeenCluster(): boolean {
+    return this.#hasCluster || this.#manifest?.initialPorts.length === 0;
+  }
+
+  get areNodesEmpty(): boolean {
+    return this.#drives.every(({ isEmpty }) => isEmpty);
+  }
+
+  async requestGrant(): Promise<Grant> {
+    const drive = this.#selectNext();
+    return drive?.state === 'ready' ? await drive.requestGrant() : {};
   }
 
   listStatuses(): readonly DriveStatus[] {
@@ -112,7 +149,9 @@ export class Supervisor {
       this.#deps.log.warn('Data directories share a device, so their replicas fail together', {
         drives: group.join(', '),
       });
-    await this.#reconcile(inspections, ports);
+    const prepared = this.#deps.minio === undefined ? inspections : await this.#prepareServer(inspections);
+    if (prepared === null) return;
+    await this.#reconcile(prepared, ports);
     if (!this.#scope.isStopped && !this.#drives.some(({ isRunning }) => isRunning))
       throw new DhtError(
         'DHT_ERR_DISK_FAILED',
@@ -143,6 +182,31 @@ export class Supervisor {
     this.#broadcast({ kind: 'stop' });
     await this.#waitUntil(() => !this.#drives.some(({ isRunning }) => isRunning), STOP_TIMEOUT_MS);
     for (const drive of this.#drives) drive.kill();
+  }
+
+  /** Obtains the cluster secret, and only then writes to unused drives. Returns null if the supervisor stops first. */
+  async #prepareServer(initial: readonly Inspection[]): Promise<readonly Inspection[] | null> {
+    const { enroll } = this.#deps;
+    const isUnused = this.#checkFirstStart(initial);
+    if (enroll !== undefined) {
+      this.#secret = await enroll(this.#scope, this, { storedSecret: findStoredSecret(initial), isUnused });
+      if (this.#secret === null) return null;
+    }
+    if (!isUnused && findStoredSecret(initial) !== null) return initial;
+    // The wait may have been long.
+    const inspections = await this.#inspect();
+    if (!this.#checkFirstStart(inspections)) return inspections;
+    for (const [index, inspection] of inspections.entries())
+      if (inspection.kind === 'readable') await this.#drives[index]?.setUp(inspection);
+    return await this.#inspect();
+  }
+
+  /** Returns whether the host is unused. @throws DhtError if it is, and a drive is not usable. */
+  #checkFirstStart(inspections: readonly Inspection[]): boolean {
+    if (!isUnusedHost(inspections)) return false;
+    const problems = listFirstStartProblems(this.#settings, inspections);
+    if (problems.length === 0) return true;
+    throw new DhtError('DHT_ERR_DISK_FAILED', `the first start needs all drives. ${problems.join('. ')}`);
   }
 
   #selectPrimary(): Drive | undefined {
@@ -200,6 +264,8 @@ export class Supervisor {
     const text = `${JSON.stringify(manifest)}\n`;
     const missingSecret = inspection.secret === null ? this.#secret : null;
     try {
+      // The next tick inspects the new directory.
+      if (inspection.volume?.needsSetUp === true) return await drive.setUp(inspection);
       if (text !== inspection.manifestText || missingSecret !== null)
         await drive.write(directoryId, text, missingSecret);
     } catch (error) {
@@ -209,7 +275,9 @@ export class Supervisor {
     if (!isDue || this.#scope.isStopped) return;
     const indexBytes = getIndexMemoryBudget(this.#settings.indexMemory);
     const assignment = { directory, port: decision.port, manifest, driveCount: this.#drives.length, indexBytes };
-    drive.start(deriveNodeSettings(this.#settings, assignment), directoryId, ports);
+    // A node that found no secret file would listen on the network without authentication.
+    const secret = this.#deps.enroll && { clusterSecret: inspection.secret ?? this.#secret };
+    drive.start({ ...deriveNodeSettings(this.#settings, assignment), ...secret }, directoryId, ports);
   }
 
   /** Returns the default cluster secret (local-secret.ts) that every drive needs a copy of, or null. */
@@ -217,8 +285,8 @@ export class Supervisor {
     const { clusterSecret, clusterSecretFile, insecureTransport, join } = this.#settings;
     if ((clusterSecret ?? clusterSecretFile) !== null || insecureTransport) return null;
     const readable = inspections.filter((drive) => drive.kind === 'readable');
-    const stored = readable.find(({ secret }) => secret !== null)?.secret;
-    if (stored !== undefined) return stored;
+    const stored = findStoredSecret(inspections);
+    if (stored !== null) return stored;
     const isNew = readable.every(({ nodeDirectories }) => nodeDirectories.length === 0);
     const mayGenerate = isNew && join.length === 0 && decisions.some(({ kind }) => kind === 'run');
     return mayGenerate ? `${this.#deps.random.hex(SECRET_BYTES)}\n` : null;
@@ -243,4 +311,8 @@ export class Supervisor {
     const sleeper = new Sleeper(clock);
     while (!isDone() && clock.monotonicNow() < deadlineMs) await sleeper.wait(POLL_MS);
   }
+}
+
+function findStoredSecret(inspections: readonly Inspection[]): string | null {
+  return inspections.flatMap((drive) => (drive.kind === 'readable' ? (drive.secret ?? []) : []))[0] ?? null;
 }

@@ -1,11 +1,15 @@
 /** Parses the command line of `minio server`. */
 import { parseArgs } from 'node:util';
 import { describeRemovedSetting } from '../../../common/domain/removed-settings.ts';
-import { GUIDE, IMPORT_COMMAND, rejectSetting } from './server-error.ts';
+import { GUIDE, rejectSetting } from './server-error.ts';
 
-export const SERVER_HELP = `Usage: dht server [OPTION...] DIRECTORY
+export const SERVER_HELP = `Usage: dht server [OPTION...] DRIVE...
 
-Runs a single node with the command line, ports and variables of "minio server".
+Runs one node per drive, with the command line, ports and variables of "minio server":
+
+  dht server /data                              one drive
+  dht server /data{1...4}                       erasure coding over four drives
+  dht server http://minio{1...4}/data{1...2}    four hosts, each of which runs this command
 
 Options:
   --address [HOST]:PORT          S3 endpoint (env: MINIO_ADDRESS, default: :9000)
@@ -110,23 +114,4 @@ export function parseListenAddress(text: string, source: string): ListenAddress 
   const port = Number(match?.[3]);
   if (match === null || port > 65_535) rejectSetting(`invalid ${source} "${text}": expected HOST:PORT or :PORT`);
   return { host: match[1] ?? (match[2] || null), port };
-}
-
-/** @throws DhtError DHT_ERR_SETTING_INVALID unless there is exactly one local directory. */
-export function selectDirectory(directories: readonly string[]): string {
-  const [directory] = directories;
-  if (directory === undefined || directory === '') rejectSetting('missing directory: dht server DIRECTORY');
-  if (directories.some((each) => /^https?:\/\//i.test(each)))
-    rejectSetting(
-      'distributed MinIO arguments (http://...) are not supported. Start a cluster with "dht node --join" or the ' +
-        `Helm chart, and copy the data with "${IMPORT_COMMAND}"; see ${GUIDE}`,
-    );
-  if (directories.length > 1 || /\{.*\.\.\..*\}/.test(directory))
-    rejectSetting(
-      'several drives are not supported by "dht server". One directory provides every feature, including versioning ' +
-        'and Object Lock. For erasure coding across drives, run "dht node --data-dir A,B,C,D --code 2+2" on empty ' +
-        `directories. Copy MinIO's data with "${IMPORT_COMMAND}"; see ${GUIDE}`,
-    );
-  if (directory.includes(',')) rejectSetting(`the directory "${directory}" must not contain a comma`);
-  return directory;
 }

@@ -1,4 +1,4 @@
-/** Translates the command line and variables of `minio server` into the settings of one node. Writes nothing. */
+/** Translates the command line and variables of `minio server` into the settings of one host. Writes nothing. */
 import { posix } from 'node:path';
 import type { CorsRule } from '../../../model/buckets/bucket.ts';
 import type { Credential } from '../../../iam/identity/identities.ts';
@@ -7,16 +7,17 @@ import type { ExternalKeySetting } from '../../../model/encryption/external-key.
 import { readKmsKey } from './kms-variables.ts';
 import { translateOpenId } from './openid-variables.ts';
 import { readRootKey } from './root-credentials.ts';
-import { parseListenAddress, selectDirectory, type ListenAddress, type ServerArguments } from './server-arguments.ts';
+import { parseListenAddress, type ListenAddress, type ServerArguments } from './server-arguments.ts';
+import { planHosts, selectHost, translateHost, type DrivesPlan, type LocateHost } from './server-drives.ts';
 import { ServerEnvironment, type Environment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';
-import { inspectVolume, type ServerVolume } from './server-volume.ts';
+import { DEFAULT_PEER_PORT, DEFAULT_PORT, parseDeployment, type Deployment } from './server-hosts.ts';
+import { inspectVolume, inspectVolumes, type ServerVolume } from './server-volume.ts';
+import { readRedundancy } from './storage-class.ts';
 import { translateWebhooks } from './webhook-variables.ts';
 
-const DEFAULT_PORT = 9000;
 const DEFAULT_CONSOLE_PORT = 9001;
-const DEFAULT_PEER_PORT = 7400;
 /** With another S3 port, the peer port is derived from it, in a range below the ephemeral ports. */
 const DERIVED_PEER_PORTS = { first: 20_000, count: 10_000 };
 const ALL_INTERFACES = '::';
@@ -31,6 +32,8 @@ export interface ServerOptions {
   readonly defaultCors: readonly CorsRule[];
   /** Whether the gateway port serves the metrics without authentication. */
   readonly hasPublicMetrics: boolean;
+  /** The parity that the cluster must have, if the operator has set one. */
+  readonly parity: number | null;
   /** No node has run on the volume, so its peer port can still be chosen. */
   readonly isNewVolume: boolean;
   /** The directories in which an empty directory becomes a bucket. */
@@ -45,6 +48,8 @@ export interface ServerPlan {
   /** Null if DHT_* variables provide the root key. MinIO accepts more characters than those do. */
   readonly rootKey: Credential | null;
   readonly options: ServerOptions;
+  /** Null for a single directory, whose node needs no supervisor. */
+  readonly drives: DrivesPlan | null;
   readonly warnings: readonly string[];
 }
 
@@ -60,19 +65,22 @@ export async function planServer(
   args: ServerArguments,
   variables: Environment,
   files: ServerFiles,
+  locate: LocateHost = () => rejectSetting('cannot tell which of the hosts this is'),
 ): Promise<ServerPlan> {
   const environment = await ServerEnvironment.load(variables, files);
-  const volume = await inspectVolume(files, findDirectory(args, environment));
-  const inputs: Inputs = { flags: args.flags, environment, files, warnings: [...args.warnings, ...volume.warnings] };
-  const rootKey = await requireRootKey(inputs);
+  const inputs: Inputs = { flags: args.flags, environment, files, warnings: [...args.warnings] };
   const gateway = readAddress(inputs, 'address') ?? { host: null, port: DEFAULT_PORT };
+  const deployment = parseDeployment(findDriveArguments(args, inputs), gateway.port);
+  const { volumes, identity, parity, drives } = await planStorage(inputs, deployment, gateway, locate);
+  const rootKey = await requireRootKey(inputs);
   const webConsole = readConsoleAddress(inputs, gateway);
   const httpListen = gateway.host ?? environment.variables['DHT_HTTP_LISTEN'] ?? ALL_INTERFACES;
   const translated = {
-    ...translateIdentity(volume, gateway, environment.variables),
+    ...identity,
+    DHT_ADMIN_PORT: environment.variables['DHT_ADMIN_PORT'] ?? (gateway.port === DEFAULT_PORT ? undefined : '0'),
     ...translateVariables(inputs),
     ...(await translateCertificates(inputs)),
-    DHT_DATA_DIR: volume.dataDirectory,
+    DHT_DATA_DIR: volumes.map(({ dataDirectory }) => dataDirectory).join(','),
     DHT_HTTP_LISTEN: httpListen,
     DHT_HTTP_PORT: String(gateway.port),
     DHT_CONSOLE_PORT: String(webConsole?.port ?? 0),
@@ -81,13 +89,55 @@ export async function planServer(
     consoleListen: webConsole && (webConsole.host ?? httpListen),
     defaultCors: readDefaultCors(environment),
     hasPublicMetrics: readMetricsAccess(environment),
-    isNewVolume: volume.node === null,
-    volumes: [volume.directory],
+    parity,
+    isNewVolume: drives === null && volumes[0]?.node === null,
+    volumes: volumes.map(({ directory }) => directory),
     oidcProviders: translateOpenId(environment, webConsole !== null, inputs.warnings),
     kmsKey: await readKmsKey(environment, files),
   };
   inputs.warnings.push(...environment.reviewUnused());
-  return { environment: mergeVariables(inputs, translated), rootKey, options, warnings: inputs.warnings };
+  const merged = mergeVariables(inputs, translated);
+  if (deployment.scheme === 'https' && merged['DHT_TLS_CERT_FILE'] === undefined)
+    rejectSetting('the URLs use https, but there is no certificate. Put public.crt and private.key in --certs-dir');
+  return { environment: merged, rootKey, options, drives, warnings: inputs.warnings };
+}
+
+/** Returns the options of one drive's node. It reads no other drive, which might hang. */
+export function selectVolume(options: ServerOptions, dataDirectory: string): ServerOptions {
+  return { ...options, volumes: [posix.dirname(dataDirectory)] };
+}
+
+interface StoragePlan extends Pick<ServerPlan, 'drives'>, Pick<ServerOptions, 'parity'> {
+  readonly volumes: readonly ServerVolume[];
+  /** The variables that name this host's nodes. */
+  readonly identity: Environment;
+}
+
+async function planStorage(
+  { environment, files, warnings }: Inputs,
+  deployment: Deployment,
+  gateway: ListenAddress,
+  locate: LocateHost,
+): Promise<StoragePlan> {
+  const driveCounts = deployment.hosts.map(({ directories }) => directories.length);
+  const { code, parity } = readRedundancy(environment, driveCounts, warnings);
+  const self = await selectHost(deployment, gateway, locate);
+  const [directory = '', ...others] = self.directories;
+  if (deployment.scheme === null && others.length === 0) {
+    const volume = await inspectVolume(files, directory);
+    warnings.push(...volume.warnings);
+    const identity = translateIdentity(volume, gateway, environment.variables);
+    return { volumes: [volume], identity, parity, drives: null };
+  }
+  const volumes = await inspectVolumes(files, self.directories);
+  warnings.push(...volumes.flatMap((volume) => volume.warnings));
+  // MinIO's traffic between hosts uses the interface of --address too.
+  const listen = deployment.scheme === null ? null : gateway.host;
+  const identity = {
+    ...translateHost(deployment, self, volumes, environment.variables),
+    DHT_LISTEN: environment.variables['DHT_LISTEN'] ?? listen ?? undefined,
+  };
+  return { volumes, identity, parity, drives: planHosts(deployment, self, code) };
 }
 
 function mergeVariables({ environment, warnings }: Inputs, translated: Environment): Environment {
@@ -100,9 +150,12 @@ function mergeVariables({ environment, warnings }: Inputs, translated: Environme
   return merged;
 }
 
-function findDirectory({ directories }: ServerArguments, environment: ServerEnvironment): string {
-  const listed = environment.take('MINIO_VOLUMES', 'MINIO_ARGS', 'MINIO_ENDPOINTS')?.trim().split(/\s+/) ?? [];
-  return selectDirectory([...new Set([...directories, ...listed])]);
+/** As in MinIO, the variable takes precedence. */
+function findDriveArguments({ directories }: ServerArguments, { environment, warnings }: Inputs): readonly string[] {
+  const listed = environment.take('MINIO_VOLUMES', 'MINIO_ARGS', 'MINIO_ENDPOINTS')?.trim().split(/\s+/);
+  if (listed !== undefined && directories.length > 0 && listed.join(' ') !== directories.join(' '))
+    warnings.push('the drives on the command line have no effect, because MINIO_VOLUMES is set');
+  return listed ?? directories;
 }
 
 async function requireRootKey({ environment, files, warnings }: Inputs): Promise<Credential | null> {
@@ -136,8 +189,7 @@ function readConsoleAddress(inputs: Inputs, gateway: ListenAddress): ListenAddre
  * its volume records. Servers with different S3 ports get different internal ports, so that they can share a machine.
  */
 function translateIdentity({ node }: ServerVolume, { port }: ListenAddress, variables: Environment): Environment {
-  const isDefaultPort = port === DEFAULT_PORT;
-  const peerPort = isDefaultPort ? DEFAULT_PEER_PORT : derivePeerPort(port);
+  const peerPort = port === DEFAULT_PORT ? DEFAULT_PEER_PORT : derivePeerPort(port);
   const name = {
     DHT_HOST: variables['DHT_HOST'] ?? node?.host ?? 'localhost',
     DHT_PORT: variables['DHT_PORT'] ?? String(node?.port ?? peerPort),
@@ -145,7 +197,7 @@ function translateIdentity({ node }: ServerVolume, { port }: ListenAddress, vari
   if (Number(name.DHT_PORT) === 0) rejectSetting('DHT_PORT must not be 0, because it is part of the name of the node');
   if (node !== null && (name.DHT_HOST.replaceAll(':', '-') !== node.host || Number(name.DHT_PORT) !== node.port))
     rejectSetting(`the volume belongs to the node ${node.host}:${node.port}; remove DHT_HOST and DHT_PORT`);
-  return { ...name, DHT_ADMIN_PORT: variables['DHT_ADMIN_PORT'] ?? (isDefaultPort ? undefined : '0') };
+  return name;
 }
 
 function derivePeerPort(gatewayPort: number): number {

@@ -51,6 +51,20 @@ export async function inspectVolume(files: ServerFiles, directory: string): Prom
 }
 
 /**
+ * For several drives. An unreadable one is left to the supervisor, which runs the others.
+ *
+ * @throws DhtError as `inspectVolume` does, for any of them.
+ */
+export function inspectVolumes(files: ServerFiles, directories: readonly string[]): Promise<readonly ServerVolume[]> {
+  const inspect = (directory: string): Promise<ServerVolume> =>
+    inspectVolume(files, directory).catch((error: unknown) => {
+      if (error instanceof DhtError) throw error;
+      return { directory, dataDirectory: posix.join(directory, DATA_DIRECTORY), node: null, warnings: [] };
+    });
+  return Promise.all(directories.map(inspect));
+}
+
+/**
  * For `dht node`, which would not find the data of either server.
  *
  * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN if the directory's entries are those of MinIO or of `dht server`.

@@ -1,6 +1,12 @@
 import * as fs from 'node:fs';
 import { expect, test } from '@jest/globals';
-import { DriveDisk, readDrive, writeDrive } from '../../../../src/platform/runtime/drive-files.ts';
+import {
+  DriveDisk,
+  readDrive,
+  readVolumeDrive,
+  setUpDrive,
+  writeDrive,
+} from '../../../../src/platform/runtime/drive-files.ts';
 import { directory } from '../../../support/program.ts';
 
 test.each([
@@ -19,4 +25,25 @@ test.each([
   await expect(disk.makeDirectory(`${drive}/localhost_7400/log`)).rejects.toMatchObject({ code });
   await expect(writeDrive(drive, directoryId, '{}', 'secret')).rejects.toMatchObject({ code });
   expect(fs.readdirSync(directory, { recursive: true })).toEqual(before);
+});
+
+test('dht server creates its directory only on the file system that it inspected', async () => {
+  const [mountPoint, drive] = [`${directory}/a`, `${directory}/a/minio/.dht`];
+  fs.mkdirSync(mountPoint);
+  const contents = await readVolumeDrive(drive);
+  expect(contents).toMatchObject({ isConfirmed: false, volume: { existing: mountPoint, needsSetUp: true } });
+  fs.renameSync(mountPoint, `${directory}/unmounted`);
+  fs.mkdirSync(mountPoint);
+  await expect(setUpDrive(drive, contents)).rejects.toMatchObject({ code: 'ENODEV' });
+  expect(fs.readdirSync(mountPoint)).toEqual([]);
+});
+
+test('the confirmation of a new drive of dht server lasts until it has a manifest', async () => {
+  const drive = `${directory}/.dht`;
+  fs.writeFileSync(`${directory}/new-drive`, '');
+  await setUpDrive(drive, await readVolumeDrive(drive));
+  const contents = await readVolumeDrive(drive);
+  expect(contents).toMatchObject({ isConfirmed: true, volume: { needsSetUp: false } });
+  await writeDrive(drive, contents.directoryId, '{}', null);
+  expect((await readVolumeDrive(drive)).isConfirmed).toBe(false);
 });

@@ -4,6 +4,8 @@ import { DEFAULT_SETTINGS, type NodeSettings } from '../../../../src/app/config/
 import {
   deriveNodeSettings,
   findSharedDevices,
+  isUnusedHost,
+  listFirstStartProblems,
   markBootstrapped,
   planDrives,
   type Inspection,
@@ -223,4 +225,10 @@ test('merged metrics keep each family together and label every series', () => {
     '# HELP a A.\n# TYPE a gauge\na 1\na{drive="/\\"$&"} 1\n\n' +
       '# HELP b B.\n# TYPE b counter\nb{op="x y"} 2\nb{drive="/\\"$&",op="x y"} 2\n',
   );
+});
+
+test('the first start of dht server needs every drive', () => {
+  const drives = [empty('/a'), failed('/b'), empty('/c', { isUnmounted: true }), empty('/d', { isWritable: false })];
+  expect([isUnusedHost(drives), isUnusedHost([...drives, used('/e', 7400, null)])]).toEqual([true, false]);
+  expect(listFirstStartProblems(DEFAULT_SETTINGS, drives)).toEqual(['/b: EIO', blocked('fstab'), blocked('writable')]);
 });

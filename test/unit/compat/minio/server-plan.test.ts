@@ -2,7 +2,9 @@ import { describe, expect, test } from '@jest/globals';
 import { parseSettings } from '../../../../src/app/config/parse-settings.ts';
 import type { NodeSettings } from '../../../../src/app/config/settings.ts';
 import { parseServerArguments } from '../../../../src/compat/minio/server/server-arguments.ts';
+import type { LocateHost } from '../../../../src/compat/minio/server/server-drives.ts';
 import type { ServerFiles } from '../../../../src/compat/minio/server/server-files.ts';
+import type { ServerHost } from '../../../../src/compat/minio/server/server-hosts.ts';
 import { planServer, type ServerPlan } from '../../../../src/compat/minio/server/server-plan.ts';
 
 /** File contents by path. A path that ends with a slash is an empty directory. */
@@ -27,6 +29,8 @@ function createFiles(tree: Tree): ServerFiles {
   };
 }
 
+const locateLast: LocateHost = (candidates) => Promise.resolve(candidates.at(-1) as ServerHost);
+
 async function plan(
   commandLine: string,
   variables: Variables = {},
@@ -34,8 +38,8 @@ async function plan(
 ): Promise<ServerPlan & { readonly settings: NodeSettings }> {
   const args = parseServerArguments(commandLine.split(' ').filter(Boolean));
   if (args === 'help') throw new Error('help');
-  const result = await planServer(args, { HOME: '/root', ...ROOT, ...variables }, createFiles(tree));
-  const outcome = parseSettings([], result.environment);
+  const result = await planServer(args, { HOME: '/root', ...ROOT, ...variables }, createFiles(tree), locateLast);
+  const outcome = parseSettings([], result.environment, Boolean(result.drives?.hostList));
   if (outcome.kind !== 'settings') throw new Error(JSON.stringify(outcome));
   return { ...result, settings: outcome.settings };
 }
@@ -70,9 +74,6 @@ describe('the command line', () => {
 
   test.each([
     ['', 'missing directory'],
-    ['/data{1...4}', 'several drives'],
-    ['/a /b', 'dht import --from http://minio:9000'],
-    ['http://minio{1...4}/data', 'distributed MinIO'],
     ['/a,b', 'comma'],
     ['/data --address 9000', 'invalid --address'],
     ['/data --address :70000', 'invalid --address'],
@@ -87,6 +88,49 @@ describe('the command line', () => {
 
   test('warns about a tuning flag, and does not take its value for a directory', async () => {
     expect((await plan('--idle-timeout 30s /data')).warnings).toEqual(['--idle-timeout has no effect']);
+  });
+});
+
+describe('several drives', () => {
+  const URLS = 'http://minio{1...4}/data{1...2}';
+
+  test('of one host run on loopback, with a default code', async () => {
+    const { settings, drives, options } = await plan('/data{1...3} /unreadable');
+    expect(settings).toMatchObject({ host: 'localhost', port: 7400, code: null });
+    expect(settings.dataDir).toBe('/data1/.dht,/data2/.dht,/data3/.dht,/unreadable/.dht');
+    expect(drives).toEqual({ defaults: { code: { dataShards: 2, parityShards: 2 } }, hostList: null });
+    expect(options.parity).toBeNull();
+  });
+
+  test('of several hosts all bootstrap the cluster', async () => {
+    const { settings, drives, warnings } = await plan('', {
+      MINIO_VOLUMES: URLS,
+      MINIO_STORAGE_CLASS_STANDARD: 'EC:3',
+    });
+    expect(settings).toMatchObject({ host: 'minio4', machine: 'minio4', dataDir: '/data1/.dht,/data2/.dht' });
+    expect(drives?.defaults).toMatchObject({ code: { dataShards: 5, parityShards: 3 }, bootstrapExpect: 8 });
+    expect(drives?.defaults.join?.[3]).toEqual({ host: 'minio2', port: 7401 });
+    expect([drives?.hostList?.self.enrollment, warnings]).toEqual([{ host: 'minio4', port: 7399 }, []]);
+  });
+
+  test('leave the code to DHT_CODE, and limit it to the erasure set', async () => {
+    expect((await plan('/data{1...8}', { DHT_CODE: '4+4' })).drives?.defaults).toEqual({});
+    const { drives } = await plan('/data{1...8}', { MINIO_ERASURE_SET_DRIVE_COUNT: '4' });
+    expect(drives?.defaults.code).toEqual({ dataShards: 2, parityShards: 2 });
+  });
+
+  test.each<[string, Variables, Tree, string]>([
+    [URLS, {}, { '/data2/.minio.sys/format.json': '' }, "/data2 holds MinIO's data"],
+    ['http://minio{1...4}/data', {}, USED_VOLUME, 'belong to the host localhost'],
+    ['https://minio{1...4}/data', {}, {}, 'there is no certificate'],
+    ['http://minio{1...4}:9100/data', {}, {}, 'set --address'],
+    [URLS, { DHT_INSECURE_TRANSPORT: 'true' }, {}, 'cannot be combined'],
+    [URLS, { MINIO_STORAGE_CLASS_STANDARD: 'EC:5' }, {}, 'from EC:1 to EC:4'],
+    [URLS, { MINIO_STORAGE_CLASS_STANDARD: '2' }, {}, 'expected EC:PARITY'],
+    [URLS, { MINIO_STORAGE_CLASS_STANDARD: 'EC:2', DHT_REPLICAS: '3' }, {}, 'not both'],
+    ['/data', { MINIO_STORAGE_CLASS_STANDARD: 'EC:2' }, {}, 'one drive has no parity'],
+  ])('%s are refused with %j and %j', async (commandLine, variables, tree, message) => {
+    await expect(plan(commandLine, variables, tree)).rejects.toThrow(message);
   });
 });
 

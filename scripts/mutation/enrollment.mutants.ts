@@ -1,0 +1,28 @@
+/** Mutants of the checks that keep `dht server` from forming a second cluster or admitting the wrong host. */
+import { createMutants, type Mutant } from './mutant.ts';
+
+const ENROLLMENT = 'src/app/program/enrollment';
+const TESTS = ['test/unit/app/program/enrollment.test.ts'];
+
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants(`${ENROLLMENT}/enrollment-rules.ts`, TESTS, [
+    ['a majority of new hosts suffices', 'obstacles.length === 0', 'obstacles.length < contacts.length / 2'],
+    ['every host generates a secret', 'local.isFirst && ', ''],
+    ['a second secret is generated', ' && isSecretAbsent', ''],
+    ['a member counts as new', "if (state === 'used')", 'if (false)'],
+    ['one host answers for two', 'name !== contact.name', 'false'],
+    ['an old round skips the revocation check', ' && absenceAgeMs < ABSENCE_VALID_MS', ''],
+    ['a member skips the revocation check', '!hasSeenCluster && ', ''],
+  ]),
+  ...createMutants(`${ENROLLMENT}/enrollment.ts`, TESTS, [
+    ['the cluster is never asked', 'isForming(drives.hasSeenCluster, absenceAgeMs)', 'true'],
+  ]),
+  ...createMutants(`${ENROLLMENT}/password-keys.ts`, TESTS, [
+    ['online guessing is unlimited', ' && key.attempts++ < MAX_FAILED_HANDSHAKES', ''],
+    ['one client fills the queue', 'queuedForClient >= MAX_QUEUED_PER_CLIENT', 'false'],
+  ]),
+  ...createMutants('src/app/program/drives/supervisor-link.ts', TESTS, [
+    ['a stale revocation list admits a host', 'await node.authRequirement.refresh();', ''],
+    ['a key that was never stored admits a host', 'node?.state.isProvisioned !== true', 'node === null'],
+  ]),
+];

@@ -1,0 +1,84 @@
+/**
+ * Decides when a host of `dht server` generates, adopts or hands out the cluster secret. Does no I/O.
+ *
+ * @see docs/internals/protocol.md#enrollment
+ */
+import { z } from 'zod';
+
+/** How long a round that found no cluster stands in for the cluster's confirmation of the root key. */
+export const ABSENCE_VALID_MS = 5_000;
+
+/** `blank`: unused drives and no secret. `empty`: a secret, and no node has a cluster. `used`: anything else. */
+const hostStateSchema = z.enum(['blank', 'empty', 'used']);
+export type HostState = z.infer<typeof hostStateSchema>;
+
+export const requestSchema = z.object({ name: z.string().max(300), salt: z.string(), needsSecret: z.boolean() });
+export type EnrollmentRequest = z.infer<typeof requestSchema>;
+
+export const replySchema = z.object({
+  name: z.string(),
+  state: hostStateSchema,
+  /** The digest of the host's drive arguments and code. */
+  digest: z.string(),
+  /** The text of the secret file. */
+  secret: z.string().optional(),
+  isRevoked: z.boolean().optional(),
+});
+export type EnrollmentReply = z.infer<typeof replySchema>;
+export type Grant = Pick<EnrollmentReply, 'secret' | 'isRevoked'>;
+
+/** The result of asking the listed host `name`. */
+export type Contact = { readonly name: string } & ({ readonly reply: EnrollmentReply } | { readonly failure: string });
+
+export interface LocalHost {
+  readonly state: HostState;
+  readonly digest: string;
+  /** Whether this host is the first in the list. */
+  readonly isFirst: boolean;
+}
+
+export interface RoundOutcome {
+  /** A secret that another host has handed out. */
+  readonly secret: string | null;
+  /** Whether every listed host has confirmed that it is in no cluster. */
+  readonly isClusterAbsent: boolean;
+  readonly mayGenerate: boolean;
+  /** One line for each host that keeps this one waiting. */
+  readonly obstacles: readonly string[];
+}
+
+/** @param contacts - One for every other listed host. */
+export function assessRound(local: LocalHost, contacts: readonly Contact[]): RoundOutcome {
+  const replies = contacts.flatMap((contact) => ('reply' in contact ? [contact.reply] : []));
+  const obstacles = contacts.flatMap((contact) => {
+    const obstacle = findObstacle(local, contact);
+    return obstacle === null ? [] : [`${contact.name}: ${obstacle}`];
+  });
+  // A majority would not do: the missing host may be the only one that still has the cluster's data.
+  const isClusterAbsent = local.state !== 'used' && obstacles.length === 0;
+  const isSecretAbsent = [local, ...replies].every(({ state }) => state === 'blank');
+  return {
+    secret: replies.find(({ secret }) => secret !== undefined)?.secret ?? null,
+    isClusterAbsent,
+    mayGenerate: local.isFirst && isClusterAbsent && isSecretAbsent,
+    obstacles,
+  };
+}
+
+function findObstacle(local: LocalHost, contact: Contact): string | null {
+  if ('failure' in contact) return contact.failure;
+  const { name, state, digest, isRevoked } = contact.reply;
+  if (name !== contact.name) return `its address leads to ${name}`;
+  if (isRevoked === true) return 'the cluster has revoked these root credentials; use the current ones';
+  if (state === 'used') return 'it is starting, or its cluster has no quorum to confirm the root credentials';
+  return digest === local.digest ? null : 'it was started with other drive arguments or another parity';
+}
+
+/**
+ * Whether a host may hand out its secret without asking the cluster if the root key is current.
+ *
+ * @param absenceAgeMs - The time since the start of the last round that found no cluster.
+ */
+export function isForming(hasSeenCluster: boolean, absenceAgeMs: number): boolean {
+  return !hasSeenCluster && absenceAgeMs < ABSENCE_VALID_MS;
+}

@@ -1,0 +1,232 @@
+/**
+ * Lets the hosts of `dht server` share a random cluster secret, given only the same root credentials. Each connection
+ * carries one request and one reply, as lines of JSON.
+ *
+ * @see docs/internals/protocol.md#enrollment
+ */
+import { hash } from 'node:crypto';
+import { DhtError } from '../../../common/domain/error-catalog.ts';
+import type { TaskScope } from '../../../common/pacing/task-scope.ts';
+import type { ByteNetwork, ByteStream } from '../../../common/ports/byte-network.ts';
+import type { Random } from '../../../common/ports/random.ts';
+import type { HostList, ListedHost } from '../../../compat/minio/server/server-drives.ts';
+import type { Credential } from '../../../iam/identity/identities.ts';
+import { parseClusterSecret, type TransportKeys } from '../../../platform/runtime/cluster-secret.ts';
+import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
+import {
+  assessRound,
+  isForming,
+  replySchema,
+  requestSchema,
+  type Contact,
+  type EnrollmentReply,
+  type EnrollmentRequest,
+  type Grant,
+  type HostState,
+} from './enrollment-rules.ts';
+import { PasswordKeys, SALT_BYTES, type PasswordKeysDeps } from './password-keys.ts';
+
+const SECRET_BYTES = 32;
+const DIAL_TIMEOUT_MS = 2_000;
+const MESSAGE_TIMEOUT_MS = 10_000;
+const MAX_MESSAGE_BYTES = 16 * 1024;
+const MAX_OPEN_REQUESTS = 256;
+const POLL = { fastMs: 400, fastRounds: 50, slowMs: 2_000 };
+/** An unchanged progress report is repeated less often. */
+const REPORT = { changedMs: 2_000, unchangedMs: 30_000 };
+const CHECKING = 'it has yet to check the root credentials';
+const WRONG_CREDENTIALS = "its MINIO_ROOT_USER or MINIO_ROOT_PASSWORD differs from this host's";
+
+/** The drives of this host. */
+export interface EnrollingDrives {
+  /** Whether any node has reported a cluster since the start. */
+  readonly hasSeenCluster: boolean;
+  /** Whether every drive's node is running, and has no cluster. */
+  readonly areNodesEmpty: boolean;
+  /** Asks the cluster if this host's root key is current. If so, returns the secret of the node that asked. */
+  requestGrant(): Promise<Grant>;
+}
+
+export interface EnrollmentDeps extends PasswordKeysDeps {
+  readonly random: Random;
+  readonly createNetwork: (keys: TransportKeys) => ByteNetwork;
+  readonly drives: EnrollingDrives;
+}
+
+export interface EnrollmentOptions extends HostList {
+  readonly rootKey: Credential;
+  readonly listenHost: string;
+  /** Null if no drive has one. */
+  readonly storedSecret: string | null;
+  /** Whether no drive has ever held a node. */
+  readonly isUnused: boolean;
+}
+
+export class Enrollment {
+  readonly #deps: EnrollmentDeps;
+  readonly #options: EnrollmentOptions;
+  readonly #keys: PasswordKeys;
+  readonly #salt: string;
+  readonly #digest: string;
+  /** The hosts whose last verdict was that the credentials differ. */
+  readonly #mismatches = new Set<string>();
+  #secret: string | null;
+  #absentAtMs = -Infinity;
+  #openRequests = 0;
+  #lastReport: { readonly detail: string; readonly atMs: number };
+
+  constructor(deps: EnrollmentDeps, options: EnrollmentOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#keys = new PasswordKeys(deps, options.rootKey);
+    this.#salt = deps.random.hex(SALT_BYTES);
+    this.#digest = hash('sha256', options.configuration);
+    this.#secret = options.storedSecret;
+    this.#lastReport = { detail: '', atMs: deps.scope.clock.monotonicNow() };
+  }
+
+  /**
+   * Serves other hosts until the scope stops.
+   *
+   * @returns The cluster secret as soon as this host has it, or null if the scope stops first.
+   * @throws A system error if the port cannot be bound.
+   */
+  async start(): Promise<string | null> {
+    const { scope, log, drives, createNetwork } = this.#deps;
+    const { listenHost, self, hosts } = this.#options;
+    const network = createNetwork({
+      outgoing: { identity: this.#salt, psk: await this.#keys.derive(this.#salt) },
+      findIncoming: (salt, address) => this.#keys.find(salt, address),
+    });
+    const listener = await network.listen(listenHost, self.enrollment.port, (stream) => void this.#serve(stream));
+    scope.onStop(() => void listener.close());
+    if (this.#secret === null)
+      log.info('Contacting the other hosts', { host: self.name, hosts: hosts.length, port: listener.port });
+    let rounds = 0;
+    const poll = async (): Promise<number> => {
+      if (this.#secret === null || (!drives.hasSeenCluster && drives.areNodesEmpty)) await this.#runRound(network);
+      return ++rounds < POLL.fastRounds ? POLL.fastMs : POLL.slowMs;
+    };
+    scope.every(POLL.fastMs, 'enrollment', poll, { startsNow: true });
+    await scope.waitUntil(() => this.#secret !== null, POLL.fastMs / 4);
+    return scope.isStopped ? null : this.#secret;
+  }
+
+  #getState(): HostState {
+    if (this.#secret === null) return this.#options.isUnused ? 'blank' : 'used';
+    return this.#deps.drives.areNodesEmpty ? 'empty' : 'used';
+  }
+
+  async #runRound(network: ByteNetwork): Promise<void> {
+    const { scope, log, random } = this.#deps;
+    const { hosts, self } = this.#options;
+    const startedAtMs = scope.clock.monotonicNow();
+    const others = hosts.filter(({ name }) => name !== self.name);
+    const contacts = await Promise.all(others.map((host) => this.#contact(network, host)));
+    const local = { state: this.#getState(), digest: this.#digest, isFirst: hosts[0]?.name === self.name };
+    const { secret, isClusterAbsent, mayGenerate, obstacles } = assessRound(local, contacts);
+    if (isClusterAbsent) this.#absentAtMs = startedAtMs;
+    if (this.#secret !== null) return;
+    this.#secret = secret ?? (mayGenerate ? `${random.hex(SECRET_BYTES)}\n` : null);
+    if (secret !== null) log.info('Received the cluster secret from another host');
+    else if (mayGenerate) log.info('Generated the cluster secret, because all hosts are new');
+    else this.#report(obstacles.join('; ') || 'all hosts are new, and the first has yet to reach them all');
+  }
+
+  #report(detail: string): void {
+    const atMs = this.#deps.scope.clock.monotonicNow();
+    if (atMs - this.#lastReport.atMs < (detail === this.#lastReport.detail ? REPORT.unchangedMs : REPORT.changedMs))
+      return;
+    this.#lastReport = { detail, atMs };
+    this.#deps.log.warn('Waiting for other hosts', {
+      detail,
+      advice: 'a new cluster needs all hosts, and an existing one a quorum, with the same root credentials',
+    });
+  }
+
+  /** Never rejects. */
+  async #contact(network: ByteNetwork, { name, enrollment }: ListedHost): Promise<Contact> {
+    const request = { name: this.#options.self.name, salt: this.#salt, needsSecret: this.#secret === null };
+    let stream: ByteStream | undefined;
+    try {
+      stream = await network.dial(enrollment, DIAL_TIMEOUT_MS);
+      this.#mismatches.delete(name);
+      stream.write([encode(request)]);
+      const reply = replySchema.parse(await receive(stream, this.#deps.scope));
+      if (reply.secret !== undefined) parseClusterSecret(reply.secret);
+      return { name, reply };
+    } catch (error) {
+      return { name, failure: this.#describeFailure(name, enrollment.port, error) };
+    } finally {
+      stream?.destroy();
+    }
+  }
+
+  #describeFailure(name: string, port: number, error: unknown): string {
+    if (error instanceof DhtError && error.code === 'DHT_ERR_PEER_UNAUTHENTICATED') {
+      // OpenSSL sends one of these alerts for a wrong key, and "handshake failure" for one that it does not have yet.
+      if (/DECRYPT_ERROR|ILLEGAL_PARAMETER/.test(String(getErrnoCode(error.cause)))) this.#mismatches.add(name);
+      return this.#mismatches.has(name) ? WRONG_CREDENTIALS : CHECKING;
+    }
+    this.#mismatches.delete(name);
+    const code = getErrnoCode(error);
+    if (code === 'ENOTFOUND' || code === 'EAI_AGAIN') return 'its name does not resolve';
+    return `no valid reply from port ${port}${typeof code === 'string' ? ` (${code})` : ''}`;
+  }
+
+  /** Never rejects. The peer has proven that it has this host's root credentials. */
+  async #serve(stream: ByteStream): Promise<void> {
+    if (this.#openRequests >= MAX_OPEN_REQUESTS) return stream.destroy();
+    const { scope } = this.#deps;
+    const { promise: closed, resolve: onClose } = Promise.withResolvers<void>();
+    this.#openRequests++;
+    try {
+      const request = requestSchema.parse(await receive(stream, scope, onClose));
+      this.#keys.confirm(request.salt);
+      const grant = request.needsSecret ? await this.#decideGrant(request, stream.remote) : {};
+      stream.write([
+        encode({ name: this.#options.self.name, state: this.#getState(), digest: this.#digest, ...grant }),
+      ]);
+      await scope.withTimeout(closed, MESSAGE_TIMEOUT_MS);
+    } catch {
+      // The peer retries. A parse error would quote its message.
+    } finally {
+      this.#openRequests--;
+      stream.destroy();
+    }
+  }
+
+  async #decideGrant({ name }: EnrollmentRequest, remote: string): Promise<Grant> {
+    const { scope, log, drives } = this.#deps;
+    if (this.#secret === null) return {};
+    const absenceAgeMs = scope.clock.monotonicNow() - this.#absentAtMs;
+    const grant = isForming(drives.hasSeenCluster, absenceAgeMs)
+      ? { secret: this.#secret }
+      : await drives.requestGrant();
+    if (grant.secret !== undefined) log.info('Sent the cluster secret to a host', { host: name, remote });
+    return grant;
+  }
+}
+
+function encode(message: EnrollmentRequest | EnrollmentReply): Buffer {
+  return Buffer.from(`${JSON.stringify(message)}\n`);
+}
+
+/** Returns the first message. @throws SyntaxError if it is malformed, too long or too late. */
+async function receive(stream: ByteStream, scope: TaskScope, onClose?: () => void): Promise<unknown> {
+  const { promise, resolve } = Promise.withResolvers<string>();
+  let received = Buffer.alloc(0);
+  stream.start({
+    onBytes: (bytes) => {
+      if (received.length + bytes.length > MAX_MESSAGE_BYTES) return stream.destroy();
+      received = Buffer.concat([received, bytes]);
+      if (bytes.includes('\n')) resolve(received.toString('utf8'));
+    },
+    onDrain: () => undefined,
+    onClose: () => {
+      resolve('');
+      onClose?.();
+    },
+  });
+  return JSON.parse((await scope.withTimeout(promise, MESSAGE_TIMEOUT_MS)) ?? '');
+}

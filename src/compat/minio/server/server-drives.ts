@@ -1,0 +1,107 @@
+/** Translates several drives or hosts into the settings of this host's drive supervisor. */
+import { formatCode, getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
+import { formatAddress, type NodeAddress } from '../../../common/domain/node-address.ts';
+import type { ListenAddress } from './server-arguments.ts';
+import type { Environment } from './server-environment.ts';
+import { GUIDE, IMPORT_COMMAND, rejectSetting } from './server-error.ts';
+import type { Deployment, ServerHost } from './server-hosts.ts';
+import type { ServerVolume } from './server-volume.ts';
+
+/** Every host must derive the same names and ports for all nodes, and authenticate its peers. */
+const DERIVED_VARIABLES = [
+  ...['DHT_HOST', 'DHT_PORT', 'DHT_ADVERTISE', 'DHT_JOIN', 'DHT_BOOTSTRAP_EXPECT'],
+  'DHT_INSECURE_TRANSPORT',
+];
+
+/** Waits until it knows which of the candidates this process is. */
+export type LocateHost = (candidates: readonly ServerHost[], gateway: ListenAddress) => Promise<ServerHost>;
+
+/** A host's name is its S3 address. */
+export interface ListedHost {
+  readonly name: string;
+  readonly enrollment: NodeAddress;
+}
+
+export interface HostList {
+  /** The same on every host, in the same order. */
+  readonly hosts: readonly ListedHost[];
+  readonly self: ListedHost;
+  /** Describes the drives and the code. Hosts form a cluster only if theirs are equal. */
+  readonly configuration: string;
+}
+
+export interface DrivesPlan {
+  /** Node settings that the operator has not chosen, so a cluster that differs from them causes no warning. */
+  readonly defaults: {
+    readonly code?: ErasureCode;
+    readonly replicas?: number;
+    readonly join?: readonly NodeAddress[];
+    readonly bootstrapExpect?: number;
+  };
+  /** Null if the arguments are local directories. */
+  readonly hostList: HostList | null;
+}
+
+/** @throws DhtError DHT_ERR_SETTING_INVALID if this process cannot be any of the hosts. */
+export async function selectHost(
+  { scheme, hosts }: Deployment,
+  gateway: ListenAddress,
+  locate: LocateHost,
+): Promise<ServerHost> {
+  const candidates = hosts.filter(({ port }) => port === gateway.port);
+  const [first] = candidates;
+  if (first === undefined)
+    rejectSetting(`no URL has the port of this server, ${gateway.port}; set --address to the port in its own URLs`);
+  return scheme === null ? first : await locate(candidates, gateway);
+}
+
+/** @throws DhtError DHT_ERR_SETTING_INVALID if a drive belongs to another host, or a variable conflicts. */
+export function translateHost(
+  { scheme, hosts }: Deployment,
+  self: ServerHost,
+  volumes: readonly ServerVolume[],
+  variables: Environment,
+): Environment {
+  if (scheme === null)
+    return {
+      DHT_HOST: checkOwner(variables['DHT_HOST'] ?? self.host, volumes),
+      DHT_PORT: variables['DHT_PORT'] ?? String(self.peerPort),
+    };
+  const conflict = DERIVED_VARIABLES.find((name) => name in variables);
+  if (conflict !== undefined) rejectSetting(`${conflict} cannot be combined with drive URLs`);
+  const isNameShared = hosts.some((other) => other !== self && other.host === self.host);
+  const machine = (isNameShared ? `${self.host}:${self.port}` : self.host).replaceAll(':', '-');
+  return {
+    DHT_HOST: checkOwner(self.host, volumes),
+    DHT_PORT: String(self.peerPort),
+    DHT_MACHINE: variables['DHT_MACHINE'] ?? machine,
+  };
+}
+
+/** A single misplaced drive fails alone, under the supervisor. */
+function checkOwner(host: string, volumes: readonly ServerVolume[]): string {
+  const owners = volumes.flatMap(({ node }) => node?.host ?? []);
+  if (owners.length === 0 || owners.includes(host.replaceAll(':', '-'))) return host;
+  return rejectSetting(
+    `the drives belong to the host ${owners[0] ?? ''}, but the arguments name this one ${host}. Restore the ` +
+      `previous arguments, or start on empty drives and copy the data with "${IMPORT_COMMAND}"; see ${GUIDE}`,
+  );
+}
+
+/** @param code - Null to keep the settings' own. */
+export function planHosts({ scheme, hosts }: Deployment, self: ServerHost, code: ErasureCode | null): DrivesPlan {
+  const redundancy = code === null ? {} : code.dataShards === 1 ? { replicas: getCodeWidth(code) } : { code };
+  if (scheme === null) return { defaults: redundancy, hostList: null };
+  const join = hosts.flatMap(({ host, peerPort, directories }) =>
+    directories.map((_, i) => ({ host, port: peerPort + i })),
+  );
+  const toListed = (host: ServerHost): ListedHost => ({
+    name: formatAddress(host),
+    enrollment: { host: host.host, port: host.peerPort - 1 },
+  });
+  const configuration = [...join.map(formatAddress), code === null ? '' : formatCode(code)].join();
+  return {
+    defaults: { ...redundancy, join, bootstrapExpect: join.length },
+    hostList: { hosts: hosts.map(toListed), self: toListed(self), configuration },
+  };
+}

@@ -1,0 +1,89 @@
+/** Drills for `dht server` with several drives and hosts, on real processes. Part of the `minio-cluster` suite. */
+import * as fs from 'node:fs';
+import * as path from 'node:path';
+import { expect, test } from '@jest/globals';
+import { directory } from '../support/program.ts';
+import { getDrive, Host, NEW_PASSWORD, reservePorts, toUrls, wipe } from '../support/server-hosts.ts';
+
+test('four local drives are coded, and an empty one is used only after a confirmation', async () => {
+  const [port = 0] = await reservePorts(1);
+  const first = new Host(port, ['data{01...04}']);
+  expect(await first.waitUntilHealthy(4)).toMatchObject({ coding: { code: '2+2' } });
+  await first.store();
+  expect([await first.check('cluster?maintenance=true'), await first.stop('SIGTERM')]).toEqual([412, 0]);
+
+  const drive = path.join(directory, 'data01');
+  wipe(path.join(drive, '.dht'));
+  const second = new Host(port, ['data04', 'data{01...03}'], NEW_PASSWORD);
+  await second.waitForText(`touch ${drive}/new-drive`);
+  await second.expectObject();
+  expect(fs.readdirSync(drive)).toEqual([]);
+  fs.writeFileSync(path.join(drive, 'new-drive'), '');
+  await second.waitUntilHealthy(4);
+  expect(fs.readdirSync(drive)).toEqual(['.dht']);
+});
+
+test('a single directory keeps its data and its copies when drives are appended', async () => {
+  const [port = 0] = await reservePorts(1);
+  const single = new Host(port, ['data1']);
+  await single.waitUntilReady();
+  await single.store();
+  await single.stop('SIGTERM');
+  const grown = new Host(port, ['data{1...4}']);
+  expect((await grown.waitUntilHealthy(4)).coding).toBeUndefined();
+  await grown.expectObject();
+  await grown.stop('SIGTERM');
+
+  const refused = new Host(port, ['data{1...6}'], undefined, { MINIO_STORAGE_CLASS_STANDARD: 'EC:3' });
+  expect(await refused.program.exit).toBe(2);
+  expect(refused.program.stderr).toContain('the cluster has a parity of 2');
+});
+
+test('a wrong password, a crash and a wiped first host delay the formation, and a pool then adds nodes', async () => {
+  const ports = await reservePorts(4);
+  const [a = 0, b = 0, c = 0, d = 0] = ports;
+  const pool = toUrls([a, b, c]);
+  const variables = { MINIO_STORAGE_CLASS_STANDARD: 'EC:1' };
+  const start = (port: number): Host => new Host(port, pool, undefined, variables);
+  const [first, second, mistyped] = [start(a), start(b), new Host(c, pool, NEW_PASSWORD, variables)];
+  await first.waitForText(`127.0.0.1:${c}: its MINIO_ROOT_USER or MINIO_ROOT_PASSWORD differs`);
+  await mistyped.waitFor(async () => (await mistyped.check('live')) === 200);
+  expect(fs.readdirSync(directory)).toEqual([]);
+  await mistyped.stop();
+  const third = start(c);
+  await second.waitForText('Received the cluster secret');
+  await first.stop();
+  wipe(getDrive(a));
+  const restarted = start(a);
+  const { clusterId, coding } = await restarted.waitUntilHealthy(3);
+  expect(coding?.code).toBe('2+1');
+  await restarted.store();
+
+  // The existing hosts still run with the previous arguments.
+  const added = new Host(d, [...pool, ...toUrls([d])], undefined, variables);
+  expect(await added.waitUntilHealthy(4)).toMatchObject({ clusterId, coding: { code: '2+1' } });
+  await added.expectObject();
+
+  for (const host of [restarted, second, third, added]) await host.stop();
+  for (const port of [a, b]) wipe(getDrive(port));
+  const [wiped] = [start(a), start(b)];
+  await wiped.waitForText(`127.0.0.1:${c}: no valid reply`);
+  expect([a, b].filter((port) => fs.existsSync(getDrive(port)))).toEqual([]);
+});
+
+test('three hosts with two drives each serve without one host, and rebuild it after a wipe', async () => {
+  const ports = await reservePorts(3);
+  const urls = toUrls(ports).map((url) => `${url}/data{1...2}`);
+  const [first, second] = ports.map((port) => new Host(port, urls)) as [Host, Host];
+  const { clusterId, coding } = await second.waitUntilHealthy(6);
+  expect(coding?.code).toBe('4+2');
+  await second.store();
+  expect(await second.check('cluster?maintenance=true')).toBe(200);
+  await first.stop();
+  await second.expectObject();
+  wipe(getDrive(first.port));
+  const replaced = new Host(first.port, urls);
+  expect(await replaced.waitUntilHealthy(6)).toMatchObject({ clusterId });
+  await second.stop();
+  await replaced.expectObject();
+});

@@ -1,0 +1,108 @@
+/** Runs the hosts of `dht server` as processes on one machine. They differ in their ports. */
+import { randomBytes } from 'node:crypto';
+import * as fs from 'node:fs';
+import * as path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect } from '@jest/globals';
+import { directory, Program, waitUntil } from './program.ts';
+import { reservePortRange } from './real-cluster.ts';
+import { buildSignedHeaders } from './sign-request.ts';
+
+export const PASSWORD = 'first-password';
+export const NEW_PASSWORD = 'second-password';
+const POLL_MS = 200;
+/** Large enough to be coded. */
+const BODY = randomBytes(150_000).toString('hex');
+
+interface Ring {
+  readonly health: string;
+  readonly clusterId: string;
+  readonly members: readonly { readonly machine: string }[];
+  readonly coding?: { readonly code: string };
+  readonly warnings: readonly string[];
+}
+
+export class Host {
+  readonly port: number;
+  readonly program: Program;
+  readonly #password: string;
+
+  constructor(port: number, drives: readonly string[], password = PASSWORD, variables: Record<string, string> = {}) {
+    this.port = port;
+    this.#password = password;
+    const environment = { HOME: directory, MINIO_ROOT_USER: 'admin', MINIO_ROOT_PASSWORD: password, ...variables };
+    this.program = new Program(['server', '--address', `:${port}`, ...drives], {
+      MINIO_BROWSER: 'off',
+      ...environment,
+    });
+  }
+
+  send(method: string, target: string, body?: string, password = this.#password): Promise<Response> {
+    const host = `127.0.0.1:${this.port}`;
+    const headers = method === 'PUT' && body !== undefined ? { 'x-amz-server-side-encryption': 'AES256' } : {};
+    const request = { method, host, path: target, query: '', body: body ?? '', headers };
+    const signed = buildSignedHeaders({ id: 'admin', secret: password }, request);
+    return fetch(`http://${host}${target}`, { method, headers: signed, body: body ?? null });
+  }
+
+  async check(name: string): Promise<number> {
+    return (await fetch(`http://127.0.0.1:${this.port}/minio/health/${name}`).catch(() => null))?.status ?? 0;
+  }
+
+  waitFor(condition: () => boolean | Promise<boolean>): Promise<void> {
+    return waitUntil(condition, () => this.program.stderr);
+  }
+
+  waitForText(text: string): Promise<void> {
+    return this.waitFor(() => this.program.stderr.includes(text));
+  }
+
+  waitUntilReady(): Promise<void> {
+    return this.waitFor(async () => (await this.check('cluster')) === 200);
+  }
+
+  async readRing(): Promise<Ring> {
+    const { adminPort } = await this.program.waitForLog('Supervisor listening');
+    const headers = { authorization: `Bearer admin:${this.#password}` };
+    const response = await fetch(`http://127.0.0.1:${String(adminPort)}/v1/ring`, { headers });
+    expect(response.status).toBe(200);
+    return (await response.json()) as Ring;
+  }
+
+  async waitUntilHealthy(members: number): Promise<Ring> {
+    await this.waitUntilReady();
+    let ring = await this.readRing();
+    const isHealthy = async (): Promise<boolean> => {
+      await sleep(POLL_MS);
+      ring = await this.readRing();
+      return ring.health === 'healthy' && ring.members.length === members && ring.warnings.length === 0;
+    };
+    await waitUntil(isHealthy, () => `${JSON.stringify(ring)}\n${this.program.stderr}`);
+    return ring;
+  }
+
+  async store(): Promise<void> {
+    expect((await this.send('PUT', '/bucket')).status).toBe(200);
+    expect((await this.send('PUT', '/bucket/key', BODY)).status).toBe(200);
+  }
+
+  async expectObject(): Promise<void> {
+    await this.waitUntilReady();
+    expect((await (await this.send('GET', '/bucket/key')).text()) === BODY).toBe(true);
+  }
+
+  async stop(signal: NodeJS.Signals = 'SIGKILL'): Promise<number | string> {
+    this.program.process.kill(signal);
+    return await this.program.exit;
+  }
+}
+
+export const getDrive = (port: number): string => path.join(directory, String(port));
+export const wipe = (drive: string): void => fs.rmSync(drive, { recursive: true, force: true });
+export const toUrls = (ports: readonly number[]): string[] =>
+  ports.map((port) => `http://127.0.0.1:${port}${getDrive(port)}`);
+
+export async function reservePorts(count: number): Promise<number[]> {
+  const first = await reservePortRange(count);
+  return Array.from({ length: count }, (_, i) => first + i);
+}
