@@ -13,7 +13,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a recreated user inherits sessions', '|| getUserId(parent.user) !== claims.userId', ''],
     [
       'a removed provider keeps its sessions',
-      'trust?.hasProvider(parent.provider, parent.kind) !== true',
+      'trust?.hasProvider(parent.provider, parent.kind, configHash) !== true',
       'trust === undefined',
     ],
     ['trust is not rechecked', '&& (await trust.isTrusted(user, parent))', ''],

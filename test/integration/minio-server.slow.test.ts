@@ -156,7 +156,7 @@ test('a directory becomes a bucket once, and encrypted objects need the KMS key'
       variables,
     );
   expect([await exportTo('without', {}).exit, await exportTo('with', kms).exit]).toEqual([1, 0]);
-  expect(fs.readFileSync(path.join(directory, 'with/objects/late/a'), 'utf8')).toBe('confidential');
+  expect(fs.readFileSync(path.join(directory, 'with/late/a'), 'utf8')).toBe('confidential');
 }, 120_000);
 
 test.each(['--address', '--console-address'])('names %s if its port is in use', async (flag) => {

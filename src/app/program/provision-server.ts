@@ -1,4 +1,4 @@
-/** The part of a node's provisioning that only `dht server` has. */
+/** The steps of a node's startup that only `dht server` has. */
 import { ignoreLost } from '../../common/domain/lost-record.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -7,6 +7,14 @@ import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
 import type { GatewayServices } from './gateway-services.ts';
 import { RefusalError } from './refusal.ts';
 import { createServerFiles } from './server-files.ts';
+
+/** Logs the ARN of each role, which clients need. */
+export function configureOidc({ oidcProviders }: ServerOptions, { federation }: GatewayServices, log: Log): void {
+  federation.providers.configure(oidcProviders);
+  for (const { name, policySource: source } of oidcProviders)
+    if (source?.kind === 'role')
+      log.info('OIDC role', { provider: name, arn: `arn:minio:iam:::role/${source.roleId}` });
+}
 
 /**
  * A node without the cluster's KMS key starts, so that losing the key does not also cost the unencrypted objects.

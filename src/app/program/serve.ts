@@ -52,7 +52,7 @@ import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
 import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
-import { checkKmsKey, watchVolumes } from './provision-server.ts';
+import { checkKmsKey, configureOidc, watchVolumes } from './provision-server.ts';
 import { checkInitialNodes, checkParity, RefusalError } from './refusal.ts';
 import { toNodeOptions } from './node-options.ts';
 import { watchOidcProviders } from './oidc-providers.ts';
@@ -134,7 +134,7 @@ export async function serve(
     log,
     meter,
   });
-  services.federation.providers.configure(minio?.oidcProviders ?? []);
+  if (minio !== null) configureOidc(minio, services, log);
   await watchOidcProviders(settings, { scope, files, log }, services.federation.providers);
   const servers = await openServers(
     settings,
