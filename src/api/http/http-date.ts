@@ -28,6 +28,11 @@ export function formatHttpDate(ms: number): string {
   return `${lastDay.text}${formatField(3600)}:${formatField(60)}:${formatField(1)} GMT`;
 }
 
+/** Corrects what some S3 clients send for an IMF-fixdate: a day of one digit, and other names for GMT. */
+export function normalizeHttpDate(text: string): string {
+  return text.replace(/, (?=\d )/, ', 0').replace(/ (?:[+-]0000|UTC)$/, ' GMT');
+}
+
 /** Returns Unix milliseconds, or null if the text is not an HTTP date. */
 export function parseHttpDate(text: string): number | null {
   for (const format of FORMATS) {

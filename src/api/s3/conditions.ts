@@ -5,7 +5,7 @@
  */
 import type { ObjectVersion } from '../../model/records/object-version.ts';
 import type { Precondition } from '../../model/transaction/guards.ts';
-import { parseHttpDate } from '../http/http-date.ts';
+import { normalizeHttpDate, parseHttpDate } from '../http/http-date.ts';
 import { S3Error } from '../http/s3-error.ts';
 import { parseIsoDate } from './dates.ts';
 import { invalidArgument, type S3Request } from './s3-request.ts';
@@ -98,7 +98,7 @@ export function parseDeletePrecondition(header: (name: string) => string | null)
 }
 
 function parseConditionDate(name: string, text: string): number {
-  const ms = parseHttpDate(text.replace(/ (?:\+0000|UTC)$/, ' GMT')) ?? parseIsoDate(text);
+  const ms = parseHttpDate(normalizeHttpDate(text)) ?? parseIsoDate(text);
   if (ms === null) throw invalidArgument(name, text, 'The value must be an HTTP date.');
   return ms;
 }
@@ -125,7 +125,7 @@ export function evaluateReadConditions(request: S3Request, version: ObjectVersio
     const text = header(name);
     if (text === null) return null;
     // HTTP requires a read to ignore an invalid date. A copy rejects it instead, to avoid an unconditional overwrite.
-    return prefix === '' ? parseHttpDate(text) : parseConditionDate(prefix + name, text);
+    return prefix === '' ? parseHttpDate(normalizeHttpDate(text)) : parseConditionDate(prefix + name, text);
   };
   // An If-Modified-Since date in the future is ignored.
   const now = request.store.clusterTime.getTimestamp();

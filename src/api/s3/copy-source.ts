@@ -40,7 +40,7 @@ export function parseCopySource(header: string): { bucketName: string; key: stri
 export async function rejectCopyPayload(request: S3Request): Promise<void> {
   // The copy operations do not declare these headers, so `request.header` omits them.
   const { headers } = request.req;
-  if (parseChecksumHeader({ header: (name) => headers[name]?.toString() ?? null }) !== null)
+  if (parseChecksumHeader({ header: (name) => headers[name]?.toString() || null }) !== null)
     throw new S3Error('InvalidRequest', 'A copy request cannot have a checksum value. Use x-amz-checksum-algorithm.');
   // An aws-chunked body has framing even when it is empty.
   const declaredLength = headers['x-amz-decoded-content-length'] ?? headers['content-length'];

@@ -1,30 +1,42 @@
+import { toVersionedAction, type Action } from '../../iam/access/actions.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { getObjectOwner } from '../../model/objects/authorizer.ts';
 import type { PageRequest } from '../../model/objects/listings.ts';
-import type { Version } from '../../model/records/object-version.ts';
+import type { ObjectMetadata, Version } from '../../model/records/object-version.ts';
+import { estimateListingBytes } from '../http/request-memory.ts';
 import { S3Error } from '../http/s3-error.ts';
 import { buildOwnerNode } from './acl-document.ts';
 import { formatIsoDate } from './dates.ts';
 import type { S3Request } from './s3-request.ts';
+import { encodeTagQuery } from './tag-document.ts';
 import { loadDisplayNames } from './user-lookup.ts';
-import type { XmlNode } from './xml.ts';
+import { NOT_IN_XML, type XmlNode } from './xml.ts';
 
 const MAX_KEYS = 1000;
+/** An entry with metadata and tags can be this many times as large as one without, so such a page is shorter. */
+const METADATA_SIZE_FACTOR = 5;
+/** Limits policy evaluation for the metadata of a page to about 50 ms. The remaining entries get none. */
+const MAX_METADATA_POLICY_STEPS = 20_000_000;
 
 export interface ListingRequest extends PageRequest {
   readonly encode: (text: string) => string;
   readonly isEncoded: boolean;
+  /** Returns the memory to reserve for that many pages. */
+  readonly getPageBytes: (pageCount: number) => number;
 }
 
 export function parseListing(request: S3Request): ListingRequest {
   const { query } = request;
   const delimiter = query.get('delimiter') ?? '';
+  const factor = request.parseFlag('?metadata') ? METADATA_SIZE_FACTOR : 1;
+  const limit = Math.min(request.parseIntegerParameter('max-keys', MAX_KEYS, 0, 2 ** 31 - 1), MAX_KEYS / factor);
   return {
     prefix: query.get('prefix') ?? '',
     delimiter: delimiter === '' ? null : delimiter,
-    limit: Math.min(request.parseIntegerParameter('max-keys', MAX_KEYS, 0, 2 ** 31 - 1), MAX_KEYS),
+    limit,
+    getPageBytes: (pageCount) => estimateListingBytes(pageCount * factor * limit),
     encode: createKeyEncoder(request),
-    isEncoded: query.get('encoding-type') === 'url',
+    isEncoded: isUrlEncoded(request),
   };
 }
 
@@ -34,14 +46,17 @@ export function parseListing(request: S3Request): ListingRequest {
  *
  * @throws S3Error InvalidArgument.
  */
-export function createKeyEncoder({ query }: S3Request): (text: string) => string {
-  const type = query.get('encoding-type');
-  if (type === undefined) return (text) => text;
-  if (type !== 'url') throw new S3Error('InvalidArgument', 'Invalid Encoding Method specified in Request');
+export function createKeyEncoder(request: S3Request): (text: string) => string {
+  if (!request.query.has('encoding-type')) return (text) => text;
+  if (!isUrlEncoded(request)) throw new S3Error('InvalidArgument', 'Invalid Encoding Method specified in Request');
   return (text) =>
     encodeURIComponent(text)
       .replaceAll('%2F', '/')
       .replace(/[!'()*]/g, escapeCharacter);
+}
+
+export function isUrlEncoded({ query }: S3Request): boolean {
+  return query.get('encoding-type')?.toLowerCase() === 'url';
 }
 
 function escapeCharacter(character: string): string {
@@ -81,6 +96,51 @@ export function buildVersionNodes(version: Version): readonly XmlNode[] {
     ['Size', size],
     ['StorageClass', version.metadata.headers['storage-class'] ?? 'STANDARD'],
   ];
+}
+
+/**
+ * Returns a function that builds the elements of MinIO's extension `?metadata=true`, by which `mc find` selects
+ * objects. They reveal only what HeadObject and GetObjectTagging would return to the client.
+ *
+ * @param hasVersionIds - Whether the listing names versions, which have their own actions.
+ */
+export function createMetadataBuilder(
+  request: S3Request,
+  bucket: Bucket,
+  hasVersionIds: boolean,
+): (key: string, version: Version) => readonly XmlNode[] {
+  if (!request.parseFlag('?metadata')) return () => [];
+  const { principal, conditionValues, store } = request;
+  const sharedBudget = { steps: MAX_METADATA_POLICY_STEPS };
+  return (key, version) => {
+    if (version.kind !== 'object') return [];
+    const isAllowed = (action: Action): boolean => {
+      const target = hasVersionIds ? { action: toVersionedAction(action), versionId: version.id } : { action };
+      const query = { principal, conditionValues, sharedBudget, ...target };
+      return store.authorizer.authorizeVersion(query, bucket, key, version) !== null;
+    };
+    const { metadata, protection, content } = version;
+    const isReadable = content.encryption?.kind !== 'sse-c' && isAllowed('s3:GetObject');
+    const hasTags = protection.tags.length > 0 && isAllowed('s3:GetObjectTagging');
+    return [
+      isReadable ? ['UserMetadata', buildMetadataNodes(metadata)] : null,
+      hasTags ? ['UserTags', encodeTagQuery(protection.tags)] : null,
+    ];
+  };
+}
+
+/** Each element is named after a header, in MinIO's spelling. Headers that are not valid XML names are omitted. */
+function buildMetadataNodes({ contentType, headers, user }: ObjectMetadata): readonly XmlNode[] {
+  const capitalize = (name: string): string => name.replace(/(?<=^|-)[a-z]/g, (letter) => letter.toUpperCase());
+  const entries: (readonly [string, string])[] = [
+    ['content-type', contentType],
+    ...Object.entries(headers).filter(([name]) => /^(?:c|expires$)/.test(name)),
+    ...user.map(([name, value]) => [capitalize(`x-amz-meta-${name}`), value] as const),
+  ];
+  return entries
+    .filter(([name]) => /^[\w.-]+$/.test(name))
+    .map(([name, value]): XmlNode => [name, Buffer.from(value, 'latin1').toString()])
+    .filter((node) => !NOT_IN_XML.test(String(node?.[1])));
 }
 
 /** Looks up the owners of the listed versions, and returns a function that builds the Owner element of each. */

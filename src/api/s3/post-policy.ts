@@ -15,7 +15,7 @@ type Condition =
   | { readonly kind: 'eq' | 'starts-with'; readonly field: string; readonly value: string }
   | { readonly kind: 'length'; readonly min: number; readonly max: number };
 
-const DATE = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z$/;
+const DATE = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/;
 const MAX_CONTENT_TYPES = 16;
 /** Fields that need no condition. */
 const EXEMPT_FIELDS: readonly string[] = ['policy', 'x-amz-signature', 'signature', 'awsaccesskeyid', 'file', 'submit'];

@@ -210,9 +210,11 @@ export const OPERATIONS: readonly Operation[] = [
     'x-amz-bucket-object-lock-enabled',
     'x-amz-object-ownership',
     'x-amz-bucket-namespace',
+    // MinIO's force flags apply only to a bucket that exists or is not empty. Such a request gets the usual response.
+    'x-minio-force-create',
   ]),
   define('HeadBucket', 'HEAD /BUCKET', onResource('s3:ListBucket', headBucket)),
-  define('DeleteBucket', 'DELETE /BUCKET', onResource('s3:DeleteBucket', deleteBucket)),
+  define('DeleteBucket', 'DELETE /BUCKET', onResource('s3:DeleteBucket', deleteBucket), ['x-minio-force-delete']),
   define('GetBucketLocation', 'GET /BUCKET?location', onResource('s3:GetBucketLocation', getBucketLocation)),
 
   // Listings.
@@ -228,12 +230,14 @@ export const OPERATIONS: readonly Operation[] = [
     '?fetch-owner',
     '?start-after',
     '?list-type',
+    '?metadata',
   ]),
   define('ListObjectVersions', 'GET /BUCKET?versions', onResource('s3:ListBucketVersions', listObjectVersions), [
     ...LISTING_PARAMS,
     '?max-keys',
     '?key-marker',
     '?version-id-marker',
+    '?metadata',
   ]),
 
   // Bucket configuration.

@@ -129,9 +129,9 @@ export class S3Request {
     const { context, identity, bucket, key, service } = this;
     if (identity.payload === null) rejectQueryHeaders(operation, this);
     const { headers, query } = selectInputs(operation, this);
-    if (query.size > 0)
+    if (this.query.size > 0)
       for (const [name, value] of parseParameters(encodedQuery))
-        if ((query.get(name) ?? value) !== value && name !== LIST_PARAMETER)
+        if (this.query.get(name) !== value && operation.inputs.has(`?${name}`) && name !== LIST_PARAMETER)
           throw invalidArgument(name, value, `${name} has conflicting values.`);
     return new S3Request(context, { bucket, key }, query, service, headers);
   }
@@ -338,7 +338,7 @@ export function splitCopySource(header: string): { readonly path: string; readon
   ).replace(/^\//, '');
   return {
     path,
-    versionId: separatorIndex < 0 ? null : (parseQuery(header.slice(separatorIndex + 1)).get('versionId') ?? null),
+    versionId: separatorIndex < 0 ? null : (parseQuery(header.slice(separatorIndex + 1)).get('versionId') || null),
   };
 }
 

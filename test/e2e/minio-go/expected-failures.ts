@@ -17,10 +17,6 @@ export const EXPECTED_FAILURES: Readonly<Record<string, { readonly output: RegEx
       'MinIO omits Owner, Initiator and StorageClass and ignores key-marker; AWS returns those fields and honors ' +
       'key-marker.',
   },
-  testListUnsorted: {
-    output: /did not return the user metadata/,
-    reason: 'User metadata in listings is a MinIO extension.',
-  },
   testPresignedPostPolicyEmptyFileName: {
     output: /POST requires exactly one file upload per request/,
     reason: 'For a form without a file field, MinIO returns MalformedPOSTRequest and AWS returns InvalidArgument.',

@@ -16,7 +16,7 @@ export async function createBucket(request: S3Request): Promise<void> {
   const body = await request.readBody(MAX_CONFIGURATION_BYTES);
   const configuration = body.length === 0 ? null : parseXml(body, 'CreateBucketConfiguration');
   const location = configuration?.childText('LocationConstraint') ?? null;
-  if (location !== null && location !== '' && !/^[a-z0-9-]{1,64}$/i.test(location))
+  if (location !== null && location !== '' && !/^[\w-]{1,64}$/.test(location))
     throw new S3Error('InvalidLocationConstraint', 'The specified location-constraint is not valid');
   const owner = getNewBucketOwner(principal);
   const acl = hasAclHeaders(request) ? await parseAclHeaders(request, owner, owner) : null;

@@ -3,7 +3,7 @@ import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { buildOwnerNode } from '../acl-document.ts';
 import { formatIsoDate } from '../dates.ts';
-import { createKeyEncoder } from '../listing-request.ts';
+import { createKeyEncoder, isUrlEncoded } from '../listing-request.ts';
 import type { S3Request } from '../s3-request.ts';
 import { loadDisplayNames } from '../user-lookup.ts';
 import type { XmlNode } from '../xml.ts';
@@ -39,7 +39,7 @@ export async function listMultipartUploads(request: S3Request, _authz: Authoriza
       next && ['NextUploadIdMarker', next.idMarker],
       ['Prefix', encode(prefix)],
       delimiter === '' ? null : ['Delimiter', encode(delimiter)],
-      query.get('encoding-type') === 'url' ? ['EncodingType', 'url'] : null,
+      isUrlEncoded(request) ? ['EncodingType', 'url'] : null,
       ['MaxUploads', limit],
       ['IsTruncated', next !== null],
       ...uploads.map(({ key, id, owner, storageClass, initiatedMs, checksum }): XmlNode => [

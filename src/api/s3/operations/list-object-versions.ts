@@ -1,8 +1,7 @@
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
-import { estimateListingBytes } from '../../http/request-memory.ts';
-import { buildPageNodes, buildVersionNodes, loadOwnerNodes, parseListing } from '../listing-request.ts';
+import { buildPageNodes, buildVersionNodes, createMetadataBuilder, loadOwnerNodes, parseListing } from '../listing-request.ts';
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 
@@ -16,9 +15,10 @@ export async function listObjectVersions(request: S3Request, authz: Authorizatio
     throw new S3Error('InvalidArgument', 'A version-id marker cannot be specified without a key marker.');
   const after = keyMarker === '' ? null : { key: keyMarker, versionId: versionMarker === '' ? null : versionMarker };
   // Reserve memory for two pages: one of current versions and one of noncurrent versions.
-  await request.context.memory.reserve(estimateListingBytes(2 * limit));
+  await request.context.memory.reserve(listing.getPageBytes(2));
   const page = await store.listings.listVersions(authz, { prefix, delimiter, limit, after });
   const buildOwner = await loadOwnerNodes(request, bucket, page.versions);
+  const buildMetadata = createMetadataBuilder(request, bucket, true);
   const { next } = page;
   const extraNodes: readonly XmlNode[] = [
     ['Prefix', encode(prefix)],
@@ -35,6 +35,7 @@ export async function listObjectVersions(request: S3Request, authz: Authorizatio
       ['IsLatest', isLatest],
       ...buildVersionNodes(version),
       buildOwner(version),
+      ...buildMetadata(key, version),
     ],
   ]);
   request.respondXml(['ListVersionsResult', buildPageNodes(bucket, listing, page, extraNodes, versions)]);

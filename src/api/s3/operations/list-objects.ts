@@ -3,10 +3,10 @@ import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import type { KeysPage } from '../../../model/objects/listings.ts';
 import { S3Error } from '../../http/s3-error.ts';
-import { estimateListingBytes } from '../../http/request-memory.ts';
 import {
   buildVersionNodes,
   buildPageNodes,
+  createMetadataBuilder,
   loadOwnerNodes,
   parseListing,
   type ListingRequest,
@@ -71,12 +71,13 @@ async function respondWithKeys(
   { after, hasOwner, extraNodes }: KeyListingOptions,
 ): Promise<void> {
   const { prefix, delimiter, limit, encode } = listing;
-  await request.context.memory.reserve(estimateListingBytes(limit));
+  await request.context.memory.reserve(listing.getPageBytes(1));
   const page = await request.store.listings.listKeys(authz, { prefix, delimiter, limit, after });
   const buildOwner = hasOwner ? await loadOwnerNodes(request, bucket, page.objects) : null;
+  const buildMetadata = createMetadataBuilder(request, bucket, false);
   const contents = page.objects.map(({ key, version }): XmlNode => [
     'Contents',
-    [['Key', encode(key)], ...buildVersionNodes(version), buildOwner?.(version) ?? null],
+    [['Key', encode(key)], ...buildVersionNodes(version), buildOwner?.(version) ?? null, ...buildMetadata(key, version)],
   ]);
   request.respondXml(['ListBucketResult', buildPageNodes(bucket, listing, page, extraNodes(page), contents)]);
 }

@@ -31,7 +31,7 @@ import { createPayloadHashError, parseContentMd5, verifyChecksum, verifyContentM
 import { parseXml, XML_TYPE, serializeXml } from '../xml.ts';
 import { MAX_PUT_BYTES } from './put-object.ts';
 
-const HEADER_FIELD = /^(?:x-amz-|content-|if-|cache-control$|expires$)/;
+const HEADER_FIELD = /^(?:x-amz-|x-minio-|content-|if-|cache-control$|expires$)/;
 
 type Fields = PostForm['fields'];
 
@@ -115,8 +115,8 @@ function fieldsToHeaders(fields: Fields): IncomingHttpHeaders {
   };
   const acl = fields.get('acl');
   if (acl !== undefined) add('x-amz-acl', acl);
-  const tagging = fields.get('tagging');
-  if (tagging !== undefined) {
+  const tagging = fields.get('tagging') ?? '';
+  if (tagging !== '') {
     const tags = parseTagging(parseXml(Buffer.from(tagging), 'Tagging'));
     checkTags(tags);
     add(TAGS_HEADER, encodeTagQuery(tags));
