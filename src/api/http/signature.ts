@@ -12,7 +12,7 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { CHECKSUM_ALGORITHMS, startChecksum } from '../../model/records/checksums.ts';
 import { S3Error } from './s3-error.ts';
 import { toHeaders } from './header-values.ts';
-import { parseHttpDate } from './http-date.ts';
+import { normalizeHttpDate, parseHttpDate } from './http-date.ts';
 import { isApiPath } from './request-target.ts';
 
 export interface SignedRequest {
@@ -81,6 +81,8 @@ const MAX_SIGNING_KEYS = 1024;
 const signingKeys = new Map<string, Buffer>();
 const MAX_MEMOIZED_TEXTS = 256;
 const MAX_MEMOIZED_LENGTH = 512;
+/** CloudFront, API Gateway and some browser libraries add these after signing. No operation reads them. */
+const TRANSIT_HEADER = /^x-amz-(?:cf-[\w-]+|apigw-id|user-agent)$/;
 const NO_HEADERS: Readonly<IncomingHttpHeaders> = Object.freeze({});
 
 /** A cheap pre-check. Returns false only if the request is unsigned. */
@@ -258,7 +260,7 @@ function createV4Signature(request: SignedRequest, parameters: readonly Paramete
     headers: addQueryHeaders(request.headers, queryHeaders),
     verify: (secret) => {
       const key = deriveSigningKey(secret, scope);
-      for (const canonical of generateCanonicalRequests(request, parameters, fields))
+      for (const canonical of generateCanonicalRequests(request, parameters, queryHeaders, fields))
         if (constantTimeEqual(signV4(key, canonical, timestamp, scopeText), signature))
           return createPayload(payloadHash.includes('HMAC') ? { key, timestamp, scope: scopeText, signature } : null);
       return null;
@@ -279,12 +281,16 @@ function selectV4QueryHeaders(parameters: readonly Parameter[]): IncomingHttpHea
 function* generateCanonicalRequests(
   { method, path, headers }: SignedRequest,
   parameters: readonly Parameter[],
+  queryHeaders: IncomingHttpHeaders,
   { signedHeaders, payloadHash }: V4Fields,
 ): Generator<Buffer> {
   let headerLines = '';
-  // Some clients sign the Expect header, but proxies strip it. Restore its only defined value.
-  for (const name of signedHeaders.names)
-    headerLines += `${name}:${getHeader(headers, name) ?? (name === 'expect' ? '100-continue' : '')}\n`;
+  for (const name of signedHeaders.names) {
+    // The AWS SDK for JavaScript v2 signs x-amz-* headers that it then moves into the query.
+    const value = getHeader(headers, name) ?? getHeader(queryHeaders, name);
+    // Some clients sign the Expect header, but proxies strip it. Restore its only defined value.
+    headerLines += `${name}:${value ?? (name === 'expect' ? '100-continue' : '')}\n`;
+  }
   const tail = `${headerLines.replace(/ {2,}/g, ' ')}\n${signedHeaders.text}\n${payloadHash}`;
   const tails = tail.includes('\t') ? [tail, tail.replace(/[ \t]+/g, ' ')] : [tail];
   const encodings = /[\x80-\xff]/.test(tail) ? HEADER_ENCODINGS : HEADER_ENCODINGS.slice(0, 1);
@@ -338,7 +344,7 @@ function rejectUnsignedHeaders(
   const extraHeaders = Object.keys(headers).filter(
     (name) => mustBeSigned.test(name) && !isImplicit(name) && headers[name] !== queryHeaders[name],
   );
-  const unsigned = extraHeaders.filter((name) => !signedHeaders.has(name));
+  const unsigned = extraHeaders.filter((name) => !signedHeaders.has(name) && !TRANSIT_HEADER.test(name));
   if (unsigned.length > 0)
     throw new S3Error('AccessDenied', 'There were headers present in the request which were not signed', {
       details: { HeadersNotSigned: unsigned.join(', ') },
@@ -466,8 +472,7 @@ function parseV2Header(
     throw new S3Error('InvalidArgument', 'The Authorization header must be "AWS AccessKeyId:Signature".');
   const { date = '' } = request.headers;
   const amzDate = getHeader(request.headers, 'x-amz-date');
-  // Some clients write GMT as an offset.
-  const effectiveDate = (amzDate ?? date).replace(/ [+-]0000$/, ' GMT');
+  const effectiveDate = normalizeHttpDate(amzDate ?? date);
   const requestTimeMs = parseHttpDate(effectiveDate) ?? parseTimestamp(effectiveDate);
   if (requestTimeMs === null)
     throw new S3Error('AccessDenied', 'Authentication requires a valid Date or x-amz-date header.');
@@ -503,19 +508,20 @@ function createV2Signature(request: SignedRequest, parameters: readonly Paramete
     .sort()
     .map((name) => `${name}:${getHeader(headers, name) ?? ''}\n`);
   const standardLines = [method, getHeader(headers, 'content-md5') ?? '', headers['content-type'] ?? '', fields.date];
-  const head = `${standardLines.join('\n')}\n${amzHeaders.join('')}`;
+  const clientHeaders = amzHeaders.filter((line) => !TRANSIT_HEADER.test(line.slice(0, line.indexOf(':'))));
+  const heads = new Set([amzHeaders, clientHeaders].map((lines) => `${standardLines.join('\n')}\n${lines.join('')}`));
   const subresources = buildCanonicalSubresources(parameters);
   // Some clients sign "/bucket/" but send "/bucket".
   const paths = hostBucket !== '' ? [`/${hostBucket}${path}`] : path.includes('/', 1) ? [path] : [path, `${path}/`];
   const sha256 = getHeader(headers, 'x-amz-content-sha256') ?? '';
   const payload: Payload = SHA256.test(sha256) ? { kind: 'hashed', sha256 } : { kind: 'unsigned' };
   const matches = (secret: string, resource: string): boolean =>
-    HEADER_ENCODINGS.some((encoding) =>
+    heads.values().some((head) => HEADER_ENCODINGS.some((encoding) =>
       constantTimeEqual(
         createHmac('sha1', secret).update(head, encoding).update(resource).digest('base64'),
         fields.signature,
       ),
-    );
+    ));
   return {
     keyId: fields.keyId,
     isPresigned: fields.isPresigned,
@@ -665,7 +671,7 @@ function getHeader(headers: IncomingHttpHeaders, name: string): string | null {
 
 function getRequestTimestamp(headers: IncomingHttpHeaders): string {
   const headerValue = getHeader(headers, 'x-amz-date') ?? headers.date ?? '';
-  const requestTimeMs = TIMESTAMP.test(headerValue) ? null : parseHttpDate(headerValue);
+  const requestTimeMs = TIMESTAMP.test(headerValue) ? null : parseHttpDate(normalizeHttpDate(headerValue));
   return requestTimeMs === null ? headerValue : formatTimestamp(requestTimeMs);
 }
 
