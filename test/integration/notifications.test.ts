@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { findNotificationRule } from '../../src/model/buckets/notification-rules.ts';
 import type { Credential } from '../../src/iam/identity/identities.ts';
 import { CERTIFICATE, CERTIFICATE_KEY } from '../support/gateway-certificate.ts';
 import { toCollectionPrefix } from '../../src/documents/reserved-names.ts';
@@ -142,13 +143,7 @@ describe('PutBucketNotificationConfiguration', () => {
     ['two prefixes', toRule('A', [CREATED], { prefix: 'a', Prefix: 'b' }), 'InvalidArgument'],
     ['a long suffix', toRule('A', [CREATED], { suffix: 'a'.repeat(1025) }), 'InvalidArgument'],
     ['a wildcard in the prefix', toRule('A', [CREATED], { prefix: 'users/*/' }), 'InvalidArgument'],
-    ['a wildcard in the suffix', toRule('A', [CREATED], { suffix: '*.jpg' }), 'InvalidArgument'],
-    ['a repeated ID', toRule('A', [CREATED], {}, 'x') + toRule('B', [CREATED], {}, 'x'), 'InvalidArgument'],
-    [
-      'overlapping rules',
-      toRule('A', [CREATED], { prefix: 'a' }) + toRule('A', ['s3:ObjectCreated:Put'], { suffix: 'b' }),
-      'InvalidArgument',
-    ],
+    ['a wildcard in the suffix', toRule('A', [CREATED], { suffix: 'a*.jpg' }), 'InvalidArgument'],
     ['a topic', '<TopicConfiguration><Topic>a</Topic></TopicConfiguration>', 'NotImplemented'],
   ])('rejects %s and keeps the rules', async (_, rules, code) => {
     await putRules(toRule('B', [CREATED], {}, 'kept'));
@@ -156,15 +151,23 @@ describe('PutBucketNotificationConfiguration', () => {
     expect((await gateway.send('GET', '/files?notification')).text).toContain('<Id>kept</Id>');
   });
 
-  test('lets mc event add --ignore-existing ignore a repeated rule, but no other overlap', async () => {
+  test('lets mc event add --ignore-existing ignore a repeated rule, and accepts any other overlap', async () => {
     const rule = toRule('A', [CREATED], { prefix: 'a' }, 'first');
     const ignored = 'filtering rule defined with overlapping prefixes, overlapping suffixes, or overlapping';
     expect((await putRules(rule + toRule('A', [CREATED], { prefix: 'a' }))).text).toContain(ignored);
-    expect((await putRules(rule + toRule('A', [CREATED]))).text).toContain('ambiguously defined');
+    expect((await putRules(rule + toRule('A', [CREATED]))).code).toBeNull();
     const events = [CREATED, 's3:ObjectRemoved:*'];
     const respelled = toRule('A', events.toReversed()).replace('sqs::', 'sqs:us-east-1:');
     expect((await putRules(toRule('A', events) + respelled)).text).toContain(ignored);
-    expect((await putRules(toRule('A', [CREATED]) + respelled)).text).toContain('ambiguously defined');
+    expect((await putRules(toRule('A', [CREATED]) + respelled)).code).toBeNull();
+  });
+
+  test("accepts MinIO's event names and redundant wildcards", async () => {
+    const events = ['s3:ObjectCreated:PutTagging', 's3:ObjectAccessed:Attributes'];
+    expect((await putRules(toRule('A', events, { prefix: 'a/*', suffix: '*.jpg' }))).code).toBeNull();
+    const bucket = await gateway.store.buckets.get('files');
+    expect(findNotificationRule(bucket, 'A', 'a/b.jpg', 'ObjectTagging:Put')).not.toBeNull();
+    expect(findNotificationRule(bucket, 'A', 'a/b.jpg', 'ObjectCreated:Put')).toBeNull();
   });
 
   test('requires the administer permission', async () => {

@@ -245,7 +245,6 @@ describe('lifecycle rules', () => {
   });
 
   test.each([
-    [EXPIRE, 'MalformedXML'],
     [`<Filter><And/></Filter>${EXPIRE}`, 'MalformedXML'],
     [`<Filter>tmp/</Filter>${EXPIRE}`, 'MalformedXML'],
     [`<Filter><prefix>tmp/</prefix></Filter>${EXPIRE}`, 'MalformedXML'],
@@ -253,10 +252,6 @@ describe('lifecycle rules', () => {
     [`<Prefix>a</Prefix><Filter><Prefix>b</Prefix></Filter>${EXPIRE}`, 'InvalidRequest'],
     [`<Filter>${TAG}</Filter>${ABORT}`, 'InvalidRequest'],
     [`<Filter>${SIZE}</Filter>${ABORT}`, 'InvalidRequest'],
-    [
-      `<Filter>${TAG}</Filter><Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>`,
-      'InvalidRequest',
-    ],
     ['<Filter/><AbortIncompleteMultipartUpload/>', 'MalformedXML'],
     ['<Filter/><NoncurrentVersionExpiration/>', 'MalformedXML'],
     ['<Filter/><Expiration><Days>0</Days></Expiration>', 'InvalidArgument'],

@@ -87,8 +87,8 @@ export async function parseAclRequest(
     return await parseAclHeaders(request, owner, bucketOwner);
   }
   const root = await parseXmlBody(request, body, 'AccessControlPolicy');
-  if ((root.requireChild('Owner').childText('ID') ?? owner) !== owner) throw accessDenied();
-  const grants = root.requireChild('AccessControlList').childrenNamed('Grant').map(parseGrantElement);
+  if ((root.child('Owner')?.childText('ID') ?? owner) !== owner) throw accessDenied();
+  const grants = root.requireChild('AccessControlList').childrenNamed('Grant').map((grant) => parseGrantElement(grant, owner));
   return await resolveGrants(request, grants, [request.user, owner, ...listGranteeIds(acl)]);
 }
 
@@ -116,13 +116,16 @@ function parseGrantHeaders(request: S3Request): readonly RequestedGrant[] {
   );
 }
 
-function parseGrantElement(grant: XmlElement): RequestedGrant {
+function parseGrantElement(grant: XmlElement, owner: string): RequestedGrant {
   const permission = PERMISSIONS.find((candidate) => candidate === grant.childText('Permission'));
   const grantee = grant.requireChild('Grantee');
   const [granteeType, extraGranteeType] = GRANTEE_TYPES.filter(
     ({ element }) => (grantee.childText(element) ?? '') !== '',
   );
-  const declaredType = Object.entries(grantee.attributes).find(([name]) => /(?:^|:)type$/.test(name))?.[1];
+  const declaredType = Object.entries(grantee.attributes).find(([name]) => /(?:^|:)type$/.test(name))?.[1] ?? grantee.childText('Type');
+  // MinIO returns a private ACL as one grant to a user without an ID.
+  if (granteeType === undefined && declaredType === 'CanonicalUser' && permission === 'FULL_CONTROL')
+    return { kind: 'id', value: owner, permission };
   if (
     permission === undefined ||
     granteeType === undefined ||

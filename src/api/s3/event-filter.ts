@@ -3,16 +3,25 @@ import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { expandEventName, type EventFilter } from '../../model/buckets/notification-rules.ts';
 import { invalidArgument } from './s3-request.ts';
 
-/** There are no storage tiers, so these never occur. */
+/** These never occur: there are no storage tiers, and no counterpart to MinIO's scanner or its lifecycle extensions. */
 const IMPOSSIBLE_EVENTS = new Set([
   ...['*', 'Post', 'Completed', 'Delete'].map((name) => `s3:ObjectRestore:${name}`),
-  ...['s3:ObjectTransition:*', 's3:LifecycleTransition', 's3:IntelligentTiering', 's3:ReducedRedundancyLostObject'],
+  ...['*', 'Failed', 'Complete'].map((name) => `s3:ObjectTransition:${name}`),
+  ...['ManyVersions', 'LargeVersions', 'BigPrefix'].map((name) => `s3:Scanner:${name}`),
+  ...['s3:ObjectRemoved:DeleteAllVersions', 's3:LifecycleDelMarkerExpiration:Delete'],
+  ...['s3:LifecycleTransition', 's3:IntelligentTiering', 's3:ReducedRedundancyLostObject'],
 ]);
 /** MinIO's events for reads and buckets are never sent, but `mc` includes them by default. */
-const UNSENT_EVENT = /^s3:(?:ObjectAccessed:(?:\*|Get|Head)|Bucket(?:Created|Removed):\*)$/;
+const UNSENT_EVENT = /^s3:(?:ObjectAccessed:(?:\*|Get(?:Retention|LegalHold)?|Head|Attributes)|ObjectRemoved:NoOP|Bucket(?:Created|Removed):\*)$/;
 
-/** @throws S3Error InvalidArgument */
-export function checkEventFilter({ events, prefix, suffix }: EventFilter): void {
+/**
+ * Returns the filter without the wildcards that MinIO allows and that change nothing, as in "*.jpg".
+ *
+ * @throws S3Error InvalidArgument
+ */
+export function parseEventFilter(filter: EventFilter): EventFilter {
+  const { events } = filter;
+  const [prefix, suffix] = [filter.prefix.replace(/\*$/, ''), filter.suffix.replace(/^\*/, '')];
   for (const name of events)
     if (expandEventName(name).length === 0 && !IMPOSSIBLE_EVENTS.has(name) && !UNSENT_EVENT.test(name))
       throw invalidArgument('Event', name, 'The event is not supported for notifications.');
@@ -24,4 +33,5 @@ export function checkEventFilter({ events, prefix, suffix }: EventFilter): void 
     // MinIO expands it. Matching it literally would silently select nothing.
     if (value.includes('*')) throw invalidArgument(name, value, `The ${name} cannot contain the wildcard "*".`);
   }
+  return { events, prefix, suffix };
 }

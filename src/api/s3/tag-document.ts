@@ -28,7 +28,7 @@ export function parseTagging(root: XmlElement): Tags {
 export function parseTags(parent: XmlElement): Tags {
   return parent
     .childrenNamed('Tag')
-    .map((tag) => [tag.requireChild('Key').text, tag.requireChild('Value').text] as const);
+    .map((tag) => [tag.requireChild('Key').text, tag.childText('Value') ?? ''] as const);
 }
 
 /** @throws S3Error InvalidTag. */

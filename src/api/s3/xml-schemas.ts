@@ -7,16 +7,19 @@ import { CHECKSUM_ALGORITHMS } from '../../model/records/checksums.ts';
 
 /**
  * A `string` is kept verbatim. A `token`, `boolean` or `integer` has its surrounding whitespace removed. An
- * `unsupported` element is defined by S3 but not implemented here.
+ * `unsupported` element is defined by S3 or MinIO but not implemented here.
  */
 export type LeafType = 'string' | 'token' | 'boolean' | 'integer' | 'unsupported';
 
-export type Content = LeafType | ReadonlyMap<string, ChildRule>;
+/** A regular expression stands for an unsupported setting, and matches those of its values that ask for nothing. */
+export type Content = LeafType | RegExp | ReadonlyMap<string, ChildRule>;
 
 export interface ChildRule {
   readonly content: Content;
   readonly min: number;
   readonly max: number;
+  /** Whether the element counts as absent if it is empty. */
+  readonly isEmptyAbsent?: boolean;
 }
 
 /** Children are optional and occur at most once, unless they are wrapped in `required` or `repeated`. */
@@ -31,8 +34,14 @@ function element(children: Readonly<Record<string, Content | ChildRule>>): Conte
 
 const required = (content: Content): ChildRule => ({ content, min: 1, max: 1 });
 const repeated = (content: Content, min: number, max: number): ChildRule => ({ content, min, max });
+/** For a value that Go clients send even if it is unset. Not for a condition, whose absence would select more. */
+const emptyOr = (content: LeafType): ChildRule => ({ content, min: 0, max: 1, isEmptyAbsent: true });
 
-const TAG = element({ Key: required('string'), Value: required('string') });
+const EMPTY = /^$/;
+const FALSE = /^(?:false|0|)$/i;
+
+/** MinIO omits an empty Value. */
+const TAG = element({ Key: required('string'), Value: 'string' });
 /** Higher than the tag limits, so that too many tags cause InvalidTag, as on AWS, instead of MalformedXML. */
 const TAGS = repeated(TAG, 0, 100);
 const CONDITIONS = {
@@ -47,12 +56,21 @@ const LIFECYCLE_RULE = element({
   Status: required('token'),
   Prefix: 'string',
   Filter: element({ ...CONDITIONS, And: element(CONDITIONS) }),
-  Expiration: element({ Date: 'token', Days: 'integer', ExpiredObjectDeleteMarker: 'boolean' }),
-  NoncurrentVersionExpiration: element({ NoncurrentDays: required('integer'), NewerNoncurrentVersions: 'integer' }),
+  Expiration: element({ Date: 'token', Days: 'integer', ExpiredObjectDeleteMarker: emptyOr('boolean'), ExpiredObjectAllVersions: FALSE }),
+  NoncurrentVersionExpiration: element({
+    NoncurrentDays: 'integer',
+    NewerNoncurrentVersions: 'integer',
+    // MinIO's former name for NewerNoncurrentVersions.
+    MaxNoncurrentVersions: 'integer',
+  }),
   AbortIncompleteMultipartUpload: element({ DaysAfterInitiation: required('integer') }),
   // Transitions are unsupported, but are parsed so that an invalid date is reported first, as on AWS.
   Transition: repeated(element({ Date: 'token', Days: 'integer', StorageClass: 'token' }), 0, 10),
   NoncurrentVersionTransition: 'unsupported',
+  DelMarkerExpiration: element({ Days: EMPTY }),
+  AllVersionsExpiration: element({ Days: EMPTY, DeleteMarker: FALSE }),
+  Compression: 'unsupported',
+  NoncurrentVersionCompression: 'unsupported',
 });
 
 const FILTER_RULE = element({ Name: required('token'), Value: required('string') });
@@ -69,18 +87,18 @@ const CORS_RULE = element({
   AllowedOrigin: repeated('token', 1, 1000),
   AllowedHeader: repeated('token', 0, 1000),
   ExposeHeader: repeated('token', 0, 1000),
-  MaxAgeSeconds: 'integer',
+  MaxAgeSeconds: emptyOr('integer'),
 });
 
 const GRANT = element({
-  Grantee: required(element({ ID: 'token', DisplayName: 'string', EmailAddress: 'token', URI: 'token' })),
+  Grantee: required(element({ ID: 'token', DisplayName: 'string', EmailAddress: 'token', URI: 'token', Type: 'token' })),
   Permission: required('token'),
 });
 
 const COMPLETED_PART = element({
   PartNumber: required('integer'),
   ETag: 'token',
-  ...Object.fromEntries(['XXHASH64', 'XXHASH3', 'XXHASH128'].map((name) => [`Checksum${name}`, 'unsupported'])),
+  ...Object.fromEntries(['XXHASH64', 'XXHASH3', 'XXHASH128'].map((name) => [`Checksum${name}`, EMPTY])),
   ...Object.fromEntries(CHECKSUM_ALGORITHMS.map((name) => [`Checksum${name}`, 'token'])),
   // Some clients echo the output of ListParts. The ETag already identifies the part.
   LastModified: 'token',
@@ -89,7 +107,7 @@ const COMPLETED_PART = element({
 
 const OBJECT_IDENTIFIER = element({
   Key: required('string'),
-  VersionId: 'token',
+  VersionId: emptyOr('token'),
   ETag: 'token',
   LastModifiedTime: 'token',
   Size: 'integer',
@@ -97,24 +115,32 @@ const OBJECT_IDENTIFIER = element({
 
 const ENCRYPTION_RULE = element({
   ApplyServerSideEncryptionByDefault: element({ SSEAlgorithm: required('token'), KMSMasterKeyID: 'token' }),
-  BucketKeyEnabled: 'boolean',
+  BucketKeyEnabled: emptyOr('boolean'),
   BlockedEncryptionTypes: element({ EncryptionType: repeated('token', 0, 2) }),
 });
 
+const NO_TAG = element({ Key: EMPTY, Value: EMPTY });
+const OPTIONAL_STATUS = element({ Status: emptyOr('token') });
+
 const REPLICATION_RULE = element({
   ID: 'string',
-  Priority: 'integer',
+  Priority: emptyOr('integer'),
   Status: required('token'),
   Prefix: 'string',
-  Filter: element({ Prefix: 'string', Tag: 'unsupported', And: 'unsupported', Not: 'unsupported' }),
-  DeleteMarkerReplication: element({ Status: required('token') }),
-  ExistingObjectReplication: element({ Status: required('token') }),
-  SourceSelectionCriteria: 'unsupported',
+  Filter: element({ Prefix: 'string', Tag: NO_TAG, And: element({ Prefix: 'string', Tag: NO_TAG }), Not: 'unsupported' }),
+  DeleteMarkerReplication: OPTIONAL_STATUS,
+  DeleteReplication: OPTIONAL_STATUS,
+  ExistingObjectReplication: OPTIONAL_STATUS,
+  SourceSelectionCriteria: element({
+    // MinIO always returns it. It concerns only two-way replication, which is rejected.
+    ReplicaModifications: element({ Status: /^(?:Enabled|Disabled|)$/ }),
+    SseKmsEncryptedObjects: 'unsupported',
+  }),
   Destination: required(
     element({
       Bucket: required('token'),
       Account: 'unsupported',
-      StorageClass: 'unsupported',
+      StorageClass: /^(?:STANDARD|)$/,
       AccessControlTranslation: 'unsupported',
       EncryptionConfiguration: 'unsupported',
       ReplicationTime: 'unsupported',
@@ -132,7 +158,7 @@ const DEFAULT_RETENTION = element({
 
 export const XML_SCHEMAS = {
   AccessControlPolicy: element({
-    Owner: required(element({ ID: 'token', DisplayName: 'string' })),
+    Owner: element({ ID: emptyOr('token'), DisplayName: 'string' }),
     AccessControlList: required(element({ Grant: repeated(GRANT, 0, 100) })),
   }),
   // Twice the part limit, so that the handler can report a more specific error than MalformedXML.
@@ -144,9 +170,13 @@ export const XML_SCHEMAS = {
     Location: 'unsupported',
     Bucket: 'unsupported',
   }),
-  Delete: element({ Object: repeated(OBJECT_IDENTIFIER, 1, 1000), Quiet: 'boolean' }),
+  Delete: element({ Object: repeated(OBJECT_IDENTIFIER, 1, 1000), Quiet: emptyOr('boolean') }),
   LegalHold: element({ Status: required('token') }),
-  LifecycleConfiguration: element({ Rule: repeated(LIFECYCLE_RULE, 1, 1000) }),
+  LifecycleConfiguration: element({
+    Rule: repeated(LIFECYCLE_RULE, 1, 1000),
+    // MinIO's time of the last change.
+    ExpiryUpdatedAt: 'token',
+  }),
   NotificationConfiguration: element({
     QueueConfiguration: repeated(QUEUE_CONFIGURATION, 0, 100),
     TopicConfiguration: 'unsupported',
@@ -155,7 +185,7 @@ export const XML_SCHEMAS = {
   }),
   ObjectLockConfiguration: element({
     ObjectLockEnabled: required('token'),
-    Rule: element({ DefaultRetention: required(DEFAULT_RETENTION) }),
+    Rule: element({ DefaultRetention: DEFAULT_RETENTION }),
   }),
   OwnershipControls: element({ Rule: required(element({ ObjectOwnership: required('token') })) }),
   PublicAccessBlockConfiguration: element({
@@ -166,15 +196,22 @@ export const XML_SCHEMAS = {
   }),
   ReplicationConfiguration: element({ Role: 'token', Rule: repeated(REPLICATION_RULE, 1, 100) }),
   Retention: element({
-    Mode: 'token',
-    RetainUntilDate: 'token',
+    Mode: emptyOr('token'),
+    RetainUntilDate: emptyOr('token'),
     EventHold: 'unsupported',
     EventHoldDuration: 'unsupported',
   }),
   ServerSideEncryptionConfiguration: element({ Rule: required(ENCRYPTION_RULE) }),
   Tagging: element({ TagSet: required(element({ Tag: TAGS })) }),
-  // The API reference and MinIO's SDKs use both spellings.
-  VersioningConfiguration: element({ Status: required('token'), MfaDelete: 'token', MFADelete: 'token' }),
+  VersioningConfiguration: element({
+    Status: emptyOr('token'),
+    // The API reference and MinIO's SDKs use both spellings.
+    MfaDelete: emptyOr('token'),
+    MFADelete: emptyOr('token'),
+    ExcludedPrefixes: element({ Prefix: 'unsupported' }),
+    ExcludeFolders: FALSE,
+    PurgeOnDelete: EMPTY,
+  }),
 };
 
 export type XmlDocumentName = keyof typeof XML_SCHEMAS;

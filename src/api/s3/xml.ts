@@ -5,7 +5,7 @@
 import sax, { type SAXOptions } from 'sax';
 import type { Clock } from '../../common/ports/clock.ts';
 import { S3Error } from '../http/s3-error.ts';
-import { ROOT_ALIASES, XML_SCHEMAS, type Content, type XmlDocumentName } from './xml-schemas.ts';
+import { ROOT_ALIASES, XML_SCHEMAS, type ChildRule, type Content, type XmlDocumentName } from './xml-schemas.ts';
 
 const MAX_CDATA_SECTIONS = 10_000;
 const MAX_ELEMENT_ATTRIBUTES = 100;
@@ -163,7 +163,11 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
   };
   parser.onclosetag = () => {
     const closed = openElements.pop();
-    if (closed !== undefined) validateContent(closed);
+    const parent = openElements.at(-1);
+    if (closed === undefined) return;
+    const isAbsent = findRule(parent?.content, closed.element)?.isEmptyAbsent === true && closed.element.text.trim() === '';
+    if (!isAbsent) validateContent(closed, parent?.element.name);
+    if (isAbsent || closed.content instanceof RegExp) parent?.element.children.pop();
   };
   const appendText = (fragment: string): void => {
     const element = openElements.at(-1)?.element;
@@ -212,9 +216,13 @@ function selectAttributes(name: string, attributes: XmlElement['attributes']): X
   return NO_ATTRIBUTES;
 }
 
+function findRule(parent: Content | undefined, { name }: XmlElement): ChildRule | undefined {
+  return typeof parent !== 'object' || parent instanceof RegExp ? undefined : parent.get(name);
+}
+
 /** Validates and appends a child element. Returns the schema of the child's content. */
 function appendChild({ element, content, counts }: OpenElement, child: XmlElement): Content {
-  const rule = typeof content === 'string' ? undefined : content.get(child.name);
+  const rule = findRule(content, child);
   if (rule === undefined)
     throw malformedXml(`unexpected element ${child.name.slice(0, MAX_QUOTED_LENGTH)} in ${element.name}`);
   if (rule.content === 'unsupported') throw new S3Error('NotImplemented', `${child.name} is not supported.`);
@@ -225,7 +233,7 @@ function appendChild({ element, content, counts }: OpenElement, child: XmlElemen
   return rule.content;
 }
 
-function validateContent({ element, content, counts }: OpenElement): void {
+function validateContent({ element, content, counts }: OpenElement, parentName = ''): void {
   const { name, text } = element;
   // A lone surrogate cannot be stored in a key or sent in a header.
   if (!text.isWellFormed()) throw malformedXml(`${name} contains an invalid character`);
@@ -234,6 +242,10 @@ function validateContent({ element, content, counts }: OpenElement): void {
     throw malformedXml(`${name} contains an invalid character`);
   if (content === 'string') return;
   element.text = text.trim();
+  if (content instanceof RegExp) {
+    if (content.test(element.text)) return;
+    throw new S3Error('NotImplemented', `${parentName}.${name} is not supported.`);
+  }
   if (content === 'integer' && !/^-?\d{1,19}$/.test(element.text)) throw malformedXml(`${name} must be an integer`);
   if (content === 'boolean') {
     if (!/^(?:true|false|1|0)$/i.test(element.text)) throw malformedXml(`${name} must be true or false`);

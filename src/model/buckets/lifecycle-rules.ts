@@ -16,7 +16,8 @@ export interface LifecycleRule {
   /** ExpiredObjectDeleteMarker was given as false. It has no effect, and is stored for the same reason. */
   readonly keepsMarkers?: true;
   readonly expiration: { readonly days: number } | { readonly atMs: number } | { readonly markers: true } | null;
-  readonly noncurrent: { readonly days: number; readonly kept: number } | null;
+  /** With `isCountOnly`, versions expire regardless of their age. `days` is then 0, so older releases skip the rule. */
+  readonly noncurrent: { readonly days: number; readonly kept: number; readonly isCountOnly?: true } | null;
   readonly abortUploadsDays: number | null;
 }
 
@@ -99,8 +100,10 @@ export function newerVersionsRequired(
 ): number {
   const counts = rules.map((rule) => {
     const { noncurrent } = rule;
+    if (noncurrent === null || !matchesRule(rule, object)) return Infinity;
+    if (noncurrent.isCountOnly === true && noncurrent.kept > 0) return noncurrent.kept;
     // Release 0.2.0 stored a missing NoncurrentDays as 0.
-    if (noncurrent === null || noncurrent.days < 1 || !matchesRule(rule, object)) return Infinity;
+    if (noncurrent.days < 1) return Infinity;
     return addLifecycleDays(noncurrentSinceMs, noncurrent.days, dayMs) <= nowMs ? noncurrent.kept : Infinity;
   });
   return Math.min(...counts);

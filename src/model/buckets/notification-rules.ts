@@ -5,6 +5,13 @@ import { EVENT_TYPES, type EventType } from '../records/records.ts';
 export const WEBHOOK_CONSUMER = 'webhook';
 const SUBSCRIPTION_PREFIX = `${WEBHOOK_CONSUMER}/`;
 
+const MINIO_NAMES: Readonly<Partial<Record<EventType, string>>> = {
+  'ObjectTagging:Put': 's3:ObjectCreated:PutTagging',
+  'ObjectTagging:Delete': 's3:ObjectCreated:DeleteTagging',
+  'ObjectRetention:Put': 's3:ObjectCreated:PutRetention',
+  'ObjectLegalHold:Put': 's3:ObjectCreated:PutLegalHold',
+};
+
 export interface EventFilter {
   /** For example "s3:ObjectCreated:Put" or "s3:ObjectCreated:*". */
   readonly events: readonly string[];
@@ -47,5 +54,5 @@ export function findNotificationRule(
 }
 
 function matchesName(name: string, type: EventType): boolean {
-  return name === `s3:${type}` || name === `s3:${type.slice(0, type.indexOf(':'))}:*`;
+  return name === `s3:${type}` || name === MINIO_NAMES[type] || name === `s3:${type.slice(0, type.indexOf(':'))}:*`;
 }

@@ -16,6 +16,7 @@ export const IGNORED_INPUTS: readonly Exemption[] = [
     'AWS no longer requires the token to enable Object Lock.',
   ],
   [/\.SkipDestinationValidation$/, 'Saving notification rules never contacts their destination.'],
+  [/\.ReplicaModifications\.Status$/, 'It concerns only two-way replication, which is rejected.'],
   [/\.DisplayName$/, 'Informational. AWS ignores it as well.'],
 ];
 

@@ -80,14 +80,12 @@ function parseRule(rule: XmlElement, newId: () => string): LifecycleRule {
   const keepsMarkers = rule.child('Expiration')?.childText('ExpiredObjectDeleteMarker') === 'false';
   if (expiration === null && noncurrent === null && abortUploadsDays === null && !keepsMarkers)
     throw new S3Error('InvalidRequest', 'At least one action needs to be specified in a rule.');
-  // Multipart uploads and delete markers have neither tags nor a size.
-  if (filter.tags.length > 0 || filter.sizeAbove !== null || filter.sizeBelow !== null) {
-    const reject = (action: string): never => {
-      throw new S3Error('InvalidRequest', `${action} cannot be specified with a tag or object size filter.`);
-    };
-    if (abortUploadsDays !== null) reject('AbortIncompleteMultipartUpload');
-    if (expiration !== null && 'markers' in expiration) reject('ExpiredObjectDeleteMarker');
-  }
+  // Multipart uploads have neither tags nor a size.
+  if (abortUploadsDays !== null && (filter.tags.length > 0 || filter.sizeAbove !== null || filter.sizeBelow !== null))
+    throw new S3Error(
+      'InvalidRequest',
+      'AbortIncompleteMultipartUpload cannot be specified with a tag or object size filter.',
+    );
   return {
     id: id === '' ? newId() : id,
     isEnabled: status === 'Enabled',
@@ -107,7 +105,6 @@ function parseFilter(rule: XmlElement): Filter {
   const andElement = filter?.child('And') ?? null;
   const scopes = [rule, filter, andElement].filter((scope) => scope !== null);
   const prefixes = scopes.flatMap((scope) => scope.childText('Prefix') ?? []);
-  if (filter === null && prefixes.length === 0) throw malformedXml('Rule requires Filter');
   if (andElement?.children.length === 0) throw malformedXml('And requires a condition');
   const prefix = prefixes.reduce((longest, other) => (other.length > longest.length ? other : longest), '');
   if (!prefixes.every((other) => prefix.startsWith(other)))
@@ -122,7 +119,8 @@ function parseFilter(rule: XmlElement): Filter {
   const sizeBelow = parseSizeBound('ObjectSizeLessThan', Math.min);
   if (sizeAbove !== null && sizeBelow !== null && sizeAbove >= sizeBelow)
     throw new S3Error('InvalidArgument', 'ObjectSizeGreaterThan must be less than ObjectSizeLessThan.');
-  const form = filter === null ? 'prefix' : andElement === null ? 'filter' : 'and';
+  // As in MinIO, a rule without Filter or Prefix applies to all objects.
+  const form = filter === null && prefixes.length > 0 ? 'prefix' : andElement === null ? 'filter' : 'and';
   return { prefix, tags, sizeAbove, sizeBelow, form, ...(prefix === '' && { hasPrefixElement: prefixes.length > 0 }) };
 }
 
@@ -141,8 +139,14 @@ function parseExpiration(element: XmlElement | null): LifecycleRule['expiration'
 }
 
 function parseNoncurrentExpiration(element: XmlElement | null): LifecycleRule['noncurrent'] {
-  const days = element?.childInteger('NoncurrentDays', 1) ?? null;
-  return days === null ? null : { days, kept: element?.childInteger('NewerNoncurrentVersions', 0) ?? 0 };
+  if (element === null) return null;
+  const days = element.childInteger('NoncurrentDays', 1);
+  const kept = Math.max(
+    ...['NewerNoncurrentVersions', 'MaxNoncurrentVersions'].map((name) => element.childInteger(name, 0) ?? 0),
+  );
+  if (days !== null) return { days, kept };
+  if (kept === 0) throw malformedXml('NoncurrentVersionExpiration requires NoncurrentDays or NewerNoncurrentVersions');
+  return { days: 0, kept, isCountOnly: true };
 }
 
 /** Returns the Date child in milliseconds since 1970, or null if there is none. */
@@ -175,7 +179,7 @@ function buildRuleNode(rule: LifecycleRule): XmlNode {
         : [
             'NoncurrentVersionExpiration',
             [
-              ['NoncurrentDays', noncurrent.days],
+              noncurrent.isCountOnly === true ? null : ['NoncurrentDays', noncurrent.days],
               noncurrent.kept === 0 ? null : ['NewerNoncurrentVersions', noncurrent.kept],
             ],
           ],

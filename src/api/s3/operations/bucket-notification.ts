@@ -2,10 +2,10 @@
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { formatWebhookArn, parseWebhookArn } from '../../../common/domain/webhook.ts';
-import { expandEventName, type NotificationRule } from '../../../model/buckets/notification-rules.ts';
+import type { NotificationRule } from '../../../model/buckets/notification-rules.ts';
 import { S3Error } from '../../http/s3-error.ts';
 import { createGetHandler, readConfiguration } from '../bucket-configuration.ts';
-import { checkEventFilter } from '../event-filter.ts';
+import { parseEventFilter } from '../event-filter.ts';
 import { invalidArgument, type ResourceHandler } from '../s3-request.ts';
 import type { XmlElement, XmlNode } from '../xml.ts';
 
@@ -38,8 +38,8 @@ function parseRule(element: XmlElement): NotificationRule {
   const webhook = parseWebhookArn(arn);
   if (webhook === null) throw invalidArgument('Queue', arn, `The ARN must have the form ${formatWebhookArn('NAME')}.`);
   const events = [...new Set(element.childrenNamed('Event').map(({ text }) => text))];
-  const rule = { webhook, arn, events, ...parseKeyFilter(element.child('Filter')?.child('S3Key') ?? null) };
-  checkEventFilter(rule);
+  const keyFilter = parseKeyFilter(element.child('Filter')?.child('S3Key') ?? null);
+  const rule = { webhook, arn, ...parseEventFilter({ events, ...keyFilter }) };
   const id = element.childText('Id') ?? '';
   if (id.length > MAX_ID_LENGTH) throw invalidArgument('Id', id, `A rule ID has at most ${MAX_ID_LENGTH} characters.`);
   // A derived ID stays the same when a script writes the same rule again.
@@ -63,17 +63,9 @@ function checkRules(rules: readonly NotificationRule[]): void {
     throw new S3Error('MaxMessageLengthExceeded', `The notification rules are limited to ${MAX_CONFIG_BYTES} bytes.`);
   if (new Set(rules.map(({ webhook }) => webhook)).size > MAX_WEBHOOKS)
     throw new S3Error('InvalidArgument', `A bucket can send events to at most ${MAX_WEBHOOKS} webhooks.`);
-  for (const [index, a] of rules.entries())
-    for (const b of rules.slice(0, index)) {
-      if (isDuplicate(a, b)) throw new S3Error('InvalidArgument', DUPLICATE_RULE_MESSAGE);
-      if (isOverlapping(a, b))
-        throw new S3Error(
-          'InvalidArgument',
-          'Configuration is ambiguously defined. Cannot have overlapping suffixes in two rules if the prefixes are ' +
-            'overlapping for the same event type.',
-        );
-      if (a.id === b.id) throw invalidArgument('Id', a.id, 'Rule IDs must be unique.');
-    }
+  // As in MinIO, and unlike on AWS, rules may overlap. A webhook still gets each event once.
+  if (rules.some((a, index) => rules.slice(0, index).some((b) => isDuplicate(a, b))))
+    throw new S3Error('InvalidArgument', DUPLICATE_RULE_MESSAGE);
 }
 
 /** Ignores the IDs, the order of the events and the region in the ARN. */
@@ -85,16 +77,6 @@ function isDuplicate(a: NotificationRule, b: NotificationRule): boolean {
     suffix,
   ];
   return isDeepStrictEqual(normalize(a), normalize(b));
-}
-
-/** Unlike on AWS, rules for different destinations may overlap, because there is no SNS to fan events out. */
-function isOverlapping(a: NotificationRule, b: NotificationRule): boolean {
-  return (
-    a.webhook === b.webhook &&
-    (a.prefix.startsWith(b.prefix) || b.prefix.startsWith(a.prefix)) &&
-    (a.suffix.endsWith(b.suffix) || b.suffix.endsWith(a.suffix)) &&
-    !new Set(a.events.flatMap(expandEventName)).isDisjointFrom(new Set(b.events.flatMap(expandEventName)))
-  );
 }
 
 function formatRule({ id, arn, events, prefix, suffix }: NotificationRule): XmlNode {

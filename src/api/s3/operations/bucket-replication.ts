@@ -8,6 +8,9 @@ import { invalidArgument, type ResourceHandler, type S3Request } from '../s3-req
 import { malformedXml, type XmlElement, type XmlNode } from '../xml.ts';
 
 const ARN_PREFIX = 'arn:aws:s3:::';
+const DESTINATION_ARN = /^arn:aws:s3:::([^/]+)\/(.+)$/;
+/** MinIO's ID of the remote target stands for the target's name. */
+const MINIO_DESTINATION_ARN = /^arn:minio:replication:[\w-]*:([^:]+):(.+)$/;
 const MAX_ID_LENGTH = 255;
 /** All bucket settings share one size-limited record. */
 const MAX_CONFIG_BYTES = 8 * 1024;
@@ -62,7 +65,7 @@ function parseDestination(rules: readonly XmlElement[]): ReplicationConfig['dest
     rules.map((rule) => rule.requireChild('Destination').childText('Bucket') ?? ''),
   );
   if (others.length > 0) throw new S3Error('NotImplemented', 'All replication rules must have the same destination.');
-  const [, target = '', bucket = ''] = /^arn:aws:s3:::([^/]+)\/(.+)$/.exec(arn) ?? [];
+  const [, target = '', bucket = ''] = DESTINATION_ARN.exec(arn) ?? MINIO_DESTINATION_ARN.exec(arn) ?? [];
   if (!isBucketName(bucket))
     throw invalidArgument('Bucket', arn, `The destination must have the form ${ARN_PREFIX}TARGET/BUCKET.`);
   return { target, bucket };
@@ -71,24 +74,36 @@ function parseDestination(rules: readonly XmlElement[]): ReplicationConfig['dest
 function parseRule(rule: XmlElement, getSinceMs: (prefix: string) => number): ReplicationRule {
   const filter = rule.child('Filter');
   if (filter !== null && rule.child('Prefix') !== null) throw malformedXml('A rule cannot have both Prefix and Filter');
-  const prefix = (filter ?? rule).childText('Prefix') ?? '';
-  const id = rule.childText('ID');
+  const prefixes = [filter ?? rule, filter?.child('And')].flatMap((scope) => scope?.childText('Prefix') || []);
+  if (new Set(prefixes).size > 1) throw new S3Error('InvalidRequest', 'The rule has conflicting prefixes.');
+  const [prefix = ''] = prefixes;
+  const id = rule.childText('ID') || null;
   if (id !== null && id.length > MAX_ID_LENGTH)
     throw invalidArgument('ID', id, `A rule ID has at most ${MAX_ID_LENGTH} characters.`);
   const deletes = rule.child('DeleteMarkerReplication');
   const existing = rule.child('ExistingObjectReplication');
+  const replicatesDeletes = deletes !== null && parseOption(deletes);
+  // MinIO has a separate option for the deletion of versions. Here, one option covers both kinds of deletion.
+  const versionDeletes = rule.child('DeleteReplication');
+  if (versionDeletes?.child('Status') && parseStatus(versionDeletes) !== replicatesDeletes)
+    throw new S3Error('NotImplemented', 'DeleteReplication and DeleteMarkerReplication must have the same status.');
   return {
     id,
     priority: rule.childInteger('Priority', 0) ?? 0,
     isEnabled: parseStatus(rule),
     prefix,
-    replicatesDeletes: deletes !== null && parseStatus(deletes),
-    sinceMs: existing === null || parseStatus(existing) ? null : getSinceMs(prefix),
+    replicatesDeletes,
+    sinceMs: existing === null || parseOption(existing) ? null : getSinceMs(prefix),
   };
 }
 
 function parseStatus(element: XmlElement): boolean {
   return element.childEnum('Status', ['Enabled', 'Disabled']) === 'Enabled';
+}
+
+/** As in MinIO, an option without a status is disabled. */
+function parseOption(element: XmlElement): boolean {
+  return element.child('Status') !== null && parseStatus(element);
 }
 
 function checkRules(rules: readonly ReplicationRule[]): void {

@@ -9,10 +9,12 @@ export const getBucketVersioning = createGetHandler(({ versioning }) => [
 
 export const putBucketVersioning: ResourceHandler = async (request, _authz, bucket) => {
   const root = await readConfiguration(request, 'VersioningConfiguration');
-  const status = root.childEnum('Status', ['Enabled', 'Suspended']);
   for (const name of ['MfaDelete', 'MFADelete'])
     if (root.child(name) !== null && root.childEnum(name, ['Enabled', 'Disabled']) === 'Enabled')
       throw new S3Error('NotImplemented', 'MFA Delete is not supported.');
+  // This is what GetBucketVersioning returns for such a bucket.
+  if (root.child('Status') === null && bucket.versioning === 'off') return request.respond(200);
+  const status = root.childEnum('Status', ['Enabled', 'Suspended']);
   await updateConfigurationOnAllNodes(request, bucket, ({ objectLock }) => {
     if (objectLock !== null && status === 'Suspended')
       throw new S3Error(

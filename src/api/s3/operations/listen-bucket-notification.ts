@@ -5,7 +5,7 @@ import type { EventFilter } from '../../../model/buckets/notification-rules.ts';
 import type { RequestContext } from '../../http/request-context.ts';
 import { parseRequestTarget } from '../../http/request-target.ts';
 import { S3Error } from '../../http/s3-error.ts';
-import { checkEventFilter } from '../event-filter.ts';
+import { parseEventFilter } from '../event-filter.ts';
 import { parseParameters, type ResourceHandler, type S3Request } from '../s3-request.ts';
 
 const DEFAULT_PING_SECONDS = 10;
@@ -44,9 +44,7 @@ export const listenBucketNotification: ResourceHandler = async (request, _authz,
 function parseFilter({ req, query }: S3Request): EventFilter {
   const parameters = parseParameters(parseRequestTarget(req.url ?? '').query);
   const events = new Set(parameters.filter(([name]) => name === 'events').map(([, value]) => value));
-  const filter = { events: [...events], prefix: query.get('prefix') ?? '', suffix: query.get('suffix') ?? '' };
-  checkEventFilter(filter);
-  return filter;
+  return parseEventFilter({ events: [...events], prefix: query.get('prefix') ?? '', suffix: query.get('suffix') ?? '' });
 }
 
 /** A line without records is a keep-alive. */

@@ -33,7 +33,7 @@ export const getObjectLockConfiguration = createGetHandler(
 export const putObjectLockConfiguration: ResourceHandler = async (request, _authz, bucket) => {
   const root = await readConfiguration(request, 'ObjectLockConfiguration');
   root.childEnum('ObjectLockEnabled', ['Enabled']);
-  const rule = root.child('Rule')?.requireChild('DefaultRetention') ?? null;
+  const rule = root.child('Rule')?.child('DefaultRetention') ?? null;
   const objectLock: ObjectLock = { default: rule === null ? null : parseRetentionRule(rule) };
   await updateConfigurationOnAllNodes(request, bucket, ({ versioning }) => {
     if (versioning !== 'enabled')
