@@ -5,6 +5,7 @@ import type { Action } from '../../iam/access/actions.ts';
 import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../iam/access/condition-keys.ts';
 import { findDeniedEffect, type Authorization } from '../../iam/access/decision.ts';
 import type { ConditionValues } from '../../iam/access/policy.ts';
+import { ACCOUNT_ID } from '../../iam/access/account.ts';
 import { getCanonicalId, type Principal, type User } from '../../iam/access/principal.ts';
 import type { Budget } from '../../iam/access/wildcard.ts';
 import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
@@ -136,9 +137,9 @@ export class S3Request {
     return new S3Request(context, { bucket, key }, query, service, headers);
   }
 
-  /** @throws S3Error AccessDenied if the header does not match the bucket's owner. */
+  /** @throws S3Error AccessDenied unless the header is absent, the account ID or the bucket owner's canonical ID. */
   checkExpectedOwner(header: string, bucket: Bucket): void {
-    if ((this.header(header) ?? bucket.owner) !== bucket.owner) throw accessDenied();
+    if (![null, ACCOUNT_ID, bucket.owner].includes(this.header(header))) throw accessDenied();
   }
 
   /**

@@ -1,4 +1,5 @@
 /** The parsed STS request that actions receive, and the parameters and result elements that they share. */
+import { ACCOUNT_ID } from '../../iam/access/account.ts';
 import type { User } from '../../iam/access/principal.ts';
 import type { ResolvedAccessKey } from '../../iam/identity/identities.ts';
 import type { Federation } from '../../iam/oidc/federation.ts';
@@ -40,8 +41,6 @@ export interface StsAction {
   handle(request: StsRequest): Promise<readonly XmlNode[]>;
 }
 
-/** A cluster is a single account, but clients expect an ID of 12 digits. */
-export const ACCOUNT_ID = '000000000000';
 const MAX_POLICY_LENGTH = 2048;
 const POLICY_ARN_PARAMETERS = Array.from({ length: 10 }, (_, i) => `PolicyArns.member.${i + 1}.arn`);
 const POLICY_ARN = /^arn:(?:aws|minio):iam::[\w-]*:policy\/([^/]{1,128})$/;

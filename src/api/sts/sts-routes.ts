@@ -112,7 +112,8 @@ function parseParameters({ url = '', headers }: IncomingMessage, body: Buffer): 
     if ((parameters.get(name) ?? value) !== value) throw validationError(`${quote(name)} has conflicting values.`);
     parameters.set(name, value);
   }
-  return parameters;
+  // An empty value means the default. An empty policy is invalid, though, because the default is no restriction.
+  return new Map([...parameters].filter(([name, value]) => value !== '' || name.startsWith('Policy')));
 }
 
 /** Unlike URLSearchParams, rejects invalid escapes, which would silently change a policy. */

@@ -104,6 +104,20 @@ export const KNOWN_ACTIONS: readonly string[] = [
   ...UNIMPLEMENTED_ACTIONS.split(' ').map((name) => `s3:${name}`),
 ];
 
+/** Further actions that MinIO's policies may name. They allow nothing here. */
+export const MINIO_ACTIONS: readonly string[] = (
+  'DeleteBucketCors ForceDeleteBucket HeadBucket ListenNotification PutObjectFanOut ResetBucketReplicationState ' +
+  'DeleteObjectAnnotation GetBucketQOS GetObjectAnnotation GetObjectVersionAnnotationForReplication ' +
+  'ListObjectAnnotations PutBucketQOS PutObjectAnnotation ReplicateObjectAnnotation UpdateObjectEncryption'
+)
+  .split(' ')
+  .map((name) => `s3:${name}`);
+
+/** As on AWS, DeleteBucketCors is authorized as s3:PutBucketCORS, so only that action can enforce a Deny of it. */
+export function toEnforcedAction(name: string, isDenied: boolean): string {
+  return isDenied && name.toLowerCase() === 's3:deletebucketcors' ? 's3:putbucketcors' : name;
+}
+
 /** Returns the resource type of an action, or null if a bucket policy never governs it. */
 export function getResourceType(action: string): 'bucket' | 'object' | null {
   if (action === 's3:ListAllMyBuckets' || action === 's3:CreateBucket') return null;

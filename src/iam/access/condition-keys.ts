@@ -41,8 +41,10 @@ export const IS_UPLOAD_OPTION = 'dht:IsUploadOption';
 const ACTIONS_BY_KEY: ReadonlyMap<string, ActionPredicate> = new Map([
   ['aws:CurrentTime', isAnyAction],
   ['aws:EpochTime', isAnyAction],
+  ['aws:PrincipalAccount', isAnyAction],
   ['aws:PrincipalType', isAnyAction],
   ['aws:Referer', isAnyAction],
+  ['aws:ResourceAccount', isAnyAction],
   ['aws:SecureTransport', isAnyAction],
   ['aws:SourceIp', isAnyAction],
   ['aws:UserAgent', isAnyAction],
@@ -51,6 +53,7 @@ const ACTIONS_BY_KEY: ReadonlyMap<string, ActionPredicate> = new Map([
   [EXISTING_TAG, isObjectAction],
   [REQUEST_TAG, isTaggingAction],
   [REQUEST_TAG_KEYS, isTaggingAction],
+  ['s3:ResourceAccount', isAnyAction],
   ['s3:VersionId', (action) => isObjectAction(action) && /Version|Retention|LegalHold/.test(action)],
   ['s3:delimiter', isListAction],
   ['s3:max-keys', isListAction],

@@ -6,7 +6,7 @@
  *
  * Source: [IAM] "Identity-based policies and resource-based policies".
  */
-import { KNOWN_ACTIONS } from './actions.ts';
+import { KNOWN_ACTIONS, MINIO_ACTIONS, toEnforcedAction } from './actions.ts';
 import {
   ARN_PREFIX,
   DENY_ALL,
@@ -31,18 +31,15 @@ export const MAX_IDENTITY_POLICY_BYTES = 20 * 1024;
 const OTHER_SERVICES = ['admin', 'kms', 'sts', 's3tables', 's3express'] as const;
 export type OtherService = (typeof OTHER_SERVICES)[number];
 
-const MINIO_ACTIONS =
-  'DeleteBucketCors ForceDeleteBucket HeadBucket ListenNotification PutObjectFanOut ' + 'ResetBucketReplicationState';
-const S3_ACTIONS = [...KNOWN_ACTIONS, ...MINIO_ACTIONS.split(' ').map((name) => `s3:${name}`)].map((action) =>
-  action.toLowerCase(),
-);
+const S3_ACTIONS = [...KNOWN_ACTIONS, ...MINIO_ACTIONS].map((action) => action.toLowerCase());
+const ANY_PRINCIPAL = /^(?:\{"AWS":)?\[?"\*"\]?\}?$/;
 const OTHER_RESOURCE = /^arn:(?:minio|aws):(?:kms|iam|sts|s3tables|s3express):/;
 
 /** Takes the place of a policy that is missing or unreadable, which may have contained a Deny. */
 export const DENY_EVERYTHING: Policy = [{ ...DENY_ALL, source: 'unreadable', deniedServices: OTHER_SERVICES }];
 
 /**
- * @param text - JSON of at most MAX_IDENTITY_POLICY_BYTES, without a Principal.
+ * @param text - JSON of at most MAX_IDENTITY_POLICY_BYTES, without a Principal other than "*".
  * @returns The policy, or an error message.
  */
 export function parseIdentityPolicy(text: string): Policy | string {
@@ -50,6 +47,7 @@ export function parseIdentityPolicy(text: string): Policy | string {
     return `The policy exceeds ${MAX_IDENTITY_POLICY_BYTES} bytes.`;
   try {
     const { statements, hasVariables } = parseStatements(text, false);
+    if (statements.length === 0) fail('The policy has no Statement.');
     return statements.map((statement) => parseStatement(statement, hasVariables));
   } catch (error) {
     if (error instanceof InvalidPolicyError) return error.message;
@@ -70,7 +68,8 @@ export function deniesService(policy: Policy, service: OtherService): boolean {
 
 function parseStatement(value: unknown, hasVariables: boolean): Statement {
   const elements = requireObject(value, 'A Statement', STATEMENT_ELEMENTS);
-  if ('Principal' in elements) fail('An identity policy has no Principal: it applies to whom it is attached.');
+  // MinIO ignores a Principal, so its policies often have "*", which restricts nothing.
+  if (!ANY_PRINCIPAL.test(JSON.stringify(elements['Principal'] ?? '*'))) fail('An identity policy has no Principal: it applies to whom it is attached.');
   const isDeny = parseEffect(elements);
   const [names, isNotAction] = parseNegatable(elements, 'Action');
   const actions = names.flatMap((name) => parseAction(name, isDeny && !isNotAction));
@@ -95,10 +94,8 @@ function parseStatement(value: unknown, hasVariables: boolean): Statement {
 function parseAction(name: string, isDenied: boolean): readonly Pattern[] {
   const action = name.toLowerCase();
   if (OTHER_SERVICES.some((service) => action.startsWith(`${service}:`)) && /^\w+:[a-z\d*?]+$/.test(action)) return [];
-  // As on AWS, DeleteBucketCors is authorized as s3:PutBucketCORS, so only that action can enforce the Deny.
-  const enforced = isDenied && action === 's3:deletebucketcors' ? 's3:putbucketcors' : action;
   const pattern = /^(?:s3:[a-z*?]+|\*)$/.test(action)
-    ? parsePattern(enforced, { hasWildcards: true, hasVariables: false })
+    ? parsePattern(toEnforcedAction(action, isDenied), { hasWildcards: true, hasVariables: false })
     : null;
   if (pattern === null || !S3_ACTIONS.some((known) => matchesWildcard(pattern, known)))
     fail(`Unknown action "${name}".`);

@@ -3,9 +3,10 @@
  * policy protects less than its author expects.
  * Source: [IAM] "IAM JSON policy element reference".
  */
-import { KNOWN_ACTIONS, getResourceType, type Action } from './actions.ts';
+import { KNOWN_ACTIONS, MINIO_ACTIONS, getResourceType, toEnforcedAction, type Action } from './actions.ts';
 import { appliesTo, canonicalizeConditionKey, REQUEST_TAG_KEYS } from './condition-keys.ts';
-import { parseCondition, type Condition } from './policy-condition.ts';
+import { createLikeCondition, parseCondition, type Condition } from './policy-condition.ts';
+import { ACCOUNT_ID } from './account.ts';
 import { canExtend, matchesWildcard, parsePattern, listVariables, type Pattern } from './wildcard.ts';
 
 export const ARN_PREFIX = 'arn:aws:s3:::';
@@ -45,8 +46,11 @@ export type JsonObject = Readonly<Record<string, unknown>>;
 
 export class InvalidPolicyError extends Error {}
 
-const VERSIONS: readonly unknown[] = [undefined, '2008-10-17', '2012-10-17'];
-const POLICY_ELEMENTS = ['Version', 'Id', 'Statement'];
+/** MinIO returns a missing version as "", and expands the variables of such a policy. */
+const VERSIONS_WITH_VARIABLES: readonly unknown[] = ['2012-10-17', ''];
+const VERSIONS = [undefined, '2008-10-17', ...VERSIONS_WITH_VARIABLES];
+/** MinIO returns Id as ID. */
+const POLICY_ELEMENTS = ['Version', 'Id', 'ID', 'Statement'];
 export const STATEMENT_ELEMENTS = [
   'Sid',
   'Effect',
@@ -59,6 +63,8 @@ export const STATEMENT_ELEMENTS = [
 ];
 const USER_ARN = /^arn:aws:iam::([^:]*):user\/([\w.@-]+)$/;
 const ACCOUNT_ARN = /^arn:aws:iam::[\w-]+:root$/;
+const OWN_ACCOUNT = [ACCOUNT_ID, `arn:aws:iam::${ACCOUNT_ID}:root`];
+const IS_USER = createLikeCondition('aws:PrincipalType', [[['User']]]);
 const USER_ID = /^[\w.@~-]+$/;
 const WILDCARDS_ONLY = { hasWildcards: true, hasVariables: false };
 export const MATCH_ALL: Pattern = [[], []];
@@ -119,9 +125,9 @@ export function parseStatements(
     rejectDuplicateKeys(text);
     if (!VERSIONS.includes(document['Version'])) fail('Version must be "2012-10-17" or "2008-10-17".');
   }
-  const statements = toList(document['Statement']);
-  if (statements.length === 0) fail('The policy has no Statement.');
-  return { statements, hasVariables: document['Version'] === '2012-10-17' };
+  if (!('Statement' in document)) fail('The policy has no Statement.');
+  const hasVariables = VERSIONS_WITH_VARIABLES.includes(document['Version']);
+  return { statements: toList(document['Statement']), hasVariables };
 }
 
 function parseJson(text: string): unknown {
@@ -151,7 +157,10 @@ function parseStatement(value: unknown, context: Context): Statement | null {
   const elements = requireObject(value, 'A Statement', STATEMENT_ELEMENTS);
   const isDeny = parseEffect(elements);
   const principals = parsePrincipals(elements['Principal'], isDeny, context);
-  const [actions, isNotAction] = parseNegatable(elements, 'Action');
+  // As on AWS, a Deny for the account covers all its users, while an Allow leaves the decision to their own policies.
+  const deniesAllUsers = isDeny && principals.includes(ACCOUNT_ID) && !principals.includes('*');
+  const [names, isNotAction] = parseNegatable(elements, 'Action');
+  const actions = names.map((name) => toEnforcedAction(name, isDeny && !isNotAction));
   const [resources, isNotResource] = parseNegatable(elements, 'Resource');
   const patterns = resources.map((resource) => parseResource(resource, context));
   const conditions = parseConditions(elements['Condition'], context);
@@ -161,12 +170,12 @@ function parseStatement(value: unknown, context: Context): Statement | null {
   const validPatterns = patterns.filter((parsed) => typeof parsed !== 'string');
   const statement: Statement = {
     isDeny,
-    principals,
+    principals: deniesAllUsers ? ['*'] : principals.filter((name) => name !== ACCOUNT_ID),
     actions: actions.map(parseActionPattern),
     isNotAction,
     resources: isNotResource || validPatterns.length === patterns.length ? validPatterns : [MATCH_ALL],
     isNotResource,
-    conditions: conditions.filter((parsed) => typeof parsed !== 'string'),
+    conditions: [...conditions.filter((parsed) => typeof parsed !== 'string'), ...(deniesAllUsers ? [IS_USER] : [])],
   };
   if (!context.isStored) checkApplicability(statement, actions, context.bucket);
   return statement;
@@ -185,10 +194,11 @@ function parsePrincipals(value: unknown, isDeny: boolean, { isStored }: Context)
   const rawValues = [aws, canonical].flatMap((list) => toStrings(list) ?? fail('Invalid Principal.'));
   if (rawValues.length === 0) fail('A Statement needs a Principal.');
   return rawValues.flatMap((principal) => {
+    if (OWN_ACCOUNT.includes(principal)) return [ACCOUNT_ID];
     if (principal === '*' || USER_ID.test(principal)) return [principal];
-    // dht has no AWS accounts, so an ARN with an account ID names a user of some other system.
+    // An ARN with another account ID names a user of some other system.
     const [, account, name] = USER_ARN.exec(principal) ?? [];
-    if (name !== undefined && (account === '' || isStored)) return [name];
+    if (name !== undefined && (account === '' || account === ACCOUNT_ID || isStored)) return [name];
     if (!isDeny && (isStored || ACCOUNT_ARN.test(principal))) return [];
     return isStored ? ['*'] : fail(`Invalid principal "${principal}". Use "arn:aws:iam:::user/NAME" or "*".`);
   });
@@ -256,6 +266,7 @@ function checkApplicability(statement: Statement, rawValues: readonly string[], 
   for (const text of new Set(rawValues)) {
     const pattern = parseActionPattern(text);
     const actions = KNOWN_ACTIONS.filter((action) => matchesWildcard(pattern, action.toLowerCase()));
+    if (MINIO_ACTIONS.includes(text)) actions.push(text);
     if (actions.length === 0) fail(`Unknown action "${text}".`);
     if (isDeny && !isNotAction && !actions.some(hasResource))
       fail(`Action "${text}" does not apply to any resource in the statement.`);

@@ -13,6 +13,7 @@ import {
 import { ADDRESS_BITS, parseRange, type IpRange } from './ip-range.ts';
 import { isConditionMet, type Condition, type MatchContext } from './policy-condition.ts';
 import { ARN_PREFIX, type Policy, type Statement } from './policy-parser.ts';
+import { ACCOUNT_ID } from './account.ts';
 import { getCanonicalId, getPrincipalName, type Principal } from './principal.ts';
 import {
   canExtend,
@@ -169,6 +170,8 @@ export function getRequestValues(request: PolicyRequest, key: string): readonly 
   if (key === 'aws:username') return name === null ? [] : [name];
   if (key === 'aws:userid') return [getCanonicalId(principal) ?? 'anonymous'];
   if (key === 'aws:PrincipalType') return [name === null ? 'Anonymous' : 'User'];
+  if (key === 'aws:PrincipalAccount') return [name === null ? 'anonymous' : ACCOUNT_ID];
+  if (key === 'aws:ResourceAccount' || key === 's3:ResourceAccount') return [ACCOUNT_ID];
   if (key === IS_VERSIONED) return [String(request.isVersioned)];
   if (key === IS_UPLOAD_OPTION) return [String(request.isUploadOption)];
   return appliesTo(key, primaryAction ?? action) ? conditionValues(key) : [];

@@ -5,13 +5,13 @@
  *
  * @see STS API Reference, AssumeRoleWithWebIdentity; docs/guides/single-sign-on.md
  */
+import { ACCOUNT_ID } from '../../../iam/access/account.ts';
 import { OidcError, type OidcFailure } from '../../../iam/oidc/oidc-error.ts';
 import type { VerifiedIdentity } from '../../../iam/oidc/provider.ts';
 import type { SessionParent } from '../../../iam/sts/session-token.ts';
 import type { XmlNode } from '../../s3/xml.ts';
 import { StsError, type StsCode } from '../sts-error.ts';
 import {
-  ACCOUNT_ID,
   issueSession,
   parseSessionOptions,
   SESSION_PARAMETERS,
@@ -34,7 +34,8 @@ const ERROR_CODES: Readonly<Partial<Record<OidcFailure, StsCode>>> = {
 };
 
 export const assumeRoleWithWebIdentity: StsAction = {
-  parameters: ['RoleArn', 'WebIdentityToken', 'WebIdentityAccessToken', ...SESSION_PARAMETERS],
+  // MinIO's SDKs also send the provider's other tokens, which are not needed.
+  parameters: ['RoleArn', 'WebIdentityToken', 'WebIdentityAccessToken', 'WebIdentityRefreshToken', ...SESSION_PARAMETERS],
   async handle(request) {
     try {
       return await assumeRole(request);

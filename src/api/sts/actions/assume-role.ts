@@ -1,6 +1,6 @@
 /**
  * AssumeRole: temporary credentials with at most the caller's own permissions. As in MinIO, RoleArn selects nothing. It
- * is accepted because the AWS SDKs require it.
+ * is accepted because the AWS SDKs require it. ExternalId has no effect, as on AWS if no trust policy tests it.
  *
  * @see STS API Reference, AssumeRole
  */
@@ -9,7 +9,7 @@ import { StsError } from '../sts-error.ts';
 import { issueSession, parseSessionOptions, SESSION_PARAMETERS, type StsAction } from '../sts-request.ts';
 
 export const assumeRole: StsAction = {
-  parameters: ['RoleArn', ...SESSION_PARAMETERS],
+  parameters: ['RoleArn', 'ExternalId', ...SESSION_PARAMETERS],
   async handle(request) {
     const { key } = await request.authenticate();
     if (key === null)

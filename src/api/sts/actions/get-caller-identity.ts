@@ -3,7 +3,8 @@
  *
  * @see STS API Reference, GetCallerIdentity
  */
-import { ACCOUNT_ID, describeCaller, type StsAction } from '../sts-request.ts';
+import { ACCOUNT_ID } from '../../../iam/access/account.ts';
+import { describeCaller, type StsAction } from '../sts-request.ts';
 
 export const getCallerIdentity: StsAction = {
   parameters: [],

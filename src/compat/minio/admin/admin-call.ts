@@ -59,9 +59,18 @@ export const accessKeyQuery = z.strictObject({ accessKey: z.string() });
 export const repeatedParameter = z.union([z.string().transform((value) => [value]), z.array(z.string())]);
 export const statusSchema = z.enum(['enabled', 'disabled']);
 
-/** @throws DhtError DHT_ERR_REQUEST_INVALID */
+/**
+ * Parses a JSON body. As in MinIO, a field that is null or empty counts as absent.
+ *
+ * @throws DhtError DHT_ERR_REQUEST_INVALID
+ */
 export function parseBody<T>(schema: z.ZodType<T>, body: Buffer): T {
-  return validate(schema, parseJsonBody(body));
+  const fields = validate(z.looseObject({}), parseJsonBody(body));
+  // An empty string is not a policy, and dropping it would lift the restriction.
+  const isEmpty = (name: string, value: unknown): boolean =>
+    !/policy$/i.test(name) && (value === '' || (Array.isArray(value) && value.length === 0));
+  const entries = Object.entries(fields).filter(([name, value]) => value !== null && !isEmpty(name, value));
+  return validate(schema, Object.fromEntries(entries));
 }
 
 export function toStatus({ isDisabled }: { readonly isDisabled: boolean }): z.infer<typeof statusSchema> {

@@ -61,7 +61,7 @@ function evaluate(principal: User, action: Action, rest: Partial<AccessRequest> 
 
 describe('parsing', () => {
   test.each([
-    [allow('s3:*', '*', { Principal: '*' }), 'has no Principal'],
+    [allow('s3:*', '*', { Principal: { AWS: ['*', 'anna'] } }), 'has no Principal'],
     [allow('s3:GetObjet'), 'Unknown action'],
     [deny('ec2:*'), 'Unknown action'],
     [{ Effect: 'Deny', Action: ['admin:*', 's3:*'] }, 'no Resource'],

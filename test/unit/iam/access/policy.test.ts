@@ -180,7 +180,7 @@ describe('conditions', () => {
 test.each<readonly [string, unknown]>([
   ['is not JSON', '{'],
   ['is not a JSON object', []],
-  ['no Statement', { Statement: [] }],
+  ['no Statement', {}],
   ['"Statment"', { Statment: [statement()] }],
   ['"Conditions"', { Statement: [statement({ Conditions: {} })] }],
   ['Allow or Deny', { Statement: [statement({ Effect: 'allow' })] }],
