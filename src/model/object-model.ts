@@ -33,6 +33,8 @@ export interface ObjectModelDeps extends JobsEnvironment, Pick<BucketsDeps, 'buc
   readonly isSingleNode?: () => boolean;
   /** See `BucketsDeps`. Defaults to 0. */
   readonly getRecoveryEpoch?: () => number;
+  /** See `AuthorizerDeps`. Defaults to false. */
+  readonly dropsLeadingSlash?: boolean;
 }
 
 export class ObjectModel {
@@ -57,7 +59,7 @@ export class ObjectModel {
     // Nothing in the model may be dated by a clock that the cluster contradicts.
     const deps = { ...nodeDeps, clock: replaceWallTime(nodeDeps.clock, () => nodeDeps.clusterTime.getTimestamp()) };
     this.clusterTime = deps.clusterTime;
-    const { isSingleNode = () => true, getRecoveryEpoch = () => 0 } = deps;
+    const { isSingleNode = () => true, getRecoveryEpoch = () => 0, dropsLeadingSlash = false } = deps;
     const documents = new Documents(deps.registers);
     const buckets = new Buckets({
       ...deps,
@@ -87,7 +89,7 @@ export class ObjectModel {
     this.reader = new ObjectReader(services);
     this.listings = new Listings(services);
     this.uploads = new Uploads(services);
-    this.authorizer = new Authorizer({ buckets, reader: this.reader });
+    this.authorizer = new Authorizer({ buckets, reader: this.reader, dropsLeadingSlash });
     this.jobs = new Jobs({ ...services, uploads: this.uploads }, options);
   }
 

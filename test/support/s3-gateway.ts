@@ -117,11 +117,13 @@ export class S3Gateway {
    * @param http - The client through which replication reaches its targets.
    * @param secret - The cluster secret. By default, the keyring is that of `createTestEncryption`.
    * @param onAudit - Receives each line of the audit log. By default, auditing is off.
+   * @param isMinioServer - Treats keys and response overrides as `dht server` does.
    */
   static async start(
     http: Pick<HttpClient, 'send'> = new NodeHttpClient({ bytesMax: MAX_RANGE_BYTES }),
     secret?: string,
     onAudit?: (line: string) => void,
+    isMinioServer = false,
   ): Promise<S3Gateway> {
     const [registers, clock, random, log] = [new MemoryObjects(), new NodeClock(), new NodeRandom(), silentLog];
     const documents = new Documents(registers);
@@ -143,6 +145,7 @@ export class S3Gateway {
         meter: new RecordingMeter(),
         localReplica: new MemoryReplica(registers),
         ciphers,
+        dropsLeadingSlash: isMinioServer,
       },
       createJobsOptions(),
     );
@@ -200,6 +203,7 @@ export class S3Gateway {
       findUser,
       getDisplayName,
       findAccessKey: key,
+      sendsUtf8Overrides: isMinioServer,
       sessions,
     };
     const providers = createOidcProviders({ clock, log, meter: new RecordingMeter() });

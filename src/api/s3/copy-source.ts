@@ -57,9 +57,11 @@ export async function rejectCopyPayload(request: S3Request): Promise<void> {
  * @throws S3Error NoSuchBucket, NoSuchKey, NoSuchVersion, AccessDenied or PreconditionFailed.
  */
 export async function openCopySource(request: S3Request): Promise<CopySource> {
-  const { bucketName, key, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
+  const { bucketName, key: requestedKey, versionId } = parseCopySource(request.header('x-amz-copy-source') ?? '');
   const bucket = await request.store.buckets.get(bucketName);
   request.checkExpectedOwner('x-amz-source-expected-bucket-owner', bucket);
+  const key = await request.resolveKey(bucket, requestedKey);
+  request.context.audit?.set({ sourceKey: key });
   const action = versionId === null ? 's3:GetObject' : 's3:GetObjectVersion';
   const authz = await request.authorize(action, bucket, key, versionId);
   const customerKey = parseCustomerKey(request, 'copy-source');

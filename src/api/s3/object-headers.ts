@@ -170,13 +170,14 @@ export function buildObjectResponseHeaders(request: S3Request, bucket: Bucket, v
   return headers;
 }
 
-function buildMetadataHeaders({ query }: S3Request, { contentType, user, headers: stored }: ObjectMetadata): string[] {
+function buildMetadataHeaders({ query, service }: S3Request, { contentType, user, headers: stored }: ObjectMetadata): string[] {
   const headers: string[] = [];
   for (const [name, parameter] of OVERRIDABLE_HEADERS) {
-    const requested = query.get(parameter);
+    const text = query.get(parameter);
+    const requested = text && service.sendsUtf8Overrides === true ? Buffer.from(text).toString('latin1') : text;
     if (requested !== undefined && !HEADER_VALUE.test(requested))
       throw new S3Error('InvalidArgument', 'Header value cannot be represented using ISO-8859-1.', {
-        details: { ArgumentName: parameter, ArgumentValue: requested },
+        details: { ArgumentName: parameter, ArgumentValue: text ?? '' },
       });
     const value = requested ?? (name === 'content-type' ? contentType : stored[name]) ?? '';
     if (value !== '') headers.push(name, value);

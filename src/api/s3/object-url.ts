@@ -10,7 +10,9 @@ import { decodeText, type S3Request } from './s3-request.ts';
  */
 export function buildObjectUrl(request: S3Request, key: string): string {
   const { req, bucket } = request;
-  const isVirtualHosted = decodeText(parseRequestTarget(req.url ?? '').path) === `/${request.key}`;
+  const path = decodeText(parseRequestTarget(req.url ?? '').path);
+  // The key may have lost a leading slash. A path that starts with the bucket never has two.
+  const isVirtualHosted = path === `/${request.key}` || path.startsWith('//');
   const origin = `${getContext(req).remote.scheme}://${getRequestHost(req)}`;
   return `${origin}${isVirtualHosted ? '' : `/${bucket}`}/${encodeKeyPath(key)}`;
 }

@@ -1,6 +1,7 @@
 /** The parsed S3 request that handlers receive, with helpers to authorize it, read its body and respond. */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
+import { dropLeadingSlash } from '../../common/domain/url-path.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import { REQUEST_TAG, REQUEST_TAG_KEYS } from '../../iam/access/condition-keys.ts';
 import { findDeniedEffect, type Authorization } from '../../iam/access/decision.ts';
@@ -55,6 +56,8 @@ export interface S3Service {
   readonly defaultCors?: readonly CorsRule[];
   /** Makes CreateBucket fail for the caller's own bucket in every region, as in MinIO. */
   readonly rejectsExistingBucket?: boolean;
+  /** Sends the values of response-* parameters as UTF-8, as MinIO does. AWS allows only Latin-1. */
+  readonly sendsUtf8Overrides?: boolean;
 }
 
 /** Early headers cannot carry a new version's ID, so they wait for as long as a 30-second client timeout allows. */
@@ -157,6 +160,21 @@ export class S3Request {
     return (input.startsWith('?') ? this.query.get(input.slice(1)) : this.header(input)) ?? '';
   }
 
+  /** Returns the key that a request for `key` acts on. The console always names keys exactly as they are listed. */
+  async resolveKey(bucket: Bucket, key: string): Promise<string> {
+    return this.context.isConsole ? key : await this.store.authorizer.resolveKey(bucket, key);
+  }
+
+  /** Returns this request with the result of `resolveKey` as its key. Call it before the request is authorized. */
+  async withResolvedKey(bucket: Bucket): Promise<S3Request> {
+    const { context, store, query, service, headers } = this;
+    const key = await this.resolveKey(bucket, this.key);
+    // A multipart upload may have been created under a key that has no versions yet.
+    if (key === this.key || (await store.uploads.find(this, query.get('uploadId') ?? '')) !== null) return this;
+    context.audit?.set({ key });
+    return new S3Request(context, { bucket: this.bucket, key }, query, service, headers);
+  }
+
   withHeader(name: string, value: string): S3Request {
     const { context, bucket, key, query, service, headers } = this;
     return new S3Request(context, { bucket, key }, query, service, { ...headers, [name]: value });
@@ -210,7 +228,10 @@ export class S3Request {
   /** The request's values for policy condition keys. */
   readonly conditionValues: ConditionValues = (name) => {
     this.#s3ConditionValues ??= createS3ConditionValues(this, () => this.store.clusterTime.getEstimate());
-    return createConditionValues(this.context, this.#s3ConditionValues)(name);
+    const values = createConditionValues(this.context, this.#s3ConditionValues)(name);
+    if (name !== 's3:x-amz-copy-source' || !this.store.authorizer.dropsLeadingSlash) return values;
+    // A condition must not miss the source because of its spelling.
+    return values?.flatMap((path) => [...new Set([path.replace(/(?<=^[^/]*\/).*/s, dropLeadingSlash), path])]);
   };
 
   /**

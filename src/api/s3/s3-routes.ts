@@ -106,8 +106,11 @@ export class S3Routes {
     request.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
     // These handlers authorize the request themselves, because the keys or credentials are in the body.
     if (handler.scope === 'body') return await handler.handle(request, bucket);
-    const authz = await authorizeOperation(request, operation.name, handler, bucket);
-    await handler.handle(request, authz, bucket);
+    // An import preserves the keys of its source, which may have both "/a" and "a".
+    const isLiteral = !request.key.startsWith('/') || handler.action === 's3:ImportObject';
+    const resolved = isLiteral ? request : await request.withResolvedKey(bucket);
+    const authz = await authorizeOperation(resolved, operation.name, handler, bucket);
+    await handler.handle(resolved, authz, bucket);
   }
 }
 

@@ -41,7 +41,7 @@ import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
 import { getNodeAccess } from './node-access.ts';
 import { createOidcProviders } from './oidc-providers.ts';
 
-export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaults'> {
+export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaults' | 'dropsLeadingSlash'> {
   /** Returns null until the node has started. */
   readonly node: () => DhtNode | null;
   /** Whether a restore is in progress, during which clients and jobs must not access the registers. */
@@ -148,6 +148,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
       getRecoveryEpoch: () => startedNode()?.recoveryEpoch ?? 0,
       confirmNoDownloads: async (upload) => (await node()?.confirmNoDownloads(upload)) ?? false,
       bucketDefaults: deps.bucketDefaults,
+      dropsLeadingSlash: deps.dropsLeadingSlash ?? false,
       ciphers,
       digestWorkers: new DigestWorkerPool(log, { threadsMax: settings.hashThreads }),
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),

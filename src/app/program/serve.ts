@@ -125,6 +125,7 @@ export async function serve(
     consoleListen: minio?.consoleListen,
     kmsKey: minio?.kmsKey,
     bucketDefaults: minio === null ? {} : MINIO_BUCKET_DEFAULTS,
+    dropsLeadingSlash: minio !== null,
     node: () => state.node,
     isInMaintenance: () => state.maintenanceReason !== null,
     clusterSecret: () => secret,

@@ -311,6 +311,7 @@ function createGateway(context: AppContext, access: Authenticator): App {
     ...(context.minio && {
       defaultCors: context.minio.defaultCors,
       rejectsExistingBucket: true,
+      sendsUtf8Overrides: true,
       translateSessionPolicy: extendExclusions,
     }),
   };

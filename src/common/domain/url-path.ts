@@ -10,6 +10,11 @@ export function hasDotSegment(key: string): boolean {
   return DOT_SEGMENT.test(key);
 }
 
+/** Returns the key under which MinIO stores a key that starts with a slash. A key of only slashes is unchanged. */
+export function dropLeadingSlash(key: string): string {
+  return key.startsWith('/') ? key.replace(/\/+/g, '/').slice(1) || key : key;
+}
+
 /**
  * Percent-encodes a key for a URL path. If the key has dot segments, its slashes are encoded too, so that clients do
  * not normalize the path. The keys "." and ".." cannot be protected this way.

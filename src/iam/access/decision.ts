@@ -66,6 +66,7 @@ export interface AccessRequest {
   readonly bucket: string | null;
   /** Null for a bucket-level action. */
   readonly key: string | null;
+  readonly dropsLeadingSlash?: PolicyRequest['dropsLeadingSlash'];
   /** Null if the bucket does not exist. */
   readonly settings: BucketAccess | null;
   /** Null if the object does not exist; undefined if it has not been read yet. */
@@ -251,6 +252,7 @@ function toPolicyRequest(request: AccessRequest, bucket: string): PolicyRequest 
     primaryAction,
     bucket,
     key,
+    dropsLeadingSlash: request.dropsLeadingSlash,
     conditionValues,
     isVersioned,
     isUploadOption,

@@ -18,6 +18,7 @@ import { getCanonicalId, getPrincipalName, type Principal } from './principal.ts
 import {
   canExtend,
   matchesWildcard,
+  replaceFirstText,
   substituteVariables,
   type Budget,
   type Pattern,
@@ -46,6 +47,8 @@ export interface PolicyRequest {
   readonly primaryAction?: Action;
   readonly bucket: string;
   readonly key: string | null;
+  /** "/a" and "a" may name the same object, so a statement that restricts either name restricts both. */
+  readonly dropsLeadingSlash?: boolean | undefined;
   /** The request stands for every resource whose ARN starts with its own. A statement applies if it may to any. */
   readonly isPrefix?: boolean;
   readonly conditionValues: ConditionValues;
@@ -134,12 +137,25 @@ class Evaluation implements MatchContext {
     return isKnown ? true : undefined;
   }
 
-  #matchesResource({ resources, isNotResource }: Statement): boolean {
+  #matchesResource({ isDeny, resources, isNotResource }: Statement): boolean {
     const matches = (pattern: Pattern): boolean => matchesWildcard(pattern, this.#resource, this.budget, this.resolve);
+    // Only the resources of a Deny and the exceptions of an Allow get the other name, so it never allows anything.
+    const isRestriction = isDeny !== isNotResource;
+    if (isRestriction && this.#request.dropsLeadingSlash === true && this.#matchesWithoutSlash(resources))
+      return !isNotResource;
     if (this.#request.isPrefix !== true) return resources.some(matches) !== isNotResource;
     // Only a pattern that ends in "*" excludes everything under the prefix.
     if (isNotResource) return !resources.some((pattern) => pattern.at(-1)?.length === 0 && matches(pattern));
     return resources.some((pattern) => matches(pattern) || this.#extendsResource(pattern));
+  }
+
+  #matchesWithoutSlash(resources: readonly Pattern[]): boolean {
+    const resource = dropSlashAfterBucket(this.#resource);
+    return resources.some((pattern) => {
+      const shortPattern = replaceFirstText(pattern, '/', dropSlashAfterBucket);
+      if (shortPattern === pattern && resource === this.#resource) return false;
+      return matchesWildcard(shortPattern, resource, this.budget, this.resolve);
+    });
   }
 
   #extendsResource(pattern: Pattern): boolean {
@@ -158,6 +174,11 @@ class Evaluation implements MatchContext {
     if (values === undefined) this.#unknownValueCount++;
     return values ?? [];
   }
+}
+
+/** @param arn - An object's ARN, or the part of a pattern that has the slash after the bucket name. */
+function dropSlashAfterBucket(arn: string): string {
+  return arn.replace(/^([^/]*\/)\/+/, '$1');
 }
 
 /**

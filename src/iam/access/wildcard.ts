@@ -50,6 +50,15 @@ export function parsePattern(text: string, { hasWildcards, hasVariables }: Patte
   return segments;
 }
 
+/** Rewrites the first literal text that contains `search`. Returns `pattern` itself if nothing changes. */
+export function replaceFirstText(pattern: Pattern, search: string, replace: (text: string) => string): Pattern {
+  for (const [i, segment] of pattern.entries())
+    for (const [j, token] of segment.entries())
+      if (typeof token === 'string' && token.includes(search))
+        return replace(token) === token ? pattern : pattern.with(i, segment.with(j, replace(token)));
+  return pattern;
+}
+
 export function listVariables(pattern: Pattern): readonly Variable[] {
   return pattern.flat().filter((token) => typeof token === 'object');
 }

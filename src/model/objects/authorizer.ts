@@ -16,6 +16,7 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isDataLost } from '../../common/domain/lost-record.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
+import { dropLeadingSlash } from '../../common/domain/url-path.ts';
 import { BUILT_IN_BUCKET, splitName, type Bucket } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import { snapshotAccess, type ObjectVersion } from '../records/object-version.ts';
@@ -23,7 +24,9 @@ import type { ObjectReader } from './object-reader.ts';
 
 export interface AuthorizerDeps {
   readonly buckets: Buckets;
-  readonly reader: Pick<ObjectReader, 'findForAuthorization'>;
+  readonly reader: Pick<ObjectReader, 'findForAuthorization' | 'hasVersions'>;
+  /** Whether "/a" is another name for the key "a", as in MinIO. A Deny of either name then covers both. */
+  readonly dropsLeadingSlash: boolean;
 }
 
 export interface AccessQuery extends Pick<AccessRequest, 'effects' | 'isProvisional' | 'mode' | 'sharedBudget'> {
@@ -35,10 +38,24 @@ export interface AccessQuery extends Pick<AccessRequest, 'effects' | 'isProvisio
 }
 
 export class Authorizer {
+  readonly dropsLeadingSlash: boolean;
   readonly #deps: AuthorizerDeps;
 
   constructor(deps: AuthorizerDeps) {
     this.#deps = deps;
+    this.dropsLeadingSlash = deps.dropsLeadingSlash;
+  }
+
+  /**
+   * Returns the key to authorize and to act on, for a key as a client spelled it. A key that is stored with a leading
+   * slash keeps it, so that it stays reachable.
+   *
+   * @throws DhtError if no quorum is available.
+   */
+  async resolveKey(bucket: Bucket, key: string): Promise<string> {
+    const shortKey = this.dropsLeadingSlash ? dropLeadingSlash(key) : key;
+    if (shortKey === key) return key;
+    return (await this.#deps.reader.hasVersions(formatName(bucket.name, key), bucket.id)) ? key : shortKey;
   }
 
   /**
@@ -49,7 +66,7 @@ export class Authorizer {
    * @throws DhtError if the object must be read and no quorum is available.
    */
   async authorize(query: AccessQuery, bucket: Bucket, key: string | null): Promise<Authorization | null> {
-    const decision = decide(toAccessRequest(query, bucket, key, undefined));
+    const decision = decide(toAccessRequest(query, bucket, key, undefined, this.dropsLeadingSlash));
     if (decision.kind !== 'needs-object') return decision.kind === 'granted' ? decision.authorization : null;
     let version: ObjectVersion | null = null;
     try {
@@ -96,7 +113,7 @@ export class Authorizer {
     key: string | null,
     version: ObjectVersion | null,
   ): Authorization | null {
-    const decision = decide(toAccessRequest(query, bucket, key, version));
+    const decision = decide(toAccessRequest(query, bucket, key, version, this.dropsLeadingSlash));
     return decision.kind === 'granted' ? decision.authorization : null;
   }
 
@@ -202,6 +219,7 @@ function toAccessRequest(
   bucket: Bucket | null,
   key: string | null,
   version: ObjectVersion | null | undefined,
+  dropsLeadingSlash = false,
 ): AccessRequest {
   const { versionId = null } = query;
   const areTagsKnown = version !== undefined && version?.hasUnverifiedTags !== true;
@@ -222,6 +240,7 @@ function toAccessRequest(
     isProvisional: areTagsKnown && query.isProvisional === true,
     bucket: bucket?.name ?? null,
     key,
+    dropsLeadingSlash,
     settings: bucket?.access ?? null,
     conditionValues,
     object: version && toObjectAccess(version),

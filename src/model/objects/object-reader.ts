@@ -1,6 +1,6 @@
 /** Reads object versions. Reads never help writers: they overlay the head's pending changes instead. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
-import { getLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
+import { isDataLost, getLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
 import type { BodyReader, ByteRange, GetRequest } from '../../common/domain/object-operation.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { LiveRecord } from '../../common/domain/stored-object.ts';
@@ -184,6 +184,16 @@ export class ObjectReader {
   async findForAuthorization(name: string, bucketId: Seq, versionId: string | null): Promise<ObjectVersion | null> {
     const stored = await this.#read(name, bucketId, versionId, METADATA_ONLY, false);
     return stored?.version.kind === 'object' ? stored.version : null;
+  }
+
+  /** Whether the key has any version, including a delete marker or a lost one. */
+  async hasVersions(name: string, bucketId: Seq): Promise<boolean> {
+    try {
+      return (await this.#read(name, bucketId, null, METADATA_ONLY)) !== null;
+    } catch (error) {
+      if (isDataLost(error)) return true;
+      throw error;
+    }
   }
 
   async #readAuthorized(

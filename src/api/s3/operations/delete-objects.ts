@@ -49,8 +49,11 @@ export async function deleteObjects(request: S3Request, initialBucket: Bucket): 
   const byKey = Map.groupBy(objects, (object) => object.requireChild('Key').text);
   const groups = [...byKey].sort(([a], [b]) => compareNames(a, b)).map(([, versions]) => versions);
   const deleteVersions = async (versions: readonly XmlElement[]): Promise<void> => {
+    // Resolved once: after the last version of "/a" is deleted, a repeated entry must not delete "a".
+    let resolvedKey: Promise<string> | undefined;
+    const resolveKey = (key: string): Promise<string> => (resolvedKey ??= request.resolveKey(bucket, key));
     for (const object of versions) {
-      const node = await deleteEntry(request, bucket, object, budget);
+      const node = await deleteEntry(request, bucket, object, budget, resolveKey);
       results.push(node);
       // A denied key involves no I/O. Yield, so that 1,000 policy evaluations in a row do not block the event loop.
       if (node?.[0] === 'Error' && (bucket.policy !== null || hasIdentityPolicies(request.principal)))
@@ -68,6 +71,7 @@ async function deleteEntry(
   initialBucket: Bucket,
   object: XmlElement,
   sharedBudget: Budget,
+  resolveKey: (key: string) => Promise<string>,
 ): Promise<XmlNode> {
   const key = object.requireChild('Key').text;
   const versionId = object.childText('VersionId');
@@ -84,14 +88,14 @@ async function deleteEntry(
       { principal, action, conditionValues, versionId, sharedBudget },
       bucket,
       // Accept keys above the S3 length limit, which the /v1 API may have written before the bucket was created.
-      versionId === null ? parseKey(key) : parseKey(key, MAX_OBJECT_NAME_BYTES - `${bucket.name}/`.length),
+      await resolveKey(versionId === null ? parseKey(key) : parseKey(key, MAX_OBJECT_NAME_BYTES - `${bucket.name}/`.length)),
     );
     if (authz === null) throw accessDenied();
     isAuthorized = true;
     const precondition = parseDeletePrecondition((header) => object.childText(CONDITION_ELEMENTS[header] ?? ''));
     const deletion = await deleteObjectOrVersion(request, authz, bucket, { versionId, precondition });
     const createdVersionId = deletion.isMarker && versionId === null ? deletion.versionId : null;
-    const fields = { action, key, versionId, createdVersionId, deleteMarker: deletion.isMarker || undefined };
+    const fields = { action, key: authz.key, versionId, createdVersionId, deleteMarker: deletion.isMarker || undefined };
     audit?.finishItem(fields, true, { requestId, status: 200 });
     const marker: readonly XmlNode[] = deletion.isMarker
       ? [

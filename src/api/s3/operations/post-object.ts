@@ -83,10 +83,12 @@ async function storeFile(
   context.audit?.set({ key: fields.get('key') });
   context.identity = await authenticate(request, fields);
   context.audit?.set({ user: context.user });
-  const key = parseKey(fields.get('key') ?? '');
+  const requestedKey = parseKey(fields.get('key') ?? '');
   const policy = fields.has('policy') ? parsePostPolicy(fields.get('policy') ?? '') : null;
   if (policy !== null) checkPostPolicy(policy, new Map([...fields, ['bucket', bucket.name]]), context.wallNow());
   if ((fields.get('bucket') ?? bucket.name) !== bucket.name) throw conflictingFieldError('bucket');
+  const key = await request.resolveKey(bucket, requestedKey);
+  context.audit?.set({ key });
   // Use only the form fields, because the signed policy covers neither the query nor the request headers.
   const formInputs = { headers: fieldsToHeaders(fields), query: new Map<string, string>() };
   const { headers, query } = selectInputs({ name: 'PostObject', isWrite: true, inputs }, formInputs);
