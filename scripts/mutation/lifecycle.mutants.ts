@@ -43,7 +43,11 @@ export const MUTANTS: readonly Mutant[] = [
         'in rule.expiration',
       ],
       ['a stored NoncurrentDays of 0 deletes versions', 'noncurrent.days < 1', 'false'],
-      ['a rule without days applies although it is not count-only', 'noncurrent.isCountOnly === true &&', 'noncurrent.days === 0 &&'],
+      [
+        'a rule without days applies although it is not count-only',
+        'noncurrent.isCountOnly === true &&',
+        'noncurrent.days === 0 &&',
+      ],
       ['a count-only rule keeps no version', '> 0) return noncurrent.kept', '> 0) return 0'],
       [
         'NoncurrentVersionExpiration ignores the filter',

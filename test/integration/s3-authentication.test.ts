@@ -135,6 +135,9 @@ describe('Signature Version 2', () => {
   test('two signed parameters cannot be merged into one', async () => {
     const resource = '/payroll/a?response-content-type=a&versionId=null';
     expect((await send('GET', presignV2(resource, 'GET\n\n\nEXPIRES\n', resource))).status).toBe(200);
+    const sendWith = async (name: string): Promise<number> =>
+      (await send('GET', presignV2(resource, 'GET\n\n\nEXPIRES\n', resource), { headers: { [name]: 'a' } })).status;
+    expect([await sendWith('x-amz-cf-id'), await sendWith('x-amz-meta-a')]).toEqual([200, 403]);
     const merged = resource.replace('&', '%26');
     expect((await send('GET', presignV2(merged, 'GET\n\n\nEXPIRES\n', resource))).code).toBe('AccessDenied');
   });

@@ -247,7 +247,14 @@ test('GetCallerIdentity names the user or the session, also in a presigned URL',
   const { text } = await callSts(ROOT_KEY, GET_IDENTITY);
   expect(text).toContain('<GetCallerIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/">');
   expect(getElement(text, 'Arn')).toBe('arn:aws:iam::000000000000:user/root');
-  const session = await assumeRole(ROOT_KEY, { RoleSessionName: 'job', RoleArn: 'any', PolicyArns: '', ExternalId: 'x', DurationSeconds: '', Tags: '' });
+  const session = await assumeRole(ROOT_KEY, {
+    RoleSessionName: 'job',
+    RoleArn: 'any',
+    PolicyArns: '',
+    ExternalId: 'x',
+    DurationSeconds: '',
+    Tags: '',
+  });
   const { path } = sign(session, { path: `/?${GET_IDENTITY}&X-Amz-Expires=60`, signQuery: true });
   expect(getElement((await send(path)).text, 'Arn')).toBe('arn:aws:sts::000000000000:assumed-role/root/job');
 });

@@ -516,12 +516,16 @@ function createV2Signature(request: SignedRequest, parameters: readonly Paramete
   const sha256 = getHeader(headers, 'x-amz-content-sha256') ?? '';
   const payload: Payload = SHA256.test(sha256) ? { kind: 'hashed', sha256 } : { kind: 'unsigned' };
   const matches = (secret: string, resource: string): boolean =>
-    heads.values().some((head) => HEADER_ENCODINGS.some((encoding) =>
-      constantTimeEqual(
-        createHmac('sha1', secret).update(head, encoding).update(resource).digest('base64'),
-        fields.signature,
-      ),
-    ));
+    heads
+      .values()
+      .some((head) =>
+        HEADER_ENCODINGS.some((encoding) =>
+          constantTimeEqual(
+            createHmac('sha1', secret).update(head, encoding).update(resource).digest('base64'),
+            fields.signature,
+          ),
+        ),
+      );
   return {
     keyId: fields.keyId,
     isPresigned: fields.isPresigned,

@@ -88,7 +88,10 @@ export async function parseAclRequest(
   }
   const root = await parseXmlBody(request, body, 'AccessControlPolicy');
   if ((root.child('Owner')?.childText('ID') ?? owner) !== owner) throw accessDenied();
-  const grants = root.requireChild('AccessControlList').childrenNamed('Grant').map((grant) => parseGrantElement(grant, owner));
+  const grants = root
+    .requireChild('AccessControlList')
+    .childrenNamed('Grant')
+    .map((grant) => parseGrantElement(grant, owner));
   return await resolveGrants(request, grants, [request.user, owner, ...listGranteeIds(acl)]);
 }
 
@@ -122,7 +125,8 @@ function parseGrantElement(grant: XmlElement, owner: string): RequestedGrant {
   const [granteeType, extraGranteeType] = GRANTEE_TYPES.filter(
     ({ element }) => (grantee.childText(element) ?? '') !== '',
   );
-  const declaredType = Object.entries(grantee.attributes).find(([name]) => /(?:^|:)type$/.test(name))?.[1] ?? grantee.childText('Type');
+  const declaredType =
+    Object.entries(grantee.attributes).find(([name]) => /(?:^|:)type$/.test(name))?.[1] ?? grantee.childText('Type');
   // MinIO returns a private ACL as one grant to a user without an ID.
   if (granteeType === undefined && declaredType === 'CanonicalUser' && permission === 'FULL_CONTROL')
     return { kind: 'id', value: owner, permission };

@@ -12,7 +12,8 @@ const IMPOSSIBLE_EVENTS = new Set([
   ...['s3:LifecycleTransition', 's3:IntelligentTiering', 's3:ReducedRedundancyLostObject'],
 ]);
 /** MinIO's events for reads and buckets are never sent, but `mc` includes them by default. */
-const UNSENT_EVENT = /^s3:(?:ObjectAccessed:(?:\*|Get(?:Retention|LegalHold)?|Head|Attributes)|ObjectRemoved:NoOP|Bucket(?:Created|Removed):\*)$/;
+const UNSENT_EVENT =
+  /^s3:(?:ObjectAccessed:(?:\*|Get(?:Retention|LegalHold)?|Head|Attributes)|ObjectRemoved:NoOP|Bucket(?:Created|Removed):\*)$/;
 
 /**
  * Returns the filter without the wildcards that MinIO allows and that change nothing, as in "*.jpg".

@@ -170,7 +170,10 @@ export function buildObjectResponseHeaders(request: S3Request, bucket: Bucket, v
   return headers;
 }
 
-function buildMetadataHeaders({ query, service }: S3Request, { contentType, user, headers: stored }: ObjectMetadata): string[] {
+function buildMetadataHeaders(
+  { query, service }: S3Request,
+  { contentType, user, headers: stored }: ObjectMetadata,
+): string[] {
   const headers: string[] = [];
   for (const [name, parameter] of OVERRIDABLE_HEADERS) {
     const text = query.get(parameter);

@@ -360,7 +360,7 @@ export function splitCopySource(header: string): { readonly path: string; readon
   ).replace(/^\//, '');
   return {
     path,
-    versionId: separatorIndex < 0 ? null : (parseQuery(header.slice(separatorIndex + 1)).get('versionId') || null),
+    versionId: separatorIndex < 0 ? null : parseQuery(header.slice(separatorIndex + 1)).get('versionId') || null,
   };
 }
 

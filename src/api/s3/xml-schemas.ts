@@ -56,7 +56,12 @@ const LIFECYCLE_RULE = element({
   Status: required('token'),
   Prefix: 'string',
   Filter: element({ ...CONDITIONS, And: element(CONDITIONS) }),
-  Expiration: element({ Date: 'token', Days: 'integer', ExpiredObjectDeleteMarker: emptyOr('boolean'), ExpiredObjectAllVersions: FALSE }),
+  Expiration: element({
+    Date: 'token',
+    Days: 'integer',
+    ExpiredObjectDeleteMarker: emptyOr('boolean'),
+    ExpiredObjectAllVersions: FALSE,
+  }),
   NoncurrentVersionExpiration: element({
     NoncurrentDays: 'integer',
     NewerNoncurrentVersions: 'integer',
@@ -91,7 +96,9 @@ const CORS_RULE = element({
 });
 
 const GRANT = element({
-  Grantee: required(element({ ID: 'token', DisplayName: 'string', EmailAddress: 'token', URI: 'token', Type: 'token' })),
+  Grantee: required(
+    element({ ID: 'token', DisplayName: 'string', EmailAddress: 'token', URI: 'token', Type: 'token' }),
+  ),
   Permission: required('token'),
 });
 
@@ -127,7 +134,12 @@ const REPLICATION_RULE = element({
   Priority: emptyOr('integer'),
   Status: required('token'),
   Prefix: 'string',
-  Filter: element({ Prefix: 'string', Tag: NO_TAG, And: element({ Prefix: 'string', Tag: NO_TAG }), Not: 'unsupported' }),
+  Filter: element({
+    Prefix: 'string',
+    Tag: NO_TAG,
+    And: element({ Prefix: 'string', Tag: NO_TAG }),
+    Not: 'unsupported',
+  }),
   DeleteMarkerReplication: OPTIONAL_STATUS,
   DeleteReplication: OPTIONAL_STATUS,
   ExistingObjectReplication: OPTIONAL_STATUS,

@@ -165,7 +165,8 @@ function* buildTree(text: string, document: XmlDocumentName): Generator<void, Xm
     const closed = openElements.pop();
     const parent = openElements.at(-1);
     if (closed === undefined) return;
-    const isAbsent = findRule(parent?.content, closed.element)?.isEmptyAbsent === true && closed.element.text.trim() === '';
+    const isAbsent =
+      findRule(parent?.content, closed.element)?.isEmptyAbsent === true && closed.element.text.trim() === '';
     if (!isAbsent) validateContent(closed, parent?.element.name);
     if (isAbsent || closed.content instanceof RegExp) parent?.element.children.pop();
   };

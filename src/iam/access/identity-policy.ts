@@ -69,7 +69,8 @@ export function deniesService(policy: Policy, service: OtherService): boolean {
 function parseStatement(value: unknown, hasVariables: boolean): Statement {
   const elements = requireObject(value, 'A Statement', STATEMENT_ELEMENTS);
   // MinIO ignores a Principal, so its policies often have "*", which restricts nothing.
-  if (!ANY_PRINCIPAL.test(JSON.stringify(elements['Principal'] ?? '*'))) fail('An identity policy has no Principal: it applies to whom it is attached.');
+  if (!ANY_PRINCIPAL.test(JSON.stringify(elements['Principal'] ?? '*')))
+    fail('An identity policy has no Principal: it applies to whom it is attached.');
   const isDeny = parseEffect(elements);
   const [names, isNotAction] = parseNegatable(elements, 'Action');
   const actions = names.flatMap((name) => parseAction(name, isDeny && !isNotAction));

@@ -88,14 +88,22 @@ async function deleteEntry(
       { principal, action, conditionValues, versionId, sharedBudget },
       bucket,
       // Accept keys above the S3 length limit, which the /v1 API may have written before the bucket was created.
-      await resolveKey(versionId === null ? parseKey(key) : parseKey(key, MAX_OBJECT_NAME_BYTES - `${bucket.name}/`.length)),
+      await resolveKey(
+        versionId === null ? parseKey(key) : parseKey(key, MAX_OBJECT_NAME_BYTES - `${bucket.name}/`.length),
+      ),
     );
     if (authz === null) throw accessDenied();
     isAuthorized = true;
     const precondition = parseDeletePrecondition((header) => object.childText(CONDITION_ELEMENTS[header] ?? ''));
     const deletion = await deleteObjectOrVersion(request, authz, bucket, { versionId, precondition });
     const createdVersionId = deletion.isMarker && versionId === null ? deletion.versionId : null;
-    const fields = { action, key: authz.key, versionId, createdVersionId, deleteMarker: deletion.isMarker || undefined };
+    const fields = {
+      action,
+      key: authz.key,
+      versionId,
+      createdVersionId,
+      deleteMarker: deletion.isMarker || undefined,
+    };
     audit?.finishItem(fields, true, { requestId, status: 200 });
     const marker: readonly XmlNode[] = deletion.isMarker
       ? [

@@ -1,7 +1,13 @@
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { Bucket } from '../../../model/buckets/bucket.ts';
 import { S3Error } from '../../http/s3-error.ts';
-import { buildPageNodes, buildVersionNodes, createMetadataBuilder, loadOwnerNodes, parseListing } from '../listing-request.ts';
+import {
+  buildPageNodes,
+  buildVersionNodes,
+  createMetadataBuilder,
+  loadOwnerNodes,
+  parseListing,
+} from '../listing-request.ts';
 import type { S3Request } from '../s3-request.ts';
 import type { XmlNode } from '../xml.ts';
 

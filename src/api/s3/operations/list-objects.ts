@@ -77,7 +77,12 @@ async function respondWithKeys(
   const buildMetadata = createMetadataBuilder(request, bucket, false);
   const contents = page.objects.map(({ key, version }): XmlNode => [
     'Contents',
-    [['Key', encode(key)], ...buildVersionNodes(version), buildOwner?.(version) ?? null, ...buildMetadata(key, version)],
+    [
+      ['Key', encode(key)],
+      ...buildVersionNodes(version),
+      buildOwner?.(version) ?? null,
+      ...buildMetadata(key, version),
+    ],
   ]);
   request.respondXml(['ListBucketResult', buildPageNodes(bucket, listing, page, extraNodes(page), contents)]);
 }

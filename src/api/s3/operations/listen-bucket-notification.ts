@@ -44,7 +44,11 @@ export const listenBucketNotification: ResourceHandler = async (request, _authz,
 function parseFilter({ req, query }: S3Request): EventFilter {
   const parameters = parseParameters(parseRequestTarget(req.url ?? '').query);
   const events = new Set(parameters.filter(([name]) => name === 'events').map(([, value]) => value));
-  return parseEventFilter({ events: [...events], prefix: query.get('prefix') ?? '', suffix: query.get('suffix') ?? '' });
+  return parseEventFilter({
+    events: [...events],
+    prefix: query.get('prefix') ?? '',
+    suffix: query.get('suffix') ?? '',
+  });
 }
 
 /** A line without records is a keep-alive. */

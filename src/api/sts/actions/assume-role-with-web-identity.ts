@@ -35,7 +35,13 @@ const ERROR_CODES: Readonly<Partial<Record<OidcFailure, StsCode>>> = {
 
 export const assumeRoleWithWebIdentity: StsAction = {
   // MinIO's SDKs also send the provider's other tokens, which are not needed.
-  parameters: ['RoleArn', 'WebIdentityToken', 'WebIdentityAccessToken', 'WebIdentityRefreshToken', ...SESSION_PARAMETERS],
+  parameters: [
+    'RoleArn',
+    'WebIdentityToken',
+    'WebIdentityAccessToken',
+    'WebIdentityRefreshToken',
+    ...SESSION_PARAMETERS,
+  ],
   async handle(request) {
     try {
       return await assumeRole(request);

@@ -146,6 +146,18 @@ describe('NoncurrentVersionExpiration', () => {
     expect(await scanAfter(fixture, 2)).toEqual(['a5', 'a4', 'a3', 'b5', 'b4', 'b3']);
   });
 
+  test('a count-only rule deletes all but the newest noncurrent versions, regardless of age', async () => {
+    const fixture = await setUp({ noncurrent: { days: 0, kept: 2, isCountOnly: true } });
+    for (const n of [1, 2, 3, 4, 5]) await fixture.put(String(n));
+    expect(await scanAfter(fixture, 0)).toEqual(['5', '4', '3']);
+  });
+
+  test('a rule that release 0.2.0 stored without NoncurrentDays stays without effect', async () => {
+    const fixture = await setUp({ noncurrent: { days: 0, kept: 1 } });
+    for (const n of [1, 2, 3]) await fixture.put(String(n));
+    expect(await scanAfter(fixture, 5)).toEqual(['3', '2', '1']);
+  });
+
   test.each<Partial<LifecycleRule>>([
     { ...NONCURRENT, prefix: 'b' },
     { ...NONCURRENT, tags: TEMPORARY },

@@ -1,0 +1,37 @@
+import { createMutants, type Mutant } from './mutant.ts';
+
+const TESTS = ['test/integration/s3-minio-inputs.test.ts'];
+
+/** Bugs by which accepting MinIO's inputs would widen access or delete too much. */
+export const MUTANTS: readonly Mutant[] = [
+  ...createMutants('src/iam/access/policy.ts', TESTS, [
+    ['slash: a Deny covers only one name', 'isRestriction = isDeny !== isNotResource', 'isRestriction = false'],
+    ['slash: an Allow covers both names', 'isRestriction = isDeny !== isNotResource', 'isRestriction = true'],
+  ]),
+  ...createMutants('src/model/objects/authorizer.ts', TESTS, [
+    ['slash: a stored key loses its slash', '? key : shortKey', '? shortKey : shortKey'],
+  ]),
+  ...createMutants('src/api/s3/operations/delete-objects.ts', TESTS, [
+    ['slash: a repeated entry deletes the other key', 'resolvedKey ??=', 'resolvedKey ='],
+  ]),
+  ...createMutants('src/api/s3/s3-request.ts', TESTS, [
+    ['slash: a copy source evades its condition', '!this.store.authorizer.dropsLeadingSlash', 'true'],
+  ]),
+  ...createMutants('src/api/s3/operation-inputs.ts', TESTS, [
+    ['inputs: an empty If-Match makes a write unconditional', "'if-match' && !isWrite", "'if-match'"],
+    ["inputs: MinIO's extensions are ignored", 'MINIO_EXTENSIONS.has(input)', 'false'],
+  ]),
+  ...createMutants('src/api/s3/listing-request.ts', TESTS, [
+    ['inputs: listed metadata needs no permission', "isAllowed('s3:GetObject')", 'true'],
+    ['inputs: listed tags need no permission', "isAllowed('s3:GetObjectTagging')", 'true'],
+  ]),
+  ...createMutants('src/api/http/signature.ts', TESTS, [
+    ['inputs: any header may be unsigned', '!TRANSIT_HEADER.test(name)', 'false'],
+  ]),
+  ...createMutants('src/api/s3/operations/bucket-lifecycle.ts', TESTS, [
+    ['inputs: a noncurrent rule needs neither days nor a count', 'if (kept === 0) throw', 'if (false) throw'],
+  ]),
+  ...createMutants('src/iam/access/policy-parser.ts', TESTS, [
+    ['account: an Allow for the account allows all users', 'deniesAllUsers = isDeny &&', 'deniesAllUsers ='],
+  ]),
+];

@@ -1,0 +1,286 @@
+/** Tests the inputs that MinIO accepts and AWS may not, and that MinIO's extensions are never ignored. */
+import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { ACCOUNT_ID } from '../../src/iam/access/account.ts';
+import type { Credential } from '../../src/iam/identity/identities.ts';
+import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
+import { buildPresignedQuery } from '../support/sign-request.ts';
+
+type Headers = Readonly<Record<string, string>>;
+
+/** Behaves as `dht server` does. */
+let gateway: S3Gateway;
+let anna: Credential;
+let bucketCount = 0;
+
+beforeAll(async () => {
+  gateway = await S3Gateway.start(undefined, undefined, undefined, true);
+  anna = await gateway.addUser('anna');
+});
+afterAll(() => gateway.stop());
+
+async function expectOk(method: string, target: string, body = '', headers: Headers = {}): Promise<S3Response> {
+  const response = await gateway.send(method, target, { body, headers });
+  expect([response.code, response.status < 300]).toEqual([null, true]);
+  return response;
+}
+
+/** Returns the path of a new bucket that has the object "a". */
+async function createBucket(headers: Headers = {}): Promise<string> {
+  const bucket = `/bucket-${++bucketCount}`;
+  await expectOk('PUT', bucket, '', headers);
+  await expectOk('PUT', `${bucket}/a`, 'plain');
+  return bucket;
+}
+
+const findAll = (xml: string, name: string): string[] =>
+  [...xml.matchAll(new RegExp(`<${name}>([^<]*)<`, 'g'))].map(([, text = '']) => text);
+const listKeys = async (bucket: string): Promise<string[]> => findAll((await expectOk('GET', bucket)).text, 'Key');
+const toBase64 = (text: string): string => Buffer.from(text).toString('base64');
+const toDeleteXml = (...keys: string[]): string =>
+  `<Delete>${keys.map((key) => `<Object><Key>${key}</Key></Object>`).join('')}</Delete>`;
+const putPolicy = (bucket: string, ...statements: object[]): Promise<S3Response> => {
+  const defaults = { Effect: 'Allow', Principal: '*', Action: 's3:*', Resource: `arn:aws:s3:::${bucket.slice(1)}*` };
+  const Statement = statements.map((statement) => ({ ...defaults, ...statement }));
+  return expectOk('PUT', `${bucket}?policy`, JSON.stringify({ ID: 'id', Version: '', Statement }));
+};
+const getStatus = async (method: string, target: string, headers: Headers = {}): Promise<number> =>
+  (await gateway.send(method, target, { credential: anna, headers })).status;
+
+describe('headers and parameters', () => {
+  const CONTEXT = 'x-amz-server-side-encryption-context';
+
+  test.each<[string, string, Headers, string | null]>([
+    ['PUT', '/a', { 'x-amz-storage-class': '', 'x-amz-checksum-crc32': '', 'if-none-match': '' }, null],
+    ['PUT', '/a', { [CONTEXT]: toBase64('{}') }, null],
+    ['PUT', '/a', { [CONTEXT]: toBase64('{"a":"b"}') }, 'NotImplemented'],
+    ['PUT', '/a', { [CONTEXT]: '!' }, 'NotImplemented'],
+    ['PUT', '/a', { 'if-match': '' }, 'PreconditionFailed'],
+    ['PUT', '/a', { 'x-amz-server-side-encryption-customer-key': '' }, 'InvalidArgument'],
+    ['GET', '/a?partNumber=&versionId=', { 'if-match': '' }, null],
+    ['GET', '?encoding-type=', {}, null],
+    ['GET', '?encoding-type=URL', {}, null],
+    ['DELETE', '/a?versionId=00000000000001&versionId=', {}, 'InvalidArgument'],
+    ['GET', '/a', { 'x-amz-expected-bucket-owner': ACCOUNT_ID }, null],
+    ['GET', '/a', { 'x-amz-expected-bucket-owner': '999999999999' }, 'AccessDenied'],
+    ['DELETE', '/a', { 'x-minio-force-delete': 'true' }, 'NotImplemented'],
+    ['DELETE', '/a?X-Minio-Force-Delete=true', {}, 'NotImplemented'],
+    ['DELETE', '/a', { 'x-minio-force-delete': 'false' }, null],
+    ['DELETE', '', { 'x-minio-force-delete': 'true' }, 'BucketNotEmpty'],
+    ['PUT', '/a', { 'x-minio-source-mtime': '2020-01-01T00:00:00Z' }, 'NotImplemented'],
+    ['PUT', '/a', { 'x-minio-meta-flag': 'false' }, 'NotImplemented'],
+    ['GET', '/a.zip/b', { 'x-minio-extract': 'true' }, 'NotImplemented'],
+    ['GET', '?list-type=2&prefix=a.zip%2F', { 'x-minio-extract': 'true' }, 'NotImplemented'],
+    ['GET', '/a', { 'x-minio-extract': 'true' }, null],
+    ['GET', '/a?lambdaArn=redact', {}, 'NotImplemented'],
+    ['GET', '?replication-metrics=2', {}, 'NotImplemented'],
+  ])('%s %s with %j returns the error %s', async (method, target, headers, code) => {
+    expect((await gateway.send(method, (await createBucket()) + target, { headers })).code).toBe(code);
+  });
+
+  test('a policy sees a lower-case lock mode in upper case', async () => {
+    const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
+    const Condition = { StringEquals: { 's3:object-lock-mode': 'COMPLIANCE' } };
+    await putPolicy(bucket, {}, { Effect: 'Deny', Condition });
+    const put = (mode: string): Promise<number> =>
+      getStatus('PUT', `${bucket}/b`, {
+        'x-amz-object-lock-mode': mode,
+        'x-amz-object-lock-retain-until-date': '2090-01-01',
+      });
+    expect([await put('governance'), await put('compliance')]).toEqual([200, 403]);
+  });
+
+  test('only the headers of a CDN may be added to a presigned URL', async () => {
+    const path = `${await createBucket()}/a`;
+    const url = `${path}?${buildPresignedQuery(ROOT_KEY, { method: 'PUT', host: gateway.host, path })}`;
+    const put = async (name: string): Promise<number> =>
+      (await gateway.sendWithToken('PUT', url, { headers: { [name]: 'private' } })).status;
+    expect([await put('x-amz-cf-id'), await put('x-amz-acl'), await put('x-amz-future')]).toEqual([200, 403, 403]);
+  });
+
+  test('a response override is sent as UTF-8, and cannot add a header', async () => {
+    const target = `${await createBucket()}/a?response-content-disposition=`;
+    const { headers } = await expectOk('GET', target + encodeURIComponent('日本ü'));
+    expect(Buffer.from(headers['content-disposition'] ?? '', 'latin1').toString()).toBe('日本ü');
+    expect((await gateway.send('GET', `${target}a%0D%0Ab`)).code).toBe('InvalidArgument');
+  });
+
+  test.each(['list-type=2', 'versions'])('?%s&metadata=true shows what the client may read', async (listing) => {
+    const bucket = await createBucket();
+    for (const key of ['open', 'secret'])
+      await expectOk('PUT', `${bucket}/${key}`, '', { 'x-amz-meta-my-name': key, 'x-amz-tagging': `k=${key}` });
+    await putPolicy(bucket, {}, { Effect: 'Deny', Action: 's3:Get*', Resource: 'arn:aws:s3:::*/secret' });
+    const { text } = await gateway.send('GET', `${bucket}?${listing}&metadata=true`, { credential: anna });
+    expect([findAll(text, 'X-Amz-Meta-My-Name'), findAll(text, 'UserTags')]).toEqual([['open'], ['k=open']]);
+    expect((await expectOk('GET', `${bucket}?${listing}`)).text).not.toContain('<User');
+  });
+});
+
+describe('documents', () => {
+  const toLifecycleXml = (rule: string): string =>
+    `<LifecycleConfiguration><Rule><Status>Enabled</Status>${rule}</Rule>` +
+    '<ExpiryUpdatedAt>2026-01-01T00:00:00Z</ExpiryUpdatedAt></LifecycleConfiguration>';
+  const toNoncurrentXml = (count: string): string =>
+    `<NoncurrentVersionExpiration><NewerNoncurrentVersions>${count}</NewerNoncurrentVersions>` +
+    '</NoncurrentVersionExpiration>';
+  const toExpirationXml = (allVersions: boolean): string =>
+    `<Expiration><Days>1</Days><ExpiredObjectAllVersions>${allVersions}</ExpiredObjectAllVersions></Expiration>`;
+  const toAclXml = (permission: string): string =>
+    '<AccessControlPolicy><Owner><ID></ID><DisplayName></DisplayName></Owner><AccessControlList><Grant>' +
+    `<Grantee xsi:type="CanonicalUser"><Type>CanonicalUser</Type></Grantee><Permission>${permission}</Permission>` +
+    '</Grant></AccessControlList></AccessControlPolicy>';
+  const toVersioningXml = (extra: string): string =>
+    `<VersioningConfiguration><Status>Enabled</Status>${extra}</VersioningConfiguration>`;
+
+  test.each([
+    ['?lifecycle', toLifecycleXml(toNoncurrentXml('3')), toNoncurrentXml('3')],
+    ['?lifecycle', toLifecycleXml(toExpirationXml(false)), '<Expiration><Days>1</Days></Expiration>'],
+    ['?lifecycle', toLifecycleXml(`<Filter><Tag><Key>k</Key></Tag></Filter>${toNoncurrentXml('1')}`), '<Key>k</Key>'],
+    ['?acl', toAclXml('FULL_CONTROL'), '<ID>root</ID><DisplayName>root</DisplayName></Grantee>'],
+    ['?versioning', '<VersioningConfiguration/>', '"></VersioningConfiguration>'],
+    ['?versioning', toVersioningXml('<MfaDelete/><ExcludeFolders>false</ExcludeFolders>'), 'Enabled'],
+    ['?policy', '{"Version":"","Statement":[]}', '[]'],
+  ])('PUT %s is accepted and read back (%#)', async (target, body, expected) => {
+    const bucket = await createBucket();
+    await expectOk('PUT', bucket + target, body);
+    expect((await expectOk('GET', bucket + target)).text).toContain(expected);
+  });
+
+  test.each([
+    ['?lifecycle', 'MalformedXML', toLifecycleXml(toNoncurrentXml('0'))],
+    ['?lifecycle', 'MalformedXML', toLifecycleXml(toNoncurrentXml(''))],
+    ['?lifecycle', 'MalformedXML', toLifecycleXml(`<Filter><ObjectSizeLessThan/></Filter>${toExpirationXml(false)}`)],
+    ['?lifecycle', 'NotImplemented', toLifecycleXml(toExpirationXml(true))],
+    ['?lifecycle', 'NotImplemented', toLifecycleXml('<DelMarkerExpiration><Days>1</Days></DelMarkerExpiration>')],
+    ['?acl', 'MalformedACLError', toAclXml('READ')],
+    ['?versioning', 'NotImplemented', toVersioningXml('<ExcludeFolders>true</ExcludeFolders>')],
+    ['?versioning', 'NotImplemented', toVersioningXml('<ExcludedPrefixes><Prefix>a</Prefix></ExcludedPrefixes>')],
+  ])('PUT %s returns %s (%#)', async (target, code, body) => {
+    expect((await gateway.send('PUT', (await createBucket()) + target, { body })).code).toBe(code);
+  });
+
+  test("accepts MinIO's replication rule, unless it selects tags or only one kind of deletion", async () => {
+    const bucket = await createBucket();
+    await expectOk('PUT', '/copy');
+    const connection = { endpoint: `http://${gateway.host}`, region: 'us-east-1', key: ROOT_KEY };
+    await gateway.replication.targets.add('5e1f', connection, false);
+    const put = async (versionDeletes: string, tag: string): Promise<string | null> => {
+      const body =
+        '<ReplicationConfiguration><Rule><Status>Enabled</Status><Priority>1</Priority>' +
+        '<DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>' +
+        `<DeleteReplication><Status>${versionDeletes}</Status></DeleteReplication>` +
+        '<Destination><Bucket>arn:minio:replication::5e1f:copy</Bucket><StorageClass/></Destination>' +
+        '<SourceSelectionCriteria><ReplicaModifications><Status>Enabled</Status></ReplicaModifications>' +
+        `</SourceSelectionCriteria><Filter><Prefix/><And><Prefix>logs/</Prefix></And><Tag>${tag}</Tag></Filter>` +
+        '<ExistingObjectReplication><Status/></ExistingObjectReplication></Rule><Role/></ReplicationConfiguration>';
+      return (await gateway.send('PUT', `${bucket}?replication`, { body })).code;
+    };
+    expect([await put('Disabled', ''), await put('Enabled', '<Key>k</Key>')]).toEqual([
+      'NotImplemented',
+      'NotImplemented',
+    ]);
+    expect(await put('Enabled', '')).toBeNull();
+    expect(findAll((await expectOk('GET', `${bucket}?replication`)).text, 'Prefix')).toEqual(['logs/']);
+  });
+
+  test.each([ACCOUNT_ID, `arn:aws:iam::${ACCOUNT_ID}:root`])('the principal %s only denies users', async (AWS) => {
+    const bucket = await createBucket();
+    await putPolicy(bucket, { Principal: { AWS } });
+    expect(await getStatus('GET', `${bucket}/a`)).toBe(403);
+    await putPolicy(bucket, { Principal: { AWS: `arn:aws:iam::${ACCOUNT_ID}:user/anna` } });
+    expect(await getStatus('GET', `${bucket}/a`)).toBe(200);
+    await putPolicy(bucket, {}, { Effect: 'Deny', Principal: { AWS } });
+    expect(await getStatus('GET', `${bucket}/a`)).toBe(403);
+    expect((await gateway.sendWithToken('GET', `${bucket}/a`)).status).toBe(200);
+  });
+});
+
+describe('a leading slash', () => {
+  /** Stores the key with its slash, as `dht node` does. */
+  async function putLiteral(bucket: string, key: string): Promise<void> {
+    const init = { key: `${ROOT_KEY.id}:${ROOT_KEY.secret}`, body: 'literal' };
+    expect((await gateway.sendWithToken('PUT', `/v1/objects${bucket}/${key}`, init)).status).toBe(201);
+  }
+
+  test('is kept by dht node', async () => {
+    const node = await S3Gateway.start();
+    for (const path of ['/files', '/files//a']) await node.send('PUT', path);
+    const { text } = await node.send('GET', '/files');
+    await node.stop();
+    expect(findAll(text, 'Key')).toEqual(['/a']);
+  });
+
+  test('is dropped by every operation on a key', async () => {
+    const bucket = await createBucket();
+    expect((await expectOk('GET', `${bucket}//a`)).text).toBe('plain');
+    await expectOk('PUT', `${bucket}///put//b`);
+    await expectOk('PUT', '//hosted', '', { host: `${bucket.slice(1)}.s3.test` });
+    await expectOk('PUT', `${bucket}//copy`, '', { 'x-amz-copy-source': `${bucket}//a` });
+    const body = new FormData();
+    body.set('key', '/form');
+    body.set('file', new Blob(['x']));
+    await gateway.sendWithToken('POST', bucket, { key: `${ROOT_KEY.id}:${ROOT_KEY.secret}`, body });
+    const [id] = findAll((await expectOk('POST', `${bucket}//parts?uploads`)).text, 'UploadId');
+    const { etag } = (await expectOk('PUT', `${bucket}//parts?partNumber=1&uploadId=${id}`, 'x')).headers;
+    const parts = `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>${etag}</ETag></Part>`;
+    await expectOk('POST', `${bucket}//parts?uploadId=${id}`, `${parts}</CompleteMultipartUpload>`);
+    expect(await listKeys(bucket)).toEqual(['a', 'copy', 'form', 'hosted', 'parts', 'put/b']);
+    await expectOk('POST', `${bucket}?delete`, toDeleteXml('/a', '/copy', '/form', '/hosted', '/parts'));
+    await expectOk('DELETE', `${bucket}//put/b`);
+    // This names the key "/", never the bucket.
+    await expectOk('DELETE', `${bucket}//`);
+    expect(await listKeys(bucket)).toEqual([]);
+  });
+
+  test('is kept for a stored key, whose deletion spares the key without it', async () => {
+    const bucket = await createBucket();
+    await putLiteral(bucket, '/a');
+    expect((await expectOk('GET', `${bucket}//a`)).text).toBe('literal');
+    expect(findAll((await expectOk('GET', `${bucket}?prefix=%2F`)).text, 'Key')).toEqual(['/a']);
+    await expectOk('POST', `${bucket}?delete`, toDeleteXml('/a', '/a'));
+    expect(await listKeys(bucket)).toEqual(['a']);
+  });
+
+  test('is kept for a key behind a delete marker, and for an upload that was created with it', async () => {
+    const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
+    await putLiteral(bucket, '/a');
+    const [id] = findAll((await expectOk('POST', `${bucket}//a?uploads`)).text, 'UploadId');
+    await expectOk('DELETE', `${bucket}//a`);
+    expect((await gateway.send('GET', `${bucket}//a`)).code).toBe('NoSuchKey');
+    for (const versionId of findAll((await expectOk('GET', `${bucket}?prefix=%2F&versions`)).text, 'VersionId'))
+      await expectOk('DELETE', `${bucket}//a?versionId=${versionId}`);
+    expect((await expectOk('GET', `${bucket}//a`)).text).toBe('plain');
+    await expectOk('DELETE', `${bucket}//a?uploadId=${id}`);
+  });
+
+  test.each([
+    (arn: string) => [{}, { Effect: 'Deny', Resource: `${arn}/secret/*` }],
+    (arn: string) => [{}, { Effect: 'Deny', Resource: `${arn}//secret/*` }],
+    (arn: string) => [{ Resource: undefined, NotResource: `${arn}/secret/*` }],
+    (arn: string) => [{}, { Effect: 'Deny', Resource: undefined, NotResource: `${arn}/a` }],
+  ])('gets around no restriction (%#)', async (getStatements) => {
+    const bucket = await createBucket();
+    await expectOk('PUT', `${bucket}//secret/new`);
+    await putLiteral(bucket, '/secret/old');
+    await putPolicy(bucket, ...getStatements(`arn:aws:s3:::${bucket.slice(1)}`));
+    for (const key of ['secret/new', '/secret/new', '//secret/new', '/secret/old']) {
+      const copy = await getStatus('PUT', `${bucket}/a`, { 'x-amz-copy-source': `${bucket}/${key}` });
+      expect([await getStatus('GET', `${bucket}/${key}`), copy]).toEqual([403, 403]);
+      const { text } = await gateway.send('POST', `${bucket}?delete`, { credential: anna, body: toDeleteXml(key) });
+      expect(text).toContain('AccessDenied');
+    }
+    expect(await getStatus('GET', `${bucket}//a`)).toBe(200);
+  });
+
+  test('does not extend an Allow to a stored key, or hide a copy source from a condition', async () => {
+    const bucket = await createBucket();
+    await putLiteral(bucket, '/public/a');
+    await putPolicy(bucket, { Resource: `arn:aws:s3:::${bucket.slice(1)}/public/*` });
+    expect(await getStatus('GET', `${bucket}//public/a`)).toBe(403);
+    await putPolicy(
+      bucket,
+      {},
+      { Effect: 'Deny', Condition: { StringEquals: { 's3:x-amz-copy-source': `${bucket}/a` } } },
+    );
+    expect(await getStatus('PUT', `${bucket}/b`, { 'x-amz-copy-source': `${bucket}//a` })).toBe(403);
+  });
+});
