@@ -28,13 +28,15 @@ export interface ListingRequest extends PageRequest {
 export function parseListing(request: S3Request): ListingRequest {
   const { query } = request;
   const delimiter = query.get('delimiter') ?? '';
-  const factor = request.parseFlag('?metadata') ? METADATA_SIZE_FACTOR : 1;
+  const includesMetadata = request.parseFlag('?metadata');
+  const factor = includesMetadata ? METADATA_SIZE_FACTOR : 1;
   const limit = Math.min(request.parseIntegerParameter('max-keys', MAX_KEYS, 0, 2 ** 31 - 1), MAX_KEYS / factor);
   return {
     prefix: query.get('prefix') ?? '',
     delimiter: delimiter === '' ? null : delimiter,
     limit,
-    getPageBytes: (pageCount) => estimateListingBytes(pageCount * factor * limit),
+    includesMetadata,
+    getPageBytes: (pageCount) => factor * estimateListingBytes(pageCount * limit),
     encode: createKeyEncoder(request),
     isEncoded: isUrlEncoded(request),
   };

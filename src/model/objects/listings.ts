@@ -47,10 +47,12 @@ export interface PageRequest {
   readonly delimiter: string | null;
   /** Maximum entries and common prefixes combined, at most MAX_LIST_PAGE_SIZE. */
   readonly limit: number;
+  /** Keeps the user metadata of keys and versions, which can take 100 KiB of heap per entry. */
+  readonly includesMetadata?: boolean;
 }
 
 interface ListedEntry<V extends Version> {
-  /** Its ETag is in plaintext. It has no user metadata and, if it is encrypted, an empty checksum value. */
+  /** Its ETag is in plaintext. It has user metadata only on request and, if encrypted, an empty checksum value. */
   readonly version: V;
   /** The `x-dht-version` token of the key's current version. */
   readonly revision: string;
@@ -126,6 +128,7 @@ interface HeadEntry {
 /** Selects heads of one bucket. With `includesHidden`, also those whose current version is a delete marker. */
 interface HeadQuery extends KeySelection, Required<Pick<ListRequest, 'from' | 'limit' | 'includesHidden'>> {
   readonly bucket: Bucket;
+  readonly lister?: Pick<Registers, 'list'>;
 }
 
 const LOOKUP_CONCURRENCY = 16;
@@ -147,7 +150,7 @@ export class Listings {
     const bucket = await this.#getBucket(authz);
     const root = `${bucket.name}/`;
     const from = after && getResumeBound({ ...after, text: root + after.text });
-    const query = { bucket, prefix: root + request.prefix, delimiter, from, limit: limit + 1, includesHidden: false };
+    const query = { bucket, prefix: root + request.prefix, delimiter, from, limit: limit + 1, includesHidden: false, lister: this.#selectLister(request) };
     const entries: HeadEntry[] = [];
     if (limit > 0) for await (const page of this.#scanVisible(query)) if (entries.push(...page) > limit) break;
     const listed = entries.slice(0, limit);
@@ -248,6 +251,10 @@ export class Listings {
     });
   }
 
+  #selectLister({ includesMetadata }: PageRequest): Pick<Registers, 'list'> {
+    return includesMetadata === true ? this.#deps.registers : this.#lister;
+  }
+
   async #getBucket({ bucket: name, bucketId }: Authorization): Promise<Bucket> {
     const bucket = await this.#deps.buckets.find(name ?? '');
     if (bucket === null || bucket.id !== (bucketId ?? bucket.id)) throw createNoSuchBucketError(name ?? '');
@@ -266,10 +273,11 @@ export class Listings {
     // One entry proves truncation. Another makes up for the marker's key, or for a row whose deletion is pending.
     const getLimit = (): number => countFree() + 2;
     const from = after && getVersionsBound(root, after, request);
-    const query = { ...selection, bucket, from, limit: getLimit(), includesHidden: true };
+    const lister = this.#selectLister(request);
+    const query = { ...selection, bucket, from, limit: getLimit(), includesHidden: true, lister };
     for await (const entries of this.#scanVisible(query)) {
       // Rows that were read before these heads could lack a version that has become noncurrent since.
-      const rows = new VersionRowScanner(this.#lister);
+      const rows = new VersionRowScanner(lister);
       const lastWithRows = entries.findLast(({ head }) => (head?.current?.prev ?? null) !== null);
       for (const entry of entries) {
         const { name, head } = entry;
@@ -334,12 +342,12 @@ export class Listings {
   }
 
   /** Yields pages of the bucket's keys and common prefixes, without the keys of other buckets that had its name. */
-  async *#scanHeads({ bucket, ...request }: HeadQuery): AsyncGenerator<readonly HeadEntry[], void> {
+  async *#scanHeads({ bucket, lister, ...request }: HeadQuery): AsyncGenerator<readonly HeadEntry[], void> {
     let cursor: string | null = null;
     do {
       // A further page is needed only behind invisible keys. Skipping those must not take a round per key.
       const limit: number = cursor === null ? request.limit : Math.max(request.limit, SKIP_PAGE_SIZE);
-      const page = await this.#readHeads({ ...request, limit, cursor }, bucket.versioning !== 'off');
+      const page = await this.#readHeads({ ...request, limit, cursor }, bucket.versioning !== 'off', lister);
       yield page.entries.filter(({ head }) => head === null || isInBucket(head, bucket.id));
       ({ cursor } = page);
     } while (cursor !== null);
@@ -348,8 +356,9 @@ export class Listings {
   async #readHeads(
     request: ListRequest,
     isVersioned = false,
+    lister = this.#lister,
   ): Promise<{ readonly entries: HeadEntry[]; readonly cursor: string | null }> {
-    const { objects, commonPrefixes, cursor } = await readPage(this.#lister, {
+    const { objects, commonPrefixes, cursor } = await readPage(lister, {
       ...request,
       records: 'all',
       includesCorrupt: true,
@@ -423,7 +432,7 @@ function hasPredecessors({ id, firstId }: Bucket): boolean {
   return firstId !== id;
 }
 
-/** No listing shows user metadata, and it can take 100 KiB of heap per record. */
+/** Most listings do not show user metadata, and it can take 100 KiB of heap per record. */
 function dropUserMetadata(page: ListOutcome): ListOutcome {
   if (page.kind === 'failed') return page;
   const objects = page.objects.map(({ record, ...object }) =>

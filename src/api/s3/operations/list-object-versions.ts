@@ -14,7 +14,7 @@ import type { XmlNode } from '../xml.ts';
 export async function listObjectVersions(request: S3Request, authz: Authorization, bucket: Bucket): Promise<void> {
   const { store, query } = request;
   const listing = parseListing(request);
-  const { prefix, delimiter, limit, encode } = listing;
+  const { prefix, encode } = listing;
   const keyMarker = query.get('key-marker') ?? '';
   const versionMarker = query.get('version-id-marker') ?? '';
   if (keyMarker === '' && versionMarker !== '')
@@ -22,7 +22,7 @@ export async function listObjectVersions(request: S3Request, authz: Authorizatio
   const after = keyMarker === '' ? null : { key: keyMarker, versionId: versionMarker === '' ? null : versionMarker };
   // Reserve memory for two pages: one of current versions and one of noncurrent versions.
   await request.context.memory.reserve(listing.getPageBytes(2));
-  const page = await store.listings.listVersions(authz, { prefix, delimiter, limit, after });
+  const page = await store.listings.listVersions(authz, { ...listing, after });
   const buildOwner = await loadOwnerNodes(request, bucket, page.versions);
   const buildMetadata = createMetadataBuilder(request, bucket, true);
   const { next } = page;

@@ -70,9 +70,9 @@ async function respondWithKeys(
   listing: ListingRequest,
   { after, hasOwner, extraNodes }: KeyListingOptions,
 ): Promise<void> {
-  const { prefix, delimiter, limit, encode } = listing;
+  const { encode } = listing;
   await request.context.memory.reserve(listing.getPageBytes(1));
-  const page = await request.store.listings.listKeys(authz, { prefix, delimiter, limit, after });
+  const page = await request.store.listings.listKeys(authz, { ...listing, after });
   const buildOwner = hasOwner ? await loadOwnerNodes(request, bucket, page.objects) : null;
   const buildMetadata = createMetadataBuilder(request, bucket, false);
   const contents = page.objects.map(({ key, version }): XmlNode => [
