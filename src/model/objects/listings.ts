@@ -150,7 +150,15 @@ export class Listings {
     const bucket = await this.#getBucket(authz);
     const root = `${bucket.name}/`;
     const from = after && getResumeBound({ ...after, text: root + after.text });
-    const query = { bucket, prefix: root + request.prefix, delimiter, from, limit: limit + 1, includesHidden: false, lister: this.#selectLister(request) };
+    const query = {
+      bucket,
+      prefix: root + request.prefix,
+      delimiter,
+      from,
+      limit: limit + 1,
+      includesHidden: false,
+      lister: this.#selectLister(request),
+    };
     const entries: HeadEntry[] = [];
     if (limit > 0) for await (const page of this.#scanVisible(query)) if (entries.push(...page) > limit) break;
     const listed = entries.slice(0, limit);

@@ -74,6 +74,33 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       minio: 'The ACL is ignored',
     },
     {
+      subject: 'An unsigned `x-amz-*` header, such as `x-amz-acl`, on a signed request',
+      dht: 'Rejected, except for those that CDNs add',
+      minio: 'Takes effect',
+    },
+    {
+      subject: '`response-*` parameters in an anonymous request',
+      dht: 'Rejected',
+      minio: 'Take effect',
+    },
+    {
+      subject: 'An empty `If-Match` on a write, or an empty session policy',
+      dht: 'The request fails',
+      minio: 'Ignored',
+    },
+    {
+      subject: "Another account's ID in `x-amz-expected-bucket-owner`",
+      dht: 'Denied',
+      minio: 'Ignored',
+    },
+    {
+      subject:
+        'The condition keys `s3:authType`, `s3:signatureAge`, `s3:signatureversion`, `s3:LocationConstraint`, ' +
+        '`aws:groups`, `jwt:*` and `ldap:*`',
+      dht: 'The policy is rejected',
+      minio: 'Supported',
+    },
+    {
       subject: 'Scripts in an HTML object',
       dht: 'Do not run, because of `Content-Security-Policy: sandbox`',
       minio: 'Run',
@@ -82,15 +109,36 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   Features: [
     {
       subject:
-        '`mc version enable --excluded-prefixes`, `mc ilm rule add --expire-all-object-versions`, Snowball ' +
-        'archive uploads',
+        '`mc rm --purge`, `mc ls --zip`, `mc version enable --excluded-prefixes`, `mc ilm rule add ' +
+        '--expire-all-object-versions`, Snowball and fan-out uploads, Object Lambda, `x-minio-meta-*`, ' +
+        '`x-minio-source-*`',
       dht: 'Rejected',
       minio: 'Supported',
     },
     {
-      subject: 'User metadata and tags in listings',
-      dht: 'Never included; use HeadObject',
-      minio: 'Included if a MinIO SDK asks',
+      subject: 'DeleteBucket with `x-minio-force-delete`',
+      dht: 'Fails unless the bucket is empty. `mc rb --force` works.',
+      minio: 'Deletes the objects too',
+    },
+    {
+      subject: 'A listing with user metadata and tags',
+      dht: 'At most 200 entries per page',
+      minio: 'At most 1,000',
+    },
+    {
+      subject: '`AbortIncompleteMultipartUpload` in a rule with a tag or size filter',
+      dht: 'Rejected',
+      minio: 'Ignored',
+    },
+    {
+      subject: 'Replication rules with tags, or for only one of delete markers and version deletes',
+      dht: 'Rejected',
+      minio: 'Supported',
+    },
+    {
+      subject: 'Notification rules for `s3:Replication:*`, or only for reads',
+      dht: 'Rejected',
+      minio: 'Supported',
     },
     {
       subject: '[Events](notifications.md) for tagging and expiration',
@@ -98,12 +146,22 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       minio: '`ObjectCreated:*` and `ObjectRemoved:*`',
     },
     {
-      subject: '`*` in the prefix or suffix of a notification rule',
+      subject: '`*` within the prefix or suffix of a notification rule, other than in `a/*` or `*.jpg`',
       dht: 'Rejected',
       minio: 'A wildcard',
     },
   ],
   'Objects and listings': [
+    {
+      subject: 'A key with a [leading slash](#keys-with-a-leading-slash)',
+      dht: 'Loses it only in `dht server`, and only if it is not stored with it',
+      minio: 'Always loses it',
+    },
+    {
+      subject: 'A `response-*` value that is not Latin-1',
+      dht: 'Sent as UTF-8 by `dht server`, and rejected by `dht node`',
+      minio: 'Sent as UTF-8',
+    },
     {
       subject: 'Deleting a missing key in a versioned bucket',
       dht: 'Adds a delete marker',
