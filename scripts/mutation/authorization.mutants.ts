@@ -61,9 +61,9 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/iam/access/policy-parser.ts', POLICY_TESTS, [
     ['parser: duplicate keys are accepted', 'rejectDuplicateKeys(text);', ''],
-    ['parser: policy variables are not expanded', "document['Version'] === '2012-10-17'", 'false'],
+    ['parser: policy variables are not expanded', "VERSIONS_WITH_VARIABLES.includes(document['Version'])", 'false'],
     ['parser: CanonicalUser is dropped', '[aws, canonical]', '[aws]'],
-    ['parser: any account matches', "(account === '' || isStored)", 'true'],
+    ['parser: any account matches', "(account === '' || account === ACCOUNT_ID || isStored)", 'true'],
     ['parser: a Deny with an unknown principal is accepted', '!isDeny && (isStored', '(isStored'],
     [
       'parser: a stored Allow with an invalid condition is kept',

@@ -18,8 +18,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/model/objects/listings.ts', VERSION_TESTS, [
     [
       'rows that were read before a page of heads are reused',
-      'const rows = new VersionRowScanner(this.#lister);',
-      'const rows = (query.rows ??= new VersionRowScanner(this.#lister));',
+      'const rows = new VersionRowScanner(lister);',
+      'const rows = (query.rows ??= new VersionRowScanner(lister));',
     ],
     ['a deleted imported ID is taken for a sequence number', 'version?.id === id', 'true'],
     ['a deleted null version does not resolve', ': head.nullSeq;', ': null;'],

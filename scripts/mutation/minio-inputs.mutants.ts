@@ -5,8 +5,8 @@ const TESTS = ['test/integration/s3-minio-inputs.test.ts'];
 /** Bugs by which accepting MinIO's inputs would widen access or delete too much. */
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/iam/access/policy.ts', TESTS, [
-    ['slash: a Deny covers only one name', 'isRestriction = isDeny !== isNotResource', 'isRestriction = false'],
-    ['slash: an Allow covers both names', 'isRestriction = isDeny !== isNotResource', 'isRestriction = true'],
+    ['slash: a Deny covers only one name', 'isNotResource ? !isDeny : isDeny', 'false'],
+    ['slash: an Allow covers both names', 'isNotResource ? !isDeny : isDeny', 'true'],
   ]),
   ...createMutants('src/model/objects/authorizer.ts', TESTS, [
     ['slash: a stored key loses its slash', '? key : shortKey', '? shortKey : shortKey'],

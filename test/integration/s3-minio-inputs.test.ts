@@ -97,6 +97,15 @@ describe('headers and parameters', () => {
     expect([await put('x-amz-cf-id'), await put('x-amz-acl'), await put('x-amz-future')]).toEqual([200, 403, 403]);
   });
 
+  test('a signed header may be only in the query of a presigned URL', async () => {
+    const path = `${await createBucket()}/a`;
+    const hoisted = { 'X-Amz-SignedHeaders': 'host;x-amz-meta-a', 'x-amz-meta-a': 'b' };
+    const url = `${path}?${buildPresignedQuery(ROOT_KEY, { method: 'PUT', host: gateway.host, path }, hoisted)}`;
+    expect((await gateway.sendWithToken('PUT', url, { headers: { 'x-amz-meta-a': 'c' } })).status).toBe(400);
+    await gateway.sendWithToken('PUT', url);
+    expect((await expectOk('HEAD', path)).headers['x-amz-meta-a']).toBe('b');
+  });
+
   test('a response override is sent as UTF-8, and cannot add a header', async () => {
     const target = `${await createBucket()}/a?response-content-disposition=`;
     const { headers } = await expectOk('GET', target + encodeURIComponent('日本ü'));
@@ -269,6 +278,18 @@ describe('a leading slash', () => {
       expect(text).toContain('AccessDenied');
     }
     expect(await getStatus('GET', `${bucket}//a`)).toBe(200);
+  });
+
+  test('does not let a lifecycle rule get around a Deny', async () => {
+    const bucket = await createBucket();
+    await putPolicy(bucket, {}, { Effect: 'Deny', Resource: `arn:aws:s3:::${bucket.slice(1)}//secret/*` });
+    const put = async (prefix: string): Promise<string | null> => {
+      const body =
+        `<LifecycleConfiguration><Rule><Status>Enabled</Status><Prefix>${prefix}</Prefix>` +
+        '<Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>';
+      return (await gateway.send('PUT', `${bucket}?lifecycle`, { credential: anna, body })).code;
+    };
+    expect([await put('sec'), await put('tmp')]).toEqual(['AccessDenied', null]);
   });
 
   test('does not extend an Allow to a stored key, or hide a copy source from a condition', async () => {

@@ -33,7 +33,9 @@ export function buildPresignedQuery(
     .map(([name, value]) => `${encodeURIComponent(name)}=${encodeURIComponent(value)}`)
     .toSorted()
     .join('&');
-  const canonicalRequest = [method, path, query, `host:${host}\n`, 'host', 'UNSIGNED-PAYLOAD'].join('\n');
+  const names = parameters['X-Amz-SignedHeaders'];
+  const lines = names.split(';').map((name) => `${name}:${headers[name] ?? host}\n`);
+  const canonicalRequest = [method, path, query, lines.join(''), names, 'UNSIGNED-PAYLOAD'].join('\n');
   return `${query}&X-Amz-Signature=${computeSignature(canonicalRequest, timestamp, scope, key)}`;
 }
 

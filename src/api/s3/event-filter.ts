@@ -13,7 +13,7 @@ const IMPOSSIBLE_EVENTS = new Set([
 ]);
 /** MinIO's events for reads and buckets are never sent, but `mc` includes them by default. */
 const UNSENT_EVENT =
-  /^s3:(?:ObjectAccessed:(?:\*|Get(?:Retention|LegalHold)?|Head|Attributes)|ObjectRemoved:NoOP|Bucket(?:Created|Removed):\*)$/;
+  /^s3:(?:ObjectAccessed:(?:\*|Get\w*|Head|Attributes)|ObjectRemoved:NoOP|Bucket(?:Created|Removed):\*)$/;
 
 /**
  * Returns the filter without the wildcards that MinIO allows and that change nothing, as in "*.jpg".

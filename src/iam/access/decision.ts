@@ -185,11 +185,11 @@ export const ALL_BUCKETS: Scope = { bucket: null, prefix: '' };
  * many objects at once or later, such as a lifecycle rule, and so cannot be authorized object by object.
  */
 export function findDeniedEffect(
-  caller: Pick<AccessRequest, 'principal' | 'conditionValues' | 'sharedBudget'>,
+  caller: Pick<AccessRequest, 'principal' | 'conditionValues' | 'sharedBudget' | 'dropsLeadingSlash'>,
   effects: readonly Action[],
   scope: Scope,
 ): Action | null {
-  const { principal, conditionValues: requestValues, sharedBudget } = caller;
+  const { principal, conditionValues: requestValues, sharedBudget, dropsLeadingSlash } = caller;
   const user = principal.kind === 'user' ? principal : null;
   const bucketPolicy = user !== null && hasAdminParent(user) ? null : scope.settings?.policy;
   const policies = [user?.policy ?? [], ...(user === null ? [] : listLimitPolicies(user)), bucketPolicy ?? []];
@@ -198,7 +198,14 @@ export function findDeniedEffect(
   const conditionValues: ConditionValues = (key) =>
     key.startsWith('aws:') || key === 's3:x-amz-content-sha256' ? requestValues(key) : undefined;
   const isDenied = (action: Action): boolean => {
-    const request = { principal, action, conditionValues, sharedBudget, ...toResource(action, scope) };
+    const request = {
+      principal,
+      action,
+      conditionValues,
+      sharedBudget,
+      dropsLeadingSlash,
+      ...toResource(action, scope),
+    };
     return denials.some((policy) => evaluatePolicy(policy, request) !== 'none');
   };
   return effects.find(isDenied) ?? null;

@@ -140,7 +140,7 @@ class Evaluation implements MatchContext {
   #matchesResource({ isDeny, resources, isNotResource }: Statement): boolean {
     const matches = (pattern: Pattern): boolean => matchesWildcard(pattern, this.#resource, this.budget, this.resolve);
     // Only the resources of a Deny and the exceptions of an Allow get the other name, so it never allows anything.
-    const isRestriction = isDeny !== isNotResource;
+    const isRestriction = isNotResource ? !isDeny : isDeny;
     if (isRestriction && this.#request.dropsLeadingSlash === true && this.#matchesWithoutSlash(resources))
       return !isNotResource;
     if (this.#request.isPrefix !== true) return resources.some(matches) !== isNotResource;
@@ -154,13 +154,14 @@ class Evaluation implements MatchContext {
     return resources.some((pattern) => {
       const shortPattern = replaceFirstText(pattern, '/', dropSlashAfterBucket);
       if (shortPattern === pattern && resource === this.#resource) return false;
-      return matchesWildcard(shortPattern, resource, this.budget, this.resolve);
+      if (matchesWildcard(shortPattern, resource, this.budget, this.resolve)) return true;
+      return this.#request.isPrefix === true && this.#extendsResource(shortPattern, resource);
     });
   }
 
-  #extendsResource(pattern: Pattern): boolean {
+  #extendsResource(pattern: Pattern, resource = this.#resource): boolean {
     for (const segment of pattern) this.budget.steps -= STEPS_PER_SUBSTITUTION * (1 + segment.length);
-    return canExtend(substituteVariables(pattern, this.resolve) ?? [], this.#resource);
+    return canExtend(substituteVariables(pattern, this.resolve) ?? [], resource);
   }
 
   readonly resolve = ({ key, fallback }: Variable): string | null => {
