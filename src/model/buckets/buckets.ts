@@ -225,7 +225,7 @@ export class Buckets {
       : new ModelError('BucketAlreadyExists', 'The requested bucket name is not available.');
   }
 
-  /** Creates a bucket unless one with this valid name exists or has ever existed. Any number of nodes may try at once. */
+  /** Creates a bucket unless one with this valid name exists or has ever existed. Nodes may try concurrently. */
   async createOnce(name: string, owner: string): Promise<'created' | 'exists' | 'deleted'> {
     const record = await this.#readRecord(name);
     if (record !== null) return record.state === 'deleted' ? 'deleted' : 'exists';

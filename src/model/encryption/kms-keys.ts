@@ -117,7 +117,7 @@ export class KmsKeys {
     return await this.#update(id, (key) => ({ ...key, isEnabled }));
   }
 
-  /** Returns the cluster's external key if new data with this encryption must use it, whether or not this node has it. */
+  /** Returns the cluster's external key if new data with this encryption must use it. This node may lack it. */
   async selectExternalKey(key: ManagedKey): Promise<ExternalKeyRecord | null> {
     const { externalKey } = this.#deps;
     const record = await externalKey?.register();

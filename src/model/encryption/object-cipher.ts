@@ -25,7 +25,7 @@ export interface ExternalKeyId {
   readonly fingerprint: string;
 }
 
-/** The data key is wrapped with `externalKey`, with version `keyVersion` of the KMS key, or else with the master key. */
+/** The data key is wrapped with `externalKey`, version `keyVersion` of the KMS key, or else the master key. */
 type WrappedKey = ManagedKey & {
   readonly wrappedKey: string;
   readonly keyVersion?: number;
