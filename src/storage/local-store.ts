@@ -317,6 +317,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#identity.members ?? listAddresses(this.layout()) ?? [];
   }
 
+  /** Whether the node's cluster has, or has ever had, other members. */
+  get hasHadPeers(): boolean {
+    return this.#identity.hasShrunk === true || this.memberAddresses.length > 1;
+  }
+
   #onDurable(): void {
     this.#promiseCeiling.onDurable();
     if (this.#state.node.layout?.members.length === 1) this.#logEndFile.update(this.#log.durablePosition);
@@ -335,7 +340,9 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     const previous = listAddresses(this.#persistedLayout) ?? this.#identity.members;
     this.#persistedLayout = this.layout();
     const members = listAddresses(this.#persistedLayout);
-    if (members?.join() !== previous?.join()) this.#updateIdentityInBackground({ members });
+    if (members?.join() === previous?.join()) return;
+    const hasShrunk = members?.length === 1 && ((previous?.length ?? 0) > 1 || this.hasHadPeers);
+    this.#updateIdentityInBackground({ members, ...(hasShrunk && { hasShrunk }) });
   }
 
   #updateIdentityInBackground(changes: Partial<Identity>): void {

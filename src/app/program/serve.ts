@@ -356,6 +356,8 @@ async function startNode(
   const options = {
     ...toNodeOptions(settings, getBindInterfaces(settings).listen, transport, acceptedConnectionsMax),
     zone: await resolveZone(settings, installation),
+    // The chart lists the same seeds at any scale, but the bootstrap count follows the StatefulSet.
+    ...(installation !== null && { hasPlannedPeers: settings.bootstrapExpect > 1 }),
   };
   await rejectChangedHostName(deps.disk, options);
   const onBlocked = (detail: string | null): void => void (state.blockedReason = detail);

@@ -68,6 +68,8 @@ export interface NodeOptions {
   readonly join: readonly string[];
   /** The first `bootstrapExpect` nodes in `join` bootstrap the cluster together. */
   readonly bootstrapExpect: number;
+  /** Whether the platform runs more nodes than this one. If absent, `join` and `explicitRing` tell. */
+  readonly hasPlannedPeers?: boolean;
   /** Wait for an explicit join command instead of bootstrapping a cluster. */
   readonly isAutoJoinDisabled: boolean;
   /** The --restore and --restore-without settings. */

@@ -43,6 +43,12 @@ export async function rejectChangedHostName(disk: Disk, options: BootstrapOption
   }
 }
 
+/** Whether the node's settings call for a cluster of several nodes. */
+export function isConfiguredForPeers(options: NodeOptions): boolean {
+  const { hasPlannedPeers, join, explicitRing } = options;
+  return hasPlannedPeers ?? (join.some((seed) => !isSelf(seed, options)) || (explicitRing?.replicas ?? 1) > 1);
+}
+
 function mayBootstrap(options: BootstrapOptions): boolean {
   const { join, bootstrapExpect, isAutoJoinDisabled } = options;
   if (join.length === 0) return !isAutoJoinDisabled;

@@ -36,6 +36,7 @@ import { checkShards, createScanCache, type ShardQuery } from '../status/shard-c
 import { buildStorageView } from '../status/storage-view.ts';
 import type { NodeComponents } from './node-assembly.ts';
 import type { NodeContext } from './node-context.ts';
+import { isConfiguredForPeers } from './previous-identity.ts';
 import { formatLogSummary } from './maintenance-metrics.ts';
 
 /**
@@ -125,6 +126,7 @@ export class StatusReporter {
       reports: indexReports([reporter.buildReport(), ...collector.reports]),
       maintenanceReason: this.#maintenanceReason,
       hasSecretMismatch: configuration.describeSecretMismatch() !== null,
+      expectsPeers: this.#components.store.hasHadPeers || isConfiguredForPeers(this.#node.options),
     });
   }
 

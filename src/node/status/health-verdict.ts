@@ -26,6 +26,8 @@ export interface HealthInput {
   readonly maintenanceReason: string | null;
   /** Whether a member rejects this node's cluster secret, and so only seems to be down. */
   readonly hasSecretMismatch: boolean;
+  /** Whether this node has had other members, or its settings call for them. */
+  readonly expectsPeers: boolean;
 }
 
 export type HealthVerdict = Pick<RingView, 'health' | 'causes' | 'isSafe' | 'safety' | 'coding'>;
@@ -54,6 +56,7 @@ const HEALTHY_SUMMARIES = {
     moving: 'a rebalance is in progress. No shard is missing.',
   },
 } as const;
+const STANDALONE_SUMMARY = 'the node is up. A single node has no redundancy, so keep a backup.';
 
 const NOT_JOINED: HealthCause = {
   code: 'not-joined',
@@ -72,11 +75,20 @@ export function assessHealth(input: HealthInput): HealthVerdict {
   const details = { causes, ...(coding !== null && { coding }) };
   const [first] = causes;
   if (first === undefined) {
-    const safety = HEALTHY_SUMMARIES[coding === null ? 'copies' : 'shards'][input.layout?.phase ?? 'stable'];
+    const safety = isStandalone(input)
+      ? STANDALONE_SUMMARY
+      : HEALTHY_SUMMARIES[coding === null ? 'copies' : 'shards'][input.layout?.phase ?? 'stable'];
     return { health: 'healthy', ...details, isSafe: true, safety: `Healthy: ${safety}` };
   }
   const safety = `${STATUS_LABELS[first.health]}: ${first.summary}`;
   return { health: first.health, ...details, isSafe: false, safety };
+}
+
+/** Whether the cluster is a single node by intent, as opposed to one that has shrunk or is waiting for more nodes. */
+export function isStandalone({ layout, expectsPeers }: Pick<HealthInput, 'layout' | 'expectsPeers'>): boolean {
+  if (layout?.members.length !== 1) return false;
+  const hasLostMembers = layout.recoveries.some(({ lost }) => lost.length > 0);
+  return layout.replicas === 1 || !(expectsPeers || hasLostMembers || layout.code !== undefined);
 }
 
 function describeCluster(input: HealthInput, layout: Layout): Cluster {
@@ -402,9 +414,12 @@ function checkLostRepairs(cluster: Cluster): HealthCause | null {
   );
 }
 
-function checkReplicaCount({ layout }: Cluster): HealthCause | null {
+function checkReplicaCount(cluster: Cluster): HealthCause | null {
+  const { layout } = cluster;
   const replicas = getEffectiveReplicas(layout);
-  if (replicas > 1 && replicas === layout.replicas) return null;
+  if ((replicas > 1 && replicas === layout.replicas) || isStandalone(cluster)) return null;
+  const canStayAlone = layout.members.length === 1 && layout.code === undefined;
+  const alternative = canStayAlone ? ' To keep only one, run "dht topology replicas 1 --accept-fewer-replicas".' : '';
   const missing = layout.replicas - Math.min(layout.replicas, layout.members.length);
   const withEnoughNodes =
     replicas < layout.replicas
@@ -418,7 +433,7 @@ function checkReplicaCount({ layout }: Cluster): HealthCause | null {
       replicas === 1
         ? 'Each object has only one replica. A single disk failure can lose data.'
         : `Each object has only ${replicas} of ${layout.replicas} replicas.`,
-    nextStep: missing === 0 ? withEnoughNodes : `Add ${missing} ${missing === 1 ? 'node' : 'nodes'}.`,
+    nextStep: missing === 0 ? withEnoughNodes : `Add ${missing} ${missing === 1 ? 'node' : 'nodes'}.${alternative}`,
   };
 }
 

@@ -11,7 +11,7 @@ import { computeRingShares } from '../../cluster/ring/shares.ts';
 import type { ClusterFork } from '../../cluster/membership/fork-detector.ts';
 import type { MemberReport } from '../../rpc/protocol/message.ts';
 import { listClockWarnings } from './clock-report.ts';
-import { assessHealth, type HealthInput, type HealthVerdict } from './health-verdict.ts';
+import { assessHealth, isStandalone, type HealthInput, type HealthVerdict } from './health-verdict.ts';
 import { listFailureDomainWarnings } from '../../cluster/ring/single-points-of-failure.ts';
 import { countLostItems } from './lost-item-pages.ts';
 import { describeDownMember, listRecoveryWarnings, assessRemoval, type DownMembers } from './member-report.ts';
@@ -47,8 +47,9 @@ export function buildRingReport({
   reports,
   maintenanceReason,
   hasSecretMismatch,
+  expectsPeers,
 }: RingReportInput): RingView {
-  const verdict = assessHealth({ layout, reports, liveness, maintenanceReason, hasSecretMismatch });
+  const verdict = assessHealth({ layout, reports, liveness, maintenanceReason, hasSecretMismatch, expectsPeers });
   if (layout === null) return buildEmptyReport(keyBits, moves, repair, verdict);
   const isUp = (nodeId: NodeId): boolean => isLive(liveness(nodeId));
   const isRunning = (nodeId: NodeId): boolean => liveness(nodeId) === 'alive';
@@ -78,7 +79,7 @@ export function buildRingReport({
     warnings: [
       ...[...reports.values()].flatMap(({ nodeId, settingWarnings }) => (nodeId === self ? [] : settingWarnings)),
       ...listClockWarnings(layout, reports),
-      ...listReplicationWarnings(layout, verdict.coding !== undefined),
+      ...(isStandalone({ layout, expectsPeers }) ? [] : listReplicationWarnings(layout, verdict.coding !== undefined)),
       ...listFailureDomainWarnings(layout),
       ...listWeightWarnings(layout, reports),
       ...listDeliveryWarnings([...reports.values()]),

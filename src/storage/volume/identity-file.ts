@@ -53,6 +53,8 @@ export interface Identity {
   readonly rejoinSeeds: readonly string[];
   /** Addresses of the members, because a damaged log may have lost the layouts. Release 0.3.0 omits them. */
   readonly members?: readonly string[] | undefined;
+  /** Set once the node has been the only member left of a larger cluster. */
+  readonly hasShrunk?: true | undefined;
   /** Set before the log first holds a coded layout, which an older release would mistake for corruption. */
   readonly isCoded?: true;
   /** The log position at the last clean shutdown. A shorter log is corrupt. */
@@ -143,6 +145,7 @@ export function formatIdentity(identity: Identity): string {
     logSalt,
     ...(hasLog && { hasLog }),
     members: identity.members,
+    hasShrunk: identity.hasShrunk,
     logEnd: identity.logEnd,
     restore: identity.restore,
     rolledBackAfter: identity.rolledBackAfter,
@@ -177,6 +180,7 @@ export function parseIdentity(text: string): IdentityOutcome {
     rejoin: rejoinSeeds = [],
     legacyFormat,
     members,
+    hasShrunk,
     logEnd,
     restore,
     rolledBackAfter,
@@ -220,6 +224,7 @@ export function parseIdentity(text: string): IdentityOutcome {
       rejoinSeeds,
       ...(format === CODED_FORMAT_VERSION && { isCoded: true }),
       ...(members !== undefined && { members }),
+      ...(hasShrunk === true && { hasShrunk }),
       ...(logEnd !== undefined && { logEnd }),
       ...(restore !== undefined && { restore }),
       ...(rolledBackAfter !== undefined && { rolledBackAfter }),

@@ -166,3 +166,25 @@ test('nodes that share no token range with a failed node report it too', async (
     expect(await getVerdict(scenario, others)).toEqual(['degraded', 'node-down']);
   });
 });
+
+test('a single node is healthy, unless it is what remains of a cluster', async () => {
+  const scenario = new Scenario(ALL_RULES);
+  const violations = await scenario.run(async () => {
+    const first = scenario.addNode('node:1', [], 1);
+    await scenario.waitUntilQuiescent();
+    expect(await getVerdict(scenario, [first])).toEqual(['healthy']);
+    const second = scenario.addNode('node:2', ['node:1'], 0);
+    await scenario.waitUntilQuiescent();
+    await scenario.getInstance(second).service.leave();
+    await scenario.sleep(SETTLE_MS);
+    first.crash();
+    first.start();
+    await scenario.sleep(SETTLE_MS);
+    expect((await scenario.getStatus(first)).members).toHaveLength(1);
+    expect(await getVerdict(scenario, [first])).toEqual(['degraded', 'too-few-replicas']);
+    await scenario.getInstance(first).service.changeTopology({ replicationFactor: 1, acceptFewerReplicas: true });
+    await scenario.sleep(1_000);
+    expect(await getVerdict(scenario, [first])).toEqual(['healthy']);
+  });
+  expect(violations).toEqual([]);
+});

@@ -24,6 +24,7 @@ function assess(reports: Reports, input: Partial<HealthInput> = {}): ReturnType<
     liveness: () => 'alive',
     maintenanceReason: null,
     hasSecretMismatch: false,
+    expectsPeers: true,
     ...input,
   });
 }
@@ -101,4 +102,19 @@ test.each(['stable', 'moving'] as const)('is degraded in a %s layout until a rai
   const { safety, causes } = assess([], { layout: { ...LAYOUT, phase, ranges } });
   expect(safety).toBe('Degraded: Each object has only 2 of 3 replicas.');
   expect(causes[0]?.nextStep).toBe('Wait for the rebalance.');
+});
+
+const RECOVERY = { epoch: 101, fromEpoch: 1, atMs: 0, by: 'a:1' };
+
+test.each<[string, Partial<Layout>, boolean, string]>([
+  ['was started alone', {}, false, 'healthy'],
+  ['was salvaged', { recoveries: [{ ...RECOVERY, lost: [] }] }, false, 'healthy'],
+  ['expects peers', {}, true, 'degraded'],
+  ['has survived the others', { recoveries: [{ ...RECOVERY, lost: ['b:1'] }] }, false, 'degraded'],
+  ['expects peers, but has a replication factor of 1', { replicas: 1 }, true, 'healthy'],
+])('assesses a single node that %s', (_, changes, expectsPeers, expected) => {
+  const layout = { ...buildInitialLayout([buildJoiningNode('a:1')]), ...changes };
+  const { health, safety } = assess([{}, null, null], { layout, expectsPeers });
+  expect(health).toBe(expected);
+  expect(safety).toMatch(health === 'healthy' ? /no redundancy/ : /only one replica/);
 });

@@ -18,6 +18,7 @@ function buildReport(memberCount: number, replicas: number, downCount = 0, downS
     reports: indexReports(reports),
     maintenanceReason: null,
     hasSecretMismatch: false,
+    expectsPeers: true,
     keyBits: 16,
     self: toHashedNodeId('n0:1'),
     liveness: (nodeId) => (downIds.includes(nodeId) ? downState : 'alive'),

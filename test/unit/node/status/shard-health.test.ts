@@ -60,7 +60,15 @@ function getStatus(layout: Layout, deviations: readonly Deviation[] = [], shared
     }),
   );
   return buildRingReport({
-    ...{ layout, reports, maintenanceReason: null, hasSecretMismatch: false, keyBits: 16, self: getId(2) },
+    ...{
+      layout,
+      reports,
+      maintenanceReason: null,
+      hasSecretMismatch: false,
+      expectsPeers: true,
+      keyBits: 16,
+      self: getId(2),
+    },
     liveness: (nodeId) => (reports.has(nodeId) ? 'alive' : 'down'),
     ...{ down: new Map(), fork: null, overload: { full: new Set(), slow: new Set() }, storageProblem: null },
     moves: { ranges: 0, keysLeft: 0, bytesLeft: 0, estimatedSeconds: null },
