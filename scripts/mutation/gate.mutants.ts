@@ -12,8 +12,40 @@ export const MUTANTS: readonly Mutant[] = [
     ["an administrator's session creates keys", 'if (isTemporary(principal))', 'if (false)'],
     ['the console relays every operation', "if (isConsole) kinds.push('console');", ''],
     ['the console relays the metrics to any user', 'context.isConsole ? toRelayedRule', 'false ? toRelayedRule'],
+    ['users manage the keys of other users', 'if (isOwn) return;', 'return;'],
+    ['a console session outlives its key through a new one', ' ?? context.session?.keyExpiresMs', ''],
     ['an S3 action needs no permission', 'if (authz === null) {', 'if (false) {'],
   ]),
+  ...createMutants(
+    'src/iam/access/principal.ts',
+    [...TESTS, 'test/unit/compat/minio/admin/admin-api.test.ts'],
+    [
+      ['a session lists the keys of its user', 'isTemporary(principal) || keyExpiresMs', 'keyExpiresMs'],
+      ['a limited key creates an unlimited one', '|| principal.sessionPolicies !== undefined) return', ') return'],
+      ['a Deny does not withdraw self-service', "!deniesService(principal.policy ?? [], 'admin')", 'true'],
+    ],
+  ),
+  ...createMutants(
+    'src/compat/minio/admin/service-account-calls.ts',
+    ['test/unit/compat/minio/admin/admin-api.test.ts'],
+    [
+      ["mc lists another user's keys", 'await authorizeKeys({ user: name || caller.name });', ''],
+      ["mc changes another user's key", 'await authorizeKeys({ accessKey: query.accessKey });', ''],
+    ],
+  ),
+  ...createMutants(
+    'src/iam/identity/identities.ts',
+    ['test/integration/own-keys.test.ts'],
+    [['a deleted user creates a key for a successor', 'getUserId(creator) !== ownerId', 'false']],
+  ),
+  ...createMutants(
+    'src/api/v1/bucket-handlers.ts',
+    ['test/integration/v1-buckets.test.ts'],
+    [
+      ['any user counts a bucket', '|| !store.authorizer.mayReadUsage(describeCaller(context), bucket)', ''],
+      ['any user sees the features of a bucket', 'isSet(bucket) && isAllowed(action)', 'isSet(bucket)'],
+    ],
+  ),
   ...createMutants('src/api/http/dispatcher.ts', TESTS, [
     ['operations bypass the gate', 'await requireAccess(deps.access, context, operation);', ''],
     ['an unsupported dry run deletes', 'if (problem !== null)', 'if (false)'],

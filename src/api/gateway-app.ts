@@ -67,7 +67,7 @@ function createJsonApp({ access, services }: GatewayDeps, version: string): Requ
     ...implementConfigurationOperations(services),
     implementOpenApi(GetGatewayOpenApi, version),
   ];
-  addOperations(app.router, implementations, { access, store: services.store });
+  addOperations(app.router, implementations, { access, store: services.store, identities: services.identities });
   // Only a caller who may list the routes learns that one does not exist.
   app.use((req, _res, next) => requireAccess(access, getContext(req), GetGatewayOpenApi).then(() => next()));
   addFallbackHandlers(app);

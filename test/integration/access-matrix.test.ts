@@ -51,7 +51,7 @@ const EXPECTATIONS: readonly { port: Port; allowed: readonly Caller[]; routes: r
     port: 'gateway',
     allowed: SIGNED_IN,
     // A form upload authorizes each of its files.
-    routes: ['GET /v1/buckets', 'GET /v1/buckets/*/permissions', 'POST /v1/objects'],
+    routes: ['GET /v1/buckets', 'GET /v1/buckets/*/permissions', 'GET /v1/buckets/*/usage', 'POST /v1/objects'],
   },
   {
     port: 'gateway',
@@ -252,7 +252,7 @@ describe.each(CASES)('$route of the $port port', ({ port, route, allowed }) => {
 });
 
 test.each([...CALLS.keys()])(
-  "MinIO's %s admits only an administrator's signature on the gateway port",
+  "MinIO's %s admits only the signature of a permitted user on the gateway port",
   async (call) => {
     const [method = '', name = ''] = call.split(' ');
     // An admitted call of this API version gets status 426, and so changes nothing.
@@ -268,12 +268,62 @@ test.each([...CALLS.keys()])(
       });
     };
     const signed = await tryCallers(DIRECT_CALLERS, (caller) => send(caller, 'gateway', method, path, sign));
-    expect([...signed]).toEqual([['admin', 426]]);
+    const isSelfService = /service-account|access-key/.test(name);
+    expect([...signed]).toEqual((isSelfService ? USERS : ['admin']).map((caller) => [caller, 426]));
     expect(await send('admin', 'gateway', method, path)).toBe(403);
     expect([404, 405]).toContain(await send('console admin', 'gateway', method, path));
     for (const port of ['admin', 'console'] as const) expect(await send('admin', port, method, path)).toBe(404);
   },
 );
+
+describe("a user's own access keys", () => {
+  const getStatuses = async (prefix: string, headers: Record<string, string>, user = 'the-user'): Promise<number[]> => {
+    const { id } = await fixture.identities.createKey(user, { credential: null, expiresMs: null });
+    const statuses = [];
+    for (const [method, path, body] of [
+      ['GET', `/v1/keys?user=${user}`, null],
+      ['POST', `/v1/users/${user}/keys`, '{}'],
+      ['PATCH', `/v1/keys/${id}`, '{"isDisabled":true}'],
+      ['DELETE', `/v1/keys/${id}`, null],
+    ] as const)
+      statuses.push((await fetch(prefix + path, { method, body, headers: { 'x-console': '1', ...headers } })).status);
+    return statuses;
+  };
+  /** Returns the statuses of direct requests, which must equal those in a console session of the same key. */
+  const tryKey = async ({ id, secret }: SigningKey, user?: string): Promise<number[]> => {
+    const consoleUrl = `http://127.0.0.1:${fixture.consolePort}`;
+    const body = JSON.stringify({ accessKey: id, secretKey: secret });
+    const signIn = await fetch(`${consoleUrl}/session`, { method: 'POST', body, headers: { 'x-console': '1' } });
+    const cookie = assertDefined(signIn.headers.get('set-cookie')?.split(';')[0], 'cookie');
+    const direct = await getStatuses(getGatewayUrl(), { authorization: `Bearer ${id}:${secret}` }, user);
+    expect(await getStatuses(`${consoleUrl}/gateway`, { cookie }, user)).toEqual(direct);
+    return direct;
+  };
+  const getGatewayUrl = (): string => `http://127.0.0.1:${fixture.port}`;
+  const policy = JSON.stringify({ Statement: [{ Effect: 'Allow', Action: '*', Resource: '*' }] });
+
+  test("can be managed without a role, unlike another user's", async () => {
+    expect(await tryKey(toKey('user'))).toEqual([200, 200, 200, 204]);
+    expect(await tryKey(toKey('user'), 'the-admin')).toEqual([403, 403, 403, 403]);
+  });
+
+  test.each([
+    ['the-user', { policy }],
+    ['the-admin', { policy }],
+    ['the-user', { expiresMs: 2 ** 42 }],
+  ])('cannot be managed with a key of %s that has %j', async (user, limit) => {
+    const key = await fixture.identities.createKey(user, { credential: null, expiresMs: null, ...limit });
+    expect(await tryKey(key, user)).toEqual([401, 401, 401, 401]);
+  });
+
+  test('cannot be managed with temporary credentials', async () => {
+    const parent = toKeyParent(assertDefined(await fixture.identities.findKey(toKey('user').id), 'key'));
+    const limits = { durationSeconds: null, policy: null, policyNames: [] };
+    const { id, secret, token } = await fixture.singleSignOn.sessions.issue({ parent, name: 'test', ...limits });
+    const headers = { authorization: `Bearer ${id}:${secret}`, 'x-amz-security-token': token };
+    expect(await getStatuses(getGatewayUrl(), headers)).toEqual([401, 403, 403, 403]);
+  });
+});
 
 test('a write rejects a body field that it does not declare, such as dryRun', async () => {
   const writes = listOperations('gateway').filter(({ method, body, bodyType, path }) => {

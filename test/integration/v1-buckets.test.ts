@@ -35,6 +35,45 @@ test('the bucket list has the usage of buckets without a quota', async () => {
   expect(await listUsage(ROOT_KEY)).toEqual({ empty: [0, 0], photos: [5, 1] });
 });
 
+test('the usage of a small bucket is current, and hidden from a user who may list only a prefix', async () => {
+  const getUsage = async (credential: Credential, bucket = 'photos'): Promise<unknown> =>
+    JSON.parse((await gateway.send('GET', `/v1/buckets/${bucket}/usage`, { credential })).text);
+  await gateway.store.jobs.runScan();
+  await gateway.send('PUT', '/photos/b', { body: 'abc' });
+  expect(await getUsage(anna)).toMatchObject({ used: { bytes: 8, objects: 2 }, isCounting: false });
+  const limited = await gateway.addUser('limited', [{ resource: 'photos/in/', permissions: ['list'] }]);
+  for (const bucket of ['photos', 'missing'])
+    expect(await getUsage(limited, bucket)).toEqual({ used: null, isCounting: false });
+});
+
+test('a bucket that is too costly for a request is counted in the background', async () => {
+  for (let i = 0; i < 110; i++) await gateway.send('POST', `/photos/open-${i}?uploads`);
+  const { jobs, buckets } = gateway.store;
+  const bucket = await buckets.get('photos');
+  expect(await jobs.getCurrentUsage(bucket)).toEqual({ usage: null, isCounting: true });
+  while ((await jobs.getCurrentUsage(bucket)).isCounting) await new Promise((resolve) => setTimeout(resolve, 10));
+  expect((await jobs.getCurrentUsage(bucket)).usage).toMatchObject({ bytes: 5, objects: 1 });
+  expect(await jobs.getUsage(bucket)).toBeNull();
+});
+
+test('the bucket list has the features that are in effect, and that the caller may read', async () => {
+  const listFeatures = async (credential: Credential): Promise<unknown> =>
+    (JSON.parse((await gateway.send('GET', '/v1/buckets', { credential })).text) as BucketListJson).buckets[0]
+      ?.features;
+  expect(await listFeatures(anna)).toEqual([]);
+  await gateway.store.buckets.update('photos', () => ({
+    acl: [{ grantee: { group: 'all' }, permission: 'READ' }],
+    versioning: 'enabled',
+    objectLock: { default: null },
+    encryption: { kind: 'sse-s3' },
+  }));
+  expect(await listFeatures(anna)).toEqual(['public', 'locked', 'versioned', 'encrypted']);
+  const lister = await gateway.addUser('lister', [{ resource: 'photos/', permissions: ['list'] }]);
+  expect(await listFeatures(lister)).toEqual(['locked', 'versioned']);
+  await gateway.store.buckets.update('photos', () => ({ ownership: 'BucketOwnerEnforced' }));
+  expect(await listFeatures(anna)).not.toContain('public');
+});
+
 test('the bucket list shows the owner only to an administrator', async () => {
   const get = async (path: string, credential: Credential): Promise<unknown> =>
     JSON.parse((await gateway.send('GET', path, { credential })).text);

@@ -8,7 +8,7 @@ import type { ValidInput } from '../../common/operations/operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { Random } from '../../common/ports/random.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
-import { isTemporary, listRoles } from '../../iam/access/principal.ts';
+import { isTemporary, listRoles, mayManageOwnKeys } from '../../iam/access/principal.ts';
 import { mayCreateSomeBucket } from '../../iam/access/visibility.ts';
 import type { Documents } from '../../documents/documents.ts';
 import type { Credential, ResolvedAccessKey } from '../../iam/identity/identities.ts';
@@ -97,7 +97,11 @@ export class SessionHandlers {
 
   #attach(context: RequestContext, caller: Caller | null): void {
     if (caller === null) return;
-    context.session = { user: caller.user, reload: async () => (await this.#reload(context.req))?.user };
+    context.session = {
+      user: caller.user,
+      keyExpiresMs: 'parent' in caller ? undefined : caller.expiresMs,
+      reload: async () => (await this.#reload(context.req))?.user,
+    };
     recordCallerInAudit(context, caller);
   }
 
@@ -142,6 +146,8 @@ export class SessionHandlers {
       roles: listRoles(caller.user),
       mayCreateBuckets: mayCreateSomeBucket(caller.user),
       isTemporary: isTemporary(caller.user),
+      accessKey: 'parent' in caller ? null : caller.id,
+      mayManageOwnKeys: !('parent' in caller) && mayManageOwnKeys(caller.user, caller.expiresMs),
     };
     return { isOpen: access.isAuthDisabled, user, mayRun, providers: this.#sso.listProviders() };
   }

@@ -6,11 +6,12 @@ import { DhtError } from '../../common/domain/error-catalog.ts';
 import { ModelError } from '../../common/domain/model-error.ts';
 import type { AccessRule, Operation, Output, ValidInput } from '../../common/operations/operation.ts';
 import type { Action } from '../../iam/access/actions.ts';
+import type { Identities } from '../../iam/identity/identities.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { createDisconnectResult } from './audit-log.ts';
 import { sendJson, sendNoContent, sendProblem } from './express-app.ts';
-import { authorize, authorizeAction, checkEffects, type CallerSource } from './gate.ts';
+import { authorize, authorizeAction, authorizeKeys, checkEffects, type CallerSource, type KeyScope } from './gate.ts';
 import { invalidRequest, parseJsonBody, validate } from './json-requests.ts';
 import { parseQueryText } from './object-name.ts';
 import { toDhtError } from './problem.ts';
@@ -54,6 +55,8 @@ export interface DispatcherDeps {
   readonly access: CallerSource;
   /** Needed if the permission of an operation is an S3 action. */
   readonly store?: ObjectModel;
+  /** Needed if an operation is self-service. */
+  readonly identities?: Identities;
 }
 
 export function addOperations(router: Router, implementations: readonly Implementation[], deps: DispatcherDeps): void {
@@ -106,6 +109,8 @@ async function serve({ operation, handle }: Implementation, req: Request, deps: 
   try {
     const bucket =
       action && (await authorizeAction(assertDefined(deps.store, 'store'), context, action, parameters['bucket']));
+    if (operation.isSelfService)
+      await authorizeKeys(assertDefined(deps.identities, 'identities'), context, readKeyScope(operation, req));
     const input = await readInput(operation, context);
     if (input === null) return audit?.finish(createDisconnectResult(context.requestId));
     if (isDryRun(input) || isDryRun(input.body)) audit?.set({ dryRun: true });
@@ -118,6 +123,12 @@ async function serve({ operation, handle }: Implementation, req: Request, deps: 
   } catch (error) {
     throw error instanceof ModelError ? toDhtError(error) : error;
   }
+}
+
+function readKeyScope(operation: Operation, req: Request): KeyScope {
+  const { targetUser, targetAccessKeyId } = req.params as Readonly<Record<string, string>>;
+  if (operation.method !== 'GET') return { user: targetUser, accessKey: targetAccessKeyId };
+  return { user: (parseQuery(operation, parseRequestTarget(req.url).query) as KeyScope).user };
 }
 
 /** Returns the valid query parameters and body, or null if the client has disconnected. */

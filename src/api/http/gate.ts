@@ -9,7 +9,15 @@ import { ROLES, type Role } from '../../common/domain/permissions.ts';
 import type { AccessRule, CredentialKind } from '../../common/operations/operation.ts';
 import { getRequiredPermission, type Action } from '../../iam/access/actions.ts';
 import { ADMIN_ACTIONS, findDeniedEffect, type Scope } from '../../iam/access/decision.ts';
-import { hasRole, isTemporary, isUnauthenticated } from '../../iam/access/principal.ts';
+import {
+  hasRole,
+  isAdmin,
+  isTemporary,
+  isUnauthenticated,
+  mayManageOwnKeys,
+  type User,
+} from '../../iam/access/principal.ts';
+import type { Identities } from '../../iam/identity/identities.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { listRuleEffects, type BucketRules } from '../../model/buckets/rule-effects.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
@@ -33,6 +41,10 @@ const UNACCEPTED_CREDENTIALS: Readonly<Record<CredentialKind, readonly [AuthReje
   ],
   console: ['DHT_ERR_FORBIDDEN', 'The console does not relay this operation.'],
 };
+
+const SELF_SERVICE_DENIAL =
+  'Insufficient permissions. Without the admin role, managing access keys requires a key that has neither an inline ' +
+  'policy nor an expiry, and no policy that denies an admin: action.';
 
 /** For a process that has no node, and therefore knows no credentials. */
 export function createAnonymousSource(hosts: HostNames): CallerSource {
@@ -73,14 +85,51 @@ export async function authorize(
 }
 
 /** Checks the credential kinds and the role of an authenticated request. Returns null if it may proceed. */
-export function checkAccess({ permission, credentials }: AccessRule, context: RequestContext): AuthRejection | null {
+export function checkAccess(rule: AccessRule, context: RequestContext): AuthRejection | null {
+  const { permission, credentials, isSelfService = false } = rule;
+  const { principal, key } = context.identity;
   const unaccepted = listCredentialKinds(context).find((kind) => !credentials.includes(kind));
   if (unaccepted !== undefined) return deny(...UNACCEPTED_CREDENTIALS[unaccepted]);
   if (!isRole(permission) || hasRole(context.identity.principal, permission)) return null;
+  if (isSelfService)
+    return mayManageOwnKeys(principal, key?.expiresMs ?? context.session?.keyExpiresMs)
+      ? null
+      : deny('DHT_ERR_UNAUTHORIZED', SELF_SERVICE_DENIAL);
   return deny(
     'DHT_ERR_UNAUTHORIZED',
     `Insufficient permissions. Use the access key of a user with the ${permission} role, or the operator token ` +
       'derived from the cluster secret.',
+  );
+}
+
+/** Returns the caller of a self-service route, or null for an administrator, who may manage the keys of any user. */
+export function getSelfServiceUser({ identity: { principal } }: RequestContext): User | null {
+  return principal.kind === 'user' && !isAdmin(principal) ? principal : null;
+}
+
+/** The access keys on which a self-service route acts: one key, those of one user, or else all. */
+export interface KeyScope {
+  readonly accessKey?: string | undefined;
+  readonly user?: string | undefined;
+}
+
+/**
+ * Confines a caller without the admin role to their own access keys. A missing key is denied like another user's.
+ *
+ * @throws DhtError DHT_ERR_FORBIDDEN
+ */
+export async function authorizeKeys(identities: Identities, context: RequestContext, scope: KeyScope): Promise<void> {
+  const caller = getSelfServiceUser(context);
+  if (caller === null) return;
+  const isOwn =
+    scope.accessKey === undefined
+      ? scope.user === caller.name && (await identities.isCurrentUser(caller))
+      : await identities.isKeyOf(caller, scope.accessKey);
+  if (isOwn) return;
+  context.audit?.recordDecision(false);
+  throw new DhtError(
+    'DHT_ERR_FORBIDDEN',
+    `Access denied: without the admin role, you can manage only the access keys of the user ${caller.name}.`,
   );
 }
 

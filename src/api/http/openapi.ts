@@ -78,10 +78,11 @@ export function buildOpenApiDocument(port: Port, version: string): OpenApiDocume
 
 function describeOperation(operation: Operation): OpenApiOperation {
   const { name, summary, permission, credentials, body, bodyType } = operation;
+  const exception = operation.isSelfService ? ", or none for the caller's own keys" : '';
   return {
     operationId: name,
     summary,
-    description: `Permission: ${permission}. Credentials: ${credentials.join(', ')}.`,
+    description: `Permission: ${permission}${exception}. Credentials: ${credentials.join(', ')}.`,
     parameters: listParameters(operation),
     ...(body && {
       requestBody: {

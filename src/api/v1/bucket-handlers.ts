@@ -1,9 +1,17 @@
 /** Bucket operations that have no S3 equivalent: permissions, usage, quotas, ownership and off-site copies. */
-import type { BucketListJson, BucketSummaryJson, QuotaJson, UsageJson } from '../../common/domain/api-types.ts';
+import type {
+  BucketFeature,
+  BucketListJson,
+  BucketSummaryJson,
+  QuotaJson,
+  UsageJson,
+} from '../../common/domain/api-types.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import * as operations from '../../common/operations/buckets.ts';
 import type { Action } from '../../iam/access/actions.ts';
 import type { ConditionValues } from '../../iam/access/condition-keys.ts';
+import { isPublicBucket } from '../../iam/access/decision.ts';
 import { createAdminUser, hasIdentityPolicies, isAdmin, ROOT_USER } from '../../iam/access/principal.ts';
 import { listNamedFolders } from '../../iam/access/visibility.ts';
 import type { BucketReplication } from '../../services/bucket-replication/bucket-replication.ts';
@@ -18,7 +26,7 @@ import { implement, type Implementation } from '../http/dispatcher.ts';
 import { checkEffects, checkRuleEffects, describeCaller } from '../http/gate.ts';
 import { invalidRequest } from '../http/json-requests.ts';
 import type { RequestContext } from '../http/request-context.ts';
-import { BUCKET_LISTING_BYTES, estimateDocumentBytes } from '../http/request-memory.ts';
+import { BUCKET_LISTING_BYTES, estimateDocumentBytes, estimateListingBytes } from '../http/request-memory.ts';
 
 export interface BucketServices {
   readonly store: ObjectModel;
@@ -37,11 +45,22 @@ const OBJECT_ACTIONS: readonly Action[] = ['s3:PutObject', 's3:PutObjectTagging'
 const BUCKET_ACTIONS: readonly Action[] = [
   's3:PutBucketVersioning',
   's3:PutBucketPolicy',
+  's3:PutBucketObjectLockConfiguration',
+  's3:PutEncryptionConfiguration',
+  's3:PutReplicationConfiguration',
   's3:PutLifecycleConfiguration',
   's3:PutBucketCORS',
   's3:PutBucketNotification',
   's3:PutBucketQuota',
   's3:DeleteBucket',
+];
+/** Each has the action that reads its setting. */
+const FEATURES: readonly (readonly [BucketFeature, Action, (bucket: Bucket) => boolean])[] = [
+  ['public', 's3:GetBucketPolicyStatus', ({ access }) => isPublicBucket(access)],
+  ['locked', 's3:GetBucketObjectLockConfiguration', ({ objectLock }) => objectLock !== null],
+  ['versioned', 's3:GetBucketVersioning', ({ versioning }) => versioning === 'enabled'],
+  ['encrypted', 's3:GetEncryptionConfiguration', ({ encryption }) => encryption !== null],
+  ['replicated', 's3:GetReplicationConfiguration', ({ replication = null }) => replication !== null],
 ];
 const LOST_BUCKET = {
   created: new Date(0).toISOString(),
@@ -60,6 +79,15 @@ export function implementBucketOperations({ store, identities, replication }: Bu
       // A missing bucket yields an empty list, because a 404 would reveal which buckets exist.
       if (bucket === null) return { may: [] };
       return { may: store.authorizer.filterAllowed(describeCaller(context), bucket, prefix, OBJECT_ACTIONS) };
+    }),
+    implement(operations.GetBucketUsage, async ({ bucket: name }, context) => {
+      const bucket = await store.buckets.find(name);
+      if (bucket === null || !store.authorizer.mayReadUsage(describeCaller(context), bucket))
+        return { used: null, isCounting: false };
+      // A count reads one page of keys and one of versions at a time.
+      await context.memory.reserve(estimateListingBytes(2 * MAX_LIST_PAGE_SIZE));
+      const { usage, isCounting } = await store.jobs.getCurrentUsage(bucket);
+      return { used: toUsageJson(usage), isCounting };
     }),
     implement(operations.PutBucketOwner, async ({ bucket: name, body }, { audit }) => {
       const user = body.user === ROOT_USER ? createAdminUser(ROOT_USER) : await identities.readUser(body.user);
@@ -144,6 +172,7 @@ async function listBuckets(store: ObjectModel, context: RequestContext): Promise
       may: store.authorizer.filterAllowed(caller, bucket, null, BUCKET_ACTIONS),
       folders: findListablePrefixes(store, caller, bucket),
       used: toUsageJson(findUsage?.(bucket) ?? null),
+      features: listFeatures(store, caller, bucket),
     };
     // Nothing limits the number of buckets, so the reservation grows with the result.
     resultLength += JSON.stringify(summary).length;
@@ -155,6 +184,12 @@ async function listBuckets(store: ObjectModel, context: RequestContext): Promise
   if (!(await context.accessChecks.recheck()))
     throw new DhtError('DHT_ERR_FORBIDDEN', 'Access was revoked during the request.');
   return { buckets };
+}
+
+function listFeatures({ authorizer }: ObjectModel, caller: Caller, bucket: Bucket): BucketFeature[] {
+  const isAllowed = (action: Action): boolean =>
+    authorizer.authorizeVersion({ ...caller, action }, bucket, null, null) !== null;
+  return FEATURES.filter(([, action, isSet]) => isSet(bucket) && isAllowed(action)).map(([name]) => name);
 }
 
 /** Returns `['']` if the caller is not restricted to particular prefixes. */

@@ -14,6 +14,7 @@ import {
 import { getUserVersion, type UserRecord } from '../../iam/identity/user-record.ts';
 import type { Providers } from '../../iam/oidc/providers.ts';
 import { implement, type Implementation } from '../http/dispatcher.ts';
+import { getSelfServiceUser } from '../http/gate.ts';
 import { invalidRequest } from '../http/json-requests.ts';
 import type { RequestContext } from '../http/request-context.ts';
 
@@ -85,6 +86,7 @@ function implementKeys(identities: Identities): Implementation[] {
         ...attributes,
         credential,
         expiresMs: expires ?? null,
+        selfServiceUser: getSelfServiceUser(context),
       });
       auditChange(context, { policy: attributes.policy && 'inline' });
       context.audit?.set({ targetAccessKeyId: id });

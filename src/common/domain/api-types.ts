@@ -277,6 +277,14 @@ const usageSchema = z.object({
 });
 export type UsageJson = InferJson<typeof usageSchema>;
 
+export const currentUsageSchema = z.object({
+  used: usageSchema.nullable().describe('Null until the first count, or if the caller may not list the whole bucket.'),
+  isCounting: boolean.describe('Whether a newer count is queued or running.'),
+});
+
+const bucketFeature = z.enum(['public', 'locked', 'versioned', 'encrypted', 'replicated']);
+export type BucketFeature = InferJson<typeof bucketFeature>;
+
 export const bucketSummarySchema = z.object({
   name: string,
   created: timestamp,
@@ -286,6 +294,7 @@ export const bucketSummarySchema = z.object({
   used: usageSchema
     .nullable()
     .describe('Null until the first count, or if the caller may neither list the whole bucket nor read its quota.'),
+  features: z.array(bucketFeature).optional().describe('Omits those whose setting the caller may not read.'),
   isLost: boolean.optional().describe("The bucket's record is lost, so only its name is known."),
 });
 export type BucketSummaryJson = InferJson<typeof bucketSummarySchema>;
@@ -328,7 +337,11 @@ export const sessionSchema = z.object({
   providers: z.array(z.object({ name: string, label: string })).describe('For single sign-on.'),
   user: userSchema
     .pick({ name: true, roles: true, mayCreateBuckets: true })
-    .extend({ isTemporary: boolean.describe('True with single sign-on, which cannot make administrative changes.') })
+    .extend({
+      isTemporary: boolean.describe('True with single sign-on, which cannot make administrative changes.'),
+      accessKey: string.nullable().describe('The key that opened the session. Null with single sign-on.'),
+      mayManageOwnKeys: boolean,
+    })
     .nullable(),
 });
 export type SessionJson = InferJson<typeof sessionSchema>;

@@ -39,6 +39,16 @@ export const GetBucketPermissions = defineOperation({
   output: api.permissionsSchema,
 });
 
+export const GetBucketUsage = defineOperation({
+  name: 'GetBucketUsage',
+  route: 'GET /v1/buckets/:bucket/usage',
+  summary: 'Count the objects and bytes in a bucket, or get the latest count of a large one',
+  port: 'gateway',
+  permission: 'none',
+  credentials: AUTHENTICATED,
+  output: api.currentUsageSchema,
+});
+
 export const GetBucketQuota = defineOperation({
   name: 'GetBucketQuota',
   route: 'GET /v1/buckets/:bucket/quota',

@@ -140,6 +140,7 @@ export const ListAccessKeys = defineOperation({
   route: 'GET /v1/keys',
   summary: 'List access keys, without their secrets',
   ...IDENTITY_READ,
+  isSelfService: true,
   query: pageQuery.extend({
     user: text(MAX_CURSOR_BYTES).optional().describe("Returns only this user's keys, in a single page."),
   }),
@@ -151,6 +152,7 @@ export const CreateAccessKey = defineOperation({
   route: 'POST /v1/users/:targetUser/keys',
   summary: 'Create an access key. Its secret cannot be retrieved later',
   ...IDENTITY_WRITE,
+  isSelfService: true,
   body: z
     .strictObject({
       accessKey: z.string().optional().describe('Imports an existing key. If omitted, a random key is generated.'),
@@ -180,6 +182,7 @@ export const UpdateAccessKey = defineOperation({
   route: 'PATCH /v1/keys/:targetAccessKeyId',
   summary: 'Change an access key. An omitted property keeps its value, and null removes it',
   ...IDENTITY_WRITE,
+  isSelfService: true,
   body: z.strictObject({
     policy: policyText.nullish(),
     isDisabled: z.boolean().optional(),
@@ -196,6 +199,7 @@ export const DeleteAccessKey = defineOperation({
   route: 'DELETE /v1/keys/:targetAccessKeyId',
   summary: 'Delete an access key (effective on all nodes within seconds)',
   ...IDENTITY_WRITE,
+  isSelfService: true,
   errors: { DHT_ERR_REQUEST_INVALID: 'The root key cannot be deleted.', ...KEY_NOT_FOUND },
 });
 

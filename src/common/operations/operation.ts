@@ -57,6 +57,11 @@ export interface AccessRule {
    */
   readonly effects?: readonly `s3:${string}`[];
   /**
+   * Also admits a user without the permission, but only to their own access keys. The operation must name their user
+   * in `targetUser` or `user`, or a key in `targetAccessKeyId`.
+   */
+  readonly isSelfService?: true;
+  /**
    * What must be running. Operations that diagnose or recover a cluster need only the `node` or the `process`. They
    * accept the root key unless this node knows that it is revoked. Defaults to `quorum`.
    */

@@ -6,7 +6,7 @@
  * allowed; a Deny in the bucket policy is final; the bucket owner is allowed; then the user's grants and policies, the
  * bucket policy, and the bucket and object ACLs may each allow. Everything else is denied.
  */
-import { aclAllows, BUCKET_PERMISSIONS, OBJECT_PERMISSIONS, type Acl } from './acl.ts';
+import { aclAllows, BUCKET_PERMISSIONS, isPublicAcl, OBJECT_PERMISSIONS, type Acl } from './acl.ts';
 import { getResourceType, type Action } from './actions.ts';
 import { BUILT_IN_BUCKET_NAME, expandGrants, splitResource } from './grants.ts';
 import {
@@ -299,6 +299,13 @@ function evaluateBucketPolicy(request: AccessRequest): PolicyResult {
   const policy = settings?.policy ?? null;
   if (policy === null || bucket === null) return 'none';
   return evaluatePolicy(policy, toPolicyRequest(request, bucket));
+}
+
+/** Whether the bucket's policy or ACL grants public access that no setting overrides. Object ACLs do not count. */
+export function isPublicBucket(settings: BucketAccess): boolean {
+  const { policy, acl, hasAcls, publicAccessBlock } = settings;
+  if (hasAcls && publicAccessBlock?.ignorePublicAcls !== true && isPublicAcl(acl)) return true;
+  return policy !== null && isPublicPolicy(policy) && !isPolicyRestricted(settings);
 }
 
 function isPolicyRestricted({ policy, publicAccessBlock }: BucketAccess): boolean {

@@ -100,6 +100,18 @@ export function isAdmin(principal: Principal): boolean {
   return hasRole(principal, 'admin');
 }
 
+/**
+ * Whether the principal may manage its user's access keys without the admin role. A new key has all of the user's
+ * permissions and need not expire, so a credential that is limited or expires could escape its bounds.
+ *
+ * @param keyExpiresMs - The expiry of the access key that authenticated the principal, if it has one.
+ */
+export function mayManageOwnKeys(principal: Principal, keyExpiresMs: number | undefined): boolean {
+  if (principal.kind !== 'user' || RESERVED_USER_NAMES.includes(principal.name)) return false;
+  if (isTemporary(principal) || keyExpiresMs !== undefined || principal.sessionPolicies !== undefined) return false;
+  return !deniesService(principal.policy ?? [], 'admin');
+}
+
 /** Whether `current` is the same user as `previous` and has lost no role or permission. */
 export function retainsPermissions(previous: User, current: User | null | undefined): boolean {
   if (current === null || current === undefined || getCanonicalId(current) !== getCanonicalId(previous)) return false;

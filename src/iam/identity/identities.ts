@@ -90,6 +90,8 @@ export interface NewKey extends KeyAttributeChange {
   /** Null to generate a random credential. */
   readonly credential: Credential | null;
   readonly expiresMs: number | null;
+  /** The key's user, if they create it themselves without the admin role. */
+  readonly selfServiceUser?: User | null;
 }
 
 export interface KeyChange extends KeyAttributeChange {
@@ -113,6 +115,9 @@ export const KEY_ID = /^[A-Za-z0-9_.@-]{3,128}$/;
 const MIN_SECRET_LENGTH = 8;
 const MAX_SECRET_LENGTH = 128;
 const MAX_KEYS_PER_USER = 100;
+/** Per user and node. A deleted key leaves a permanent record, so users must not create and delete keys at will. */
+export const MAX_SELF_SERVICE_KEYS_PER_HOUR = 100;
+const HOUR_MS = 3600_000;
 const USER_ID_BYTES = 32;
 /** Longer than any user name. */
 export const RANDOM_USER_ID = /^[\da-f]{64}$/;
@@ -130,6 +135,8 @@ export class Identities {
   readonly #userNames: DocumentCache<string>;
   readonly #keys: AccessKeyStore;
   readonly #decryptedSecrets = new WeakMap<StoredKey, string>();
+  /** The keys that each user ID has created in the current hour. */
+  #selfService = { hour: 0, counts: new Map<string, number>() };
   readonly #inlinePolicies = new LRUCache<string, Policy>({
     maxSize: MAX_CACHED_POLICY_LENGTH,
     sizeCalculation: (_policy, text) => text.length || 1,
@@ -372,9 +379,12 @@ export class Identities {
   /**
    * Creates an access key. This is the only management call that returns the secret.
    *
-   * @throws DhtError DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_FOUND or DHT_ERR_CONFLICT.
+   * @throws DhtError DHT_ERR_REQUEST_INVALID, DHT_ERR_NOT_FOUND, DHT_ERR_CONFLICT or DHT_ERR_FORBIDDEN.
    */
-  async createKey(user: string, { credential, expiresMs, ...attributes }: NewKey): Promise<Credential> {
+  async createKey(
+    user: string,
+    { credential, expiresMs, selfServiceUser, ...attributes }: NewKey,
+  ): Promise<Credential> {
     const { id, secret } = credential ?? this.#generateCredential();
     validateCredential({ id, secret });
     validateAttributes(attributes);
@@ -382,12 +392,42 @@ export class Identities {
     const owner = await this.readUser(user);
     this.#users.invalidate(USER_PREFIX + user);
     if (owner === null) throw new DhtError('DHT_ERR_NOT_FOUND', `User ${user} does not exist.`);
+    if (selfServiceUser) await this.#admitSelfService(selfServiceUser, owner, id);
     if (await this.#keys.isAtLimit(user, MAX_KEYS_PER_USER))
       throw new DhtError('DHT_ERR_CONFLICT', `Too many access keys for this user (limit ${MAX_KEYS_PER_USER}).`);
     const key = { ...(await this.#encryptKey(owner, { id, secret }, expiresMs)), ...pickAttributes({}, attributes) };
     if (id === this.#deps.rootKey()?.id || !(await this.#keys.insert(key)))
       throw new DhtError('DHT_ERR_CONFLICT', `Access key ${id} already exists.`);
     return { id, secret };
+  }
+
+  async #admitSelfService(creator: User, owner: UserRecord, keyId: string): Promise<void> {
+    const ownerId = getUserId(owner);
+    if (getUserId(creator) !== ownerId) throw new DhtError('DHT_ERR_FORBIDDEN', 'Access denied: the user was deleted.');
+    // Clients of MinIO's admin API take a key that is named after a user for that user's own.
+    if (this.isReservedName(keyId) || (await this.readUser(keyId)) !== null)
+      throw new DhtError('DHT_ERR_CONFLICT', `Access key ${keyId} already exists.`);
+    const hour = Math.floor(this.#deps.clock.monotonicNow() / HOUR_MS);
+    if (hour !== this.#selfService.hour) this.#selfService = { hour, counts: new Map() };
+    const count = this.#selfService.counts.get(ownerId) ?? 0;
+    if (count >= MAX_SELF_SERVICE_KEYS_PER_HOUR)
+      throw new DhtError(
+        'DHT_ERR_CONFLICT',
+        `Too many new access keys for this user (limit ${MAX_SELF_SERVICE_KEYS_PER_HOUR} per hour).`,
+      );
+    this.#selfService.counts.set(ownerId, count + 1);
+  }
+
+  /** Whether the name still belongs to this user, who may come from the cache, and not to a successor. */
+  async isCurrentUser(user: User): Promise<boolean> {
+    const record = await this.readUser(user.name);
+    return record !== null && getUserId(record) === getUserId(user);
+  }
+
+  /** Bypasses the cache. */
+  async isKeyOf(user: User, id: string): Promise<boolean> {
+    const key = KEY_ID.test(id) ? await this.#keys.read(id) : null;
+    return key?.user === user.name && (key.userId ?? key.user) === getUserId(user);
   }
 
   /** Returns a stored key without its secret, even if it has expired or is disabled. Bypasses the cache. */

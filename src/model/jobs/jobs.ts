@@ -34,7 +34,7 @@ import { Lifecycle, type LifecycleAction } from './lifecycle.ts';
 import { OutboxBacklog } from './outbox-backlog.ts';
 import { Outbox, type OutboxConsumer } from './outbox.ts';
 import { Scanner } from './scanner.ts';
-import { UsageRecounts } from './usage-recounts.ts';
+import { UsageRecounts, type CurrentUsage } from './usage-recounts.ts';
 import { UsageReports } from './usage-reports.ts';
 import { createKeyWork, createUploadWork } from './work-sources.ts';
 import { WorkSweeper } from './work-sweeper.ts';
@@ -179,6 +179,11 @@ export class Jobs {
    */
   async getUsage(bucket: Bucket): Promise<Usage | null> {
     return (await readUsage(this.#deps.registers, bucket))?.usage ?? null;
+  }
+
+  /** @see UsageRecounts.getCurrent */
+  getCurrentUsage(bucket: Bucket): Promise<CurrentUsage> {
+    return this.#recounts.getCurrent(bucket);
   }
 
   /** Like `getUsage`, for all buckets at once. */

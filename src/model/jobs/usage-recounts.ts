@@ -1,15 +1,25 @@
-/** Counts single buckets on request, by listing them, so that a new quota need not wait for the next scan. */
+/** Counts single buckets on request, by listing them, so that neither a new quota nor a user waits for a scan. */
+import { LRUCache } from 'lru-cache';
+import { elapsedMs } from '../../common/domain/instant.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Clock } from '../../common/ports/clock.ts';
+import type { Bucket, Usage } from '../buckets/bucket.ts';
 import type { Buckets } from '../buckets/buckets.ts';
 import type { Quotas } from '../buckets/quotas.ts';
-import { addAmounts, BUCKET_USAGE_PREFIX, NO_STORAGE, updateValue, type UsageRecord } from '../buckets/usage.ts';
+import {
+  addAmounts,
+  BUCKET_USAGE_PREFIX,
+  NO_STORAGE,
+  readUsage,
+  updateValue,
+  type UsageRecord,
+} from '../buckets/usage.ts';
 import { measureStoredVersion } from '../transaction/commit-results.ts';
 import type { Uploads } from '../uploads/uploads.ts';
 import { createClusterSource, readKeys, readUploads } from './bucket-contents.ts';
 import type { JobMetrics } from './job-metrics.ts';
-import { createThrottle } from './throttle.ts';
+import { createThrottle, UNTHROTTLED } from './throttle.ts';
 import { isInBucket } from '../records/records.ts';
 
 export interface UsageRecountsDeps {
@@ -22,6 +32,21 @@ export interface UsageRecountsDeps {
   readonly metrics: JobMetrics;
 }
 
+export interface CurrentUsage {
+  /** Null if a large bucket has not been counted yet. */
+  readonly usage: Usage | null;
+  readonly isCounting: boolean;
+}
+
+/** A request that counts this many costs as much as ten pages of a listing. */
+const MAX_IMMEDIATE_RECORDS = 10_000;
+/** Measuring an upload lists its parts. */
+const UPLOAD_COST = 100;
+const MIN_RECOUNT_AGE_MS = 30_000;
+const MAX_WAITING_BUCKETS = 100;
+const MAX_LARGE_COUNTS = 1000;
+/** The pause after counting a large bucket, as a multiple of the count's duration. */
+const PAUSE_FACTOR = 9;
 const THROTTLE_RECORDS = 1000;
 const THROTTLE_PAUSE_MS = 50;
 
@@ -30,6 +55,10 @@ export class UsageRecounts {
   /** Counts that have not started, by bucket. Requests share them, so that the queue is bounded. */
   readonly #queued = new Map<string, Promise<boolean>>();
   #queueTail = Promise.resolve(true);
+  /** The large buckets that `getCurrent` has queued. They have their own queue, because writes wait for the other. */
+  readonly #waiting = new Map<string, Bucket>();
+  readonly #largeCounts = new LRUCache<string, Usage>({ maxSize: MAX_LARGE_COUNTS, sizeCalculation: () => 1 });
+  #isCountingLarge = false;
 
   constructor(deps: UsageRecountsDeps) {
     this.#deps = deps;
@@ -55,25 +84,83 @@ export class UsageRecounts {
     return this.#queueTail;
   }
 
+  /**
+   * Counts a small bucket now. For a large one, returns the latest count and queues another. These counts are not
+   * published, because a new measurement resets the quota ledgers, which a reader must not be able to do.
+   *
+   * @throws DhtError without a quorum.
+   */
+  async getCurrent(bucket: Bucket): Promise<CurrentUsage> {
+    const { registers, clock, scope } = this.#deps;
+    const key = `${bucket.name}/${bucket.id}`;
+    const published = (await readUsage(registers, bucket))?.usage ?? null;
+    const own = this.#largeCounts.get(key) ?? null;
+    const latest = own !== null && own.countedMs >= (published?.countedMs ?? 0) ? own : published;
+    if ((latest?.objects ?? 0) <= MAX_IMMEDIATE_RECORDS && !this.#waiting.has(key)) {
+      const usage = await this.#measure(bucket, MAX_IMMEDIATE_RECORDS);
+      if (usage !== null) return { usage, isCounting: false };
+    }
+    const isDue = latest === null || clock.wallNow() - latest.countedMs >= MIN_RECOUNT_AGE_MS;
+    if (isDue && this.#waiting.size < MAX_WAITING_BUCKETS) this.#waiting.set(key, bucket);
+    if (this.#waiting.size > 0 && !this.#isCountingLarge) scope.run('usage-count', () => this.#countWaiting());
+    return { usage: latest, isCounting: isDue };
+  }
+
+  async #countWaiting(): Promise<void> {
+    const { clock, scope, metrics } = this.#deps;
+    this.#isCountingLarge = true;
+    // The iterator also visits the entries that are added during the loop.
+    for (const [key, bucket] of this.#waiting) {
+      if (scope.isStopped) break;
+      const startedAt = clock.monotonicNow();
+      const usage = await this.#measure(bucket).catch((error: unknown) => {
+        metrics.recordFailure('usage', bucket.name, error);
+        return null;
+      });
+      if (usage !== null) this.#largeCounts.set(key, usage);
+      this.#waiting.delete(key);
+      await scope.wait(PAUSE_FACTOR * elapsedMs(startedAt, clock.monotonicNow()));
+    }
+    this.#isCountingLarge = false;
+  }
+
   async #count(bucketName: string): Promise<void> {
-    const { registers, buckets, uploads, quotas, clock, scope } = this.#deps;
+    const { registers, buckets, quotas } = this.#deps;
     const bucket = await buckets.find(bucketName);
-    if (bucket === null) return;
-    const countedMs = clock.wallNow();
-    const source = createClusterSource(registers, createThrottle(scope, THROTTLE_RECORDS, THROTTLE_PAUSE_MS));
-    let total = NO_STORAGE;
-    for await (const { name, head, versions } of readKeys(source, bucketName, null)) {
-      if (scope.isStopped) return;
-      if (!isInBucket(head, bucket.id)) continue;
-      for await (const version of versions) total = addAmounts(total, measureStoredVersion(name, version));
-    }
-    for await (const { upload } of readUploads(source, bucketName, null)) {
-      if (scope.isStopped) return;
-      if (upload?.bucketId === bucket.id) total = addAmounts(total, await uploads.measure(upload));
-    }
+    const usage = bucket && (await this.#measure(bucket));
+    if (bucket === null || usage === null) return;
     await updateValue<UsageRecord>(registers, BUCKET_USAGE_PREFIX + bucketName, (stored) =>
-      stored !== null && stored.bucketId > bucket.id ? null : { ...total, bucketId: bucket.id, countedMs },
+      stored !== null && stored.bucketId > bucket.id ? null : { ...usage, bucketId: bucket.id },
     );
     quotas.invalidateUsage(bucket);
+  }
+
+  /** Returns null if the scope stops, or if the bucket has more than `maxRecords`. */
+  async #measure(bucket: Bucket, maxRecords = Infinity): Promise<Usage | null> {
+    const { registers, uploads, clock, scope } = this.#deps;
+    const countedMs = clock.wallNow();
+    const throttle = maxRecords === Infinity ? createThrottle(scope, THROTTLE_RECORDS, THROTTLE_PAUSE_MS) : UNTHROTTLED;
+    let records = 0;
+    const source = createClusterSource(registers, (cost) => {
+      records += cost;
+      return throttle(cost);
+    });
+    const mustStop = (): boolean => scope.isStopped || records > maxRecords;
+    let total = NO_STORAGE;
+    for await (const { name, head, versions } of readKeys(source, bucket.name, null)) {
+      if (mustStop()) return null;
+      if (!isInBucket(head, bucket.id)) continue;
+      for await (const version of versions) {
+        if (mustStop()) return null;
+        total = addAmounts(total, measureStoredVersion(name, version));
+      }
+    }
+    for await (const { upload } of readUploads(source, bucket.name, null)) {
+      if (mustStop()) return null;
+      if (upload?.bucketId !== bucket.id) continue;
+      records += UPLOAD_COST;
+      total = addAmounts(total, await uploads.measure(upload));
+    }
+    return { ...total, countedMs };
   }
 }

@@ -1,5 +1,6 @@
 /**
- * The subset of MinIO's admin API that init scripts use. Every call requires an administrator's long-term access key.
+ * The subset of MinIO's admin API that init scripts use. Every call requires a long-term access key, which must be
+ * an administrator's unless the call manages the caller's own keys.
  *
  * @see docs/guides/mc-admin.md
  */
@@ -9,7 +10,7 @@ import { createDisconnectResult } from '../../../api/http/audit-log.ts';
 import type { Authenticator } from '../../../api/http/authenticator.ts';
 import { discardBody, hasRequestBody } from '../../../api/http/body-collector.ts';
 import { addOperations } from '../../../api/http/dispatcher.ts';
-import { authorize, checkEffects, describeCaller } from '../../../api/http/gate.ts';
+import { authorize, authorizeKeys, checkEffects, describeCaller, getSelfServiceUser } from '../../../api/http/gate.ts';
 import { addFallbackHandlers, createExpressApp, sendText } from '../../../api/http/express-app.ts';
 import { validate } from '../../../api/http/json-requests.ts';
 import { parseRequestTarget } from '../../../api/http/request-target.ts';
@@ -52,6 +53,8 @@ const CALL_PATH = /^\/minio\/admin\/v(\d+)\/(.*)$/s;
 const API_VERSION = '3';
 const MAX_BODY_BYTES = 64 * 1024;
 export const MAX_CONCURRENT_CALLS = 32;
+/** Calls queue for key derivation, so other users must leave room for administrators. */
+export const MAX_SELF_SERVICE_CALLS = 8;
 const MAX_ECHOED_LENGTH = 64;
 
 interface Caller {
@@ -90,8 +93,9 @@ class CallDispatcher {
       if (call === undefined) throw notImplementedError(name);
       // Newer clients try version 4 first, and repeat the call with version 3 on this error.
       if (version !== API_VERSION) throw new AdminError('XMinioAdminVersionMismatch', 'Use admin API version 3.');
-      if (this.#inFlight >= MAX_CONCURRENT_CALLS)
-        throw new AdminError('SlowDown', `Too many concurrent admin calls (limit ${MAX_CONCURRENT_CALLS}).`);
+      const limit = getSelfServiceUser(context) === null ? MAX_CONCURRENT_CALLS : MAX_SELF_SERVICE_CALLS;
+      if (this.#inFlight >= limit)
+        throw new AdminError('SlowDown', `Too many concurrent admin calls (limit ${limit}).`);
       this.#inFlight++;
       await this.#run(call, caller, context).finally(() => this.#inFlight--);
     } catch (error) {
@@ -105,10 +109,7 @@ class CallDispatcher {
     // The protocol encrypts bodies with the secret key, so it needs a signature even if authentication is disabled.
     const { key, payload } = context.identity;
     if (key === undefined || payload?.kind !== 'hashed')
-      throw new AdminError(
-        'AccessDenied',
-        "The admin API requires an administrator's Signature Version 4 header that covers the body.",
-      );
+      throw new AdminError('AccessDenied', 'The admin API requires a Signature Version 4 header that covers the body.');
     context.audit?.recordDecision(true);
     return { user: key.user, secret: key.secret, sha256: payload.sha256 };
   }
@@ -128,6 +129,8 @@ class CallDispatcher {
     const result = await call.run({
       services,
       caller: caller.user,
+      selfServiceUser: getSelfServiceUser(context),
+      authorizeKeys: (scope) => authorizeKeys(services.identities, context, scope),
       conditionValues: describeCaller(context).conditionValues,
       query,
       body,

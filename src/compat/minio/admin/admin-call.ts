@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import type { AuditFields } from '../../../api/http/audit-log.ts';
+import type { KeyScope } from '../../../api/http/gate.ts';
 import { parseJsonBody, validate } from '../../../api/http/json-requests.ts';
 import type { AccessRule, StatedEffects } from '../../../common/operations/operation.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
@@ -22,8 +23,12 @@ export interface AdminServices {
 
 export interface CallRequest<Query = unknown> {
   readonly services: AdminServices;
-  /** An administrator. */
+  /** An administrator, unless the call is self-service. */
   readonly caller: User;
+  /** The caller, unless they are an administrator. */
+  readonly selfServiceUser: User | null;
+  /** A self-service call must pass this before it reads or changes a key. */
+  readonly authorizeKeys: (scope: KeyScope) => Promise<void>;
   readonly conditionValues: ConditionValues;
   readonly query: Query;
   /** Verified against the signature, and decrypted. */

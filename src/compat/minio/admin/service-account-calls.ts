@@ -23,6 +23,8 @@ import {
 import { AdminError } from './admin-error.ts';
 import { extendExclusions } from './policy-exclusions.ts';
 
+const KEY_ACCESS = { ...IDENTITY_ACCESS, isSelfService: true } as const;
+
 const text = z.string().optional();
 const timestamp = z.iso.datetime({ offset: true }).nullish();
 /** The policy as JSON text. Null means that the key has all the permissions of its user. */
@@ -66,7 +68,7 @@ const bulkQuery = z.strictObject({
 
 const describeCall = defineCall({
   operation: 'GetAccessKey',
-  access: IDENTITY_ACCESS,
+  access: KEY_ACCESS,
   query: accessKeyQuery,
   isResponseEncrypted: true,
   run: async (request) => {
@@ -79,7 +81,7 @@ const describeCall = defineCall({
 export const SERVICE_ACCOUNT_CALLS = {
   'PUT add-service-account': defineCall({
     operation: 'CreateAccessKey',
-    access: IDENTITY_ACCESS,
+    access: KEY_ACCESS,
     query: noQuery,
     isRequestEncrypted: true,
     isResponseEncrypted: true,
@@ -87,7 +89,7 @@ export const SERVICE_ACCOUNT_CALLS = {
   }),
   'POST update-service-account': defineCall({
     operation: 'UpdateAccessKey',
-    access: IDENTITY_ACCESS,
+    access: KEY_ACCESS,
     query: accessKeyQuery,
     isRequestEncrypted: true,
     status: 204,
@@ -95,7 +97,7 @@ export const SERVICE_ACCOUNT_CALLS = {
   }),
   'DELETE delete-service-account': defineCall({
     operation: 'DeleteAccessKey',
-    access: IDENTITY_ACCESS,
+    access: KEY_ACCESS,
     query: accessKeyQuery,
     status: 204,
     run: async (request) => await request.services.identities.deleteKey((await requireServiceAccount(request)).id),
@@ -104,14 +106,14 @@ export const SERVICE_ACCOUNT_CALLS = {
   'GET info-access-key': describeCall,
   'GET list-service-accounts': defineCall({
     operation: 'ListAccessKeys',
-    access: IDENTITY_ACCESS,
+    access: KEY_ACCESS,
     query: z.strictObject({ user: text }),
     isResponseEncrypted: true,
     run: async (request) => ({ accounts: await listAccounts(request, await findParent(request, request.query.user)) }),
   }),
   'GET list-access-keys-bulk': defineCall({
     operation: 'ListAccessKeys',
-    access: IDENTITY_ACCESS,
+    access: KEY_ACCESS,
     query: bulkQuery,
     isResponseEncrypted: true,
     run: listAccessKeys,
@@ -139,8 +141,9 @@ async function addServiceAccount(request: CallRequest): Promise<object> {
   ];
   if (accessKey === parent || identities.isReservedName(accessKey) || (await Promise.all(holders)).some(Boolean))
     throw new AdminError('XMinioIAMServiceAccountNotAllowed', 'The access key is already taken');
-  if (parent === ROOT_STAND_IN) await createRootStandIn(identities);
-  const { id, secret } = await identities.createKey(parent, { credential, ...attributes });
+  const { selfServiceUser } = request;
+  if (parent === ROOT_STAND_IN && selfServiceUser === null) await createRootStandIn(identities);
+  const { id, secret } = await identities.createKey(parent, { credential, selfServiceUser, ...attributes });
   request.audit({ targetAccessKeyId: id });
   return { credentials: { accessKey: id, secretKey: secret, expiration: formatExpiration(expiresMs) } };
 }
@@ -190,7 +193,9 @@ async function listAccessKeys(request: CallRequest<z.infer<typeof bulkQuery>>): 
   return Object.fromEntries(entries);
 }
 
-async function listUserNames({ services }: CallRequest): Promise<string[]> {
+async function listUserNames({ services, authorizeKeys }: CallRequest): Promise<string[]> {
+  // `mc admin accesskey ls` asks for all users first, and falls back to the caller only on this exact message.
+  await authorizeKeys({}).catch(() => Promise.reject(new AdminError('AccessDenied', 'Access Denied.')));
   const { items, lost = [] } = await services.identities.listUsers({ skipsLost: true });
   return [...items.map(({ name }) => name), ...lost];
 }
@@ -206,14 +211,17 @@ async function listAccounts({ services }: CallRequest, user: string): Promise<re
 }
 
 /** Returns the name of the dht user for a MinIO user, who defaults to the caller. Only ROOT_STAND_IN may be missing. */
-async function findParent({ services: { identities }, caller }: CallRequest, name = ''): Promise<string> {
+async function findParent({ services, caller, authorizeKeys }: CallRequest, name = ''): Promise<string> {
+  const { identities } = services;
+  await authorizeKeys({ user: name || caller.name });
   // The root key's ID can also be the name of a user, whose service accounts must not be administrators.
   if (name !== '' && (await identities.readUser(name)) !== null) return name;
   const isRoot = name === '' ? caller.name === ROOT_USER : await identities.isRootKeyId(name);
   return isRoot ? ROOT_STAND_IN : (await requireUser(identities, name || caller.name)).name;
 }
 
-async function requireServiceAccount({ services, query, audit }: KeyRequest): Promise<KeyView> {
+async function requireServiceAccount({ services, query, audit, authorizeKeys }: KeyRequest): Promise<KeyView> {
+  await authorizeKeys({ accessKey: query.accessKey });
   const key = await services.identities.describeKey(query.accessKey);
   if (key === null || !isServiceAccount(key))
     throw new AdminError('XMinioInvalidIAMCredentials', 'The specified service account is not found');

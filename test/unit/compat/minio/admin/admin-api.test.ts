@@ -56,6 +56,10 @@ describe('authorization', () => {
     await addUser(ANNA);
     await attach('readwrite');
     await attach('diagnostics');
+    // This also withdraws the calls for her own keys.
+    const body = createPolicy({ Effect: 'Deny', Action: 'admin:CreateServiceAccount' });
+    await api.call('PUT add-canned-policy?name=no-keys', { body });
+    await attach('no-keys');
     await addAccount({ targetUser: '', policy: createPolicy({ Effect: 'Allow', Action: '*', Resource: '*' }) });
     api.hooks.onDerive = jest.fn();
     for (const credential of [ANNA, ROBOT, TEMPORARY_KEY, { ...ROOT_KEY, secret: 'wrong-secret' }])
@@ -67,6 +71,31 @@ describe('authorization', () => {
         ]);
     expect(api.hooks.onDerive).not.toHaveBeenCalled();
     expect(api.auditEntries.at(-1)).toMatchObject({ decision: 'deny', error: 'SignatureDoesNotMatch' });
+  });
+
+  test('a user manages their own service accounts, and no others', async () => {
+    for (const user of [ANNA, { id: 'bob', secret: 'secret-of-bob' }]) await addUser(user);
+    await addAccount({ targetUser: 'bob', accessKey: 'of-bob' });
+    const call = (line: string, body?: object) => api.call(line, { credential: ANNA, ...(body && { body }) });
+    const listKeyCalls = (user: string, key: string): [string, object?][] => [
+      ['PUT add-service-account', { ...ROBOT_FIELDS, targetUser: user }],
+      [`GET list-service-accounts?user=${user}`],
+      [`GET list-access-keys-bulk?users=anna&users=${user}`],
+      [`GET info-service-account?accessKey=${key}`],
+      [`GET info-access-key?accessKey=${key}`],
+      [`POST update-service-account?accessKey=${key}`, { newSecretKey: 'another-secret' }],
+      [`DELETE delete-service-account?accessKey=${key}`],
+    ];
+    const otherCalls = [...CALLS].filter(([line]) => !/service-account|access-key/.test(line));
+    const denied: [string, object?][] = [
+      ...listKeyCalls('bob', 'of-bob'),
+      ...listKeyCalls(ROOT_KEY.id, 'missing'),
+      ['GET list-access-keys-bulk?all=true'],
+      ...otherCalls.map(([line]): [string] => [line]),
+    ];
+    for (const [line, body] of denied) expect([line, (await call(line, body)).status]).toEqual([line, 403]);
+    for (const [line, body] of listKeyCalls('anna', ROBOT.id))
+      expect([line, (await call(line, body)).status < 300]).toEqual([line, true]);
   });
 
   test('the signature must be in a header and cover the body', async () => {
