@@ -75,7 +75,7 @@ const PREFERRED_CONSOLE_PORT = 9080;
 /** What a node knows about the drive supervisor, which owns the configured ports. */
 export interface Supervision {
   readonly warnings: readonly string[];
-  readonly ports: { readonly httpPort: number; readonly adminPort: number };
+  readonly ports: { readonly httpPort: number; readonly adminPort: number; readonly consolePort: number };
   /** Whether the request came through the supervisor's admin port. */
   hasForwarded(req: Parameters<App>[0]): boolean;
 }
@@ -124,6 +124,8 @@ interface AppContext extends ServersDeps {
   readonly hostBucket: ReturnType<typeof createHostBucketResolver>;
   /** The client-facing servers that have started so far. */
   readonly servers: HttpServer[];
+  /** The port on which clients reach the console, or 0 until it listens. */
+  consolePort: number;
 }
 
 export async function openServers(settings: NodeSettings, deps: ServersDeps, state: ServerState): Promise<Servers> {
@@ -162,6 +164,7 @@ export async function openServers(settings: NodeSettings, deps: ServersDeps, sta
     consoleListen === null
       ? null
       : await bindConsolePort(settings, (port) => startConsole(consoleListen, port), toSetting('--console-port'));
+  context.consolePort = supervisor?.ports.consolePort ?? consoleServer?.port ?? 0;
   const startProbes = (port: number): Promise<HttpServer> =>
     startServer(context, apps.probes, { host: listen, port, connectionsMax: connections.probes, tls: null });
   const probes =
@@ -207,6 +210,7 @@ function createContext(settings: NodeSettings, deps: ServersDeps, state: ServerS
     // The console sends path-style requests, even if its own host name is under the S3 domain.
     hostBucket: (req) => (getContext(req).isConsole ? '' : parseHostBucket(req)),
     servers: [],
+    consolePort: 0,
   };
 }
 
@@ -350,6 +354,13 @@ function createMinioRoutes(context: AppContext, access: Authenticator, metrics: 
           ? meter
           : createSupervisorMetrics(getBindInterfaces(settings).adminListen, supervisor.ports.adminPort, meter),
       isPublic: context.minio?.hasPublicMetrics === true,
+    }),
+    ...(context.minio?.consoleRedirect && {
+      consoleRedirect: {
+        ...context.minio.consoleRedirect,
+        isTls: context.tls !== null,
+        getPort: () => context.consolePort,
+      },
     }),
     serveAdmin: createMinioAdminApi(context, access, metrics),
     isReady: () =>

@@ -8,6 +8,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { RouteHandler } from '../../api/gateway-app.ts';
 import { parseRequestTarget } from '../../api/http/request-target.ts';
 import { getContext } from '../../api/http/request-context.ts';
+import { findConsoleLocation, type ConsoleRedirect } from './console-redirect.ts';
 import { HealthRoutes, type HealthRoutesDeps } from './health-routes.ts';
 
 const ADMIN_PATH = /^\/minio\/admin\/v\d+\//;
@@ -17,6 +18,8 @@ export interface MinioRoutesDeps extends HealthRoutesDeps {
   readonly hostBucket: (req: IncomingMessage) => string;
   /** If omitted, the gateway port has no metrics. */
   readonly metrics?: RouteHandler;
+  /** If omitted, the service root is always ListBuckets. */
+  readonly consoleRedirect?: ConsoleRedirect;
   /** Serves /minio/admin/vN/. It must authenticate and authorize each request, and always send a response. */
   readonly serveAdmin?: (req: IncomingMessage, res: ServerResponse) => void;
 }
@@ -31,13 +34,21 @@ export class MinioRoutes implements RouteHandler {
   }
 
   tryHandle(req: IncomingMessage, res: ServerResponse): boolean {
-    if (req.url?.includes('/minio/') !== true) return false;
+    if (req.url !== '/' && req.url?.includes('/minio/') !== true) return false;
     const { hostBucket, serveAdmin, metrics } = this.#deps;
     if (hostBucket(req) !== '' || getContext(req).isConsole) return false;
+    if (req.url === '/') return this.#tryRedirect(req, res);
     if (serveAdmin === undefined || !ADMIN_PATH.test(parseRequestTarget(req.url).path))
       return this.#health.tryHandle(req, res) || metrics?.tryHandle(req, res) === true;
     serveAdmin(req, res);
     return true;
+  }
+
+  #tryRedirect(req: IncomingMessage, res: ServerResponse): boolean {
+    const { consoleRedirect } = this.#deps;
+    const location = consoleRedirect === undefined ? null : findConsoleLocation(req, consoleRedirect);
+    if (location !== null) res.writeHead(307, { location, 'content-length': 0, 'cache-control': 'no-store' }).end();
+    return location !== null;
   }
 }
 

@@ -28,6 +28,8 @@ const EXPOSED_HEADERS = ['ETag', 'Content-Range', 'Accept-Ranges', 'x-amz-versio
 export interface ServerOptions {
   /** The interface of the console, or null if it is off. */
   readonly consoleListen: string | null;
+  /** Null if browsers are not redirected to the console. A null `url` is derived from each request. */
+  readonly consoleRedirect: { readonly url: string | null } | null;
   /** Applies wherever no bucket has its own CORS configuration. */
   readonly defaultCors: readonly CorsRule[];
   /** Whether the gateway port serves the metrics without authentication. */
@@ -87,6 +89,7 @@ export async function planServer(
   };
   const options = {
     consoleListen: webConsole && (webConsole.host ?? httpListen),
+    consoleRedirect: readConsoleRedirect(environment, webConsole !== null),
     defaultCors: readDefaultCors(environment),
     hasPublicMetrics: readMetricsAccess(environment),
     parity,
@@ -236,6 +239,16 @@ async function translateCertificates({ flags, environment, files, warnings }: In
     rejectSetting(`${directory} is not empty, but TLS needs both public.crt and private.key in it`);
   if (flags.has('certs-dir')) warnings.push(`${directory} has no certificate, so it does not enable TLS`);
   return {};
+}
+
+function readConsoleRedirect(environment: ServerEnvironment, hasConsole: boolean): ServerOptions['consoleRedirect'] {
+  const text = environment.take('MINIO_BROWSER_REDIRECT_URL');
+  if (!environment.takeSwitch('MINIO_BROWSER_REDIRECT', true) || !hasConsole) return null;
+  if (text === undefined) return { url: null };
+  const url = URL.parse(text);
+  if (url === null || !/^https?:$/.test(url.protocol) || url.username + url.password + url.search + url.hash !== '')
+    rejectSetting('invalid MINIO_BROWSER_REDIRECT_URL: expected http(s)://HOST[:PORT][/PATH]');
+  return { url: url.origin + url.pathname.replace(/\/?$/, '/') };
 }
 
 function readDefaultCors(environment: ServerEnvironment): readonly CorsRule[] {

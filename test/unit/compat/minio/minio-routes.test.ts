@@ -3,6 +3,7 @@ import { expect, test } from '@jest/globals';
 import { getContext } from '../../../../src/api/http/request-context.ts';
 import { createHostBucketResolver } from '../../../../src/api/s3/host-bucket.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
+import { findConsoleLocation } from '../../../../src/compat/minio/console-redirect.ts';
 import { LIVENESS_STARTUP_MS, type ClusterHealth } from '../../../../src/compat/minio/health-routes.ts';
 import { MinioRoutes, type MinioRoutesDeps } from '../../../../src/compat/minio/minio-routes.ts';
 import { NodeClock } from '../../../../src/platform/runtime/node-clock.ts';
@@ -95,4 +96,31 @@ test('a console request always addresses a bucket', async () => {
   const req = createRequest('PUT /minio/admin/v3/add-user');
   getContext(req).isConsole = true;
   expect(await send(createRoutes(), req)).toBe('s3');
+});
+
+const BROWSER = { host: 's3.test:9000', 'user-agent': 'Mozilla/5.0' };
+const REDIRECT = { url: null, isTls: false, getPort: () => 9001 };
+
+test.each<[string, string, IncomingMessage['headers'], number | 's3']>([
+  ['a browser', 'GET /', {}, 307],
+  ['another client', 'GET /', { 'user-agent': 'curl/8' }, 's3'],
+  ['a signed request', 'GET /', { authorization: 'AWS4-HMAC-SHA256 x' }, 's3'],
+  ['a presigned URL', 'GET /?X-Amz-Signature=x', {}, 's3'],
+  ['a script', 'GET /', { origin: 'https://app.test' }, 's3'],
+  ['a virtual-hosted bucket', 'GET /', { host: 'photos.s3.test' }, 's3'],
+  ['a bucket', 'GET /photos', {}, 's3'],
+  ['an STS call', 'POST /', {}, 's3'],
+])('the console redirect treats %s correctly', async (_, line, headers, expected) => {
+  const request = createRequest(line, { ...BROWSER, ...headers });
+  expect(await send(createRoutes({ consoleRedirect: REDIRECT }), request)).toBe(expected);
+  expect(await send(createRoutes(), request)).toBe('s3');
+});
+
+test.each([
+  ['s3.test:19000', {}, 'http://s3.test:9001/'],
+  ['[::1]:9000', { isTls: true }, 'https://[::1]:9001/'],
+  ['s3.test', { url: 'https://console.test/ui/' }, 'https://console.test/ui/'],
+  ['s3.test@other.test/', {}, null],
+])('the console of the host %s with %j is at %s', (host, options, expected) => {
+  expect(findConsoleLocation(createRequest('GET /', { ...BROWSER, host }), { ...REDIRECT, ...options })).toBe(expected);
 });

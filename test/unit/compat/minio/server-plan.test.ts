@@ -44,6 +44,16 @@ async function plan(
   return { ...result, settings: outcome.settings };
 }
 
+test('the redirect to the console follows MINIO_BROWSER and its variables', async () => {
+  const getRedirect = async (variables: Variables) => (await plan('/data', variables)).options.consoleRedirect;
+  const url = { MINIO_BROWSER_REDIRECT_URL: 'https://example.com/ui' };
+  expect(await getRedirect({})).toEqual({ url: null });
+  expect(await getRedirect(url)).toEqual({ url: 'https://example.com/ui/' });
+  for (const name of ['MINIO_BROWSER', 'MINIO_BROWSER_REDIRECT'])
+    expect(await getRedirect({ ...url, [name]: 'off' })).toBeNull();
+  await expect(getRedirect({ MINIO_BROWSER_REDIRECT_URL: 'example.com:9001' })).rejects.toThrow('REDIRECT_URL');
+});
+
 describe('the command line', () => {
   test("defaults to MinIO's ports on all interfaces, and a node name that does not depend on the host", async () => {
     const { settings, options, warnings } = await plan('/data', { HOSTNAME: '3f1c9a' });
