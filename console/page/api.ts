@@ -15,9 +15,18 @@ export class ApiError extends Error {
 /** CSRF protection: a cross-origin page cannot set a custom header. */
 export const CSRF_HEADERS = { 'x-console': '1' };
 
-const SIGN_IN_PATHS: readonly string[] = [ConsoleSignIn.path, ConsoleSignInByOidc.path];
+/** Where an OIDC provider sends the browser back to. */
+export const CALLBACK_PATH = /\/(?:oidc\/callback|oauth_callback)$/;
+/** Empty, unless a proxy serves the console under a path, which it must strip. */
+export const BASE_PATH = location.pathname.replace(CALLBACK_PATH, '').replace(/\/$/, '');
+
+const SIGN_IN_PATHS: readonly string[] = [ConsoleSignIn.path, ConsoleSignInByOidc.path].map((path) => BASE_PATH + path);
 /** The console port relays the requests under these prefixes to the other ports. */
-export const PORT_PREFIXES: Readonly<Record<Port, string>> = { console: '', gateway: '/gateway', admin: '/admin' };
+export const PORT_PREFIXES: Readonly<Record<Port, string>> = {
+  console: BASE_PATH,
+  gateway: `${BASE_PATH}/gateway`,
+  admin: `${BASE_PATH}/admin`,
+};
 
 /** `onExpired` is called when a request is rejected with status 401. */
 export const session = { onExpired: (): void => undefined };
@@ -90,7 +99,7 @@ export function toResourcePath(bucket: string, key: string): string {
 export function toObjectUrl(bucket: string, key: string): string {
   const base64 = btoa(String.fromCharCode(...new TextEncoder().encode(key)));
   const base64url = base64.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
-  return `/object/${encodeURIComponent(bucket)}/${base64url}`;
+  return `${BASE_PATH}/object/${encodeURIComponent(bucket)}/${base64url}`;
 }
 
 export function formatError(error: unknown): string {

@@ -1,9 +1,11 @@
 /**
- * Converts lifecycle, CORS and notification rules between XML and form values. Unsupported settings are written back
- * unchanged.
+ * Converts lifecycle, CORS, notification and replication rules between XML and form values. Unsupported settings are
+ * written back unchanged.
  */
+import { useState } from 'preact/hooks';
 import { ApiError, apiFetch, escapeXml, parseXml, getElementText } from './api.ts';
 import { toBucketUrl } from './objects.ts';
+import { useRequest } from './widgets.tsx';
 
 export interface LifecycleRule {
   readonly id: string;
@@ -39,7 +41,7 @@ export interface CorsRule {
 }
 
 /** Returns a bucket subresource such as "cors" or "policy", or null if it is not set. */
-export async function getSetting(bucket: string, name: string): Promise<string | null> {
+async function getSetting(bucket: string, name: string): Promise<string | null> {
   try {
     return await (await apiFetch(`${toBucketUrl(bucket)}?${name}`)).text();
   } catch (error) {
@@ -52,15 +54,30 @@ export async function getSetting(bucket: string, name: string): Promise<string |
  * Replaces a bucket setting, or deletes it if `body` is null. Throws if the stored value differs from `expected`. S3
  * has no conditional write for settings, so a change between the GET and the PUT goes undetected.
  */
-export async function setSetting(
-  bucket: string,
-  name: string,
-  body: string | null,
-  expected: string | null,
-): Promise<void> {
+async function setSetting(bucket: string, name: string, body: string | null, expected: string | null): Promise<void> {
   if ((await getSetting(bucket, name)) !== expected)
     throw new Error('Nothing was saved: this setting has changed since it was loaded. Reopen the settings.');
   await apiFetch(`${toBucketUrl(bucket)}?${name}`, body === null ? { method: 'DELETE' } : { method: 'PUT', body });
+}
+
+export interface Setting {
+  /** Null if the setting is not set, and undefined until it has loaded. */
+  readonly stored: string | null | undefined;
+  readonly error: string;
+  /** @see setSetting */
+  readonly save: (body: string | null) => Promise<void>;
+}
+
+export function useSetting(bucket: string, name: string): Setting {
+  const [stored, setStored] = useState<string | null | undefined>(undefined);
+  const load = async (): Promise<void> => setStored(await getSetting(bucket, name));
+  const { error } = useRequest(load, [bucket]);
+  const save = async (body: string | null): Promise<void> => {
+    await setSetting(bucket, name, body, stored ?? null);
+    // The save has succeeded even if this reload fails. In that case the next save is rejected as stale.
+    await load().catch(() => undefined);
+  };
+  return { stored, error, save };
 }
 
 const SUPPORTED_ELEMENTS = [
@@ -204,6 +221,63 @@ export async function setNotifications(
   );
 }
 
+export interface ReplicationRule {
+  readonly id: string;
+  readonly prefix: string;
+  /** Raw form input. */
+  readonly priority: string;
+  readonly isEnabled: boolean;
+  readonly includesExisting: boolean;
+  readonly includesDeletes: boolean;
+}
+
+export interface Replication extends LoadedRules<ReplicationRule> {
+  /** The name of a registered target. */
+  readonly target: string;
+  /** A bucket at the target. */
+  readonly destination: string;
+}
+
+const ARN_PREFIX = 'arn:aws:s3:::';
+
+export async function getReplication(bucket: string): Promise<Replication> {
+  const storedConfig = await getSetting(bucket, 'replication');
+  const rules = parseElements(storedConfig, 'Rule').map((rule) => {
+    const isEnabled = (parent: string): boolean => rule.querySelector(`${parent} > Status`)?.textContent === 'Enabled';
+    return {
+      id: getElementText(rule, 'ID'),
+      prefix: getElementText(rule, 'Prefix'),
+      priority: getElementText(rule, 'Priority'),
+      isEnabled: isEnabled(':scope'),
+      includesExisting: isEnabled('ExistingObjectReplication'),
+      includesDeletes: isEnabled('DeleteMarkerReplication'),
+    };
+  });
+  const arn = parseElements(storedConfig, 'Bucket')[0]?.textContent ?? '';
+  const [target = '', destination = ''] = arn.slice(ARN_PREFIX.length).split('/');
+  return { rules, storedConfig, target, destination };
+}
+
+export async function setReplication(bucket: string, replication: Replication): Promise<void> {
+  const { rules, storedConfig, target, destination } = replication;
+  const buildStatus = (isEnabled: boolean): string => buildElement('Status', isEnabled ? 'Enabled' : 'Disabled');
+  const ruleElements = rules.map((rule) =>
+    buildElement(
+      'Rule',
+      (rule.id === '' ? '' : buildElement('ID', escapeXml(rule.id))) +
+        buildElement('Priority', escapeXml(rule.priority)) +
+        buildElement('Filter', buildElement('Prefix', escapeXml(rule.prefix))) +
+        buildStatus(rule.isEnabled) +
+        buildElement('ExistingObjectReplication', buildStatus(rule.includesExisting)) +
+        buildElement('Destination', buildElement('Bucket', escapeXml(`${ARN_PREFIX}${target}/${destination}`))) +
+        buildElement('DeleteMarkerReplication', buildStatus(rule.includesDeletes)),
+    ),
+  );
+  const role = parseElements(storedConfig, 'Role').map(toXml);
+  const body = buildElement('ReplicationConfiguration', [...role, ...ruleElements].join(''));
+  await setSetting(bucket, 'replication', rules.length === 0 ? null : body, storedConfig);
+}
+
 function parseElements(text: string | null, name: string): readonly Element[] {
   if (text === null) return [];
   const parsed = parseXml(text);
@@ -213,7 +287,7 @@ function parseElements(text: string | null, name: string): readonly Element[] {
   return [...parsed.getElementsByTagName(name)];
 }
 
-function buildElement(name: string, content: string): string {
+export function buildElement(name: string, content: string): string {
   return `<${name}>${content}</${name}>`;
 }
 

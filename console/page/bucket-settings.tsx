@@ -2,18 +2,13 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { ApiError, apiFetch, formatError } from './api.ts';
-import { getSetting, setSetting } from './bucket-rules.ts';
+import { PolicyForms } from './bucket-policy.tsx';
 import { toFolderHash } from './object-browser.tsx';
 import { showToast } from './toast.tsx';
-import {
-  toBucketUrl,
-  getVersioning,
-  listEntries,
-  buildPublicPolicy,
-  setVersioning,
-  type AllowedActions,
-} from './objects.ts';
+import { toBucketUrl, getVersioning, listEntries, setVersioning, type AllowedActions } from './objects.ts';
+import { EncryptionForm, ObjectLockForm } from './protection-forms.tsx';
 import { QuotaForm } from './quota-form.tsx';
+import { ReplicationForm } from './replication-form.tsx';
 import { CorsForm, LifecycleForm, NotificationsForm } from './rules-forms.tsx';
 import { ActionForm, Dialog, ErrorMessage, useRequest } from './widgets.tsx';
 
@@ -21,24 +16,19 @@ export function BucketSettings({
   bucket,
   allowedActions,
   onClose,
-  onChange,
 }: {
   readonly bucket: string;
   readonly allowedActions: AllowedActions;
   readonly onClose: () => void;
-  readonly onChange: () => void;
 }): JSX.Element {
   const versioning = useRequest(() => getVersioning(bucket), [bucket]);
-  // A bucket without a policy yields "", because null means that the request is still loading.
-  const policy = useRequest(async () => (await getSetting(bucket, 'policy')) ?? '', [bucket]);
-  const isPublic = policy.value?.includes('"PublicRead"') ?? false;
-  // The public-access checkbox replaces the whole policy, so it is disabled if the console did not write that policy.
-  const hasCustomPolicy = Boolean(policy.value) && policy.value !== buildPublicPolicy(bucket);
   const [failure, setFailure] = useState('');
   const [hasOnlyDeletedObjects, setHasOnlyDeletedObjects] = useState(false);
-  const applyChange = (action: Promise<void>, reload: () => void): void => {
+  const switchVersioning = (isEnabled: boolean): void => {
     setFailure('');
-    action.catch((error: unknown) => setFailure(formatError(error))).finally(reload);
+    setVersioning(bucket, isEnabled)
+      .catch((error: unknown) => setFailure(formatError(error)))
+      .finally(versioning.reload);
   };
   const deleteBucket = async (): Promise<void> => {
     setHasOnlyDeletedObjects(false);
@@ -51,45 +41,25 @@ export function BucketSettings({
     }
     showToast(`Bucket “${bucket}” deleted.`);
     onClose();
-    onChange();
   };
   return (
-    <Dialog title={bucket} onClose={onClose}>
+    <Dialog title={bucket} onClose={onClose} isSidePanel>
       <ErrorMessage text={versioning.error || failure} />
       <label class="check">
         <input
           type="checkbox"
           checked={versioning.value === 'Enabled'}
           disabled={versioning.value === null || !allowedActions.includes('s3:PutBucketVersioning')}
-          onChange={(event) => applyChange(setVersioning(bucket, event.currentTarget.checked), versioning.reload)}
+          onChange={(event) => switchVersioning(event.currentTarget.checked)}
         />
         Enable versioning
       </label>
-      <label class="check">
-        <input
-          type="checkbox"
-          checked={isPublic}
-          disabled={policy.value === null || hasCustomPolicy || !allowedActions.includes('s3:PutBucketPolicy')}
-          onChange={(event) =>
-            applyChange(
-              setSetting(
-                bucket,
-                'policy',
-                event.currentTarget.checked ? buildPublicPolicy(bucket) : null,
-                policy.value || null,
-              ),
-              policy.reload,
-            )
-          }
-        />
-        Allow public read access
-      </label>
-      {hasCustomPolicy && (
-        <details>
-          <summary>Custom bucket policy</summary>
-          <pre tabIndex={0}>{policy.value}</pre>
-        </details>
+      {allowedActions.includes('s3:PutBucketPolicy') && <PolicyForms bucket={bucket} />}
+      {allowedActions.includes('s3:PutBucketObjectLockConfiguration') && (
+        <ObjectLockForm bucket={bucket} isVersioned={versioning.value === 'Enabled'} />
       )}
+      {allowedActions.includes('s3:PutEncryptionConfiguration') && <EncryptionForm bucket={bucket} />}
+      {allowedActions.includes('s3:PutReplicationConfiguration') && <ReplicationForm bucket={bucket} />}
       {allowedActions.includes('s3:PutLifecycleConfiguration') && <LifecycleForm bucket={bucket} />}
       {allowedActions.includes('s3:PutBucketCORS') && <CorsForm bucket={bucket} />}
       {allowedActions.includes('s3:PutBucketNotification') && <NotificationsForm bucket={bucket} />}

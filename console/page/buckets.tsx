@@ -1,12 +1,24 @@
 /** Lists the buckets and prefixes that the user can access. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import type { BucketFeature } from '../../src/common/domain/api-types.ts';
 import { apiFetch } from './api.ts';
 import { BucketSettings } from './bucket-settings.tsx';
+import { useCurrentUsage, type CountedBucket } from './bucket-usage.ts';
 import { toFolderHash } from './object-browser.tsx';
 import { formatBytes, formatCount, formatDate } from './formats.ts';
 import { toBucketUrl, listBuckets, setVersioning, type BucketInfo } from './objects.ts';
 import { ActionForm, Dialog, Field, Icon, ErrorMessage, useRequest, getFormValue } from './widgets.tsx';
+
+/** An older count is shown with its time. */
+const MAX_CURRENT_AGE_MS = 120_000;
+const BADGES: Readonly<Record<BucketFeature, readonly [label: string, description: string]>> = {
+  public: ['Public', 'The bucket policy or ACL grants public access'],
+  locked: ['Locked', 'Object Lock is enabled'],
+  versioned: ['Versioned', 'Versioning is enabled'],
+  encrypted: ['Encrypted', 'New objects are encrypted by default'],
+  replicated: ['Replicated', 'The bucket has replication rules'],
+};
 
 export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Element {
   const { value, error, reload } = useRequest(listBuckets, []);
@@ -19,7 +31,7 @@ export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Ele
     setCreating(false);
     location.hash = toFolderHash(name, '');
   };
-  const locations = (value ?? []).flatMap((bucket) => bucket.folders.map((folder) => ({ bucket, folder })));
+  const locations = useCurrentUsage(value).flatMap((bucket) => bucket.folders.map((folder) => ({ bucket, folder })));
   return (
     <section aria-labelledby="buckets">
       <div class="toolbar">
@@ -31,19 +43,26 @@ export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Ele
         )}
       </div>
       <ErrorMessage text={error} />
-      {value?.length === 0 && <p class="empty">No buckets. Create a bucket to store objects.</p>}
+      {value?.length === 0 && (
+        <p class="empty">
+          {mayCreate ? 'No buckets. Create a bucket to store objects.' : 'No buckets. Ask an administrator for access.'}
+        </p>
+      )}
       <ul class="cards">
         {locations.map(({ bucket, folder }) => (
           <li key={`${bucket.name}/${folder}`} class="card">
             <a href={toFolderHash(bucket.name, folder)}>
               <Icon name={folder === '' ? 'bucket' : 'folder'} />
               <strong>{`${bucket.name}/${folder}`.slice(0, -1)}</strong>
-              <small>Created {formatDate(bucket.created)}</small>
-              {bucket.used !== null && folder === '' && (
-                <small title={`As of ${formatDate(bucket.used.counted)}, including noncurrent versions`}>
-                  {formatBytes(bucket.used.bytes)}, {formatCount(bucket.used.objects, 'object')}
-                </small>
-              )}
+              {folder === '' && <Size {...bucket} />}
+              <small>{bucket.isLost ? 'Its settings are lost' : `Created ${formatDate(bucket.created)}`}</small>
+              <span class="badges">
+                {bucket.features?.map((feature) => (
+                  <span key={feature} class={feature === 'public' ? 'badge alarm' : 'badge'} title={BADGES[feature][1]}>
+                    {BADGES[feature][0]}
+                  </span>
+                ))}
+              </span>
             </a>
             {/* `may` is the API field that lists the actions that the user may perform on the bucket. */}
             {bucket.may.length > 0 && (
@@ -79,10 +98,23 @@ export function Buckets({ mayCreate }: { readonly mayCreate: boolean }): JSX.Ele
         <BucketSettings
           bucket={settingsBucket.name}
           allowedActions={settingsBucket.may}
-          onClose={() => setSettingsBucket(null)}
-          onChange={reload}
+          onClose={() => {
+            setSettingsBucket(null);
+            reload();
+          }}
         />
       )}
     </section>
+  );
+}
+
+function Size({ used, isCounting }: CountedBucket): JSX.Element | null {
+  if (used === null) return isCounting ? <small>Counting…</small> : null;
+  const isOld = Date.now() - Date.parse(used.counted) > MAX_CURRENT_AGE_MS;
+  return (
+    <span class="size" title="Includes noncurrent versions and incomplete uploads">
+      {formatBytes(used.bytes)}, {formatCount(used.objects, 'object')}
+      {isOld && <small> as of {formatDate(used.counted)}</small>}
+    </span>
   );
 }

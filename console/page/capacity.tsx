@@ -106,7 +106,7 @@ function History({ points }: { readonly points: CapacityView['history'] }): JSX.
         <path d={line} />
       </svg>
       <small>
-        {formatDate(new Date(first.atMs).toISOString())} to {formatDate(new Date(last.atMs).toISOString())}
+        {[...new Set([first, last].map(({ atMs }) => formatDate(new Date(atMs).toISOString())))].join(' to ')}
       </small>
     </figure>
   );

@@ -103,7 +103,7 @@ function Health({ ring }: { readonly ring: RingView }): JSX.Element {
   return (
     <section class={`card health ${style}`} aria-live="polite">
       <h1>{title}</h1>
-      {ring.causes.length === 0 && <p>{ring.safety}</p>}
+      {ring.causes.length === 0 && <p class="sentence">{ring.safety.replace('Healthy: ', '')}</p>}
       {ring.causes.map(({ code, summary, nextStep }) => (
         <p key={code}>
           {summary} <strong>Next step:</strong> {nextStep}
@@ -146,11 +146,11 @@ function NodeTable({
           {/* `trouble` is the API's field name for the description of a down member. */}
           {member.trouble !== null && <small>{member.trouble}</small>}
         </td>
-        <td class="number">{formatPercent(member.ownedShare)}</td>
+        <td class="number ownership">{formatPercent(member.ownedShare)}</td>
         <td>{member.disk}</td>
         {actions !== null && (
           <td class="number">
-            {member.state === 'member' && (
+            {member.state === 'member' && ring.members.length > 1 && (
               <button
                 type="button"
                 class="plain"
@@ -186,7 +186,7 @@ function NodeTable({
           <tr>
             <th scope="col">Name</th>
             <th scope="col">Status</th>
-            <th scope="col" class="number">
+            <th scope="col" class="number ownership">
               Ownership
             </th>
             <th scope="col">Disk</th>

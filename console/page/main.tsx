@@ -9,7 +9,8 @@ import {
   GetConsoleSession,
   StartOidcSignIn,
 } from '../../src/common/operations/console.ts';
-import { api, session, formatError } from './api.ts';
+import { OwnKeys } from './access-keys.tsx';
+import { api, BASE_PATH, CALLBACK_PATH, session, formatError } from './api.ts';
 import { Buckets } from './buckets.tsx';
 import { DeletedObjects } from './deleted-objects.tsx';
 import { Metrics } from './metrics.tsx';
@@ -50,10 +51,10 @@ function App(): JSX.Element | null {
         showErrorToast(failure);
       });
     }
-    if (['/oidc/callback', '/oauth_callback'].includes(location.pathname)) {
+    if (CALLBACK_PATH.test(location.pathname)) {
       const query = location.search;
       // The authorization code is single-use, so remove it from the URL.
-      history.replaceState(null, '', '/');
+      history.replaceState(null, '', `${BASE_PATH}/`);
       await api.call(ConsoleSignInByOidc, { body: { query } }).catch((failure) => setLinkError(formatError(failure)));
     }
     return await api.call(GetConsoleSession);
@@ -134,6 +135,7 @@ function Console({
   // Maps URL routes to navigation labels.
   const views = {
     files: 'Buckets',
+    ...(user?.mayManageOwnKeys === true && { keys: 'Access keys' }),
     ...(hasRole('admin') && { people: 'Users', webhooks: 'Webhooks' }),
     ...(hasRole('viewer') && { ring: 'Cluster', metrics: 'Metrics' }),
   };
@@ -161,7 +163,7 @@ function Console({
           ))}
         </nav>
         <span class="account">
-          {user === null ? <small>Authentication disabled</small> : user.name}
+          {user === null ? <small>Authentication disabled</small> : <span class="truncate">{user.name}</span>}
           {user !== null && (
             <button type="button" onClick={() => void signOut().catch(showErrorToast)}>
               Sign out
@@ -170,6 +172,7 @@ function Console({
         </span>
       </header>
       <main>
+        {view === 'keys' && user !== null && <OwnKeys user={user.name} currentKey={user.accessKey} />}
         {view === 'people' && <Users isAuthDisabled={isOpen} />}
         {view === 'webhooks' && <Webhooks />}
         {view === 'ring' && <Cluster isOperator={isOperator} />}

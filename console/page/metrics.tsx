@@ -10,6 +10,7 @@ import {
   GetReplicationLag,
 } from '../../src/common/operations/cluster.ts';
 import { api } from './api.ts';
+import { useCurrentUsage } from './bucket-usage.ts';
 import { Bars, type Bar } from './charts.tsx';
 import { formatBytes, formatCount, formatDate, formatDuration, formatPercent } from './formats.ts';
 import { listBuckets } from './objects.ts';
@@ -82,7 +83,7 @@ function Card(props: {
 /** The node returns only the buckets and sizes that the user may see. */
 function BucketSizes({ isAdmin }: { readonly isAdmin: boolean }): JSX.Element {
   const { value, error } = usePolling(listBuckets, SLOW_POLL_INTERVAL_MS);
-  const measured = (value ?? []).flatMap(({ name, used }) => (used === null ? [] : [{ name, ...used }]));
+  const measured = useCurrentUsage(value).flatMap(({ name, used }) => (used === null ? [] : [{ name, ...used }]));
   measured.sort((a, b) => b.bytes - a.bytes);
   const bars = measured.slice(0, MAX_BUCKETS).map(({ name, bytes, objects }) => ({
     label: name,

@@ -1,7 +1,17 @@
 /** S3 bucket and object operations used by the console. */
 import type { BucketSummaryJson } from '../../src/common/domain/api-types.ts';
 import { GetBucketPermissions, ListBuckets } from '../../src/common/operations/buckets.ts';
-import { api, ApiError, apiFetch, fetchXml, escapeXml, toObjectUrl, toResourcePath, getElementText } from './api.ts';
+import {
+  api,
+  ApiError,
+  apiFetch,
+  fetchXml,
+  escapeXml,
+  toObjectUrl,
+  toResourcePath,
+  getElementText,
+  PORT_PREFIXES,
+} from './api.ts';
 
 export interface Entry {
   /** The full object key, or for a folder the common prefix including its trailing slash. */
@@ -25,7 +35,7 @@ export type BucketInfo = BucketSummaryJson;
 /** S3 actions, such as "s3:PutObject", that the server authorizes for the user. */
 export type AllowedActions = readonly string[];
 
-export const toBucketUrl = (bucket: string): string => `/gateway/${encodeURIComponent(bucket)}`;
+export const toBucketUrl = (bucket: string): string => `${PORT_PREFIXES.gateway}/${encodeURIComponent(bucket)}`;
 
 const XML_HEADERS = { 'content-type': 'application/xml' };
 const DELETE_BATCH_SIZE = 1000;
@@ -259,13 +269,6 @@ export async function setVersioning(bucket: string, isEnabled: boolean): Promise
   const status = isEnabled ? 'Enabled' : 'Suspended';
   const body = `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`;
   await apiFetch(`${toBucketUrl(bucket)}?versioning`, { method: 'PUT', body, headers: XML_HEADERS });
-}
-
-/** Returns a bucket policy that allows anonymous GetObject and nothing else. */
-export function buildPublicPolicy(bucket: string): string {
-  const resource = `arn:aws:s3:::${bucket}/*`;
-  const statement = { Sid: 'PublicRead', Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: resource };
-  return JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
 }
 
 export type Tag = readonly [name: string, value: string];

@@ -53,6 +53,7 @@ export function Groups(): JSX.Element {
     <Section
       title="Groups"
       noun="group"
+      isEmpty={pages.value?.every(({ groups }) => groups.length === 0) ?? false}
       error={pages.error || formatLostRecords(pages.value ?? [])}
       rows={(pages.value ?? [])
         .flatMap(({ groups }) => groups)
@@ -148,6 +149,7 @@ function Section(props: {
   readonly title: string;
   readonly noun: string;
   readonly error: string;
+  readonly isEmpty?: boolean;
   readonly rows: readonly (Pick<GroupJson, 'name' | 'managedBy'> & { readonly summary: string })[];
   readonly onCreate: () => void;
   readonly onOpen: (name: string) => Promise<void>;
@@ -166,6 +168,7 @@ function Section(props: {
         )}
       </div>
       <ErrorMessage text={props.error} />
+      {props.isEmpty && <p class="muted">No {title.toLowerCase()}.</p>}
       <ul class="users">
         {props.rows.map(({ name, managedBy, summary }) => (
           <li key={name} class="card">

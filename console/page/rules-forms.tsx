@@ -79,11 +79,12 @@ export function LifecycleForm({ bucket }: { readonly bucket: string }): JSX.Elem
               )}
             </>
           )}
-        >
-          {value.unsupported.map(({ id }) => (
-            <p key={id}>Rule “{id}” cannot be edited in this form and is left unchanged.</p>
-          ))}
-        </RulesForm>
+          renderHeader={({ unsupported }) =>
+            unsupported.map(({ id }) => (
+              <p key={id}>Rule “{id}” cannot be edited in this form and is left unchanged.</p>
+            ))
+          }
+        />
       )}
     </details>
   );
@@ -232,13 +233,14 @@ function renderNotificationFields(rule: NotificationRule, update: (rule: Notific
 }
 
 /** Editable list of rules that are saved as one configuration. */
-function RulesForm<T, Loaded extends LoadedRules<T>>({
+export function RulesForm<T, Loaded extends LoadedRules<T>>({
   initial,
   load,
   newRule,
   save,
   renderFields,
-  children,
+  renderHeader,
+  getWarning,
 }: {
   readonly initial: Loaded;
   readonly load: () => Promise<Loaded>;
@@ -246,7 +248,9 @@ function RulesForm<T, Loaded extends LoadedRules<T>>({
   readonly newRule: T;
   readonly save: (draft: Loaded) => Promise<void>;
   readonly renderFields: (rule: T, update: (rule: T) => void) => JSX.Element;
-  readonly children?: ComponentChildren;
+  /** Renders what precedes the rules. */
+  readonly renderHeader?: (draft: Loaded, update: (draft: Loaded) => void) => ComponentChildren;
+  readonly getWarning?: (draft: Loaded) => string | null;
 }): JSX.Element {
   const [draft, setDraft] = useState(initial);
   const { rules } = draft;
@@ -257,8 +261,8 @@ function RulesForm<T, Loaded extends LoadedRules<T>>({
     setDraft(await load().catch(() => draft));
   };
   return (
-    <ActionForm action={submit} label="Save" doneText="Saved.">
-      {children}
+    <ActionForm action={submit} getWarning={() => getWarning?.(draft) ?? null} label="Save" doneText="Saved.">
+      {renderHeader?.(draft, setDraft)}
       {rules.map((rule, i) => (
         <fieldset key={i}>
           <legend>Rule {i + 1}</legend>

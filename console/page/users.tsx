@@ -5,20 +5,19 @@ import type { GrantJson as Grant, KeyJson as Key, UserJson as User } from '../..
 import { formatLostRecords } from '../../src/common/domain/lost-item-text.ts';
 import {
   CreateAccessKey,
-  DeleteAccessKey,
   DeleteUser,
   GetUser,
   ListAccessKeys,
   ListUsers,
   PutUser,
-  UpdateAccessKey,
 } from '../../src/common/operations/identities.ts';
+import { KeyRow } from './access-keys.tsx';
 import { api } from './api.ts';
 import { DeclarationStatus, DeclaredLabel, DeclaredWarning } from './declaration.tsx';
-import { formatCount, formatDate } from './formats.ts';
+import { formatCount } from './formats.ts';
 import { showNewKey } from './new-key-dialog.tsx';
 import { getFormList, Groups, Policies } from './policies.tsx';
-import { showToast, showErrorToast } from './toast.tsx';
+import { showErrorToast } from './toast.tsx';
 import { TrustForm, WebIdentities } from './web-identities.tsx';
 import { ActionForm, Dialog, Field, ErrorMessage, IsTemporary, useRequest, getFormValue } from './widgets.tsx';
 
@@ -67,18 +66,6 @@ export function Users({ isAuthDisabled }: { readonly isAuthDisabled: boolean }):
   };
   const getUserKeys = (user: string): readonly Key[] =>
     (keys.value ?? []).flatMap((page) => page.keys).filter((key) => key.user === user);
-  const deleteKey = (id: string): void => {
-    api
-      .call(DeleteAccessKey, { targetAccessKeyId: id })
-      .then(() => {
-        showToast(`Access key ${id} deleted.`);
-        keys.reload();
-      })
-      .catch(showErrorToast);
-  };
-  const switchKey = (id: string, isDisabled: boolean): void => {
-    api.call(UpdateAccessKey, { targetAccessKeyId: id, body: { isDisabled } }).then(keys.reload).catch(showErrorToast);
-  };
   return (
     <section aria-labelledby="users">
       <div class="toolbar">
@@ -113,52 +100,26 @@ export function Users({ isAuthDisabled }: { readonly isAuthDisabled: boolean }):
               <strong>{user.name}</strong>
               <DeclaredLabel managedBy={user.managedBy} />
               <small>{summarizePermissions(user)}</small>
-              <button type="button" aria-label={`${openLabel} ${user.name}`} onClick={() => openUser(user.name)}>
-                {openLabel}
-              </button>
-              {!isReadOnly && (
-                <button
-                  type="button"
-                  aria-label={`Create access key for ${user.name}`}
-                  onClick={() => {
-                    createKey(user.name).catch(showErrorToast);
-                  }}
-                >
-                  Create access key
+              <span class="buttons">
+                <button type="button" aria-label={`${openLabel} ${user.name}`} onClick={() => openUser(user.name)}>
+                  {openLabel}
                 </button>
-              )}
+                {!isReadOnly && (
+                  <button
+                    type="button"
+                    aria-label={`Create access key for ${user.name}`}
+                    onClick={() => {
+                      createKey(user.name).catch(showErrorToast);
+                    }}
+                  >
+                    Create access key
+                  </button>
+                )}
+              </span>
             </header>
             <ul>
-              {getUserKeys(user.name).map(({ accessKey, created, lastUsed, isDisabled, policy }) => (
-                <li key={accessKey}>
-                  <code>{accessKey}</code>
-                  <small>
-                    Created {formatDate(created)},{' '}
-                    {lastUsed === null ? 'never used' : `last used ${formatDate(lastUsed)}`}
-                    {policy !== null && ', limited by an inline policy'}
-                    {isDisabled && ', disabled'}
-                  </small>
-                  {!isReadOnly && (
-                    <>
-                      <button
-                        type="button"
-                        class="plain"
-                        aria-label={`${isDisabled ? 'Enable' : 'Disable'} access key ${accessKey}`}
-                        onClick={() => switchKey(accessKey, !isDisabled)}
-                      >
-                        {isDisabled ? 'Enable' : 'Disable'}
-                      </button>
-                      <button
-                        type="button"
-                        class="plain danger"
-                        aria-label={`Delete access key ${accessKey}`}
-                        onClick={() => deleteKey(accessKey)}
-                      >
-                        Delete
-                      </button>
-                    </>
-                  )}
-                </li>
+              {getUserKeys(user.name).map((key) => (
+                <KeyRow key={key.accessKey} details={key} onChange={keys.reload} />
               ))}
               <WebIdentities user={user} onChange={users.reload} />
             </ul>

@@ -27,6 +27,10 @@ export function Webhooks(): JSX.Element {
       {missingNodes.length > 0 && (
         <ErrorMessage text={`No reply from ${missingNodes.join(', ')}. The backlog covers only the other nodes.`} />
       )}
+      <p class="muted notice">
+        Register a webhook with <code>dht webhook add</code>, then add rules in a bucket’s settings.
+        {isTemporary && ' To send a test event, sign in with an access key.'}
+      </p>
       {value?.webhooks.length === 0 && <p class="empty">No webhooks.</p>}
       <ul class="users">
         {value?.webhooks.map(({ name, arn, endpoint, buckets }) => (
@@ -37,7 +41,9 @@ export function Webhooks(): JSX.Element {
               {lag.value !== null && <Backlog {...lag.value} name={name} />}
             </header>
             <p>
-              <code>{arn}</code> <small>{buckets.length === 0 ? 'Not in use' : `Used by ${buckets.join(', ')}`}</small>
+              <code>{arn}</code>
+              <br />
+              <small>{buckets.length === 0 ? 'Not in use' : `Used by ${buckets.join(', ')}`}</small>
             </p>
             <ActionForm
               action={async () => void (await api.call(TestWebhook, { webhook: name }))}
@@ -49,10 +55,6 @@ export function Webhooks(): JSX.Element {
           </li>
         ))}
       </ul>
-      <p class="muted">
-        Register a webhook with <code>dht webhook add</code>, then add rules in a bucket’s settings.
-        {isTemporary && ' To send a test event, sign in with an access key.'}
-      </p>
     </section>
   );
 }

@@ -91,6 +91,7 @@ export function ActionForm({
   isReadOnly = false,
   busyText = '',
   doneText = '',
+  getWarning,
 }: {
   readonly action: (fields: FormData) => Promise<void>;
   readonly label: string;
@@ -102,19 +103,31 @@ export function ActionForm({
   readonly busyText?: string;
   /** Status text after the action succeeds. */
   readonly doneText?: string;
+  /** Returns a warning that the user must acknowledge before the action runs with these values, or null. */
+  readonly getWarning?: (fields: FormData) => string | null;
 }): JSX.Element {
+  const [warning, setWarning] = useState<string | null>(null);
   const [error, setError] = useState('');
   const [isDone, setDone] = useState(false);
   const [isBusy, setBusy] = useState(false);
   const onSubmit = (event: TargetedEvent<HTMLFormElement>): void => {
     event.preventDefault();
-    setBusy(true);
+    const fields = new FormData(event.currentTarget);
+    const nextWarning = getWarning?.(fields) ?? null;
     setError('');
     setDone(false);
-    action(new FormData(event.currentTarget))
+    // The browser submits a form that shows a warning only once its checkbox is checked.
+    if (nextWarning !== null && nextWarning !== warning) return setWarning(nextWarning);
+    setWarning(null);
+    setBusy(true);
+    action(fields)
       .then(() => setDone(true))
       .catch((failure: unknown) => setError(formatError(failure)))
       .finally(() => setBusy(false));
+  };
+  const onInput = ({ target }: Event): void => {
+    setDone(false);
+    if ((target as Element).closest('.warning') === null) setWarning(null);
   };
   if (isReadOnly)
     return (
@@ -123,8 +136,16 @@ export function ActionForm({
       </fieldset>
     );
   return (
-    <form onSubmit={onSubmit} onInput={() => setDone(false)} onClickCapture={() => setDone(false)}>
+    <form onSubmit={onSubmit} onInput={onInput} onClickCapture={() => setDone(false)}>
       {children}
+      {warning !== null && (
+        <div key={warning} class="warning" role="alert">
+          <p>{warning}</p>
+          <label class="check">
+            <input type="checkbox" required /> I understand
+          </label>
+        </div>
+      )}
       {error !== '' && (
         <p class="error" role="alert">
           {error}
@@ -151,6 +172,29 @@ export function Field({
       <span>{label}</span>
       <input title={input.pattern === undefined ? undefined : hint} {...input} />
       {hint !== '' && <small>{hint}</small>}
+    </label>
+  );
+}
+
+/** Labeled select. `options` maps values to their labels. */
+export function SelectField({
+  label,
+  options,
+  ...select
+}: {
+  readonly label: string;
+  readonly options: Readonly<Record<string, string>>;
+} & JSX.IntrinsicElements['select']): JSX.Element {
+  return (
+    <label class="field">
+      <span>{label}</span>
+      <select {...select}>
+        {Object.entries(options).map(([value, text]) => (
+          <option key={value} value={value}>
+            {text}
+          </option>
+        ))}
+      </select>
     </label>
   );
 }

@@ -37,8 +37,9 @@ describeWithBrowser('console bucket settings', () => {
   const openSettings = async (bucket: string, section: string): Promise<Locator> => {
     await goHome();
     await page.getByRole('button', { name: `Settings for ${bucket}` }).click();
-    await page.getByText(section).click();
-    return page.locator('details', { hasText: section });
+    const summary = page.locator('summary', { hasText: section });
+    await summary.click();
+    return page.locator('details', { has: summary });
   };
   const request = async (path: string, init: RequestInit = {}): Promise<string> => {
     const headers = { authorization: `Bearer ${ROOT_CREDENTIALS.id}:${ROOT_CREDENTIALS.secret}` };
@@ -235,6 +236,90 @@ describeWithBrowser('console bucket settings', () => {
     expect(await section.getByLabel('Unit').inputValue()).toBe(unit);
   });
 
+  const acknowledge = async (section: Locator, button: string, warning: string): Promise<void> => {
+    await section.getByRole('button', { name: button }).click();
+    await section.getByText(warning).waitFor();
+    expect(await findA11yViolations(page)).toEqual([]);
+    await section.getByLabel('I understand').check();
+    await section.getByRole('button', { name: button }).click();
+    await section.getByText('Saved.').waitFor();
+  };
+
+  test('sets a policy, Object Lock and encryption after their warnings, and marks the bucket in the list', async () => {
+    await request('/vault', { method: 'PUT' });
+    await request('/vault/a.txt', { method: 'PUT', body: 'hello' });
+    const policy = await openSettings('vault', 'Bucket policy');
+    const statement = { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::vault/*' };
+    const invalid = JSON.stringify({ Statement: [{ ...statement, Effect: 'Deny', Action: 's3:Fly' }] });
+    for (const [text, error] of [
+      ['{,', 'Invalid JSON'],
+      [invalid, 's3:Fly'],
+    ] as const) {
+      await policy.getByLabel('Policy JSON').fill(text);
+      await policy.getByRole('button', { name: 'Save' }).click();
+      await policy.getByRole('alert').getByText(error).waitFor();
+    }
+    await policy.getByLabel('Policy JSON').fill(JSON.stringify({ Statement: [statement] }));
+    await acknowledge(policy, 'Save', 'without signing in');
+
+    const lock = page.locator('details', { hasText: 'Object Lock' });
+    await lock.locator('summary').click();
+    await page.getByLabel('Enable versioning').click();
+    await lock.getByLabel('Default retention').selectOption('COMPLIANCE');
+    await lock.getByLabel('Period').fill('2');
+    await acknowledge(lock, 'Enable Object Lock', 'can delete a new version for 2 days');
+    expect(await requestSubresource('vault', 'object-lock')).toContain('<Mode>COMPLIANCE</Mode><Days>2</Days>');
+
+    const encryption = page.locator('details', { hasText: 'Default encryption' });
+    await encryption.locator('summary').click();
+    await encryption.getByLabel('Encryption type').selectOption('AES256');
+    await save(encryption);
+    await page.keyboard.press('Escape');
+    await page.getByRole('link', { name: /vault 5 B, 1 object.*Public Locked Versioned Encrypted/ }).waitFor();
+  });
+
+  test('adds a replication target and a rule', async () => {
+    for (const bucket of ['source', 'copy']) await request(`/${bucket}`, { method: 'PUT' });
+    const section = await openSettings('source', 'Replication');
+    await section.getByRole('button', { name: 'Add target' }).click();
+    await section.getByLabel('Name').fill('self');
+    await section.getByLabel('Endpoint').fill(fixture.cluster.nodes[0]?.url ?? '');
+    await section.getByLabel('Access key').fill(ROOT_CREDENTIALS.id);
+    await section.getByLabel('Secret key').fill(ROOT_CREDENTIALS.secret);
+    await section.getByRole('button', { name: 'Check and add' }).click();
+    await section.getByLabel('Destination bucket').fill('copy');
+    await section.getByRole('button', { name: 'Add rule' }).click();
+    await section.getByLabel('Replicate deletes').check();
+    await acknowledge(section, 'Save', 'overwritten or deleted');
+    const stored = await requestSubresource('source', 'replication');
+    expect(stored).toMatch(/self\/copy.*<DeleteMarkerReplication><Status>Enabled/);
+    await openSettings('source', 'Replication');
+    await acknowledge(section, 'Save', 'overwritten or deleted');
+    expect(await requestSubresource('source', 'replication')).toBe(stored);
+  });
+
+  test('a user creates and deletes their own key, and a limited key cannot', async () => {
+    const key = { id: 'own-key', secret: 'secret-of-the-owner' };
+    await request('/v1/users/owner', { method: 'PUT', body: '{}' });
+    const body = JSON.stringify({ accessKey: key.id, secretKey: key.secret });
+    await request('/v1/users/owner/keys', { method: 'POST', body });
+    const owner = await fixture.openSignedIn({}, key);
+    await owner.getByRole('link', { name: 'Access keys' }).click();
+    await owner.getByRole('button', { name: 'Create access key' }).click();
+    await owner.getByLabel('Policy JSON').fill('{"Statement":[{"Effect":"Allow","Action":"*","Resource":"*"}]}');
+    await owner.getByRole('button', { name: 'Create', exact: true }).click();
+    const secret = await owner.getByLabel('Secret key').inputValue();
+    const id = await owner.getByRole('textbox', { name: 'Access key' }).inputValue();
+    await owner.keyboard.press('Escape');
+    const limited = await fixture.openSignedIn({}, { id, secret });
+    expect(await limited.getByRole('link', { name: 'Access keys' }).count()).toBe(0);
+    expect(await findA11yViolations(owner)).toEqual([]);
+    await owner.getByRole('button', { name: `Delete access key ${id}` }).click();
+    await owner.getByRole('button', { name: 'Delete permanently' }).click();
+    await owner.getByText(`Access key ${id} deleted.`).waitFor();
+    for (const opened of [owner, limited]) await opened.context().close();
+  });
+
   test('hides write actions from a read-only user', async () => {
     await goHome();
     await createBucket(page, 'papers');
@@ -397,7 +482,10 @@ describeWithBrowser('console bucket settings', () => {
     await request(`/${bucket}`, { method: 'PUT' });
     const section = await openSettings(bucket, title);
     const control =
-      name === 'policy' ? page.getByLabel('Allow public read access') : section.getByRole('button', { name: 'Save' });
+      name === 'policy'
+        ? page.getByRole('button', { name: 'Make public' })
+        : section.getByRole('button', { name: 'Save' });
+    if (name === 'policy') await page.getByLabel('Allow public read access').check();
     await control.click({ trial: true });
     await requestSubresource(bucket, name, body);
     const storedConfiguration = await requestSubresource(bucket, name);

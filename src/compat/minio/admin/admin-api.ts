@@ -54,7 +54,7 @@ const API_VERSION = '3';
 const MAX_BODY_BYTES = 64 * 1024;
 export const MAX_CONCURRENT_CALLS = 32;
 /** Calls queue for key derivation, so other users must leave room for administrators. */
-export const MAX_SELF_SERVICE_CALLS = 8;
+const MAX_SELF_SERVICE_CALLS = 8;
 const MAX_ECHOED_LENGTH = 64;
 
 interface Caller {

@@ -157,6 +157,6 @@ function readConsoleOrigin(variables: ProviderVariables): string | null {
   const url = /^https?:/.test(text) ? URL.parse(text) : null;
   if (url !== null && url.href === url.origin + path) return url.origin;
   return rejectSetting(
-    `invalid ${name}: expected http(s)://HOST[:PORT]${path}. The console cannot run under a subpath`,
+    `invalid ${name}: expected http(s)://HOST[:PORT]${path}. Single sign-on does not work under a subpath`,
   );
 }

@@ -1,0 +1,137 @@
+/** The list of a user's access keys, and the page on which users manage their own. */
+import type { JSX } from 'preact';
+import { useContext, useState } from 'preact/hooks';
+import type { KeyJson as Key } from '../../src/common/domain/api-types.ts';
+import { formatLostRecords } from '../../src/common/domain/lost-item-text.ts';
+import {
+  CreateAccessKey,
+  DeleteAccessKey,
+  ListAccessKeys,
+  UpdateAccessKey,
+} from '../../src/common/operations/identities.ts';
+import { api } from './api.ts';
+import { formatDate } from './formats.ts';
+import { showNewKey } from './new-key-dialog.tsx';
+import { showErrorToast, showToast } from './toast.tsx';
+import { ActionForm, Dialog, ErrorMessage, Field, getFormValue, IsTemporary, useRequest } from './widgets.tsx';
+
+export function OwnKeys(props: { readonly user: string; readonly currentKey: string | null }): JSX.Element {
+  const { user, currentKey } = props;
+  const { value, error, reload } = useRequest(() => api.call(ListAccessKeys, { user }), [user]);
+  const [isCreating, setCreating] = useState(false);
+  const create = async (fields: FormData): Promise<void> => {
+    const [name, expires, policy] = ['name', 'expires', 'policy'].map((field) => getFormValue(fields, field).trim());
+    if (expires && Date.parse(expires) <= Date.now()) throw new Error('The expiry must be in the future.');
+    const body = {
+      ...(name && { name }),
+      ...(expires && { expires: new Date(expires).toISOString() }),
+      ...(policy && { policy }),
+    };
+    const key = await api.call(CreateAccessKey, { targetUser: user, body });
+    setCreating(false);
+    showNewKey(key);
+    reload();
+  };
+  return (
+    <section aria-labelledby="keys">
+      <div class="toolbar">
+        <h1 id="keys">Access keys</h1>
+        <button type="button" class="primary" onClick={() => setCreating(true)}>
+          Create access key
+        </button>
+      </div>
+      <p class="muted notice">Give each application its own key. A key never has more permissions than you do.</p>
+      <ErrorMessage text={error || formatLostRecords([value ?? {}])} />
+      {value !== null && (
+        <ul class="card keys">
+          {value.keys.map((key) => (
+            <KeyRow key={key.accessKey} details={key} isCurrent={key.accessKey === currentKey} onChange={reload} />
+          ))}
+        </ul>
+      )}
+      {isCreating && (
+        <Dialog title="Create access key" onClose={() => setCreating(false)}>
+          <ActionForm action={create} label="Create">
+            <Field label="Name (optional)" name="name" maxLength={64} placeholder="nightly backup" />
+            <Field label="Expires (optional)" name="expires" type="datetime-local" />
+            <label class="field">
+              <span>Policy JSON (optional)</span>
+              <textarea name="policy" rows={6} spellcheck={false} />
+              <small>Limits the key to what both this policy and your permissions allow.</small>
+            </label>
+          </ActionForm>
+        </Dialog>
+      )}
+    </section>
+  );
+}
+
+function describeKey({ created, lastUsed, expires }: Key): string {
+  const expiry = expires && `${Date.parse(expires) > Date.now() ? 'expires' : 'expired'} ${formatDate(expires)}`;
+  const use = lastUsed === null ? 'never used' : `last used ${formatDate(lastUsed)}`;
+  return [`Created ${formatDate(created)}`, use, expiry].filter(Boolean).join(' · ');
+}
+
+export function KeyRow(props: {
+  readonly details: Key;
+  /** The key of this session has no buttons, because they would lock the user out. */
+  readonly isCurrent?: boolean;
+  readonly onChange: () => void;
+}): JSX.Element {
+  const { details, isCurrent = false, onChange } = props;
+  const { accessKey, name, policy, isDisabled } = details;
+  const isReadOnly = useContext(IsTemporary) || isCurrent;
+  const [isDeleting, setDeleting] = useState(false);
+  const target = { targetAccessKeyId: accessKey };
+  const toggle = (): void => {
+    api
+      .call(UpdateAccessKey, { ...target, body: { isDisabled: !isDisabled } })
+      .then(onChange)
+      .catch(showErrorToast);
+  };
+  const remove = async (): Promise<void> => {
+    await api.call(DeleteAccessKey, target);
+    setDeleting(false);
+    showToast(`Access key ${accessKey} deleted.`);
+    onChange();
+  };
+  const toggleLabel = isDisabled ? 'Enable' : 'Disable';
+  return (
+    <li class="key">
+      <div>
+        <div class="badges">
+          <code>{accessKey}</code>
+          {name}
+          {isCurrent && <span class="badge">This session</span>}
+          {policy !== null && <span class="badge">Limited by a policy</span>}
+          {isDisabled && <span class="badge alarm">Disabled</span>}
+        </div>
+        <small>{describeKey(details)}</small>
+      </div>
+      {!isReadOnly && (
+        <span>
+          <button type="button" class="plain" aria-label={`${toggleLabel} access key ${accessKey}`} onClick={toggle}>
+            {toggleLabel}
+          </button>
+          <button
+            type="button"
+            class="plain danger"
+            aria-label={`Delete access key ${accessKey}`}
+            onClick={() => setDeleting(true)}
+          >
+            Delete
+          </button>
+        </span>
+      )}
+      {isDeleting && (
+        <Dialog title="Delete this access key?" onClose={() => setDeleting(false)}>
+          <ActionForm action={remove} label="Delete permanently" isDanger>
+            <p>
+              Applications, sessions and presigned URLs that use <code>{accessKey}</code> stop working.
+            </p>
+          </ActionForm>
+        </Dialog>
+      )}
+    </li>
+  );
+}
