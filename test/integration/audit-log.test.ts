@@ -241,7 +241,7 @@ test('a /v1 form upload has one entry per file', async () => {
 
 test('administrative operations record their target', async () => {
   await send(ROOT, 'POST', '/v1/users/anna/keys', JSON.stringify({ accessKey: 'second', secretKey: 'secret-of-it' }));
-  await send(ANNA, 'DELETE', '/v1/keys/second');
+  await send(ANNA, 'DELETE', '/v1/keys/foreign');
   await send(ROOT, 'PUT', '/v1/buckets/files/quota', '{"objects":1000}');
   await send(ANNA, 'PUT', '/v1/buckets/files/owner', '{"user":"anna"}');
   await send(ROOT, 'PUT', '/v1/buckets/files/owner', '{"user":"root"}');
@@ -249,7 +249,7 @@ test('administrative operations record their target', async () => {
   await fixture.fetchAdmin('/v1/ring/remove', init);
   expect(takeEntries()).toMatchObject([
     { ...ALLOWED_FIELDS, user: 'root', operation: 'CreateAccessKey', targetUser: 'anna', targetAccessKeyId: 'second' },
-    { ...DENIED_FIELDS, ...AS_ANNA, operation: 'DeleteAccessKey', targetAccessKeyId: 'second' },
+    { ...DENIED_FIELDS, ...AS_ANNA, operation: 'DeleteAccessKey', targetAccessKeyId: 'foreign' },
     { ...ALLOWED_FIELDS, operation: 'PutBucketQuota', bucket: Bucket },
     { ...DENIED_FIELDS, ...AS_ANNA, operation: 'PutBucketOwner', bucket: Bucket },
     { ...ALLOWED_FIELDS, user: 'root', operation: 'PutBucketOwner', bucket: Bucket, targetUser: 'root' },

@@ -267,10 +267,14 @@ test('only a permanent administrator changes permissions', async () => {
   const reads = ['policies', 'policies/readonly', 'groups', 'groups/staff'].map((path) => ['GET', path] as const);
   const writes = [
     ...['policies/a', 'groups/a', 'users/a', 'targets/a'].map((path) => ['PUT', path] as const),
-    ...['groups/a', 'users/a', 'keys/a'].map((path) => ['PATCH', path] as const),
+    ...['groups/a', 'users/a'].map((path) => ['PATCH', path] as const),
     ...['policies/a', 'groups/a'].map((path) => ['DELETE', path] as const),
-    ...['users/anna/keys', 'config/export', 'config/import'].map((path) => ['POST', path] as const),
+    ...['config/export', 'config/import'].map((path) => ['POST', path] as const),
   ];
+  const keyWrites = [
+    ['PATCH', 'keys/a'],
+    ['POST', 'users/anna/keys'],
+  ] as const;
   const sendAll = async (requests: readonly (readonly [string, string])[]): Promise<Set<number>> =>
     new Set(await Promise.all(requests.map(([method, path]) => getStatus(method, path, undefined, anna))));
   await change('PUT', 'groups/staff', {});
@@ -280,7 +284,7 @@ test('only a permanent administrator changes permissions', async () => {
   const key = await gateway.identities.findKey(anna.id);
   const temporary = key && { ...key, user: restrictUser(key.user, { expiresMs: Date.now() + 60_000 }) };
   jest.spyOn(gateway.identities, 'findKey').mockResolvedValue(temporary);
-  expect([await sendAll(reads), await sendAll(writes)]).toEqual([new Set([200]), new Set([403])]);
+  expect([await sendAll(reads), await sendAll([...writes, ...keyWrites])]).toEqual([new Set([200]), new Set([403])]);
 });
 
 test('pages of policies include each built-in one once', async () => {

@@ -296,7 +296,7 @@ test("/v1/buckets reports only the caller's own permissions", async () => {
     expect((await gateway.sendWithToken('GET', target)).status).toBe(401);
 });
 
-test('the user and access key routes require the admin role', async () => {
+test('the user routes, and those for the access keys of other users, require the admin role', async () => {
   const operations = listOperations('gateway').filter(({ path }) => /\/v1\/(?:users|keys)/.test(path));
   expect(operations.length).toBeGreaterThan(5);
   for (const operation of operations) {
@@ -304,8 +304,9 @@ test('the user and access key routes require the admin role', async () => {
     const target = toPath(operation, path.includes('keys/') ? 'outsider-key' : 'outsider');
     const body = path.endsWith('/trust') ? { provider: 'corp', subject: 'app', trusted: false } : {};
     const init = method === 'GET' || method === 'DELETE' ? {} : { body: JSON.stringify(body) };
+    const isOwn = (key: string | undefined): boolean => target.includes('keys') && /^outsider-key:/.test(key ?? '');
     for (const key of [...UNAUTHORIZED_CREDENTIALS, credentialWithOnly('administer')])
-      await expectDenied(method, target, init, key);
+      if (!isOwn(key)) await expectDenied(method, target, init, key);
     expect((await gateway.sendWithToken(method, target, { ...init, key: ROOT })).status).toBeLessThan(300);
     restoreInitialState();
   }
