@@ -42,13 +42,13 @@ test('dht server reports readiness once it serves, and passes on no secret', asy
   expect(await stop(server)).toBe('READY=1\nSTOPPING=1\n');
 });
 
-test('with several drives, only the supervisor notifies, after the configured buckets exist', async () => {
-  for (const drive of ['a', 'b']) fs.mkdirSync(`${directory}/${drive}`);
-  const ports = ['--port', String(await reservePortRange(2)), '--http-port', '0', '--admin-port', '0'];
-  const host = start(['node', ...ports, '--data-dir', 'a,b'], { DHT_BUCKETS: 'photos' });
+test('with several drives, only the supervisor notifies, once a node is provisioned', async () => {
+  for (const drive of ['data1', 'data2']) fs.mkdirSync(`${directory}/${drive}`);
+  const variables = { ...ROOT_KEY, DHT_PORT: String(await reservePortRange(2)) };
+  const host = start(['server', ...SERVER_PORTS, 'data{1...2}'], variables);
   const { httpPort } = await host.waitForLog('Supervisor listening');
   await waitForCall(host, 'READY');
-  expect((await fetch(`http://localhost:${String(httpPort)}/photos`)).status).toBe(200);
+  expect((await fetch(`http://127.0.0.1:${String(httpPort)}/minio/health/ready`)).status).toBe(200);
   expect(await stop(host)).toBe('READY=1\nSTOPPING=1\n');
 });
 
