@@ -12,7 +12,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['expired tokens are accepted', 'exp * 1000 + graceMs <= nowMs', 'false'],
     ['tokens are accepted early', 'nbf * 1000 - CLOCK_TOLERANCE_MS > nowMs', 'false'],
   ]),
-  ...createMutants('src/iam/oidc/providers.ts', UNIT, [['any issuer is accepted', '&& issuer.value === iss', '']]),
+  ...createMutants('src/iam/oidc/providers.ts', HTTP, [
+    ['the issuer does not select the provider', '&& issuer.value === iss', ''],
+  ]),
   ...createMutants('src/iam/oidc/provider.ts', UNIT, [
     ['signatures are not verified', 'await this.#verifySignature(token, header);', ''],
     ['an unverified email address is a subject', "rejectUnverified(claims, 'sub', [subject]);", ''],
