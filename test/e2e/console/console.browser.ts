@@ -302,7 +302,8 @@ describeWithBrowser('console', () => {
 
     const userPage = await fixture.openSignedIn({}, { id, secret });
     await userPage.getByText('No buckets.').waitFor();
-    expect(await userPage.getByRole('navigation', { name: 'Console' }).innerText()).toBe('Buckets');
+    const tabs = userPage.getByRole('navigation', { name: 'Console' }).getByRole('link');
+    expect(await tabs.allInnerTexts()).toEqual(['Buckets', 'Access keys']);
     await Promise.all([page, userPage].map((openPage) => openPage.context().close()));
   });
 
