@@ -38,7 +38,8 @@ const MAX_CACHED_BYTES = 8 * 2 ** 20;
 
 interface Entry<T> {
   readonly value: T;
-  readonly readAt: MonotonicMs;
+  /** Null once the entry has been invalidated. */
+  readAt: MonotonicMs | null;
 }
 
 interface PendingRead<T> {
@@ -80,14 +81,21 @@ export class DocumentCache<T> {
    */
   get(name: string): T | Promise<T | null> {
     const entry = this.#entries.get(name);
-    const ageMs = entry === undefined ? Infinity : elapsedMs(entry.readAt, this.#clock.monotonicNow());
+    const readAt = entry?.readAt ?? null;
+    const ageMs = readAt === null ? Infinity : elapsedMs(readAt, this.#clock.monotonicNow());
     if (entry === undefined || ageMs >= this.#options.maxAgeMs) return this.#read(name);
     if (ageMs >= this.#options.freshMs) void this.#read(name).catch(() => undefined);
     return entry.value;
   }
 
+  /** Returns the value of the last read without reading again. It may be of any age, or invalidated. */
+  getLastKnown(name: string): T | undefined {
+    return this.#entries.peek(name)?.value;
+  }
+
   invalidate(name: string): void {
-    this.#entries.delete(name);
+    const entry = this.#entries.peek(name);
+    if (entry !== undefined) entry.readAt = null;
     this.#pendingReads.delete(name);
     this.#sharedReads.delete(name);
   }

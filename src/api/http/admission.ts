@@ -48,9 +48,9 @@ export interface AdmissionHandler {
   readonly defersAuthentication?: boolean;
   /** Returns the audit log fields. Called before authentication, so that rejected requests are logged too. */
   describe?(): AuditFields;
-  reject(context: RequestContext, rejection: AuthRejection | 'overload'): void;
+  reject(context: RequestContext, rejection: AuthRejection | 'overload'): Promise<void> | void;
   serve(context: RequestContext): Promise<void>;
-  onError(context: RequestContext, error: unknown): void;
+  onError(context: RequestContext, error: unknown): Promise<void> | void;
 }
 
 export class Admission {

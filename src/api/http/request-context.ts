@@ -74,6 +74,7 @@ export interface Metering {
 }
 
 const UNAUTHENTICATED: RequestIdentity = { kind: 'accepted', principal: ANONYMOUS, payload: null, isPresigned: false };
+const NO_HEADERS: readonly string[] = [];
 /** The property of a request that holds its context. A WeakMap would slow down each minor garbage collection. */
 const CONTEXT = Symbol('context');
 /** How long a half-closed client is assumed to be waiting for its response. Far longer than a write takes. */
@@ -137,6 +138,8 @@ export class RequestContext implements EvictableRequest {
   operation: string = UNKNOWN_OPERATION;
   /** Security headers for the response, as alternating names and values. */
   browserHeaders: readonly string[] = BROWSER_HEADER_LIST;
+  /** The CORS headers of an S3 or STS response, as alternating names and values. */
+  corsHeaders: readonly string[] = NO_HEADERS;
   /** When processing started, or null while the request is queued. The body of a queued request is not read. */
   startedAt: MonotonicMs | null;
 
@@ -210,7 +213,7 @@ export class RequestContext implements EvictableRequest {
   writeHead(status: number, headers: string[]): void {
     this.audit?.recordResponseHeaders(headers);
     this.audit?.finish({ requestId: this.requestId, status });
-    headers.push(...this.browserHeaders);
+    headers.push(...this.browserHeaders, ...this.corsHeaders);
     // Clients correct their clocks by this header, which Node.js would take from the host's.
     const nowMs = this.wallNow();
     if (Math.abs((this.#deps.localClock?.wallNow() ?? nowMs) - nowMs) > MAX_CLOCK_ERROR_MS)
@@ -223,7 +226,7 @@ export class RequestContext implements EvictableRequest {
    * status that is passed to `respond`, even if the client has been sent 200. A later call replaces the headers.
    */
   keepAlive({ headers, ...timing }: KeepAliveOptions): void {
-    const options = { ...timing, headers: [...headers, ...this.browserHeaders] };
+    const options = { ...timing, headers: [...headers, ...this.browserHeaders, ...this.corsHeaders] };
     if (this.#keepAlive === null) this.#keepAlive = new KeepAlive(this.res, this.clock, options);
     else this.#keepAlive.options = options;
   }

@@ -215,8 +215,8 @@ function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], 
   if (requestTimeMs === null) throw invalid('X-Amz-Date must be a timestamp such as 20261231T235959Z.');
   if (!(seconds > 0 && seconds <= MAX_PRESIGNED_SECONDS))
     throw new S3Error('AccessDenied', `X-Amz-Expires must be between 1 and ${MAX_PRESIGNED_SECONDS} seconds.`);
-  if (requestTimeMs - nowMs > MAX_SKEW_MS) throw new S3Error('AccessDenied', 'The request is not valid yet.');
-  if (requestTimeMs + seconds * 1000 < nowMs) throw new S3Error('AccessDenied', 'The request has expired.');
+  if (requestTimeMs - nowMs > MAX_SKEW_MS) throw new S3Error('AccessDenied', 'Request is not valid yet');
+  if (requestTimeMs + seconds * 1000 < nowMs) throw createExpiredError();
   checkScopeDate(scope, timestamp);
   const signedHeaders = parseSignedHeaders(field('x-amz-signedheaders'));
   if (signedHeaders === null) throw invalid('X-Amz-SignedHeaders must include host and have no duplicates.');
@@ -490,7 +490,7 @@ function parseV2Query(request: SignedRequest, parameters: readonly Parameter[], 
   };
   const expires = field('Expires');
   if (!/^\d{1,12}$/.test(expires) || Number(expires) * 1000 < nowMs)
-    throw new S3Error('AccessDenied', 'The request has expired.');
+    throw createExpiredError();
   const fields = { keyId: field('AWSAccessKeyId'), signature: field('Signature'), date: expires, isPresigned: true };
   return createV2Signature(request, parameters, fields);
 }
@@ -701,4 +701,9 @@ function checkSkew(requestTimeMs: number, [nowMs, listOthers]: ServerTimes): voi
       details: { RequestTime: new Date(requestTimeMs).toISOString(), ServerTime: new Date(nowMs).toISOString() },
     },
   );
+}
+
+/** AWS's exact message. The code is only AccessDenied, so upload libraries test the text before they sign again. */
+function createExpiredError(): S3Error {
+  return new S3Error('AccessDenied', 'Request has expired');
 }

@@ -2,9 +2,10 @@
  * Parses, serializes and evaluates bucket CORS rules.
  * Source: [S3] "Using cross-origin resource sharing (CORS)"; [Fetch] "HTTP CORS protocol".
  */
+import type { IncomingMessage } from 'node:http';
 import type { Bucket, CorsRule } from '../../model/buckets/bucket.ts';
 import { S3Error } from '../http/s3-error.ts';
-import type { S3Request } from './s3-request.ts';
+import type { S3Request, S3Service } from './s3-request.ts';
 import type { XmlElement, XmlNode } from './xml.ts';
 
 /** Bounds the work of an unauthenticated preflight, which compares each header with every AllowedHeader. */
@@ -14,6 +15,13 @@ const MAX_ALLOWED_HEADERS = 1000;
 /** Limits the size of a rule's AllowedMethod and ExposeHeader lists, which every matching response includes. */
 const MAX_RESPONSE_LIST_BYTES = 4096;
 const METHODS = ['GET', 'PUT', 'POST', 'DELETE', 'HEAD'];
+/**
+ * Otherwise a cache would reuse the response to an <img> element, which has no CORS headers, for a script. Buckets
+ * without rules send it too, because they may get some while the response is cached.
+ * Source: [Fetch] "CORS protocol and HTTP caches".
+ */
+export const VARY_WITHOUT_ORIGIN: readonly string[] = ['vary', 'Origin'];
+const VARY_WITH_ORIGIN = ['vary', 'Origin, Access-Control-Request-Headers, Access-Control-Request-Method'] as const;
 
 /** @throws S3Error InvalidRequest. */
 export function parseCors(root: XmlElement): readonly CorsRule[] {
@@ -66,26 +74,24 @@ export function buildCorsDocument(rules: readonly CorsRule[]): XmlNode {
   ];
 }
 
-/** A bucket's own configuration replaces the node's default rules. */
-function selectRules({ service }: Pick<S3Request, 'service'>, bucket: Bucket | null): readonly CorsRule[] {
+/**
+ * A bucket's own configuration replaces the node's default rules.
+ *
+ * @param bucket - Null if the request addresses no existing bucket.
+ */
+export function selectCorsRules(service: Pick<S3Service, 'defaultCors'>, bucket: Bucket | null): readonly CorsRule[] {
   return bucket !== null && bucket.cors.length > 0 ? bucket.cors : (service.defaultCors ?? []);
 }
 
-/** @param bucket - Null if the request addresses no existing bucket. */
-export function applyCorsHeaders(
-  request: Pick<S3Request, 'header' | 'context' | 'req' | 'service'>,
-  bucket: Bucket | null,
-): void {
-  const origin = request.header('origin');
-  if (origin === null) return;
+/** Returns the CORS headers of any response but an approved preflight, as alternating names and values. */
+export function buildCorsHeaders({ method, headers }: IncomingMessage, rules: readonly CorsRule[]): readonly string[] {
+  const { origin } = headers;
+  if (origin === undefined) return VARY_WITHOUT_ORIGIN;
+  if (method === 'OPTIONS') return VARY_WITH_ORIGIN;
   // As on AWS, Access-Control-Request-Method takes precedence over the actual method.
-  const method = request.header('access-control-request-method') ?? request.req.method ?? '';
-  const rule = selectRules(request, bucket).find(
-    (candidate) => matchesOrigin(candidate, origin) && candidate.methods.includes(method),
-  );
-  if (rule === undefined) return;
-  const { res } = request.context;
-  for (const [name, value] of buildCorsHeaders(rule, origin)) res.setHeader(name, value);
+  const requested = headers['access-control-request-method'] ?? method ?? '';
+  const rule = rules.find((candidate) => matchesOrigin(candidate, origin) && candidate.methods.includes(requested));
+  return rule === undefined ? VARY_WITH_ORIGIN : [...VARY_WITH_ORIGIN, ...buildRuleHeaders(rule, origin)];
 }
 
 /** AWS's message, including its typo, because client test suites match it. */
@@ -99,17 +105,23 @@ const PREFLIGHT_DENIED =
  * @throws S3Error BadRequest, or AccessForbidden if no rule matches.
  */
 export function handlePreflight(request: S3Request, bucket: Bucket | null): void {
-  const origin = request.header('origin');
-  const method = request.header('access-control-request-method');
-  if (origin === null || method === null)
-    throw new S3Error('BadRequest', 'Insufficient information. Origin request header needed.');
-  const requestedHeaders = (request.header('access-control-request-headers') ?? '')
+  const approval = evaluatePreflight(request.req, selectCorsRules(request.service, bucket));
+  if (approval instanceof S3Error) throw approval;
+  request.respond(200, approval);
+}
+
+/** Returns the headers that approve a preflight request, as alternating names and values, or why it is denied. */
+export function evaluatePreflight({ headers }: IncomingMessage, rules: readonly CorsRule[]): string[] | S3Error {
+  const { origin, 'access-control-request-method': method } = headers;
+  if (origin === undefined || method === undefined)
+    return new S3Error('BadRequest', 'Insufficient information. Origin request header needed.');
+  const requestedHeaders = (headers['access-control-request-headers'] ?? '')
     .split(',')
     .map((name) => name.trim().toLowerCase())
     .filter((name) => name !== '');
   if (requestedHeaders.length > MAX_PREFLIGHT_HEADERS)
-    throw new S3Error('BadRequest', `A preflight request may name at most ${MAX_PREFLIGHT_HEADERS} headers.`);
-  const rule = selectRules(request, bucket).find(
+    return new S3Error('BadRequest', `A preflight request may name at most ${MAX_PREFLIGHT_HEADERS} headers.`);
+  const rule = rules.find(
     (candidate) =>
       matchesOrigin(candidate, origin) &&
       candidate.methods.includes(method) &&
@@ -118,24 +130,21 @@ export function handlePreflight(request: S3Request, bucket: Bucket | null): void
       ),
   );
   if (rule === undefined)
-    throw new S3Error('AccessForbidden', PREFLIGHT_DENIED, {
+    return new S3Error('AccessForbidden', PREFLIGHT_DENIED, {
       details: { Method: method, ResourceType: 'BUCKET' },
     });
-  const headers = buildCorsHeaders(rule, origin).flat();
-  if (requestedHeaders.length > 0) headers.push('access-control-allow-headers', requestedHeaders.join(', '));
-  request.respond(200, headers);
+  const approval = buildRuleHeaders(rule, origin);
+  if (requestedHeaders.length > 0) approval.push('access-control-allow-headers', requestedHeaders.join(', '));
+  return approval;
 }
 
-function buildCorsHeaders(rule: CorsRule, origin: string): [string, string][] {
+function buildRuleHeaders(rule: CorsRule, origin: string): string[] {
   const allowsAnyOrigin = rule.origins.includes('*');
-  const headers: [string, string][] = [
-    ['access-control-allow-origin', allowsAnyOrigin ? '*' : origin],
-    ['access-control-allow-methods', rule.methods.join(', ')],
-    ['vary', 'Origin, Access-Control-Request-Headers, Access-Control-Request-Method'],
-  ];
-  if (!allowsAnyOrigin) headers.push(['access-control-allow-credentials', 'true']);
-  if (rule.exposedHeaders.length > 0) headers.push(['access-control-expose-headers', rule.exposedHeaders.join(', ')]);
-  if (rule.maxAgeSeconds !== null) headers.push(['access-control-max-age', String(rule.maxAgeSeconds)]);
+  const headers = ['access-control-allow-origin', allowsAnyOrigin ? '*' : origin];
+  headers.push('access-control-allow-methods', rule.methods.join(', '));
+  if (!allowsAnyOrigin) headers.push('access-control-allow-credentials', 'true');
+  if (rule.exposedHeaders.length > 0) headers.push('access-control-expose-headers', rule.exposedHeaders.join(', '));
+  if (rule.maxAgeSeconds !== null) headers.push('access-control-max-age', String(rule.maxAgeSeconds));
   return headers;
 }
 

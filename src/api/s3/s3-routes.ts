@@ -4,21 +4,24 @@
  */
 import type { IncomingMessage } from 'node:http';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
+import type { Clock } from '../../common/ports/clock.ts';
 import type { Action } from '../../iam/access/actions.ts';
+import type { Bucket } from '../../model/buckets/bucket.ts';
 import { S3Error } from '../http/s3-error.ts';
 import type { AuthRejection } from '../http/authenticator.ts';
 import type { Admission } from '../http/admission.ts';
 import type { AuditFields } from '../http/audit-log.ts';
 import { hasRequestBody, discardBody } from '../http/body-collector.ts';
-import type { RequestContext } from '../http/request-context.ts';
+import { getContext, type RequestContext } from '../http/request-context.ts';
 import { S3_BUCKET_ROUTE, S3_OBJECT_ROUTE } from '../http/gateway-metrics.ts';
 import { isApiPath, parseRequestTarget } from '../http/request-target.ts';
 import { describeS3Request } from './audit-fields.ts';
 import { authorizeOperation } from './authorization.ts';
-import { applyCorsHeaders, handlePreflight } from './cors.ts';
+import { CorsLookup } from './cors-lookup.ts';
+import { buildCorsHeaders, evaluatePreflight, handlePreflight, selectCorsRules, VARY_WITHOUT_ORIGIN } from './cors.ts';
 import { toS3Error } from './error-mapping.ts';
 import { findOperation } from './s3-operations.ts';
-import { accessDenied, parseAddress, parseQuery, S3Request, type S3Service } from './s3-request.ts';
+import { accessDenied, decodeText, parseAddress, parseQuery, S3Request, type S3Service } from './s3-request.ts';
 import { XML_TYPE, serializeXml } from './xml.ts';
 
 /** Error texts may quote client input, so they are truncated to this length, which exceeds that of any object key. */
@@ -27,6 +30,7 @@ const WRITE_METHODS: readonly string[] = ['PUT', 'POST', 'DELETE'];
 
 export interface S3RoutesDeps {
   readonly admission: Admission;
+  readonly clock: Clock;
   readonly service: S3Service;
   /** Returns the bucket of a virtual-hosted-style request, or "" for path style. */
   readonly hostBucket: (req: IncomingMessage) => string;
@@ -34,9 +38,11 @@ export interface S3RoutesDeps {
 
 export class S3Routes {
   readonly #deps: S3RoutesDeps;
+  readonly #corsLookup: CorsLookup;
 
   constructor(deps: S3RoutesDeps) {
     this.#deps = deps;
+    this.#corsLookup = new CorsLookup(deps.service.store.buckets, deps.clock);
   }
 
   /** Handles every request whose path is outside /v1. Returns false for the others. */
@@ -51,20 +57,24 @@ export class S3Routes {
         () => parseAddress(path, hostBucket),
         () => ({ headers: req.headers, query: parseQuery(query) }),
       );
+    const fail = (context: RequestContext, error: unknown): Promise<void> =>
+      this.#fail(context, error, hostBucket || parsePathBucket(path));
+    // The console's responses vary by cookie instead, and no other origin may read them.
+    if (!getContext(req).isConsole) getContext(req).corsHeaders = VARY_WITHOUT_ORIGIN;
     this.#deps.admission.begin(req, {
       route: isObjectRequest ? S3_OBJECT_ROUTE : S3_BUCKET_ROUTE,
       describe,
       reject: (context, rejection) => {
         context.operation = describe().operation ?? context.operation;
-        sendRejection(context, rejection);
+        return fail(context, toRejectionError(rejection));
       },
-      onError: sendError,
+      onError: fail,
       serve: async (context) => {
         try {
           await this.#serve(context, path, query, hostBucket);
         } catch (error) {
           if (toS3Error(error, false)?.code === 'AccessDenied') context.metrics?.recordRejection('unauthorized');
-          sendError(context, error);
+          await fail(context, error);
         }
       },
     });
@@ -89,7 +99,8 @@ export class S3Routes {
     context.operation = operation.name;
     const { handler } = operation;
     if (handler.scope === 'service') {
-      applyCorsHeaders(rawRequest, null);
+      // CreateBucket may name a bucket that exists, whose rules then apply.
+      if (needsCorsRules(context)) this.#applyCors(context, await service.store.buckets.find(rawRequest.bucket));
       const request = rawRequest.restrictTo(operation, encodedQuery);
       authorizeServiceAction(request, handler.action);
       return await handler.handle(request);
@@ -99,7 +110,7 @@ export class S3Routes {
     const bucket = await (address.key === null
       ? buckets.findUncached(rawRequest.bucket)
       : buckets.find(rawRequest.bucket));
-    if (context.req.method !== 'OPTIONS') applyCorsHeaders(rawRequest, bucket);
+    this.#applyCors(context, bucket);
     if (bucket === null && isDefaultPreflight) return handlePreflight(rawRequest, null);
     if (bucket === null) throw createNoSuchBucketError(rawRequest.bucket);
     const request = rawRequest.restrictTo(operation, encodedQuery);
@@ -112,6 +123,38 @@ export class S3Routes {
     const authz = await authorizeOperation(resolved, operation.name, handler, bucket);
     await handler.handle(resolved, authz, bucket);
   }
+
+  #applyCors(context: RequestContext, bucket: Bucket | null): void {
+    if (needsCorsRules(context))
+      context.corsHeaders = buildCorsHeaders(context.req, selectCorsRules(this.#deps.service, bucket));
+  }
+
+  /** Sends an error with the CORS headers of the bucket. Without them, a script would see only a network error. */
+  async #fail(context: RequestContext, error: unknown, bucketName: string): Promise<void> {
+    if (!needsCorsRules(context)) return sendError(context, error);
+    const { req, requestId } = context;
+    const bucket = await this.#corsLookup.findBucket(bucketName);
+    this.#applyCors(context, bucket ?? null);
+    // A failed preflight is a network error too, so it is approved, and the actual request gets the error.
+    const isKnownPreflight = req.method === 'OPTIONS' && bucket !== undefined;
+    const approval = isKnownPreflight ? evaluatePreflight(req, selectCorsRules(this.#deps.service, bucket)) : null;
+    if (!Array.isArray(approval) || hasRequestBody(req)) return sendError(context, error);
+    context.respond(200, ['x-amz-request-id', requestId, 'content-length', '0', ...approval], null);
+  }
+}
+
+/** Whether the request has an origin to which no rules have been applied yet. */
+function needsCorsRules({ req, corsHeaders }: RequestContext): boolean {
+  return corsHeaders === VARY_WITHOUT_ORIGIN && req.headers.origin !== undefined;
+}
+
+/** Returns the first segment of a path, or "" if it is malformed. The rest of the path may be invalid. */
+function parsePathBucket(path: string): string {
+  try {
+    return decodeText(path.split('/', 2)[1] ?? '');
+  } catch {
+    return '';
+  }
 }
 
 function authorizeServiceAction(
@@ -123,11 +166,8 @@ function authorizeServiceAction(
   if (authz === null) throw accessDenied();
 }
 
-function sendRejection(context: RequestContext, rejection: AuthRejection | 'overload'): void {
-  sendError(
-    context,
-    rejection === 'overload' ? new S3Error('SlowDown', 'Please reduce your request rate.') : rejection.s3Error,
-  );
+function toRejectionError(rejection: AuthRejection | 'overload'): S3Error {
+  return rejection === 'overload' ? new S3Error('SlowDown', 'Please reduce your request rate.') : rejection.s3Error;
 }
 
 function sendError(context: RequestContext, error: unknown): void {

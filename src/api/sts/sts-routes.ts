@@ -14,6 +14,8 @@ import { getContext, type RequestContext } from '../http/request-context.ts';
 import { S3_BUCKET_ROUTE } from '../http/gateway-metrics.ts';
 import { getRawQueryValue, parseRequestTarget } from '../http/request-target.ts';
 import { collectDocument } from '../http/signed-body.ts';
+import { buildCorsHeaders, selectCorsRules } from '../s3/cors.ts';
+import type { S3Service } from '../s3/s3-request.ts';
 import { serializeXml, type XmlNode } from '../s3/xml.ts';
 import { STS_ACTIONS } from './sts-actions.ts';
 import { StsError, toStsError } from './sts-error.ts';
@@ -22,7 +24,7 @@ import { validationError, type Caller, type StsAction, type StsService } from '.
 export interface StsRoutesDeps {
   readonly admission: Admission;
   readonly access: Authenticator;
-  readonly service: StsService;
+  readonly service: StsService & Pick<S3Service, 'defaultCors'>;
   readonly hostBucket: (req: IncomingMessage) => string;
 }
 
@@ -47,6 +49,7 @@ export class StsRoutes {
     if (!isStsRequest(req) || this.#deps.hostBucket(req) !== '') return false;
     // Requests that the console forwards carry a cookie, which must never yield credentials.
     if (getContext(req).isConsole) return false;
+    getContext(req).corsHeaders = buildCorsHeaders(req, selectCorsRules(this.#deps.service, null));
     this.#deps.admission.begin(req, {
       route: S3_BUCKET_ROUTE,
       // The signature covers the hash of the body, which no header declares.

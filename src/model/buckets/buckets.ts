@@ -96,6 +96,11 @@ export class Buckets {
     return await this.find(name);
   }
 
+  /** Returns the settings that this node last read, however outdated. They must authorize nothing. */
+  findLastKnown(name: string): Bucket | undefined {
+    return this.#cache.getLastKnown(BUCKET_PREFIX + name);
+  }
+
   /** Like `find`. @throws ModelError NoSuchBucket. */
   async get(name: string): Promise<Bucket> {
     const bucket = await this.find(name);

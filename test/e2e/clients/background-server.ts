@@ -1,11 +1,23 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { mkdtemp, rm } from 'node:fs/promises';
+import os from 'node:os';
+import path from 'node:path';
 import { setTimeout } from 'node:timers/promises';
+import { reservePorts } from '../../support/real-cluster.ts';
+import type { SigningKey } from '../../support/sign-request.ts';
 
+export interface DhtServer {
+  /** Of the S3 endpoint, with the port. */
+  readonly host: string;
+  readonly stop: () => Promise<void>;
+}
+
+const MAIN = path.resolve(import.meta.dirname, '../../../src/app/main.ts');
 const START_TIMEOUT_MS = 60_000;
 
 /**
- * Starts a third-party server and waits until `readyUrl` responds with a status below 500.
+ * Starts a server and waits until `readyUrl` responds with a status below 500.
  *
  * @returns A function that stops the server.
  * @throws Error with the server's output if it exits or does not become ready.
@@ -32,4 +44,16 @@ export async function startServer(
   }
   await stop();
   throw new Error(`${file} did not start:\n${output}`);
+}
+
+/** Starts `dht server` on a temporary directory, without a console. */
+export async function startDhtServer({ id, secret }: SigningKey): Promise<DhtServer> {
+  const directory = await mkdtemp(path.join(os.tmpdir(), 'dht-server-'));
+  const [port, peerPort] = await reservePorts(2);
+  const host = `127.0.0.1:${String(port)}`;
+  const root = { MINIO_ROOT_USER: id, MINIO_ROOT_PASSWORD: secret };
+  const env = { ...root, HOME: directory, MINIO_BROWSER: 'off', DHT_PORT: String(peerPort) };
+  const args = [MAIN, 'server', '--address', host, path.join(directory, 'data')];
+  const stopProcess = await startServer(process.execPath, args, env, `http://${host}/minio/health/cluster`);
+  return { host, stop: () => stopProcess().then(() => rm(directory, { recursive: true, force: true })) };
 }
