@@ -1,6 +1,7 @@
 /** Object details panel: preview, presigned URL, properties, tags, versions and rename. */
 import type { JSX } from 'preact';
 import { useContext, useEffect, useState } from 'preact/hooks';
+import { decodeHeaderText } from '../../src/common/domain/header-text.ts';
 import { CreateShareLink } from '../../src/common/operations/console.ts';
 import { api, apiFetch, toObjectUrl, toResourcePath } from './api.ts';
 import { formatBytes, formatDate, getBaseName } from './formats.ts';
@@ -187,16 +188,17 @@ function Share({ bucket, objectKey }: { readonly bucket: string; readonly object
 }
 
 function Properties({ entry, headers }: { readonly entry: Entry; readonly headers: Headers }): JSX.Element {
+  const contentType = headers.get('content-type');
   const userMetadata = [...headers].filter(([name]) => name.startsWith('x-amz-meta-'));
   const rows: readonly (readonly [string, string | null])[] = [
     ['Size', `${formatBytes(entry.size)} (${entry.size.toLocaleString()} bytes)`],
     ['Last modified', formatDate(entry.modified)],
-    ['Content type', headers.get('content-type')],
+    ['Content type', contentType && decodeHeaderText(contentType)],
     ['ETag', headers.get('etag')?.replaceAll('"', '') ?? null],
     ['Version ID', headers.get('x-amz-version-id')],
     ['Server-side encryption', headers.get('x-amz-server-side-encryption')],
     ['Retain until', headers.get('x-amz-object-lock-retain-until-date')],
-    ...userMetadata.map(([name, value]) => [name.slice('x-amz-meta-'.length), value] as const),
+    ...userMetadata.map(([name, value]) => [name.slice('x-amz-meta-'.length), decodeHeaderText(value)] as const),
   ];
   return (
     <details open>

@@ -727,6 +727,16 @@ describe('dht import', () => {
       expect(await runImport([], client)).toMatchObject({ copied: 0, ...failsWith('tags or a lock') });
     });
 
+    test('keeps the bytes of non-ASCII metadata, and the text of tags', async () => {
+      const utf8 = Buffer.from('Büro 写真').toString('latin1');
+      const headers = { 'x-amz-meta-a': utf8, 'x-amz-meta-b': 'café', 'content-disposition': `inline; a="${utf8}"` };
+      const tags = { 'x-amz-tagging': 'k=B%C3%BCro' };
+      await source.sendWithToken('PUT', `/${bucket}/text`, { key: ROOT, body: 'a', headers: { ...headers, ...tags } });
+      expect(await runImport([])).toMatchObject({ failed: 0 });
+      expect((await send(target, 'GET', '/text')).headers).toMatchObject(headers);
+      expect((await send(target, 'GET', '/text?tagging')).text).toContain('<Value>Büro</Value>');
+    });
+
     test('reports metadata that the source omits', async () => {
       await write(source, 'PUT', '/a', 'data');
       const intercept: HttpClient['send'] = async (request) => {

@@ -216,6 +216,32 @@ describe('delivery', () => {
     });
   });
 
+  test('decodes metadata once, while the object keeps its bytes', async () => {
+    await putRules(toRule('A', [CREATED]));
+    const texts = { 'content-type': 'text/plain; a=ü', 'content-disposition': 'inline; filename="Büro 写真"' };
+    const meta = { 'X-Amz-Meta-A': 'Büro 写真', 'X-Amz-Meta-B': 'Ã¼', 'X-Amz-Meta-C': '=?UTF-8?B?w7w=?=' };
+    const toBytes = (text: string): string => Buffer.from(text).toString('latin1');
+    const utf8 = Object.entries({ ...texts, ...meta }).map(
+      ([name, text]) => [name.toLowerCase(), toBytes(text)] as const,
+    );
+    const headers = { ...Object.fromEntries(utf8), 'x-amz-meta-latin1': 'café' };
+    const key = `${ROOT_KEY.id}:${ROOT_KEY.secret}`;
+    const tagging = { 'x-amz-tagging': `${toBytes('Büro')}=B%C3%BCro` };
+    await gateway.sendWithToken('PUT', '/files/a', { key, body: 'a', headers: { ...headers, ...tagging } });
+    await deliver();
+    expect(receiver.records[0]?.s3.object).toMatchObject({
+      contentType: texts['content-type'],
+      userMetadata: { ...texts, ...meta, 'X-Amz-Meta-Latin1': 'café' },
+    });
+    for (const method of ['GET', 'HEAD'])
+      for (const path of ['/files/a', '/v1/objects/files/a']) {
+        const returned = [...(await gateway.sendWithToken(method, path, { key })).headers];
+        const renamed = returned.map(([name, value]) => [name.replace('x-dht-meta', 'x-amz-meta'), value] as const);
+        expect(Object.fromEntries(renamed)).toMatchObject(headers);
+      }
+    expect((await gateway.send('GET', '/files/a?tagging')).text).toContain('<Key>Büro</Key><Value>Büro</Value>');
+  });
+
   test("includes the object's standard headers, as MinIO does, unless they are too large", async () => {
     await putRules(toRule('A', [CREATED]));
     const standard = { 'content-type': 'text/plain', 'cache-control': 'no-cache', 'content-language': 'en' };

@@ -337,6 +337,13 @@ describe('restore', () => {
     await put(old, '/data/empty');
     const init = { key: `${ROOT_KEY.id}:${ROOT_KEY.secret}`, body: 'a', headers: { 'x-dht-meta-name': 'caf\xe9' } };
     await old.sendWithToken('PUT', '/v1/objects/data/latin1', init);
+    const utf8 = Buffer.from('Büro 写真').toString('latin1');
+    const text = {
+      'x-amz-meta-a': utf8,
+      'content-disposition': `inline; filename="${utf8}"`,
+      'x-amz-tagging': `a=${utf8}`,
+    };
+    await old.sendWithToken('PUT', '/data/utf8', { ...init, headers: text });
     await put(old, '/data/spoofed', '', { 'x-amz-meta-dht-kms-key': 'missing' });
     await replicateAndImport();
     await restoreAll();
@@ -347,7 +354,7 @@ describe('restore', () => {
       );
       return [text, Object.fromEntries(kept), (await gateway.send('GET', `/data/${key}?tagging`)).text];
     };
-    for (const key of [...Object.keys(objects), 'empty', 'latin1'])
+    for (const key of [...Object.keys(objects), 'empty', 'latin1', 'utf8'])
       expect(await describeObject(fresh, key)).toEqual(await describeObject(old, key));
     expect((await post(fresh, 'buckets/data/replication/resume')).status).toBe(204);
     await replicate(fresh);

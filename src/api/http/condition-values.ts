@@ -1,4 +1,5 @@
 /** Condition key values for bucket policy evaluation. Source: [IAM] "AWS global condition context keys". */
+import { decodeHeaderText } from '../../common/domain/header-text.ts';
 import type { ConditionValues } from '../../iam/access/policy.ts';
 import { hasRequestBody } from './body-collector.ts';
 import type { RequestContext } from './request-context.ts';
@@ -20,9 +21,9 @@ export function createConditionValues(context: RequestContext, fallback: Conditi
       case 'aws:SecureTransport':
         return [String(context.remote.scheme === 'https')];
       case 'aws:Referer':
-        return toValueList(headers.referer);
+        return toValueList(headers.referer).map(decodeHeaderText);
       case 'aws:UserAgent':
-        return toValueList(headers['user-agent']);
+        return toValueList(headers['user-agent']).map(decodeHeaderText);
       case 's3:x-amz-content-sha256':
         return toValueList(getPayloadHash(context));
       default:

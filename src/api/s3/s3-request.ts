@@ -1,5 +1,6 @@
 /** The parsed S3 request that handlers receive, with helpers to authorize it, read its body and respond. */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import { decodeHeaderText } from '../../common/domain/header-text.ts';
 import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { dropLeadingSlash } from '../../common/domain/url-path.ts';
 import type { Action } from '../../iam/access/actions.ts';
@@ -351,7 +352,7 @@ function getInputValues(
   }
   const value = header(name.startsWith('object-lock-') ? `x-amz-${name}` : name) ?? '';
   if (value === '') return [];
-  return [name === 'x-amz-copy-source' ? splitCopySource(value).path : value];
+  return [name === 'x-amz-copy-source' ? splitCopySource(value).path : decodeHeaderText(value)];
 }
 
 /**

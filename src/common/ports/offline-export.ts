@@ -35,6 +35,7 @@ export interface ObjectEntry extends VersionEntry {
   readonly kind: 'object';
   /** Bytes of plaintext. */
   readonly size: number;
+  /** This and the metadata are text, not the bytes of a header. */
   readonly contentType: string;
   readonly metadata: Meta;
   /** Reads and verifies the plaintext. The reader rejects only with DhtError, whose message is for the user. */

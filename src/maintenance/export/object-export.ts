@@ -3,6 +3,7 @@
  * includes the objects of a bucket whose record is lost.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { decodeHeaderText } from '../../common/domain/header-text.ts';
 import { MAX_LIST_PAGE_SIZE } from '../../common/domain/limits.ts';
 import { getLostRecord, RecordLostError } from '../../common/domain/lost-record.ts';
 import type { BodyReader, ListRequest } from '../../common/domain/object-operation.ts';
@@ -128,8 +129,8 @@ export class ObjectExport implements ExportSource {
       kind: 'object',
       ...identity,
       size: content.size,
-      contentType: metadata.contentType,
-      metadata: metadata.user,
+      contentType: decodeHeaderText(metadata.contentType),
+      metadata: metadata.user.map(([field, value]) => [field, decodeHeaderText(value)]),
       open: () => createCheckedReader(() => this.#open(authorizeRead(name, head), version), content.size),
     };
   }

@@ -1,6 +1,7 @@
 /** The JSON of an event, with MinIO's names. Source: [S3] "Event message structure". */
 import { encodeComponent } from '../../common/s3-client/signing.ts';
 import { HLC_STEPS_PER_MS } from '../../common/domain/ballot.ts';
+import { decodeHeaderText } from '../../common/domain/header-text.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { isProtectedEtag, type Ciphers } from '../../model/encryption/object-cipher.ts';
 import type { ChangeEvent } from '../../model/records/records.ts';
@@ -67,18 +68,24 @@ async function describeObject(
   const content = /^(?:ObjectRemoved|LifecycleExpiration):/.test(type) ? null : object;
   const stored = content?.etag ?? '';
   const eTag = isProtectedEtag(stored) ? await ciphers.revealEtag(`${bucket.name}/${key}`, stored) : stored;
-  const headers = metadata?.user.map(([name, value]) => [capitalize(`x-amz-meta-${name}`), value] as const) ?? [];
   return {
     key: encodesKey ? encodeComponent(key).replaceAll('%20', '+') : key,
     ...(content !== null && { size: content.size }),
     ...(eTag !== '' && { eTag }),
-    ...(metadata && {
-      contentType: metadata.contentType,
-      userMetadata: { ...Object.fromEntries(headers), ...metadata.headers, 'content-type': metadata.contentType },
-    }),
+    ...(metadata && describeMetadata(metadata)),
     ...(versionId !== NULL_VERSION_ID && { versionId }),
     sequencer: seq.toUpperCase(),
   };
+}
+
+function describeMetadata({ contentType, user, headers = {} }: NonNullable<ChangeEvent['metadata']>): object {
+  const fields = [
+    ...user.map(([name, value]) => [capitalize(`x-amz-meta-${name}`), value] as const),
+    ...Object.entries(headers),
+    ['content-type', contentType] as const,
+  ];
+  const userMetadata = Object.fromEntries(fields.map(([name, value]) => [name, decodeHeaderText(value)]));
+  return { contentType: decodeHeaderText(contentType), userMetadata };
 }
 
 function capitalize(header: string): string {

@@ -108,7 +108,7 @@ function buildObjectHeaders(
   const { sha256 } = object;
   const { content, metadata } = object.version;
   const headers = buildValidatorHeaders(context, object);
-  headers.push('content-type', metadata.contentType, 'content-length', String(range.length), 'accept-ranges', 'bytes');
+  headers.push('content-type', metadata.contentType, 'accept-ranges', 'bytes');
   // Repr-Digest covers the whole object, even in a partial response.
   if (sha256 !== null) headers.push('repr-digest', `sha-256=:${Buffer.from(sha256, 'hex').toString('base64')}:`);
   if (selection.kind === 'part')
@@ -118,5 +118,7 @@ function buildObjectHeaders(
     if (value !== undefined) headers.push(name, value);
   }
   for (const [name, value] of metadata.user) headers.push(`x-dht-meta-${name}`, value);
+  // Node.js corrupts a non-ASCII Content-Disposition that follows this header.
+  headers.push('content-length', String(range.length));
   return headers;
 }

@@ -97,7 +97,7 @@ function parseUserMetadata(headers: IncomingHttpHeaders): readonly (readonly [st
     const name = header.slice(META_PREFIX.length);
     const value = String(headers[header]);
     if (name === '') return `A metadata name is required after ${META_PREFIX}.`;
-    byteCount += name.length + Buffer.byteLength(value);
+    byteCount += name.length + value.length;
     (meta ??= []).push([name, value]);
   }
   if ((meta?.length ?? 0) > MAX_META_ENTRIES) return `At most ${MAX_META_ENTRIES} ${META_PREFIX}* headers are allowed.`;
