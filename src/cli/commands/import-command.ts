@@ -11,7 +11,7 @@ import {
 import { createUsageError } from './exit-code.ts';
 import { importBuckets } from './import/bucket-import.ts';
 import { Endpoint } from './import/endpoint.ts';
-import { importIam } from './import/iam-import.ts';
+import { importIam, reportBucketDenials } from './import/iam-import.ts';
 import { ImportReport } from './import/report.ts';
 import type { ImportOptions, ImportRun } from './import/run.ts';
 import { collectValues, createIntegerParser, parseNonEmpty } from './option-parsers.ts';
@@ -59,7 +59,9 @@ async function runImport(context: CommandContext, flags: ImportFlags): Promise<v
   await report.track(async () => {
     // Users come first, because bucket policies can name them.
     if (iam !== undefined) await importIam(context, iam, { dryRun, sourceRootUser }, report);
-    if (run !== null) await importBuckets(run);
+    if (run === null) return;
+    await importBuckets(run);
+    if (iam !== undefined) await reportBucketDenials(context, iam, { sourceRootUser, policies: run.denials }, report);
   });
 }
 
@@ -83,6 +85,7 @@ async function prepareRun(
     sourceKeyId: key.id,
     kmsKeys: new Set(),
     unverifiedBuckets: new Set(),
+    denials: new Map(),
     options: flags,
     report,
   };

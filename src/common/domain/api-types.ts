@@ -262,6 +262,8 @@ export const iamImportSchema = z.object({
       outcome: z.enum(['created', 'unchanged', 'conflict', 'skipped']),
       /** What was not carried over. Empty if the entry was imported completely. */
       problems: strings,
+      /** What an imported user or service account could do in MinIO, but cannot in dht. */
+      losses: strings,
     }),
   ),
   total: int,

@@ -42,6 +42,9 @@ export const MAX_META_BYTES = 2048;
 /** Maximum user metadata entries on a new object, which bounds the cost of a listing. Stored objects may have more. */
 export const MAX_META_ENTRIES = 200;
 export const MAX_CONTENT_TYPE_BYTES = 256;
+export const MAX_BUCKET_POLICY_BYTES = 20 * 1024;
+/** Per request of `dht import --iam`, which evaluates each of them for a page of users. */
+export const MAX_COMPARED_BUCKET_POLICIES = 20;
 /** Maximum UTF-8 length of a record's `value`. */
 export const MAX_RECORD_VALUE_BYTES = 48 * 1024;
 /** Maximum chunk CRCs in a record. Only early releases wrote any; the body file holds the CRCs of all its chunks. */

@@ -1,3 +1,4 @@
+import { MAX_BUCKET_POLICY_BYTES } from '../../../common/domain/limits.ts';
 import { isPublicAcl } from '../../../iam/access/acl.ts';
 import { isPublicPolicy, parsePolicy } from '../../../iam/access/policy.ts';
 import type { Bucket, BucketSettings } from '../../../model/buckets/bucket.ts';
@@ -6,8 +7,6 @@ import { createDeleteHandler, createGetHandler } from '../bucket-configuration.t
 import { resolvePrincipals } from '../user-lookup.ts';
 import type { ResourceHandler } from '../s3-request.ts';
 
-const MAX_POLICY_BYTES = 20 * 1024;
-
 export const getBucketPolicy: ResourceHandler = (request, _authz, { policy }) => {
   if (policy === null) throw new S3Error('NoSuchBucketPolicy', 'The bucket policy does not exist');
   request.respond(200, ['content-type', 'application/json'], Buffer.from(policy));
@@ -15,7 +14,7 @@ export const getBucketPolicy: ResourceHandler = (request, _authz, { policy }) =>
 };
 
 export const putBucketPolicy: ResourceHandler = async (request, _authz, bucket) => {
-  const text = (await request.readBody(MAX_POLICY_BYTES)).toString('utf8');
+  const text = (await request.readBody(MAX_BUCKET_POLICY_BYTES)).toString('utf8');
   const policy = parsePolicy(text, bucket.name);
   if (typeof policy === 'string') throw new S3Error('MalformedPolicy', policy);
   const policyPrincipalIds = await resolvePrincipals(request, policy, bucket);

@@ -1,6 +1,7 @@
 /** Copies the settings of a bucket. A setting that dht already has is never replaced. */
 import { z } from 'zod';
 import { canonicalizePolicy } from '../../../common/domain/canonical-policy.ts';
+import { MAX_BUCKET_POLICY_BYTES } from '../../../common/domain/limits.ts';
 import { ignoreStatus, isResponse } from '../../../common/s3-client/s3-error.ts';
 import {
   findElements,
@@ -131,7 +132,14 @@ function translateMinioPolicy(run: ImportRun, bucket: string, document: Buffer):
   if (statements.length === 0) return null;
   if (statements.some((statement) => testsEmptyValue(statement['Condition'])))
     throw new ImportError('a condition tests for an empty or missing value, which dht evaluates differently');
-  return Buffer.from(JSON.stringify({ ...policy, Statement: statements.map(addImpliedActions) }));
+  const translated = Buffer.from(JSON.stringify({ ...policy, Statement: statements.map(addImpliedActions) }));
+  const denials = pickDenials(translated);
+  // A larger policy is rejected, and so denies nothing.
+  if (denials !== null && denials.length <= MAX_BUCKET_POLICY_BYTES && !run.denials.has(bucket)) {
+    run.denials.set(bucket, denials.toString());
+    run.report.warnings.push(`the Deny statements in the policy of ${bucket} also apply to users, unlike in MinIO`);
+  }
+  return translated;
 }
 
 function testsEmptyValue(conditions: unknown): boolean {

@@ -25,6 +25,8 @@ export interface ImportRun {
   readonly kmsKeys: Set<string>;
   /** The buckets with a copy that failed verification and was kept. */
   readonly unverifiedBuckets: Set<string>;
+  /** By bucket, a policy with the Deny statements that bind only anonymous clients in MinIO, but also users in dht. */
+  readonly denials: Map<string, string>;
   readonly options: ImportOptions;
   readonly report: ImportReport;
 }

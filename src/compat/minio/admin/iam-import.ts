@@ -8,6 +8,8 @@ import { isDeepStrictEqual } from 'node:util';
 import type { IamImportJson } from '../../../common/domain/api-types.ts';
 import { canonicalizePolicy } from '../../../common/domain/canonical-policy.ts';
 import { DhtError, type ErrorCode } from '../../../common/domain/error-catalog.ts';
+import { deniesService, parseStoredIdentityPolicy } from '../../../iam/access/identity-policy.ts';
+import { parseStoredPolicy, type Policy } from '../../../iam/access/policy-parser.ts';
 import { changePolicies } from '../../../iam/identity/groups.ts';
 import { USER_NAME, validateCredential, type Credential } from '../../../iam/identity/identities.ts';
 import { pickAttributes, validateAttributes } from '../../../iam/identity/key-attributes.ts';
@@ -17,6 +19,7 @@ import { changeGroups, encodeAccess, parseUserRecord, type UserDefinition } from
 import { createRootStandIn, isEmptyPolicy, NO_PERMISSIONS, parseExpiration, ROOT_STAND_IN } from './accounts.ts';
 import type { AdminServices } from './admin-call.ts';
 import type { ExportedServiceAccount, IamExport } from './iam-export.ts';
+import { listBucketDenials, listLostRequests } from './lost-permissions.ts';
 import { matchesBuiltIn, translatePolicy } from './policy-translation.ts';
 
 type Entry = IamImportJson['entries'][number];
@@ -24,6 +27,8 @@ type Entry = IamImportJson['entries'][number];
 export interface IamImportOptions {
   readonly dryRun: boolean;
   readonly sourceRootUser?: string | undefined;
+  /** If present, the losses are those that these policies cause. */
+  readonly bucketPolicies?: readonly { readonly bucket: string; readonly policy: string }[] | undefined;
 }
 
 /** What to do with one entry. */
@@ -37,6 +42,8 @@ interface AttachmentPlan extends Plan {
   /** Its name in dht. */
   readonly name: string;
   readonly hasDeny: boolean;
+  /** What a policy allows and denies in dht. */
+  readonly policy?: Policy;
 }
 
 /** The policies or groups that a user or group can have. */
@@ -47,13 +54,24 @@ interface Attachments {
   readonly isDenyLost: boolean;
 }
 
+/** What a user or service account may do in dht, compared with MinIO. */
+interface Access {
+  /** All of them must allow a request. */
+  readonly policies: readonly Policy[];
+  readonly isAdmin: boolean;
+  /** What the import itself has taken away. */
+  readonly losses: readonly string[];
+}
+
 export const PAGE_SIZE = 100;
 /** Given to a built-in policy that MinIO defines differently. */
 const RENAMED_PREFIX = 'minio-';
 const REJECTIONS: readonly ErrorCode[] = ['DHT_ERR_REQUEST_INVALID', 'DHT_ERR_NOT_FOUND', 'DHT_ERR_CONFLICT'];
 const EXTERNAL_IDENTITY = 'LDAP, OpenID and STS identities are not imported.';
+const CLAIMED_DENY = 'Its Deny does not bind OpenID tokens that name it.';
 const UNKNOWN_EXPIRY =
   'This MinIO release does not export expiry times, so the key never expires in dht. Check its expiry in MinIO.';
+const ROOT_POLICY = parseStoredIdentityPolicy('{"Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}');
 
 export class IamImport {
   readonly #services: Pick<AdminServices, 'identities' | 'clock'>;
@@ -61,11 +79,16 @@ export class IamImport {
   readonly #options: IamImportOptions;
   /** Emptied after each creation of a policy or group, because a plan depends on what exists. */
   readonly #plans = new Map<string, Promise<AttachmentPlan>>();
+  readonly #bucketDenials: readonly (readonly [bucket: string, denials: Policy])[] | undefined;
 
   constructor(services: Pick<AdminServices, 'identities' | 'clock'>, source: IamExport, options: IamImportOptions) {
     this.#services = services;
     this.#source = source;
     this.#options = options;
+    this.#bucketDenials = options.bucketPolicies?.map(({ bucket, policy }) => [
+      bucket,
+      parseStoredPolicy(policy, bucket).filter(({ isDeny }) => isDeny),
+    ]);
   }
 
   /** @throws DhtError if the cluster is unavailable. A repetition continues where it stopped. */
@@ -73,7 +96,9 @@ export class IamImport {
     const steps = this.#listSteps();
     const entries: Entry[] = [];
     for (const [kind, name, plan] of steps.slice(offset, offset + PAGE_SIZE)) {
-      const entry = { kind, name, ...(await this.#runStep(plan)) };
+      const result = await this.#runStep(plan);
+      const isImported = result.outcome === 'created' || result.outcome === 'unchanged';
+      const entry = { kind, name, ...result, losses: isImported ? await this.#listLosses(kind, name) : [] };
       entries.push(entry);
       if (entry.outcome !== 'created' || this.#options.dryRun) continue;
       if (kind === 'policy' || kind === 'group') this.#plans.clear();
@@ -123,18 +148,26 @@ export class IamImport {
     const original = this.#source['policies.json'].get(sourceName);
     const builtIn = BUILT_IN_POLICIES.find(({ name }) => name === sourceName);
     if (builtIn !== undefined && (original === undefined || matchesBuiltIn(original, builtIn.document)))
-      return { name: sourceName, hasDeny: false, outcome: 'unchanged', problems: [] };
+      return {
+        name: sourceName,
+        hasDeny: false,
+        outcome: 'unchanged',
+        problems: [],
+        policy: parseStoredIdentityPolicy(builtIn.document),
+      };
     const name = builtIn === undefined ? sourceName : RENAMED_PREFIX + sourceName;
     // MinIO ignores the name of a deleted policy.
     if (original === undefined) return { name, hasDeny: false, ...skip('The export does not define it.') };
     const { document, hasDeny, problems } = translatePolicy(original);
-    if (document === null) return { name, hasDeny, outcome: 'skipped', problems };
+    if (document === null)
+      return { name, hasDeny, outcome: 'skipped', problems: hasDeny ? [...problems, CLAIMED_DENY] : problems };
     if (!RECORD_NAME.test(name)) return { name, hasDeny, ...skip('The name is not valid in dht.') };
     const existing = await policies.read(name);
     const create = (): Promise<unknown> => policies.save({ name, document }, 'create');
-    if (existing === null) return { name, hasDeny, outcome: 'created', problems, create };
+    const base = { name, hasDeny, policy: parseStoredIdentityPolicy(document) };
+    if (existing === null) return { ...base, outcome: 'created', problems, create };
     const isSame = canonicalizePolicy(existing.document) === canonicalizePolicy(document);
-    return { name, hasDeny, ...(isSame ? { outcome: 'unchanged', problems } : conflict('policy')) };
+    return { ...base, ...(isSame ? { outcome: 'unchanged', problems } : conflict('policy')) };
   }
 
   async #planGroup(name: string): Promise<AttachmentPlan> {
@@ -180,7 +213,7 @@ export class IamImport {
 
   /** A user who would escape a Deny is disabled and has no permissions, but keeps their keys. */
   async #defineUser(name: string): Promise<{ readonly user: UserDefinition; readonly problems: readonly string[] }> {
-    const memberships = [...this.#source['groups.json']].filter(([, { members }]) => members?.includes(name) === true);
+    const memberships = this.#listMemberships(name);
     const policies = await this.#resolve('policy', this.#source['user_mappings.json'].get(name) ?? []);
     const groups = await this.#resolve(
       'group',
@@ -201,9 +234,61 @@ export class IamImport {
     return { user: { name, ...NO_PERMISSIONS, ...attached, isDisabled }, problems };
   }
 
+  #listMemberships(name: string): readonly (readonly [group: string, { readonly status: string }])[] {
+    return [...this.#source['groups.json']].filter(([, { members }]) => members?.includes(name) === true);
+  }
+
+  /** Lists what an imported user or service account could do in MinIO, but cannot in dht. */
+  async #listLosses(kind: Entry['kind'], name: string): Promise<readonly string[]> {
+    const account = kind === 'service-account' ? this.#source['svcaccts.json'].get(name) : undefined;
+    if (account === undefined ? kind !== 'user' : isDisabledAccount(account)) return [];
+    const userName = account?.parent ?? name;
+    const access = await this.#describeAccess(userName);
+    if (access === null) return [];
+    const inline = account && translateInlinePolicy(account);
+    const limits = inline?.document === undefined ? [] : [parseStoredIdentityPolicy(inline.document)];
+    const policies = [...access.policies, ...limits];
+    if (this.#bucketDenials !== undefined)
+      return access.isAdmin
+        ? []
+        : this.#bucketDenials.flatMap(([bucket, denials]) => listBucketDenials(userName, policies, bucket, denials));
+    const inlineLosses = inline?.problems.length ? ['what was dropped from its inline policy'] : [];
+    const isReplicationAdmin = access.isAdmin && limits.length === 0;
+    const requests = listLostRequests(userName, policies).filter(
+      (request) => !isReplicationAdmin || request !== 's3:PutReplicationConfiguration',
+    );
+    return [...access.losses, ...inlineLosses, ...requests];
+  }
+
+  /** Returns null for a user to whom MinIO denies everything. */
+  async #describeAccess(name: string): Promise<Access | null> {
+    const status = this.#source['users.json'].get(name)?.status;
+    // Of the users that the export lacks, only root has imported service accounts.
+    if (status === undefined) return { policies: [ROOT_POLICY], isAdmin: true, losses: [] };
+    const memberships = this.#listMemberships(name);
+    if (status !== 'enabled' || memberships.some(([, group]) => group.status !== 'enabled')) return null;
+    const { user } = await this.#defineUser(name);
+    if (user.isDisabled === true) return { policies: [[]], isAdmin: false, losses: ['every permission'] };
+    const listPolicies = (groups: readonly string[]): ReadonlySet<string> =>
+      new Set([
+        ...(this.#source['user_mappings.json'].get(name) ?? []),
+        ...groups.flatMap((group) => this.#source['group_mappings.json'].get(group) ?? []),
+      ]);
+    const attached = listPolicies(user.groups ?? []);
+    const kept: AttachmentPlan[] = [];
+    const dropped: string[] = [];
+    for (const sourceName of listPolicies(memberships.map(([group]) => group))) {
+      const plan = await this.#findPlan('policy', sourceName);
+      if (attached.has(sourceName) && this.#isPresent(plan)) kept.push(plan);
+      else if (plan.policy !== undefined || this.#source['policies.json'].has(sourceName))
+        dropped.push(`the policy ${sourceName}`);
+    }
+    return describeAttachments(kept, dropped);
+  }
+
   async #planServiceAccount(id: string, account: ExportedServiceAccount): Promise<Plan> {
     const { identities, clock } = this.#services;
-    const { secretKey: secret, status, name, description } = account;
+    const { secretKey: secret, name, description } = account;
     const expiresMs = parseExpiration(account.expiration);
     if (expiresMs !== null && expiresMs <= clock.wallNow()) return skip('It has expired.');
     const parent = await this.#findParent(account.parent);
@@ -211,7 +296,7 @@ export class IamImport {
     const { document: policy, problems: policyProblems } = translateInlinePolicy(account);
     if (policy === null) return { outcome: 'skipped', problems: policyProblems };
     const problems = omitsExpiry(account) ? [...policyProblems, UNKNOWN_EXPIRY] : policyProblems;
-    const attributes = pickAttributes({}, { policy, name, description, isDisabled: /off|disabled/.test(status) });
+    const attributes = pickAttributes({}, { policy, name, description, isDisabled: isDisabledAccount(account) });
     validateCredential({ id, secret });
     validateAttributes(attributes);
     const obstacle = await this.#checkKey({ id, secret }, parent);
@@ -279,6 +364,27 @@ export class IamImport {
   #isPresent({ outcome }: Plan): boolean {
     return outcome === 'unchanged' || (outcome === 'created' && this.#options.dryRun);
   }
+}
+
+/** @param dropped - Describes the policies that the user has in MinIO only. */
+function describeAttachments(kept: readonly AttachmentPlan[], dropped: readonly string[]): Access {
+  const policy = kept.flatMap((plan) => plan.policy ?? []);
+  const has = (policyName: string): boolean => kept.some(({ name }) => name === policyName);
+  const isAdmin = has('consoleAdmin') && !deniesService(policy, 'admin') && !deniesService(policy, 'kms');
+  const reduced = kept.filter(({ problems }) => problems.length > 0);
+  const policyLosses = [
+    ...dropped,
+    ...reduced.map(({ name }) => `what was dropped from the policy ${name}`),
+    ...(has('consoleAdmin') ? ['the admin role (denied an admin: or kms: action)'] : []),
+    ...(has('diagnostics') ? ['the mc admin commands of the policy diagnostics'] : []),
+  ];
+  const stsLosses = deniesService(policy, 'sts') ? ['temporary credentials (denied an sts: action)'] : [];
+  // An administrator has whatever a policy could allow.
+  return { policies: [policy], isAdmin, losses: [...(isAdmin ? [] : policyLosses), ...stsLosses] };
+}
+
+function isDisabledAccount({ status }: ExportedServiceAccount): boolean {
+  return status === 'off' || status === 'disabled';
 }
 
 /** The document is undefined if the key inherits its user's permissions, and null if the policy is unsupported. */

@@ -336,3 +336,100 @@ test('an imported Deny of s3:PutBucketPolicy also covers the bucket ACL', async 
   expect((await api.gateway.send('PUT', '/photos?acl', request)).status).toBe(403);
   expect((await api.gateway.send('DELETE', '/photos?publicAccessBlock', request)).status).toBe(403);
 });
+
+describe('lost permissions', () => {
+  const allow = (actions: string[], elements = {}): object => createStatement('Allow', actions, elements);
+  const deny = (actions: string[], elements = {}): object => createStatement('Deny', actions, elements);
+  const on = (...names: string[]): object => ({ Resource: names.map((name) => `arn:aws:s3:::${name}`) });
+  const when = (key: string, value: string): object => ({ Condition: { StringEquals: { [key]: [value] } } });
+  const [DELETE, DELETE_VERSION] = [['s3:DeleteObject'], ['s3:DeleteObjectVersion']];
+  const VERSION_LOSS = 'deleting by version ID (needs s3:DeleteObjectVersion)';
+
+  /** Returns the losses by name, which must be the same in a dry run, the import and its repetition. */
+  async function findLosses(source: Export, options = {}): Promise<Record<string, string>> {
+    const zip = createZip(toFiles({ users: ANNA, ...source })).toString('base64');
+    const results: Record<string, string>[] = [];
+    for (const dryRun of [true, false, false]) {
+      const { entries } = iamImportSchema.parse(await (await post({ zip, offset: 0, dryRun, ...options })).json());
+      const losers = entries.filter(({ losses }) => losses.length > 0);
+      results.push(Object.fromEntries(losers.map(({ name, losses }) => [name, losses.join('; ')])));
+    }
+    expect(results).toEqual(Array(3).fill(results[0]));
+    return results[0] ?? {};
+  }
+
+  test.each<[string, string | RegExp | null, object[]]>([
+    ['all actions', null, [allow(['s3:*'], on('photos/*'))]],
+    ['reading', null, [allow(['s3:GetObject'])]],
+    ['deleting', VERSION_LOSS, [allow(DELETE)]],
+    ['deleting versions too', null, [allow(DELETE, on('photos/a/*')), allow(DELETE_VERSION, on('photos/*'))]],
+    ['deleting fewer versions', VERSION_LOSS, [allow(DELETE), allow(DELETE_VERSION, on('photos/*'))]],
+    ['a Deny that MinIO obeys too', null, [allow(DELETE), deny(DELETE_VERSION)]],
+    ['a home folder', VERSION_LOSS, [allow(DELETE, on('home/${aws:username}/*'))]],
+    ['a statement for another user', null, [allow(DELETE, when('aws:username', 'bert'))]],
+    ['a condition', VERSION_LOSS, [allow(DELETE, when('aws:Referer', 'a'))]],
+    ['equal conditions', null, [DELETE, DELETE_VERSION].map((actions) => allow(actions, when('aws:Referer', 'a')))],
+    ['a condition on versions', VERSION_LOSS, [allow(DELETE), allow(DELETE_VERSION, when('aws:Referer', 'a'))]],
+    ['listing', 'listing versions (needs s3:ListBucketVersions)', [allow(['s3:ListBucket'], on('photos/*'))]],
+    [
+      'uploading',
+      /^uploading with tags [^;]*; uploading with an ACL [^;]*$/,
+      [allow(['s3:PutObject', 's3:GetObject'])],
+    ],
+    ['a Deny of deletes', /^setting lifecycle rules/, [allow(['s3:*']), deny(DELETE, on('photos/keep/*'))]],
+    ['a Deny of ListBuckets', /^listing buckets/, [allow(['s3:*']), deny(['s3:ListAllMyBuckets'])]],
+    ['replication', 's3:PutReplicationConfiguration', [allow(['s3:PutReplicationConfiguration'])]],
+    ['an admin action', 'what was dropped from the policy own', [allow(['s3:GetObject', 'admin:ServerInfo'])]],
+    ['only unsupported statements', 'the policy own', [allow(['s3:*'], UNSUPPORTED)]],
+    ['an unsupported Deny', 'every permission', [allow(['s3:*']), deny(DELETE, UNSUPPORTED)]],
+  ])('a policy with %s: %s', async (_name, expected, statements) => {
+    const losses = await findLosses({
+      policies: { own: createPolicy(...statements) },
+      groups: STAFF,
+      group_mappings: { staff: { policy: 'own,deleted' } },
+      svcaccts: { robot: ROBOT },
+    });
+    const loss = expected instanceof RegExp ? expect.stringMatching(expected) : expected;
+    expect(losses).toEqual(expected === null ? {} : { anna: loss, robot: loss });
+  });
+
+  test('a service account loses only what both its inline policy and its user allowed', async () => {
+    const withPolicy = (statement: object, parent = 'anna'): object => ({
+      ...ROBOT,
+      parent,
+      sessionPolicy: createPolicy(statement),
+    });
+    const svcaccts = {
+      reader: withPolicy(allow(['s3:GetObject'])),
+      deleter: withPolicy(allow(DELETE, on('photos/a/*'))),
+      outsider: withPolicy(allow(DELETE, on('other/*'))),
+      disabled: { ...withPolicy(allow(DELETE)), status: 'off' },
+      backup: withPolicy(allow(DELETE), 'minioadmin'),
+      unlimited: { ...ROBOT, parent: 'minioadmin' },
+    };
+    const policies = { own: createPolicy(allow(['s3:*'], on('photos/*'))) };
+    const source = { policies, user_mappings: { anna: { policy: 'own' } }, svcaccts };
+    const losses = await findLosses(source, { sourceRootUser: 'minioadmin' });
+    expect(losses).toEqual({ deleter: VERSION_LOSS, backup: VERSION_LOSS });
+  });
+
+  test('an administrator with a Deny of an admin action loses the role', async () => {
+    const policies = { own: createPolicy(deny(['admin:ServiceStop'])) };
+    const user_mappings = { anna: { policy: 'consoleAdmin,own' }, bert: { policy: 'consoleAdmin' } };
+    const losses = await findLosses({ policies, users: { ...ANNA, bert: ANNA.anna }, user_mappings });
+    expect(losses).toEqual({ anna: expect.stringContaining('the admin role') });
+  });
+
+  test('the Deny of a bucket policy takes a permission from those who had it, except administrators', async () => {
+    const policy = JSON.stringify(createPolicy(deny(DELETE, { Principal: { AWS: ['*'] }, ...on('photos/keep/*') })));
+    const user_mappings = {
+      anna: { policy: 'readwrite' },
+      bert: { policy: 'readonly' },
+      carl: { policy: 'consoleAdmin' },
+    };
+    const source = { users: { ...ANNA, bert: ANNA.anna, carl: ANNA.anna }, user_mappings };
+    expect(await findLosses(source, { bucketPolicies: [{ bucket: 'photos', policy }] })).toEqual({
+      anna: 's3:DeleteObject where the policy of the bucket photos denies it',
+    });
+  });
+});
