@@ -84,7 +84,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
     environment: { FUZZ_RUNS: '3000', FUZZ_SEED: 'random', PROPERTY_SEED: 'random', HTTP_FUZZ_CLIENTS: '20000' },
   },
   differential: {
-    description: '200 random request sequences compared with MinIO; needs minio',
+    description: '200 seeds of requests, policies, lifecycle rules and URLs compared with MinIO; needs minio',
     checkPrerequisites: () => void requireProgram('minio'),
     commands: [[...JEST, 'differential.clients']],
     environment: { DIFFERENTIAL_SEEDS: '0-199' },

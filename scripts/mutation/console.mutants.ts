@@ -40,7 +40,13 @@ export const MUTANTS: readonly Mutant[] = [
     from: "key.createdMs ?? ''",
     to: "''",
   },
-  { ...APP, file: 'src/api/s3/s3-routes.ts', name: 'bucket CORS rules apply to the console', from: 'if (!getContext(req).isConsole) ', to: '' },
+  {
+    ...APP,
+    file: 'src/api/s3/s3-routes.ts',
+    name: 'bucket CORS rules apply to the console',
+    from: 'if (!getContext(req).isConsole) ',
+    to: '',
+  },
   { ...APP, name: 'object URLs reach the /v1 API', from: '!isBucketName(bucket) ||', to: '' },
   {
     file: 'src/api/console/share-links.ts',

@@ -126,6 +126,7 @@ test('STS and missing buckets vary by origin too, and /v1 has no CORS headers', 
     const { headers } = await gateway.sendWithToken('GET', target, { key, headers: { origin: ORIGIN } });
     return [headers.get(ALLOW_ORIGIN), headers.has('vary')];
   };
-  for (const target of ['/?Action=AssumeRole', '/missing/a', '/']) expect(await getHeaders(target)).toEqual([null, true]);
+  for (const target of ['/?Action=AssumeRole', '/missing/a', '/'])
+    expect(await getHeaders(target)).toEqual([null, true]);
   for (const target of ['/v1/objects/photos/a', '/v1/buckets']) expect(await getHeaders(target)).toEqual([null, false]);
 });

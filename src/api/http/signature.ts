@@ -489,8 +489,7 @@ function parseV2Query(request: SignedRequest, parameters: readonly Parameter[], 
     return decode((first?.rawValue ?? '').replaceAll('+', '%2B'));
   };
   const expires = field('Expires');
-  if (!/^\d{1,12}$/.test(expires) || Number(expires) * 1000 < nowMs)
-    throw createExpiredError();
+  if (!/^\d{1,12}$/.test(expires) || Number(expires) * 1000 < nowMs) throw createExpiredError();
   const fields = { keyId: field('AWSAccessKeyId'), signature: field('Signature'), date: expires, isPresigned: true };
   return createV2Signature(request, parameters, fields);
 }

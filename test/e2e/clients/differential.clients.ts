@@ -1,12 +1,17 @@
 /**
- * Sends the same random request sequences to a real MinIO server and to a three-node cluster, and compares the
- * responses. Each seed determines one sequence. Set DIFFERENTIAL_SEEDS=FIRST-LAST to select the seeds.
+ * Sends the same random request sequences to a real MinIO server and to dht, and compares the responses. Object
+ * requests go to a three-node cluster, and policies, lifecycle documents and presigned URLs to `dht server`.
+ * Each seed determines one sequence. Set DIFFERENTIAL_SEEDS=FIRST-LAST to select the seeds.
  */
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { listLostRequests } from '../../../src/compat/minio/admin/lost-permissions.ts';
+import { extendExclusions } from '../../../src/compat/minio/admin/policy-exclusions.ts';
+import { parseStoredIdentityPolicy } from '../../../src/iam/access/identity-policy.ts';
 import { reservePorts } from '../../support/real-cluster.ts';
-import { startServer } from './background-server.ts';
+import { startDhtServer, startServer, type DhtServer } from './background-server.ts';
 import { compare } from './differential/compare.ts';
-import { findUnexplainedFields } from './differential/differences.ts';
+import { findUnexplainedFields, type Comparison } from './differential/differences.ts';
+import { LifecycleWorkload, PolicyWorkload, PresignedWorkload } from './differential/document-workloads.ts';
 import { Endpoint } from './differential/endpoint.ts';
 import { Workload } from './differential/workload.ts';
 import { requireProgram } from './installed.ts';
@@ -19,8 +24,9 @@ if (first === undefined) throw new Error('DIFFERENTIAL_SEEDS must be a seed or a
 const SEEDS = Array.from({ length: Number(last) - Number(first) + 1 }, (_, i) => Number(first) + i);
 
 let runningCluster: S3Cluster | undefined;
+let server: DhtServer | undefined;
 let stopMinio: (() => Promise<void>) | undefined;
-let createEndpoints: (bucket: string) => readonly [ours: Endpoint, minio: Endpoint];
+let createEndpoints: (bucket: string, target?: 'server') => readonly [ours: Endpoint, minio: Endpoint];
 
 beforeAll(async () => {
   const minio = requireProgram('minio');
@@ -38,14 +44,18 @@ beforeAll(async () => {
   const args = ['server', '--address', host, cluster.directory('minio')];
   stopMinio = await startServer(minio, args, env, `http://${host}/minio/health/cluster`);
   const nodes = ([0, 1, 2] as const).map((index) => new URL(cluster.endpoint(index)).host);
-  createEndpoints = (bucket) => [
-    new Endpoint(nodes, cluster.credential, bucket),
+  const { host: serverHost } = (server = await startDhtServer(MINIO_KEY));
+  createEndpoints = (bucket, target) => [
+    target === 'server'
+      ? new Endpoint([serverHost], MINIO_KEY, bucket)
+      : new Endpoint(nodes, cluster.credential, bucket),
     new Endpoint([host], MINIO_KEY, bucket),
   ];
 });
 
 afterAll(async () => {
   await stopMinio?.();
+  await server?.stop();
   await runningCluster?.stop();
 });
 
@@ -53,12 +63,42 @@ test.concurrent.each(SEEDS)('seed %i: responses match MinIO, except for known di
   const bucket = `seed-${seed}`;
   let successes = 0;
   for await (const comparison of compare(new Workload(seed, bucket), REQUESTS_PER_SEED, ...createEndpoints(bucket))) {
-    const { request, ours, minio } = comparison;
-    if (Number(ours['status']) < 300) successes++;
-    const fields = findUnexplainedFields(comparison);
-    const requestSummary = { ...request, body: typeof request.body === 'string' ? request.body : request.body?.length };
-    if (fields.length > 0) throw new Error(JSON.stringify({ fields, request: requestSummary, ours, minio }, null, 2));
+    if (Number(comparison.ours['status']) < 300) successes++;
+    expect(describeUnexplained(comparison)).toEqual([]);
   }
   // Guard against a vacuous pass: two servers that reject every request would also agree.
   expect(successes).toBeGreaterThan(REQUESTS_PER_SEED / 3);
 });
+
+const DOCUMENT_WORKLOADS = [
+  ['policies', PolicyWorkload, 8],
+  ['lifecycle', LifecycleWorkload, 15],
+  ['presigned', PresignedWorkload, 40],
+] as const;
+
+test.concurrent.each(SEEDS.flatMap((seed) => DOCUMENT_WORKLOADS.map((workload) => [seed, ...workload] as const)))(
+  'seed %i: %s match MinIO, except for known differences',
+  async (seed, name, DocumentWorkload, stepCount) => {
+    const bucket = `${name}-${seed}`;
+    const endpoints = createEndpoints(bucket, 'server');
+    const comparisons = await Array.fromAsync(compare(new DocumentWorkload(seed, bucket), stepCount, ...endpoints));
+    expect(comparisons.flatMap(describeUnexplained)).toEqual([]);
+    expect(comparisons.filter(isUnreportedLoss)).toEqual([]);
+    const governed = comparisons.filter(({ request }) => (request.policy ?? request.presigning) !== undefined);
+    expect(governed.length).toBeGreaterThan(0);
+  },
+);
+
+/** Returns nothing if the table of differences explains the responses. */
+function describeUnexplained(comparison: Comparison): readonly object[] {
+  const { request, ours, minio } = comparison;
+  const fields = findUnexplainedFields(comparison);
+  const body = typeof request.body === 'string' ? request.body : request.body?.length;
+  return fields.length === 0 ? [] : [{ fields, request: { ...request, body }, ours, minio }];
+}
+
+/** Whether only dht denies a request under an identity policy about which `dht import` would not warn. */
+function isUnreportedLoss({ request: { caller, policy = '' }, ours, minio }: Comparison): boolean {
+  if (caller !== 'session' || policy === '' || ours['status'] !== '403' || minio['status'] === '403') return false;
+  return listLostRequests('user', [parseStoredIdentityPolicy(extendExclusions(policy))]).length === 0;
+}

@@ -1,13 +1,13 @@
 import type { Comparison } from './differences.ts';
 import type { Endpoint, Result } from './endpoint.ts';
-import type { Workload } from './workload.ts';
+import type { SeededWorkload } from './seeded-workload.ts';
 
 /**
  * Sends each request of the workload to this server and to MinIO, and yields both results. Version and upload IDs
  * differ between the servers, so they are replaced by shared aliases.
  */
 export async function* compare(
-  workload: Workload,
+  workload: SeededWorkload,
   count: number,
   ourServer: Endpoint,
   minioServer: Endpoint,
@@ -23,7 +23,7 @@ export async function* compare(
       minioServer.ids.set(alias, minioId);
     }
     const [ours, minio] = [ourServer.withAliases(ourResult), minioServer.withAliases(minioResult)];
-    workload.recordResponse(request, ours);
+    workload.recordResponse(request, ours, minio);
     yield { request, ours, minio, isVersioned: workload.isVersioned };
   }
 }

@@ -41,6 +41,10 @@ export interface Difference {
   readonly tolerances?: readonly (OutcomeTolerance | FieldTolerance)[];
 }
 
+const hasVersionId = ({ request }: Comparison): boolean => request.query?.['versionId'] !== undefined;
+const hasInPolicy = ({ request }: Comparison, pattern: RegExp): boolean => pattern.test(request.policy ?? '');
+const hasInBody = ({ request }: Comparison, pattern: RegExp): boolean => pattern.test(String(request.body));
+const isPresigned = ({ request }: Comparison): boolean => request.presigning !== undefined;
 const isMissingFromMinio = (_ours: string, minio: string): boolean => minio === '';
 const isMissingFromOurs = (ours: string): boolean => ours === '';
 const equalIgnoring =
@@ -55,6 +59,54 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       subject: 'Requests for versions, and uploads with tags or an ACL',
       dht: 'Need [more permissions](identity-policies.md#policies-written-for-minio)',
       minio: 'Need only the action for the object',
+      tolerances: [
+        // S3 User Guide, "Required permissions for Amazon S3 API operations"
+        {
+          operations: /Object/,
+          ours: /^403/,
+          minio: /^20/,
+          when: (comparison) => {
+            const { operation, policy, headers = {} } = comparison.request;
+            const needsMore =
+              hasVersionId(comparison) || 'x-amz-tagging' in headers || operation === 'ListObjectVersions';
+            return policy !== undefined && needsMore;
+          },
+        },
+      ],
+    },
+    {
+      subject: '`s3:GetObjectVersion` and `s3:HeadBucket`',
+      dht: 'Do not stand in for `s3:GetObject` and `s3:ListBucket`',
+      minio: 'Also cover the current version, and HeadBucket',
+      tolerances: [
+        // S3 API Reference, GetObject and HeadBucket
+        {
+          operations: /^(?:Get|Head)Object$/,
+          ours: /^(?:200|403)/,
+          minio: /^(?:200|403)/,
+          when: (comparison) => hasInPolicy(comparison, /s3:GetObjectVersion"/),
+        },
+        {
+          operations: /^HeadBucket$/,
+          ours: /^403/,
+          minio: /^200/,
+          when: (comparison) => hasInPolicy(comparison, /s3:\*.*"Deny"/),
+        },
+      ],
+    },
+    {
+      subject: 'Allowing only `s3:DeleteObjectVersion`',
+      dht: 'Allows deleting by version ID',
+      minio: 'Allows nothing without `s3:DeleteObject`',
+      tolerances: [
+        // S3 API Reference, DeleteObject
+        {
+          operations: /^DeleteObject$/,
+          ours: /^204/,
+          minio: /^403/,
+          when: (comparison) => hasVersionId(comparison) && hasInPolicy(comparison, /s3:DeleteObjectVersion/),
+        },
+      ],
     },
     {
       subject: 'A bucket policy',
@@ -62,9 +114,19 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       minio: 'Applies only to anonymous clients',
     },
     {
-      subject: "A bucket policy's Deny of `s3:GetObject` or `s3:DeleteObject`",
+      subject: "A bucket policy's Deny of reading, deleting or tagging an object",
       dht: 'Does not cover requests with a version ID',
       minio: 'Covers them',
+      tolerances: [
+        // S3 User Guide, "Required permissions for Amazon S3 API operations"
+        {
+          operations: /Object/,
+          ours: /^20/,
+          minio: /^403/,
+          when: (comparison) =>
+            comparison.request.caller === 'anonymous' && hasVersionId(comparison) && hasInPolicy(comparison, /"Deny"/),
+        },
+      ],
     },
     {
       subject: 'An upload with `x-amz-acl: public-read`',
@@ -129,6 +191,49 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       subject: '`AbortIncompleteMultipartUpload` in a rule with a tag or size filter',
       dht: 'Rejected',
       minio: 'Ignored',
+      tolerances: [
+        // S3 User Guide, "Lifecycle configuration elements"
+        {
+          operations: /^PutBucketLifecycle/,
+          ours: /^400 InvalidRequest/,
+          minio: /^200/,
+          when: (comparison) => hasInBody(comparison, /<(?:Tag|ObjectSize).*<AbortIncomplete/),
+        },
+      ],
+    },
+    {
+      subject: 'A lifecycle rule that only aborts uploads, or has a prefix and a tag without `And`',
+      dht: 'Accepted',
+      minio: 'Rejected',
+      tolerances: [
+        // S3 User Guide, "Examples of S3 Lifecycle configurations"; ceph/s3-tests, test_lifecycle_expiration_tags1
+        {
+          operations: /^PutBucketLifecycle/,
+          ours: /^200/,
+          minio: /^400/,
+          when: (comparison) => hasInBody(comparison, /<AbortIncomplete|<Filter><Prefix>[^<]*<\/Prefix><Tag>/),
+        },
+      ],
+    },
+    {
+      subject: 'A policy with an empty `Condition`, or a bucket policy with an action that fits none of its resources',
+      dht: 'May be accepted',
+      minio: 'Rejected',
+      tolerances: [
+        // IAM User Guide, "Grammar of the IAM JSON policy language"
+        {
+          operations: /^(?:AssumeRole|PutBucketPolicy)$/,
+          ours: /^20/,
+          minio: /^400/,
+          when: (comparison) => hasInBody(comparison, /"Condition":\{\}/),
+        },
+        {
+          operations: /^PutBucketPolicy$/,
+          ours: /^204/,
+          minio: /^400 MalformedPolicy/,
+          when: (comparison) => hasInBody(comparison, /s3:(?:\*|ListBucketVersions)/),
+        },
+      ],
     },
     {
       subject: 'Replication rules with tags, or for only one of delete markers and version deletes',
@@ -218,6 +323,13 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       ],
     },
     {
+      subject: 'Dates in a lifecycle configuration',
+      dht: 'Returned with milliseconds',
+      minio: 'Returned without',
+      // S3 API Reference, LifecycleExpiration
+      tolerances: [{ operations: /^GetBucketLifecycle/, field: /^Rule$/, explains: equalIgnoring(/\.000(?=Z)/g) }],
+    },
+    {
       subject: 'The default page size of ListParts and ListMultipartUploads',
       dht: '1,000',
       minio: '10,000',
@@ -294,6 +406,49 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
   ],
   'Status codes': [
+    {
+      subject: 'An invalid lifecycle configuration',
+      dht: '400 `MalformedXML`, `InvalidRequest` or `InvalidArgument`',
+      minio: '400 `InvalidArgument`',
+      // S3 API Reference, "Error responses"
+      tolerances: [
+        {
+          operations: /^PutBucketLifecycle/,
+          ours: /^400 (?:MalformedXML|InvalidRequest)/,
+          minio: /^400 InvalidArgument/,
+        },
+      ],
+    },
+    {
+      subject: 'An invalid session policy',
+      dht: '400 `MalformedPolicyDocument`',
+      minio: '400 `InvalidParameterValue`',
+      // STS API Reference, AssumeRole
+      tolerances: [
+        { operations: /^AssumeRole$/, ours: /^400 MalformedPolicyDocument/, minio: /^400 InvalidParameterValue/ },
+      ],
+    },
+    {
+      subject: 'A presigned URL with an invalid `X-Amz-Expires`, or with an unsigned `x-amz-meta-*` header',
+      dht: '403',
+      minio: '400',
+      tolerances: [
+        // ceph/s3-tests, test_object_raw_get_x_amz_expires_out_max_range
+        {
+          operations: /./,
+          ours: /^403 AccessDenied$/,
+          minio: /^400 (?:AccessDenied|AuthorizationQueryParametersError)/,
+          when: isPresigned,
+        },
+      ],
+    },
+    {
+      subject: "A session token with another session's access key ID",
+      dht: '400 `InvalidToken`',
+      minio: '403',
+      // S3 API Reference, "Error responses"
+      tolerances: [{ operations: /./, ours: /^400 InvalidToken/, minio: /^403 InvalidAccessKeyId/, when: isPresigned }],
+    },
     {
       subject: 'A wrong checksum',
       dht: '400 `BadDigest`',
@@ -412,6 +567,7 @@ export function findUnexplainedFields(comparison: Comparison): string[] {
   const rules = tolerances.filter((rule) => 'field' in rule);
   return Object.keys({ ...ours, ...minio }).filter(
     (field) =>
+      field !== 'document' &&
       ours[field] !== minio[field] &&
       !rules.some((rule) => rule.field.test(field) && rule.explains(ours[field] ?? '', minio[field] ?? '', comparison)),
   );

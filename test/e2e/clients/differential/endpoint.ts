@@ -1,6 +1,7 @@
 /** Sends raw signed requests to one S3 server and reduces its responses to comparable fields. */
 import { hash } from 'node:crypto';
 import { request as httpRequest, type IncomingMessage } from 'node:http';
+import aws4 from 'aws4';
 import sax from 'sax';
 import { buildSignedHeaders, type SigningKey } from '../../../support/sign-request.ts';
 
@@ -16,9 +17,28 @@ export interface Request {
   readonly body?: string | Buffer;
   /** The request is sent only if these keys exist. */
   readonly requiredKeys?: readonly string[];
+  /** By default, the request is signed with the endpoint's key. A session is that of the last AssumeRole request. */
+  readonly caller?: 'anonymous' | 'session';
+  /** Sends the request as a presigned URL. */
+  readonly presigning?: Presigning;
+  /** The policy that governs the caller, for failure messages and tolerances. */
+  readonly policy?: string;
 }
 
-/** Values by field: "status", "code", "body", a header name, or the name of a top-level XML element. */
+export interface Presigning {
+  readonly expires: string;
+  /** Seconds since the URL was signed. Negative for the future. */
+  readonly ageSeconds: number;
+  /** Replaces the first match in the request target after signing. */
+  readonly edit?: readonly [pattern: RegExp, replacement: string];
+  /** Added after signing. */
+  readonly unsignedHeaders?: Fields;
+}
+
+/**
+ * Values by field: "status", "code", "body", a header name, or the name of a top-level XML element. "document" is the
+ * text of a bucket's configuration, and is not compared.
+ */
 export type Result = Record<string, string>;
 
 interface Element {
@@ -30,6 +50,7 @@ interface Element {
 const COMPARED_HEADERS = [
   /^(?:etag|content-(?:range|disposition|language)|cache-control)$/,
   /^x-amz-(?:meta-|object-lock-|checksum-|(?:copy-source-)?version-id|delete-marker|tagging-count|mp-parts-count)/,
+  /^x-amz-expiration$/,
 ];
 const OBJECT_HEADERS = ['content-type', 'content-length'];
 /** Elements whose values depend on the server's clock, accounts or address, or are opaque. */
@@ -58,6 +79,7 @@ export class Endpoint {
   /** This server's ID for each alias. */
   readonly ids = new Map<string, string>();
   #requestCount = 0;
+  #session: SigningKey & { readonly token: string } = { id: '', secret: '', token: '' };
 
   /** @param hosts - host:port of each node; requests rotate through them. */
   constructor(hosts: readonly string[], credential: SigningKey, bucket: string) {
@@ -105,14 +127,27 @@ export class Endpoint {
   }
 
   async #send(request: Request): Promise<{ result: Result; elements: readonly Element[] }> {
-    const response = await this.#sendSigned(request);
+    const isSts = request.operation === 'AssumeRole';
+    const response = await (isSts ? this.#assumeRole(String(request.body)) : this.#sendSigned(request));
     const bytes = Buffer.concat((await response.toArray()) as Buffer[]);
     const status = response.statusCode ?? 0;
     const result: Result = { status: String(status) };
+    const extract = (name: string): string => new RegExp(`<${name}>([^<]*)`).exec(bytes.toString())?.[1] ?? '';
+    if ('access-control-allow-origin' in response.headers) result['cors'] = 'allowed';
     if (status >= 400) {
-      result['code'] = findText(parseXml(bytes), 'Code') ?? '';
+      result['code'] = extract('Code');
+      // The only message that clients test.
+      if (extract('Message') === 'Request has expired') result['code'] += ' (expired)';
       return { result, elements: [] };
     }
+    if (isSts)
+      this.#session = {
+        id: extract('AccessKeyId'),
+        secret: extract('SecretAccessKey'),
+        token: extract('SessionToken'),
+      };
+    if (/^GetBucket(?:Policy|Lifecycle)/.test(request.operation)) result['document'] = bytes.toString();
+    if (isSts || request.operation === 'GetBucketPolicy') return { result, elements: [] };
     const isObject = /^(?:Get|Head)Object$/.test(request.operation);
     for (const [name, value] of Object.entries(response.headers))
       if (
@@ -124,12 +159,22 @@ export class Endpoint {
     return { result, elements: isObject ? [] : parseXml(bytes) };
   }
 
+  #assumeRole(Policy: string): Promise<IncomingMessage> {
+    const [host = ''] = this.#hosts;
+    const body = new URLSearchParams({ Action: 'AssumeRole', Version: '2011-06-15', Policy }).toString();
+    const { id: accessKeyId, secret: secretAccessKey } = this.#credential;
+    const { headers } = aws4.sign({ service: 'sts', host, path: '/', body }, { accessKeyId, secretAccessKey });
+    return send(host, { method: 'POST', path: '/', headers: headers as Fields }, Buffer.from(body));
+  }
+
   #sendSigned({
     method,
     key,
     query: parameters = {},
     headers: requestHeaders = {},
     body: content = '',
+    caller,
+    presigning,
   }: Request): Promise<IncomingMessage> {
     const host = this.#hosts[this.#requestCount++ % this.#hosts.length] ?? '';
     const path = `/${this.#bucket}${key === undefined ? '' : `/${encodeKey(key)}`}`;
@@ -142,18 +187,53 @@ export class Endpoint {
       ...(body.length > 0 && { 'content-md5': hash('md5', body, 'base64') }),
       ...Object.fromEntries(Object.entries(requestHeaders).map(([name, value]) => [name, this.#resolveAliases(value)])),
     };
-    const signed = buildSignedHeaders(this.#credential, { method, host, path, query, body, headers });
-    const options = {
+    const target = { method, path: query === '' ? path : `${path}?${query}`, headers };
+    if (caller === 'anonymous') return send(host, target, body);
+    const credential = caller === 'session' ? this.#session : { ...this.#credential, token: '' };
+    if (presigning !== undefined)
+      return send(host, presign(host, { ...target, headers: requestHeaders }, credential, presigning), body);
+    const token = caller === 'session' && { 'x-amz-security-token': credential.token };
+    const signed = buildSignedHeaders(credential, {
       method,
-      path: query === '' ? path : `${path}?${query}`,
-      headers: { ...signed, 'content-length': body.length },
-      // A server may close the connection after rejecting a request whose body it has not read.
-      agent: false,
-    };
-    return new Promise((resolve, reject) => {
-      httpRequest(`http://${host}`, options, resolve).on('error', reject).end(body);
+      host,
+      path,
+      query,
+      body,
+      headers: { ...headers, ...token },
     });
+    return send(host, { ...target, headers: signed }, body);
   }
+}
+
+interface Message {
+  readonly method: string;
+  readonly path: string;
+  readonly headers: Fields;
+}
+
+function send(host: string, message: Message, body: Buffer): Promise<IncomingMessage> {
+  const headers = { ...message.headers, 'content-length': body.length };
+  return new Promise((resolve, reject) => {
+    // A server may close the connection after rejecting a request whose body it has not read.
+    httpRequest(`http://${host}`, { ...message, headers, agent: false }, resolve)
+      .on('error', reject)
+      .end(body);
+  });
+}
+
+function presign(
+  host: string,
+  { method, path, headers }: Message,
+  { id, secret, token }: SigningKey & { readonly token: string },
+  { expires, ageSeconds, edit, unsignedHeaders }: Presigning,
+): Message {
+  const date = new Date(Date.now() - ageSeconds * 1000).toISOString().replace(/[-:]|\.\d{3}/g, '');
+  const unsigned = `${path}${path.includes('?') ? '&' : '?'}X-Amz-Date=${date}&X-Amz-Expires=${expires}`;
+  const { path: signed = '' } = aws4.sign(
+    { service: 's3', host, method, path: unsigned, headers: { ...headers }, signQuery: true },
+    { accessKeyId: id, secretAccessKey: secret, ...(token !== '' && { sessionToken: token }) },
+  );
+  return { method, path: edit ? signed.replace(...edit) : signed, headers: { ...headers, ...unsignedHeaders } };
 }
 
 function findText(elements: readonly Element[], name: string): string | undefined {

@@ -6,6 +6,7 @@
 import { hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { encodeKey, type Fields, type Request, type Result } from './endpoint.ts';
+import { SeededWorkload, toXml } from './seeded-workload.ts';
 
 const KEYS = [
   ...['a', 'a.txt', 'dir/a', 'dir/b c', 'dir/sub/x', 'dir-1', 'dir0/y', 'Dir/z', ' padded ', 'ü+&=?#%2F'],
@@ -27,10 +28,8 @@ interface Upload {
 }
 
 const escapeXml = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
-const toXml = (name: string, content: string | number): string => `<${name}>${content}</${name}>`;
 
-export class Workload {
-  readonly #seed: number;
+export class Workload extends SeededWorkload {
   readonly #bucket: string;
   readonly #mode: (typeof MODES)[number];
   readonly #keys: readonly string[];
@@ -38,19 +37,17 @@ export class Workload {
   readonly #versions: { readonly key: string; readonly id: string }[] = [];
   readonly #multipartKeys = new Set<string>();
   #uploads: Upload[] = [];
-  #drawCount = 0;
   #lastStatus = '';
   #versioning = 'Off';
 
   constructor(seed: number, bucket: string) {
+    super(seed);
     this.#bucket = bucket;
-    this.#seed = seed;
     this.#mode = MODES[seed % MODES.length] ?? 'unversioned';
-    this.#keys = Array.from({ length: 7 }, () => this.#pick(KEYS));
+    this.#keys = Array.from({ length: 7 }, () => this.pick(KEYS));
   }
 
-  /** Whether versioning has ever been enabled. */
-  get isVersioned(): boolean {
+  override get isVersioned(): boolean {
     return this.#versioning !== 'Off';
   }
 
@@ -85,7 +82,7 @@ export class Workload {
     for (let i = 1; i <= count; i++) {
       if (this.#mode === 'switching' && i % Math.ceil(count / 3.5) === 0)
         yield this.#putVersioning(this.#versioning === 'Enabled' ? 'Suspended' : 'Enabled');
-      const request = this.#pick(generators)();
+      const request = this.pick(generators)();
       if (yield* this.#hasRequiredKeys(request)) yield request;
     }
     yield { operation: 'ListObjectVersions', method: 'GET', query: { versions: '' } };
@@ -120,45 +117,32 @@ export class Workload {
     return true;
   }
 
-  #randomInt(limit: number): number {
-    return hash('sha256', `${this.#seed} ${this.#drawCount++}`, 'buffer').readUInt32BE() % limit;
-  }
-
-  #pick<T>(choices: readonly T[]): T {
-    return choices[this.#randomInt(choices.length)] as T;
-  }
-
-  /** Returns the fields with probability 1/`oneIn`, otherwise an empty object. */
-  #pickOptional(oneIn: number, fields: Fields): Fields {
-    return this.#randomInt(oneIn) === 0 ? fields : {};
-  }
-
-  #randomBody(size = this.#pick(SIZES)): Buffer {
-    return Buffer.alloc(size, hash('sha256', String(this.#randomInt(1e9))).slice(1));
+  #randomBody(size = this.pick(SIZES)): Buffer {
+    return Buffer.alloc(size, hash('sha256', String(this.randomInt(1e9))).slice(1));
   }
 
   /** Picks a key and, half of the time, one of its recent version IDs. */
   #pickTarget(): { readonly key: string; readonly query: Fields } {
-    if (this.#versions.length === 0 || this.#randomInt(2) === 0) return { key: this.#pick(this.#keys), query: {} };
-    const { key, id } = this.#pick(this.#versions.slice(-12));
-    return { key, query: { versionId: this.#mode === 'switching' && this.#randomInt(4) === 0 ? 'null' : id } };
+    if (this.#versions.length === 0 || this.randomInt(2) === 0) return { key: this.pick(this.#keys), query: {} };
+    const { key, id } = this.pick(this.#versions.slice(-12));
+    return { key, query: { versionId: this.#mode === 'switching' && this.randomInt(4) === 0 ? 'null' : id } };
   }
 
   #pickEtag(key: string): string {
-    return this.#pick([this.#etags.get(key) ?? WRONG_ETAG, WRONG_ETAG]);
+    return this.pick([this.#etags.get(key) ?? WRONG_ETAG, WRONG_ETAG]);
   }
 
   #pickReadConditions(key: string, prefix = ''): Fields {
-    const name = this.#pick(['if-match', 'if-none-match', 'if-modified-since', 'if-unmodified-since']);
-    return this.#pickOptional(4, { [prefix + name]: name.endsWith('match') ? this.#pickEtag(key) : PAST_DATE });
+    const name = this.pick(['if-match', 'if-none-match', 'if-modified-since', 'if-unmodified-since']);
+    return this.pickOptional(4, { [prefix + name]: name.endsWith('match') ? this.#pickEtag(key) : PAST_DATE });
   }
 
   #pickMetadata(): Fields {
     return {
-      'content-type': this.#pick(['text/plain', 'image/png; a=b']),
-      ...this.#pickOptional(2, { 'x-amz-meta-a_b': `value ${this.#randomInt(100)}` }),
-      ...this.#pickOptional(4, { 'cache-control': 'max-age=60', 'content-language': 'de' }),
-      ...this.#pickOptional(3, { 'x-amz-tagging': this.#pick(['a=1', 'a=&b=x%20y']) }),
+      'content-type': this.pick(['text/plain', 'image/png; a=b']),
+      ...this.pickOptional(2, { 'x-amz-meta-a_b': `value ${this.randomInt(100)}` }),
+      ...this.pickOptional(4, { 'cache-control': 'max-age=60', 'content-language': 'de' }),
+      ...this.pickOptional(3, { 'x-amz-tagging': this.pick(['a=1', 'a=&b=x%20y']) }),
     };
   }
 
@@ -180,17 +164,17 @@ export class Workload {
   }
 
   readonly #generatePut = (): Request => {
-    const key = this.#pick(this.#keys);
+    const key = this.pick(this.#keys);
     const body = this.#randomBody();
     const checksum = Buffer.alloc(4);
-    checksum.writeUInt32BE(this.#randomInt(4) === 0 ? 1 : crc32(body));
+    checksum.writeUInt32BE(this.randomInt(4) === 0 ? 1 : crc32(body));
     const retention = {
-      'x-amz-object-lock-mode': this.#pick(['GOVERNANCE', 'COMPLIANCE']),
-      'x-amz-object-lock-retain-until-date': this.#pick(RETAIN_UNTIL),
+      'x-amz-object-lock-mode': this.pick(['GOVERNANCE', 'COMPLIANCE']),
+      'x-amz-object-lock-retain-until-date': this.pick(RETAIN_UNTIL),
     };
     const headers = {
       ...this.#pickMetadata(),
-      ...this.#pick<Fields>([
+      ...this.pick<Fields>([
         {},
         {},
         {},
@@ -199,7 +183,7 @@ export class Workload {
         { 'if-match': this.#pickEtag(key) },
         { 'x-amz-checksum-crc32': checksum.toString('base64') },
       ]),
-      ...(this.#mode === 'locked' && body.length > 0 && this.#pickOptional(3, retention)),
+      ...(this.#mode === 'locked' && body.length > 0 && this.pickOptional(3, retention)),
     };
     return {
       operation: 'PutObject',
@@ -215,9 +199,9 @@ export class Workload {
     const { key, query } = this.#pickTarget();
     const headers = {
       ...this.#pickReadConditions(key),
-      ...this.#pickOptional(3, { range: `bytes=${this.#pick(RANGES)}` }),
+      ...this.pickOptional(3, { range: `bytes=${this.pick(RANGES)}` }),
     };
-    const isHead = this.#randomInt(3) === 0;
+    const isHead = this.randomInt(3) === 0;
     return { operation: isHead ? 'HeadObject' : 'GetObject', method: isHead ? 'HEAD' : 'GET', key, query, headers };
   };
 
@@ -225,14 +209,14 @@ export class Workload {
     const source = this.#pickTarget();
     const headers = {
       ...this.#pickCopySource(source),
-      ...this.#pickOptional(2, {
+      ...this.pickOptional(2, {
         'x-amz-metadata-directive': 'REPLACE',
         'content-type': 'text/html',
         'x-amz-meta-c': 'd',
       }),
-      ...this.#pickOptional(4, { 'x-amz-tagging-directive': 'REPLACE', 'x-amz-tagging': 'copied=yes' }),
+      ...this.pickOptional(4, { 'x-amz-tagging-directive': 'REPLACE', 'x-amz-tagging': 'copied=yes' }),
     };
-    const key = this.#pick(this.#keys);
+    const key = this.pick(this.#keys);
     // Copying a multipart object onto itself gives it a new ETag on AWS, but not on MinIO.
     if (key === source.key && this.#multipartKeys.has(key)) return this.#generateGet();
     // With versioning suspended, a self-copy writes the null version on AWS, but updates the current version on MinIO.
@@ -242,7 +226,7 @@ export class Workload {
 
   readonly #generateDelete = (): Request => {
     const headers =
-      this.#mode === 'locked' ? this.#pickOptional(2, { 'x-amz-bypass-governance-retention': 'true' }) : {};
+      this.#mode === 'locked' ? this.pickOptional(2, { 'x-amz-bypass-governance-retention': 'true' }) : {};
     const { key, query } = this.#pickTarget();
     const requiredKeys = this.isVersioned && query['versionId'] === undefined ? [key] : [];
     return { operation: 'DeleteObject', method: 'DELETE', key, query, headers, requiredKeys };
@@ -262,8 +246,8 @@ export class Workload {
 
   readonly #generateTagging = (): Request => {
     const { key, query } = this.#pickTarget();
-    const tags = toXml('Tag', toXml('Key', this.#pick(['k', 'a b'])) + toXml('Value', this.#pick(['', 'v+/='])));
-    const request = this.#pick<Request>([
+    const tags = toXml('Tag', toXml('Key', this.pick(['k', 'a b'])) + toXml('Value', this.pick(['', 'v+/='])));
+    const request = this.pick<Request>([
       { operation: 'GetObjectTagging', method: 'GET' },
       { operation: 'GetObjectTagging', method: 'GET' },
       { operation: 'PutObjectTagging', method: 'PUT', body: toXml('Tagging', toXml('TagSet', tags)) },
@@ -273,17 +257,17 @@ export class Workload {
   };
 
   readonly #generateList = (): Request => {
-    const marker = this.#pick(KEYS);
-    const prefix = this.#pick(PREFIXES);
-    const pickMarker = (name: string): Fields => (prefix === '' ? this.#pickOptional(3, { [name]: marker }) : {});
-    const [operation, query] = this.#pick<[string, Fields]>([
+    const marker = this.pick(KEYS);
+    const prefix = this.pick(PREFIXES);
+    const pickMarker = (name: string): Fields => (prefix === '' ? this.pickOptional(3, { [name]: marker }) : {});
+    const [operation, query] = this.pick<[string, Fields]>([
       ['ListObjects', pickMarker('marker')],
       ['ListObjectsV2', { 'list-type': '2', ...pickMarker('start-after') }],
       ['ListObjectVersions', { versions: '' }],
     ]);
-    const maxKeys = this.#pickOptional(2, { 'max-keys': String(1 + this.#randomInt(3)) });
+    const maxKeys = this.pickOptional(2, { 'max-keys': String(1 + this.randomInt(3)) });
     // MinIO cannot paginate with a delimiter other than "/": it repeats pages forever.
-    const options = this.#pick([
+    const options = this.pick([
       maxKeys,
       maxKeys,
       { ...maxKeys, delimiter: '/' },
@@ -294,8 +278,8 @@ export class Workload {
   };
 
   readonly #generateMultipart = (): Request => {
-    if (this.#uploads.length === 0 || (this.#uploads.length < 3 && this.#randomInt(8) === 0)) {
-      const key = this.#pick(this.#keys);
+    if (this.#uploads.length === 0 || (this.#uploads.length < 3 && this.randomInt(8) === 0)) {
+      const key = this.pick(this.#keys);
       return {
         operation: 'CreateMultipartUpload',
         method: 'POST',
@@ -304,9 +288,9 @@ export class Workload {
         headers: this.#pickMetadata(),
       };
     }
-    const { key, id: uploadId, parts } = this.#pick(this.#uploads);
-    const choice = this.#randomInt(parts.size === 0 ? 6 : 12);
-    const partQuery = { uploadId, partNumber: String(this.#pick([1, 1, 2, 5])) };
+    const { key, id: uploadId, parts } = this.pick(this.#uploads);
+    const choice = this.randomInt(parts.size === 0 ? 6 : 12);
+    const partQuery = { uploadId, partNumber: String(this.pick([1, 1, 2, 5])) };
     if (choice < 4) {
       const body =
         partQuery.partNumber === '1' && choice === 0 ? this.#randomBody(FULL_PART_BYTES) : this.#randomBody();
@@ -315,7 +299,7 @@ export class Workload {
     if (choice === 4) {
       const headers = {
         ...this.#pickCopySource(),
-        ...this.#pickOptional(2, { 'x-amz-copy-source-range': 'bytes=2-9' }),
+        ...this.pickOptional(2, { 'x-amz-copy-source-range': 'bytes=2-9' }),
       };
       return { operation: 'UploadPartCopy', method: 'PUT', key, query: partQuery, headers };
     }
@@ -327,11 +311,11 @@ export class Workload {
         operation: 'ListParts',
         method: 'GET',
         key,
-        query: { uploadId, ...this.#pickOptional(2, { 'max-parts': '1' }) },
+        query: { uploadId, ...this.pickOptional(2, { 'max-parts': '1' }) },
       };
     if (choice === 7) return { operation: 'AbortMultipartUpload', method: 'DELETE', key, query: { uploadId } };
     const sorted = [...parts].toSorted(([a], [b]) => a - b);
-    const listedParts = this.#pick([sorted, sorted, sorted.slice(-1), sorted.toReversed(), [[1, WRONG_ETAG] as const]]);
+    const listedParts = this.pick([sorted, sorted, sorted.slice(-1), sorted.toReversed(), [[1, WRONG_ETAG] as const]]);
     const elements = listedParts.map(([number, etag]) =>
       toXml('Part', toXml('PartNumber', number) + toXml('ETag', etag)),
     );
@@ -342,10 +326,10 @@ export class Workload {
   readonly #generateLock = (): Request => {
     const { key, query } = this.#pickTarget();
     const retention =
-      toXml('Mode', this.#pick(['GOVERNANCE', 'COMPLIANCE'])) + toXml('RetainUntilDate', this.#pick(RETAIN_UNTIL));
-    const legalHold = toXml('LegalHold', toXml('Status', this.#pick(['ON', 'OFF'])));
-    const headers = this.#pickOptional(2, { 'x-amz-bypass-governance-retention': 'true' });
-    const request = this.#pick<Request>([
+      toXml('Mode', this.pick(['GOVERNANCE', 'COMPLIANCE'])) + toXml('RetainUntilDate', this.pick(RETAIN_UNTIL));
+    const legalHold = toXml('LegalHold', toXml('Status', this.pick(['ON', 'OFF'])));
+    const headers = this.pickOptional(2, { 'x-amz-bypass-governance-retention': 'true' });
+    const request = this.pick<Request>([
       {
         operation: 'PutObjectRetention',
         method: 'PUT',
