@@ -75,7 +75,7 @@ export function listLostRequests(userName: string, policies: readonly Policy[]):
   return [...new Set(lost), ...unavailable, ...(sampler.isExhausted ? [INCOMPLETE] : [])];
 }
 
-/** Like `listLostRequests`, for the Deny statements of a bucket policy, which MinIO applies only to anonymous clients. */
+/** Like `listLostRequests`, for the Deny statements of a bucket policy, which in MinIO do not bind users. */
 export function listBucketDenials(
   userName: string,
   policies: readonly Policy[],
