@@ -217,7 +217,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
     ],
   },
   'minio-compat': {
-    description: 'MinIO services of public compose files as Pods; needs mc, curl, a cluster and DHT_TEST_COMPAT_IMAGE',
+    description: 'MinIO compose services and StatefulSet as Pods; needs mc, curl, a cluster and DHT_TEST_COMPAT_IMAGE',
     usesKubernetes: true,
     checkPrerequisites: () => {
       requireProgram('mc');
@@ -225,7 +225,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       if ((process.env['DHT_TEST_COMPAT_IMAGE'] ?? '') === '')
         throw new Error('Set DHT_TEST_COMPAT_IMAGE to an image built with --target minio-compat.');
     },
-    commands: [[...JEST, 'minio-compat.release']],
+    commands: [[...JEST, '--runInBand', 'minio-compat.release', 'minio-statefulset.release']],
   },
   'minio-cluster': {
     description: 'dht server on several drives and hosts: formation, wiped hosts, pools and replaced drives',

@@ -120,10 +120,10 @@ export function createProgram(deps: CommandDeps, options: CommandOptions): Comma
     });
   program
     .command('server [arguments...]')
-    .description('start a single node with the command line and variables of MinIO; see "dht server --help"')
+    .description('start a server with the command line and variables of MinIO; see "dht server --help"')
     .allowUnknownOption()
     .action(() => {
-      throw createUsageError('"server" must be the first argument: dht server [options...] DIRECTORY');
+      throw createUsageError('"server" must be the first argument: dht server [options...] DRIVE...');
     });
   registerDevCommand(program, context);
   registerExportCommand(program, context);

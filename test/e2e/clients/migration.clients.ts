@@ -59,7 +59,9 @@ let blocks: string[];
 beforeAll(async () => {
   requireProgram('rclone');
   const guide = await readFile(`${ROOT}/docs/guides/migrate.md`, 'utf8');
-  blocks = [...guide.matchAll(/```\n(.*?)```/gs)].map(([, block = '']) => block);
+  // Blocks with a language need a cluster of `dht server`.
+  const fenced = [...guide.matchAll(/^```(\w*)\n(.*?)^```/gms)];
+  blocks = fenced.flatMap(([, language, block = '']) => (language === '' ? [block] : []));
   directory = await mkdtemp(path.join(os.tmpdir(), 'dht-migration-'));
   await writeFile(`${directory}/root-key`, `${KEY}:${SECRET}`, { mode: 0o600 });
   // A single node confirms bucket settings at once. The last test adds two more.

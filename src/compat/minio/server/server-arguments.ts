@@ -18,7 +18,7 @@ Options:
   --quiet                        log only warnings and errors
   --json                         log JSON lines, even on a terminal
 
-MINIO_ROOT_USER and MINIO_ROOT_PASSWORD are required. Each empty directory in DIRECTORY becomes a bucket. The DHT_*
+MINIO_ROOT_USER and MINIO_ROOT_PASSWORD are required. Each empty directory on a drive becomes a bucket. The DHT_*
 variables of "dht node" apply too. Other dht commands reach the server with DHT_URL=http://localhost:9000 and
 DHT_TOKEN=USER:PASSWORD. See ${GUIDE}.
 `;
