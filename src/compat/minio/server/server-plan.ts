@@ -79,7 +79,7 @@ export async function planServer(
   const httpListen = gateway.host ?? environment.variables['DHT_HTTP_LISTEN'] ?? ALL_INTERFACES;
   const translated = {
     ...identity,
-    DHT_ADMIN_PORT: environment.variables['DHT_ADMIN_PORT'] ?? (gateway.port === DEFAULT_PORT ? undefined : '0'),
+    DHT_ADMIN_PORT: environment.variables['DHT_ADMIN_PORT'] ?? (mayShareMachine(gateway) ? '0' : undefined),
     ...translateVariables(inputs),
     ...(await translateCertificates(inputs)),
     DHT_DATA_DIR: volumes.map(({ dataDirectory }) => dataDirectory).join(','),
@@ -151,6 +151,11 @@ function mergeVariables({ environment, warnings }: Inputs, translated: Environme
     merged[name] = value;
   }
   return merged;
+}
+
+/** Servers that share a machine differ in their ports, or in their loopback addresses. */
+function mayShareMachine({ host, port }: ListenAddress): boolean {
+  return port !== DEFAULT_PORT || (host !== null && host.startsWith('127.') && host !== '127.0.0.1');
 }
 
 /** As in MinIO, the variable takes precedence. */

@@ -123,6 +123,11 @@ describe('several drives', () => {
     expect([drives?.hostList?.self.enrollment, warnings]).toEqual([{ host: 'minio4', port: 7399 }, []]);
   });
 
+  test('of hosts with their own loopback addresses bind only those, and a free admin port', async () => {
+    const { settings } = await plan('--address 127.0.0.4:9000 http://127.0.0.{1...4}/data');
+    expect(settings).toMatchObject({ listen: '127.0.0.4', port: 7400, adminPort: 0 });
+  });
+
   test('leave the code to DHT_CODE, and limit it to the erasure set', async () => {
     expect((await plan('/data{1...8}', { DHT_CODE: '4+4' })).drives?.defaults).toEqual({});
     const { drives } = await plan('/data{1...8}', { MINIO_ERASURE_SET_DRIVE_COUNT: '4' });
