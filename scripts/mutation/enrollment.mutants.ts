@@ -21,6 +21,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['online guessing is unlimited', ' && key.attempts++ < MAX_FAILED_HANDSHAKES', ''],
     ['one client fills the queue', 'queuedForClient >= MAX_QUEUED_PER_CLIENT', 'false'],
   ]),
+  ...createMutants(
+    'src/app/program/drives/drive.ts',
+    ['test/integration/minio-cluster.slow.test.ts'],
+    [['a revoked password admits a host', "verdict === 'current'", "verdict !== 'unknown'"]],
+  ),
   ...createMutants('src/app/program/drives/supervisor-link.ts', TESTS, [
     ['a stale revocation list admits a host', 'await node.authRequirement.refresh();', ''],
     ['a key that was never stored admits a host', 'node?.state.isProvisioned !== true', 'node === null'],
