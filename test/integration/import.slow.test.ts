@@ -859,6 +859,11 @@ describe('dht import', () => {
       expect(await getAnonymously('/secret')).toBe(403);
     });
 
+    test('warns that a Deny also applies to users', async () => {
+      await putPolicy({ Effect: 'Deny' });
+      expect(await importSettings()).toMatchObject({ warnings: [expect.stringContaining('also apply to users')] });
+    });
+
     test('an upload with a public ACL stays private, as in MinIO', async () => {
       expect(await importSettings()).toMatchObject({ exitCode: 0 });
       await write(target, 'PUT', '/a', 'data', { 'x-amz-acl': 'public-read' });
