@@ -20,7 +20,7 @@ import { createRootStandIn, isEmptyPolicy, NO_PERMISSIONS, parseExpiration, ROOT
 import type { AdminServices } from './admin-call.ts';
 import type { ExportedServiceAccount, IamExport } from './iam-export.ts';
 import { listBucketDenials, listLostRequests } from './lost-permissions.ts';
-import { matchesBuiltIn, translatePolicy } from './policy-translation.ts';
+import { coversBuiltIn, matchesBuiltIn, translatePolicy } from './policy-translation.ts';
 
 type Entry = IamImportJson['entries'][number];
 
@@ -68,7 +68,6 @@ export const PAGE_SIZE = 100;
 const RENAMED_PREFIX = 'minio-';
 const REJECTIONS: readonly ErrorCode[] = ['DHT_ERR_REQUEST_INVALID', 'DHT_ERR_NOT_FOUND', 'DHT_ERR_CONFLICT'];
 const EXTERNAL_IDENTITY = 'LDAP, OpenID and STS identities are not imported.';
-const CLAIMED_DENY = 'Its Deny does not bind OpenID tokens that name it.';
 const UNKNOWN_EXPIRY =
   'This MinIO release does not export expiry times, so the key never expires in dht. Check its expiry in MinIO.';
 const ROOT_POLICY = parseStoredIdentityPolicy('{"Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}');
@@ -98,7 +97,9 @@ export class IamImport {
     for (const [kind, name, plan] of steps.slice(offset, offset + PAGE_SIZE)) {
       const result = await this.#runStep(plan);
       const isImported = result.outcome === 'created' || result.outcome === 'unchanged';
-      const entry = { kind, name, ...result, losses: isImported ? await this.#listLosses(kind, name) : [] };
+      const gains = kind === 'policy' ? listClaimGains(name, this.#source['policies.json'].get(name), result) : [];
+      const losses = isImported ? await this.#listLosses(kind, name) : [];
+      const entry = { kind, name, outcome: result.outcome, problems: [...result.problems, ...gains], losses };
       entries.push(entry);
       if (entry.outcome !== 'created' || this.#options.dryRun) continue;
       if (kind === 'policy' || kind === 'group') this.#plans.clear();
@@ -159,8 +160,7 @@ export class IamImport {
     // MinIO ignores the name of a deleted policy.
     if (original === undefined) return { name, hasDeny: false, ...skip('The export does not define it.') };
     const { document, hasDeny, problems } = translatePolicy(original);
-    if (document === null)
-      return { name, hasDeny, outcome: 'skipped', problems: hasDeny ? [...problems, CLAIMED_DENY] : problems };
+    if (document === null) return { name, hasDeny, outcome: 'skipped', problems };
     if (!RECORD_NAME.test(name)) return { name, hasDeny, ...skip('The name is not valid in dht.') };
     const existing = await policies.read(name);
     const create = (): Promise<unknown> => policies.save({ name, document }, 'create');
@@ -364,6 +364,19 @@ export class IamImport {
   #isPresent({ outcome }: Plan): boolean {
     return outcome === 'unchanged' || (outcome === 'created' && this.#options.dryRun);
   }
+}
+
+/** A token names policies in a claim, which the import can neither rewrite nor disable, so it can only report. */
+function listClaimGains(name: string, original: unknown, { outcome }: Plan): readonly string[] {
+  const builtIn = BUILT_IN_POLICIES.find((policy) => policy.name === name);
+  const subject = 'OpenID tokens and roles that name it';
+  if (builtIn !== undefined)
+    return coversBuiltIn(original, builtIn)
+      ? []
+      : [`${subject} get dht's built-in policy, which may allow more than ${RENAMED_PREFIX}${name}.`];
+  if (outcome === 'conflict') return [`${subject} get the existing policy, which may allow more.`];
+  const isDenyLost = outcome === 'skipped' && translatePolicy(original).hasDeny;
+  return isDenyLost ? ['Its Deny does not bind OpenID tokens that name it.'] : [];
 }
 
 /** @param dropped - Describes the policies that the user has in MinIO only. */

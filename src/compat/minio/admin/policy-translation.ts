@@ -45,19 +45,45 @@ export function translatePolicy(original: unknown): TranslatedPolicy {
 
 /** Whether MinIO's policy allows what dht's built-in policy of the same name does. MinIO lets users redefine it. */
 export function matchesBuiltIn(original: unknown, builtInDocument: string): boolean {
-  const statements = documentSchema.safeParse(original).data?.Statement ?? [];
-  const isPlain = ({ Effect, Action, Resource = [ALL_BUCKETS], Sid: _sid, ...rest }: Statement): boolean =>
-    Effect === 'Allow' &&
-    Object.keys(rest).length === 0 &&
-    (Resource.includes(ALL_BUCKETS) || Action?.some(isS3Action) === false);
-  const listActions = (list: readonly Statement[]): string[] => list.flatMap(({ Action = [] }) => Action);
-  const named = listActions(statements);
-  const actions = named.includes('s3:GetObject') ? [...named, 's3:GetObjectVersion'] : named;
-  const expected = listActions(documentSchema.parse(JSON.parse(builtInDocument)).Statement ?? []);
+  const statements = listStatements(original);
+  const actions = listActions(statements);
+  const expected = listActions(listStatements(JSON.parse(builtInDocument)));
   return (
-    statements.every(isPlain) &&
+    statements.every(isPlainAllow) &&
     expected.every((action) => actions.includes(action)) &&
     actions.filter(isS3Action).every((action) => expected.includes(action))
+  );
+}
+
+/** Whether MinIO's policy allows at least what the built-in policy does, and denies nothing. */
+export function coversBuiltIn(original: unknown, builtIn: { name: string; document: string }): boolean {
+  const statements = listStatements(original);
+  // Recent releases of MinIO add this Deny. No token can create a user in dht.
+  const isStockDeny = ({ Action }: Statement): boolean =>
+    builtIn.name === 'readonly' && Action?.join() === 'admin:CreateUser';
+  const actions = listActions(statements.filter(isPlainAllow));
+  const isAllowed = (action: string): boolean => actions.includes(action) || actions.includes(action.replace(/:.*/, ':*'));
+  return (
+    statements.every((statement) => isAllow(statement) || isStockDeny(statement)) &&
+    listActions(listStatements(JSON.parse(builtIn.document))).every(isAllowed)
+  );
+}
+
+function listStatements(document: unknown): readonly Statement[] {
+  return documentSchema.safeParse(document).data?.Statement ?? [];
+}
+
+/** In MinIO, s3:GetObject also allows reading versions. */
+function listActions(statements: readonly Statement[]): readonly string[] {
+  const named = statements.flatMap(({ Action = [] }) => Action);
+  return named.includes('s3:GetObject') ? [...named, 's3:GetObjectVersion'] : named;
+}
+
+function isPlainAllow({ Effect, Action, Resource = [ALL_BUCKETS], Sid: _sid, ...rest }: Statement): boolean {
+  return (
+    Effect === 'Allow' &&
+    Object.keys(rest).length === 0 &&
+    (Resource.includes(ALL_BUCKETS) || Action?.some(isS3Action) === false)
   );
 }
 

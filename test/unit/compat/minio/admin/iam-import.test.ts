@@ -187,6 +187,31 @@ test.each([
   expect(await api.identities.readKey('robot')).toBeNull();
 });
 
+test('a policy is reported if an OpenID token that names it would get more than in MinIO', async () => {
+  const listReported = async (policies: object): Promise<string[]> => {
+    const zip = createZip(toFiles({ policies })).toString('base64');
+    const { entries } = iamImportSchema.parse(await (await post({ zip, offset: 0, dryRun: true })).json());
+    return entries.filter(({ problems }) => problems.join().includes('OpenID tokens')).map(({ name }) => name);
+  };
+  await api.identities.policies.save({ name: 'taken', document: JSON.stringify(createPolicy(READ)) });
+  const everything = createStatement('Allow', ['s3:*']);
+  const wider = {
+    readonly: createPolicy({ ...everything, ...UNSUPPORTED }),
+    readwrite: createPolicy(READ),
+    writeonly: createPolicy(everything, createStatement('Deny', ['s3:GetObject'])),
+    unsupported: UNSUPPORTED_DENY,
+    'invalid/name': DENY,
+    taken: DENY,
+  };
+  expect(await listReported(wider)).toEqual(Object.keys(wider));
+  const readonly = createPolicy(
+    createStatement('Allow', ['s3:GetBucketLocation', 's3:GetObject', 's3:ListBucket']),
+    createStatement('Deny', ['admin:CreateUser']),
+  );
+  const others = { writeonly: createPolicy(everything), deny: DENY, 'invalid/name': createPolicy(READ) };
+  expect(await listReported({ readonly, ...others })).toEqual([]);
+});
+
 test('an interrupted import is completed', async () => {
   await api.identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: false, roles: [] }, 'create');
   expect(await runImport({ users: ANNA })).toEqual({ 'user anna': 'created' });
