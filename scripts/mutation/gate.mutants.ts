@@ -14,6 +14,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['the console relays the metrics to any user', 'context.isConsole ? toRelayedRule', 'false ? toRelayedRule'],
     ['users manage the keys of other users', 'if (isOwn) return;', 'return;'],
     ['a console session outlives its key through a new one', ' ?? context.session?.keyExpiresMs', ''],
+    ["an administrator's expiring key creates a permanent one", 'return yieldsCredentials &&', 'return false &&'],
     ['an S3 action needs no permission', 'if (authz === null) {', 'if (false) {'],
   ]),
   ...createMutants(

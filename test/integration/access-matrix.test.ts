@@ -316,6 +316,11 @@ describe("a user's own access keys", () => {
     expect(await tryKey(key, user)).toEqual([401, 401, 401, 401]);
   });
 
+  test("can be listed and deleted, but not created or changed, with an administrator's expiring key", async () => {
+    const key = await fixture.identities.createKey('the-admin', { credential: null, expiresMs: 2 ** 42 });
+    expect(await tryKey(key, 'the-admin')).toEqual([200, 403, 403, 204]);
+  });
+
   test('cannot be managed with temporary credentials', async () => {
     const parent = toKeyParent(assertDefined(await fixture.identities.findKey(toKey('user').id), 'key'));
     const limits = { durationSeconds: null, policy: null, policyNames: [] };
@@ -323,6 +328,34 @@ describe("a user's own access keys", () => {
     const headers = { authorization: `Bearer ${id}:${secret}`, 'x-amz-security-token': token };
     expect(await getStatuses(getGatewayUrl(), headers)).toEqual([401, 403, 403, 403]);
   });
+});
+
+test("an administrator's expiring key is denied exactly the routes that yield other credentials", async () => {
+  const key = await fixture.identities.createKey('the-admin', { credential: null, expiresMs: 2 ** 42 });
+  const host = `127.0.0.1:${fixture.port}`;
+  const routes = [
+    ...CASES.filter(({ port, route }) => port === 'gateway' && !route.includes('objects')).map(({ route }) => route),
+    ...CALLS.keys().map((call) => call.replace(' ', ' /minio/admin/v4/')),
+  ];
+  const denied = [];
+  for (const route of routes) {
+    const [method = '', path = ''] = route.replace('*', 'here').split(' ');
+    const isCall = path.includes('/v4/');
+    const headers = isCall ? buildSignedHeaders(key, { method, host, path, body: Buffer.alloc(0) }) : bearer(key);
+    const status = await send('admin', 'gateway', method, isCall ? path : `${path}?x=1`, () => headers);
+    if (status === 401 || status === 403) denied.push(route);
+  }
+  expect(denied.sort()).toEqual([
+    'PATCH /v1/keys/*',
+    'POST /minio/admin/v3/dht/import-iam',
+    'POST /minio/admin/v4/update-service-account',
+    'POST /v1/config/export',
+    'POST /v1/config/import',
+    'POST /v1/users/*/keys',
+    'POST /v1/users/*/trust',
+    'PUT /minio/admin/v4/add-service-account',
+    'PUT /minio/admin/v4/add-user',
+  ]);
 });
 
 test('a write rejects a body field that it does not declare, such as dryRun', async () => {

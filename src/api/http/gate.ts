@@ -45,6 +45,8 @@ const UNACCEPTED_CREDENTIALS: Readonly<Record<CredentialKind, readonly [AuthReje
 const SELF_SERVICE_DENIAL =
   'Insufficient permissions. Without the admin role, managing access keys requires a key that has neither an inline ' +
   'policy nor an expiry, and no policy that denies an admin: action.';
+const EXPIRING_KEY_DENIAL =
+  'An access key that expires cannot create, change or export credentials. Use a key without an expiry.';
 
 /** For a process that has no node, and therefore knows no credentials. */
 export function createAnonymousSource(hosts: HostNames): CallerSource {
@@ -86,15 +88,15 @@ export async function authorize(
 
 /** Checks the credential kinds and the role of an authenticated request. Returns null if it may proceed. */
 export function checkAccess(rule: AccessRule, context: RequestContext): AuthRejection | null {
-  const { permission, credentials, isSelfService = false } = rule;
+  const { permission, credentials, isSelfService = false, yieldsCredentials = false } = rule;
   const { principal, key } = context.identity;
   const unaccepted = listCredentialKinds(context).find((kind) => !credentials.includes(kind));
   if (unaccepted !== undefined) return deny(...UNACCEPTED_CREDENTIALS[unaccepted]);
-  if (!isRole(permission) || hasRole(context.identity.principal, permission)) return null;
+  const keyExpiresMs = key?.expiresMs ?? context.session?.keyExpiresMs;
+  if (!isRole(permission) || hasRole(context.identity.principal, permission))
+    return yieldsCredentials && keyExpiresMs !== undefined ? deny('DHT_ERR_FORBIDDEN', EXPIRING_KEY_DENIAL) : null;
   if (isSelfService)
-    return mayManageOwnKeys(principal, key?.expiresMs ?? context.session?.keyExpiresMs)
-      ? null
-      : deny('DHT_ERR_UNAUTHORIZED', SELF_SERVICE_DENIAL);
+    return mayManageOwnKeys(principal, keyExpiresMs) ? null : deny('DHT_ERR_UNAUTHORIZED', SELF_SERVICE_DENIAL);
   return deny(
     'DHT_ERR_UNAUTHORIZED',
     `Insufficient permissions. Use the access key of a user with the ${permission} role, or the operator token ` +

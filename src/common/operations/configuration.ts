@@ -192,6 +192,7 @@ export const ExportConfig = defineOperation({
   route: 'POST /v1/config/export',
   summary: 'Export bucket settings, users, keys and replication targets, encrypted',
   ...ADMIN_WRITE,
+  yieldsCredentials: true,
   effects: READ_BUCKETS,
   output: api.configFileSchema,
   errors: NO_SECRET,
@@ -202,6 +203,7 @@ export const ImportConfig = defineOperation({
   route: 'POST /v1/config/import',
   summary: 'Import one page of an exported configuration',
   ...ADMIN_WRITE,
+  yieldsCredentials: true,
   effects: [...READ_BUCKETS, ...CREATE_BUCKETS],
   body: z.strictObject({
     file: api.configFileSchema,

@@ -126,6 +126,7 @@ export const ChangeUserTrust = defineOperation({
   route: 'POST /v1/users/:targetUser/trust',
   summary: 'Allow or forbid an OIDC subject to act as the user',
   ...IDENTITY_WRITE,
+  yieldsCredentials: true,
   body: z.strictObject({
     provider: z.string().regex(PROVIDER_NAME, 'Expected the name of an OIDC provider'),
     subject: z.string().regex(SUBJECT, 'Expected 1 to 255 printable characters').describe('The "sub" claim.'),
@@ -152,6 +153,7 @@ export const CreateAccessKey = defineOperation({
   route: 'POST /v1/users/:targetUser/keys',
   summary: 'Create an access key. Its secret cannot be retrieved later',
   ...IDENTITY_WRITE,
+  yieldsCredentials: true,
   isSelfService: true,
   body: z
     .strictObject({
@@ -182,6 +184,7 @@ export const UpdateAccessKey = defineOperation({
   route: 'PATCH /v1/keys/:targetAccessKeyId',
   summary: 'Change an access key. An omitted property keeps its value, and null removes it',
   ...IDENTITY_WRITE,
+  yieldsCredentials: true,
   isSelfService: true,
   body: z.strictObject({
     policy: policyText.nullish(),
@@ -304,6 +307,7 @@ export const ImportIam = defineOperation({
   route: 'POST /minio/admin/v3/dht/import-iam',
   summary: 'Import one page of the file of "mc admin cluster iam export"',
   ...IDENTITY_WRITE,
+  yieldsCredentials: true,
   credentials: PERMANENT_DIRECT,
   body: z.strictObject({
     zip: z.string().describe('The file, in base64.'),

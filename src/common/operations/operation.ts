@@ -61,6 +61,8 @@ export interface AccessRule {
    * in `targetUser` or `user`, or a key in `targetAccessKeyId`.
    */
   readonly isSelfService?: true;
+  /** Creates, extends or reveals credentials. A key that expires could outlive itself that way, and is denied. */
+  readonly yieldsCredentials?: true;
   /**
    * What must be running. Operations that diagnose or recover a cluster need only the `node` or the `process`. They
    * accept the root key unless this node knows that it is revoked. Defaults to `quorum`.

@@ -62,7 +62,8 @@ export function coversBuiltIn(original: unknown, builtIn: { name: string; docume
   const isStockDeny = ({ Action }: Statement): boolean =>
     builtIn.name === 'readonly' && Action?.join() === 'admin:CreateUser';
   const actions = listActions(statements.filter(isPlainAllow));
-  const isAllowed = (action: string): boolean => actions.includes(action) || actions.includes(action.replace(/:.*/, ':*'));
+  const isAllowed = (action: string): boolean =>
+    actions.includes(action) || actions.includes(action.replace(/:.*/, ':*'));
   return (
     statements.every((statement) => isAllow(statement) || isStockDeny(statement)) &&
     listActions(listStatements(JSON.parse(builtIn.document))).every(isAllowed)

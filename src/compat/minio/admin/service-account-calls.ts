@@ -81,7 +81,7 @@ const describeCall = defineCall({
 export const SERVICE_ACCOUNT_CALLS = {
   'PUT add-service-account': defineCall({
     operation: 'CreateAccessKey',
-    access: KEY_ACCESS,
+    access: { ...KEY_ACCESS, yieldsCredentials: true },
     query: noQuery,
     isRequestEncrypted: true,
     isResponseEncrypted: true,
@@ -89,7 +89,7 @@ export const SERVICE_ACCOUNT_CALLS = {
   }),
   'POST update-service-account': defineCall({
     operation: 'UpdateAccessKey',
-    access: KEY_ACCESS,
+    access: { ...KEY_ACCESS, yieldsCredentials: true },
     query: accessKeyQuery,
     isRequestEncrypted: true,
     status: 204,

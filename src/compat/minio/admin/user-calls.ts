@@ -20,7 +20,7 @@ const addUserBody = z.strictObject({ secretKey: z.string(), status: statusSchema
 export const USER_CALLS = {
   'PUT add-user': defineCall({
     operation: 'PutUser',
-    access: IDENTITY_ACCESS,
+    access: { ...IDENTITY_ACCESS, yieldsCredentials: true },
     query: accessKeyQuery,
     isRequestEncrypted: true,
     run: addUser,
