@@ -10,9 +10,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/model/objects/authorizer.ts', TESTS, [
     ['slash: a stored key loses its slash', '? key : shortKey', '? shortKey : shortKey'],
-  ]),
-  ...createMutants('src/api/s3/operations/delete-objects.ts', TESTS, [
-    ['slash: a repeated entry deletes the other key', 'resolvedKey ??=', 'resolvedKey ='],
+    ['slash: a retried delete deletes the other key', '(isDelete && ', '(false && '],
   ]),
   ...createMutants('src/api/s3/s3-request.ts', TESTS, [
     ['slash: a copy source evades its condition', '!this.store.authorizer.dropsLeadingSlash', 'true'],

@@ -89,7 +89,7 @@ export class ObjectModel {
     this.reader = new ObjectReader(services);
     this.listings = new Listings(services);
     this.uploads = new Uploads(services);
-    this.authorizer = new Authorizer({ buckets, reader: this.reader, dropsLeadingSlash });
+    this.authorizer = new Authorizer({ buckets, reader: this.reader, isSingleNode, dropsLeadingSlash });
     this.jobs = new Jobs({ ...services, uploads: this.uploads }, options);
   }
 

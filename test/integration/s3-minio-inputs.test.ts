@@ -249,6 +249,21 @@ describe('a leading slash', () => {
     expect(await listKeys(bucket)).toEqual(['a']);
   });
 
+  test.each([
+    ['DELETE', '//a', ''],
+    ['DELETE', '//a?versionId=null', ''],
+    ['POST', '?delete', toDeleteXml('/a')],
+  ])('is kept when %s %s is retried, until the key without it is written again', async (method, target, body) => {
+    const bucket = await createBucket();
+    await putLiteral(bucket, '/a');
+    await expectOk(method, bucket + target, body);
+    await expectOk(method, bucket + target, body);
+    expect(await listKeys(bucket)).toEqual(['a']);
+    await expectOk('PUT', `${bucket}//a`);
+    await expectOk(method, bucket + target, body);
+    expect(await listKeys(bucket)).toEqual([]);
+  });
+
   test('is kept for a key behind a delete marker, and for an upload that was created with it', async () => {
     const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
     await putLiteral(bucket, '/a');

@@ -231,7 +231,8 @@ export class MemoryObjects implements Registers {
   #get({ name, wantBody }: GetRequest): GetOutcome {
     this.costs.reads++;
     const entry = this.entries.get(name);
-    if (entry?.record.kind !== 'object') return { kind: 'absent' };
+    if (entry === undefined) return { kind: 'absent' };
+    if (entry.record.kind !== 'object') return { kind: 'absent', tombstone: entry.record.version };
     const { record, body } = entry;
     if (isLostRecord(record)) return { kind: 'unavailable', ...RECORD_LOST, lostRecord: record };
     return {

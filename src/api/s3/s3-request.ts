@@ -162,14 +162,14 @@ export class S3Request {
   }
 
   /** Returns the key that a request for `key` acts on. The console always names keys exactly as they are listed. */
-  async resolveKey(bucket: Bucket, key: string): Promise<string> {
-    return this.context.isConsole ? key : await this.store.authorizer.resolveKey(bucket, key);
+  async resolveKey(bucket: Bucket, key: string, isDelete = false): Promise<string> {
+    return this.context.isConsole ? key : await this.store.authorizer.resolveKey(bucket, key, isDelete);
   }
 
   /** Returns this request with the result of `resolveKey` as its key. Call it before the request is authorized. */
-  async withResolvedKey(bucket: Bucket): Promise<S3Request> {
+  async withResolvedKey(bucket: Bucket, action: Action): Promise<S3Request> {
     const { context, store, query, service, headers } = this;
-    const key = await this.resolveKey(bucket, this.key);
+    const key = await this.resolveKey(bucket, this.key, action === 's3:DeleteObject');
     // A multipart upload may have been created under a key that has no versions yet.
     if (key === this.key || (await store.uploads.find(this, query.get('uploadId') ?? '')) !== null) return this;
     context.audit?.set({ key });

@@ -119,7 +119,7 @@ export class S3Routes {
     if (handler.scope === 'body') return await handler.handle(request, bucket);
     // An import preserves the keys of its source, which may have both "/a" and "a".
     const isLiteral = !request.key.startsWith('/') || handler.action === 's3:ImportObject';
-    const resolved = isLiteral ? request : await request.withResolvedKey(bucket);
+    const resolved = isLiteral ? request : await request.withResolvedKey(bucket, handler.action);
     const authz = await authorizeOperation(resolved, operation.name, handler, bucket);
     await handler.handle(resolved, authz, bucket);
   }

@@ -377,7 +377,7 @@ export class QuorumRead {
     this.#endRound(round);
     if (value === null || value.record.kind === 'tombstone') {
       this.#context.retries.recordSuccess();
-      this.#onComplete({ kind: 'absent' });
+      this.#onComplete(value === null ? { kind: 'absent' } : { kind: 'absent', tombstone: value.record.version });
       return;
     }
     const { record } = value;

@@ -24,7 +24,8 @@ import type { ObjectReader } from './object-reader.ts';
 
 export interface AuthorizerDeps {
   readonly buckets: Buckets;
-  readonly reader: Pick<ObjectReader, 'findForAuthorization' | 'hasVersions'>;
+  readonly reader: Pick<ObjectReader, 'findForAuthorization' | 'hasVersions' | 'wasDeletedAfter'>;
+  readonly isSingleNode: () => boolean;
   /** Whether "/a" is another name for the key "a", as in MinIO. A Deny of either name then covers both. */
   readonly dropsLeadingSlash: boolean;
 }
@@ -36,6 +37,9 @@ export interface AccessQuery extends Pick<AccessRequest, 'effects' | 'isProvisio
   /** The version whose ACL and tags apply. Null or omitted for the current version. */
   readonly versionId?: string | null;
 }
+
+/** How far the clocks of two nodes may differ when the order of their writes to different keys matters. */
+const MAX_WRITE_SKEW_MS = 60_000;
 
 export class Authorizer {
   readonly dropsLeadingSlash: boolean;
@@ -50,12 +54,19 @@ export class Authorizer {
    * Returns the key to authorize and to act on, for a key as a client spelled it. A key that is stored with a leading
    * slash keeps it, so that it stays reachable.
    *
+   * @param isDelete - The request may be a retry of one that deleted the stored "/a", and must then spare "a".
    * @throws DhtError if no quorum is available.
    */
-  async resolveKey(bucket: Bucket, key: string): Promise<string> {
+  async resolveKey(bucket: Bucket, key: string, isDelete: boolean): Promise<string> {
     const shortKey = this.dropsLeadingSlash ? dropLeadingSlash(key) : key;
     if (shortKey === key) return key;
-    return (await this.#deps.reader.hasVersions(formatName(bucket.name, key), bucket.id)) ? key : shortKey;
+    const { reader, isSingleNode } = this.#deps;
+    const name = formatName(bucket.name, key);
+    const skewMs = isSingleNode() ? 0 : MAX_WRITE_SKEW_MS;
+    const isLiteral =
+      (await reader.hasVersions(name, bucket.id)) ||
+      (isDelete && (await reader.wasDeletedAfter(name, formatName(bucket.name, shortKey), bucket.id, skewMs)));
+    return isLiteral ? key : shortKey;
   }
 
   /**

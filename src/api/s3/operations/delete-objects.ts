@@ -49,11 +49,8 @@ export async function deleteObjects(request: S3Request, initialBucket: Bucket): 
   const byKey = Map.groupBy(objects, (object) => object.requireChild('Key').text);
   const groups = [...byKey].sort(([a], [b]) => compareNames(a, b)).map(([, versions]) => versions);
   const deleteVersions = async (versions: readonly XmlElement[]): Promise<void> => {
-    // Resolved once: after the last version of "/a" is deleted, a repeated entry must not delete "a".
-    let resolvedKey: Promise<string> | undefined;
-    const resolveKey = (key: string): Promise<string> => (resolvedKey ??= request.resolveKey(bucket, key));
     for (const object of versions) {
-      const node = await deleteEntry(request, bucket, object, budget, resolveKey);
+      const node = await deleteEntry(request, bucket, object, budget);
       results.push(node);
       // A denied key involves no I/O. Yield, so that 1,000 policy evaluations in a row do not block the event loop.
       if (node?.[0] === 'Error' && (bucket.policy !== null || hasIdentityPolicies(request.principal)))
@@ -71,7 +68,6 @@ async function deleteEntry(
   initialBucket: Bucket,
   object: XmlElement,
   sharedBudget: Budget,
-  resolveKey: (key: string) => Promise<string>,
 ): Promise<XmlNode> {
   const key = object.requireChild('Key').text;
   const versionId = object.childText('VersionId');
@@ -88,8 +84,10 @@ async function deleteEntry(
       { principal, action, conditionValues, versionId, sharedBudget },
       bucket,
       // Accept keys above the S3 length limit, which the /v1 API may have written before the bucket was created.
-      await resolveKey(
+      await request.resolveKey(
+        bucket,
         versionId === null ? parseKey(key) : parseKey(key, MAX_OBJECT_NAME_BYTES - `${bucket.name}/`.length),
+        true,
       ),
     );
     if (authz === null) throw accessDenied();
