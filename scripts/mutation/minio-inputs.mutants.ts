@@ -12,6 +12,9 @@ export const MUTANTS: readonly Mutant[] = [
     ['slash: a stored key loses its slash', '? key : shortKey', '? shortKey : shortKey'],
     ['slash: a retried delete deletes the other key', '(isDelete && ', '(false && '],
   ]),
+  ...createMutants('src/iam/access/decision.ts', TESTS, [
+    ['slash: dht node misses a Deny of the other name', 'request.settings?.hasDroppedSlash', 'false'],
+  ]),
   ...createMutants('src/api/s3/s3-request.ts', TESTS, [
     ['slash: a copy source evades its condition', '!this.store.authorizer.dropsLeadingSlash', 'true'],
   ]),

@@ -173,6 +173,7 @@ describe('configuration export and import', () => {
       policy:
         '{"Statement":[{"Effect":"Allow","Principal":{"AWS":"anna"},"Action":"s3:*","Resource":"arn:aws:s3:::full"}]}',
       policyPrincipalIds: [['anna', owner]],
+      hasDroppedSlash: true,
       publicAccessBlock: block,
       cors: [{ id: null, origins: ['*'], methods: ['GET'], headers: [], exposedHeaders: [], maxAgeSeconds: 1 }],
       lifecycle: [EXPIRE_ALL],

@@ -1,7 +1,9 @@
 /** Tests the inputs that MinIO accepts and AWS may not, and that MinIO's extensions are never ignored. */
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { ACCOUNT_ID } from '../../src/iam/access/account.ts';
+import { ANONYMOUS } from '../../src/iam/access/principal.ts';
 import type { Credential } from '../../src/iam/identity/identities.ts';
+import { Authorizer } from '../../src/model/objects/authorizer.ts';
 import { ROOT_KEY, S3Gateway, type S3Response } from '../support/s3-gateway.ts';
 import { buildPresignedQuery } from '../support/sign-request.ts';
 
@@ -293,6 +295,20 @@ describe('a leading slash', () => {
       expect(text).toContain('AccessDenied');
     }
     expect(await getStatus('GET', `${bucket}//a`)).toBe(200);
+  });
+
+  test('once dropped, makes dht node in the same cluster apply a Deny to both names', async () => {
+    const bucket = await createBucket();
+    await putPolicy(bucket, {}, { Effect: 'Deny', Resource: `arn:aws:s3:::${bucket.slice(1)}//secret/*` });
+    const { buckets, reader } = gateway.store;
+    const node = new Authorizer({ buckets, reader, isSingleNode: () => true, dropsLeadingSlash: false });
+    const query = { principal: ANONYMOUS, action: 's3:GetObject', conditionValues: () => [] } as const;
+    const isAllowed = async (): Promise<boolean> =>
+      (await node.authorize(query, await buckets.get(bucket.slice(1)), 'secret/a')) !== null;
+    expect(await getStatus('PUT', `${bucket}//secret/a`)).toBe(403);
+    expect(await isAllowed()).toBe(true);
+    await expectOk('PUT', `${bucket}//secret/a`);
+    expect(await isAllowed()).toBe(false);
   });
 
   test('does not let a lifecycle rule get around a Deny', async () => {

@@ -39,6 +39,8 @@ export interface BucketAccess {
   readonly hasAcls: boolean;
   /** Versioning is enabled, so overwrites and deletes keep the previous version. */
   readonly isVersioned: boolean;
+  /** Some keys were written under a name with a leading slash, which a Deny may use. */
+  readonly hasDroppedSlash?: boolean;
 }
 
 export interface ObjectAccess {
@@ -175,7 +177,7 @@ export interface Scope {
   /** Of the keys. */
   readonly prefix: string;
   /** May be omitted for administrators, to whom bucket policies do not apply. */
-  readonly settings?: Pick<BucketAccess, 'policy'>;
+  readonly settings?: Pick<BucketAccess, 'policy' | 'hasDroppedSlash'>;
 }
 
 export const ALL_BUCKETS: Scope = { bucket: null, prefix: '' };
@@ -189,7 +191,8 @@ export function findDeniedEffect(
   effects: readonly Action[],
   scope: Scope,
 ): Action | null {
-  const { principal, conditionValues: requestValues, sharedBudget, dropsLeadingSlash } = caller;
+  const { principal, conditionValues: requestValues, sharedBudget } = caller;
+  const dropsLeadingSlash = caller.dropsLeadingSlash === true || scope.settings?.hasDroppedSlash;
   const user = principal.kind === 'user' ? principal : null;
   const bucketPolicy = user !== null && hasAdminParent(user) ? null : scope.settings?.policy;
   const policies = [user?.policy ?? [], ...(user === null ? [] : listLimitPolicies(user)), bucketPolicy ?? []];
@@ -259,7 +262,7 @@ function toPolicyRequest(request: AccessRequest, bucket: string): PolicyRequest 
     primaryAction,
     bucket,
     key,
-    dropsLeadingSlash: request.dropsLeadingSlash,
+    dropsLeadingSlash: request.dropsLeadingSlash === true || request.settings?.hasDroppedSlash,
     conditionValues,
     isVersioned,
     isUploadOption,

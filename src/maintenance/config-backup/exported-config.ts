@@ -110,6 +110,7 @@ const SETTINGS = {
   versioning: z.enum(['off', 'enabled', 'suspended']),
   policy: string.nullable(),
   policyPrincipalIds: pairs.exactOptional(),
+  hasDroppedSlash: z.literal(true).exactOptional(),
   publicAccessBlock: object({
     blockPublicAcls: boolean,
     ignorePublicAcls: boolean,

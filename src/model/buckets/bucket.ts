@@ -79,6 +79,8 @@ export interface BucketSettings {
   readonly policy: string | null;
   /** Lists only the principals whose ID differs from their name. */
   readonly policyPrincipalIds?: PrincipalIds;
+  /** Set once `dht server` has stored "/a" as "a". Every node then applies a Deny of either name to both. */
+  readonly hasDroppedSlash?: true;
   readonly publicAccessBlock: PublicAccessBlock | null;
   readonly cors: readonly CorsRule[];
   readonly lifecycle: readonly LifecycleRule[];
@@ -231,6 +233,7 @@ export function toBucket(record: Exclude<BucketRecord, { state: 'deleted' }>, ge
     publicAccessBlock,
     hasAcls,
     isVersioned,
+    hasDroppedSlash: settings.hasDroppedSlash === true,
   };
   const bucket = { ...settings, generation, access };
   compactRules(bucket, 'lifecycle');

@@ -271,6 +271,12 @@ export class Buckets {
     await this.#waitForCacheExpiry();
   }
 
+  /** Call it before storing a key without the leading slash that the client gave it. */
+  async recordDroppedSlash(bucket: Bucket): Promise<void> {
+    if (bucket.hasDroppedSlash !== true)
+      await this.update(bucket, ({ hasDroppedSlash }) => (hasDroppedSlash === true ? null : { hasDroppedSlash: true }));
+  }
+
   /**
    * Makes another user the owner. The previous owner's grants in the bucket's ACL pass to the new one.
    *
