@@ -193,6 +193,16 @@ describe('documents', () => {
     expect(findAll((await expectOk('GET', `${bucket}?replication`)).text, 'Prefix')).toEqual(['logs/']);
   });
 
+  test('a Deny is stored in a form that release 0.3.0 cannot miss', async () => {
+    const bucket = await createBucket();
+    const Resource = `arn:aws:s3:::${bucket.slice(1)}/\${aws:username}/*`;
+    await putPolicy(bucket, { Effect: 'Deny', Principal: { AWS: [ACCOUNT_ID, 'anna'] }, Resource });
+    expect(JSON.parse((await expectOk('GET', `${bucket}?policy`)).text)).toMatchObject({
+      Version: '2012-10-17',
+      Statement: [{ Principal: { AWS: [`arn:aws:iam::${ACCOUNT_ID}:root`, 'anna'] }, Resource }],
+    });
+  });
+
   test.each([ACCOUNT_ID, `arn:aws:iam::${ACCOUNT_ID}:root`])('the principal %s only denies users', async (AWS) => {
     const bucket = await createBucket();
     await putPolicy(bucket, { Principal: { AWS } });

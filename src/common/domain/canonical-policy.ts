@@ -11,5 +11,8 @@ export function canonicalizePolicy(text: string): string {
     const items = value.map(sort).toSorted((a, b) => (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1));
     return items.length === 1 ? items[0] : items;
   };
-  return JSON.stringify(sort(JSON.parse(text)));
+  // MinIO returns a missing Version as "", which a bucket policy with variables is not stored with.
+  const fillVersion = (name: string, value: unknown): unknown =>
+    name === 'Version' && value === '' ? '2012-10-17' : value;
+  return JSON.stringify(sort(JSON.parse(text, fillVersion)));
 }

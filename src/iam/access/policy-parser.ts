@@ -63,7 +63,7 @@ export const STATEMENT_ELEMENTS = [
 ];
 const USER_ARN = /^arn:aws:iam::([^:]*):user\/([\w.@-]+)$/;
 const ACCOUNT_ARN = /^arn:aws:iam::[\w-]+:root$/;
-const OWN_ACCOUNT = [ACCOUNT_ID, `arn:aws:iam::${ACCOUNT_ID}:root`];
+const OWN_ACCOUNT_ARN = `arn:aws:iam::${ACCOUNT_ID}:root`;
 const IS_USER = createLikeCondition('aws:PrincipalType', [[['User']]]);
 const USER_ID = /^[\w.@~-]+$/;
 const WILDCARDS_ONLY = { hasWildcards: true, hasVariables: false };
@@ -91,6 +91,21 @@ export function parsePolicy(text: string, bucket: string): Policy | string {
     if (error instanceof InvalidPolicyError) return error.message;
     throw error;
   }
+}
+
+/**
+ * Returns the text to store for a valid bucket policy. It is unchanged unless release 0.3.0 would miss a restriction
+ * during a rolling upgrade: that release takes the account ID for a user, and expands no variables if Version is "".
+ */
+export function toStoredPolicy(text: string): string {
+  const toArn = (_key: string, value: unknown): unknown => (value === ACCOUNT_ID ? OWN_ACCOUNT_ARN : value);
+  const document = JSON.parse(text) as Record<string, unknown>;
+  const original = JSON.stringify(document);
+  if (document['Version'] === '' && original.includes('${')) document['Version'] = '2012-10-17';
+  for (const statement of toList(document['Statement']) as Record<string, unknown>[])
+    if (parseEffect(statement)) statement['Principal'] = JSON.parse(JSON.stringify(statement['Principal']), toArn);
+  const rewritten = JSON.stringify(document);
+  return rewritten === original ? text : rewritten;
 }
 
 /**
@@ -194,7 +209,7 @@ function parsePrincipals(value: unknown, isDeny: boolean, { isStored }: Context)
   const rawValues = [aws, canonical].flatMap((list) => toStrings(list) ?? fail('Invalid Principal.'));
   if (rawValues.length === 0) fail('A Statement needs a Principal.');
   return rawValues.flatMap((principal) => {
-    if (OWN_ACCOUNT.includes(principal)) return [ACCOUNT_ID];
+    if (principal === ACCOUNT_ID || principal === OWN_ACCOUNT_ARN) return [ACCOUNT_ID];
     if (principal === '*' || USER_ID.test(principal)) return [principal];
     // An ARN with another account ID names a user of some other system.
     const [, account, name] = USER_ARN.exec(principal) ?? [];
