@@ -53,6 +53,7 @@ describe('headers and parameters', () => {
 
   test.each<[string, string, Headers, string | null]>([
     ['PUT', '/a', { 'x-amz-storage-class': '', 'x-amz-checksum-crc32': '', 'if-none-match': '' }, null],
+    ['PUT', '/a', { 'if-unmodified-since': '' }, null],
     ['PUT', '/a', { [CONTEXT]: toBase64('{}') }, null],
     ['PUT', '/a', { [CONTEXT]: toBase64('{"a":"b"}') }, 'NotImplemented'],
     ['PUT', '/a', { [CONTEXT]: '!' }, 'NotImplemented'],
@@ -124,9 +125,17 @@ describe('headers and parameters', () => {
     expect([findAll(text, 'X-Amz-Meta-My-Name'), findAll(text, 'UserTags')]).toEqual([['open'], ['k=open']]);
     expect((await expectOk('GET', `${bucket}?${listing}`)).text).not.toContain('<User');
   });
+
+  test.each(['utf8', 'latin1'] as const)('a listing decodes metadata that was sent as %s', async (encoding) => {
+    const bucket = await createBucket();
+    await expectOk('PUT', `${bucket}/a`, '', { 'x-amz-meta-room': Buffer.from('Büro', encoding).toString('latin1') });
+    const { text } = await expectOk('GET', `${bucket}?list-type=2&metadata=true`);
+    expect(findAll(text, 'X-Amz-Meta-Room')).toEqual(['Büro']);
+  });
 });
 
 describe('documents', () => {
+  const ALLOW_ALL = { Effect: 'Allow', Principal: '*', Action: 's3:*', Resource: '*' };
   const toLifecycleXml = (rule: string): string =>
     `<LifecycleConfiguration><Rule><Status>Enabled</Status>${rule}</Rule>` +
     '<ExpiryUpdatedAt>2026-01-01T00:00:00Z</ExpiryUpdatedAt></LifecycleConfiguration>';
@@ -146,6 +155,8 @@ describe('documents', () => {
     ['?lifecycle', toLifecycleXml(toNoncurrentXml('3')), toNoncurrentXml('3')],
     ['?lifecycle', toLifecycleXml(toExpirationXml(false)), '<Expiration><Days>1</Days></Expiration>'],
     ['?lifecycle', toLifecycleXml(`<Filter><Tag><Key>k</Key></Tag></Filter>${toNoncurrentXml('1')}`), '<Key>k</Key>'],
+    ['?lifecycle', toLifecycleXml(`<Filter><Prefix>a</Prefix><And/></Filter>${toNoncurrentXml('1')}`), '<Prefix>a<'],
+    ['?policy', JSON.stringify({ Statement: { ...ALLOW_ALL, Condition: null } }), 'Allow'],
     ['?acl', toAclXml('FULL_CONTROL'), '<ID>root</ID><DisplayName>root</DisplayName></Grantee>'],
     ['?versioning', '<VersioningConfiguration/>', '"></VersioningConfiguration>'],
     ['?versioning', toVersioningXml('<MfaDelete/><ExcludeFolders>false</ExcludeFolders>'), 'Enabled'],

@@ -1,3 +1,4 @@
+import { decodeHeaderText } from '../../common/domain/header-text.ts';
 import { toVersionedAction, type Action } from '../../iam/access/actions.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import { getObjectOwner } from '../../model/objects/authorizer.ts';
@@ -141,7 +142,7 @@ function buildMetadataNodes({ contentType, headers, user }: ObjectMetadata): rea
   ];
   return entries
     .filter(([name]) => /^[\w.-]+$/.test(name))
-    .map(([name, value]): XmlNode => [name, Buffer.from(value, 'latin1').toString()])
+    .map(([name, value]): XmlNode => [name, decodeHeaderText(value)])
     .filter((node) => !NOT_IN_XML.test(String(node?.[1])));
 }
 

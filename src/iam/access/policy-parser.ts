@@ -247,7 +247,7 @@ export function parseConditions(
   value: unknown,
   { isStored, hasVariables }: Omit<Context, 'bucket'>,
 ): readonly (Condition | string)[] {
-  return Object.entries(value === undefined ? {} : requireObject(value, 'Condition')).flatMap(([name, block]) => {
+  return Object.entries(requireObject(value ?? {}, 'Condition')).flatMap(([name, block]) => {
     const entries = Object.entries(requireObject(block, `Condition ${name}`));
     if (entries.length === 0 && !isStored) fail(`Condition ${name} has no keys.`);
     return entries.map(([key, values]) => {
