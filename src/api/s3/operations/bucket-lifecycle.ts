@@ -105,7 +105,8 @@ function parseFilter(rule: XmlElement): Filter {
   const andElement = filter?.child('And') ?? null;
   const scopes = [rule, filter, andElement].filter((scope) => scope !== null);
   const prefixes = scopes.flatMap((scope) => scope.childText('Prefix') ?? []);
-  if (andElement?.children.length === 0 && filter?.children.length === 1) throw malformedXml('And requires a condition');
+  if (andElement?.children.length === 0 && filter?.children.length === 1)
+    throw malformedXml('And requires a condition');
   const prefix = prefixes.reduce((longest, other) => (other.length > longest.length ? other : longest), '');
   if (!prefixes.every((other) => prefix.startsWith(other)))
     throw new S3Error('InvalidRequest', 'The rule has conflicting prefixes.');
