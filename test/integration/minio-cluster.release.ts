@@ -21,6 +21,11 @@ test('four local drives are coded, and an empty one is used only after a confirm
   fs.writeFileSync(path.join(drive, 'new-drive'), '');
   await second.waitUntilHealthy(4);
   expect(fs.readdirSync(drive)).toEqual(['.dht']);
+
+  await second.stop('SIGTERM');
+  const returned = new Host(port, ['data{01...04}']);
+  await returned.waitUntilReady();
+  await returned.waitFor(async () => (await returned.send('HEAD', '/bucket/key')).status === 200);
 });
 
 test('a single directory keeps its data and its copies when drives are appended', async () => {

@@ -50,7 +50,7 @@ export interface GatewayServicesDeps extends Pick<ObjectModelDeps, 'bucketDefaul
   readonly clusterSecret: () => ClusterSecret | null;
   /** The webhooks from the node's settings. Defaults to none. */
   readonly declaredWebhooks?: readonly WebhookDefinition[];
-  /** Whether a single node may return to a root key that was replaced, as MinIO does. Defaults to false. */
+  /** Whether all members together may return to a replaced root key, as in MinIO. Defaults to false. */
   readonly mayReuseRootKey?: boolean;
   /** The console's interface. Defaults to the gateway's. */
   readonly consoleListen?: string | null | undefined;
@@ -111,6 +111,7 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     log,
     rootKey,
     mayReuseRootKey: () => deps.mayReuseRootKey === true && startedNode()?.isSingleNode === true,
+    getMembers: () => (deps.mayReuseRootKey === true ? startedNode()?.getMemberNames() : null) ?? null,
   });
   const authMode = new AuthModeTracker({
     ...{ documents, localReplica, clock, log },

@@ -2,8 +2,9 @@
  * Tracks whether the cluster requires authentication, and which root keys it has revoked. The first root key or access
  * key stores the requirement in the cluster, so that nodes without a root key also reject anonymous requests.
  *
- * A root key that the cluster has not seen before replaces the current one, which is revoked permanently. Each node
- * saves what it has read, so that the revocations also hold after a restart without a quorum.
+ * A root key that the cluster has not seen before replaces the current one, which is revoked. Each node saves what it
+ * has read, so that the revocations also hold after a restart without a quorum. Only `dht server` ever reinstates a
+ * revoked key: once every member has been started with it, it cannot be an outdated setting.
  *
  * @see docs/operations/credentials.md
  */
@@ -36,6 +37,14 @@ export interface AuthRequirementDeps {
    * cluster: on any other node, the key may be an outdated setting. Defaults to false.
    */
   readonly mayReuseRootKey?: () => boolean;
+  /** Returns null, the default, unless a revoked key that all members are started with becomes current again. */
+  readonly getMembers?: () => Members | null;
+}
+
+/** The names of this node and of all members of its cluster. */
+export interface Members {
+  readonly self: string;
+  readonly all: readonly string[];
 }
 
 /** Stores the root key for the nodes that are started without one. */
@@ -45,7 +54,7 @@ export interface RootKeySharing {
   shareRootKey(previousId: string | null): Promise<void>;
 }
 
-type Revocations = Pick<AuthRecord, 'salt' | 'revoked'>;
+type Revocations = Pick<AuthRecord, 'salt' | 'revoked' | 'reinstated'>;
 
 const SALT_BYTES = 16;
 const FINGERPRINT_BYTES = 16;
@@ -111,7 +120,7 @@ export class AuthRequirement {
    * @throws DhtError
    */
   async enable(sharing: RootKeySharing | null): Promise<void> {
-    const { documents, rootKey } = this.#deps;
+    const { documents, rootKey, getMembers } = this.#deps;
     if (rootKey === null) return;
     const { root = null, salt, current } = await this.#createRecord();
     this.#isRequired = true;
@@ -120,7 +129,11 @@ export class AuthRequirement {
     const legacyKey = current === undefined && root !== null ? await sharing?.readSharedRootKey(root) : null;
     const legacy = legacyKey ? this.#getFingerprint(legacyKey, salt) : undefined;
     if (await this.#legacyToken.isRevoked(rootKey, 'current')) this.#apply({ salt, revoked: [fingerprint] });
-    const record = await this.#update((stored) => rotate(this.#resolveRevocations(stored), fingerprint, legacy));
+    const record = await this.#update((stored) => {
+      const resolved = this.#resolveRevocations(stored);
+      const registered = register(resolved, fingerprint, getMembers?.() ?? null);
+      return rotate(registered ?? resolved, fingerprint, legacy) ?? registered;
+    });
     this.#apply(record);
     await this.#lastSave;
     if (record.current !== fingerprint || this.#isRootKeyRevoked) return;
@@ -258,9 +271,9 @@ export class AuthRequirement {
 
   #apply(record: AuthRecord): void {
     const { rootKey, log } = this.#deps;
-    const { salt, revoked = [] } = this.#resolveRevocations(record);
+    const { salt, revoked = [], reinstated } = this.#resolveRevocations(record);
     this.#isRequired = true;
-    this.#revocations = { ...(salt !== undefined && { salt }), revoked };
+    this.#revocations = { ...(salt !== undefined && { salt }), revoked, ...(reinstated && { reinstated }) };
     this.#save(JSON.stringify(this.#revocations));
     const wasRevoked = this.#isRootKeyRevoked;
     this.#isRootKeyRevoked = rootKey !== null && this.#isListed(rootKey);
@@ -304,6 +317,22 @@ function rotate(record: AuthRecord, fingerprint: string, legacy: string | undefi
   return { ...record, current: fingerprint, revoked: [...new Set([...revoked, ...replaced])] };
 }
 
+/** Records a member's key, and lifts its revocation if all members have it. Returns null if nothing changes. */
+function register(record: AuthRecord, fingerprint: string, members: Members | null): AuthRecord | null {
+  if (members === null) return null;
+  const { current = fingerprint, revoked = [], reinstated } = record;
+  const configured = { ...record.configured, [members.self]: fingerprint };
+  const isUnanimous = members.all.every((name) => configured[name] === fingerprint);
+  if (!isUnanimous || current === fingerprint || !revoked.includes(fingerprint))
+    return record.configured?.[members.self] === fingerprint ? null : { ...record, configured };
+  return {
+    ...record,
+    configured,
+    revoked: revoked.filter((each) => each !== fingerprint),
+    reinstated: { fingerprint, count: (reinstated?.count ?? 0) + 1 },
+  };
+}
+
 function isCovered({ salt, revoked }: RevocationList, known: readonly RevocationList[]): boolean {
   return known.some((list) => list.salt === salt && revoked.every((each) => list.revoked.includes(each)));
 }
@@ -311,7 +340,13 @@ function isCovered({ salt, revoked }: RevocationList, known: readonly Revocation
 /** Adds the known revocations, which a slow read or a recovery from an older copy would otherwise undo. */
 function mergeRevocations(record: AuthRecord, known: Revocations | null): AuthRecord {
   if (known?.salt === undefined || (record.salt ?? known.salt) !== known.salt) return record;
-  return { ...record, salt: known.salt, revoked: [...new Set([...(record.revoked ?? []), ...(known.revoked ?? [])])] };
+  const count = ({ reinstated }: Revocations): number => reinstated?.count ?? 0;
+  const { reinstated } = count(known) > count(record) ? known : record;
+  // A list from before the last reinstatement still has that key.
+  const revoked = [record, known].flatMap((side) =>
+    (side.revoked ?? []).filter((each) => each !== reinstated?.fingerprint || count(side) === reinstated.count),
+  );
+  return { ...record, salt: known.salt, revoked: [...new Set(revoked)], ...(reinstated && { reinstated }) };
 }
 
 /**

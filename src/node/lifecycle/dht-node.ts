@@ -324,6 +324,13 @@ export class DhtNode implements NodeService {
     return layout !== undefined && isSoleMember(layout, this.#components.store.nodeId);
   }
 
+  /** Returns the names of this node and of all members, or null unless it is one of several. */
+  getMemberNames(): { readonly self: string; readonly all: readonly string[] } | null {
+    const members = this.#components.member.driver.current()?.layout.members ?? [];
+    const self = members.find(({ nodeId }) => nodeId === this.#components.store.nodeId);
+    return self === undefined || members.length === 1 ? null : { self: self.name, all: members.map(({ name }) => name) };
+  }
+
   /** How many times a large upload counts toward the limit on concurrent ones. */
   get uploadWeight(): number {
     const layout = this.#components.member.driver.current()?.layout;

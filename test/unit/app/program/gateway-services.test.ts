@@ -20,7 +20,9 @@ import { createTestScope } from '../../../support/test-scope.ts';
 function createNode(isSingleNode = false): DhtNode {
   const objects = new MemoryObjects();
   const clusterTime = trustLocalClock(new ManualClock());
-  return { objects, localReplica: new MemoryReplica(objects), isSingleNode, clusterTime } as unknown as DhtNode;
+  const getMemberNames = () => (isSingleNode ? null : { self: 'a', all: ['a', 'b'] });
+  const localReplica = new MemoryReplica(objects);
+  return { objects, localReplica, isSingleNode, getMemberNames, clusterTime } as unknown as DhtNode;
 }
 
 function createServices(node: DhtNode, secret: string, deps: Partial<GatewayServicesDeps>): GatewayServices {

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test } from '@jest/globals';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
 import { Documents } from '../../../../src/documents/documents.ts';
 import { AUTH_REQUIRED_NAME, REVOKED_TOKEN_PREFIX } from '../../../../src/documents/reserved-names.ts';
-import { AuthRequirement } from '../../../../src/iam/identity/auth-requirement.ts';
+import { AuthRequirement, type Members } from '../../../../src/iam/identity/auth-requirement.ts';
 import { Identities, type Credential, type Freshness } from '../../../../src/iam/identity/identities.ts';
 import { NodeRandom } from '../../../../src/platform/runtime/node-random.ts';
 import { MemoryObjects } from '../../../support/memory-objects.ts';
@@ -24,9 +24,15 @@ beforeEach(() => {
 });
 
 /** Pass the `localReplica` of an earlier node to restart that node. */
-function createNode(rootKey: Credential | null, localReplica = new MemoryReplica(registers), mayReuse = false) {
+function createNode(
+  rootKey: Credential | null,
+  localReplica = new MemoryReplica(registers),
+  mayReuse = false,
+  members: Members | null = null,
+) {
   const deps = { documents: new Documents(registers), clock, random: new NodeRandom(), log: new RecordingLog() };
-  const requirement = new AuthRequirement({ ...deps, localReplica, rootKey, mayReuseRootKey: () => mayReuse });
+  const reuse = { mayReuseRootKey: () => mayReuse, getMembers: () => members };
+  const requirement = new AuthRequirement({ ...deps, ...reuse, localReplica, rootKey });
   const identities = new Identities({
     ...deps,
     keyring: createTestEncryption(registers).keyring,
@@ -47,6 +53,59 @@ async function startNode(...args: Parameters<typeof createNode>): Promise<Return
 function loseQuorum(): void {
   registers.beforeOperation = () => Promise.reject(new Error('no quorum'));
 }
+
+describe('the members of dht server', () => {
+  type Member = ReturnType<typeof createNode>;
+  const startMember = (self: string, key: Credential, previous?: Member): Promise<Member> =>
+    startNode(key, previous?.localReplica, false, { self, all: ['a', 'b'] });
+  const expectAccepted = async (nodes: readonly Member[], key: Credential): Promise<void> => {
+    clock.nowMs += 5_000;
+    for (const node of nodes)
+      expect([await node.accepts(OLD), await node.accepts(NEW_SECRET)]).toEqual([key === OLD, key === NEW_SECRET]);
+  };
+
+  test('accept the root key again once a mistyped one is corrected', async () => {
+    const [a, b] = [await startMember('a', OLD), await startMember('b', OLD)];
+    const mistyped = await startMember('b', NEW_SECRET, b);
+    await expectAccepted([a, mistyped], NEW_SECRET);
+    await expectAccepted([a, await startMember('b', OLD, b)], OLD);
+    expect(a.requirement.isRootKeyRevoked).toBe(false);
+    await expectAccepted([a, await startMember('b', NEW_SECRET, b)], OLD);
+  });
+
+  test('return to a replaced key only when all have it', async () => {
+    const [a, b] = [await startMember('a', OLD), await startMember('b', OLD)];
+    await startMember('a', NEW_SECRET, a);
+    await expectAccepted([await startMember('b', OLD, b)], NEW_SECRET);
+    await startMember('b', NEW_SECRET, b);
+    const returned = await startMember('a', OLD, a);
+    await expectAccepted([returned], NEW_SECRET);
+    await expectAccepted([returned, await startMember('b', OLD, b)], OLD);
+
+    await startMember('a', NEW_ID, a);
+    clock.nowMs += 5_000;
+    expect(await returned.accepts(OLD)).toBe(false);
+  });
+
+  test('are not misled by an older copy of the record', async () => {
+    const [a, b] = [await startMember('a', OLD), await startMember('b', OLD)];
+    const copyRecord = async (): Promise<() => Promise<unknown>> => {
+      const value = (await a.documents.read(AUTH_REQUIRED_NAME))?.value as object;
+      return () => a.documents.update(AUTH_REQUIRED_NAME, () => value);
+    };
+    const restoreFirst = await copyRecord();
+    await startMember('b', NEW_SECRET, b);
+    await a.requirement.refresh();
+    const restoreSecond = await copyRecord();
+    await restoreFirst();
+    expect((await startMember('a', OLD, a)).requirement.isRootKeyRevoked).toBe(true);
+    await restoreSecond();
+    const { requirement } = await startMember('b', OLD, b);
+    await restoreSecond();
+    await requirement.refresh();
+    expect(requirement.isRootKeyRevoked).toBe(false);
+  });
+});
 
 describe.each([
   ['a new ID', NEW_ID],
