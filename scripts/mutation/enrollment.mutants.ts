@@ -11,6 +11,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['a second secret is generated', ' && isSecretAbsent', ''],
     ['a member counts as new', "if (state === 'used')", 'if (false)'],
     ['one host answers for two', 'name !== contact.name', 'false'],
+    ["another cluster's secret is adopted", ' && contact.reply.name === contact.name', ''],
     ['an old round skips the revocation check', ' && absenceAgeMs < ABSENCE_VALID_MS', ''],
     ['a member skips the revocation check', '!hasSeenCluster && ', ''],
   ]),

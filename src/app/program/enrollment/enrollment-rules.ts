@@ -38,8 +38,6 @@ export interface LocalHost {
 }
 
 export interface RoundOutcome {
-  /** A secret that another host has handed out. */
-  readonly secret: string | null;
   /** Whether every listed host has confirmed that it is in no cluster. */
   readonly isClusterAbsent: boolean;
   readonly mayGenerate: boolean;
@@ -57,12 +55,12 @@ export function assessRound(local: LocalHost, contacts: readonly Contact[]): Rou
   // A majority would not do: the missing host may be the only one that still has the cluster's data.
   const isClusterAbsent = local.state !== 'used' && obstacles.length === 0;
   const isSecretAbsent = [local, ...replies].every(({ state }) => state === 'blank');
-  return {
-    secret: replies.find(({ secret }) => secret !== undefined)?.secret ?? null,
-    isClusterAbsent,
-    mayGenerate: local.isFirst && isClusterAbsent && isSecretAbsent,
-    obstacles,
-  };
+  return { isClusterAbsent, mayGenerate: local.isFirst && isClusterAbsent && isSecretAbsent, obstacles };
+}
+
+/** A stale address may lead to a host of another cluster with the same root credentials, whose secret is ignored. */
+export function findSecret(contact: Contact): string | null {
+  return 'reply' in contact && contact.reply.name === contact.name ? (contact.reply.secret ?? null) : null;
 }
 
 function findObstacle(local: LocalHost, contact: Contact): string | null {

@@ -15,6 +15,7 @@ import { parseClusterSecret, type TransportKeys } from '../../../platform/runtim
 import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
 import {
   assessRound,
+  findSecret,
   isForming,
   replySchema,
   requestSchema,
@@ -122,15 +123,23 @@ export class Enrollment {
     const { hosts, self } = this.#options;
     const startedAtMs = scope.clock.monotonicNow();
     const others = hosts.filter(({ name }) => name !== self.name);
-    const contacts = await Promise.all(others.map((host) => this.#contact(network, host)));
+    const contacts = await Promise.all(others.map((host) => this.#contact(network, host).then((it) => this.#adopt(it))));
     const local = { state: this.#getState(), digest: this.#digest, isFirst: hosts[0]?.name === self.name };
-    const { secret, isClusterAbsent, mayGenerate, obstacles } = assessRound(local, contacts);
+    const { isClusterAbsent, mayGenerate, obstacles } = assessRound(local, contacts);
     if (isClusterAbsent) this.#absentAtMs = startedAtMs;
     if (this.#secret !== null) return;
-    this.#secret = secret ?? (mayGenerate ? `${random.hex(SECRET_BYTES)}\n` : null);
-    if (secret !== null) log.info('Received the cluster secret from another host');
-    else if (mayGenerate) log.info('Generated the cluster secret, because all hosts are new');
-    else this.#report(obstacles.join('; ') || 'all hosts are new, and the first has yet to reach them all');
+    if (!mayGenerate)
+      return this.#report(obstacles.join('; ') || 'all hosts are new, and the first has yet to reach them all');
+    this.#secret = `${random.hex(SECRET_BYTES)}\n`;
+    log.info('Generated the cluster secret, because all hosts are new');
+  }
+
+  /** Does not wait for the round: this host would still reply `blank`, and so permit a second secret. */
+  #adopt(contact: Contact): Contact {
+    if (this.#secret !== null) return contact;
+    this.#secret = findSecret(contact);
+    if (this.#secret !== null) this.#deps.log.info('Received the cluster secret from another host');
+    return contact;
   }
 
   #report(detail: string): void {

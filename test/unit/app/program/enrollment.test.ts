@@ -4,6 +4,7 @@ import { checkRootKey } from '../../../../src/app/program/drives/supervisor-link
 import {
   ABSENCE_VALID_MS,
   assessRound,
+  findSecret,
   isForming,
   type Contact,
   type EnrollmentReply,
@@ -47,12 +48,16 @@ describe('a round', () => {
     ['a host has other arguments', {}, reply({ digest: 'other' }), false, false],
   ])('generates a secret only if none can exist: %s', (_title, local, contact, isClusterAbsent, mayGenerate) => {
     const outcome = assessRound({ ...FIRST, ...local }, [reply(), reply(), contact]);
-    expect(outcome).toMatchObject({ secret: null, isClusterAbsent, mayGenerate });
+    expect(outcome).toMatchObject({ isClusterAbsent, mayGenerate });
   });
 
   test('adopts the secret of a host that does not list this one yet', () => {
     const member = reply({ state: 'used', digest: 'before the new pool', secret: SECRET });
-    expect(assessRound(FIRST, [{ name: 'c', failure: 'timeout' }, member]).secret).toBe(SECRET);
+    expect(findSecret(member)).toBe(SECRET);
+  });
+
+  test('ignores the secret of a host that has inherited a listed address', () => {
+    expect(findSecret(reply({ name: 'b.staging', state: 'used', secret: SECRET }))).toBeNull();
   });
 
   test('that found no cluster counts only briefly, and only until a node has one', () => {
