@@ -58,7 +58,7 @@ export async function readDrive(directory: string): Promise<DriveContents> {
 }
 
 /** Like `readDrive`, for `dht server`. A missing directory counts as an empty one on its ancestor's file system. */
-export async function readVolumeDrive(dataDirectory: string): Promise<DriveContents> {
+export async function readVolumeDrive(dataDirectory: string, readTable = readMountTable): Promise<DriveContents> {
   const directory = path.dirname(dataDirectory);
   const isConfirmed = await exists(path.join(directory, CONFIRMATION_FILE));
   let existing = dataDirectory;
@@ -71,7 +71,8 @@ export async function readVolumeDrive(dataDirectory: string): Promise<DriveConte
   const location = await readLocation(await fs.realpath(existing));
   const realPath = path.join(location.realPath, path.relative(existing, dataDirectory));
   const nothing = { nodeDirectories: [], hasNodeData: false, manifestText: null, secret: null };
-  return { ...location, ...nothing, realPath, isConfirmed, volume };
+  // The mount point itself may be missing, in which case the ancestor is outside its file system.
+  return { ...location, ...nothing, realPath, isUnmounted: await isUnmounted(realPath, readTable), isConfirmed, volume };
 }
 
 /**
@@ -187,10 +188,12 @@ async function readIfPresent(file: string): Promise<string | null> {
   }
 }
 
-async function isUnmounted(directory: string): Promise<boolean> {
-  const [fstab = '', mounts = ''] = await Promise.all(
-    ['/etc/fstab', '/proc/self/mounts'].map((file) => fs.readFile(file, 'utf8').catch(() => '')),
-  );
+function readMountTable(file: string): Promise<string> {
+  return fs.readFile(file, 'utf8').catch(() => '');
+}
+
+async function isUnmounted(directory: string, readTable = readMountTable): Promise<boolean> {
+  const [fstab, mounts] = await Promise.all([readTable('/etc/fstab'), readTable('/proc/self/mounts')]);
   return mounts !== '' && lacksMount(directory, fstab, mounts);
 }
 

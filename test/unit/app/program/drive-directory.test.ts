@@ -38,6 +38,13 @@ test('dht server creates its directory only on the file system that it inspected
   expect(fs.readdirSync(mountPoint)).toEqual([]);
 });
 
+test('a drive of dht server is unmounted if even its mount point in fstab is missing', async () => {
+  const mountPoint = `${fs.realpathSync(directory)}/a`;
+  const readTable = (file: string): Promise<string> =>
+    Promise.resolve(file === '/etc/fstab' ? `/dev/sdb ${mountPoint} xfs nofail` : '/dev/sda / xfs rw');
+  expect((await readVolumeDrive(`${mountPoint}/.dht`, readTable)).isUnmounted).toBe(true);
+});
+
 test('the confirmation of a new drive of dht server lasts until it has a manifest', async () => {
   const drive = `${directory}/.dht`;
   fs.writeFileSync(`${directory}/new-drive`, '');
