@@ -10,19 +10,19 @@ import { parseRequestTarget } from '../../api/http/request-target.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { RingView } from '../../node/status/node-service.ts';
+import { toleratesHostOutage } from './server/storage-class.ts';
 
 /**
  * Compose files and testcontainers start their clients as soon as the liveness check passes, so it fails until the node
  * is first ready. It passes after this time regardless, because a liveness probe must not kill a slow recovery.
  */
 export const LIVENESS_STARTUP_MS = 20_000;
-/** Fewer replicas have no quorum while one of them is down. */
-const MIN_FAULT_TOLERANT_REPLICAS = 3;
 /** These parameters address an object in a bucket named "minio". Others, such as a cache buster, are ignored. */
 const S3_QUERY = /(?:^|&)(?:X-Amz-Signature|Signature|versionId)=/;
 
 export type ClusterHealth = Pick<RingView, 'health' | 'causes' | 'replicas'> & {
   readonly members: readonly { readonly machine: string }[];
+  readonly coding?: { readonly parityShards: number } | undefined;
 };
 
 export interface HealthRoutesDeps {
@@ -95,7 +95,9 @@ function isReadable({ causes }: ClusterHealth): boolean {
 }
 
 /** The drives of a host stop together. An unlabeled node counts as a host. */
-function toleratesNodeOutage({ health, replicas, members }: ClusterHealth): boolean {
-  const hosts = new Set(members.map(({ machine }, index) => machine || index));
-  return health === 'healthy' && Math.min(replicas, hosts.size) >= MIN_FAULT_TOLERANT_REPLICAS;
+function toleratesNodeOutage({ health, replicas, members, coding }: ClusterHealth): boolean {
+  const hosts = Map.groupBy(members, ({ machine }, index) => machine || index);
+  const driveCounts = [...hosts.values()].map(({ length }) => length);
+  const parityShards = coding?.parityShards ?? replicas - 1;
+  return health === 'healthy' && toleratesHostOutage({ dataShards: replicas - parityShards, parityShards }, driveCounts);
 }

@@ -79,7 +79,7 @@ function listCodes(parity: number): readonly ErasureCode[] {
 }
 
 /** The shards are spread evenly over the hosts. A request needs k of them, and a majority. */
-function toleratesHostOutage(code: ErasureCode, driveCounts: readonly number[]): boolean {
+export function toleratesHostOutage(code: ErasureCode, driveCounts: readonly number[]): boolean {
   const width = getCodeWidth(code);
   const shardsPerHost = Math.min(code.parityShards, Math.floor((width - 1) / 2));
   return driveCounts.reduce((sum, count) => sum + Math.min(count, shardsPerHost), 0) >= width;

@@ -11,6 +11,7 @@ import { createFakeRequest } from '../../../support/fake-request.ts';
 
 const toMembers = (...machines: string[]): ClusterHealth['members'] => machines.map((machine) => ({ machine }));
 const HEALTHY: ClusterHealth = { health: 'healthy', causes: [], replicas: 3, members: toMembers('', '', '') };
+const CODED = { ...HEALTHY, replicas: 6, coding: { parityShards: 2 } };
 const CHECKS = ['live', 'ready', 'cluster', 'cluster/read', 'cluster?maintenance=true'];
 
 function createRoutes(overrides: Partial<MinioRoutesDeps> = {}): MinioRoutes {
@@ -49,6 +50,8 @@ test.each([
   ['a healthy cluster', HEALTHY, [200, 200, 200, 200, 200]],
   ['two nodes', { ...HEALTHY, members: toMembers('', '') }, [200, 200, 200, 200, 412]],
   ['two hosts', { ...HEALTHY, members: toMembers('a', 'a', 'b', 'b') }, [200, 200, 200, 200, 412]],
+  ['4+2 on even hosts', { ...CODED, members: toMembers('a', 'a', 'b', 'b', 'c', 'c') }, [200, 200, 200, 200, 200]],
+  ['4+2 on uneven hosts', { ...CODED, members: toMembers('a', 'a', 'a', 'b', 'b', 'c') }, [200, 200, 200, 200, 412]],
   ['a degraded cluster', withCause('degraded', 'maintenance'), [200, 200, 200, 200, 412]],
   ['full nodes', withCause('unavailable', 'writes-rejected'), [200, 200, 503, 200, 503]],
   ['a lost quorum', withCause('unavailable', 'no-quorum'), [200, 200, 503, 503, 503]],
