@@ -14,7 +14,7 @@ export interface AuthRecord {
   readonly revoked?: readonly string[];
   /** The revocations of the clusters whose configuration was imported. They never apply to the current key. */
   readonly imported?: readonly RevocationList[];
-  /** The fingerprint with which each node of `dht server` was last started, by node name. */
+  /** The fingerprint with which each node of `dht server` was last started, by a hash of its name. */
   readonly configured?: Readonly<Record<string, string>>;
   /** The last revoked key that became current again, and how often any has. */
   readonly reinstated?: { readonly fingerprint: string; readonly count: number };

@@ -8,7 +8,7 @@
  *
  * @see docs/operations/credentials.md
  */
-import { scryptSync } from 'node:crypto';
+import { hash, scryptSync } from 'node:crypto';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { elapsedMs, type MonotonicMs } from '../../common/domain/instant.ts';
 import { Sleeper } from '../../common/pacing/sleeper.ts';
@@ -321,10 +321,12 @@ function rotate(record: AuthRecord, fingerprint: string, legacy: string | undefi
 function register(record: AuthRecord, fingerprint: string, members: Members | null): AuthRecord | null {
   if (members === null) return null;
   const { current = fingerprint, revoked = [], reinstated } = record;
-  const configured = { ...record.configured, [members.self]: fingerprint };
-  const isUnanimous = members.all.every((name) => configured[name] === fingerprint);
+  // The full names of a large cluster would exceed the size limit of a document.
+  const toKey = (name: string): string => hash('sha256', name).slice(0, 16);
+  const configured = { ...record.configured, [toKey(members.self)]: fingerprint };
+  const isUnanimous = members.all.every((name) => configured[toKey(name)] === fingerprint);
   if (!isUnanimous || current === fingerprint || !revoked.includes(fingerprint))
-    return record.configured?.[members.self] === fingerprint ? null : { ...record, configured };
+    return record.configured?.[toKey(members.self)] === fingerprint ? null : { ...record, configured };
   return {
     ...record,
     configured,
