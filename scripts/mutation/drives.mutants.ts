@@ -15,7 +15,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['stray files count as a drive', '|| drive.hasNodeData', '|| drive.nodeDirectories.length > 0'],
     ['the mount point of a known drive is used', 'if (record !== undefined) return `but', 'if (false) return `but'],
     ['an unmounted file system is used', 'if (drive.isUnmounted)', 'if (false)'],
-    ['the root file system is used', 'drive.isOnRootDevice && hasDataDrive', 'false'],
+    ['the root file system is used', 'drive.isOnRootDevice && expectsDataDrive', 'false'],
     ['a malformed manifest is ignored', 'parseManifest(drive.manifestText) === null', 'false'],
     ['a copy of a node runs', 'if (rival !== undefined)', 'if (false)'],
     ['the port of a removed drive is reused', '[...nodes, ...holders].map', 'holders.map'],

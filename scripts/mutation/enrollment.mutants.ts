@@ -27,6 +27,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/integration/minio-cluster.slow.test.ts'],
     [['a revoked password admits a host', "verdict === 'current'", "verdict !== 'unknown'"]],
   ),
+  ...createMutants(
+    'src/app/program/drives/drive-plan.ts',
+    ['test/unit/app/program/drives.test.ts'],
+    [['a host with no drive mounted rebuilds on the root file system', 'expectsDataDrive || ', '']],
+  ),
   ...createMutants('src/app/program/drives/supervisor-link.ts', TESTS, [
     ['a stale revocation list admits a host', 'await node.authRequirement.refresh();', ''],
     ['a key that was never stored admits a host', 'node?.state.isProvisioned !== true', 'node === null'],

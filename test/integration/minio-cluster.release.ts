@@ -1,5 +1,6 @@
 /** Drills for `dht server` with several drives and hosts, on real processes. Part of the `minio-cluster` suite. */
 import * as fs from 'node:fs';
+import * as os from 'node:os';
 import * as path from 'node:path';
 import { expect, test } from '@jest/globals';
 import { directory } from '../support/program.ts';
@@ -91,4 +92,35 @@ test('three hosts with two drives each serve without one host, and rebuild it af
   expect(await replaced.waitUntilHealthy(6)).toMatchObject({ clusterId });
   await second.stop();
   await replaced.expectObject();
+});
+
+// /dev/shm stands in for a mounted drive.
+const isOnRootDevice = (file: string): boolean => fs.statSync(file).dev === fs.statSync('/').dev;
+const canMount = fs.existsSync('/dev/shm') && !isOnRootDevice('/dev/shm') && isOnRootDevice(os.tmpdir());
+const testWithMount = canMount ? test : test.skip;
+
+testWithMount('a host with no drive mounted stays out, and joins after a pool was removed', async () => {
+  const [a = 0, b = 0] = await reservePorts(2);
+  const mounted = fs.mkdtempSync('/dev/shm/dht-');
+  const toUrl = (name: string): string => `http://127.0.0.1:${a}${mounted}/${name}`;
+  const start = (port: number, urls: string[]): Host => new Host(port, urls, undefined, { DHT_REPLICAS: '1' });
+  try {
+    const first = start(a, ['old', 'new'].map(toUrl));
+    await first.waitUntilReady();
+    await first.store();
+    await first.removeNode(`${mounted}/old/.dht`);
+    await first.stop('SIGTERM');
+
+    // The remaining node keeps the second port, but the arguments now imply the first.
+    await start(a, [toUrl('new')]).waitUntilReady();
+    const urls = [toUrl('new'), ...toUrls([b])];
+    fs.mkdirSync(getDrive(b));
+    const unmounted = start(b, urls);
+    await unmounted.waitForText('it is on the root file system');
+    expect([await unmounted.program.exit, fs.readdirSync(getDrive(b))]).toEqual([1, []]);
+    fs.writeFileSync(path.join(getDrive(b), 'new-drive'), '');
+    await start(b, urls).expectObject();
+  } finally {
+    wipe(mounted);
+  }
 });

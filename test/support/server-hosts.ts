@@ -81,6 +81,17 @@ export class Host {
     return ring;
   }
 
+  /** Decommissions the node of a data directory. */
+  async removeNode(drive: string): Promise<void> {
+    const { adminPort } = await this.program.waitForLog('Supervisor listening');
+    const started = this.program.stderr.split('\n').find((line) => line.includes(`"drive":"${drive}","node"`));
+    const { node } = JSON.parse(started ?? '') as { node: string };
+    const variables = { DHT_ADMIN_URL: `http://127.0.0.1:${String(adminPort)}`, DHT_TOKEN: `admin:${this.#password}` };
+    const leave = new Program(['leave', node], variables);
+    expect([await leave.exit, leave.stderr]).toEqual([0, expect.any(String)]);
+    await this.waitForText('Drive can be removed');
+  }
+
   async store(): Promise<void> {
     expect((await this.send('PUT', '/bucket')).status).toBe(200);
     expect((await this.send('PUT', '/bucket/key', BODY)).status).toBe(200);

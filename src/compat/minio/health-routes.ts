@@ -99,5 +99,7 @@ function toleratesNodeOutage({ health, replicas, members, coding }: ClusterHealt
   const hosts = Map.groupBy(members, ({ machine }, index) => machine || index);
   const driveCounts = [...hosts.values()].map(({ length }) => length);
   const parityShards = coding?.parityShards ?? replicas - 1;
-  return health === 'healthy' && toleratesHostOutage({ dataShards: replicas - parityShards, parityShards }, driveCounts);
+  return (
+    health === 'healthy' && toleratesHostOutage({ dataShards: replicas - parityShards, parityShards }, driveCounts)
+  );
 }

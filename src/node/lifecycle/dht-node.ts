@@ -328,7 +328,9 @@ export class DhtNode implements NodeService {
   getMemberNames(): { readonly self: string; readonly all: readonly string[] } | null {
     const members = this.#components.member.driver.current()?.layout.members ?? [];
     const self = members.find(({ nodeId }) => nodeId === this.#components.store.nodeId);
-    return self === undefined || members.length === 1 ? null : { self: self.name, all: members.map(({ name }) => name) };
+    return self === undefined || members.length === 1
+      ? null
+      : { self: self.name, all: members.map(({ name }) => name) };
   }
 
   /** How many times a large upload counts toward the limit on concurrent ones. */

@@ -72,7 +72,14 @@ export async function readVolumeDrive(dataDirectory: string, readTable = readMou
   const realPath = path.join(location.realPath, path.relative(existing, dataDirectory));
   const nothing = { nodeDirectories: [], hasNodeData: false, manifestText: null, secret: null };
   // The mount point itself may be missing, in which case the ancestor is outside its file system.
-  return { ...location, ...nothing, realPath, isUnmounted: await isUnmounted(realPath, readTable), isConfirmed, volume };
+  return {
+    ...location,
+    ...nothing,
+    realPath,
+    isUnmounted: await isUnmounted(realPath, readTable),
+    isConfirmed,
+    volume,
+  };
 }
 
 /**

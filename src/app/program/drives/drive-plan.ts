@@ -62,7 +62,10 @@ export function parseManifest(text: string | null): Manifest | null {
 export function planDrives(settings: NodeSettings, drives: readonly Inspection[], current: Manifest | null): DrivePlan {
   const copies = drives.map((drive) => (drive.kind === 'readable' ? parseManifest(drive.manifestText) : null));
   const known = mergeManifests([current, ...copies]);
-  const findings = drives.map((drive) => ({ drive, finding: examineDrive(settings, drive, drives, known) }));
+  const findings = drives.map((drive) => ({
+    drive,
+    finding: examineDrive(settings, drive, hasDataDrive(drives), known),
+  }));
   const isUnused = known === null && findings.every(({ finding }) => finding.kind !== 'node');
   const hiding = findings.find(({ finding }) => finding.kind === 'unknown')?.drive.directory;
   const isNew = isUnused && hiding === undefined;
@@ -98,10 +101,16 @@ export function isUnusedHost(drives: readonly Inspection[]): boolean {
 /**
  * Returns why an unused host of `dht server` must not start. It needs all its drives, because the other hosts derive
  * their ports from the arguments, and because a missing one may hold a cluster.
+ *
+ * @param expectsDataDrive - Whether another host has one. Only that tells a wiped host from one with no drive mounted.
  */
-export function listFirstStartProblems(settings: NodeSettings, drives: readonly Inspection[]): readonly string[] {
+export function listFirstStartProblems(
+  settings: NodeSettings,
+  drives: readonly Inspection[],
+  expectsDataDrive = false,
+): readonly string[] {
   return drives.flatMap((drive) => {
-    const finding = examineDrive(settings, drive, drives, null);
+    const finding = examineDrive(settings, drive, expectsDataDrive || hasDataDrive(drives), null);
     return 'reason' in finding ? [`${drive.directory}: ${finding.reason}`] : [];
   });
 }
@@ -163,14 +172,14 @@ function findRival(holder: NodeRecord, holders: NodeRecord[], known: Manifest | 
 function examineDrive(
   settings: NodeSettings,
   drive: Inspection,
-  all: readonly Inspection[],
+  expectsDataDrive: boolean,
   known: Manifest | null,
 ): Finding {
   if (drive.kind === 'unreadable') return { kind: 'unknown', reason: drive.detail };
   const record = known?.nodes.find(({ directory }) => directory === drive.directory);
   // A node directory proves nothing: an upload in flight during an unmount recreates it on the mount point.
   const isPresent = drive.isConfirmed || drive.manifestText !== null || drive.hasNodeData;
-  const suspicion = isPresent ? null : suspectMountPoint(drive, all, record);
+  const suspicion = isPresent ? null : suspectMountPoint(drive, expectsDataDrive, record);
   if (suspicion !== null) {
     const file = `${drive.volume?.directory ?? drive.directory}/${CONFIRMATION_FILE}`;
     const advice = `Mount the drive. If this is a new drive, run: touch ${file}`;
@@ -195,13 +204,17 @@ function identifyNode(host: string, names: readonly string[], record: NodeRecord
 /** Returns why an empty directory may be the mount point of an absent drive, or null. */
 function suspectMountPoint(
   drive: DriveContents,
-  all: readonly Inspection[],
+  expectsDataDrive: boolean,
   record: NodeRecord | undefined,
 ): string | null {
   if (record !== undefined) return `but it held the node with port ${record.port}`;
   if (drive.isUnmounted) return 'and its file system in /etc/fstab is not mounted';
-  const hasDataDrive = all.some((other) => other.kind === 'readable' && !other.isOnRootDevice);
-  return drive.isOnRootDevice && hasDataDrive ? 'and it is on the root file system' : null;
+  return drive.isOnRootDevice && expectsDataDrive ? 'and it is on the root file system' : null;
+}
+
+/** Whether any directory is outside the root file system. */
+export function hasDataDrive(drives: readonly Inspection[]): boolean {
+  return drives.some((drive) => drive.kind === 'readable' && !drive.isOnRootDevice);
 }
 
 /** Returns each group of directories that share a device, and so fail together. */

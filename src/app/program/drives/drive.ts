@@ -143,7 +143,8 @@ export class Drive {
     this.send({ kind: 'check-root-key', id });
     const verdict = await new Sleeper(this.#deps.clock).withTimeout(promise, ROOT_KEY_CHECK_TIMEOUT_MS);
     this.#rootKeyChecks.delete(id);
-    return verdict === 'current' && secret !== null ? { secret } : { isRevoked: verdict === 'revoked' };
+    const seed = this.#name ?? undefined;
+    return verdict === 'current' && secret !== null ? { secret, seed } : { isRevoked: verdict === 'revoked' };
   }
 
   /** Records why the node cannot start. */

@@ -4,7 +4,7 @@ import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import { findDirectoryOverlap, listDataDirectories } from '../../config/data-directories.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { formatAddress } from '../../../common/domain/node-address.ts';
+import { formatAddress, parseAddress } from '../../../common/domain/node-address.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
@@ -12,12 +12,13 @@ import type { Random } from '../../../common/ports/random.ts';
 import { selectVolume, type ServerOptions } from '../../../compat/minio/server/server-plan.ts';
 import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts';
 import type { Connection } from '../../../platform/runtime/supervised-process.ts';
-import type { Grant } from '../enrollment/enrollment-rules.ts';
+import type { Admission, Grant } from '../enrollment/enrollment-rules.ts';
 import type { EnrollingDrives, EnrollmentOptions } from '../enrollment/enrollment.ts';
 import { Drive } from './drive.ts';
 import {
   deriveNodeSettings,
   findSharedDevices,
+  hasDataDrive,
   isUnusedHost,
   listFirstStartProblems,
   markBootstrapped,
@@ -60,11 +61,11 @@ export type Enroll = (
   scope: TaskScope,
   drives: EnrollingDrives,
   found: Pick<EnrollmentOptions, 'storedSecret' | 'isUnused'>,
-) => Promise<string | null>;
+) => Promise<Admission | null>;
 
 export class Supervisor implements EnrollingDrives {
   readonly proxyToken: string;
-  readonly #settings: NodeSettings;
+  #settings: NodeSettings;
   readonly #deps: SupervisorDeps;
   readonly #drives: readonly Drive[];
   #manifest: Manifest | null = null;
@@ -73,6 +74,7 @@ export class Supervisor implements EnrollingDrives {
   #connectionCount = 0;
   #hasMember = false;
   #hasCluster = false;
+  #hasDataDrive = false;
   #isProvisioned = false;
   #hasFatalFailure = false;
   #isReconciling = false;
@@ -119,7 +121,7 @@ export class Supervisor implements EnrollingDrives {
 
   async requestGrant(): Promise<Grant> {
     const drive = this.#selectNext();
-    return drive?.state === 'ready' ? await drive.requestGrant() : {};
+    return drive?.state === 'ready' ? { ...(await drive.requestGrant()), hasDataDrive: this.#hasDataDrive } : {};
   }
 
   listStatuses(): readonly DriveStatus[] {
@@ -188,23 +190,25 @@ export class Supervisor implements EnrollingDrives {
   async #prepareServer(initial: readonly Inspection[]): Promise<readonly Inspection[] | null> {
     const { enroll } = this.#deps;
     const isUnused = this.#checkFirstStart(initial);
-    if (enroll !== undefined) {
-      this.#secret = await enroll(this.#scope, this, { storedSecret: findStoredSecret(initial), isUnused });
-      if (this.#secret === null) return null;
-    }
+    this.#hasDataDrive = hasDataDrive(initial);
+    const admission = await enroll?.(this.#scope, this, { storedSecret: findStoredSecret(initial), isUnused });
+    if (admission === null) return null;
+    this.#secret = admission?.secret ?? null;
+    const seed = parseAddress(admission?.seed ?? '');
+    if (seed !== null) this.#settings = { ...this.#settings, join: [...this.#settings.join, seed] };
     if (!isUnused && findStoredSecret(initial) !== null) return initial;
     // The wait may have been long.
     const inspections = await this.#inspect();
-    if (!this.#checkFirstStart(inspections)) return inspections;
+    if (!this.#checkFirstStart(inspections, admission?.hasDataDrive)) return inspections;
     for (const [index, inspection] of inspections.entries())
       if (inspection.kind === 'readable') await this.#drives[index]?.setUp(inspection);
     return await this.#inspect();
   }
 
   /** Returns whether the host is unused. @throws DhtError if it is, and a drive is not usable. */
-  #checkFirstStart(inspections: readonly Inspection[]): boolean {
+  #checkFirstStart(inspections: readonly Inspection[], expectsDataDrive?: boolean): boolean {
     if (!isUnusedHost(inspections)) return false;
-    const problems = listFirstStartProblems(this.#settings, inspections);
+    const problems = listFirstStartProblems(this.#settings, inspections, expectsDataDrive);
     if (problems.length === 0) return true;
     throw new DhtError('DHT_ERR_DISK_FAILED', `the first start needs all drives. ${problems.join('. ')}`);
   }

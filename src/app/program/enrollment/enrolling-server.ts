@@ -88,10 +88,10 @@ export async function prepareEnrollment(
   const tls = await watchGatewayTls(settings, { scope: waitingScope, files, log }, (it) => waiting?.renewTls(it));
   waiting = await startWaitingServer(clock, new RequestIds(random), tls);
   const enroll: Enroll = async (scope, drives, found) => {
-    const secret = await new Enrollment({ ...deps, scope, drives }, { ...options, ...found }).start();
+    const admission = await new Enrollment({ ...deps, scope, drives }, { ...options, ...found }).start();
     waitingScope.stop();
     void waiting.close(0);
-    return secret;
+    return admission;
   };
   return { enroll, serveWaiting: (connection) => waiting.adopt(connection) };
 }

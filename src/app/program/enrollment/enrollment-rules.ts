@@ -23,9 +23,15 @@ export const replySchema = z.object({
   /** The text of the secret file. */
   secret: z.string().optional(),
   isRevoked: z.boolean().optional(),
+  /** The member that confirmed the root key. After a pool is removed, no member may have a listed port. */
+  seed: z.string().optional(),
+  /** Whether the host is a member with a drive outside the root file system. */
+  hasDataDrive: z.boolean().optional(),
 });
 export type EnrollmentReply = z.infer<typeof replySchema>;
-export type Grant = Pick<EnrollmentReply, 'secret' | 'isRevoked'>;
+export type Grant = Pick<EnrollmentReply, 'secret' | 'isRevoked' | 'seed' | 'hasDataDrive'>;
+/** The cluster secret, and what the host that sent it has reported. */
+export type Admission = Grant & { readonly secret: string };
 
 /** The result of asking the listed host `name`. */
 export type Contact = { readonly name: string } & ({ readonly reply: EnrollmentReply } | { readonly failure: string });
@@ -59,8 +65,9 @@ export function assessRound(local: LocalHost, contacts: readonly Contact[]): Rou
 }
 
 /** A stale address may lead to a host of another cluster with the same root credentials, whose secret is ignored. */
-export function findSecret(contact: Contact): string | null {
-  return 'reply' in contact && contact.reply.name === contact.name ? (contact.reply.secret ?? null) : null;
+export function findAdmission(contact: Contact): Admission | null {
+  const reply = 'reply' in contact && contact.reply.name === contact.name ? contact.reply : null;
+  return reply?.secret === undefined ? null : { ...reply, secret: reply.secret };
 }
 
 function findObstacle(local: LocalHost, contact: Contact): string | null {

@@ -15,10 +15,11 @@ import { parseClusterSecret, type TransportKeys } from '../../../platform/runtim
 import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
 import {
   assessRound,
-  findSecret,
+  findAdmission,
   isForming,
   replySchema,
   requestSchema,
+  type Admission,
   type Contact,
   type EnrollmentReply,
   type EnrollmentRequest,
@@ -71,7 +72,7 @@ export class Enrollment {
   readonly #digest: string;
   /** The hosts whose last verdict was that the credentials differ. */
   readonly #mismatches = new Set<string>();
-  #secret: string | null;
+  #admission: Admission | null;
   #absentAtMs = -Infinity;
   #openRequests = 0;
   #lastReport: { readonly detail: string; readonly atMs: number };
@@ -82,7 +83,7 @@ export class Enrollment {
     this.#keys = new PasswordKeys(deps, options.rootKey);
     this.#salt = deps.random.hex(SALT_BYTES);
     this.#digest = hash('sha256', options.configuration);
-    this.#secret = options.storedSecret;
+    this.#admission = options.storedSecret === null ? null : { secret: options.storedSecret };
     this.#lastReport = { detail: '', atMs: deps.scope.clock.monotonicNow() };
   }
 
@@ -92,7 +93,7 @@ export class Enrollment {
    * @returns The cluster secret as soon as this host has it, or null if the scope stops first.
    * @throws A system error if the port cannot be bound.
    */
-  async start(): Promise<string | null> {
+  async start(): Promise<Admission | null> {
     const { scope, log, drives, createNetwork } = this.#deps;
     const { listenHost, self, hosts } = this.#options;
     const network = createNetwork({
@@ -101,20 +102,20 @@ export class Enrollment {
     });
     const listener = await network.listen(listenHost, self.enrollment.port, (stream) => void this.#serve(stream));
     scope.onStop(() => void listener.close());
-    if (this.#secret === null)
+    if (this.#admission === null)
       log.info('Contacting the other hosts', { host: self.name, hosts: hosts.length, port: listener.port });
     let rounds = 0;
     const poll = async (): Promise<number> => {
-      if (this.#secret === null || (!drives.hasSeenCluster && drives.areNodesEmpty)) await this.#runRound(network);
+      if (this.#admission === null || (!drives.hasSeenCluster && drives.areNodesEmpty)) await this.#runRound(network);
       return ++rounds < POLL.fastRounds ? POLL.fastMs : POLL.slowMs;
     };
     scope.every(POLL.fastMs, 'enrollment', poll, { startsNow: true });
-    await scope.waitUntil(() => this.#secret !== null, POLL.fastMs / 4);
-    return scope.isStopped ? null : this.#secret;
+    await scope.waitUntil(() => this.#admission !== null, POLL.fastMs / 4);
+    return scope.isStopped ? null : this.#admission;
   }
 
   #getState(): HostState {
-    if (this.#secret === null) return this.#options.isUnused ? 'blank' : 'used';
+    if (this.#admission === null) return this.#options.isUnused ? 'blank' : 'used';
     return this.#deps.drives.areNodesEmpty ? 'empty' : 'used';
   }
 
@@ -123,22 +124,24 @@ export class Enrollment {
     const { hosts, self } = this.#options;
     const startedAtMs = scope.clock.monotonicNow();
     const others = hosts.filter(({ name }) => name !== self.name);
-    const contacts = await Promise.all(others.map((host) => this.#contact(network, host).then((it) => this.#adopt(it))));
+    const contacts = await Promise.all(
+      others.map((host) => this.#contact(network, host).then((it) => this.#adopt(it))),
+    );
     const local = { state: this.#getState(), digest: this.#digest, isFirst: hosts[0]?.name === self.name };
     const { isClusterAbsent, mayGenerate, obstacles } = assessRound(local, contacts);
     if (isClusterAbsent) this.#absentAtMs = startedAtMs;
-    if (this.#secret !== null) return;
+    if (this.#admission !== null) return;
     if (!mayGenerate)
       return this.#report(obstacles.join('; ') || 'all hosts are new, and the first has yet to reach them all');
-    this.#secret = `${random.hex(SECRET_BYTES)}\n`;
+    this.#admission = { secret: `${random.hex(SECRET_BYTES)}\n` };
     log.info('Generated the cluster secret, because all hosts are new');
   }
 
   /** Does not wait for the round: this host would still reply `blank`, and so permit a second secret. */
   #adopt(contact: Contact): Contact {
-    if (this.#secret !== null) return contact;
-    this.#secret = findSecret(contact);
-    if (this.#secret !== null) this.#deps.log.info('Received the cluster secret from another host');
+    if (this.#admission !== null) return contact;
+    this.#admission = findAdmission(contact);
+    if (this.#admission !== null) this.#deps.log.info('Received the cluster secret from another host');
     return contact;
   }
 
@@ -155,7 +158,7 @@ export class Enrollment {
 
   /** Never rejects. */
   async #contact(network: ByteNetwork, { name, enrollment }: ListedHost): Promise<Contact> {
-    const request = { name: this.#options.self.name, salt: this.#salt, needsSecret: this.#secret === null };
+    const request = { name: this.#options.self.name, salt: this.#salt, needsSecret: this.#admission === null };
     let stream: ByteStream | undefined;
     try {
       stream = await network.dial(enrollment, DIAL_TIMEOUT_MS);
@@ -207,10 +210,10 @@ export class Enrollment {
 
   async #decideGrant({ name }: EnrollmentRequest, remote: string): Promise<Grant> {
     const { scope, log, drives } = this.#deps;
-    if (this.#secret === null) return {};
+    if (this.#admission === null) return {};
     const absenceAgeMs = scope.clock.monotonicNow() - this.#absentAtMs;
     const grant = isForming(drives.hasSeenCluster, absenceAgeMs)
-      ? { secret: this.#secret }
+      ? { secret: this.#admission.secret }
       : await drives.requestGrant();
     if (grant.secret !== undefined) log.info('Sent the cluster secret to a host', { host: name, remote });
     return grant;

@@ -232,3 +232,9 @@ test('the first start of dht server needs every drive', () => {
   expect([isUnusedHost(drives), isUnusedHost([...drives, used('/e', 7400, null)])]).toEqual([true, false]);
   expect(listFirstStartProblems(DEFAULT_SETTINGS, drives)).toEqual(['/b: EIO', blocked('fstab'), blocked('writable')]);
 });
+
+test('an unused host on the root file system needs a confirmation if another host has a data drive', () => {
+  const drives = [empty('/a', { isOnRootDevice: true }), empty('/b', { isOnRootDevice: true, isConfirmed: true })];
+  expect(listFirstStartProblems(DEFAULT_SETTINGS, drives)).toEqual([]);
+  expect(listFirstStartProblems(DEFAULT_SETTINGS, drives, true)).toEqual([blocked('root file system')]);
+});

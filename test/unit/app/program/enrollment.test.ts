@@ -4,7 +4,7 @@ import { checkRootKey } from '../../../../src/app/program/drives/supervisor-link
 import {
   ABSENCE_VALID_MS,
   assessRound,
-  findSecret,
+  findAdmission,
   isForming,
   type Contact,
   type EnrollmentReply,
@@ -53,11 +53,11 @@ describe('a round', () => {
 
   test('adopts the secret of a host that does not list this one yet', () => {
     const member = reply({ state: 'used', digest: 'before the new pool', secret: SECRET });
-    expect(findSecret(member)).toBe(SECRET);
+    expect(findAdmission(member)?.secret).toBe(SECRET);
   });
 
   test('ignores the secret of a host that has inherited a listed address', () => {
-    expect(findSecret(reply({ name: 'b.staging', state: 'used', secret: SECRET }))).toBeNull();
+    expect(findAdmission(reply({ name: 'b.staging', state: 'used', secret: SECRET }))).toBeNull();
   });
 
   test('that found no cluster counts only briefly, and only until a node has one', () => {
@@ -148,7 +148,8 @@ describe('over TLS', () => {
     };
     const self = hosts[index] as (typeof hosts)[number];
     const options = { hosts, self, configuration: '', rootKey: ROOT_KEY, listenHost: '127.0.0.1' };
-    return new Enrollment(deps, { ...options, storedSecret: isMember ? SECRET : null, isUnused: !isMember }).start();
+    const found = { storedSecret: isMember ? SECRET : null, isUnused: !isMember };
+    return new Enrollment(deps, { ...options, ...found }).start().then((admission) => admission?.secret ?? null);
   }
 
   test('new hosts agree on a random secret', async () => {
