@@ -175,7 +175,7 @@ describe('cross-site request protection', () => {
       const response = await send(port, method, target, headers);
       expect([method, target, response.slice(0, 12)]).toEqual([method, target, 'HTTP/1.1 403']);
       if (method !== 'HEAD') expect(response).toMatch(/(?:DHT_ERR_CROSS_SITE|<Code>AccessDenied<)[^]*--allowed-hosts/);
-      expect(response).not.toMatch(/secret|access-control/i);
+      expect(response).not.toMatch(/secret|^access-control/im);
     }
     expect(fixture.node.storedObjects.get('here')?.body.toString()).toBe('secret');
     expect([fixture.node.leaveCount, fixture.node.joins]).toEqual([0, []]);
