@@ -323,7 +323,7 @@ export interface RegisterStore {
   getPin(bodyId: BodyId): ShardPin | null;
   /** Returns the name of a register that has a pinned shard, or null. */
   getPinnedName(key: ObjectKey): string | null;
-  /** Ends a pin, if it exists. For a shard, the caller must check C4 in the same synchronous step. A copy is deleted. */
+  /** Ends a pin, if it exists. For a shard, the caller must check C4 in the same synchronous step. */
   releasePin(key: ObjectKey, bodyId: BodyId, release: PinRelease): Promise<void>;
   /** The number of pins at which `pinShard` refuses new ones. */
   readonly pinsMax: number;

@@ -25,7 +25,7 @@ import type { Random } from '../../common/ports/random.ts';
 import type { ClusterTime } from '../../common/ports/cluster-time.ts';
 import type { PeerReply, RequestOf } from '../../rpc/protocol/message.ts';
 import type { ViewSource } from '../../cluster/ring/cluster-view.ts';
-import type { NodeStateStore, RegisterStore } from '../../storage/register-store.ts';
+import type { NodeStateStore } from '../../storage/register-store.ts';
 import type { VerifyResult } from '../../storage/scrub.ts';
 import { AntiEntropy, type AntiEntropyOptions } from './anti-entropy.ts';
 import type { RangeSyncOptions } from './range-sync.ts';
