@@ -37,7 +37,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants(
     'src/iam/identity/identities.ts',
     ['test/integration/own-keys.test.ts'],
-    [['a deleted user creates a key for a successor', 'getUserId(creator) !== ownerId', 'false']],
+    [
+      ['a deleted user creates a key for a successor', 'getUserId(creator) !== ownerId', 'false'],
+      ["a change lands on another user's key with the same ID", '!isOwnedBy(key, owner)', 'false'],
+    ],
   ),
   ...createMutants(
     'src/api/v1/bucket-handlers.ts',

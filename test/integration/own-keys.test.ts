@@ -1,5 +1,5 @@
 /** What a key that users create for themselves can do. access-matrix.test.ts covers who may create one. */
-import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../src/common/domain/assert.ts';
 import type { NewKeyJson } from '../../src/common/domain/api-types.ts';
 import { MAX_SELF_SERVICE_KEYS_PER_HOUR, type Credential } from '../../src/iam/identity/identities.ts';
@@ -44,6 +44,21 @@ test('a deleted user, whom another node may still cache, has no access to the ke
   expect([await identities.isCurrentUser(deleted), await identities.isKeyOf(deleted, id)]).toEqual([false, false]);
   const creation = identities.createKey('anna', { credential: null, expiresMs: null, selfServiceUser: deleted });
   await expect(creation).rejects.toMatchObject({ code: 'DHT_ERR_FORBIDDEN' });
+});
+
+test.each([
+  ['PATCH', '{"expires":null}'],
+  ['DELETE', ''],
+])("%s spares another user's key that got the ID after the request was authorized", async (method, body) => {
+  const { identities } = gateway;
+  const credential = { id: 'shared', secret: 'chosen-secret' };
+  await gateway.addUser('bob');
+  jest.spyOn(identities, 'isKeyOf').mockImplementationOnce(async () => {
+    await identities.createKey('bob', { credential, expiresMs: 1 });
+    return true;
+  });
+  expect((await gateway.send(method, '/v1/keys/shared', { credential: anna, body })).status).toBe(403);
+  expect(await identities.describeKey('shared')).toMatchObject({ user: 'bob', expiresMs: 1 });
 });
 
 test('a user cannot create and delete keys without limit', async () => {

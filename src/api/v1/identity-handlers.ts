@@ -95,9 +95,12 @@ function implementKeys(identities: Identities): Implementation[] {
     implement(operations.UpdateAccessKey, async ({ targetAccessKeyId, body: { expires, ...attributes } }, context) => {
       const { policy, isDisabled } = attributes;
       auditChange(context, { policy: policy && 'inline', isDisabled, expires });
-      return toKeyJson(await identities.updateKey(targetAccessKeyId, { ...attributes, expiresMs: expires }));
+      const change = { ...attributes, expiresMs: expires };
+      return toKeyJson(await identities.updateKey(targetAccessKeyId, change, getSelfServiceUser(context)));
     }),
-    implement(operations.DeleteAccessKey, ({ targetAccessKeyId }) => identities.deleteKey(targetAccessKeyId)),
+    implement(operations.DeleteAccessKey, ({ targetAccessKeyId }, context) =>
+      identities.deleteKey(targetAccessKeyId, getSelfServiceUser(context)),
+    ),
   ];
 }
 

@@ -53,8 +53,11 @@ export interface AccessKeyStoreDeps {
   readonly log: Log;
 }
 
-/** A key whose user was deleted is `orphaned`. One that has left the declaration is `undeclared`, and may return. */
-export type KeyDeletionReason = 'orphaned' | 'undeclared';
+/**
+ * A key is `revoked` by its user, and `orphaned` if its user was deleted. One that has left the declaration is
+ * `undeclared`, and may return.
+ */
+export type KeyDeletionReason = 'revoked' | 'orphaned' | 'undeclared';
 
 /** The `declared.revision` of a key that has been created, but is still expired. */
 export const INERT_REVISION = 0;
@@ -138,7 +141,17 @@ export class AccessKeyStore {
   deleteIfUnchanged(document: Document, reason: KeyDeletionReason): Promise<boolean> {
     const key = parseKey(document);
     // A stale node can leave an inert key behind, whose secret no administrator has revoked.
-    return this.#delete(key, ifUnchanged(document), reason === 'orphaned' && key.declared?.revision !== INERT_REVISION);
+    const revokesSecret = reason !== 'undeclared' && key.declared?.revision !== INERT_REVISION;
+    return this.#delete(key, ifUnchanged(document), revokesSecret);
+  }
+
+  /** Spares a key that another user has created with the same ID since this one was read. */
+  async deleteIfSameUser({ id, user, userId }: StoredKey, reason: KeyDeletionReason): Promise<void> {
+    for (;;) {
+      const document = await this.#deps.documents.read(KEY_PREFIX + id);
+      if (document === null || parseKey(document).userId !== userId || parseKey(document).user !== user) return;
+      if (await this.deleteIfUnchanged(document, reason)) return;
+    }
   }
 
   /** Deletes the keys of a deleted user. Spares those of a new user who has taken the name since. */
@@ -149,7 +162,7 @@ export class AccessKeyStore {
     // Read the user after the keys, because the owner of a key is created before it.
     const currentId = await findCurrentUserId();
     const orphans = keys.filter((key) => (key.userId ?? key.user) !== currentId);
-    await pMap(orphans, (key) => this.#deleteOrphan(key), { concurrency: DELETE_CONCURRENCY });
+    await pMap(orphans, (key) => this.deleteIfSameUser(key, 'orphaned'), { concurrency: DELETE_CONCURRENCY });
     // An entry without a key may belong to a key that the new user is creating.
     if (currentId !== null) return;
     const indexed = new Set(keys.map(toEntryName));
@@ -162,15 +175,6 @@ export class AccessKeyStore {
     if (!isUseDue(lastUsedMs, nowMs) || this.#unrecordedUses.has(id)) return;
     this.#unrecordedUses.set(id, nowMs);
     if (this.#unrecordedUses.size === 1) void this.#writeUses();
-  }
-
-  /** A new user may have created a key with the same ID since the orphan was read. */
-  async #deleteOrphan({ id, userId }: StoredKey): Promise<void> {
-    for (;;) {
-      const document = await this.#deps.documents.read(KEY_PREFIX + id);
-      if (document === null || parseKey(document).userId !== userId) return;
-      if (await this.deleteIfUnchanged(document, 'orphaned')) return;
-    }
   }
 
   /** @param revokesSecret - Keeps the next revision of the declaration from bringing the key back. */

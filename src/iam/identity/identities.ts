@@ -427,7 +427,7 @@ export class Identities {
   /** Bypasses the cache. */
   async isKeyOf(user: User, id: string): Promise<boolean> {
     const key = KEY_ID.test(id) ? await this.#keys.read(id) : null;
-    return key?.user === user.name && (key.userId ?? key.user) === getUserId(user);
+    return key !== null && isOwnedBy(key, user);
   }
 
   /** Returns a stored key without its secret, even if it has expired or is disabled. Bypasses the cache. */
@@ -439,11 +439,13 @@ export class Identities {
   /**
    * Applies the change atomically. It takes effect on every node within five seconds.
    *
+   * @param owner - See `checkOwner`.
    * @throws DhtError DHT_ERR_NOT_FOUND, or DHT_ERR_REQUEST_INVALID for an invalid value or the root key.
    */
-  async updateKey(id: string, change: KeyChange): Promise<KeyView> {
+  async updateKey(id: string, change: KeyChange, owner: User | null = null): Promise<KeyView> {
     validateAttributes(change);
     const apply = (key: StoredKey): StoredKey => {
+      checkOwner(key, owner);
       if (key.user === ROOT) throw invalidRequestError('The root key cannot be changed.');
       const { policy: _policy, isDisabled: _isDisabled, name: _name, description: _description, ...rest } = key;
       const { expiresMs = key.expiresMs } = change;
@@ -463,11 +465,17 @@ export class Identities {
   /**
    * Replaces the secret of a key, unless it has been deleted or no longer has the previous secret.
    *
+   * @param owner - See `checkOwner`.
    * @throws DhtError DHT_ERR_REQUEST_INVALID, or DHT_ERR_CONFLICT for a declared key.
    */
-  async replaceSecret({ id, secret: previousSecret }: Credential, secret: string): Promise<void> {
+  async replaceSecret(
+    { id, secret: previousSecret }: Credential,
+    secret: string,
+    owner: User | null = null,
+  ): Promise<void> {
     validateSecret(secret);
     const key = secret === previousSecret ? null : await this.#keys.read(id);
+    if (key !== null) checkOwner(key, owner);
     // The next revision would bring back the previous secret, which may have leaked.
     if (key?.declared !== undefined)
       throw new DhtError('DHT_ERR_CONFLICT', `Access key ${id} is declared. Change its secretKeyFile instead.`);
@@ -508,14 +516,18 @@ export class Identities {
   /**
    * Revokes an access key and its console sessions. Takes effect on every node within five seconds.
    *
+   * @param owner - See `checkOwner`.
    * @throws DhtError DHT_ERR_REQUEST_INVALID for the root key, which the nodes' configuration would keep valid.
    */
-  async deleteKey(id: string): Promise<void> {
+  async deleteKey(id: string, owner: User | null = null): Promise<void> {
     if (!KEY_ID.test(id)) return;
     const key = await this.#keys.read(id);
     const isRoot = key === null ? id === this.#deps.rootKey()?.id : key.user === ROOT;
     if (isRoot && (await this.findKey(id)) !== null) throw rootKeyDeletionError();
-    await this.#keys.delete(id);
+    if (owner === null) return await this.#keys.delete(id);
+    if (key === null) return;
+    checkOwner(key, owner);
+    await this.#keys.deleteIfSameUser(key, 'revoked');
   }
 
   /** Returns false if the key has changed since it was read. */
@@ -599,6 +611,21 @@ export class Identities {
 /** The associated data of an encrypted secret. Stored keys depend on it. */
 export function toSecretContext(id: string): string {
   return `\0key/${id}`;
+}
+
+function isOwnedBy({ user: name, userId = name }: StoredKey, user: User): boolean {
+  return name === user.name && userId === getUserId(user);
+}
+
+/**
+ * Key IDs can be reused, so a self-service change must check the very record that it replaces.
+ *
+ * @param owner - The user who must own the key, or null for an administrator's change.
+ * @throws DhtError DHT_ERR_FORBIDDEN
+ */
+function checkOwner(key: StoredKey, owner: User | null): void {
+  if (owner !== null && !isOwnedBy(key, owner))
+    throw new DhtError('DHT_ERR_FORBIDDEN', `Access denied: access key ${key.id} belongs to another user.`);
 }
 
 function toKeyView(key: StoredKey): KeyView {

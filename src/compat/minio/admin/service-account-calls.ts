@@ -100,7 +100,10 @@ export const SERVICE_ACCOUNT_CALLS = {
     access: KEY_ACCESS,
     query: accessKeyQuery,
     status: 204,
-    run: async (request) => await request.services.identities.deleteKey((await requireServiceAccount(request)).id),
+    run: async (request) => {
+      const { id } = await requireServiceAccount(request);
+      await request.services.identities.deleteKey(id, request.selfServiceUser);
+    },
   }),
   'GET info-service-account': describeCall,
   'GET info-access-key': describeCall,
@@ -167,8 +170,8 @@ async function updateServiceAccount(request: KeyRequest): Promise<void> {
   validateAttributes(change);
   request.audit({ change: describeChange({ ...change, secret: secret || undefined }) });
   const key = secret === '' ? null : await identities.readKey(id);
-  if (key !== null) await identities.replaceSecret(key, secret);
-  await identities.updateKey(id, change);
+  if (key !== null) await identities.replaceSecret(key, secret, request.selfServiceUser);
+  await identities.updateKey(id, change, request.selfServiceUser);
 }
 
 /** Omits string values, which may be secret or long. */

@@ -52,6 +52,22 @@ async function tryObject(credential: Credential, method = 'GET'): Promise<number
 }
 
 describe('authorization', () => {
+  test.each([
+    ['POST update-service-account', { body: { newSecretKey: 'stolen-secret' } }],
+    ['POST update-service-account', { body: { newStatus: 'off' } }],
+    ['DELETE delete-service-account', {}],
+  ])("%s spares another user's key that got the ID after the call was authorized (%j)", async (line, init) => {
+    const { identities } = api;
+    await addUser(ANNA);
+    await identities.saveUser({ name: 'bob', ...NO_PERMISSIONS }, 'create');
+    jest.spyOn(identities, 'isKeyOf').mockImplementationOnce(async () => {
+      await identities.createKey('bob', { credential: ROBOT, expiresMs: null });
+      return true;
+    });
+    expect((await api.call(`${line}?accessKey=robot`, { ...init, credential: ANNA })).status).toBe(403);
+    expect(await identities.findKey(ROBOT.id)).toMatchObject(ROBOT);
+  });
+
   test('every call is denied, before any key derivation, to all but unrestricted administrators', async () => {
     await addUser(ANNA);
     await attach('readwrite');
