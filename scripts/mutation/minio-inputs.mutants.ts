@@ -6,6 +6,11 @@ const TESTS = ['test/integration/s3-minio-inputs.test.ts'];
 export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/iam/access/policy.ts', TESTS, [
     ['slash: a Deny covers only one name', 'isNotResource ? !isDeny : isDeny', 'false'],
+    [
+      'slash: a Deny misses a key with repeated slashes',
+      'mapText(pattern, mergeSlashes)',
+      "mapText(pattern, (text) => text.replace('//', '/'))",
+    ],
     ['slash: an Allow covers both names', 'isNotResource ? !isDeny : isDeny', 'true'],
   ]),
   ...createMutants('src/model/objects/authorizer.ts', TESTS, [

@@ -318,19 +318,35 @@ describe('a leading slash', () => {
     expect(await getStatus('GET', `${bucket}//a`)).toBe(200);
   });
 
-  test('once dropped, makes dht node in the same cluster apply a Deny to both names', async () => {
-    const bucket = await createBucket();
-    await putPolicy(bucket, {}, { Effect: 'Deny', Resource: `arn:aws:s3:::${bucket.slice(1)}//secret/*` });
-    const { buckets, reader } = gateway.store;
-    const node = new Authorizer({ buckets, reader, isSingleNode: () => true, dropsLeadingSlash: false });
-    const query = { principal: ANONYMOUS, action: 's3:GetObject', conditionValues: () => [] } as const;
-    const isAllowed = async (): Promise<boolean> =>
-      (await node.authorize(query, await buckets.get(bucket.slice(1)), 'secret/a')) !== null;
-    expect(await getStatus('PUT', `${bucket}//secret/a`)).toBe(403);
-    expect(await isAllowed()).toBe(true);
-    await expectOk('PUT', `${bucket}//secret/a`);
-    expect(await isAllowed()).toBe(false);
-  });
+  test.each(['/a//*', '/*//b', 'a/b'])(
+    'gets around no Deny of %s with the inner slashes that it loses',
+    async (key) => {
+      const bucket = await createBucket();
+      await expectOk('PUT', `${bucket}//a//b`);
+      await putPolicy(bucket, {}, { Effect: 'Deny', Resource: `arn:aws:s3:::${bucket.slice(1)}/${key}` });
+      expect(await getStatus('GET', `${bucket}//a//b`)).toBe(403);
+      await putLiteral(bucket, '/a//b');
+      expect([await getStatus('GET', `${bucket}//a//b`), await getStatus('GET', `${bucket}/a`)]).toEqual([403, 200]);
+    },
+  );
+
+  test.each([false, true])(
+    'once uploaded, makes dht node apply a Deny to both names (stored: %s)',
+    async (isStored) => {
+      const bucket = await createBucket();
+      if (isStored) await putLiteral(bucket, '/secret/a');
+      await putPolicy(bucket, {}, { Effect: 'Deny', Resource: `arn:aws:s3:::${bucket.slice(1)}//secret/*` });
+      const { buckets, reader } = gateway.store;
+      const node = new Authorizer({ buckets, reader, isSingleNode: () => true, dropsLeadingSlash: false });
+      const query = { principal: ANONYMOUS, action: 's3:GetObject', conditionValues: () => [] } as const;
+      const isAllowed = async (): Promise<boolean> =>
+        (await node.authorize(query, await buckets.get(bucket.slice(1)), 'secret/a')) !== null;
+      expect(await getStatus('PUT', `${bucket}//secret/a`)).toBe(403);
+      expect(await isAllowed()).toBe(true);
+      await expectOk('PUT', `${bucket}//secret/a`);
+      expect(await isAllowed()).toBe(false);
+    },
+  );
 
   test('does not let a lifecycle rule get around a Deny', async () => {
     const bucket = await createBucket();

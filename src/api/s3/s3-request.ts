@@ -176,6 +176,16 @@ export class S3Request {
     return new S3Request(context, { bucket: this.bucket, key }, query, service, headers);
   }
 
+  /**
+   * Call it once an upload is authorized. A key that keeps its slash counts too: any writer may have stored it through
+   * `dht node`, in order to read this upload there despite a Deny of the other name.
+   */
+  async recordLeadingSlash(bucket: Bucket, requestedKey: string): Promise<void> {
+    const { authorizer, buckets } = this.store;
+    if (authorizer.dropsLeadingSlash && !this.context.isConsole && dropLeadingSlash(requestedKey) !== requestedKey)
+      await buckets.recordDroppedSlash(bucket);
+  }
+
   withHeader(name: string, value: string): S3Request {
     const { context, bucket, key, query, service, headers } = this;
     return new S3Request(context, { bucket, key }, query, service, { ...headers, [name]: value });

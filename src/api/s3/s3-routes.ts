@@ -121,7 +121,7 @@ export class S3Routes {
     const isLiteral = !request.key.startsWith('/') || handler.action === 's3:ImportObject';
     const resolved = isLiteral ? request : await request.withResolvedKey(bucket, handler.action);
     const authz = await authorizeOperation(resolved, operation.name, handler, bucket);
-    if (resolved !== request && handler.action === 's3:PutObject') await buckets.recordDroppedSlash(bucket);
+    if (!isLiteral && handler.action === 's3:PutObject') await request.recordLeadingSlash(bucket, request.key);
     await handler.handle(resolved, authz, bucket);
   }
 

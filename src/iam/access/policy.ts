@@ -17,8 +17,9 @@ import { ACCOUNT_ID } from './account.ts';
 import { getCanonicalId, getPrincipalName, type Principal } from './principal.ts';
 import {
   canExtend,
+  findText,
+  mapText,
   matchesWildcard,
-  replaceFirstText,
   substituteVariables,
   type Budget,
   type Pattern,
@@ -151,18 +152,23 @@ class Evaluation implements MatchContext {
   }
 
   #matchesWithoutSlash(resources: readonly Pattern[]): boolean {
-    const resource = dropSlashAfterBucket(this.#resource);
+    const resource = hasLeadingSlash(this.#resource) ? mergeSlashes(this.#resource) : this.#resource;
     return resources.some((pattern) => {
-      const shortPattern = replaceFirstText(pattern, '/', dropSlashAfterBucket);
+      const shortPattern = hasLeadingSlash(findText(pattern, '/')) ? mapText(pattern, mergeSlashes) : pattern;
       if (shortPattern === pattern && resource === this.#resource) return false;
+      if (shortPattern !== pattern) this.#chargeCopy(pattern);
       if (matchesWildcard(shortPattern, resource, this.budget, this.resolve)) return true;
       return this.#request.isPrefix === true && this.#extendsResource(shortPattern, resource);
     });
   }
 
   #extendsResource(pattern: Pattern, resource = this.#resource): boolean {
-    for (const segment of pattern) this.budget.steps -= STEPS_PER_SUBSTITUTION * (1 + segment.length);
+    this.#chargeCopy(pattern);
     return canExtend(substituteVariables(pattern, this.resolve) ?? [], resource);
+  }
+
+  #chargeCopy(pattern: Pattern): void {
+    for (const segment of pattern) this.budget.steps -= STEPS_PER_SUBSTITUTION * (1 + segment.length);
   }
 
   readonly resolve = ({ key, fallback }: Variable): string | null => {
@@ -179,8 +185,13 @@ class Evaluation implements MatchContext {
 }
 
 /** @param arn - An object's ARN, or the part of a pattern that has the slash after the bucket name. */
-function dropSlashAfterBucket(arn: string): string {
-  return arn.replace(/^([^/]*\/)\/+/, '$1');
+function hasLeadingSlash(arn: string): boolean {
+  return /^[^/]*\/\//.test(arn);
+}
+
+/** A key that loses its leading slash also loses its repeated ones (`dropLeadingSlash`). */
+function mergeSlashes(text: string): string {
+  return text.replace(/\/{2,}/g, '/');
 }
 
 /**

@@ -50,13 +50,16 @@ export function parsePattern(text: string, { hasWildcards, hasVariables }: Patte
   return segments;
 }
 
-/** Rewrites the first literal text that contains `search`. Returns `pattern` itself if nothing changes. */
-export function replaceFirstText(pattern: Pattern, search: string, replace: (text: string) => string): Pattern {
-  for (const [i, segment] of pattern.entries())
-    for (const [j, token] of segment.entries())
-      if (typeof token === 'string' && token.includes(search))
-        return replace(token) === token ? pattern : pattern.with(i, segment.with(j, replace(token)));
-  return pattern;
+/** Returns the first literal text that contains `search`, or "". */
+export function findText(pattern: Pattern, search: string): string {
+  for (const segment of pattern)
+    for (const token of segment) if (typeof token === 'string' && token.includes(search)) return token;
+  return '';
+}
+
+/** Rewrites each literal text. */
+export function mapText(pattern: Pattern, replace: (text: string) => string): Pattern {
+  return pattern.map((segment) => segment.map((token) => (typeof token === 'string' ? replace(token) : token)));
 }
 
 export function listVariables(pattern: Pattern): readonly Variable[] {

@@ -79,7 +79,7 @@ export interface BucketSettings {
   readonly policy: string | null;
   /** Lists only the principals whose ID differs from their name. */
   readonly policyPrincipalIds?: PrincipalIds;
-  /** Set once `dht server` has stored "/a" as "a". Every node then applies a Deny of either name to both. */
+  /** Set once `dht server` has accepted an upload to "/a". Every node then applies a Deny of either name to both. */
   readonly hasDroppedSlash?: true;
   readonly publicAccessBlock: PublicAccessBlock | null;
   readonly cors: readonly CorsRule[];

@@ -271,7 +271,7 @@ export class Buckets {
     await this.#waitForCacheExpiry();
   }
 
-  /** Call it before storing a key without the leading slash that the client gave it. */
+  /** Call it before `dht server` stores an upload whose key was given with a leading slash. */
   async recordDroppedSlash(bucket: Bucket): Promise<void> {
     if (bucket.hasDroppedSlash !== true)
       await this.update(bucket, ({ hasDroppedSlash }) => (hasDroppedSlash === true ? null : { hasDroppedSlash: true }));

@@ -95,7 +95,7 @@ async function storeFile(
   const upload = new S3Request(context, { bucket: bucket.name, key }, query, service, headers);
   upload.checkExpectedOwner('x-amz-expected-bucket-owner', bucket);
   const authz = await upload.authorize('s3:PutObject', bucket, key);
-  if (key !== requestedKey) await store.buckets.recordDroppedSlash(bucket);
+  await request.recordLeadingSlash(bucket, requestedKey);
   const objectHeaders = await parseObjectHeaders(upload, authz, bucket);
   const sizes = policy === null ? { min: 0, max: Infinity } : getLengthRange(policy);
   const { version } = await store.objects.put(authz, {
