@@ -34,6 +34,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...createMutants('src/api/http/signature.ts', TESTS, [
     ['inputs: any header may be unsigned', '!TRANSIT_HEADER.test(name)', 'false'],
   ]),
+  ...createMutants(
+    'src/api/http/signature.ts',
+    ['test/integration/s3-authentication.test.ts'],
+    [['inputs: a presigned listing reveals metadata', 'if (isForBucket && ', 'if (false && ']],
+  ),
   ...createMutants('src/api/s3/operations/bucket-lifecycle.ts', TESTS, [
     ['inputs: a noncurrent rule needs neither days nor a count', 'if (kept === 0) throw', 'if (false) throw'],
   ]),

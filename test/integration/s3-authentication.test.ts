@@ -132,6 +132,12 @@ describe('Signature Version 2', () => {
     });
   });
 
+  test('the holder of a presigned listing cannot ask for metadata', async () => {
+    const url = presignV2('/files?max-keys=1', 'GET\n\n\nEXPIRES\n', '/files');
+    expect((await send('GET', url)).status).toBe(200);
+    expect((await send('GET', `${url}&%6detadata=TRUE`)).code).toBe('AccessDenied');
+  });
+
   test('two signed parameters cannot be merged into one', async () => {
     const resource = '/payroll/a?response-content-type=a&versionId=null';
     expect((await send('GET', presignV2(resource, 'GET\n\n\nEXPIRES\n', resource))).status).toBe(200);

@@ -490,6 +490,10 @@ function parseV2Query(request: SignedRequest, parameters: readonly Parameter[], 
   };
   const expires = field('Expires');
   if (!/^\d{1,12}$/.test(expires) || Number(expires) * 1000 < nowMs) throw createExpiredError();
+  // The holder of a presigned listing could add this parameter, and read metadata with the signer's permissions.
+  const isForBucket = request.hostBucket === '' ? /^\/[^/]*\/?$/.test(request.path) : request.path === '/';
+  if (isForBucket && field('metadata').toLowerCase() === 'true')
+    throw new S3Error('AccessDenied', 'Signature Version 2 does not cover the metadata parameter. Use Version 4.');
   const fields = { keyId: field('AWSAccessKeyId'), signature: field('Signature'), date: expires, isPresigned: true };
   return createV2Signature(request, parameters, fields);
 }
