@@ -147,7 +147,7 @@ export class RestoreWorkload {
   async #copyInPlace(key: Key, { model, authz }: Connection): Promise<void> {
     const found = await model.reader.get(authz, { ...READ, versionId: null });
     if (found.kind !== 'found') return;
-    const { data, encryption } = found.version.content;
+    const { encryption } = found.version.content;
     const request = { metadata: METADATA, protection: NO_PROTECTION, checksumAlgorithm: null };
     const copy = async (): Promise<string> =>
       (await model.objects.copy(authz, found, { ...request, encryption: encryption && { kind: 'sse-s3' } })).version.id;
