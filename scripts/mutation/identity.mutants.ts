@@ -72,6 +72,11 @@ export const MUTANTS: readonly Mutant[] = [
       ['rotation: a revoked root key becomes current', '|| revoked.includes(fingerprint)', ''],
       ['rotation: a restart forgets the revoked root keys', 'this.#save(JSON.stringify(this.#revocations));', ''],
       ['rotation: one member reinstates a revoked root key', 'members.all.every(', 'members.all.some('],
+      [
+        'rotation: a restart reinstates a revoked root key',
+        'record.configured?.[toKey(members.self)] === fingerprint',
+        'false',
+      ],
       ['rotation: a reinstated root key cannot be revoked', ' || count(side) === reinstated.count', ''],
       ['rotation: any node may reuse a revoked root key', 'mayReuseRootKey?.() !== true', 'false'],
       [

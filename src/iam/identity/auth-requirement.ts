@@ -317,16 +317,20 @@ function rotate(record: AuthRecord, fingerprint: string, legacy: string | undefi
   return { ...record, current: fingerprint, revoked: [...new Set([...revoked, ...replaced])] };
 }
 
-/** Records a member's key, and lifts its revocation if all members have it. Returns null if nothing changes. */
+/**
+ * Records a member's key, and lifts its revocation if this member is the last to return to it. Returns null if nothing
+ * changes.
+ */
 function register(record: AuthRecord, fingerprint: string, members: Members | null): AuthRecord | null {
   if (members === null) return null;
   const { current = fingerprint, revoked = [], reinstated } = record;
   // The full names of a large cluster would exceed the size limit of a document.
   const toKey = (name: string): string => hash('sha256', name).slice(0, 16);
+  // A mere restart decides nothing: the members that had the current key may have failed and been removed.
+  if (record.configured?.[toKey(members.self)] === fingerprint) return null;
   const configured = { ...record.configured, [toKey(members.self)]: fingerprint };
   const isUnanimous = members.all.every((name) => configured[toKey(name)] === fingerprint);
-  if (!isUnanimous || current === fingerprint || !revoked.includes(fingerprint))
-    return record.configured?.[toKey(members.self)] === fingerprint ? null : { ...record, configured };
+  if (!isUnanimous || current === fingerprint || !revoked.includes(fingerprint)) return { ...record, configured };
   return {
     ...record,
     configured,

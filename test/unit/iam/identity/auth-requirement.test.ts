@@ -87,6 +87,12 @@ describe('the members of dht server', () => {
     expect(await returned.accepts(OLD)).toBe(false);
   });
 
+  test('keep a key revoked after the only member with the new one has been removed', async () => {
+    const [a, b] = [await startMember('a', OLD), await startMember('b', OLD)];
+    await startNode(NEW_SECRET, undefined, false, { self: 'c', all: ['a', 'b', 'c'] });
+    await expectAccepted([await startMember('a', OLD, a), await startMember('b', OLD, b)], NEW_SECRET);
+  });
+
   test('are not misled by an older copy of the record', async () => {
     const [a, b] = [await startMember('a', OLD), await startMember('b', OLD)];
     const copyRecord = async (): Promise<() => Promise<unknown>> => {
