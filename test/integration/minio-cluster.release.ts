@@ -94,6 +94,21 @@ test('three hosts with two drives each serve without one host, and rebuild it af
   await replaced.expectObject();
 });
 
+test('a drive that has left stays out after a restart, until it is confirmed', async () => {
+  const [port = 0] = await reservePorts(1);
+  const start = (): Host => new Host(port, ['data{1...2}'], undefined, { DHT_REPLICAS: '1' });
+  const first = start();
+  await first.waitUntilReady();
+  await first.removeNode('data2/.dht');
+  await first.stop('SIGTERM');
+  const restarted = start();
+  await restarted.waitForText('its node has left the cluster');
+  await restarted.waitUntilReady();
+  expect((await restarted.readRing()).members).toHaveLength(1);
+  fs.writeFileSync(path.join(directory, 'data2/new-drive'), '');
+  await restarted.waitFor(async () => (await restarted.readRing()).members.length === 2);
+});
+
 // /dev/shm stands in for a mounted drive.
 const isOnRootDevice = (file: string): boolean => fs.statSync(file).dev === fs.statSync('/').dev;
 const canMount = fs.existsSync('/dev/shm') && !isOnRootDevice('/dev/shm') && isOnRootDevice(os.tmpdir());

@@ -21,7 +21,7 @@ import type { Log } from '../../common/ports/log.ts';
 import { checkPortIsFree } from '../../platform/runtime/bind-server.ts';
 import { deriveAdminToken, type ClusterSecret } from '../../platform/runtime/cluster-secret.ts';
 import type { ConnectionLimits } from '../../platform/runtime/connection-limits.ts';
-import { DriveDisk } from '../../platform/runtime/drive-files.ts';
+import { DriveDisk, markDecommissioned } from '../../platform/runtime/drive-files.ts';
 import { exitProcess } from '../../platform/runtime/exit-process.ts';
 import { LoopDelayMonitor } from '../../platform/runtime/loop-delay-monitor.ts';
 import { countLookups, NameResolver } from '../../platform/runtime/name-resolver.ts';
@@ -289,6 +289,11 @@ async function exitWhenStopped(
   { supervisor, processScope, shutdown, servers, audit, log }: ExitDeps,
 ): Promise<void> {
   const termination = await node.whenTerminated;
+  // Containers restart by themselves, so a removed pool would rejoin and hold data again when its hosts are stopped.
+  if (termination.kind === 'left' && supervisor?.minio)
+    await markDecommissioned(supervisor.settings.dataDir).catch((error: unknown) =>
+      log.error('Cannot mark the drive as decommissioned; a restart would use it again', { detail: String(error) }),
+    );
   supervisor?.reportTermination(termination);
   // Skip the graceful stop after a disk failure, because the disk may never respond.
   if (termination.kind !== 'failed') await shutdown.stop();

@@ -11,6 +11,8 @@ export const MANIFEST_FILE = 'drives.json';
 /** Created by the operator to confirm that an empty directory is the intended drive. */
 export const CONFIRMATION_FILE = 'new-drive';
 export const SECRET_FILE = 'cluster-secret';
+/** In a data directory of `dht server` whose node has left the cluster. */
+const DECOMMISSIONED_FILE = 'decommissioned';
 const MAX_FILE_BYTES = 1024 * 1024;
 
 interface DriveLocation {
@@ -39,6 +41,8 @@ export interface DriveContents extends DriveLocation {
     readonly existing: string;
     /** Whether `setUpDrive` must run before anything else is written. */
     readonly needsSetUp: boolean;
+    /** Whether its node has left the cluster, and the operator has not confirmed the drive since. */
+    readonly isDecommissioned?: boolean;
   };
 }
 
@@ -66,7 +70,8 @@ export async function readVolumeDrive(dataDirectory: string, readTable = readMou
   const volume = { directory, existing, needsSetUp: isConfirmed || existing !== dataDirectory };
   if (existing === dataDirectory) {
     const contents = await readDrive(dataDirectory);
-    return { ...contents, isConfirmed: isConfirmed || contents.isConfirmed, volume };
+    const isDecommissioned = !isConfirmed && (await exists(path.join(dataDirectory, DECOMMISSIONED_FILE)));
+    return { ...contents, isConfirmed: isConfirmed || contents.isConfirmed, volume: { ...volume, isDecommissioned } };
   }
   const location = await readLocation(await fs.realpath(existing));
   const realPath = path.join(location.realPath, path.relative(existing, dataDirectory));
@@ -91,8 +96,15 @@ export async function setUpDrive(dataDirectory: string, { directoryId, volume }:
   const disk = new NodeDisk();
   await disk.makeDirectory(dataDirectory);
   await fs.writeFile(path.join(dataDirectory, CONFIRMATION_FILE), '');
+  await fs.rm(path.join(dataDirectory, DECOMMISSIONED_FILE), { force: true });
   await disk.syncDirectory(dataDirectory);
   await fs.rm(path.join(path.dirname(dataDirectory), CONFIRMATION_FILE), { force: true });
+}
+
+/** Durably records that the node of a data directory has left its cluster. */
+export async function markDecommissioned(dataDirectory: string): Promise<void> {
+  await fs.writeFile(path.join(dataDirectory, DECOMMISSIONED_FILE), '');
+  await new NodeDisk().syncDirectory(dataDirectory);
 }
 
 async function exists(file: string): Promise<boolean> {

@@ -180,11 +180,19 @@ function examineDrive(
   // A node directory proves nothing: an upload in flight during an unmount recreates it on the mount point.
   const isPresent = drive.isConfirmed || drive.manifestText !== null || drive.hasNodeData;
   const suspicion = isPresent ? null : suspectMountPoint(drive, expectsDataDrive, record);
+  const command = `touch ${drive.volume?.directory ?? drive.directory}/${CONFIRMATION_FILE}`;
   if (suspicion !== null) {
-    const file = `${drive.volume?.directory ?? drive.directory}/${CONFIRMATION_FILE}`;
-    const advice = `Mount the drive. If this is a new drive, run: touch ${file}`;
+    const advice = `Mount the drive. If this is a new drive, run: ${command}`;
     return { kind: 'unknown', reason: `the directory holds no data, ${suspicion}. ${advice}` };
   }
+  if (drive.volume?.isDecommissioned === true) {
+    const advice = `Remove the drive from the arguments. To use it again, run: ${command}`;
+    return { kind: 'unusable', reason: `its node has left the cluster. ${advice}` };
+  }
+  return examineContents(settings, drive, record);
+}
+
+function examineContents(settings: NodeSettings, drive: DriveContents, record: NodeRecord | undefined): Finding {
   if (drive.nodeDirectories.length > 0) return identifyNode(settings.host, drive.nodeDirectories, record);
   if (drive.manifestText !== null && parseManifest(drive.manifestText) === null)
     return { kind: 'unknown', reason: `${MANIFEST_FILE} is malformed` };
