@@ -45,6 +45,28 @@ test('a single directory keeps its data and its copies when drives are appended'
   expect(refused.program.stderr).toContain('the cluster has a parity of 2');
 });
 
+test('a pool that asks for too much parity is refused before it joins', async () => {
+  const [a = 0, b = 0] = await reservePorts(2);
+  const first = new Host(a, toUrls([a]), undefined, { DHT_REPLICAS: '1' });
+  await first.waitUntilReady();
+  const added = new Host(b, toUrls([a, b]), undefined, { MINIO_STORAGE_CLASS_STANDARD: 'EC:1' });
+  expect([await added.program.exit, fs.existsSync(getDrive(b))]).toEqual([2, false]);
+  expect(added.program.stderr).toContain('the cluster has a parity of 0');
+  expect((await first.readRing()).members).toHaveLength(1);
+});
+
+test('an appended drive joins only if the cluster has enough parity', async () => {
+  const [port = 0] = await reservePorts(1);
+  const first = new Host(port, ['data1'], undefined, { DHT_REPLICAS: '2' });
+  await first.waitUntilReady();
+  await first.stop('SIGTERM');
+  const refused = new Host(port, ['data{1...4}'], undefined, { MINIO_STORAGE_CLASS_STANDARD: 'EC:2' });
+  expect([await refused.program.exit, refused.program.stderr.split('Started the node').length - 1]).toEqual([2, 1]);
+  const grown = new Host(port, ['data{1...2}'], undefined, { MINIO_STORAGE_CLASS_STANDARD: 'EC:1' });
+  await grown.waitUntilReady();
+  await grown.waitFor(async () => (await grown.readRing()).members.length === 2);
+});
+
 test('a wrong password, a crash and a wiped first host delay the formation, and a pool then adds nodes', async () => {
   const ports = await reservePorts(4);
   const [a = 0, b = 0, c = 0, d = 0] = ports;
@@ -99,7 +121,7 @@ test('a drive that has left stays out after a restart, until it is confirmed', a
   const start = (): Host => new Host(port, ['data{1...2}'], undefined, { DHT_REPLICAS: '1' });
   const first = start();
   await first.waitUntilReady();
-  await first.removeNode('data2/.dht');
+  await first.removeNode(path.join(directory, 'data2/.dht'));
   await first.stop('SIGTERM');
   const restarted = start();
   await restarted.waitForText('its node has left the cluster');

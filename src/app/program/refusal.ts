@@ -22,16 +22,18 @@ export function checkInitialNodes({ code, join, bootstrapExpect }: NodeSettings)
   );
 }
 
+export function getParity(cluster: {
+  readonly replicas: number;
+  readonly coding?: { readonly parityShards: number } | undefined;
+}): number {
+  return cluster.coding?.parityShards ?? cluster.replicas - 1;
+}
+
 /**
  * Returns the error to exit with if the cluster has less parity than MINIO_STORAGE_CLASS_STANDARD requires. More is
  * only logged, so that a host with an outdated variable still restarts after a conversion.
  */
-export function checkParity(
-  parity: number,
-  cluster: { readonly replicas: number; readonly coding?: { readonly parityShards: number } | undefined },
-  log: Log,
-): RefusalError | null {
-  const actual = cluster.coding?.parityShards ?? cluster.replicas - 1;
+export function checkParity(parity: number, actual: number, log: Log): RefusalError | null {
   const detail =
     `MINIO_STORAGE_CLASS_STANDARD is EC:${parity}, but the cluster has a parity of ${actual}. The variable applies ` +
     'only to a new cluster. Remove it, and change the code with "dht topology code"';

@@ -53,7 +53,7 @@ import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
 import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
 import { checkKmsKey, configureOidc, watchVolumes } from './provision-server.ts';
-import { checkInitialNodes, checkParity, RefusalError } from './refusal.ts';
+import { checkInitialNodes, checkParity, getParity, RefusalError } from './refusal.ts';
 import { toNodeOptions } from './node-options.ts';
 import { watchOidcProviders } from './oidc-providers.ts';
 import { loadDeclaredWebhooks } from './declared-webhooks.ts';
@@ -190,7 +190,7 @@ export async function serve(
   monitorStartup(settings, node, { scope, log });
   scope.run('parity-check', async () => {
     if (typeof minio?.parity !== 'number' || !(await waitUntilReady(node, scope))) return;
-    const error = checkParity(minio.parity, node.ring(), log);
+    const error = checkParity(minio.parity, getParity(node.ring()), log);
     if (error !== null) refuse(error);
   });
   if (installation !== null) monitorInstallation(installation, node, scope, log);

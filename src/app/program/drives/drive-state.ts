@@ -49,6 +49,8 @@ export interface NodeReport {
   readonly hasCluster?: boolean;
   /** The reply to `check-root-key`. */
   readonly rootKeyCheck?: { readonly id: number; readonly verdict: RootKeyVerdict };
+  /** The cluster's parity. Accompanies `rootKeyCheck`. */
+  readonly parity?: number;
   /** Whether the root key and the configured buckets are stored. */
   readonly isProvisioned?: boolean;
   /** Whether the failure applies to the nodes of all drives, so that the supervisor must exit. */

@@ -25,7 +25,6 @@ import {
   type NodeCommand,
   type NodeReport,
   type PublicPorts,
-  type RootKeyVerdict,
 } from './drive-state.ts';
 
 export const DRIVE_TIMEOUT_MS = 5_000;
@@ -64,7 +63,7 @@ export class Drive {
   #isStopping = false;
   #hasPendingIo = false;
   #secret: string | null = null;
-  readonly #rootKeyChecks = new Map<number, (verdict: RootKeyVerdict) => void>();
+  readonly #rootKeyChecks = new Map<number, (report: NodeReport) => void>();
   #nextCheckId = 0;
 
   constructor(directory: string, deps: DriveDeps) {
@@ -138,13 +137,14 @@ export class Drive {
   /** Returns the node's cluster secret only if a quorum confirms now that the node's root key is the current one. */
   async requestGrant(): Promise<Grant> {
     const [id, secret] = [this.#nextCheckId++, this.#secret];
-    const { promise, resolve } = Promise.withResolvers<RootKeyVerdict>();
+    const { promise, resolve } = Promise.withResolvers<NodeReport>();
     this.#rootKeyChecks.set(id, resolve);
     this.send({ kind: 'check-root-key', id });
-    const verdict = await new Sleeper(this.#deps.clock).withTimeout(promise, ROOT_KEY_CHECK_TIMEOUT_MS);
+    const report = await new Sleeper(this.#deps.clock).withTimeout(promise, ROOT_KEY_CHECK_TIMEOUT_MS);
     this.#rootKeyChecks.delete(id);
-    const seed = this.#name ?? undefined;
-    return verdict === 'current' && secret !== null ? { secret, seed } : { isRevoked: verdict === 'revoked' };
+    const verdict = report?.rootKeyCheck?.verdict ?? 'unknown';
+    const cluster = { seed: this.#name ?? undefined, parity: report?.parity };
+    return verdict === 'current' && secret !== null ? { secret, ...cluster } : { isRevoked: verdict === 'revoked' };
   }
 
   /** Records why the node cannot start. */
@@ -171,7 +171,7 @@ export class Drive {
       if (this.#process !== child) return;
       this.#report = report;
       this.#heardAtMs = clock.monotonicNow();
-      if (report.rootKeyCheck) this.#rootKeyChecks.get(report.rootKeyCheck.id)?.(report.rootKeyCheck.verdict);
+      if (report.rootKeyCheck) this.#rootKeyChecks.get(report.rootKeyCheck.id)?.(report);
       onReport(report);
     });
     this.#process = child;

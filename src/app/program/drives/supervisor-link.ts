@@ -8,6 +8,7 @@ import type { AuthRequirement } from '../../../iam/identity/auth-requirement.ts'
 import type { NodeTermination } from '../../../node/lifecycle/node-options.ts';
 import { exitProcess } from '../../../platform/runtime/exit-process.ts';
 import { connectToParent, type Connection } from '../../../platform/runtime/supervised-process.ts';
+import { getParity } from '../refusal.ts';
 import type { App, Servers, ServerState, Supervision } from '../servers.ts';
 import {
   HEARTBEAT_MS,
@@ -102,6 +103,7 @@ export class SupervisorLink implements Supervision {
       ...health,
       ...cluster,
       ...reply,
+      ...(reply.rootKeyCheck && state.node && { parity: getParity(state.node.ring()) }),
       isMember,
       isProvisioned: state.isProvisioned,
       adminPort: servers.ports.adminPort,

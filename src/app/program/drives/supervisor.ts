@@ -14,6 +14,7 @@ import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts'
 import type { Connection } from '../../../platform/runtime/supervised-process.ts';
 import type { Admission, Grant } from '../enrollment/enrollment-rules.ts';
 import type { EnrollingDrives, EnrollmentOptions } from '../enrollment/enrollment.ts';
+import { checkParity } from '../refusal.ts';
 import { Drive } from './drive.ts';
 import {
   deriveNodeSettings,
@@ -44,6 +45,7 @@ const HEARTBEAT_TIMEOUT_MS = 60_000;
 /** Time that each step of a shutdown waits for a node, in addition to --http-drain. */
 const STOP_TIMEOUT_MS = 10_000;
 const SECRET_BYTES = 32;
+const STARTUP_STATES: readonly DriveStatus['state'][] = ['starting', 'waiting', 'unresponsive'];
 
 export interface SupervisorDeps {
   readonly clock: Clock;
@@ -78,6 +80,7 @@ export class Supervisor implements EnrollingDrives {
   #isProvisioned = false;
   #hasFatalFailure = false;
   #isReconciling = false;
+  #mayAddNodes = true;
   readonly #scope: TaskScope;
 
   constructor(settings: NodeSettings, deps: SupervisorDeps) {
@@ -193,9 +196,7 @@ export class Supervisor implements EnrollingDrives {
     this.#hasDataDrive = hasDataDrive(initial);
     const admission = await enroll?.(this.#scope, this, { storedSecret: findStoredSecret(initial), isUnused });
     if (admission === null) return null;
-    this.#secret = admission?.secret ?? null;
-    const seed = parseAddress(admission?.seed ?? '');
-    if (seed !== null) this.#settings = { ...this.#settings, join: [...this.#settings.join, seed] };
+    if (admission !== undefined) this.#acceptAdmission(admission);
     if (!isUnused && findStoredSecret(initial) !== null) return initial;
     // The wait may have been long.
     const inspections = await this.#inspect();
@@ -203,6 +204,25 @@ export class Supervisor implements EnrollingDrives {
     for (const [index, inspection] of inspections.entries())
       if (inspection.kind === 'readable') await this.#drives[index]?.setUp(inspection);
     return await this.#inspect();
+  }
+
+  /** @throws RefusalError if the cluster has too little parity. Nodes that joined and then exited would degrade it. */
+  #acceptAdmission({ secret, seed = '', parity }: Admission): void {
+    const { minio, log } = this.#deps;
+    const required = minio?.parity ?? null;
+    const refusal = required === null || parity === undefined ? null : checkParity(required, parity, log);
+    if (refusal !== null) throw refusal;
+    this.#secret = secret;
+    const address = parseAddress(seed);
+    if (address !== null) this.#settings = { ...this.#settings, join: [...this.#settings.join, address] };
+  }
+
+  /** Whether a node with data is about to check the parity, for which an appended drive waits before it joins. */
+  #isParityCheckPending(inspections: readonly Inspection[], decisions: readonly DriveDecision[]): boolean {
+    if (typeof this.#deps.minio?.parity !== 'number' || this.#hasMember || !this.hasSeenCluster) return false;
+    return this.#drives.some(
+      ({ state }, i) => decisions[i]?.kind === 'run' && hasNodeData(inspections[i]) && STARTUP_STATES.includes(state),
+    );
   }
 
   /** Returns whether the host is unused. @throws DhtError if it is, and a drive is not usable. */
@@ -245,6 +265,7 @@ export class Supervisor implements EnrollingDrives {
     const { decisions, manifest } = planDrives(this.#settings, inspections, this.#manifest);
     this.#manifest = manifest !== null && this.#hasMember ? markBootstrapped(manifest) : manifest;
     this.#secret ??= this.#findLocalSecret(inspections, decisions);
+    this.#mayAddNodes = !this.#isParityCheckPending(inspections, decisions);
     await Promise.all(
       this.#drives.map((drive, index) => this.#apply(drive, inspections[index], decisions[index], ports)),
     );
@@ -276,7 +297,7 @@ export class Supervisor implements EnrollingDrives {
       // A node on a full drive can still serve reads and deletes.
       if (inspection.nodeDirectories.length === 0) return block(String(error));
     }
-    if (!isDue || this.#scope.isStopped) return;
+    if (!isDue || this.#scope.isStopped || !(inspection.hasNodeData || this.#mayAddNodes)) return;
     const indexBytes = getIndexMemoryBudget(this.#settings.indexMemory);
     const assignment = { directory, port: decision.port, manifest, driveCount: this.#drives.length, indexBytes };
     // A node that found no secret file would listen on the network without authentication.
@@ -315,6 +336,10 @@ export class Supervisor implements EnrollingDrives {
     const sleeper = new Sleeper(clock);
     while (!isDone() && clock.monotonicNow() < deadlineMs) await sleeper.wait(POLL_MS);
   }
+}
+
+function hasNodeData(inspection: Inspection | undefined): boolean {
+  return inspection?.kind === 'readable' && inspection.hasNodeData;
 }
 
 function findStoredSecret(inspections: readonly Inspection[]): string | null {

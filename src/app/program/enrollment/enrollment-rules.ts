@@ -27,9 +27,11 @@ export const replySchema = z.object({
   seed: z.string().optional(),
   /** Whether the host is a member with a drive outside the root file system. */
   hasDataDrive: z.boolean().optional(),
+  /** That of the cluster. */
+  parity: z.number().optional(),
 });
 export type EnrollmentReply = z.infer<typeof replySchema>;
-export type Grant = Pick<EnrollmentReply, 'secret' | 'isRevoked' | 'seed' | 'hasDataDrive'>;
+export type Grant = Pick<EnrollmentReply, 'secret' | 'isRevoked' | 'seed' | 'hasDataDrive' | 'parity'>;
 /** The cluster secret, and what the host that sent it has reported. */
 export type Admission = Grant & { readonly secret: string };
 

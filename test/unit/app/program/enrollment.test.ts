@@ -13,7 +13,7 @@ import {
 } from '../../../../src/app/program/enrollment/enrollment-rules.ts';
 import { Enrollment } from '../../../../src/app/program/enrollment/enrollment.ts';
 import { MAX_FAILED_HANDSHAKES, PasswordKeys } from '../../../../src/app/program/enrollment/password-keys.ts';
-import { checkParity } from '../../../../src/app/program/refusal.ts';
+import { checkParity, getParity } from '../../../../src/app/program/refusal.ts';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import type { DeriveArgon2Key } from '../../../../src/common/ports/argon2.ts';
 import type { TransportKeys } from '../../../../src/platform/runtime/cluster-secret.ts';
@@ -83,7 +83,11 @@ test.each([
 
 test('a cluster with less parity than configured is refused', () => {
   const cluster = { replicas: 6, coding: { parityShards: 2 } };
-  expect([1, 2, 3].map((parity) => checkParity(parity, cluster, silentLog) !== null)).toEqual([false, false, true]);
+  expect([1, 2, 3].map((parity) => checkParity(parity, getParity(cluster), silentLog) !== null)).toEqual([
+    false,
+    false,
+    true,
+  ]);
 });
 
 describe('the keys for unauthenticated clients', () => {
