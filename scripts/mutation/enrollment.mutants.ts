@@ -10,7 +10,7 @@ export const MUTANTS: readonly Mutant[] = [
     ['every host generates a secret', 'local.isFirst && ', ''],
     ['a second secret is generated', ' && isSecretAbsent', ''],
     ['a member counts as new', "if (state === 'used')", 'if (false)'],
-    ['one host answers for two', 'name !== contact.name', 'false'],
+    ['one host responds for two', 'name !== contact.name', 'false'],
     ["another cluster's secret is adopted", ' && contact.reply.name === contact.name', ''],
     ['an old round skips the revocation check', ' && absenceAgeMs < ABSENCE_VALID_MS', ''],
     ['a member skips the revocation check', '!hasSeenCluster && ', ''],

@@ -87,7 +87,7 @@ describeWithBrowser('Uppy', () => {
     await server.stop();
   });
 
-  test('uploads in parts with presigned URLs', async () => {
+  test('completes a multipart upload with presigned URLs', async () => {
     expect(await call('uploadWithPresignedUrls', 'parts', MULTIPART_BYTES)).toEqual([]);
     await expectStored('parts', MULTIPART_BYTES, /-3"$/);
   });

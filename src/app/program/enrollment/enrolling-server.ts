@@ -96,7 +96,7 @@ export async function prepareEnrollment(
   return { enroll, serveWaiting: (connection) => waiting.adopt(connection) };
 }
 
-/** Answers for the nodes until they can start, so that a liveness probe does not restart a waiting host. */
+/** Serves requests until the nodes can start, so that a liveness probe does not restart a waiting host. */
 async function startWaitingServer(clock: NodeClock, ids: RequestIds, tls: TlsIdentity | null): Promise<HttpServer> {
   const health = new HealthRoutes({ clock, isReady: () => false, fetchClusterHealth: () => Promise.resolve(null) });
   const server = await HttpServer.start(
