@@ -116,6 +116,20 @@ test('three hosts with two drives each serve without one host, and rebuild it af
   await replaced.expectObject();
 });
 
+test('a damaged secret is restored from the other drives once it is deleted', async () => {
+  const [port = 0] = await reservePorts(1);
+  const start = (): Host => new Host(port, ['data{1...2}']);
+  const first = start();
+  await first.waitUntilReady();
+  await first.stop('SIGTERM');
+  const file = path.join(directory, 'data1/.dht/cluster-secret');
+  fs.writeFileSync(file, '');
+  const damaged = start();
+  await damaged.waitForText('the cluster secret is empty');
+  fs.rmSync(file);
+  await damaged.waitUntilReady();
+});
+
 test('a drive that has left stays out after a restart, until it is confirmed', async () => {
   const [port = 0] = await reservePorts(1);
   const start = (): Host => new Host(port, ['data{1...2}'], undefined, { DHT_REPLICAS: '1' });

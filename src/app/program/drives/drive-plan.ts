@@ -11,6 +11,7 @@ import { z } from 'zod';
 import { getAdvertisedAddress } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { getNodeDirectory } from '../../../node/lifecycle/node-storage.ts';
+import { parseClusterSecret } from '../../../platform/runtime/cluster-secret.ts';
 import { CONFIRMATION_FILE, MANIFEST_FILE, type DriveContents } from '../../../platform/runtime/drive-files.ts';
 
 const MIN_INDEX_MIB = 16;
@@ -223,6 +224,22 @@ function suspectMountPoint(
 /** Whether any directory is outside the root file system. */
 export function hasDataDrive(drives: readonly Inspection[]): boolean {
   return drives.some((drive) => drive.kind === 'readable' && !drive.isOnRootDevice);
+}
+
+/** Returns the secret for a drive that has none: the most common valid one, so that a damaged copy does not spread. */
+export function findStoredSecret(drives: readonly Inspection[]): string | null {
+  const copies = drives.flatMap((drive) => (drive.kind === 'readable' ? (drive.secret ?? []) : []));
+  const countVotes = (text: string): number => (isValidSecret(text) ? copies.filter((it) => it === text).length : 0);
+  return copies.toSorted((a, b) => countVotes(b) - countVotes(a))[0] ?? null;
+}
+
+function isValidSecret(text: string): boolean {
+  try {
+    parseClusterSecret(text);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 /** Returns each group of directories that share a device, and so fail together. */

@@ -19,6 +19,7 @@ import { Drive } from './drive.ts';
 import {
   deriveNodeSettings,
   findSharedDevices,
+  findStoredSecret,
   hasDataDrive,
   isUnusedHost,
   listFirstStartProblems,
@@ -264,7 +265,7 @@ export class Supervisor implements EnrollingDrives {
   async #reconcile(inspections: readonly Inspection[], ports: PublicPorts): Promise<void> {
     const { decisions, manifest } = planDrives(this.#settings, inspections, this.#manifest);
     this.#manifest = manifest !== null && this.#hasMember ? markBootstrapped(manifest) : manifest;
-    this.#secret ??= this.#findLocalSecret(inspections, decisions);
+    this.#secret = this.#findLocalSecret(inspections, decisions);
     this.#mayAddNodes = !this.#isParityCheckPending(inspections, decisions);
     await Promise.all(
       this.#drives.map((drive, index) => this.#apply(drive, inspections[index], decisions[index], ports)),
@@ -310,7 +311,8 @@ export class Supervisor implements EnrollingDrives {
     const { clusterSecret, clusterSecretFile, insecureTransport, join } = this.#settings;
     if ((clusterSecret ?? clusterSecretFile) !== null || insecureTransport) return null;
     const readable = inspections.filter((drive) => drive.kind === 'readable');
-    const stored = findStoredSecret(inspections);
+    // The files come first, because the operator may have rotated or repaired them since the start.
+    const stored = findStoredSecret(inspections) ?? this.#secret;
     if (stored !== null) return stored;
     const isNew = readable.every(({ nodeDirectories }) => nodeDirectories.length === 0);
     const mayGenerate = isNew && join.length === 0 && decisions.some(({ kind }) => kind === 'run');
@@ -340,8 +342,4 @@ export class Supervisor implements EnrollingDrives {
 
 function hasNodeData(inspection: Inspection | undefined): boolean {
   return inspection?.kind === 'readable' && inspection.hasNodeData;
-}
-
-function findStoredSecret(inspections: readonly Inspection[]): string | null {
-  return inspections.flatMap((drive) => (drive.kind === 'readable' ? (drive.secret ?? []) : []))[0] ?? null;
 }

@@ -4,6 +4,7 @@ import { DEFAULT_SETTINGS, type NodeSettings } from '../../../../src/app/config/
 import {
   deriveNodeSettings,
   findSharedDevices,
+  findStoredSecret,
   isUnusedHost,
   listFirstStartProblems,
   markBootstrapped,
@@ -147,6 +148,16 @@ describe('planDrives', () => {
   test('an unchanged plan keeps the generation', () => {
     expect(planDrives(DEFAULT_SETTINGS, [c, failed('/a'), b], MANIFEST).manifest).toEqual(MANIFEST);
   });
+});
+
+test('a new drive does not get a damaged copy of the secret', () => {
+  const intact = `${'0123456789abcdef'.repeat(4)}\n`;
+  const select = (...copies: (string | null)[]): string | null =>
+    findStoredSecret([failed('/a'), ...copies.map((secret) => empty('/b', { secret }))]);
+  expect(select('', '', null, intact)).toBe(intact);
+  expect(select(intact.replace('0', '8'), intact, intact)).toBe(intact);
+  // Null would permit a new secret.
+  expect([select(''), select(null)]).toEqual(['', null]);
 });
 
 test('a node gets its share of the limits, the host as its machine, and its own advertised port', () => {
