@@ -145,6 +145,15 @@ test('a drive that has left stays out after a restart, until it is confirmed', a
   await restarted.waitFor(async () => (await restarted.readRing()).members.length === 2);
 });
 
+test('a host starts if all its used drives have just been confirmed', async () => {
+  const [port = 0] = await reservePorts(1);
+  const first = new Host(port, toUrls([port]));
+  await first.waitUntilReady();
+  await first.stop('SIGTERM');
+  fs.writeFileSync(path.join(getDrive(port), 'new-drive'), '');
+  await new Host(port, toUrls([port])).waitUntilReady();
+});
+
 // /dev/shm stands in for a mounted drive.
 const isOnRootDevice = (file: string): boolean => fs.statSync(file).dev === fs.statSync('/').dev;
 const canMount = fs.existsSync('/dev/shm') && !isOnRootDevice('/dev/shm') && isOnRootDevice(os.tmpdir());

@@ -158,7 +158,7 @@ export class Supervisor implements EnrollingDrives {
     const prepared = this.#deps.minio === undefined ? inspections : await this.#prepareServer(inspections);
     if (prepared === null) return;
     await this.#reconcile(prepared, ports);
-    if (!this.#scope.isStopped && !this.#drives.some(({ isRunning }) => isRunning))
+    if (!this.#scope.isStopped && this.#drives.every(({ state }) => state === 'failed'))
       throw new DhtError(
         'DHT_ERR_DISK_FAILED',
         `no drive is usable. ${listDriveWarnings(this.listStatuses()).join('. ')}`,
