@@ -179,6 +179,9 @@ testWithMount('a host with no drive mounted stays out, and joins after a pool wa
     await unmounted.waitForText('it is on the root file system');
     expect([await unmounted.program.exit, fs.readdirSync(getDrive(b))]).toEqual([1, []]);
     fs.writeFileSync(path.join(getDrive(b), 'new-drive'), '');
+    const interrupted = start(b, urls);
+    await interrupted.waitForText('Started the node');
+    await interrupted.stop();
     await start(b, urls).expectObject();
   } finally {
     wipe(mounted);

@@ -10,6 +10,7 @@
 import { z } from 'zod';
 import { getAdvertisedAddress } from '../../config/parse-settings.ts';
 import type { NodeSettings } from '../../config/settings.ts';
+import { parseAddress } from '../../../common/domain/node-address.ts';
 import { getNodeDirectory } from '../../../node/lifecycle/node-storage.ts';
 import { parseClusterSecret } from '../../../platform/runtime/cluster-secret.ts';
 import { CONFIRMATION_FILE, MANIFEST_FILE, type DriveContents } from '../../../platform/runtime/drive-files.ts';
@@ -26,6 +27,8 @@ const manifestSchema = z.object({
   initialPorts: z.array(z.number()).readonly(),
   /** Every port ever assigned. The directory is null if another node's drive is now mounted there. */
   nodes: z.array(z.object({ port: z.number(), directory: z.string().nullable() })).readonly(),
+  /** The member that admitted this host, if the settings do not list it. */
+  seed: z.string().optional(),
 });
 export type Manifest = z.infer<typeof manifestSchema>;
 type NodeRecord = Manifest['nodes'][number];
@@ -91,7 +94,7 @@ export function planDrives(settings: NodeSettings, drives: readonly Inspection[]
   });
   if (nodes.length === 0) return { decisions, manifest: null };
   const initialPorts = isNew ? nodes.map(({ port }) => port) : (known?.initialPorts ?? []);
-  return { decisions, manifest: reviseManifest(known, { basePort: settings.port, initialPorts, nodes }) };
+  return { decisions, manifest: reviseManifest(known, { ...known, basePort: settings.port, initialPorts, nodes }) };
 }
 
 /** Whether no readable drive shows any trace of a node. */
@@ -121,12 +124,18 @@ export function markBootstrapped(manifest: Manifest): Manifest {
   return reviseManifest(manifest, { ...manifest, initialPorts: [] });
 }
 
+/** Records a member to join, because a host that restarts with its secret does not enroll again. */
+export function recordSeed(manifest: Manifest, seed: string): Manifest {
+  return reviseManifest(manifest, { ...manifest, seed });
+}
+
 function reviseManifest(
   previous: Manifest | null,
-  { basePort, initialPorts, nodes }: Omit<Manifest, 'generation'>,
+  { basePort, initialPorts, nodes, seed }: Omit<Manifest, 'generation'>,
 ): Manifest {
   const generation = previous?.generation ?? 0;
-  const next = { generation, basePort, initialPorts, nodes: nodes.toSorted((a, b) => a.port - b.port) };
+  const sorted = nodes.toSorted((a, b) => a.port - b.port);
+  const next = { generation, basePort, initialPorts, nodes: sorted, ...(seed !== undefined && { seed }) };
   return JSON.stringify(next) === JSON.stringify(previous) ? next : { ...next, generation: generation + 1 };
 }
 
@@ -266,7 +275,7 @@ export function deriveNodeSettings(settings: NodeSettings, assignment: DriveAssi
   const advertised = getAdvertisedAddress(settings);
   const advertise = (nodePort: number) => ({ host: advertised.host, port: advertised.port + nodePort - settings.port });
   const siblings = [...new Set([...initialPorts, ...nodes.map((node) => node.port)])].map(advertise);
-  const seeds = [...settings.join, ...siblings];
+  const seeds = [...settings.join, parseAddress(manifest.seed ?? '') ?? [], ...siblings].flat();
   const initialCount = settings.join.length > 0 ? settings.bootstrapExpect : initialPorts.length;
   const divide = (limit: number): number => Math.ceil(limit / driveCount);
   const isRequestLimitSet = settings.explicitKeys?.includes('httpRequestsMax') === true;

@@ -4,7 +4,7 @@ import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import { findDirectoryOverlap, listDataDirectories } from '../../config/data-directories.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { formatAddress, parseAddress } from '../../../common/domain/node-address.ts';
+import { formatAddress } from '../../../common/domain/node-address.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
@@ -25,6 +25,7 @@ import {
   listFirstStartProblems,
   markBootstrapped,
   planDrives,
+  recordSeed,
   type DriveDecision,
   type Inspection,
   type Manifest,
@@ -68,11 +69,12 @@ export type Enroll = (
 
 export class Supervisor implements EnrollingDrives {
   readonly proxyToken: string;
-  #settings: NodeSettings;
+  readonly #settings: NodeSettings;
   readonly #deps: SupervisorDeps;
   readonly #drives: readonly Drive[];
   #manifest: Manifest | null = null;
   #secret: string | null = null;
+  #seed: string | null = null;
   #primary: string | null = null;
   #connectionCount = 0;
   #hasMember = false;
@@ -208,14 +210,13 @@ export class Supervisor implements EnrollingDrives {
   }
 
   /** @throws RefusalError if the cluster has too little parity. Nodes that joined and then exited would degrade it. */
-  #acceptAdmission({ secret, seed = '', parity }: Admission): void {
+  #acceptAdmission({ secret, seed, parity }: Admission): void {
     const { minio, log } = this.#deps;
     const required = minio?.parity ?? null;
     const refusal = required === null || parity === undefined ? null : checkParity(required, parity, log);
     if (refusal !== null) throw refusal;
     this.#secret = secret;
-    const address = parseAddress(seed);
-    if (address !== null) this.#settings = { ...this.#settings, join: [...this.#settings.join, address] };
+    if (seed !== undefined && !this.#settings.join.map(formatAddress).includes(seed)) this.#seed = seed;
   }
 
   /** Whether a node with data is about to check the parity, for which an appended drive waits before it joins. */
@@ -263,7 +264,8 @@ export class Supervisor implements EnrollingDrives {
 
   /** Updates the manifest on every usable drive, and starts the nodes that are due. */
   async #reconcile(inspections: readonly Inspection[], ports: PublicPorts): Promise<void> {
-    const { decisions, manifest } = planDrives(this.#settings, inspections, this.#manifest);
+    const { decisions, manifest: planned } = planDrives(this.#settings, inspections, this.#manifest);
+    const manifest = planned !== null && this.#seed !== null ? recordSeed(planned, this.#seed) : planned;
     this.#manifest = manifest !== null && this.#hasMember ? markBootstrapped(manifest) : manifest;
     this.#secret = this.#findLocalSecret(inspections, decisions);
     this.#mayAddNodes = !this.#isParityCheckPending(inspections, decisions);

@@ -9,6 +9,7 @@ import {
   listFirstStartProblems,
   markBootstrapped,
   planDrives,
+  recordSeed,
   type Inspection,
   type Manifest,
 } from '../../../../src/app/program/drives/drive-plan.ts';
@@ -143,6 +144,14 @@ describe('planDrives', () => {
     const first = planDrives(DEFAULT_SETTINGS, [empty('/a'), empty('/b')], null).manifest ?? MANIFEST;
     expect(plan([used('/a', 7400, first), used('/b', 7401, first)])).toEqual(['7400*', '7401*']);
     expect(plan([used('/a', 7400, first), used('/b', 7401, markBootstrapped(first))])).toEqual(['7400', '7401']);
+  });
+
+  test('a recorded seed survives a restart, after the initial nodes', () => {
+    const stored = recordSeed(MANIFEST, 'member:7402');
+    const settings = { ...DEFAULT_SETTINGS, join: [SEED] };
+    const { manifest } = planDrives(settings, [used('/a', 7400), used('/b', 7401, stored)], null);
+    expect(manifest).toEqual(stored);
+    expect(derive(settings, 7401, stored).join.slice(0, 2)).toEqual([SEED, { host: 'member', port: 7402 }]);
   });
 
   test('an unchanged plan keeps the generation', () => {
