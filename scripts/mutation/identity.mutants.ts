@@ -77,6 +77,7 @@ export const MUTANTS: readonly Mutant[] = [
         'record.configured?.[toKey(members.self)] === fingerprint',
         'false',
       ],
+      ['rotation: a new member reinstates a revoked root key', 'isReturning && ', ''],
       ['rotation: a reinstated root key cannot be revoked', ' || count(side) === reinstated.count', ''],
       ['rotation: any node may reuse a revoked root key', 'mayReuseRootKey?.() !== true', 'false'],
       [

@@ -329,7 +329,9 @@ function register(record: AuthRecord, fingerprint: string, members: Members | nu
   // A mere restart decides nothing: the members that had the current key may have failed and been removed.
   if (record.configured?.[toKey(members.self)] === fingerprint) return null;
   const configured = { ...record.configured, [toKey(members.self)]: fingerprint };
-  const isUnanimous = members.all.every((name) => configured[toKey(name)] === fingerprint);
+  // Nor does a new member, such as an appended drive, which has the same outdated setting as its host.
+  const isReturning = record.configured?.[toKey(members.self)] !== undefined;
+  const isUnanimous = isReturning && members.all.every((name) => configured[toKey(name)] === fingerprint);
   if (!isUnanimous || current === fingerprint || !revoked.includes(fingerprint)) return { ...record, configured };
   return {
     ...record,

@@ -91,6 +91,8 @@ describe('the members of dht server', () => {
     const [a, b] = [await startMember('a', OLD), await startMember('b', OLD)];
     await startNode(NEW_SECRET, undefined, false, { self: 'c', all: ['a', 'b', 'c'] });
     await expectAccepted([await startMember('a', OLD, a), await startMember('b', OLD, b)], NEW_SECRET);
+    const appended = await startNode(OLD, undefined, false, { self: 'd', all: ['a', 'b', 'd'] });
+    await expectAccepted([a, appended], NEW_SECRET);
   });
 
   test('are not misled by an older copy of the record', async () => {
