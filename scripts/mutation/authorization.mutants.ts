@@ -155,6 +155,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/model/objects/lost-records.test.ts'],
     [['a policy trusts the tags behind a lost head', ', hasUnverifiedTags: true', '']],
   ),
+  ...createMutants(
+    'src/model/objects/listings.ts',
+    ['test/unit/model/objects/lost-records.test.ts'],
+    [['a listing trusts the ACL and tags behind a lost head', 'toUnverified(version)', 'version']],
+  ),
   ...createMutants('src/model/objects/object-reader.ts', API_TESTS, [
     ['recheck: skipped for reads', 'isStillAuthorized(authz, stored.version)', 'true'],
   ]),

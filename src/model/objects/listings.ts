@@ -33,7 +33,7 @@ import { KeyRegisters } from '../transaction/key-registers.ts';
 import { checkMissingVersionId } from '../transaction/plans.ts';
 import { getBucketPrefix } from './authorizer.ts';
 import { VersionRowScanner, type KeySelection } from './noncurrent-versions.ts';
-import { revealDigests } from './object-reader.ts';
+import { revealDigests, toUnverified } from './object-reader.ts';
 import { describeLostHead } from '../records/lost-versions.ts';
 
 export interface ListingsDeps {
@@ -300,7 +300,7 @@ export class Listings {
           yield { key, version: current, revision, isLatest: true };
         const readAhead = entry === lastWithRows ? null : selection;
         for await (const version of rows.scan(name, head, { below, getLimit, readAhead, includesLost: true }))
-          yield { key, version, revision, isLatest: false };
+          yield { key, version: entry.isLost === true ? toUnverified(version) : version, revision, isLatest: false };
       }
     }
   }

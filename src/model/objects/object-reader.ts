@@ -275,10 +275,7 @@ export class ObjectReader {
     if (row === null) return null;
     await this.#deps.buckets.checkNotDeleted({ name: splitName(key.name)?.bucket ?? '', id: bucketId });
     const { head, version, register } = row;
-    const stored = { version, revision: head.revision, register };
-    if (row.isVerified || version.kind !== 'object') return stored;
-    // The head may have revoked the grants in the row, or changed its tags.
-    return { ...stored, version: { ...withProtection(version, { acl: null }), hasUnverifiedTags: true } };
+    return { version: row.isVerified ? version : toUnverified(version), revision: head.revision, register };
   }
 
   /** Handles a key that was written to a bucket other than the one for which the request was authorized. */
@@ -287,6 +284,11 @@ export class ObjectReader {
     if (state === 'deleted') return null;
     throw createBucketMismatchError(state);
   }
+}
+
+/** For the row of a key whose head is lost. The head may have revoked the grants in the row, or changed its tags. */
+export function toUnverified(version: Version): Version {
+  return version.kind === 'object' ? { ...withProtection(version, { acl: null }), hasUnverifiedTags: true } : version;
 }
 
 /** Decrypts a version's ETag and, if `cipher` is given, its checksum. The result must not be stored. */

@@ -141,6 +141,19 @@ describe('in a versioned bucket', () => {
     expect(version?.protection.acl).toEqual(isPromoted ? null : acl);
   });
 
+  test.each([false, true])('a listing trusts no ACL or tags behind a lost head (lost: %s)', async (isLost) => {
+    const fixture = await StoreFixture.create({ versioning: 'enabled' });
+    const acl = [{ grantee: { user: 'bob' }, permission: 'READ' }] as const;
+    const [id, newer] = [await fixture.put('1', { acl }), await fixture.put('2')];
+    await fixture.deleteVersion(newer);
+    // Only the head has this change. The row of the promoted version keeps the grant.
+    await fixture.update(id, { acl: null });
+    if (isLost) fixture.registers.loseRecord(HEAD);
+    const { versions } = await fixture.peer.listings.listVersions(await fixture.authorize(null), PAGE);
+    const listed = versions.find(({ version }) => version.id === id)?.version;
+    expect(listed).toMatchObject({ protection: { acl: null }, ...(isLost && { hasUnverifiedTags: true }) });
+  });
+
   test('the versions behind a lost head can be locked and deleted, and the head can still return', async () => {
     const fixture = await StoreFixture.create(WITH_LOCK);
     const multipart = (await fixture.complete(await fixture.startUpload('1'))).id;
