@@ -708,7 +708,7 @@ function createCluster(
     ring: { keyBits: KEY_BITS, ...toRingOptions(code), tokensPerNode: 2, candidatesPerToken: 2 },
     tuning: {
       ...NODE_TUNING,
-      ...(code && FAST_SWEEPERS),
+      ...(code ? FAST_SWEEPERS : { shardSweeper: FAST_SWEEPERS.shardSweeper }),
       // A previous replica's unlinked file would still have a chunk that the run has destroyed everywhere else.
       bodies: { ...BODY_LIMITS, inlineBytesMax: 1024, chunkBytes, lingerMs: 50 },
       store: {
