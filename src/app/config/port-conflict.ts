@@ -1,3 +1,5 @@
+import { isWildcardHost } from '../../common/domain/node-address.ts';
+
 interface PortSetting {
   readonly flag: string;
   /** The interface to bind. */
@@ -8,13 +10,12 @@ interface PortSetting {
 
 /** Returns an error message if two listeners would bind the same port on the same interface, otherwise null. */
 export function findPortConflict(settings: readonly PortSetting[]): string | null {
-  const isWildcard = (host: string): boolean => host === '::' || host === '0.0.0.0';
   for (const [index, listener] of settings.entries()) {
     const other = settings
       .slice(index + 1)
       .find(
         ({ host, port }) =>
-          port === listener.port && (host === listener.host || isWildcard(host) || isWildcard(listener.host)),
+          port === listener.port && (host === listener.host || isWildcardHost(host) || isWildcardHost(listener.host)),
       );
     if (other !== undefined && listener.port !== null && listener.port !== 0)
       return `${listener.flag} and ${other.flag} are both set to ${listener.port}; use different ports`;

@@ -38,3 +38,8 @@ function normalizeAddress(text: string): string {
   const host = address.host.toLowerCase().replace(/\.$/, '');
   return formatAddress({ host: host === '127.0.0.1' ? 'localhost' : host, port: address.port });
 }
+
+/** Whether a listener on this host accepts connections on every interface. */
+export function isWildcardHost(host: string): boolean {
+  return host === '::' || host === '0.0.0.0';
+}

@@ -14,7 +14,7 @@ import { EXISTING_TAG, type ConditionValues } from '../../iam/access/condition-k
 import { getNewBucketOwner, hasIdentityPolicies, isAdmin, type Principal } from '../../iam/access/principal.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { isDataLost } from '../../common/domain/lost-record.ts';
-import { MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
+import { MAX_HLC_SKEW_MS, MAX_OBJECT_KEY_BYTES } from '../../common/domain/limits.ts';
 import { createNoSuchBucketError } from '../../common/domain/model-error.ts';
 import { dropLeadingSlash } from '../../common/domain/url-path.ts';
 import { BUILT_IN_BUCKET, splitName, type Bucket } from '../buckets/bucket.ts';
@@ -38,9 +38,6 @@ export interface AccessQuery extends Pick<AccessRequest, 'effects' | 'isProvisio
   readonly versionId?: string | null;
 }
 
-/** How far the clocks of two nodes may differ when the order of their writes to different keys matters. */
-const MAX_WRITE_SKEW_MS = 60_000;
-
 export class Authorizer {
   readonly dropsLeadingSlash: boolean;
   readonly #deps: AuthorizerDeps;
@@ -62,7 +59,7 @@ export class Authorizer {
     if (shortKey === key) return key;
     const { reader, isSingleNode } = this.#deps;
     const name = formatName(bucket.name, key);
-    const skewMs = isSingleNode() ? 0 : MAX_WRITE_SKEW_MS;
+    const skewMs = isSingleNode() ? 0 : MAX_HLC_SKEW_MS;
     const isLiteral =
       (await reader.hasVersions(name, bucket.id)) ||
       (isDelete && (await reader.wasDeletedAfter(name, formatName(bucket.name, shortKey), bucket.id, skewMs)));

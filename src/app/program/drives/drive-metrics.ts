@@ -1,6 +1,6 @@
 import type { MetricsSource } from '../../../api/admin/metrics-app.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
-import { formatAddress } from '../../../common/domain/node-address.ts';
+import { isWildcardHost, formatAddress } from '../../../common/domain/node-address.ts';
 import { GetMetrics } from '../../../common/operations/process.ts';
 import type { Meter } from '../../../common/ports/meter.ts';
 import { NodeHttpClient } from '../../../platform/runtime/node-http-client.ts';
@@ -16,7 +16,7 @@ const HOST_METRICS_TIMEOUT_MS = 10_000;
  */
 export function createSupervisorMetrics(listen: string, port: number, { contentType }: MetricsSource): MetricsSource {
   const http = new NodeHttpClient({ bytesMax: MAX_HOST_METRICS_BYTES });
-  const host = listen === '::' || listen === '0.0.0.0' ? LOOPBACK : listen;
+  const host = isWildcardHost(listen) ? LOOPBACK : listen;
   const url = `http://${formatAddress({ host, port })}${GetMetrics.path}`;
   const request = { method: 'GET', url, headers: {}, body: null, idleTimeoutMs: HOST_METRICS_TIMEOUT_MS } as const;
   return {

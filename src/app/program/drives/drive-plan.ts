@@ -66,10 +66,8 @@ export function parseManifest(text: string | null): Manifest | null {
 export function planDrives(settings: NodeSettings, drives: readonly Inspection[], current: Manifest | null): DrivePlan {
   const copies = drives.map((drive) => (drive.kind === 'readable' ? parseManifest(drive.manifestText) : null));
   const known = mergeManifests([current, ...copies]);
-  const findings = drives.map((drive) => ({
-    drive,
-    finding: examineDrive(settings, drive, hasDataDrive(drives), known),
-  }));
+  const expectsDataDrive = hasDataDrive(drives);
+  const findings = drives.map((drive) => ({ drive, finding: examineDrive(settings, drive, expectsDataDrive, known) }));
   const isUnused = known === null && findings.every(({ finding }) => finding.kind !== 'node');
   const hiding = findings.find(({ finding }) => finding.kind === 'unknown')?.drive.directory;
   const isNew = isUnused && hiding === undefined;

@@ -197,10 +197,11 @@ export class Supervisor implements EnrollingDrives {
     const { enroll } = this.#deps;
     const isUnused = this.#checkFirstStart(initial);
     this.#hasDataDrive = hasDataDrive(initial);
-    const admission = await enroll?.(this.#scope, this, { storedSecret: findStoredSecret(initial), isUnused });
+    const storedSecret = findStoredSecret(initial);
+    const admission = await enroll?.(this.#scope, this, { storedSecret, isUnused });
     if (admission === null) return null;
     if (admission !== undefined) this.#acceptAdmission(admission);
-    if (!isUnused && findStoredSecret(initial) !== null) return initial;
+    if (!isUnused && storedSecret !== null) return initial;
     // The wait may have been long.
     const inspections = await this.#inspect();
     if (!this.#checkFirstStart(inspections, admission?.hasDataDrive)) return inspections;

@@ -2,7 +2,7 @@
 import { encodeRawProblem } from '../../../api/http/problem.ts';
 import { RequestIds } from '../../../api/http/request-ids.ts';
 import { assertDefined } from '../../../common/domain/assert.ts';
-import { formatAddress } from '../../../common/domain/node-address.ts';
+import { isWildcardHost, formatAddress } from '../../../common/domain/node-address.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { Log } from '../../../common/ports/log.ts';
@@ -32,7 +32,6 @@ import { Enrollment } from './enrollment.ts';
 const MAX_HANDSHAKES = 64;
 const DNS_POLL_MS = 1_000;
 const POLLS_PER_REPORT = 15;
-const WILDCARDS = ['::', '0.0.0.0'];
 
 /** Waits until exactly one of the candidates is this machine. Runs before the log exists. */
 export const locateHost: LocateHost = async (candidates, gateway) => {
@@ -42,7 +41,7 @@ export const locateHost: LocateHost = async (candidates, gateway) => {
   const resolver = new NameResolver();
   const resolve = (host: string): Promise<string | null> => resolver.resolve(host).catch(() => null);
   for (let polls = 0; ; polls++) {
-    const bound = gateway.host === null || WILDCARDS.includes(gateway.host) ? null : await resolve(gateway.host);
+    const bound = gateway.host === null || isWildcardHost(gateway.host) ? null : await resolve(gateway.host);
     const isOwnAddress = (address: string): boolean => (bound === null ? isLocalAddress(address) : address === bound);
     const matches = await findOwnHosts(candidates, { hostName: getHostName(), isOwnAddress, resolve });
     const [self] = matches;
