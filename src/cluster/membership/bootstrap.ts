@@ -5,8 +5,12 @@
  * Only the first node in the initial node list, the bootstrap node, may create the cluster. Every other initial node
  * queries the bootstrap node's ID and durably promises to follow the ID in the latest reply. The bootstrap node
  * proceeds when, within one round of queries, all the others are empty and have made that promise. The initial layout
- * (membership and token assignment) contains all initial nodes, so the first write is fully replicated. After
- * promising, a node accepts its first layout only from the bootstrap node or from a member of that node's cluster.
+ * (membership and token assignment) contains all initial nodes, so the first write is fully replicated.
+ *
+ * A promise makes a node ignore the announcements of other clusters, which may be delayed messages from wiped nodes. It
+ * must not keep the node out of a live cluster, because the promised node may never bootstrap. A node that has found
+ * one therefore stops reporting its promise, and then fetches the layout. This cannot race with a bootstrap: only nodes
+ * that existed before a round count in it, so at its start no initial node had a layout to hand out.
  *
  * If the installation records its cluster ID (in a Kubernetes Secret), bootstrap also needs authorization. This stops
  * wiped nodes from creating a second cluster.
@@ -18,7 +22,6 @@ import type { ClusterId, NodeId } from '../../common/domain/ids.ts';
 import type { MonotonicMs } from '../../common/domain/instant.ts';
 import type { Layout } from '../../common/domain/layout.ts';
 import { isSameAddress } from '../../common/domain/node-address.ts';
-import type { PeerTarget } from '../../common/domain/peer-identity.ts';
 import { createInitialLayout, type JoiningNode } from '../layout/initial-layout.ts';
 import type { WhoAreYouReply } from '../../rpc/protocol/message.ts';
 import type { EffectTracker } from './effect-tracker.ts';
@@ -35,6 +38,9 @@ export class Bootstrap {
   #initialNames: readonly string[] = [];
   /** Replies from empty nodes in the current round, by queried address. */
   readonly #emptyReplies = new Map<string, WhoAreYouReply>();
+  /** The nodes whose queries or replies the bootstrap node received in the previous round, and in the current one. */
+  #knownNodes: ReadonlySet<NodeId> = new Set();
+  #heardNodes = new Set<NodeId>();
   #missingNodes: readonly string[] = [];
   #isAuthorized: boolean;
   #denialReason: string | null = null;
@@ -89,26 +95,17 @@ export class Bootstrap {
     return isSameAddress(address, self.name) || isSameAddress(address, self.advertise);
   }
 
-  /** Whether this node may accept its first layout from the given cluster or sender. */
-  canAcceptLayout(clusterId: ClusterId | null, from: NodeId | null): boolean {
+  /** Whether this node may accept a first layout that the given cluster or sender announces. */
+  canAcceptLayout(clusterId: ClusterId, from: NodeId | null): boolean {
     return (
       this.#promisedNodeId === null || this.#promisedNodeId === from || clusterId === (this.#promisedNodeId as string)
     );
   }
 
-  /**
-   * The bootstrap node that this node promised to follow. If the bootstrap node joins an existing cluster instead of
-   * creating one, it is also the source of this node's first layout.
-   */
-  get bootstrapNode(): PeerTarget | null {
-    const [first] = this.#initialNames;
-    return this.#promisedNodeId === null || first === undefined
-      ? null
-      : { advertise: first, nodeId: this.#promisedNodeId };
-  }
-
   beginRound(): void {
     this.#emptyReplies.clear();
+    this.#knownNodes = this.#heardNodes;
+    this.#heardNodes = new Set();
   }
 
   /** Records an empty node's reply in the current round. */
@@ -116,6 +113,7 @@ export class Bootstrap {
     if (!this.#initialNames.includes(address)) return;
     this.#emptyReplies.set(address, reply);
     const { nodeId } = reply.from;
+    this.#heardNodes.add(nodeId);
     if (address !== this.#initialNames[0] || nodeId === this.#promisedNodeId) return;
     this.#promisedNodeId = nodeId;
     this.#deps.effectTracker.write(
@@ -131,7 +129,8 @@ export class Bootstrap {
     if (this.#initialNames.length === 0) return null;
     const { self } = this.#deps.options;
     const hasPromised = this.isBootstrapNode
-      ? (reply: WhoAreYouReply): boolean => reply.promisedBootstrapNode === self.nodeId
+      ? ({ from, promisedBootstrapNode }: WhoAreYouReply): boolean =>
+          promisedBootstrapNode === self.nodeId && this.#knownNodes.has(from.nodeId)
       : () => true;
     const others = this.#initialNames.filter((name) => !this.isSelf(name));
     const missingNodes = others.filter((name) => {
@@ -176,15 +175,17 @@ export class Bootstrap {
     return createInitialLayout({ ...ring, clusterId, members: [{ ...self, zone, machine, weight }, ...others] });
   }
 
-  replyToDiscovery(id: number, layout: Layout | null, now: MonotonicMs): void {
+  /** @param isJoining - Whether this node is about to adopt the layout of an existing cluster. */
+  replyToDiscovery(id: number, from: NodeId, layout: Layout | null, isJoining: boolean, now: MonotonicMs): void {
     const { effectTracker, options } = this.#deps;
+    if (layout === null && this.isBootstrapNode) this.#heardNodes.add(from);
     const { self, zone, machine, weight, ring } = options;
     const reply: WhoAreYouReply = {
       kind: 'who-are-you-reply',
       from: self,
       state: layout === null ? 'empty' : 'member',
       clusterId: layout?.clusterId ?? null,
-      promisedBootstrapNode: layout === null ? this.#promisedNodeId : null,
+      promisedBootstrapNode: layout === null && !isJoining ? this.#promisedNodeId : null,
       zone,
       machine,
       weight,

@@ -7,7 +7,8 @@
  *      |    +--no cluster, all initial nodes promised--> bootstrap
  *      +------------------- no reply or timeout -----------------+
  * ```
- * JOIN is repeated until the layout includes this node, because the layout leader does not persist pending joins.
+ * JOIN is repeated until the layout includes this node, because the layout leader does not persist pending joins. If
+ * the successor fails, it goes to the seed instead, because the seed may keep naming a successor that cannot help.
  *
  * A running node whose name is taken over by another nodeId does not rejoin. A restarted node does reclaim its name if
  * the other nodeId is registered at the same address, which proves that the other process is gone. This happens when a
@@ -69,8 +70,8 @@ interface JoinTask {
 /** The member that receives JOIN requests. */
 interface JoinContact {
   readonly target: PeerTarget;
-  /** The node from which to fetch the first layout. */
-  readonly layoutSource: PeerTarget;
+  /** The node that named the successor. */
+  readonly seed: PeerTarget;
   readonly expiresAt: MonotonicMs;
 }
 
@@ -123,6 +124,11 @@ export class Join {
     return this.#task !== null;
   }
 
+  /** Whether this node is asking a member to admit it, or is persisting a layout. */
+  get hasFoundCluster(): boolean {
+    return this.#contact !== null || this.#deps.layoutState.isChanging;
+  }
+
   /** Describes what the join is waiting for, or why it failed. */
   get detail(): string {
     const { bootstrap } = this.#deps;
@@ -135,7 +141,7 @@ export class Join {
     const hints = [...this.#failedSeeds].map(([seed, reason]) => `; no response from ${seed}: ${reason}`);
     if (this.#selfAlias !== null)
       hints.push(`; ${this.#selfAlias} is this node, which --join must list as ${this.#deps.options.self.name}`);
-    if (bootstrap.missingNodes.length > 0)
+    if (bootstrap.missingNodes.length > 0 && !this.#hasSeenCluster)
       return `no cluster found; bootstrap is waiting for ${bootstrap.missingNodes.join(', ')}${hints.join('')}`;
     return `searching for a cluster through ${this.#task.seeds.join(', ') || 'known members'}${hints.join('')}`;
   }
@@ -180,7 +186,7 @@ export class Join {
     this.#contact = null;
   }
 
-  /** Whether this node may adopt `layout` as its first layout. */
+  /** @param from - This node, if it has created the layout or has just fetched it. */
   canAdoptFirst(layout: Layout, from: NodeId | null): boolean {
     const { bootstrap, options } = this.#deps;
     if (this.#task === null || findMember(layout, options.self.nodeId) === undefined) return false;
@@ -313,12 +319,10 @@ export class Join {
       return;
     }
     this.#hasSeenCluster = true;
-    if (this.#contact !== null || layoutState.isChanging) return;
+    if (this.hasFoundCluster) return;
     if (layoutState.layout !== null && this.#resolveWithExistingLayout(layoutState.layout, reply)) return;
     if (this.#reportAddressProblem(address, describeLoopbackProblem(options.self, reply.from, address))) return;
-    const seed: PeerTarget = { advertise: address, nodeId: reply.from.nodeId };
-    const layoutSource = bootstrap.canAcceptLayout(reply.clusterId, null) ? null : bootstrap.bootstrapNode;
-    this.#findSuccessor(seed, layoutSource);
+    this.#findSuccessor({ advertise: address, nodeId: reply.from.nodeId });
   }
 
   /**
@@ -381,7 +385,7 @@ export class Join {
     return true;
   }
 
-  #findSuccessor(seed: PeerTarget, layoutSource: PeerTarget | null): void {
+  #findSuccessor(seed: PeerTarget): void {
     const { bootstrap, effectTracker, options } = this.#deps;
     const address = parseAddress(options.self.name);
     if (address === null) return;
@@ -397,11 +401,7 @@ export class Join {
         if (this.#reportAddressProblem(seed.advertise, describeNameConflict(options.self, node))) return;
         this.#addressProblem = null;
         const target = bootstrap.isSelf(node.advertise) || bootstrap.isSelf(node.name) ? seed : node;
-        this.#contact = {
-          target,
-          layoutSource: layoutSource ?? target,
-          expiresAt: plusMs(now, options.times.joinContactTimeoutMs),
-        };
+        this.#contact = { target, seed, expiresAt: plusMs(now, options.times.joinContactTimeoutMs) };
         this.#nextAttemptAt = plusMs(now, options.times.retryMs);
         this.#sendJoin(this.#contact);
       },
@@ -422,14 +422,14 @@ export class Join {
         if (this.#contact !== contact || this.#task === null) return;
         if (result.kind === 'none') {
           metrics.recordJoinAttempt('unreachable');
-          this.#contact = null;
+          this.#contact = contact.target.nodeId === contact.seed.nodeId ? null : { ...contact, target: contact.seed };
           return;
         }
         switch (result.reply.state) {
           case 'accepted':
             return;
           case 'member':
-            this.#fetchLayout(contact.layoutSource);
+            this.#fetchLayout(contact);
             return;
           case 'rejected':
             metrics.recordJoinAttempt('rejected');
@@ -440,15 +440,16 @@ export class Join {
     );
   }
 
-  #fetchLayout(layoutSource: PeerTarget): void {
+  #fetchLayout(contact: JoinContact): void {
     const { effectTracker, layoutState, options } = this.#deps;
     effectTracker.request<'layout-fetch'>(
-      layoutSource,
+      contact.target,
       { kind: 'layout-fetch' },
       options.times.requestTimeoutMs,
       (result) => {
-        if (result.kind === 'reply' && result.reply.layout !== null)
-          layoutState.adoptIfNewer(result.reply.layout, result.from);
+        if (result.kind !== 'reply' || result.reply.layout === null) return;
+        // Once the contact has ended, this node may have reported its promise again, so the promise applies.
+        layoutState.adoptIfNewer(result.reply.layout, this.#contact === contact ? options.self.nodeId : result.from);
       },
     );
   }

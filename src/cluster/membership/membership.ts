@@ -357,7 +357,7 @@ export class Membership {
       case 'probe':
         return this.#failureDetector.serveProbe(id, request);
       case 'who-are-you':
-        return this.#bootstrap.replyToDiscovery(id, layout, now);
+        return this.#bootstrap.replyToDiscovery(id, from.nodeId, layout, this.#join.hasFoundCluster, now);
       case 'find-successor': {
         // An outdated address could send the joining node to the cluster of which this one is a copy.
         if (this.#locationSync.hasMoved) return this.#reply(id, buildNotReadyFault('has not recorded its new address'));

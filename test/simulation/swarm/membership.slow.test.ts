@@ -5,10 +5,12 @@
 import { expect, test } from '@jest/globals';
 import { runBootstrapStress } from '../harness/membership/bootstrap-stress.ts';
 import { runMembershipStress } from '../harness/membership/membership-stress.ts';
+import { runRejoinStress } from '../harness/membership/rejoin-stress.ts';
 
 const SEEDS = 120;
 const CODED_SEEDS = 25;
 const BOOTSTRAP_SEEDS = 400;
+const REJOIN_SEEDS = 60;
 
 test(`${SEEDS} randomized runs converge to one ring with correct ring neighbors and no pending join or leave`, () => {
   const totals: Record<string, number> = {};
@@ -24,6 +26,11 @@ test(`${SEEDS} randomized runs converge to one ring with correct ring neighbors 
 test('coded clusters converge too, and no replica changes its slot', () => {
   for (let seed = 1; seed <= CODED_SEEDS; seed++)
     expect({ seed, violations: runMembershipStress(seed, true).violations }).toEqual({ seed, violations: [] });
+}, 60_000);
+
+test('both nodes of a wiped first host rejoin their cluster', () => {
+  for (let seed = 1; seed <= REJOIN_SEEDS; seed++)
+    expect({ seed, violations: runRejoinStress(seed) }).toEqual({ seed, violations: [] });
 }, 60_000);
 
 test('three initial nodes bootstrap at most one cluster despite partitions, crashes and up to two wiped disks', () => {

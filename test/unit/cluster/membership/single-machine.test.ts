@@ -4,6 +4,7 @@
  */
 import { describe, expect, test } from '@jest/globals';
 import { ZERO_BALLOT } from '../../../../src/common/domain/ballot.ts';
+import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
 import type { MonotonicMs } from '../../../../src/common/domain/instant.ts';
 import type { Layout } from '../../../../src/common/domain/layout.ts';
@@ -118,6 +119,15 @@ class MachineDriver {
       const reply = buildEmptyNodeReply(name, promised);
       this.step({ kind: 'reply', effectId: effect.effectId, from: toNodeId(name), reply });
     }
+  }
+
+  /** Removes the oldest pending request of this kind, and returns its target and a function that replies to it. */
+  takeRequest(kind: MembershipRequest['kind']): { readonly to: string; readonly reply: (reply: PeerReply) => void } {
+    const sent = this.effects.filter((effect) => effect.kind === 'send').find(({ request }) => request.kind === kind);
+    const { effectId, target } = assertDefined(sent, `a ${kind} request`);
+    this.effects = this.effects.filter((effect) => effect !== sent);
+    const from = toNodeId(target.advertise);
+    return { to: target.advertise, reply: (reply) => this.step({ kind: 'reply', effectId, from, reply }) };
   }
 
   get epoch(): number {
@@ -274,6 +284,16 @@ describe('bootstrap', () => {
     expect(machine.epoch).toBe(1);
   });
 
+  test('a node that may have been wiped and restarted during a round counts only in the next', () => {
+    const machine = new MachineDriver('a:1');
+    machine.step(BOOTSTRAP_JOIN);
+    machine.replyToDiscovery(toNodeId('a:1'));
+    expect(machine.writes('adopt')).toEqual([]);
+    machine.tick();
+    machine.replyToDiscovery(toNodeId('a:1'));
+    expect(machine.writes('adopt')).toHaveLength(1);
+  });
+
   test('a node reports its promise only after the promise is durable', () => {
     const machine = new MachineDriver('b:1');
     machine.step(BOOTSTRAP_JOIN);
@@ -285,7 +305,7 @@ describe('bootstrap', () => {
     expect(machine.findReply(id)).toMatchObject({ promisedBootstrapNode: toNodeId('a:1') });
   });
 
-  test("after promising, a node accepts its first layout only from the bootstrap node's cluster", () => {
+  test("after promising, a node accepts an announced first layout only from the bootstrap node's cluster", () => {
     const machine = new MachineDriver('b:1', { ...NEW_DISK, promisedBootstrapNode: toNodeId('a:1') });
     machine.step(BOOTSTRAP_JOIN);
     machine.request('c:1', { kind: 'layout-announce', layout: bootstrapLayout('c:1') });
@@ -299,6 +319,50 @@ describe('bootstrap', () => {
     machine.request('c:1', { kind: 'layout-announce', layout: bootstrapLayout('a:1') });
     machine.persist();
     expect(machine.epoch).toBe(1);
+  });
+});
+
+describe('a node that has promised to follow a bootstrap node, and then finds a cluster', () => {
+  const NOT_A_MEMBER: PeerReply = { kind: 'fault', code: 'DHT_ERR_NOT_READY', detail: '' };
+  const MEMBER: PeerReply = { kind: 'join-reply', state: 'member', detail: '' };
+  const layout = bootstrapLayout('c:1');
+
+  function findCluster(successor: string): MachineDriver {
+    const machine = new MachineDriver('b:1', { ...NEW_DISK, promisedBootstrapNode: toNodeId('a:1') });
+    machine.step(buildJoinEvent(['c:1']));
+    const seedReply = { ...buildEmptyNodeReply('c:1', null), state: 'member', clusterId: layout.clusterId } as const;
+    machine.takeRequest('who-are-you').reply(seedReply);
+    machine.takeRequest('find-successor').reply({ kind: 'find-successor-reply', node: toNodeRef(successor), hops: 0 });
+    return machine;
+  }
+  const query = (machine: MachineDriver): number =>
+    machine.request('a:1', { kind: 'who-are-you', from: toNodeRef('a:1') });
+
+  test('joins it without the bootstrap node, and no longer reports its promise', () => {
+    const machine = findCluster('c:1');
+    const whileJoining = query(machine);
+    machine.takeRequest('join').reply(MEMBER);
+    machine.takeRequest('layout-fetch').reply({ kind: 'layout-reply', layout });
+    machine.persist();
+    expect(machine.epoch).toBe(1);
+    expect(machine.findReply(whileJoining)).toMatchObject({ state: 'empty', promisedBootstrapNode: null });
+  });
+
+  test('ignores a layout that arrives after it has reported its promise again', () => {
+    const machine = findCluster('c:1');
+    machine.takeRequest('join').reply(MEMBER);
+    machine.tick();
+    machine.takeRequest('join').reply(NOT_A_MEMBER);
+    expect(machine.findReply(query(machine))).toMatchObject({ promisedBootstrapNode: toNodeId('a:1') });
+    machine.takeRequest('layout-fetch').reply({ kind: 'layout-reply', layout });
+    expect(machine.writes('adopt')).toEqual([]);
+  });
+
+  test('asks the seed if its successor has no layout either', () => {
+    const machine = findCluster('a:1');
+    machine.takeRequest('join').reply(NOT_A_MEMBER);
+    machine.tick();
+    expect(machine.takeRequest('join').to).toBe('c:1');
   });
 });
 
