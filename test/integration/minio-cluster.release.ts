@@ -1,4 +1,5 @@
 /** Drills for `dht server` with several drives and hosts, on real processes. Part of the `minio-cluster` suite. */
+import { randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import * as os from 'node:os';
 import * as path from 'node:path';
@@ -55,13 +56,25 @@ test('a pool that asks for too much parity is refused before it joins', async ()
   expect((await first.readRing()).members).toHaveLength(1);
 });
 
+test('a pool with its own secret file is refused before it joins, too', async () => {
+  const [a = 0, b = 0] = await reservePorts(2);
+  const secret = { DHT_CLUSTER_SECRET_FILE: path.join(directory, 'secret') };
+  fs.writeFileSync(secret.DHT_CLUSTER_SECRET_FILE, randomBytes(32).toString('hex'), { mode: 0o600 });
+  const first = new Host(a, toUrls([a]), undefined, { ...secret, DHT_REPLICAS: '1' });
+  await first.waitUntilReady();
+  const added = new Host(b, toUrls([a, b]), undefined, { ...secret, MINIO_STORAGE_CLASS_STANDARD: 'EC:1' });
+  expect(await added.program.exit).toBe(2);
+  expect(added.program.stderr).toContain('the cluster has a parity of 0');
+  expect((await first.readRing()).members).toHaveLength(1);
+});
+
 test('an appended drive joins only if the cluster has enough parity', async () => {
   const [port = 0] = await reservePorts(1);
   const first = new Host(port, ['data1'], undefined, { DHT_REPLICAS: '2' });
   await first.waitUntilReady();
   await first.stop('SIGTERM');
   const refused = new Host(port, ['data{1...4}'], undefined, { MINIO_STORAGE_CLASS_STANDARD: 'EC:2' });
-  expect([await refused.program.exit, refused.program.stderr.split('Started the node').length - 1]).toEqual([2, 1]);
+  expect([await refused.program.exit, refused.program.stderr.includes('Layout persisted')]).toEqual([2, false]);
   const grown = new Host(port, ['data{1...2}'], undefined, { MINIO_STORAGE_CLASS_STANDARD: 'EC:1' });
   await grown.waitUntilReady();
   await grown.waitFor(async () => (await grown.readRing()).members.length === 2);

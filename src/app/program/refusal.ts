@@ -1,6 +1,7 @@
-import { formatCode, getCodeWidth } from '../../common/domain/erasure-code.ts';
+import { formatCode, getCodeWidth, getLayoutCode } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Log } from '../../common/ports/log.ts';
+import type { NodeDeps } from '../../node/lifecycle/node-options.ts';
 import type { NodeSettings } from '../config/settings.ts';
 
 /** The settings forbid the node to bootstrap or serve a cluster. Starting it again would not help. */
@@ -34,9 +35,27 @@ export function getParity(cluster: {
  * only logged, so that a host with an outdated variable still restarts after a conversion.
  */
 export function checkParity(parity: number, actual: number, log: Log): RefusalError | null {
-  const detail =
-    `MINIO_STORAGE_CLASS_STANDARD is EC:${parity}, but the cluster has a parity of ${actual}. The variable applies ` +
-    'only to a new cluster. Remove it, and change the code with "dht topology code"';
+  const detail = describeParity(parity, actual);
   if (actual > parity) log.warn('Bootstrap-only setting is ignored', { detail });
   return actual < parity ? new RefusalError(detail) : null;
+}
+
+/** Refuses a cluster with too little parity before the join, because a node that joined and exited would degrade it. */
+export function createJoinCheck(
+  parity: number | null,
+  refuse: (error: RefusalError) => void,
+): NodeDeps['authorizeJoin'] {
+  if (parity === null) return undefined;
+  return (layout) => {
+    const actual = getLayoutCode(layout).parityShards;
+    if (actual < parity) refuse(new RefusalError(describeParity(parity, actual)));
+    return actual >= parity;
+  };
+}
+
+function describeParity(parity: number, actual: number): string {
+  return (
+    `MINIO_STORAGE_CLASS_STANDARD is EC:${parity}, but the cluster has a parity of ${actual}. The variable applies ` +
+    'only to a new cluster. Remove it, and change the code with "dht topology code"'
+  );
 }

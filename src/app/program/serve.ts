@@ -53,7 +53,7 @@ import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
 import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
 import { checkKmsKey, configureOidc, watchVolumes } from './provision-server.ts';
-import { checkInitialNodes, checkParity, getParity, RefusalError } from './refusal.ts';
+import { checkInitialNodes, checkParity, createJoinCheck, getParity, RefusalError } from './refusal.ts';
 import { toNodeOptions } from './node-options.ts';
 import { watchOidcProviders } from './oidc-providers.ts';
 import { loadDeclaredWebhooks } from './declared-webhooks.ts';
@@ -355,6 +355,7 @@ async function startNode(
     isDownloading: (name: string, uploadId: string) => services.store.uploadData.leases.isLeased(name, uploadId),
     rules: ALL_RULES,
     authorizeBootstrap: installation === null ? null : (id: NodeId) => installation.claimBootstrap(id),
+    authorizeJoin: createJoinCheck(minio?.parity ?? null, refuse),
     ...refusal,
   };
   const transport = transportSecret === null ? 'plaintext' : 'tls-psk';

@@ -18,6 +18,7 @@ import type { Disk } from '../../common/ports/disk.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { Meter } from '../../common/ports/meter.ts';
 import type { Random } from '../../common/ports/random.ts';
+import type { Layout } from '../../common/domain/layout.ts';
 import type { VersionSpan } from '../../common/domain/protocol-versions.ts';
 import type { NodeTuning } from './node-tuning.ts';
 
@@ -34,6 +35,8 @@ export interface NodeDeps {
   readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
   /** Called before a bootstrap without seeds, which fails unless `authorizeBootstrap` is null. */
   readonly onBootstrapAlone?: (() => void) | undefined;
+  /** Whether this node may join the cluster that has this layout. If absent, it may join any. */
+  readonly authorizeJoin?: ((layout: Layout) => boolean) | undefined;
   /** Reports on the layers above the node. Absent if there are none. */
   readonly getActivity?: () => NodeActivity;
   readonly countStuckDeliveries?: () => number;

@@ -47,7 +47,6 @@ const HEARTBEAT_TIMEOUT_MS = 60_000;
 /** Time that each step of a shutdown waits for a node, in addition to --http-drain. */
 const STOP_TIMEOUT_MS = 10_000;
 const SECRET_BYTES = 32;
-const STARTUP_STATES: readonly DriveStatus['state'][] = ['starting', 'waiting', 'unresponsive'];
 
 export interface SupervisorDeps {
   readonly clock: Clock;
@@ -83,7 +82,6 @@ export class Supervisor implements EnrollingDrives {
   #isProvisioned = false;
   #hasFatalFailure = false;
   #isReconciling = false;
-  #mayAddNodes = true;
   readonly #scope: TaskScope;
 
   constructor(settings: NodeSettings, deps: SupervisorDeps) {
@@ -210,7 +208,7 @@ export class Supervisor implements EnrollingDrives {
     return await this.#inspect();
   }
 
-  /** @throws RefusalError if the cluster has too little parity. Nodes that joined and then exited would degrade it. */
+  /** @throws RefusalError if the cluster has too little parity, so that the drives stay untouched. */
   #acceptAdmission({ secret, seed, parity }: Admission): void {
     const { minio, log } = this.#deps;
     const required = minio?.parity ?? null;
@@ -218,14 +216,6 @@ export class Supervisor implements EnrollingDrives {
     if (refusal !== null) throw refusal;
     this.#secret = secret;
     if (seed !== undefined && !this.#settings.join.map(formatAddress).includes(seed)) this.#seed = seed;
-  }
-
-  /** Whether a node with data is about to check the parity, for which an appended drive waits before it joins. */
-  #isParityCheckPending(inspections: readonly Inspection[], decisions: readonly DriveDecision[]): boolean {
-    if (typeof this.#deps.minio?.parity !== 'number' || this.#hasMember || !this.hasSeenCluster) return false;
-    return this.#drives.some(
-      ({ state }, i) => decisions[i]?.kind === 'run' && hasNodeData(inspections[i]) && STARTUP_STATES.includes(state),
-    );
   }
 
   /** Returns whether the host is unused. @throws DhtError if it is, and a drive is not usable. */
@@ -269,7 +259,6 @@ export class Supervisor implements EnrollingDrives {
     const manifest = planned !== null && this.#seed !== null ? recordSeed(planned, this.#seed) : planned;
     this.#manifest = manifest !== null && this.#hasMember ? markBootstrapped(manifest) : manifest;
     this.#secret = this.#findLocalSecret(inspections, decisions);
-    this.#mayAddNodes = !this.#isParityCheckPending(inspections, decisions);
     await Promise.all(
       this.#drives.map((drive, index) => this.#apply(drive, inspections[index], decisions[index], ports)),
     );
@@ -301,7 +290,7 @@ export class Supervisor implements EnrollingDrives {
       // A node on a full drive can still serve reads and deletes.
       if (inspection.nodeDirectories.length === 0) return block(String(error));
     }
-    if (!isDue || this.#scope.isStopped || !(inspection.hasNodeData || this.#mayAddNodes)) return;
+    if (!isDue || this.#scope.isStopped) return;
     const indexBytes = getIndexMemoryBudget(this.#settings.indexMemory);
     const assignment = { directory, port: decision.port, manifest, driveCount: this.#drives.length, indexBytes };
     // A node that found no secret file would listen on the network without authentication.
@@ -341,8 +330,4 @@ export class Supervisor implements EnrollingDrives {
     const sleeper = new Sleeper(clock);
     while (!isDone() && clock.monotonicNow() < deadlineMs) await sleeper.wait(POLL_MS);
   }
-}
-
-function hasNodeData(inspection: Inspection | undefined): boolean {
-  return inspection?.kind === 'readable' && inspection.hasNodeData;
 }

@@ -63,6 +63,8 @@ export interface MembershipDriverDeps {
   readonly recordPeerPosition: (peer: NodeId, bootCount: number, position: number) => void;
   /** Called before bootstrapping a cluster. Null if no authorization is required. */
   readonly authorizeBootstrap: (() => Promise<BootstrapAuthorization>) | null;
+  /** Whether this node may join the cluster that has this layout. If absent, it may join any. */
+  readonly authorizeJoin?: ((layout: Layout) => boolean) | undefined;
   readonly events: MembershipDriverEvents;
 }
 
@@ -290,8 +292,16 @@ export class MembershipDriver implements ViewSource {
   }
 
   async #send({ effectId, target, request, timeoutMs }: Extract<MembershipEffect, { kind: 'send' }>): Promise<void> {
+    const { authorizeJoin, caller, state } = this.#deps;
+    // A member also forwards the join requests of others.
+    if (authorizeJoin !== undefined && request.kind === 'join' && request.node.nodeId === state.nodeId) {
+      const fetched = await caller.call<'layout-fetch'>(target, { kind: 'layout-fetch' }, timeoutMs);
+      const layout = fetched.kind === 'reply' && fetched.reply.kind === 'layout-reply' ? fetched.reply.layout : null;
+      if (layout === null || !authorizeJoin(layout))
+        return this.dispatch({ kind: 'no-reply', effectId, failure: 'not-sent', detail: 'the join is not authorized' });
+    }
     if (request.kind === 'join' && !this.#deps.isEmpty()) await this.#deps.prepareJoin();
-    const outcome = await this.#deps.caller.call<RequestKind>(target, request, timeoutMs);
+    const outcome = await caller.call<RequestKind>(target, request, timeoutMs);
     if (outcome.kind === 'reply') this.dispatch({ kind: 'reply', effectId, from: outcome.from, reply: outcome.reply });
     else this.dispatch({ kind: 'no-reply', effectId, failure: outcome.kind, detail: outcome.detail });
   }

@@ -22,7 +22,7 @@ import type { PeerReply, RequestOf } from '../../../rpc/protocol/message.ts';
 import type { NodeStateStore, RegisterStore } from '../../../storage/register-store.ts';
 import { BootConfirmation } from './boot-confirmation.ts';
 import { registerFailureDetectorMetrics } from './failure-detector-metrics.ts';
-import { MembershipDriver, type MembershipDriverEvents } from './membership-driver.ts';
+import { MembershipDriver, type MembershipDriverDeps, type MembershipDriverEvents } from './membership-driver.ts';
 import { PeerPositions } from './peer-positions.ts';
 
 export interface RingMemberDeps {
@@ -37,6 +37,7 @@ export interface RingMemberDeps {
   readonly authorizeBootstrap: ((nodeId: NodeId) => Promise<BootstrapAuthorization>) | null;
   /** See `MembershipDriverDeps`. */
   readonly prepareJoin: () => Promise<void>;
+  readonly authorizeJoin?: MembershipDriverDeps['authorizeJoin'];
   readonly events: MembershipDriverEvents;
 }
 
@@ -129,6 +130,7 @@ export class RingMember {
         getLogPosition: () => this.position(),
         isEmpty: () => store.totals().registers === 0,
         prepareJoin: deps.prepareJoin,
+        authorizeJoin: deps.authorizeJoin,
         recordPeerPosition: (peer, bootCount, position) => {
           this.#peerLogPositions.record(peer, { bootCount, position });
         },
