@@ -8,6 +8,7 @@
  */
 import type { Command } from 'commander';
 import { getCodeWidth } from '../../common/domain/erasure-code.ts';
+import { generateClusterSecret } from '../../common/domain/new-cluster-secret.ts';
 import type { BusyPort } from '../../common/ports/local-ports.ts';
 import type { CommandContext } from './command-context.ts';
 import {
@@ -26,7 +27,6 @@ import { CommandFailure, createUsageError, EXIT } from './exit-code.ts';
 import { createIntegerParser, MAX_PORT, parseCodeOption } from './option-parsers.ts';
 import { formatTable, printNotice } from './output.ts';
 
-const SECRET_BYTES = 32;
 const MAX_REPORTED_PORTS = 5;
 const PORT_FLAGS = '--port, --http-port, --admin-port and --console-port';
 
@@ -99,7 +99,7 @@ async function prepareCluster(context: DevContext, nodes: readonly DevNode[]): P
   const busyPorts = await deps.ports.findBusyPorts(nodes.flatMap(({ ports }) => ports));
   if (busyPorts.length > 0) throw new CommandFailure(EXIT.ERROR, formatBusyPorts(busyPorts));
   await deps.files.makeDirectory(`${dev.dataDir}/logs`);
-  await deps.files.createSecret(getSecretPath(context), `${deps.random.hex(SECRET_BYTES)}\n`);
+  await deps.files.createSecret(getSecretPath(context), generateClusterSecret(deps.random));
   const previousPorts = await findPreviousPorts(context);
   if (previousPorts.length > 0 && !nodes.some(({ ports: [port = 0] }) => previousPorts.includes(port)))
     printNotice(

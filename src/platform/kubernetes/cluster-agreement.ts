@@ -21,6 +21,7 @@
  * Reads and writes of the Secret are retried indefinitely. Source: protocol#bootstrap, I2.
  */
 import { DhtError } from '../../common/domain/error-catalog.ts';
+import { generateClusterSecret } from '../../common/domain/new-cluster-secret.ts';
 import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { BootstrapAuthorization, ClusterInfo, ClusterRecord } from '../../common/ports/cluster-info.ts';
 import type { Log } from '../../common/ports/log.ts';
@@ -46,7 +47,6 @@ type Changes = Partial<ClusterRecord> | null;
 /** Bounds of the exponential retry backoff. */
 const MIN_RETRY_MS = 250;
 const MAX_RETRY_MS = 10_000;
-const SECRET_BYTES = 32;
 const SECRET_KEY_BYTES = 24;
 
 export class ClusterAgreement {
@@ -59,7 +59,7 @@ export class ClusterAgreement {
   /** Returns the cluster secret, generating it if it does not exist. */
   async ensureSecret(): Promise<string> {
     const record = await this.#update('secret', ({ secret }) =>
-      secret === null ? { secret: this.#deps.random.hex(SECRET_BYTES) } : null,
+      secret === null ? { secret: generateClusterSecret(this.#deps.random).trimEnd() } : null,
     );
     return record.secret ?? '';
   }

@@ -8,6 +8,7 @@
 import { readdir, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { generateClusterSecret } from '../../common/domain/new-cluster-secret.ts';
 import type { LocalFiles } from '../../common/ports/local-files.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';
 import { isNodeDirectory } from './file-walk.ts';
@@ -18,7 +19,6 @@ interface LocalSecretDeps {
   readonly log: Log;
 }
 
-const SECRET_BYTES = 32;
 const MAX_FILE_BYTES = 4096;
 /** How long a new joining node waits for the bootstrap node to create the file. */
 const SECRET_WAIT_MS = 3_000;
@@ -60,7 +60,7 @@ export async function loadLocalSecret(
     return null;
   }
   await files.makeDirectory(dataDir);
-  await files.createSecret(file, `${random.hex(SECRET_BYTES)}\n`);
+  await files.createSecret(file, generateClusterSecret(random));
   await removeTempFiles(dataDir);
   log.info('Generated a cluster secret', {
     file,
@@ -91,7 +91,7 @@ function getClusterAdvice(file: string): LogFields {
     detail:
       'any local user can join the cluster and read or delete its data. To add a secret, stop all nodes, put ' +
       'the same cluster-secret file in each data directory, and restart them',
-    newSecret: `(umask 077; openssl rand -hex ${SECRET_BYTES} > ${file})`,
+    newSecret: `(umask 077; openssl rand -hex 32 > ${file})`,
   };
 }
 

@@ -4,6 +4,7 @@ import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import { findDirectoryOverlap, listDataDirectories } from '../../config/data-directories.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { generateClusterSecret } from '../../../common/domain/new-cluster-secret.ts';
 import { formatAddress } from '../../../common/domain/node-address.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import type { Clock } from '../../../common/ports/clock.ts';
@@ -46,7 +47,7 @@ const POLL_MS = 20;
 const HEARTBEAT_TIMEOUT_MS = 60_000;
 /** Time that each step of a shutdown waits for a node, in addition to --http-drain. */
 const STOP_TIMEOUT_MS = 10_000;
-const SECRET_BYTES = 32;
+const PROXY_TOKEN_BYTES = 32;
 
 export interface SupervisorDeps {
   readonly clock: Clock;
@@ -88,7 +89,7 @@ export class Supervisor implements EnrollingDrives {
     this.#settings = settings;
     this.#deps = deps;
     this.#scope = new TaskScope(deps.clock, deps.log);
-    this.proxyToken = deps.random.hex(SECRET_BYTES);
+    this.proxyToken = deps.random.hex(PROXY_TOKEN_BYTES);
     this.#drives = listDataDirectories(settings.dataDir).map(
       (directory) =>
         new Drive(directory, {
@@ -308,7 +309,7 @@ export class Supervisor implements EnrollingDrives {
     if (stored !== null) return stored;
     const isNew = readable.every(({ nodeDirectories }) => nodeDirectories.length === 0);
     const mayGenerate = isNew && join.length === 0 && decisions.some(({ kind }) => kind === 'run');
-    return mayGenerate ? `${this.#deps.random.hex(SECRET_BYTES)}\n` : null;
+    return mayGenerate ? generateClusterSecret(this.#deps.random) : null;
   }
 
   #handleExit(): void {

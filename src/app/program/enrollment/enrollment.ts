@@ -6,6 +6,7 @@
  */
 import { hash } from 'node:crypto';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
+import { generateClusterSecret } from '../../../common/domain/new-cluster-secret.ts';
 import type { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { ByteNetwork, ByteStream } from '../../../common/ports/byte-network.ts';
 import type { Random } from '../../../common/ports/random.ts';
@@ -28,7 +29,6 @@ import {
 } from './enrollment-rules.ts';
 import { PasswordKeys, SALT_BYTES, type PasswordKeysDeps } from './password-keys.ts';
 
-const SECRET_BYTES = 32;
 const DIAL_TIMEOUT_MS = 2_000;
 const MESSAGE_TIMEOUT_MS = 10_000;
 const MAX_MESSAGE_BYTES = 16 * 1024;
@@ -133,7 +133,7 @@ export class Enrollment {
     if (this.#admission !== null) return;
     if (!mayGenerate)
       return this.#report(obstacles.join('; ') || 'all hosts are new, and the first has yet to reach them all');
-    this.#admission = { secret: `${random.hex(SECRET_BYTES)}\n` };
+    this.#admission = { secret: generateClusterSecret(random) };
     log.info('Generated the cluster secret, because all hosts are new');
   }
 
