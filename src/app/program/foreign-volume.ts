@@ -1,11 +1,12 @@
 /** Stops `dht node` from starting empty beside the data of MinIO, of `dht server` or of a drive's own node. */
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import { formatAddress } from '../../common/domain/node-address.ts';
-import { rejectServerVolume } from '../../compat/minio/server/server-volume.ts';
+import { rejectNestedVolume, rejectServerVolume } from '../../compat/minio/server/server-volume.ts';
 import { getNodeDirectory } from '../../node/lifecycle/node-storage.ts';
 import { listNodeDirectories, MANIFEST_FILE, readManifestText } from '../../platform/runtime/drive-files.ts';
 import { NodeClock } from '../../platform/runtime/node-clock.ts';
 import { NodeDisk } from '../../platform/runtime/node-disk.ts';
+import { NodeLocalFiles } from '../../platform/runtime/node-local-files.ts';
 import { withFileTimeout } from '../../platform/runtime/read-timeout.ts';
 import { hasIdentityFile } from '../../storage/volume/identity-file.ts';
 import { listDataDirectories } from '../config/data-directories.ts';
@@ -18,11 +19,14 @@ import { DRIVE_TIMEOUT_MS } from './drives/drive.ts';
  * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN
  */
 export async function rejectForeignVolumes(settings: NodeSettings, isSupervisor: boolean): Promise<void> {
+  const isDirectory = (path: string): Promise<boolean> =>
+    withFileTimeout(new NodeLocalFiles().isDirectory(path), new NodeClock(), DRIVE_TIMEOUT_MS, path);
   const check = async (directory: string): Promise<void> => {
     const listing = withFileTimeout(new NodeDisk().list(directory), new NodeClock(), DRIVE_TIMEOUT_MS, directory);
     // The node itself reports an unusable directory.
     const names = await listing.catch((): string[] => []);
     if (listNodeDirectories(names).length === 0) rejectServerVolume(directory, names);
+    if (names.length === 0) await rejectNestedVolume(isDirectory, directory);
     if (!isSupervisor && names.includes(MANIFEST_FILE)) await rejectFormerDrive(settings, names);
   };
   await Promise.all(listDataDirectories(settings.dataDir).map(check));

@@ -31,6 +31,7 @@ export async function inspectVolume(files: ServerFiles, directory: string): Prom
     rejectVolume(`${directory} is a data directory of "dht node". Start it with: dht node --data-dir ${directory}`);
   const dataDirectory = posix.join(directory, DATA_DIRECTORY);
   const node = await findNode(files, dataDirectory);
+  if (node === null) await rejectNestedVolume((path) => files.isDirectory(path), directory);
   const entries: Record<EntryKind, string[]> = { bucket: [], 'invalid-name': [], file: [], data: [] };
   for (const name of names.filter(isVisibleEntry)) entries[await classifyEntry(files, directory, name)].push(name);
   // A stray file must not keep a node from serving the data that it already has.
@@ -73,6 +74,22 @@ export function rejectServerVolume(directory: string, names: readonly string[]):
   rejectMinioVolume(directory, names);
   if (names.includes(DATA_DIRECTORY))
     rejectVolume(`${directory} is a volume of "dht server". Start it with: dht server ${directory}`);
+}
+
+/**
+ * MinIO takes every directory on its drives for a bucket, and may delete it. Does not resolve symbolic links.
+ *
+ * @throws DhtError DHT_ERR_DATA_DIR_FOREIGN if an ancestor of the directory is a drive of MinIO.
+ */
+export async function rejectNestedVolume(isDirectory: ServerFiles['isDirectory'], directory: string): Promise<void> {
+  for (let ancestor = posix.resolve(directory); ancestor !== '/';) {
+    ancestor = posix.dirname(ancestor);
+    if (await isDirectory(posix.join(ancestor, MINIO_DIRECTORY)).catch(() => false))
+      rejectVolume(
+        `${directory} is inside ${ancestor}, which has ${MINIO_DIRECTORY} and so is a drive of MinIO. MinIO would ` +
+          'take the directory for a bucket, and could delete it. Choose one outside its drives.',
+      );
+  }
 }
 
 function rejectMinioVolume(directory: string, names: readonly string[]): void {

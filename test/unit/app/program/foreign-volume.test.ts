@@ -22,6 +22,13 @@ test.each([
   await expect(check(volume)).resolves.toBeUndefined();
 });
 
+test('a new node does not start inside a drive of MinIO', async () => {
+  fs.mkdirSync(`${directory}/.minio.sys`);
+  await expect(check(`${directory}/a/b`)).rejects.toThrow(`is inside ${directory},`);
+  fs.mkdirSync(`${directory}/a/b/localhost_7400`, { recursive: true });
+  await expect(check(`${directory}/a/b`)).resolves.toBeUndefined();
+});
+
 test('nodes may share a data directory, but a drive serves only the node that it holds', async () => {
   const checkNode = (port: number, host = 'localhost'): Promise<void> =>
     rejectForeignVolumes({ ...DEFAULT_SETTINGS, dataDir: directory, host, port }, false);

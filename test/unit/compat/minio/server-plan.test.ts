@@ -390,6 +390,7 @@ describe('the volume', () => {
   test.each([
     [{ '/data/.minio.sys/format.json': '' }, '\n  dht import --from http://minio:9000\n'],
     [{ '/data/.minio.sys/format.json': '', ...USED_VOLUME }, "holds MinIO's data"],
+    [{ '/.minio.sys/format.json': '' }, '/data is inside /,'],
     [{ '/data/photos/a.jpg': '' }, 'not empty or not readable (photos)'],
     [{ '/data/unreadable/': '' }, 'not readable (unreadable)'],
     [{ '/data/cluster-secret': '' }, 'dht node --data-dir /data'],
@@ -399,7 +400,7 @@ describe('the volume', () => {
   });
 
   test('that is in use is served despite a directory that is not empty or unreadable, with a warning', async () => {
-    const tree = { ...USED_VOLUME, '/data/photos/a.jpg': '', '/data/unreadable/': '' };
+    const tree = { ...USED_VOLUME, '/data/photos/a.jpg': '', '/data/unreadable/': '', '/.minio.sys/format.json': '' };
     const { settings, warnings } = await plan('/data', {}, tree);
     expect([settings.buckets, warnings]).toEqual([[], [expect.stringContaining('in /data: photos, unreadable')]]);
   });
