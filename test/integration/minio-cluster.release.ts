@@ -129,6 +129,18 @@ test('three hosts with two drives each serve without one host, and rebuild it af
   await replaced.expectObject();
 });
 
+test('the volumes of two clusters are not served together', async () => {
+  const ports = await reservePorts(2);
+  const volumes = ports.map(getDrive);
+  const hosts = ports.map((port) => new Host(port, [getDrive(port)]));
+  for (const host of hosts) await host.waitUntilReady();
+  for (const host of hosts) await host.stop('SIGTERM');
+  const merged = new Host(ports[0] ?? 0, volumes);
+  expect(await merged.program.exit).toBe(2);
+  expect(merged.program.stderr).toContain('The drives belong to different clusters');
+  for (const port of ports) await new Host(port, [getDrive(port)]).waitUntilReady();
+});
+
 test('a damaged secret is restored from the other drives once it is deleted', async () => {
   const [port = 0] = await reservePorts(1);
   const start = (): Host => new Host(port, ['data{1...2}']);

@@ -45,8 +45,8 @@ export interface NodeReport {
   readonly state: 'waiting' | 'ready' | 'stalled' | 'closed' | 'failed' | 'left';
   readonly reason: string;
   readonly isMember: boolean;
-  /** Absent until the node has read its drive. */
-  readonly hasCluster?: boolean;
+  /** Null if the node has no cluster. Absent until it has read its drive. */
+  readonly clusterId?: string | null;
   /** The reply to `check-root-key`. */
   readonly rootKeyCheck?: { readonly id: number; readonly verdict: RootKeyVerdict };
   /** The cluster's parity. Accompanies `rootKeyCheck`. */

@@ -88,7 +88,12 @@ export class Drive {
 
   /** Whether the node is running and has no cluster. */
   get isEmpty(): boolean {
-    return this.state === 'waiting' && this.#report?.hasCluster === false;
+    return this.state === 'waiting' && this.#report?.clusterId === null;
+  }
+
+  /** Null unless the node is running and ready to serve its cluster. */
+  get servedClusterId(): string | null {
+    return this.isRunning && this.#report?.isMember === true ? (this.#report.clusterId ?? null) : null;
   }
 
   get state(): DriveStatus['state'] {

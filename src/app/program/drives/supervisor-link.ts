@@ -98,7 +98,7 @@ export class SupervisorLink implements Supervision {
     // Makes keep-alive clients reconnect, and so move to another node.
     servers.gateway.drain(this.#isDraining || health.state !== 'ready');
     const isMember = state.node?.readiness().isOk === true;
-    const cluster = state.node && { hasCluster: state.node.clusterId !== null };
+    const cluster = state.node && { clusterId: state.node.clusterId };
     this.#send({
       ...health,
       ...cluster,

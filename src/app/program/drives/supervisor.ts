@@ -96,11 +96,12 @@ export class Supervisor implements EnrollingDrives {
           ...deps,
           minio: deps.minio && selectVolume(deps.minio, directory),
           proxyToken: this.proxyToken,
-          onReport: ({ isMember, hasCluster = false, isProvisioned = false, isFatal = false }) => {
+          onReport: ({ isMember, clusterId = null, isProvisioned = false, isFatal = false }) => {
             this.#hasMember ||= isMember;
-            this.#hasCluster ||= hasCluster;
+            this.#hasCluster ||= clusterId !== null;
             this.#isProvisioned ||= isProvisioned;
             this.#hasFatalFailure ||= isFatal;
+            this.#exitIfClustersDiffer();
           },
           onExit: () => this.#handleExit(),
         }),
@@ -310,6 +311,17 @@ export class Supervisor implements EnrollingDrives {
     const isNew = readable.every(({ nodeDirectories }) => nodeDirectories.length === 0);
     const mayGenerate = isNew && join.length === 0 && decisions.some(({ kind }) => kind === 'run');
     return mayGenerate ? generateClusterSecret(this.#deps.random) : null;
+  }
+
+  /** Clients would reach the clusters in turn. A misplaced drive without its quorum never serves, and so fails alone. */
+  #exitIfClustersDiffer(): void {
+    const [first, ...others] = this.#drives.filter(({ servedClusterId }) => servedClusterId !== null);
+    const other = others.find(({ servedClusterId }) => servedClusterId !== first?.servedClusterId);
+    if (first === undefined || other === undefined) return;
+    this.#deps.log.error('The drives belong to different clusters', {
+      detail: `${first.directory} and ${other.directory} cannot be served together. Remove one cluster's drives`,
+    });
+    this.#deps.exit(EXIT.USAGE);
   }
 
   #handleExit(): void {
