@@ -286,6 +286,8 @@ export class Supervisor implements EnrollingDrives {
     try {
       // The next tick inspects the new directory.
       if (inspection.volume?.needsSetUp === true) return await drive.setUp(inspection);
+      // After a crash, a host with a secret does not enroll again, and only enrollment tells it the seed.
+      if (missingSecret !== null && manifest.seed !== undefined) await drive.write(directoryId, text, null);
       if (text !== inspection.manifestText || missingSecret !== null)
         await drive.write(directoryId, text, missingSecret);
     } catch (error) {
