@@ -142,7 +142,15 @@ export function parseStatements(
   }
   if (!('Statement' in document)) fail('The policy has no Statement.');
   const hasVariables = VERSIONS_WITH_VARIABLES.includes(document['Version']);
-  return { statements: toList(document['Statement']), hasVariables };
+  return { statements: toList(document['Statement']).map(omitEmptyLists), hasVariables };
+}
+
+/** MinIO ignores an empty list of actions or resources, and returns `"Resource": []` next to a NotResource. */
+export function omitEmptyLists<T>(statement: T): T {
+  if (!isObject(statement)) return statement;
+  const isEmptyList = (name: string, value: unknown): boolean =>
+    /^(?:Not)?(?:Action|Resource)$/.test(name) && toList(value ?? []).length === 0;
+  return Object.fromEntries(Object.entries(statement).filter(([name, value]) => !isEmptyList(name, value))) as T;
 }
 
 function parseJson(text: string): unknown {

@@ -5,7 +5,7 @@
  */
 import { parseIdentityPolicy } from '../../../iam/access/identity-policy.ts';
 import { addImpliedActions, createActionMatcher } from '../../../iam/access/implied-actions.ts';
-import type { JsonObject } from '../../../iam/access/policy-parser.ts';
+import { omitEmptyLists, type JsonObject } from '../../../iam/access/policy-parser.ts';
 import { addBucketResources } from './bucket-resources.ts';
 
 /** The condition key or the policy variable, in compact JSON. */
@@ -24,7 +24,8 @@ export function extendExclusions(text: string): string {
   return addBucketResources(extended === JSON.stringify(original) ? text : extended);
 }
 
-function extendStatement(statement: JsonObject): JsonObject {
+function extendStatement(original: JsonObject): JsonObject {
+  const statement = omitEmptyLists(original);
   return statement['Effect'] === 'Allow' && 'Action' in statement
     ? allowVersionReads(statement)
     : addImpliedActions(statement);

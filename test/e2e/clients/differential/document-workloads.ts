@@ -81,6 +81,7 @@ const ODD_ELEMENTS = [
   { Effect: 'Maybe' },
   { Action: 's3:Unknown' },
   { Action: [] },
+  { NotResource: [] },
   { Resource: 'bucket/*' },
   { Condition: { Unknown: { 'aws:Referer': 'a' } } },
   { Condition: { StringEquals: { 'aws:Unknown': 'a' } } },

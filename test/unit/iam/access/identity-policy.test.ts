@@ -6,7 +6,13 @@ import {
   type Action,
 } from '../../../../src/iam/access/actions.ts';
 import { USER_PERMISSIONS, type UserPermission } from '../../../../src/common/domain/permissions.ts';
-import { decide, type AccessRequest, type BucketAccess } from '../../../../src/iam/access/decision.ts';
+import {
+  decide,
+  findDeniedEffect,
+  type AccessRequest,
+  type BucketAccess,
+} from '../../../../src/iam/access/decision.ts';
+import { extendExclusions } from '../../../../src/compat/minio/admin/policy-exclusions.ts';
 import { parseIdentityPolicy } from '../../../../src/iam/access/identity-policy.ts';
 import { parseStoredPolicy, type Policy } from '../../../../src/iam/access/policy.ts';
 import {
@@ -71,6 +77,16 @@ describe('parsing', () => {
     [allow('s3:*', arn('x'.repeat(21_000))), 'exceeds'],
   ])('rejects statement %#', (statement, message) => {
     expect(parseIdentityPolicy(toText(statement))).toContain(message);
+  });
+
+  test.each([
+    [allow([], '*', { NotAction: 's3:GetObject' }), { Action: undefined }],
+    [
+      deny('s3:*', arn('photos/*'), { NotAction: [], NotResource: [] }),
+      { NotAction: undefined, NotResource: undefined },
+    ],
+  ])("an empty element does not change how MinIO's statement %# is translated", (statement, omitted) => {
+    expect(extendExclusions(toText(statement))).toBe(extendExclusions(toText({ ...statement, ...omitted })));
   });
 
   test('actions of MinIO load and allow nothing', () => {

@@ -56,6 +56,9 @@ describe('statements', () => {
     ['Resource is case-sensitive', { Resource: `${BUCKET}/A.jpg` }, {}, 'none'],
     ['NotResource matches unlisted resources', { Resource: undefined, NotResource: `${BUCKET}/b*` }, {}, 'allow'],
     ['NotResource excludes listed resources', { Resource: undefined, NotResource: `${BUCKET}/a*` }, {}, 'none'],
+    ['an empty NotAction or NotResource is ignored', { NotAction: [], NotResource: null }, {}, 'allow'],
+    ['an empty NotResource adds no resource', { Resource: `${BUCKET}/b*`, NotResource: [] }, {}, 'none'],
+    ['an empty Resource is ignored, as MinIO returns it', { Resource: [], NotResource: `${BUCKET}/b*` }, {}, 'allow'],
     [
       'Principal matches the named user',
       { Principal: { AWS: 'arn:aws:iam:::user/anna' } },
@@ -194,6 +197,8 @@ test.each<readonly [string, unknown]>([
   ['not in the bucket', { Statement: [statement({ Resource: [`${BUCKET}/*`, 'arn:aws:s3:::other'] })] }],
   ['Unsupported condition operator', { Statement: [statement({ Condition: { StringMatches: { a: 'b' } } })] }],
   ['Unsupported condition operator', { Statement: [statement({ Condition: { toString: { a: 'b' } } })] }],
+  ['has no Resource', { Statement: [statement({ Resource: [], NotResource: [] })] }],
+  ['has no Action', { Statement: [statement({ Action: undefined, NotAction: [] })] }],
   ['both Action and NotAction', { Statement: [statement({ NotAction: 's3:GetObject' })] }],
   ['invalid value', { Statement: [statement({ Condition: { IpAddress: { 'aws:Referer': '10.0.0.0/33' } } })] }],
   ['invalid value', { Statement: [statement({ Condition: { NumericLessThan: { 'aws:Referer': 'x' } } })] }],
