@@ -837,6 +837,7 @@ describe('dht import', () => {
     test.each([
       ['carl', { Principal: { AWS: ['arn:aws:iam:::user/carl'] } }],
       ['dora', { Condition: { StringEquals: { 'aws:username': 'dora' } } }],
+      ['emil', { Condition: { StringEquals: { 's3:authType': 'REST-HEADER' } } }],
     ])('a bucket policy grants nothing to the user %s, as in MinIO', async (name, elements) => {
       await source.addUser(name);
       const credential = await target.addUser(name);
@@ -851,6 +852,9 @@ describe('dht import', () => {
       [{ StringEquals: { 'aws:username': [''] } }, 1],
       [{ StringLike: { 'aws:username': '*' } }, 1],
       [{ Null: { 'aws:Referer': 'false' } }, 1],
+      [{ StringLike: { 's3:authType': '*' } }, 1],
+      [{ 'ForAnyValue:StringNotEquals': { 's3:authType': 'REST-HEADER' } }, 1],
+      [{ StringNotEquals: { 's3:authType': 'REST-HEADER' } }, 0],
       [{ StringNotLike: { 'aws:Referer': 'https://example.com/*' } }, 0],
     ])('a Deny with %j keeps objects private, as in MinIO', async (Condition, exitCode) => {
       await putPolicy({}, { Effect: 'Deny', Condition });

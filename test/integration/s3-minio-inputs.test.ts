@@ -1,4 +1,5 @@
 /** Tests the inputs that MinIO accepts and AWS may not, and that MinIO's extensions are never ignored. */
+import { createHmac } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { ACCOUNT_ID } from '../../src/iam/access/account.ts';
 import { ANONYMOUS } from '../../src/iam/access/principal.ts';
@@ -223,6 +224,99 @@ describe('documents', () => {
     await putPolicy(bucket, {}, { Effect: 'Deny', Principal: { AWS } });
     expect(await getStatus('GET', `${bucket}/a`)).toBe(403);
     expect((await gateway.sendWithToken('GET', `${bucket}/a`)).status).toBe(200);
+  });
+});
+
+describe('conditions on the signature', () => {
+  const formatTimestamp = (ageMs: number): string =>
+    new Date(Date.now() - ageMs).toISOString().replace(/[-:]|\.\d{3}/g, '');
+  const signV2 = (text: string): string => createHmac('sha1', anna.secret).update(text).digest('base64');
+  const presign = (path: string): string => buildPresignedQuery(anna, { method: 'PUT', host: gateway.host, path });
+
+  function postForm(bucket: string, fields: Headers, sign: (policy: string) => Headers): Promise<Response> {
+    const signedFields = { bucket: bucket.slice(1), key: 'a', ...fields };
+    const conditions = Object.entries(signedFields).map(([name, value]) => ({ [name]: value }));
+    const policy = toBase64(JSON.stringify({ expiration: '2090-01-01T00:00:00Z', conditions }));
+    const body = new FormData();
+    for (const [name, value] of Object.entries({ ...signedFields, policy, ...sign(policy) })) body.set(name, value);
+    body.set('file', new Blob(['x']));
+    return gateway.sendWithToken('POST', bucket, { body });
+  }
+
+  function postV4Form(bucket: string, ageMs: number): Promise<Response> {
+    const timestamp = formatTimestamp(ageMs);
+    const scope = `${timestamp.slice(0, 8)}/us-east-1/s3/aws4_request`;
+    const hmac = (key: Buffer, text: string): Buffer => createHmac('sha256', key).update(text).digest();
+    const key = scope.split('/').reduce(hmac, Buffer.from(`AWS4${anna.secret}`));
+    const fields = {
+      'x-amz-algorithm': 'AWS4-HMAC-SHA256',
+      'x-amz-credential': `${anna.id}/${scope}`,
+      'x-amz-date': timestamp,
+    };
+    return postForm(bucket, fields, (policy) => ({ 'x-amz-signature': hmac(key, policy).toString('hex') }));
+  }
+
+  const UPLOADS: Readonly<Record<string, (bucket: string) => Promise<{ status: number }>>> = {
+    anonymous: (bucket) => gateway.sendWithToken('PUT', `${bucket}/a`),
+    bearer: (bucket) => gateway.sendWithToken('PUT', `${bucket}/a`, { key: `${anna.id}:${anna.secret}` }),
+    header: (bucket) => gateway.send('PUT', `${bucket}/a`, { credential: anna }),
+    'V2 header': (bucket) => {
+      const date = new Date().toUTCString();
+      const authorization = `AWS ${anna.id}:${signV2(`PUT\n\n\n\nx-amz-date:${date}\n${bucket}/a`)}`;
+      return gateway.sendWithToken('PUT', `${bucket}/a`, { headers: { authorization, 'x-amz-date': date } });
+    },
+    URL: (bucket) => gateway.sendWithToken('PUT', `${bucket}/a?${presign(`${bucket}/a`)}`),
+    'V2 URL': (bucket) => {
+      const Expires = '4000000000';
+      const query = { AWSAccessKeyId: anna.id, Expires, Signature: signV2(`PUT\n\n\n${Expires}\n${bucket}/a`) };
+      return gateway.sendWithToken('PUT', `${bucket}/a?${new URLSearchParams(query).toString()}`);
+    },
+    form: (bucket) => postV4Form(bucket, 0),
+    'old form': (bucket) => postV4Form(bucket, 3_600_000),
+    'postdated form': (bucket) => postV4Form(bucket, -3_600_000),
+    'V2 form': (bucket) => postForm(bucket, {}, (policy) => ({ awsaccesskeyid: anna.id, signature: signV2(policy) })),
+  };
+
+  test.each<[object, string[]]>([
+    [{ StringEquals: { 's3:authType': 'REST-HEADER' } }, ['bearer', 'header', 'V2 header']],
+    [{ StringEquals: { 's3:authType': 'REST-QUERY-STRING' } }, ['URL', 'V2 URL']],
+    [{ StringEquals: { 's3:authType': 'POST' } }, ['form', 'old form', 'postdated form', 'V2 form']],
+    [
+      { StringNotEquals: { 's3:signatureversion': 'AWS4-HMAC-SHA256' } },
+      ['anonymous', 'bearer', 'V2 header', 'V2 URL', 'V2 form'],
+    ],
+    [{ StringEquals: { 's3:signatureversion': 'AWS' } }, ['V2 header', 'V2 URL', 'V2 form']],
+    [{ NumericGreaterThan: { 's3:signatureAge': 600_000 } }, ['V2 URL', 'old form', 'postdated form', 'V2 form']],
+    [{ NumericLessThan: { 's3:signatureAge': 600_000 } }, ['URL', 'form']],
+  ])('a Deny with %j covers %j', async (Condition, expected) => {
+    const bucket = await createBucket();
+    await putPolicy(bucket, {}, { Effect: 'Deny', Condition });
+    const denied: string[] = [];
+    for (const [name, upload] of Object.entries(UPLOADS)) if ((await upload(bucket)).status >= 300) denied.push(name);
+    expect(denied).toEqual(expected);
+  });
+
+  test('the signature of a presigned URL is not valid in a header', async () => {
+    const bucket = await createBucket();
+    await putPolicy(bucket, {});
+    const [query = '', signature = ''] = presign(`${bucket}/a`).split('&X-Amz-Signature=');
+    const field = (name: string): string => new URLSearchParams(query).get(`X-Amz-${name}`) ?? '';
+    const headers = {
+      authorization: `AWS4-HMAC-SHA256 Credential=${field('Credential')}, SignedHeaders=host, Signature=${signature}`,
+      'x-amz-date': field('Date'),
+      'x-amz-content-sha256': 'UNSIGNED-PAYLOAD',
+    };
+    expect((await gateway.sendWithToken('PUT', `${bucket}/a?${query}`, { headers })).status).toBe(400);
+  });
+
+  test('a Deny of presigned URLs does not prevent lifecycle rules', async () => {
+    const bucket = await createBucket();
+    const Condition = { StringNotEquals: { 's3:authType': 'REST-HEADER' } };
+    await putPolicy(bucket, {}, { Effect: 'Deny', Condition });
+    const body =
+      '<LifecycleConfiguration><Rule><Status>Enabled</Status><Prefix/>' +
+      '<Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>';
+    expect((await gateway.send('PUT', `${bucket}?lifecycle`, { credential: anna, body })).code).toBeNull();
   });
 });
 

@@ -136,6 +136,16 @@ describe('AssumeRoleWithWebIdentity', () => {
     await setTrust(true);
   });
 
+  test('a Deny of jwt:sub also covers a subject that acts as a user', async () => {
+    const Condition = { StringEquals: { 'jwt:sub': 'app' } };
+    const Statement = [
+      { Effect: 'Allow', Action: 's3:*', Resource: '*' },
+      { Effect: 'Deny', Action: 's3:*', Resource: '*', Condition },
+    ];
+    const session = await assume(issuer.sign({}), 'app', { Policy: JSON.stringify({ Statement }) });
+    expect(await probe(session)).toEqual(['AccessDenied', 'AccessDenied']);
+  });
+
   test('gives a trusted subject the permissions of the user, until the trust is removed', async () => {
     const token = issuer.sign({ groups: ['readers'] });
     const session = await assume(`${token}\n`);
@@ -264,6 +274,17 @@ describe('AssumeRoleWithWebIdentity', () => {
       [{ policy: 'readonly', exp: inSeconds(-1) }, 'ExpiredTokenException'],
     ])('the claims %j are refused', async (claims, code) => {
       expect((await assume(issuer.sign(claims), null)).get('Code')).toBe(code);
+    });
+
+    test('jwt:sub is the subject of the token', async () => {
+      const Statement = [
+        { Effect: 'Allow', Action: 's3:*', Resource: 'arn:aws:s3:::photos/${jwt:sub}' },
+        { Effect: 'Allow', Action: 's3:*', Resource: '*', Condition: { StringEquals: { 'jwt:sub': 'boss' } } },
+      ];
+      await first.identities.policies.save({ name: 'own', document: JSON.stringify({ Version: '', Statement }) });
+      const probeAs = async (sub: string): Promise<string[]> =>
+        probe(await assume(issuer.sign({ sub, policy: 'own' }), null));
+      expect([await probeAs('a'), await probeAs('boss')]).toEqual([READS, ['ok', 'ok']]);
     });
 
     test('the name of the claim is not a path', async () => {

@@ -319,7 +319,7 @@ export class Authenticator {
     signature: Signature | S3Error,
   ): Promise<RequestIdentity | AuthRejection> {
     if (signature instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', signature);
-    const { keyId, isPresigned, unverifiedPayload } = signature;
+    const { keyId, isPresigned, attributes, unverifiedPayload } = signature;
     const token = getSessionToken(signature.headers);
     const session = token === '' ? null : await this.#findSession(req, keyId, token);
     if (session instanceof S3Error) return createRejection('DHT_ERR_UNAUTHORIZED', session);
@@ -338,7 +338,7 @@ export class Authenticator {
       const identity = this.#acceptWithoutCredentials(req, defaultUser);
       if (identity.kind === 'rejected') return identity;
       applySignature(req, signature);
-      return { ...identity, payload: unverifiedPayload, isPresigned };
+      return { ...identity, payload: unverifiedPayload, isPresigned, signature: attributes };
     }
     const payload = signature.verify(key.secret);
     // A temporary secret key cannot be guessed, and counting failures per session would evict other counters.
@@ -360,7 +360,7 @@ export class Authenticator {
       );
     applySignature(req, signature);
     abortOnKeyRevocation(req, key, findKey);
-    return { kind: 'accepted', principal: key.user, payload, isPresigned, key };
+    return { kind: 'accepted', principal: key.user, payload, isPresigned, signature: attributes, key };
   }
 
   /** Returns null for an invalid token if authentication is disabled, because invalid credentials are then ignored. */

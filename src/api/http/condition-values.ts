@@ -1,6 +1,7 @@
 /** Condition key values for bucket policy evaluation. Source: [IAM] "AWS global condition context keys". */
 import { decodeHeaderText } from '../../common/domain/header-text.ts';
 import type { ConditionValues } from '../../iam/access/policy.ts';
+import { isUnauthenticated } from '../../iam/access/principal.ts';
 import { hasRequestBody } from './body-collector.ts';
 import type { RequestContext } from './request-context.ts';
 import { UNSIGNED } from './signature.ts';
@@ -24,12 +25,23 @@ export function createConditionValues(context: RequestContext, fallback: Conditi
         return toValueList(headers.referer).map(decodeHeaderText);
       case 'aws:UserAgent':
         return toValueList(headers['user-agent']).map(decodeHeaderText);
+      case 's3:authType':
+        return toValueList(getAuthType(context));
+      case 's3:signatureAge':
+        return toValueList(context.identity.signature?.ageMs?.toString());
+      case 's3:signatureversion':
+        return toValueList(context.identity.signature?.version);
       case 's3:x-amz-content-sha256':
         return toValueList(getPayloadHash(context));
       default:
         return fallback(key);
     }
   };
+}
+
+/** Bearer tokens and console sessions are sent in a header too. */
+function getAuthType({ identity: { principal, signature } }: RequestContext): string | null {
+  return signature?.authType ?? (isUnauthenticated(principal) ? null : 'REST-HEADER');
 }
 
 /** The header alone proves nothing: it is verified only if the request is signed, and a form field never is. */

@@ -23,7 +23,7 @@ import type { EvictableRequest } from './request-slots.ts';
 import { AccessChecks } from './revocation.ts';
 import { getDirectClient, type RemoteClient } from './remote-client.ts';
 import type { RequestIds } from './request-ids.ts';
-import type { Payload } from './signature.ts';
+import type { Payload, SignatureAttributes } from './signature.ts';
 import { RequestMemory, UNCOUNTED_BYTES } from './request-memory.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 import {
@@ -59,6 +59,8 @@ export interface RequestIdentity {
   /** How the signature covers the body, or null if the request is unsigned. */
   readonly payload: Payload | null;
   readonly isPresigned: boolean;
+  /** Absent if neither the request nor its form is signed. */
+  readonly signature?: SignatureAttributes;
   /** The access key or temporary credentials that the request presented or was signed with, if any. */
   readonly key?: ResolvedAccessKey;
 }

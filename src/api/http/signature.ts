@@ -44,9 +44,18 @@ export interface ChunkSigningContext {
   readonly signature: string;
 }
 
+/** The values of the condition keys s3:authType, s3:signatureversion and s3:signatureAge. */
+export interface SignatureAttributes {
+  readonly authType: 'REST-HEADER' | 'REST-QUERY-STRING' | 'POST';
+  readonly version: 'AWS' | typeof ALGORITHM;
+  /** Only for URLs and forms. It is measured once, so that a long transfer passes its later access checks. */
+  readonly ageMs?: number;
+}
+
 export interface Signature {
   readonly keyId: string;
   readonly isPresigned: boolean;
+  readonly attributes: SignatureAttributes;
   /** The payload to assume when authentication is disabled. */
   readonly unverifiedPayload: Payload;
   /** The headers to act on once the signature is verified, including those sent as signed query parameters. */
@@ -84,6 +93,8 @@ const MAX_MEMOIZED_LENGTH = 512;
 /** CloudFront, API Gateway and some browser libraries add these after signing. No operation reads them. */
 const TRANSIT_HEADER = /^x-amz-(?:cf-[\w-]+|apigw-id|user-agent)$/;
 const NO_HEADERS: Readonly<IncomingHttpHeaders> = Object.freeze({});
+const V4_HEADER: SignatureAttributes = { authType: 'REST-HEADER', version: ALGORITHM };
+const V2_HEADER: SignatureAttributes = { authType: 'REST-HEADER', version: 'AWS' };
 
 /** A cheap pre-check. Returns false only if the request is unsigned. */
 export function isPossiblySigned({ headers, url = '' }: Pick<IncomingMessage, 'headers' | 'url'>): boolean {
@@ -145,7 +156,7 @@ interface V4Fields {
   readonly signedHeaders: SignedHeaders;
   readonly signature: string;
   readonly payloadHash: string;
-  readonly isPresigned: boolean;
+  readonly attributes: SignatureAttributes;
 }
 
 const OBJECT_HEADERS = /^(?:cache-control|content-(?:disposition|encoding|language|type))$/;
@@ -197,7 +208,7 @@ function parseV4Header(
     request.stsBodyHash ?? getHeader(headers, 'x-amz-content-sha256') ?? (hasBody ? null : EMPTY_SHA256);
   if (payloadHash === null)
     throw new S3Error('InvalidRequest', 'Missing required header for this request: x-amz-content-sha256.');
-  const parsed = { scope, timestamp, signedHeaders, signature, payloadHash, isPresigned: false };
+  const parsed = { scope, timestamp, signedHeaders, signature, payloadHash, attributes: V4_HEADER };
   return createV4Signature(request, parameters, parsed);
 }
 
@@ -227,10 +238,11 @@ function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], 
   const payloadHash = request.stsBodyHash ?? (field('x-amz-content-sha256') || (headerHash ?? UNSIGNED));
   if (signedHeaderHash !== null && signedHeaderHash !== payloadHash)
     throw conflictingValuesError('x-amz-content-sha256');
+  const attributes = describePresigned('REST-QUERY-STRING', ALGORITHM, requestTimeMs, nowMs);
   const signature = createV4Signature(
     request,
     parameters.filter(({ name }) => name !== 'X-Amz-Signature'),
-    { scope, timestamp, signedHeaders, signature: field('x-amz-signature'), payloadHash, isPresigned: true },
+    { scope, timestamp, signedHeaders, signature: field('x-amz-signature'), payloadHash, attributes },
   );
   // These two headers may be unsigned, so policy conditions must see the signed values instead.
   const signedValues = { 'x-amz-content-sha256': payloadHash, 'x-amz-date': timestamp };
@@ -242,7 +254,7 @@ function parseV4Query(request: SignedRequest, parameters: readonly Parameter[], 
 }
 
 function createV4Signature(request: SignedRequest, parameters: readonly Parameter[], fields: V4Fields): Signature {
-  const { scope, timestamp, signedHeaders, signature, payloadHash, isPresigned } = fields;
+  const { scope, timestamp, signedHeaders, signature, payloadHash, attributes } = fields;
   const queryHeaders = selectV4QueryHeaders(parameters);
   rejectUnsignedHeaders(request, signedHeaders.names, queryHeaders);
   const isHashed = SHA256.test(payloadHash);
@@ -255,7 +267,8 @@ function createV4Signature(request: SignedRequest, parameters: readonly Paramete
   };
   return {
     keyId: scope.keyId,
-    isPresigned,
+    isPresigned: attributes !== V4_HEADER,
+    attributes,
     unverifiedPayload: createPayload(null),
     headers: addQueryHeaders(request.headers, queryHeaders),
     verify: (secret) => {
@@ -458,7 +471,7 @@ interface V2Fields {
   readonly signature: string;
   /** The Date or Expires line of the string to sign. */
   readonly date: string;
-  readonly isPresigned: boolean;
+  readonly attributes: SignatureAttributes;
 }
 
 function parseV2Header(
@@ -477,7 +490,7 @@ function parseV2Header(
   if (requestTimeMs === null)
     throw new S3Error('AccessDenied', 'Authentication requires a valid Date or x-amz-date header.');
   checkSkew(requestTimeMs, times);
-  const fields = { keyId, signature, date: amzDate === null ? date : '', isPresigned: false };
+  const fields = { keyId, signature, date: amzDate === null ? date : '', attributes: V2_HEADER };
   return createV2Signature(request, parameters, fields);
 }
 
@@ -494,7 +507,8 @@ function parseV2Query(request: SignedRequest, parameters: readonly Parameter[], 
   const isForBucket = request.hostBucket === '' ? /^\/[^/]*\/?$/.test(request.path) : request.path === '/';
   if (isForBucket && field('metadata').toLowerCase() === 'true')
     throw new S3Error('AccessDenied', 'Signature Version 2 does not cover the metadata parameter. Use Version 4.');
-  const fields = { keyId: field('AWSAccessKeyId'), signature: field('Signature'), date: expires, isPresigned: true };
+  const attributes = describePresigned('REST-QUERY-STRING', 'AWS', null, nowMs);
+  const fields = { keyId: field('AWSAccessKeyId'), signature: field('Signature'), date: expires, attributes };
   return createV2Signature(request, parameters, fields);
 }
 
@@ -531,7 +545,8 @@ function createV2Signature(request: SignedRequest, parameters: readonly Paramete
       );
   return {
     keyId: fields.keyId,
-    isPresigned: fields.isPresigned,
+    isPresigned: fields.attributes !== V2_HEADER,
+    attributes: fields.attributes,
     unverifiedPayload: payload,
     headers: addQueryHeaders(request.headers, queryHeaders),
     verify: (secret) => (paths.some((signedPath) => matches(secret, signedPath + subresources)) ? payload : null),
@@ -563,7 +578,10 @@ function buildCanonicalSubresources(parameters: readonly Parameter[]): string {
  * @returns Null if the form is unsigned.
  * @throws S3Error InvalidArgument if the signature fields are incomplete or mix both versions.
  */
-export function parseFormSignature(field: (name: string) => string | null): Pick<Signature, 'keyId' | 'verify'> | null {
+export function parseFormSignature(
+  field: (name: string) => string | null,
+  nowMs: number,
+): Pick<Signature, 'keyId' | 'attributes' | 'verify'> | null {
   const policy = field('policy') ?? '';
   const toUnsignedPayloadIfValid = (isValid: boolean): Payload | null => (isValid ? { kind: 'unsigned' } : null);
   const isV2 = field('awsaccesskeyid') !== null || field('signature') !== null;
@@ -576,7 +594,11 @@ export function parseFormSignature(field: (name: string) => string | null): Pick
     const keyId = field('awsaccesskeyid');
     if (keyId === null) throw new S3Error('InvalidArgument', 'The form has a signature but no AWSAccessKeyId.');
     const sign = (secret: string): string => createHmac('sha1', secret).update(policy).digest('base64');
-    return { keyId, verify: (secret) => toUnsignedPayloadIfValid(constantTimeEqual(sign(secret), signature)) };
+    return {
+      keyId,
+      attributes: describePresigned('POST', 'AWS', null, nowMs),
+      verify: (secret) => toUnsignedPayloadIfValid(constantTimeEqual(sign(secret), signature)),
+    };
   }
   const scope = parseScope(field('x-amz-credential') ?? '');
   if (scope?.service !== 's3' || field('x-amz-algorithm') !== ALGORITHM)
@@ -585,11 +607,22 @@ export function parseFormSignature(field: (name: string) => string | null): Pick
     createHmac('sha256', deriveSigningKey(secret, scope)).update(policy).digest('hex');
   return {
     keyId: scope.keyId,
+    attributes: describePresigned('POST', ALGORITHM, parseTimestamp(field('x-amz-date') ?? ''), nowMs),
     verify: (secret) => toUnsignedPayloadIfValid(constantTimeEqual(sign(secret), signature)),
   };
 }
 
 // ------------------------------------------------------------------------------------------------------------- shared
+
+/** Neither a missing date, as in Version 2, nor one in the future evades a limit on the age. */
+function describePresigned(
+  authType: SignatureAttributes['authType'],
+  version: SignatureAttributes['version'],
+  signedMs: number | null,
+  nowMs: number,
+): SignatureAttributes {
+  return { authType, version, ageMs: Math.round(Math.abs(nowMs - (signedMs ?? 0))) };
+}
 
 /** Caches the results of a pure parser, for the inputs that a client repeats in every request. */
 function memoize<T extends object | number | null>(parse: (text: string) => T): (text: string) => T {

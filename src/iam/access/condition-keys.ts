@@ -50,11 +50,13 @@ const ACTIONS_BY_KEY: ReadonlyMap<string, ActionPredicate> = new Map([
   ['aws:UserAgent', isAnyAction],
   ['aws:userid', isAnyAction],
   ['aws:username', isAnyAction],
+  ['jwt:sub', isAnyAction],
   [EXISTING_TAG, isObjectAction],
   [REQUEST_TAG, isTaggingAction],
   [REQUEST_TAG_KEYS, isTaggingAction],
   ['s3:ResourceAccount', isAnyAction],
   ['s3:VersionId', (action) => isObjectAction(action) && /Version|Retention|LegalHold/.test(action)],
+  ['s3:authType', isAnyAction],
   ['s3:delimiter', isListAction],
   ['s3:max-keys', isListAction],
   ['s3:prefix', isListAction],
@@ -62,6 +64,8 @@ const ACTIONS_BY_KEY: ReadonlyMap<string, ActionPredicate> = new Map([
   ['s3:object-lock-mode', isRetentionAction],
   ['s3:object-lock-remaining-retention-days', isRetentionAction],
   ['s3:object-lock-retain-until-date', isRetentionAction],
+  ['s3:signatureAge', isAnyAction],
+  ['s3:signatureversion', isAnyAction],
   ['s3:x-amz-acl', isAclAction],
   ['s3:x-amz-content-sha256', isAnyAction],
   ['s3:x-amz-copy-source', isUploadAction],
@@ -93,6 +97,11 @@ export function canonicalizeConditionKey(key: string): string | null {
 /** Whether a condition key, given in canonical spelling, applies to the action. */
 export function appliesTo(key: string, action: string): boolean {
   return ACTIONS_BY_KEY.get(stripTagKey(key))?.(action) ?? false;
+}
+
+/** Whether every request has the key, as opposed to one that describes an object or a listing. */
+export function appliesToAllActions(key: string): boolean {
+  return ACTIONS_BY_KEY.get(key) === isAnyAction;
 }
 
 function stripTagKey(key: string): string {

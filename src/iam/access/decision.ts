@@ -8,6 +8,7 @@
  */
 import { aclAllows, BUCKET_PERMISSIONS, isPublicAcl, OBJECT_PERMISSIONS, type Acl } from './acl.ts';
 import { getResourceType, type Action } from './actions.ts';
+import { appliesToAllActions } from './condition-keys.ts';
 import { BUILT_IN_BUCKET_NAME, expandGrants, splitResource } from './grants.ts';
 import {
   evaluatePolicy,
@@ -197,9 +198,8 @@ export function findDeniedEffect(
   const bucketPolicy = user !== null && hasAdminParent(user) ? null : scope.settings?.policy;
   const policies = [user?.policy ?? [], ...(user === null ? [] : listLimitPolicies(user)), bucketPolicy ?? []];
   const denials = policies.map((policy) => policy.filter(({ isDeny }) => isDeny));
-  // The keys of the S3 service describe an object or a listing, and could have any value.
-  const conditionValues: ConditionValues = (key) =>
-    key.startsWith('aws:') || key === 's3:x-amz-content-sha256' ? requestValues(key) : undefined;
+  // The keys that describe an object or a listing could have any value.
+  const conditionValues: ConditionValues = (key) => (appliesToAllActions(key) ? requestValues(key) : undefined);
   const isDenied = (action: Action): boolean => {
     const request = {
       principal,

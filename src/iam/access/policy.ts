@@ -206,6 +206,7 @@ export function getRequestValues(request: PolicyRequest, key: string): readonly 
   if (key === 'aws:PrincipalType') return [name === null ? 'Anonymous' : 'User'];
   if (key === 'aws:PrincipalAccount') return [name === null ? 'anonymous' : ACCOUNT_ID];
   if (key === 'aws:ResourceAccount' || key === 's3:ResourceAccount') return [ACCOUNT_ID];
+  if (key === 'jwt:sub') return principal.kind === 'user' && principal.subject !== undefined ? [principal.subject] : [];
   if (key === IS_VERSIONED) return [String(request.isVersioned)];
   if (key === IS_UPLOAD_OPTION) return [String(request.isUploadOption)];
   return appliesTo(key, primaryAction ?? action) ? conditionValues(key) : [];

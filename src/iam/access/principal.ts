@@ -34,6 +34,8 @@ export interface User {
   readonly sessionPolicies?: readonly Limit[];
   /** Unix milliseconds. Marks a temporary principal, which must not create anything that outlives it. */
   readonly expiresMs?: number;
+  /** The `sub` claim, if an OpenID Connect token authenticated the principal. */
+  readonly subject?: string;
 }
 
 export type Principal = User | { readonly kind: 'anonymous' };

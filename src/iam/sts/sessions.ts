@@ -215,7 +215,9 @@ export class Sessions {
         ? { user: await this.#createFederatedUser(parent) }
         : null;
     const user = await identities.findUser(parent.user);
-    return user !== null && (await trust.isTrusted(user, parent)) ? { user } : null;
+    return user !== null && (await trust.isTrusted(user, parent))
+      ? { user: { ...user, subject: parent.subject } }
+      : null;
   }
 
   /** The name and the ID contain ":", so neither can match a stored user in an ACL or a policy. */
@@ -233,6 +235,7 @@ export class Sessions {
       mayCreateBuckets: false,
       roles,
       policy,
+      subject,
     };
   }
 

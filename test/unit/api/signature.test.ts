@@ -267,11 +267,11 @@ describe('POST Object form', () => {
     const signature = createHmac('sha1', SECRET).update(POLICY).digest('base64');
     const version2 = { policy: POLICY, awsaccesskeyid: ID, signature };
     for (const fields of [version4, version2]) {
-      expect(parseFormSignature(createFieldLookup(fields))?.keyId).toBe(ID);
-      expect(parseFormSignature(createFieldLookup(fields))?.verify(SECRET)).toEqual({ kind: 'unsigned' });
-      expect(parseFormSignature(createFieldLookup(fields))?.verify('other')).toBeNull();
-      expect(parseFormSignature(createFieldLookup({ ...fields, policy: `${POLICY}x` }))?.verify(SECRET)).toBeNull();
+      expect(parseFormSignature(createFieldLookup(fields), 0)?.keyId).toBe(ID);
+      expect(parseFormSignature(createFieldLookup(fields), 0)?.verify(SECRET)).toEqual({ kind: 'unsigned' });
+      expect(parseFormSignature(createFieldLookup(fields), 0)?.verify('other')).toBeNull();
+      expect(parseFormSignature(createFieldLookup({ ...fields, policy: `${POLICY}x` }), 0)?.verify(SECRET)).toBeNull();
     }
-    expect(parseFormSignature(createFieldLookup({ policy: POLICY }))).toBeNull();
+    expect(parseFormSignature(createFieldLookup({ policy: POLICY }), 0)).toBeNull();
   });
 });

@@ -129,7 +129,7 @@ function fieldsToHeaders(fields: Fields): IncomingHttpHeaders {
 
 /** Returns the signer of the form's policy, or the request's own identity if the form is unsigned. */
 async function authenticate({ identity, service, req, context }: S3Request, fields: Fields): Promise<RequestIdentity> {
-  const signature = parseFormSignature((name) => fields.get(name) ?? null);
+  const signature = parseFormSignature((name) => fields.get(name) ?? null, context.wallNow());
   if (signature === null) return identity;
   if (!fields.has('policy')) throw new S3Error('InvalidArgument', 'The form has a signature but no policy.');
   if (identity.payload !== null)
@@ -151,7 +151,7 @@ async function authenticate({ identity, service, req, context }: S3Request, fiel
   if (token === '') await service.throttle?.check(req, { mechanism: 'signature', keyId, isValid, isDelegated: true });
   if (!isValid) throw new S3Error('SignatureDoesNotMatch', 'The signature of the policy does not match.');
   abortOnKeyRevocation(req, key, token === '' ? service.findAccessKey : createSessionFinder(service.sessions, token));
-  return { kind: 'accepted', principal: key.user, payload: null, isPresigned: true };
+  return { kind: 'accepted', principal: key.user, payload: null, isPresigned: true, signature: signature.attributes };
 }
 
 function respond(request: S3Request, fields: Fields, key: string, etag: string, headers: readonly string[]): void {

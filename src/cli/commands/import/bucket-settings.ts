@@ -30,9 +30,12 @@ const RISKY_SETTINGS = ['policy', 'lifecycle'];
 const IGNORE_PUBLIC_ACLS = Buffer.from(
   '<PublicAccessBlockConfiguration><IgnorePublicAcls>true</IgnorePublicAcls></PublicAccessBlockConfiguration>',
 );
-const USER_CONDITION_KEY = /["{]aws:(?:username|userid|principaltype)["}]/i;
+const USER_CONDITION_KEY = /["{](?:aws:(?:username|userid|principaltype)|jwt:sub|s3:(?:authtype|signature\w+))["}]/i;
 /** If a request lacks one of these, its value is "" in MinIO, but absent in dht. */
-const EMPTY_CONDITION_KEY = /^(?:aws:(?:referer|useragent|username|userid)|s3:versionid)$/i;
+const EMPTY_CONDITION_KEY =
+  /^(?:aws:(?:referer|useragent|username|userid)|s3:(?:versionid|authtype|signatureversion))$/i;
+/** These operators tell "" from an absent value. */
+const PRESENCE_OPERATOR = /^(?:Null|ForAllValues:|ForAnyValue:\w+Not)/;
 
 const conditionsSchema = z.record(z.string(), z.record(z.string(), z.unknown())).catch({});
 const minioQuotaSchema = z.object({ quota: z.number().default(0), size: z.number().default(0) });
@@ -147,7 +150,7 @@ function testsEmptyValue(conditions: unknown): boolean {
     Object.entries(tests).some(
       ([key, values]) =>
         EMPTY_CONDITION_KEY.test(key) &&
-        (operator === 'Null' || [values].flat().some((value) => /^\**$/.test(String(value)))),
+        (PRESENCE_OPERATOR.test(operator) || [values].flat().some((value) => /^\**$/.test(String(value)))),
     ),
   );
 }

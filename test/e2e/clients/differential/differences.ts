@@ -157,10 +157,15 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
     },
     {
       subject:
-        'The condition keys `s3:authType`, `s3:signatureAge`, `s3:signatureversion`, `s3:LocationConstraint`, ' +
-        '`aws:groups`, `jwt:*` and `ldap:*`',
+        'The condition keys and variables `s3:LocationConstraint`, `aws:groups`, `ldap:*`, and `jwt:*` other than ' +
+        '`jwt:sub`',
       dht: 'The policy is rejected',
       minio: 'Supported',
+    },
+    {
+      subject: '`s3:signatureAge` of a browser form, or of a URL that is presigned with Version 2',
+      dht: '[Has a value](policies.md#differences-from-aws), so a limit on it applies',
+      minio: 'Absent',
     },
     {
       subject: 'Scripts in an HTML object',

@@ -71,6 +71,8 @@ const CONDITIONS = [
   { IpAddress: { 'aws:SourceIp': '127.0.0.0/8' } },
   { NotIpAddress: { 'aws:SourceIp': ['10.0.0.0/8'] } },
   { Bool: { 'aws:SecureTransport': 'true' } },
+  { StringEquals: { 's3:authType': 'REST-HEADER' } },
+  { StringNotEquals: { 's3:signatureversion': 'AWS4-HMAC-SHA256' } },
   { DateGreaterThan: { 'aws:CurrentTime': '2020-01-01T00:00:00Z' } },
 ];
 const LIST_CONDITIONS = [{ StringLike: { 's3:prefix': 'dir/*' } }, { StringEquals: { 's3:prefix': ['dir/', 'a'] } }];
