@@ -33,6 +33,8 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/api/http/signature.ts', TESTS, [
     ['inputs: any header may be unsigned', '!TRANSIT_HEADER.test(name)', 'false'],
+    ["signature: a URL's signature is valid in a header", 'Number(hasV4Query)', 'Number(isPresignedV4)'],
+    ['signature: an undated signature is new', 'signedMs ?? 0', 'signedMs ?? nowMs'],
   ]),
   ...createMutants(
     'src/api/http/signature.ts',

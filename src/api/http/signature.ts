@@ -118,7 +118,9 @@ export function parseSignature(
   const has = (parameterName: string): boolean => parameters.some(({ name }) => name === parameterName);
   const isPresignedV4 = has('X-Amz-Signature');
   const isPresignedV2 = has('AWSAccessKeyId') && has('Signature');
-  if (Number(authorization !== '') + Number(isPresignedV4) + Number(isPresignedV2) > 1)
+  // In a header, the signature of a presigned URL would escape its expiry and every restriction on presigned URLs.
+  const hasV4Query = isPresignedV4 || parameters.some(({ name }) => name.toLowerCase() === 'x-amz-credential');
+  if (Number(authorization !== '') + Number(hasV4Query) + Number(isPresignedV2) > 1)
     throw new S3Error('InvalidArgument', 'Only one auth mechanism allowed: a query signature or Authorization.');
   if (isPresignedV4) return parseV4Query(request, parameters, nowMs);
   if (request.stsBodyHash !== undefined && (isPresignedV2 || authorization.startsWith('AWS ')))
