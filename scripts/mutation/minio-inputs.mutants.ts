@@ -19,6 +19,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants('src/iam/access/decision.ts', TESTS, [
     ['slash: dht node misses a Deny of the other name', 'request.settings?.hasDroppedSlash', 'false'],
+    ['slash: an effect misses a Deny of the other name', 'dropsLeadingSlash: true', 'dropsLeadingSlash: false'],
   ]),
   ...createMutants('src/api/s3/s3-request.ts', TESTS, [
     ['slash: a copy source evades its condition', '!this.store.authorizer.dropsLeadingSlash', 'true'],

@@ -219,12 +219,7 @@ export class S3Request {
   checkEffects(effects: readonly Action[], { name, access }: Bucket, prefix: string): void {
     const { principal, conditionValues } = this;
     const sharedBudget = (this.#effectBudget ??= { steps: MAX_EFFECT_STEPS });
-    const caller = {
-      principal,
-      conditionValues,
-      sharedBudget,
-      dropsLeadingSlash: this.store.authorizer.dropsLeadingSlash,
-    };
+    const caller = { principal, conditionValues, sharedBudget };
     const denied = findDeniedEffect(caller, effects, { bucket: name, prefix, settings: access });
     if (denied === null) return;
     this.context.audit?.recordDecision(false, denied);

@@ -178,7 +178,7 @@ export interface Scope {
   /** Of the keys. */
   readonly prefix: string;
   /** May be omitted for administrators, to whom bucket policies do not apply. */
-  readonly settings?: Pick<BucketAccess, 'policy' | 'hasDroppedSlash'>;
+  readonly settings?: Pick<BucketAccess, 'policy'>;
 }
 
 export const ALL_BUCKETS: Scope = { bucket: null, prefix: '' };
@@ -188,12 +188,11 @@ export const ALL_BUCKETS: Scope = { bucket: null, prefix: '' };
  * many objects at once or later, such as a lifecycle rule, and so cannot be authorized object by object.
  */
 export function findDeniedEffect(
-  caller: Pick<AccessRequest, 'principal' | 'conditionValues' | 'sharedBudget' | 'dropsLeadingSlash'>,
+  caller: Pick<AccessRequest, 'principal' | 'conditionValues' | 'sharedBudget'>,
   effects: readonly Action[],
   scope: Scope,
 ): Action | null {
   const { principal, conditionValues: requestValues, sharedBudget } = caller;
-  const dropsLeadingSlash = caller.dropsLeadingSlash === true || scope.settings?.hasDroppedSlash;
   const user = principal.kind === 'user' ? principal : null;
   const bucketPolicy = user !== null && hasAdminParent(user) ? null : scope.settings?.policy;
   const policies = [user?.policy ?? [], ...(user === null ? [] : listLimitPolicies(user)), bucketPolicy ?? []];
@@ -206,7 +205,8 @@ export function findDeniedEffect(
       action,
       conditionValues,
       sharedBudget,
-      dropsLeadingSlash,
+      // The scope may have keys that `dht server` stored without their slash, whichever node handles this request.
+      dropsLeadingSlash: true,
       ...toResource(action, scope),
     };
     return denials.some((policy) => evaluatePolicy(policy, request) !== 'none');

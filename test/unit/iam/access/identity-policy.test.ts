@@ -282,3 +282,12 @@ describe('retainsPermissions', () => {
     expect(retainsPermissions(previous, current)).toBe(expected);
   });
 });
+
+test.each([
+  ['/secret/*', 'secret/a', 's3:DeleteObject'],
+  ['secret/*', '/secret/a', 's3:DeleteObject'],
+  ['/secret/*', 'public/a', null],
+])('a Deny of %s and an effect on the prefix %s: %s is denied', (pattern, prefix, expected) => {
+  const caller = { principal: withPolicy(deny('s3:*', arn(`photos/${pattern}`))), conditionValues: () => [] };
+  expect(findDeniedEffect(caller, ['s3:DeleteObject'], { bucket: 'photos', prefix })).toBe(expected);
+});
