@@ -51,7 +51,8 @@ export const MUTANTS: readonly Mutant[] = [
     'src/compat/minio/admin/iam-import.ts',
     ['test/unit/compat/minio/admin/iam-import.test.ts'],
     [
-      ['a dry run imports', 'if (!this.#options.dryRun) await create?.();', 'await create?.();'],
+      ['a dry run imports', 'if (!this.#options.dryRun) await result.create?.();', 'await result.create?.();'],
+      ["an OpenID token escapes a skipped policy's Deny", 'needsPlaceholder = hasDeny', 'needsPlaceholder = false'],
       ["a user escapes a policy's Deny", 'policies.isDenyLost || groups.isDenyLost', 'groups.isDenyLost'],
       ["a user escapes a group's Deny", 'policies.isDenyLost || groups.isDenyLost', 'policies.isDenyLost'],
       ['a member of a disabled group is enabled', '!isEnabled || disabledGroup !== undefined', '!isEnabled'],

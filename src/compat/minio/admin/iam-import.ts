@@ -33,7 +33,7 @@ export interface IamImportOptions {
 
 /** What to do with one entry. */
 interface Plan extends Pick<Entry, 'outcome' | 'problems'> {
-  /** Present if the outcome is "created". */
+  /** Present if the outcome is "created", or if a skipped policy needs a placeholder. */
   readonly create?: () => Promise<unknown>;
 }
 
@@ -70,6 +70,10 @@ const REJECTIONS: readonly ErrorCode[] = ['DHT_ERR_REQUEST_INVALID', 'DHT_ERR_NO
 const EXTERNAL_IDENTITY = 'LDAP, OpenID and STS identities are not imported.';
 const UNKNOWN_EXPIRY =
   'This MinIO release does not export expiry times, so the key never expires in dht. Check its expiry in MinIO.';
+/** Without it, an OpenID token that names a skipped policy would get its other policies, but not this one's Deny. */
+const PLACEHOLDER =
+  '{"Version":"2012-10-17","Statement":[{"Sid":"NotImported","Effect":"Deny","Action":["*"],"Resource":["*"]}]}';
+const PLACEHOLDER_NOTE = 'A policy of this name denies everything to OpenID tokens that name it, until you replace it.';
 const ROOT_POLICY = parseStoredIdentityPolicy('{"Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}');
 
 export class IamImport {
@@ -101,7 +105,7 @@ export class IamImport {
       const losses = isImported ? await this.#listLosses(kind, name) : [];
       const entry = { kind, name, outcome: result.outcome, problems: [...result.problems, ...gains], losses };
       entries.push(entry);
-      if (entry.outcome !== 'created' || this.#options.dryRun) continue;
+      if (result.create === undefined || this.#options.dryRun) continue;
       if (kind === 'policy' || kind === 'group') this.#plans.clear();
       onCreated(entry);
     }
@@ -134,11 +138,11 @@ export class IamImport {
     ];
   }
 
-  async #runStep(plan: () => Promise<Plan> | Plan): Promise<Pick<Entry, 'outcome' | 'problems'>> {
+  async #runStep(plan: () => Promise<Plan> | Plan): Promise<Plan> {
     try {
-      const { outcome, problems, create } = await plan();
-      if (!this.#options.dryRun) await create?.();
-      return { outcome, problems };
+      const result = await plan();
+      if (!this.#options.dryRun) await result.create?.();
+      return result;
     } catch (error) {
       return toRejection(error);
     }
@@ -160,7 +164,16 @@ export class IamImport {
     // MinIO ignores the name of a deleted policy.
     if (original === undefined) return { name, hasDeny: false, ...skip('The export does not define it.') };
     const { document, hasDeny, problems } = translatePolicy(original);
-    if (document === null) return { name, hasDeny, outcome: 'skipped', problems };
+    if (document === null) {
+      const needsPlaceholder = hasDeny && builtIn === undefined && RECORD_NAME.test(name);
+      return {
+        name,
+        hasDeny,
+        outcome: 'skipped',
+        problems,
+        ...(needsPlaceholder && (await this.#planPlaceholder(name, problems))),
+      };
+    }
     if (!RECORD_NAME.test(name)) return { name, hasDeny, ...skip('The name is not valid in dht.') };
     const existing = await policies.read(name);
     const create = (): Promise<unknown> => policies.save({ name, document }, 'create');
@@ -168,6 +181,14 @@ export class IamImport {
     if (existing === null) return { ...base, outcome: 'created', problems, create };
     const isSame = canonicalizePolicy(existing.document) === canonicalizePolicy(document);
     return { ...base, ...(isSame ? { outcome: 'unchanged', problems } : conflict('policy')) };
+  }
+
+  async #planPlaceholder(name: string, reasons: readonly string[]): Promise<Omit<Plan, 'outcome'>> {
+    const { policies } = this.#services.identities;
+    const existing = await policies.read(name);
+    if (existing !== null && existing.document !== PLACEHOLDER) return { problems: reasons };
+    const create = (): Promise<unknown> => policies.save({ name, document: PLACEHOLDER }, 'create');
+    return { problems: [...reasons, PLACEHOLDER_NOTE], ...(existing === null && { create }) };
   }
 
   async #planGroup(name: string): Promise<AttachmentPlan> {
@@ -366,8 +387,8 @@ export class IamImport {
   }
 }
 
-/** A token names policies in a claim, which the import can neither rewrite nor disable, so it can only report. */
-function listClaimGains(name: string, original: unknown, { outcome }: Plan): readonly string[] {
+/** A token names policies in a claim, which the import cannot rewrite. Reports where no placeholder can stand in. */
+function listClaimGains(name: string, original: unknown, { outcome, problems }: Plan): readonly string[] {
   const builtIn = BUILT_IN_POLICIES.find((policy) => policy.name === name);
   const subject = 'OpenID tokens and roles that name it';
   if (builtIn !== undefined)
@@ -375,7 +396,7 @@ function listClaimGains(name: string, original: unknown, { outcome }: Plan): rea
       ? []
       : [`${subject} get dht's built-in policy, which may allow more than ${RENAMED_PREFIX}${name}.`];
   if (outcome === 'conflict') return [`${subject} get the existing policy, which may allow more.`];
-  const isDenyLost = outcome === 'skipped' && translatePolicy(original).hasDeny;
+  const isDenyLost = outcome === 'skipped' && !problems.includes(PLACEHOLDER_NOTE) && translatePolicy(original).hasDeny;
   return isDenyLost ? ['Its Deny does not bind OpenID tokens that name it.'] : [];
 }
 

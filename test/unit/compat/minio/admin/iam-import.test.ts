@@ -212,6 +212,26 @@ test('a policy is reported if an OpenID token that names it would get more than 
   expect(await listReported({ readonly, ...others })).toEqual([]);
 });
 
+test('a policy whose Deny is not imported denies everything to the OpenID tokens that name it', async () => {
+  const policies = {
+    deny: UNSUPPORTED_DENY,
+    allow: createPolicy({ ...READ, ...UNSUPPORTED }),
+    taken: UNSUPPORTED_DENY,
+  };
+  const taken = await api.identities.policies.save({ name: 'taken', document: JSON.stringify(createPolicy(READ)) });
+  const preview = await runImport({ policies }, { dryRun: true });
+  expect(await api.identities.policies.listNames()).toEqual(['taken']);
+  expect([await runImport({ policies }), await runImport({ policies })]).toEqual([preview, preview]);
+  expect(await api.identities.policies.list()).toMatchObject({ items: [{ name: 'deny' }, taken] });
+  expect(api.auditEntries).toContainEqual(expect.objectContaining({ operation: 'ImportIam', targetPolicy: 'deny' }));
+  await api.identities.saveUser(
+    { name: 'anna', grants: [], mayCreateBuckets: false, roles: [], policies: ['consoleAdmin', 'deny'] },
+    'create',
+  );
+  await api.identities.createKey('anna', { credential: { id: 'anna', secret: 'secret-of-anna' }, expiresMs: null });
+  expect(await tryObject('anna')).toBe(403);
+});
+
 test('an interrupted import is completed', async () => {
   await api.identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: false, roles: [] }, 'create');
   expect(await runImport({ users: ANNA })).toEqual({ 'user anna': 'created' });
