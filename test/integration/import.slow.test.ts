@@ -874,6 +874,24 @@ describe('dht import', () => {
       expect(await getAnonymously('/a')).toBe(403);
     });
 
+    test('a dry run counts the same settings, also if a new bucket has one by default', async () => {
+      const client = asMinio(() => 501);
+      // Like `dht server`, which creates buckets with IgnorePublicAcls.
+      const sendWithDefault: HttpClient['send'] = async (request) => {
+        const response = await (client.send?.(request) ?? http.send(request));
+        const block = '<PublicAccessBlockConfiguration><IgnorePublicAcls>true</IgnorePublicAcls>';
+        if (request.method === 'PUT' && request.url.endsWith(`/${bucket}`))
+          await write(target, 'PUT', '?publicAccessBlock', `${block}</PublicAccessBlockConfiguration>`);
+        return response;
+      };
+      for (const [flags, settings] of [
+        [['--dry-run'], 1],
+        [[], 1],
+        [[], 0],
+      ] as const)
+        expect(await runImport(flags, { send: sendWithDefault })).toMatchObject({ exitCode: 0, settings });
+    });
+
     test("another dht is not taken for MinIO, although it has MinIO's routes", async () => {
       const sendAsDht: HttpClient['send'] = (request) =>
         (request.url.includes('/minio/') ? asMinio(() => 501).send?.(request) : null) ?? http.send(request);
@@ -920,11 +938,21 @@ describe('dht import', () => {
     expect((await send(target, 'GET', '?tagging')).text).toContain('mine');
   });
 
+  test('a rejection by the source names the access key, but not the secret', async () => {
+    const sendDenied: HttpClient['send'] = (request) =>
+      request.url.includes(source.host)
+        ? Promise.resolve({ status: 403, headers: new Map(), body: Buffer.alloc(0) })
+        : http.send(request);
+    const result = await runImport([], { send: sendDenied });
+    expect(result).toMatchObject(failsWith(`source: access key ${ROOT_KEY.id}: status 403`));
+    expect(JSON.stringify(result)).not.toContain(ROOT_KEY.secret);
+  });
+
   test('changes nothing without the admin role', async () => {
     const { id, secret } = await target.addUser('ben', [], true);
     expect(await runImport([], {}, `${id}:${secret}`)).toMatchObject({
       exitCode: 1,
-      error: { message: expect.stringContaining('admin role') },
+      error: { message: expect.stringContaining(`access key ${id}: an import requires the admin role`) },
     });
     expect((await send(target, 'GET', '')).code).toBe('NoSuchBucket');
   });

@@ -84,6 +84,7 @@ async function prepareRun(
     customerKeys: await resolveCustomerKeys(context, flags.sseCKeyFile),
     sourceKeyId: key.id,
     kmsKeys: new Set(),
+    newBuckets: new Set(),
     unverifiedBuckets: new Set(),
     denials: new Map(),
     options: flags,

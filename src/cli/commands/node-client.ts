@@ -67,6 +67,8 @@ export class NodeClient extends ApiClient {
   readonly #context: CommandContext;
   readonly #idempotencyKeys: IdempotencyKeyGenerator;
   #credentials: Promise<GatewayCredentials | null> | null = null;
+  /** Null until a request has been sent to the admin port. */
+  #adminUrl: string | null = null;
   #hasWarnedSlow = false;
 
   constructor(context: CommandContext) {
@@ -105,7 +107,7 @@ export class NodeClient extends ApiClient {
     input: Input<O>,
     upload: FileUpload,
   ): Promise<Output<O>> {
-    const origin = resolveAdminUrl(this.#context);
+    const origin = this.#getAdminUrl();
     const url = origin + encodeRequest(operation, input).target;
     const response = await this.#sendIdempotentToAdmin((auth) => this.#upload(url, auth, upload));
     return parseJsonResponse(operation.output, response, origin) as Output<O>;
@@ -180,7 +182,7 @@ export class NodeClient extends ApiClient {
     { method, target, body }: EncodedRequest,
     schema: z.ZodType | undefined,
   ): Promise<unknown> {
-    const origin = port === 'admin' ? resolveAdminUrl(this.#context) : this.#gatewayUrl;
+    const origin = port === 'admin' ? this.#getAdminUrl() : this.#gatewayUrl;
     const headers: Headers = body === undefined ? {} : { 'content-type': 'application/json' };
     const send = (auth: Headers): Promise<HttpResponse> =>
       this.#send(method, origin + target, { ...headers, ...auth }, body);
@@ -213,6 +215,10 @@ export class NodeClient extends ApiClient {
         return await send(adminAuth);
       }),
     );
+  }
+
+  #getAdminUrl(): string {
+    return (this.#adminUrl ??= resolveAdminUrl(this.#context));
   }
 
   async #getUserAuth(): Promise<Headers> {
@@ -321,7 +327,10 @@ export class NodeClient extends ApiClient {
     } catch (error) {
       const isWriteSent = isWrite && (!(error instanceof NoResponseError) || error.mayHaveArrived);
       const isUnknown = isWriteSent && isFullySent();
-      const message = `${getErrorMessage(error)}${isUnknown ? '; the write may or may not have been applied' : ''}`;
+      const isUnreachable = error instanceof NoResponseError && !error.mayHaveArrived;
+      const isAdmin = this.#adminUrl !== null && url.startsWith(`${this.#adminUrl}/`);
+      const advice = isUnreachable ? `; check ${isAdmin ? '--admin-url or DHT_ADMIN_URL' : '--url or DHT_URL'}` : '';
+      const message = getErrorMessage(error) + (isUnknown ? '; the write may or may not have been applied' : advice);
       throw new CommandFailure(isUnknown ? EXIT.UNKNOWN : EXIT.UNAVAILABLE, message, null, isWriteSent);
     } finally {
       isPending = false;

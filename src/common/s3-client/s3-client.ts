@@ -39,6 +39,8 @@ export interface S3ClientOptions {
   /** For requests with a body. Defaults to `idleTimeoutMs`. */
   readonly writeIdleTimeoutMs?: number;
   readonly errorPrefix?: string;
+  /** Replaces `errorPrefix` for the statuses 401 and 403. */
+  readonly denialPrefix?: string;
 }
 
 /** S3 can report an error after it has sent the status 200. */
@@ -177,7 +179,8 @@ export class S3Client {
   }
 
   #toError(response: HttpResponse): S3Error {
-    const error = parseErrorResponse(response, this.#options.errorPrefix);
+    const { errorPrefix, denialPrefix = errorPrefix } = this.#options;
+    const error = parseErrorResponse(response, [401, 403].includes(response.status) ? denialPrefix : errorPrefix);
     const serverMs = Date.parse(response.headers.get('date') ?? '');
     if (error.code === 'RequestTimeTooSkewed' && !Number.isNaN(serverMs))
       this.#clockOffsetMs = serverMs - this.#deps.clock.wallNow();

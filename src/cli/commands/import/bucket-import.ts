@@ -23,15 +23,10 @@ const LATE_SETTINGS = ['tagging', 'cors', 'encryption', 'ownershipControls'];
 /** Bounds the memory for the keys that an interrupted run may have left unverified. */
 const MAX_UNVERIFIED_KEYS = 10_000;
 
-interface PreparedBucket extends SourceBucket {
-  /** dht had the bucket before this run. */
-  readonly isInTarget: boolean;
-}
-
 /** Settings are copied for many buckets at once, because a cluster takes seconds to confirm each. */
 export async function importBuckets(run: ImportRun): Promise<void> {
   const { report } = run;
-  const prepared: PreparedBucket[] = [];
+  const prepared: SourceBucket[] = [];
   report.position = 'bucket settings';
   const names = await findBuckets(run);
   if (run.options.bucket === undefined) await warnOfOtherBuckets(run, names);
@@ -53,7 +48,8 @@ export async function importBuckets(run: ImportRun): Promise<void> {
 async function findBuckets({ source, target, options }: ImportRun): Promise<readonly string[]> {
   try {
     await target.send('GET', { path: 'v1/kms/keys', query: { limit: '1' } }).catch((error: unknown) => {
-      if (isResponse(error, 401, 403)) throw new ImportError('an import requires the admin role; set DHT_TOKEN');
+      if (isResponse(error, 401, 403))
+        throw new ImportError(`${target.denialPrefix}an import requires the admin role; set DHT_TOKEN`);
       if (!isResponse(error, 400, 404, 409, 501)) throw error;
     });
     if (options.bucket !== undefined) return [...new Set(options.bucket)];
@@ -85,14 +81,15 @@ async function hasMinioRoutes(run: ImportRun): Promise<boolean> {
 }
 
 /** Returns whether dht now has all versions of the source, and none that the source has deleted. */
-async function importObjects(run: ImportRun, bucket: PreparedBucket): Promise<boolean> {
+async function importObjects(run: ImportRun, bucket: SourceBucket): Promise<boolean> {
   const { report, options } = run;
   const { name } = bucket;
   const failedBefore = report.blockingProblemCount;
   const hiddenKeys = new HiddenKeyFinder(run, bucket);
   let presentCount = 0;
   let greatestKey = '';
-  const unverifiedKeys = bucket.isInTarget ? await findUnverifiedKeys(run, name) : new Set<string>();
+  const isNewBucket = run.newBuckets.has(name);
+  const unverifiedKeys = isNewBucket ? new Set<string>() : await findUnverifiedKeys(run, name);
   await forEach(run, listHistories(run, name), async (history) => {
     report.position = `${name}/${history.key}`;
     // A key that is listed twice must not count twice, or it would conceal a deleted one.
@@ -110,7 +107,7 @@ async function importObjects(run: ImportRun, bucket: PreparedBucket): Promise<bo
   report.position = name;
   // Without its open upload, the next run would take an unverified copy for a good one.
   if (options.dryRun !== true && !run.unverifiedBuckets.has(name)) await abortLeftoverUploads(run, name);
-  if (bucket.isInTarget) await reconcileDeletions(run, bucket, presentCount);
+  if (!isNewBucket) await reconcileDeletions(run, bucket, presentCount);
   return report.blockingProblemCount === failedBefore;
 }
 
@@ -127,7 +124,7 @@ async function finishBucket(run: ImportRun, bucket: SourceBucket, isIncomplete: 
 }
 
 /** Creates the bucket with the settings that its versions need. Imported versions get no default retention. */
-async function prepareBucket(run: ImportRun, name: string, isMinioServer: boolean): Promise<PreparedBucket> {
+async function prepareBucket(run: ImportRun, name: string, isMinioServer: boolean): Promise<SourceBucket> {
   const { source, target, options, report } = run;
   if (!/^[\w.-]+$/.test(name)) throw new ImportError('invalid bucket name');
   const { headers } = await retry(run, () => source.send('GET', { path: name, query: { 'max-keys': '1' } }));
@@ -140,9 +137,11 @@ async function prepareBucket(run: ImportRun, name: string, isMinioServer: boolea
     await retry(run, () => source.send('GET', { path: name, query: { versions: '', 'max-keys': '1' } }));
   const lock = await readSetting(run, source, name, 'object-lock');
   const ignoresSubresources = await retry(run, () => isListingReturned(run, name, ['tagging', 'acl']));
-  const isInTarget = await retry(run, () => hasBucket(run, name));
-  if (!isInTarget) report.preview('create', { bucket: name });
-  if (!isInTarget && options.dryRun !== true) await retry(run, () => target.send('PUT', { path: name }));
+  if (!(await retry(run, () => hasBucket(run, name)))) {
+    run.newBuckets.add(name);
+    report.preview('create', { bucket: name });
+    if (options.dryRun !== true) await retry(run, () => target.send('PUT', { path: name }));
+  }
   if (versioning !== null) await copyVersioning(run, name, versioning);
   if (lock !== null)
     await attempt(run, { bucket: name, setting: 'object-lock' }, () => applySetting(run, name, 'object-lock', lock));
@@ -153,7 +152,6 @@ async function prepareBucket(run: ImportRun, name: string, isMinioServer: boolea
     isMinio,
     hasMinioAccessRules,
     ignoresSubresources,
-    isInTarget,
   };
 }
 

@@ -68,7 +68,11 @@ export function hasValue(document: Buffer, name: string, value: string): boolean
 /** @param document - The source's setting. */
 export async function applySetting(run: ImportRun, bucket: string, name: string, document: Buffer): Promise<void> {
   const existing = await readSetting(run, run.target, bucket, name);
-  if (existing !== null && describe(name, existing) === describe(name, document)) return;
+  if (existing !== null && describe(name, existing) === describe(name, document)) {
+    // A dry run cannot know the defaults of a new bucket, and counts them too.
+    if (run.newBuckets.has(bucket)) run.report.totals.settings++;
+    return;
+  }
   if (existing !== null && !isInterim(name, existing, document))
     throw new ImportError('dht has a different setting, which is kept');
   await change(run, bucket, name, async () => {
@@ -115,7 +119,9 @@ async function readSourceSetting(run: ImportRun, bucket: SourceBucket, name: str
   if (!bucket.hasMinioAccessRules) return document;
   if (name === 'policy' && document !== null) return translateMinioPolicy(run, bucket.name, document);
   if (name !== 'publicAccessBlock' || document !== null) return document;
-  return (await readSetting(run, run.target, bucket.name, name)) === null ? IGNORE_PUBLIC_ACLS : null;
+  const existing = await readSetting(run, run.target, bucket.name, name);
+  const hasOther = existing !== null && describe(name, existing) !== describe(name, IGNORE_PUBLIC_ACLS);
+  return hasOther ? null : IGNORE_PUBLIC_ACLS;
 }
 
 function translateMinioPolicy(run: ImportRun, bucket: string, document: Buffer): Buffer | null {

@@ -15,6 +15,8 @@ const UNHEALTHY_MS = 10_000;
 
 /** Every method throws S3Error. */
 export class Endpoint extends S3Client {
+  /** Names the access key, which can come from any of several flags and variables. */
+  readonly denialPrefix: string;
   readonly #deps: Pick<CommandDeps, 'http' | 'clock'>;
   readonly #urls: readonly string[];
   /** When each URL last failed to respond, on the monotonic clock. */
@@ -28,7 +30,9 @@ export class Endpoint extends S3Client {
     credential: S3Credential,
   ) {
     const pickEndpoint = (): string => this.#pickUrl();
-    super(deps, { pickEndpoint, credential, idleTimeoutMs: IDLE_TIMEOUT_MS, errorPrefix: `${name}: ` });
+    const denialPrefix = `${name}: ${describeCredential(credential)}: `;
+    super(deps, { pickEndpoint, credential, idleTimeoutMs: IDLE_TIMEOUT_MS, errorPrefix: `${name}: `, denialPrefix });
+    this.denialPrefix = denialPrefix;
     this.#deps = deps;
     this.#urls = urls;
   }
@@ -67,4 +71,11 @@ export class Endpoint extends S3Client {
     const urls = healthy.length > 0 ? healthy : this.#urls;
     return urls[this.#turn++ % urls.length] ?? '';
   }
+}
+
+/** The result has no secret. */
+export function describeCredential(credential: S3Credential): string {
+  if (credential === null) return 'no access key';
+  const id = 'key' in credential ? credential.key.id : /^([^:]+):/.exec(credential.bearer)?.[1];
+  return id === undefined ? 'operator token' : `access key ${id}`;
 }

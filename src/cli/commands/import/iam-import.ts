@@ -4,9 +4,12 @@ import { MAX_COMPARED_BUCKET_POLICIES, MAX_IAM_EXPORT_BYTES } from '../../../com
 import { ImportIam } from '../../../common/operations/identities.ts';
 import type { Input } from '../../../common/operations/operation.ts';
 import type { CommandContext } from '../command-context.ts';
+import { resolveGatewayCredentials } from '../connection-settings.ts';
 import { CommandFailure, EXIT, getErrorMessage } from '../exit-code.ts';
 import { NodeClient } from '../node-client.ts';
+import { HttpStatusError } from '../node-response.ts';
 import { readWithRetries } from '../retries.ts';
+import { describeCredential } from './endpoint.ts';
 import type { ImportReport } from './report.ts';
 
 export interface IamImportOptions {
@@ -66,10 +69,16 @@ async function* sendExport(
     throw new CommandFailure(EXIT.USAGE, `cannot read ${path}: ${getErrorMessage(error)}`);
   });
   const client = new NodeClient(context);
+  const nameKey = async (error: unknown): Promise<never> => {
+    if (!(error instanceof HttpStatusError) || ![401, 403].includes(error.response.status)) throw error;
+    const credentials = await resolveGatewayCredentials(context);
+    const key = describeCredential(credentials && { bearer: credentials.token });
+    throw new CommandFailure(error.exitCode, `destination: ${key}: ${error.message}`, error.code);
+  };
   report.position = 'the IAM export';
   for (let offset: number | null = 0; offset !== null;) {
     const body: Input<typeof ImportIam>['body'] = { zip: zip.toString('base64'), ...request, offset };
-    const page: IamImportJson = await readWithRetries(clock, () => client.call(ImportIam, { body }));
+    const page: IamImportJson = await readWithRetries(clock, () => client.call(ImportIam, { body })).catch(nameKey);
     for (const { kind, name, losses } of page.entries)
       if (losses.length > 0) report.warnings.push(`${kind} ${name} loses: ${losses.join('; ')}`);
     yield* page.entries;

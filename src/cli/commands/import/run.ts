@@ -23,6 +23,8 @@ export interface ImportRun {
   readonly customerKeys: readonly Buffer[];
   /** The KMS keys that are known to exist in dht. */
   readonly kmsKeys: Set<string>;
+  /** The buckets that dht did not have before this run. */
+  readonly newBuckets: Set<string>;
   /** The buckets with a copy that failed verification and was kept. */
   readonly unverifiedBuckets: Set<string>;
   /** By bucket, a policy with the Deny statements that bind only anonymous clients in MinIO, but also users in dht. */

@@ -66,13 +66,17 @@ const INCOMPLETE = 'possibly more, because the policies are too large to compare
  */
 export function listLostRequests(userName: string, policies: readonly Policy[]): readonly string[] {
   const sampler = new Sampler(userName, policies);
-  const lost = STRICTER_RULES.filter((rule) => policies.some((policy) => sampler.isLost(policy, rule))).map(
-    ([request, , action, lostIf]) => `${request} (${lostIf?.[0] === 'deny' ? 'denied' : 'needs'} ${action})`,
-  );
+  const rules = STRICTER_RULES.filter((rule) => policies.some((policy) => sampler.isLost(policy, rule)));
+  const lost = Map.groupBy(
+    rules,
+    ([request, , , lostIf]) => `${request} (${lostIf?.[0] === 'deny' ? 'denied' : 'needs'}`,
+  )
+    .entries()
+    .map(([start, group]) => `${start} ${[...new Set(group.map(([, , action]) => action))].join(' and ')})`);
   const unavailable = UNAVAILABLE_ACTIONS.filter(
     (action) => policies.flat().some((statement) => allowsByName(statement, action)) && sampler.mayAllow(action),
   );
-  return [...new Set(lost), ...unavailable, ...(sampler.isExhausted ? [INCOMPLETE] : [])];
+  return [...lost, ...unavailable, ...(sampler.isExhausted ? [INCOMPLETE] : [])];
 }
 
 /** Like `listLostRequests`, for the Deny statements of a bucket policy, which in MinIO do not bind users. */

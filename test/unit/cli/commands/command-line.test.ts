@@ -197,6 +197,27 @@ describe('dht put', () => {
     expect(adapters.stderr).toMatch(/^dht: .+\n$/);
   });
 
+  test.each([
+    ['status', 'DHT_ADMIN_URL'],
+    ['fsck', 'DHT_ADMIN_URL'],
+    ['ls', 'DHT_URL'],
+  ])('%s names %s if it cannot connect', async (command, variable) => {
+    adapters.responses = [new NoResponseError('no response from http://x (connect ECONNREFUSED)', false)];
+    expect(await run([command])).toBe(EXIT.UNAVAILABLE);
+    expect(adapters.stderr).toContain(variable);
+  });
+
+  test.each([
+    ['anna:secret', 'access key anna'],
+    ['secret', 'operator token'],
+  ])('a rejected import of users with the token %s names the %s', async (DHT_TOKEN, label) => {
+    adapters.inputFiles.set('iam.zip', Buffer.from('x'));
+    adapters.responses = [jsonResponse(403, { code: 'DHT_ERR_FORBIDDEN', retryable: false })];
+    expect(await run(['import', '--iam', 'iam.zip'], { DHT_TOKEN })).toBe(EXIT.ERROR);
+    expect(adapters.stderr).toContain(label);
+    expect(adapters.stderr).not.toContain('secret');
+  });
+
   test('sends no request for a missing file', async () => {
     expect(await run(['put', 'none'])).toBe(EXIT.ERROR);
     expect(adapters.stderr).toBe("dht: none: ENOENT: no such file or directory, open 'none'\n");

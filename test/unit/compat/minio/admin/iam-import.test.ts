@@ -421,7 +421,11 @@ describe('lost permissions', () => {
       /^uploading with tags [^;]*; uploading with an ACL [^;]*$/,
       [allow(['s3:PutObject', 's3:GetObject'])],
     ],
-    ['a Deny of deletes', /^setting lifecycle rules/, [allow(['s3:*']), deny(DELETE, on('photos/keep/*'))]],
+    [
+      'a Deny of deletes',
+      'setting lifecycle rules (denied s3:DeleteObject and s3:DeleteObjectVersion)',
+      [allow(['s3:*']), deny(DELETE, on('photos/keep/*'))],
+    ],
     ['a Deny of ListBuckets', /^listing buckets/, [allow(['s3:*']), deny(['s3:ListAllMyBuckets'])]],
     ['replication', 's3:PutReplicationConfiguration', [allow(['s3:PutReplicationConfiguration'])]],
     ['an admin action', 'what was dropped from the policy own', [allow(['s3:GetObject', 'admin:ServerInfo'])]],
