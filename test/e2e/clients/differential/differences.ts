@@ -278,6 +278,11 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       minio: 'Does nothing',
     },
     {
+      subject: 'Deleting a noncurrent delete marker with the version ID `null`',
+      dht: 'Removes it',
+      minio: 'Makes it current, which hides the object',
+    },
+    {
       subject: 'PutObject with `If-Match` on a missing key',
       dht: 'Fails',
       minio: 'Succeeds',

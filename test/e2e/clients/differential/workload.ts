@@ -36,6 +36,8 @@ export class Workload extends SeededWorkload {
   readonly #etags = new Map<string, string>();
   readonly #versions: { readonly key: string; readonly id: string }[] = [];
   readonly #multipartKeys = new Set<string>();
+  /** The keys whose null version may be a delete marker. */
+  readonly #nullMarkerKeys = new Set<string>();
   #uploads: Upload[] = [];
   #lastStatus = '';
   #versioning = 'Off';
@@ -126,6 +128,13 @@ export class Workload extends SeededWorkload {
     if (this.#versions.length === 0 || this.randomInt(2) === 0) return { key: this.pick(this.#keys), query: {} };
     const { key, id } = this.pick(this.#versions.slice(-12));
     return { key, query: { versionId: this.#mode === 'switching' && this.randomInt(4) === 0 ? 'null' : id } };
+  }
+
+  /** Never deletes a null delete marker by its ID, which MinIO keeps and makes current. */
+  #pickDeleteTarget(): { readonly key: string; readonly query: Fields } {
+    const { key, query } = this.#pickTarget();
+    if (query['versionId'] === undefined && this.#versioning === 'Suspended') this.#nullMarkerKeys.add(key);
+    return { key, query: query['versionId'] === 'null' && this.#nullMarkerKeys.has(key) ? {} : query };
   }
 
   #pickEtag(key: string): string {
@@ -227,14 +236,14 @@ export class Workload extends SeededWorkload {
   readonly #generateDelete = (): Request => {
     const headers =
       this.#mode === 'locked' ? this.pickOptional(2, { 'x-amz-bypass-governance-retention': 'true' }) : {};
-    const { key, query } = this.#pickTarget();
+    const { key, query } = this.#pickDeleteTarget();
     const requiredKeys = this.isVersioned && query['versionId'] === undefined ? [key] : [];
     return { operation: 'DeleteObject', method: 'DELETE', key, query, headers, requiredKeys };
   };
 
   readonly #generateDeleteObjects = (): Request => {
     const targets = new Map(
-      [this.#pickTarget(), this.#pickTarget()].map(({ key, query }) => [key, query['versionId']]),
+      [this.#pickDeleteTarget(), this.#pickDeleteTarget()].map(({ key, query }) => [key, query['versionId']]),
     );
     const objects = [...targets].map(([key, id]) =>
       toXml('Object', toXml('Key', escapeXml(key)) + (id === undefined ? '' : toXml('VersionId', id))),
