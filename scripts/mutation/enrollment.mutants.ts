@@ -14,6 +14,8 @@ export const MUTANTS: readonly Mutant[] = [
     ["another cluster's secret is adopted", ' && contact.reply.name === contact.name', ''],
     ['an old round skips the revocation check', ' && absenceAgeMs < ABSENCE_VALID_MS', ''],
     ['a member skips the revocation check', '!hasSeenCluster && ', ''],
+    ['a revoked password admits a host', "verdict === 'current'", "verdict !== 'unknown'"],
+    ['an unconfirmed password admits a host', "verdict === 'current'", "verdict !== 'revoked'"],
   ]),
   ...createMutants(`${ENROLLMENT}/enrollment.ts`, TESTS, [
     ['the cluster is never asked', 'isForming(drives.hasSeenCluster, absenceAgeMs)', 'true'],
@@ -22,11 +24,6 @@ export const MUTANTS: readonly Mutant[] = [
     ['online guessing is unlimited', ' && key.attempts++ < MAX_FAILED_HANDSHAKES', ''],
     ['one client fills the queue', 'queuedForClient >= MAX_QUEUED_PER_CLIENT', 'false'],
   ]),
-  ...createMutants(
-    'src/app/program/drives/drive.ts',
-    ['test/integration/minio-cluster.slow.test.ts'],
-    [['a revoked password admits a host', "verdict === 'current'", "verdict !== 'unknown'"]],
-  ),
   ...createMutants(
     'src/app/program/drives/drive-plan.ts',
     ['test/unit/app/program/drives.test.ts'],

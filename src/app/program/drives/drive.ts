@@ -15,7 +15,7 @@ import {
 import { getErrnoCode } from '../../../platform/runtime/error-code.ts';
 import { withFileTimeout } from '../../../platform/runtime/read-timeout.ts';
 import { SupervisedProcess, type Connection, type ProcessExit } from '../../../platform/runtime/supervised-process.ts';
-import type { Grant } from '../enrollment/enrollment-rules.ts';
+import { decideGrant, type Grant } from '../enrollment/enrollment-rules.ts';
 import type { Inspection } from './drive-plan.ts';
 import {
   assessNode,
@@ -147,9 +147,8 @@ export class Drive {
     this.send({ kind: 'check-root-key', id });
     const report = await new Sleeper(this.#deps.clock).withTimeout(promise, ROOT_KEY_CHECK_TIMEOUT_MS);
     this.#rootKeyChecks.delete(id);
-    const verdict = report?.rootKeyCheck?.verdict ?? 'unknown';
-    const cluster = { seed: this.#name ?? undefined, parity: report?.parity };
-    return verdict === 'current' && secret !== null ? { secret, ...cluster } : { isRevoked: verdict === 'revoked' };
+    const offer = { secret: secret ?? undefined, seed: this.#name ?? undefined, parity: report?.parity };
+    return decideGrant(report?.rootKeyCheck?.verdict ?? 'unknown', offer);
   }
 
   /** Records why the node cannot start. */

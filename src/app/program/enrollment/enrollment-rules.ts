@@ -4,6 +4,7 @@
  * @see docs/internals/protocol.md#enrollment
  */
 import { z } from 'zod';
+import type { RootKeyVerdict } from '../drives/drive-state.ts';
 
 /** How long a round that found no cluster stands in for the cluster's confirmation of the root key. */
 export const ABSENCE_VALID_MS = 5_000;
@@ -79,6 +80,11 @@ function findObstacle(local: LocalHost, contact: Contact): string | null {
   if (isRevoked === true) return 'the cluster has revoked these root credentials; use the current ones';
   if (state === 'used') return 'it is starting, or its cluster has no quorum to confirm the root credentials';
   return digest === local.digest ? null : 'it was started with other drive arguments or another parity';
+}
+
+/** Withholds the offer unless the cluster has confirmed that the root key is current. */
+export function decideGrant(verdict: RootKeyVerdict, offer: Grant): Grant {
+  return verdict === 'current' && offer.secret !== undefined ? offer : { isRevoked: verdict === 'revoked' };
 }
 
 /**

@@ -4,6 +4,7 @@ import { checkRootKey } from '../../../../src/app/program/drives/supervisor-link
 import {
   ABSENCE_VALID_MS,
   assessRound,
+  decideGrant,
   findAdmission,
   isForming,
   type Contact,
@@ -168,4 +169,11 @@ describe('over TLS', () => {
     await startHost(port, 1, () => verdicts.shift() ?? {});
     expect([await startHost(port, 0), verdicts]).toEqual([SECRET, []]);
   });
+});
+
+test('a member hands out the secret only for a root key that the cluster confirms', () => {
+  const offer = { secret: 'secret', seed: 'a:7000' };
+  expect(decideGrant('current', offer)).toEqual(offer);
+  expect(decideGrant('revoked', offer)).toEqual({ isRevoked: true });
+  expect(decideGrant('unknown', offer)).toEqual({ isRevoked: false });
 });
