@@ -274,10 +274,7 @@ export class IamImport {
         ? []
         : this.#bucketDenials.flatMap(([bucket, denials]) => listBucketDenials(userName, policies, bucket, denials));
     const inlineLosses = inline?.problems.length ? ['what was dropped from its inline policy'] : [];
-    const isReplicationAdmin = access.isAdmin && limits.length === 0;
-    const requests = listLostRequests(userName, policies).filter(
-      (request) => !isReplicationAdmin || request !== 's3:PutReplicationConfiguration',
-    );
+    const requests = listLostRequests(userName, policies, access.isAdmin && limits.length === 0);
     return [...access.losses, ...inlineLosses, ...requests];
   }
 

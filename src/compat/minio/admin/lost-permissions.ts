@@ -12,36 +12,85 @@ import { evaluatePolicy, matchesAction, type PolicyResult } from '../../../iam/a
 import type { User } from '../../../iam/access/principal.ts';
 import type { Budget, Pattern } from '../../../iam/access/wildcard.ts';
 
-/** MinIO allows a request with the action `minio`. dht rejects it if the result for the action `dht` is in `lostIf`. */
-type StricterRule = readonly [request: string, minio: string, dht: Action, lostIf?: readonly PolicyResult[]];
+/** MinIO allows a request with the action `minio`. dht also checks the actions in `dht`. */
+type StricterRule = readonly [request: string, minio: string, dht: readonly Action[], options?: RuleOptions];
+
+interface RuleOptions {
+  /** The results for which only dht rejects the request. By default, "none" and "deny". */
+  readonly lostIf?: readonly PolicyResult[];
+  /** An action that MinIO requires too, but on another resource. */
+  readonly requires?: Action;
+}
 
 interface Resource {
   readonly bucket: string;
   readonly key: string;
 }
 
-/** As listed in docs/guides/identity-policies.md. */
+const IF_DENIED: RuleOptions = { lostIf: ['deny'] };
+const REPLICATION = 's3:PutReplicationConfiguration';
+
+/** As listed in docs/guides/identity-policies.md. A unit test compares them with the checks of the S3 API. */
 const STRICTER_RULES: readonly StricterRule[] = [
-  ['reading the current version', 's3:GetObjectVersion', 's3:GetObject'],
+  ['reading the current version', 's3:GetObjectVersion', ['s3:GetObject']],
+  // The import adds this action to an Allow, so only a wildcard in a Deny or NotAction can exclude it.
+  ['reading by version ID', 's3:GetObject', ['s3:GetObjectVersion']],
   // MinIO obeys a Deny of this action too.
-  ['deleting by version ID', 's3:DeleteObject', 's3:DeleteObjectVersion', ['none']],
-  ['listing versions', 's3:ListBucket', 's3:ListBucketVersions'],
-  ['uploading with tags', 's3:PutObject', 's3:PutObjectTagging'],
-  ['uploading with an ACL', 's3:PutObject', 's3:PutObjectAcl'],
-  ['uploading with If-Match', 's3:PutObject', 's3:GetObject'],
-  ['reading tags by version ID', 's3:GetObjectTagging', 's3:GetObjectVersionTagging'],
-  ['setting tags by version ID', 's3:PutObjectTagging', 's3:PutObjectVersionTagging'],
-  ['deleting tags by version ID', 's3:DeleteObjectTagging', 's3:DeleteObjectVersionTagging'],
-  ['setting an empty tag set', 's3:PutObjectTagging', 's3:DeleteObjectTagging', ['deny']],
-  ['reading bucket ACLs', 's3:GetBucketPolicy', 's3:GetBucketAcl'],
-  ['setting bucket ACLs', 's3:PutBucketPolicy', 's3:PutBucketAcl'],
-  ['HeadBucket', 's3:HeadBucket', 's3:ListBucket'],
-  ['listing buckets', 's3:ListBucket', 's3:ListAllMyBuckets', ['deny']],
-  ['listing buckets', 's3:GetBucketLocation', 's3:ListAllMyBuckets', ['deny']],
-  ['setting lifecycle rules', 's3:PutLifecycleConfiguration', 's3:DeleteObject', ['deny']],
-  ['setting lifecycle rules', 's3:PutLifecycleConfiguration', 's3:DeleteObjectVersion', ['deny']],
-  ['setting notification rules', 's3:PutBucketNotification', 's3:ListBucket', ['deny']],
-  ['watching a bucket', 's3:ListenBucketNotification', 's3:ListBucket', ['deny']],
+  ['deleting by version ID', 's3:DeleteObject', ['s3:DeleteObjectVersion'], { lostIf: ['none'] }],
+  ['listing versions', 's3:ListBucket', ['s3:ListBucketVersions']],
+  ['uploading or copying with tags', 's3:PutObject', ['s3:PutObjectTagging']],
+  [
+    'copying a tagged object',
+    's3:GetObject',
+    ['s3:GetObjectTagging', 's3:GetObjectVersionTagging'],
+    { requires: 's3:PutObject' },
+  ],
+  ['uploading with an ACL', 's3:PutObject', ['s3:PutObjectAcl']],
+  ['uploading with a legal hold', 's3:PutObject', ['s3:PutObjectLegalHold']],
+  ['uploading a form with a retention', 's3:PutObject', ['s3:PutObjectRetention']],
+  ['uploading with If-Match', 's3:PutObject', ['s3:GetObject']],
+  ['deleting with If-Match', 's3:DeleteObject', ['s3:GetObject']],
+  ['sending x-amz-bypass-governance-retention', 's3:DeleteObject', ['s3:BypassGovernanceRetention']],
+  ['sending x-amz-bypass-governance-retention', 's3:PutObjectRetention', ['s3:BypassGovernanceRetention']],
+  ['setting a retention', 's3:BypassGovernanceRetention', ['s3:PutObjectRetention']],
+  ['reading tags by version ID', 's3:GetObjectTagging', ['s3:GetObjectVersionTagging']],
+  ['setting tags by version ID', 's3:PutObjectTagging', ['s3:PutObjectVersionTagging']],
+  ['deleting tags by version ID', 's3:DeleteObjectTagging', ['s3:DeleteObjectVersionTagging']],
+  [
+    'setting an empty tag set',
+    's3:PutObjectTagging',
+    ['s3:DeleteObjectTagging', 's3:DeleteObjectVersionTagging'],
+    IF_DENIED,
+  ],
+  ['reading ACLs', 's3:GetBucketPolicy', ['s3:GetBucketAcl', 's3:GetObjectAcl', 's3:GetObjectVersionAcl']],
+  ['setting ACLs', 's3:PutBucketPolicy', ['s3:PutBucketAcl', 's3:PutObjectAcl', 's3:PutObjectVersionAcl']],
+  [
+    'reading other bucket settings',
+    's3:GetBucketPolicy',
+    ['s3:GetAccelerateConfiguration', 's3:GetBucketLogging', 's3:GetBucketRequestPayment', 's3:GetBucketWebsite'],
+  ],
+  [
+    'creating a bucket with an ACL, Object Ownership or tags',
+    's3:CreateBucket',
+    ['s3:PutBucketAcl', 's3:PutBucketOwnershipControls', 's3:PutBucketTagging'],
+  ],
+  ['HeadBucket', 's3:HeadBucket', ['s3:ListBucket']],
+  ['listing buckets', 's3:ListBucket', ['s3:ListAllMyBuckets'], IF_DENIED],
+  ['listing buckets', 's3:GetBucketLocation', ['s3:ListAllMyBuckets'], IF_DENIED],
+  [
+    'setting lifecycle rules',
+    's3:PutLifecycleConfiguration',
+    ['s3:DeleteObject', 's3:DeleteObjectVersion', 's3:AbortMultipartUpload'],
+    IF_DENIED,
+  ],
+  [
+    'setting replication rules',
+    REPLICATION,
+    ['s3:ListBucket', 's3:GetObject', 's3:GetObjectVersion', 's3:GetObjectTagging', 's3:PutObject', 's3:DeleteObject'],
+    IF_DENIED,
+  ],
+  ['setting notification rules', 's3:PutBucketNotification', ['s3:ListBucket'], IF_DENIED],
+  ['watching a bucket', 's3:ListenBucketNotification', ['s3:ListBucket'], IF_DENIED],
 ];
 
 /** No policy allows these in dht. They count only if named, because everyone with "s3:*" would be reported. */
@@ -62,18 +111,25 @@ const INCOMPLETE = 'possibly more, because the policies are too large to compare
 
 /**
  * @param policies - All must allow a request: the user's merged policies, and the inline policy of a key.
+ * @param mayReplicate - True for an administrator without an inline policy.
  * @returns Descriptions such as "listing versions (needs s3:ListBucketVersions)".
  */
-export function listLostRequests(userName: string, policies: readonly Policy[]): readonly string[] {
+export function listLostRequests(
+  userName: string,
+  policies: readonly Policy[],
+  mayReplicate = false,
+): readonly string[] {
   const sampler = new Sampler(userName, policies);
-  const rules = STRICTER_RULES.filter((rule) => policies.some((policy) => sampler.isLost(policy, rule)));
-  const lost = Map.groupBy(
-    rules,
-    ([request, , , lostIf]) => `${request} (${lostIf?.[0] === 'deny' ? 'denied' : 'needs'}`,
-  )
+  const rules = STRICTER_RULES.filter(([, minioAction]) => mayReplicate || minioAction !== REPLICATION);
+  const losses = rules.flatMap(([request, minioAction, dhtActions, options = {}]) =>
+    dhtActions
+      .filter((action) => policies.some((policy) => sampler.isLost(policy, minioAction, action, options)))
+      .map((action) => ({ start: `${request} (${options === IF_DENIED ? 'denied' : 'needs'}`, action })),
+  );
+  const lost = Map.groupBy(losses, ({ start }) => start)
     .entries()
-    .map(([start, group]) => `${start} ${[...new Set(group.map(([, , action]) => action))].join(' and ')})`);
-  const unavailable = UNAVAILABLE_ACTIONS.filter(
+    .map(([start, group]) => `${start} ${[...new Set(group.map(({ action }) => action))].join(' and ')})`);
+  const unavailable = UNAVAILABLE_ACTIONS.filter((action) => !mayReplicate || action !== REPLICATION).filter(
     (action) => policies.flat().some((statement) => allowsByName(statement, action)) && sampler.mayAllow(action),
   );
   return [...lost, ...unavailable, ...(sampler.isExhausted ? [INCOMPLETE] : [])];
@@ -98,6 +154,7 @@ class Sampler {
   /** Without the Deny statements that a request can avoid, and with all conditions of an Allow met. */
   readonly #lenientPolicies: readonly Policy[];
   readonly #resources: readonly Resource[];
+  readonly #allowedByAction = new Map<string, readonly Resource[]>();
   readonly #budget: Budget = { steps: MAX_STEPS };
 
   /** @param scope - Limits the samples to one bucket, and adds those of its policy. */
@@ -116,9 +173,10 @@ class Sampler {
     return this.#budget.steps < 0;
   }
 
-  isLost(policy: Policy, [, minioAction, dhtAction, lostIf = ['none', 'deny']]: StricterRule): boolean {
+  isLost(policy: Policy, minioAction: string, dhtAction: Action, options: RuleOptions): boolean {
+    const { lostIf = ['none', 'deny'], requires = minioAction } = options;
     const resources = this.#listAllowed(minioAction);
-    if (resources.length === 0) return false;
+    if (resources.length === 0 || !this.mayAllow(requires)) return false;
     const requests = new Map(policy.map(listRequestConditions).map((met) => [met.join(), met]));
     return requests.values().some((met) => {
       if (this.isExhausted) return false;
@@ -144,9 +202,13 @@ class Sampler {
   }
 
   #listAllowed(action: string): readonly Resource[] {
-    return this.#resources.filter((resource) =>
-      this.#lenientPolicies.every((policy) => this.#evaluate(policy, action, resource) === 'allow'),
-    );
+    const allowed =
+      this.#allowedByAction.get(action) ??
+      this.#resources.filter((resource) =>
+        this.#lenientPolicies.every((policy) => this.#evaluate(policy, action, resource) === 'allow'),
+      );
+    this.#allowedByAction.set(action, allowed);
+    return allowed;
   }
 
   /** Keeps the statements that have no conditions on the request or whose conditions are met, and removes these. */

@@ -387,7 +387,9 @@ describe('lost permissions', () => {
   const deny = (actions: string[], elements = {}): object => createStatement('Deny', actions, elements);
   const on = (...names: string[]): object => ({ Resource: names.map((name) => `arn:aws:s3:::${name}`) });
   const when = (key: string, value: string): object => ({ Condition: { StringEquals: { [key]: [value] } } });
-  const [DELETE, DELETE_VERSION] = [['s3:DeleteObject'], ['s3:DeleteObjectVersion']];
+  /** With the related actions, so that only the version ID of a delete makes a difference. */
+  const DELETE = ['s3:DeleteObject', 's3:GetObject', 's3:BypassGovernanceRetention', 's3:PutObjectRetention'];
+  const DELETE_VERSION = ['s3:DeleteObjectVersion'];
   const VERSION_LOSS = 'deleting by version ID (needs s3:DeleteObjectVersion)';
 
   /** Returns the losses by name, which must be the same in a dry run, the import and its repetition. */
@@ -418,13 +420,18 @@ describe('lost permissions', () => {
     ['listing', 'listing versions (needs s3:ListBucketVersions)', [allow(['s3:ListBucket'], on('photos/*'))]],
     [
       'uploading',
-      /^uploading with tags [^;]*; uploading with an ACL [^;]*$/,
+      /^uploading or copying with tags [^;]*; copying a tagged object [^;]*; uploading with an ACL /,
       [allow(['s3:PutObject', 's3:GetObject'])],
+    ],
+    [
+      'copying between buckets',
+      'copying a tagged object (needs s3:GetObjectTagging and s3:GetObjectVersionTagging)',
+      [allow(['s3:GetObject'], on('photos/*')), allow(['s3:*'], on('copies/*'))],
     ],
     [
       'a Deny of deletes',
       'setting lifecycle rules (denied s3:DeleteObject and s3:DeleteObjectVersion)',
-      [allow(['s3:*']), deny(DELETE, on('photos/keep/*'))],
+      [allow(['s3:*']), deny(['s3:DeleteObject'], on('photos/keep/*'))],
     ],
     ['a Deny of ListBuckets', /^listing buckets/, [allow(['s3:*']), deny(['s3:ListAllMyBuckets'])]],
     ['replication', 's3:PutReplicationConfiguration', [allow(['s3:PutReplicationConfiguration'])]],
@@ -469,8 +476,20 @@ describe('lost permissions', () => {
     expect(losses).toEqual({ anna: expect.stringContaining('the admin role') });
   });
 
+  test('an administrator loses replication only to a Deny of its effects', async () => {
+    const policies = {
+      own: createPolicy(allow(['s3:PutReplicationConfiguration'])),
+      private: createPolicy(deny(['s3:GetObject'])),
+    };
+    const user_mappings = { anna: { policy: 'consoleAdmin,private' }, bert: { policy: 'consoleAdmin,own' } };
+    const losses = await findLosses({ policies, users: { ...ANNA, bert: ANNA.anna }, user_mappings });
+    expect(losses).toEqual({ anna: expect.stringContaining('setting replication rules (denied s3:GetObject') });
+  });
+
   test('the Deny of a bucket policy takes a permission from those who had it, except administrators', async () => {
-    const policy = JSON.stringify(createPolicy(deny(DELETE, { Principal: { AWS: ['*'] }, ...on('photos/keep/*') })));
+    const policy = JSON.stringify(
+      createPolicy(deny(['s3:DeleteObject'], { Principal: { AWS: ['*'] }, ...on('photos/keep/*') })),
+    );
     const user_mappings = {
       anna: { policy: 'readwrite' },
       bert: { policy: 'readonly' },
