@@ -50,6 +50,8 @@ export const MUTANTS: readonly Mutant[] = [
     ['sessions outlive a change of the variables', 'configHash === hashConfig(provider.config)', 'true'],
     ['a provider from a file vouches for policies', 'if (configHash !== undefined) return false;', ''],
     ['a role works without one of its policies', 'missing.length > 0', 'false'],
+    ['a group path names a built-in policy', '&& storedPolicies.has(name)', ''],
+    ['a group path loses its Deny', 'resolveGroupPath(policy, stored)', 'policy'],
     ['a subject without a policy signs in', 'names.length === 0', 'false'],
     ['sessions outlive the groupsClaim', 'provider.config.groupsClaim !== undefined', 'true'],
     ['a subject without a group signs in', 'if (groups.length === 0)', 'if (false)'],

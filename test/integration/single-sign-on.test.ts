@@ -267,6 +267,7 @@ describe('AssumeRoleWithWebIdentity', () => {
     test.each<[Record<string, unknown>, string]>([
       [{}, 'AccessDenied'],
       [{ policy: 'readers' }, 'AccessDenied'],
+      [{ policy: ['/readonly', '/consoleAdmin'] }, 'AccessDenied'],
       [{ policy: 'readonly', aud: 'minio-client-app' }, 'InvalidIdentityToken'],
       [{ policy: 'readonly', aud: 'account', azp: 'other' }, 'InvalidIdentityToken'],
       [{ policy: 'readonly', iss: 'other' }, 'InvalidIdentityToken'],
@@ -274,6 +275,20 @@ describe('AssumeRoleWithWebIdentity', () => {
       [{ policy: 'readonly', exp: inSeconds(-1) }, 'ExpiredTokenException'],
     ])('the claims %j are refused', async (claims, code) => {
       expect((await assume(issuer.sign(claims), null)).get('Code')).toBe(code);
+    });
+
+    test('the path of a top-level group names a stored policy, including its Deny', async () => {
+      for (const [name, Effect, Action] of [
+        ['get', 'Allow', 's3:GetObject'],
+        ['no-put', 'Deny', 's3:PutObject'],
+      ] as const) {
+        const document = JSON.stringify({ Statement: { Effect, Action, Resource: '*' } });
+        await first.identities.policies.save({ name, document });
+      }
+      const assumeWith = (...policy: string[]) => assume(issuer.sign({ policy }), null);
+      expect(await probe(await assumeWith('/get'))).toEqual(READS);
+      expect(await probe(await assumeWith('readwrite', '/no-put'))).toEqual(READS);
+      expect((await assumeWith('/team/get', '/get/team', '/team/../get')).get('Code')).toBe('AccessDenied');
     });
 
     test('jwt:sub is the subject of the token', async () => {

@@ -4,7 +4,7 @@ import { deniesService } from '../access/identity-policy.ts';
 import type { User } from '../access/principal.ts';
 import { isSameWebIdentity, type WebIdentity } from '../access/web-identity.ts';
 import type { Identities } from '../identity/identities.ts';
-import { BUILT_IN_POLICIES } from '../identity/policies.ts';
+import { isBuiltInPolicy } from '../identity/policies.ts';
 import type { FederatedParent, SessionParent, WebIdentityParent } from '../sts/session-token.ts';
 import type { WebIdentityTrust } from '../sts/sessions.ts';
 import { quote } from './jwt.ts';
@@ -63,9 +63,10 @@ export class Federation implements WebIdentityTrust {
     const { provider, subject } = identity;
     const { name, policies: asserted = [] } = identity.readProfile();
     const store = this.#identities.policies;
-    const existing = new Set([...BUILT_IN_POLICIES.map((policy) => policy.name), ...(await store.listNames())]);
-    const { names = [], missing = [] } = Object.groupBy(new Set(asserted), (policy) =>
-      existing.has(policy) ? 'names' : 'missing',
+    const stored = new Set(await store.listNames());
+    const resolved = new Set(asserted.map((policy) => resolveGroupPath(policy, stored)));
+    const { names = [], missing = [] } = Object.groupBy(resolved, (policy) =>
+      stored.has(policy) || isBuiltInPolicy(policy) ? 'names' : 'missing',
     );
     const owner = `${quote(name)} of provider "${provider}"`;
     if (missing.length > 0 && config.policySource?.kind === 'role')
@@ -97,6 +98,15 @@ export class Federation implements WebIdentityTrust {
       throw new OidcError('denied', `The groups of ${owner} are disabled in this cluster: ${quote(groups)}.`);
     return { kind: 'federated', provider, subject, name, groups };
   }
+}
+
+/**
+ * Keycloak can send a group as the path "/NAME". MinIO joins it to the directory of its stored policies, and so finds
+ * the policy NAME unless that is built in. Skipping it would lose its Deny.
+ */
+function resolveGroupPath(asserted: string, storedPolicies: ReadonlySet<string>): string {
+  const name = /^\/*([^/]+)\/*$/.exec(asserted)?.[1];
+  return name !== undefined && storedPolicies.has(name) ? name : asserted;
 }
 
 /** Covers the settings that decide who gets which policies, so that changing one ends the provider's sessions. */
