@@ -44,6 +44,15 @@ export const MUTANTS: readonly Mutant[] = [
   ),
   ...createMutants('src/api/s3/operations/bucket-lifecycle.ts', TESTS, [
     ['inputs: a noncurrent rule needs neither days nor a count', 'if (kept === 0) throw', 'if (false) throw'],
+    [
+      'inputs: DaysAfterInitiation 0 is stored as an action',
+      "'DaysAfterInitiation', 0) || null",
+      "'DaysAfterInitiation', 0) ?? null",
+    ],
+    ['inputs: ObjectSizeLessThan 0 alone selects every object', 'size > 0 || sizeAbove === null', 'size > 0'],
+  ]),
+  ...createMutants('src/api/s3/authorization.ts', TESTS, [
+    ['inputs: the legal hold ON needs no Allow', "status === 'OFF'", 'true'],
   ]),
   ...createMutants('src/iam/access/policy-parser.ts', TESTS, [
     ['account: an Allow for the account allows all users', 'deniesAllUsers = isDeny &&', 'deniesAllUsers ='],

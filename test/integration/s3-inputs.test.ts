@@ -252,7 +252,7 @@ describe('lifecycle rules', () => {
     [`<Prefix>a</Prefix><Filter><Prefix>b</Prefix></Filter>${EXPIRE}`, 'InvalidRequest'],
     [`<Filter>${TAG}</Filter>${ABORT}`, 'InvalidRequest'],
     [`<Filter>${SIZE}</Filter>${ABORT}`, 'InvalidRequest'],
-    ['<Filter/><AbortIncompleteMultipartUpload/>', 'MalformedXML'],
+    ['<Filter/><AbortIncompleteMultipartUpload/>', 'InvalidRequest'],
     ['<Filter/><NoncurrentVersionExpiration/>', 'MalformedXML'],
     ['<Filter/><Expiration><Days>0</Days></Expiration>', 'InvalidArgument'],
     ['<Filter/><Expiration><Date>1</Date></Expiration>', 'MalformedXML'],

@@ -81,6 +81,33 @@ describe('headers and parameters', () => {
     expect((await gateway.send(method, (await createBucket()) + target, { headers })).code).toBe(code);
   });
 
+  test.each(['unmodified-since', 'modified-since', 'none-match'])('a copy ignores an empty if-%s', async (name) => {
+    const bucket = await createBucket();
+    await expectOk('PUT', `${bucket}/b`, '', {
+      'x-amz-copy-source': `${bucket}/a`,
+      [`x-amz-copy-source-if-${name}`]: '',
+    });
+  });
+
+  test('an upload with the legal hold OFF needs no permission for it, but obeys a Deny', async () => {
+    const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
+    const denial = { Effect: 'Deny', Action: 's3:PutObjectLegalHold', Resource: 'arn:aws:s3:::*/denied' };
+    await putPolicy(bucket, { Action: 's3:PutObject' }, denial);
+    const upload = async (key: string, hold: string): Promise<number[]> => {
+      const headers = { 'x-amz-object-lock-legal-hold': hold };
+      const [id] = findAll((await expectOk('POST', `${bucket}/${key}?uploads`, '', headers)).text, 'UploadId');
+      const target = `${bucket}/${key}?uploadId=${id}`;
+      const { etag } = (await expectOk('PUT', `${target}&partNumber=1`, 'part')).headers;
+      const part = `<Part><PartNumber>1</PartNumber><ETag>${String(etag)}</ETag></Part>`;
+      const body = `<CompleteMultipartUpload>${part}</CompleteMultipartUpload>`;
+      const { status } = await gateway.send('POST', target, { credential: anna, body });
+      return [await getStatus('PUT', `${bucket}/${key}`, headers), status];
+    };
+    expect(await upload('b', 'OFF')).toEqual([200, 200]);
+    expect(await upload('b', 'ON')).toEqual([403, 403]);
+    expect(await upload('denied', 'OFF')).toEqual([403, 403]);
+  });
+
   test('a policy sees a lower-case lock mode in upper case', async () => {
     const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
     const Condition = { StringEquals: { 's3:object-lock-mode': 'COMPLIANCE' } };
@@ -145,6 +172,9 @@ describe('documents', () => {
     '</NoncurrentVersionExpiration>';
   const toExpirationXml = (allVersions: boolean): string =>
     `<Expiration><Days>1</Days><ExpiredObjectAllVersions>${allVersions}</ExpiredObjectAllVersions></Expiration>`;
+  const toAbortXml = (content: string): string =>
+    `<AbortIncompleteMultipartUpload>${content}</AbortIncompleteMultipartUpload>`;
+  const NO_DAYS = ['', '<DaysAfterInitiation/>', '<DaysAfterInitiation>0</DaysAfterInitiation>'];
   const toAclXml = (permission: string): string =>
     '<AccessControlPolicy><Owner><ID></ID><DisplayName></DisplayName></Owner><AccessControlList><Grant>' +
     `<Grantee xsi:type="CanonicalUser"><Type>CanonicalUser</Type></Grantee><Permission>${permission}</Permission>` +
@@ -162,6 +192,13 @@ describe('documents', () => {
     ['?versioning', '<VersioningConfiguration/>', '"></VersioningConfiguration>'],
     ['?versioning', toVersioningXml('<MfaDelete/><ExcludeFolders>false</ExcludeFolders>'), 'Enabled'],
     ['?policy', '{"Version":"","Statement":[]}', '[]'],
+    // Release 0.3.0 would deny everything if null were stored.
+    ['?policy', '{"Version":"","Statement":null}', '"Statement":[]'],
+    ...NO_DAYS.map((days) => [
+      '?lifecycle',
+      toLifecycleXml(toExpirationXml(false) + toAbortXml(days)),
+      '</Status></Rule>',
+    ]),
   ])('PUT %s is accepted and read back (%#)', async (target, body, expected) => {
     const bucket = await createBucket();
     await expectOk('PUT', bucket + target, body);
@@ -174,11 +211,37 @@ describe('documents', () => {
     ['?lifecycle', 'MalformedXML', toLifecycleXml(`<Filter><ObjectSizeLessThan/></Filter>${toExpirationXml(false)}`)],
     ['?lifecycle', 'NotImplemented', toLifecycleXml(toExpirationXml(true))],
     ['?lifecycle', 'NotImplemented', toLifecycleXml('<DelMarkerExpiration><Days>1</Days></DelMarkerExpiration>')],
+    ...NO_DAYS.map((days) => ['?lifecycle', 'InvalidRequest', toLifecycleXml(toAbortXml(days))]),
+    ['/a?tagging', 'MalformedXML', '<Tagging><Tag><Key>k</Key></Tag></Tagging>'],
     ['?acl', 'MalformedACLError', toAclXml('READ')],
     ['?versioning', 'NotImplemented', toVersioningXml('<ExcludeFolders>true</ExcludeFolders>')],
     ['?versioning', 'NotImplemented', toVersioningXml('<ExcludedPrefixes><Prefix>a</Prefix></ExcludedPrefixes>')],
   ])('PUT %s returns %s (%#)', async (target, code, body) => {
     expect((await gateway.send('PUT', (await createBucket()) + target, { body })).code).toBe(code);
+  });
+
+  test('ObjectSizeLessThan 0 is dropped only next to a lower bound, and keeps another upper bound', async () => {
+    const bucket = await createBucket();
+    const above = '<ObjectSizeGreaterThan>5</ObjectSizeGreaterThan>';
+    const below = (size: number): string => `<ObjectSizeLessThan>${size}</ObjectSizeLessThan>`;
+    const store = async (filter: string): Promise<string | undefined> => {
+      await expectOk(
+        'PUT',
+        `${bucket}?lifecycle`,
+        toLifecycleXml(`<Filter>${filter}</Filter>${toExpirationXml(false)}`),
+      );
+      return /<Filter>(.*)<\/Filter>/.exec((await expectOk('GET', `${bucket}?lifecycle`)).text)?.[1];
+    };
+    expect(await store(above + below(0))).toBe(above);
+    expect(await store(`${below(0)}<And>${above}${below(9)}</And>`)).toBe(`<And>${above}${below(9)}</And>`);
+    expect(await store(below(0))).toBe(below(0));
+  });
+
+  test.each(['?tagging', '/a?tagging'])('PUT %s without a TagSet removes the tags', async (subresource) => {
+    const target = (await createBucket()) + subresource;
+    await expectOk('PUT', target, '<Tagging><TagSet><Tag><Key>k</Key></Tag></TagSet></Tagging>');
+    await expectOk('PUT', target, '<Tagging/>');
+    expect((await gateway.send('GET', target)).text).not.toContain('<Tag>');
   });
 
   test("accepts MinIO's replication rule, unless it selects tags or only one kind of deletion", async () => {

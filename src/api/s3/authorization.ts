@@ -38,6 +38,7 @@ const UPLOAD_OPERATIONS = ['UploadPart', 'UploadPartCopy', 'CompleteMultipartUpl
 const VERSION_IMPORTS = ['ImportObject', 'ImportDeleteMarker', 'CompleteImportUpload'];
 
 export type RequiredActions = Pick<AccessQuery, 'action' | 'effects'>;
+type Mode = NonNullable<AccessQuery['mode']>;
 
 /**
  * Authorizes an operation on the bucket or object in the request's address.
@@ -123,10 +124,8 @@ export async function authorizeNewObject(
     copiedTags === null ? originalRequest : originalRequest.withHeader(TAGS_HEADER, encodeTagQuery(copiedTags));
   const { key } = putAuthz;
   const authz = copiedTags === null ? putAuthz : await request.authorize('s3:PutObject', bucket, key);
-  const authorize = (
-    action: Action,
-    mode: NonNullable<AccessQuery['mode']> = 'upload-option',
-  ): Promise<Authorization> => request.authorize(action, bucket, key, null, { mode });
+  const authorize = (action: Action, mode: Mode = 'upload-option'): Promise<Authorization> =>
+    request.authorize(action, bucket, key, null, { mode });
   const owner = resolveNewObjectOwner(request, authz, bucket);
   const acl: Acl | null = hasAclHeaders(request) ? await parseAclHeaders(request, owner, bucket.owner) : null;
   // Clients send "private" and "bucket-owner-full-control" by default, and neither shares the object.
@@ -134,7 +133,8 @@ export async function authorizeNewObject(
     await authorize('s3:PutObjectAcl', isPrivateAcl(acl, owner, bucket.owner) ? 'unless-denied' : undefined);
   if ((request.header(TAGS_HEADER) ?? '') !== '') await authorize('s3:PutObjectTagging');
   if (request.header('x-amz-object-lock-mode') !== null) await authorize('s3:PutObjectRetention');
-  if (request.header('x-amz-object-lock-legal-hold') !== null) await authorize('s3:PutObjectLegalHold');
+  const legalHold = request.header('x-amz-object-lock-legal-hold');
+  if (legalHold !== null) await authorize('s3:PutObjectLegalHold', getLegalHoldMode(legalHold));
   if (acl !== null) checkObjectAcl(request, bucket, acl);
   const isWriterOwned = owner !== bucket.owner;
   const storedAcl = bucket.access.hasAcls ? acl : null;
@@ -149,16 +149,22 @@ export async function authorizeNewObject(
  * @throws S3Error AccessDenied.
  */
 export async function authorizeCompletion(request: S3Request, bucket: Bucket, upload: Upload): Promise<void> {
-  const options = { ...buildUploadConditionOptions(request, upload), mode: 'upload-option' } as const;
-  const authorize = (action: Action): Promise<Authorization> =>
-    request.authorize(action, bucket, request.key, null, options);
+  const options = buildUploadConditionOptions(request, upload);
+  const authorize = (action: Action, mode: Mode = 'upload-option'): Promise<Authorization> =>
+    request.authorize(action, bucket, request.key, null, { ...options, mode });
   const acl = bucket.access.hasAcls ? upload.protection.acl : null;
   if (acl !== null && !isPrivateAcl(acl, upload.owner, bucket.owner)) {
     await authorize('s3:PutObjectAcl');
     checkBucketAcl(request, bucket, acl);
   }
   if (upload.protection.retention !== null) await authorize('s3:PutObjectRetention');
-  if (upload.protection.legalHold !== null) await authorize('s3:PutObjectLegalHold');
+  const { legalHold } = upload.protection;
+  if (legalHold !== null) await authorize('s3:PutObjectLegalHold', getLegalHoldMode(legalHold));
+}
+
+/** On a new version, OFF releases no hold, so it has the effect of omitting the header. */
+function getLegalHoldMode(status: string): Mode {
+  return status === 'OFF' ? 'unless-denied' : 'upload-option';
 }
 
 /**

@@ -71,7 +71,8 @@ const OPTIONAL_VALUES = new InputSet([
   ...['if-none-match', 'if-modified-since', 'x-amz-copy-source-if-none-match', 'x-amz-copy-source-if-modified-since'],
   ...['x-amz-expected-bucket-owner', 'x-amz-source-expected-bucket-owner', 'x-amz-object-ownership'],
   ...['x-amz-metadata-directive', 'x-amz-tagging-directive', 'x-amz-storage-class', 'x-amz-checksum-*'],
-  ...['x-amz-website-redirect-location', 'x-amz-bucket-namespace', 'if-unmodified-since', ENCRYPTION_CONTEXT],
+  ...['x-amz-website-redirect-location', 'x-amz-bucket-namespace', ENCRYPTION_CONTEXT],
+  ...['if-unmodified-since', 'x-amz-copy-source-if-unmodified-since'],
 ]);
 
 /** MinIO ignores the case of these values. They are normalized here, so that policy conditions see the same value. */

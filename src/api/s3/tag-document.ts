@@ -22,7 +22,7 @@ export function parseTagQuery(text: string): Tags {
 }
 
 export function parseTagging(root: XmlElement): Tags {
-  return parseTags(root.requireChild('TagSet'));
+  return root.childrenNamed('TagSet').flatMap(parseTags);
 }
 
 export function parseTags(parent: XmlElement): Tags {

@@ -68,7 +68,7 @@ const LIFECYCLE_RULE = element({
     // MinIO's former name for NewerNoncurrentVersions.
     MaxNoncurrentVersions: 'integer',
   }),
-  AbortIncompleteMultipartUpload: element({ DaysAfterInitiation: required('integer') }),
+  AbortIncompleteMultipartUpload: element({ DaysAfterInitiation: emptyOr('integer') }),
   // Transitions are unsupported, but are parsed so that an invalid date is reported first, as on AWS.
   Transition: repeated(element({ Date: 'token', Days: 'integer', StorageClass: 'token' }), 0, 10),
   NoncurrentVersionTransition: 'unsupported',
@@ -214,7 +214,7 @@ export const XML_SCHEMAS = {
     EventHoldDuration: 'unsupported',
   }),
   ServerSideEncryptionConfiguration: element({ Rule: required(ENCRYPTION_RULE) }),
-  Tagging: element({ TagSet: required(element({ Tag: TAGS })) }),
+  Tagging: element({ TagSet: element({ Tag: TAGS }) }),
   VersioningConfiguration: element({
     Status: emptyOr('token'),
     // The API reference and MinIO's SDKs use both spellings.

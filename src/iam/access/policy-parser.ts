@@ -94,14 +94,16 @@ export function parsePolicy(text: string, bucket: string): Policy | string {
 }
 
 /**
- * Returns the text to store for a valid bucket policy. It is unchanged unless release 0.3.0 would miss a restriction
- * during a rolling upgrade: that release takes the account ID for a user, and expands no variables if Version is "".
+ * Returns the text to store for a valid bucket policy. It is unchanged unless release 0.3.0 would misread it during a
+ * rolling upgrade: that release takes the account ID for a user, expands no variables if Version is "", and denies
+ * everything if Statement is null.
  */
 export function toStoredPolicy(text: string): string {
   const toArn = (_key: string, value: unknown): unknown => (value === ACCOUNT_ID ? OWN_ACCOUNT_ARN : value);
   const document = JSON.parse(text) as Record<string, unknown>;
   const original = JSON.stringify(document);
   if (document['Version'] === '' && original.includes('${')) document['Version'] = '2012-10-17';
+  document['Statement'] ??= [];
   for (const statement of toList(document['Statement']) as Record<string, unknown>[])
     if (parseEffect(statement)) statement['Principal'] = JSON.parse(JSON.stringify(statement['Principal']), toArn);
   const rewritten = JSON.stringify(document);
@@ -142,7 +144,8 @@ export function parseStatements(
   }
   if (!('Statement' in document)) fail('The policy has no Statement.');
   const hasVariables = VERSIONS_WITH_VARIABLES.includes(document['Version']);
-  return { statements: toList(document['Statement']).map(omitEmptyLists), hasVariables };
+  // MinIO returns an empty list as null.
+  return { statements: toList(document['Statement'] ?? []).map(omitEmptyLists), hasVariables };
 }
 
 /** MinIO ignores an empty list of actions or resources, and returns `"Resource": []` next to a NotResource. */

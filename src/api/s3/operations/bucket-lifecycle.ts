@@ -76,7 +76,8 @@ function parseRule(rule: XmlElement, newId: () => string): LifecycleRule {
   const filter = parseFilter(rule);
   const expiration = parseExpiration(rule.child('Expiration'));
   const noncurrent = parseNoncurrentExpiration(rule.child('NoncurrentVersionExpiration'));
-  const abortUploadsDays = rule.child('AbortIncompleteMultipartUpload')?.childInteger('DaysAfterInitiation', 1) ?? null;
+  // Go clients send 0 for an unset action, and MinIO ignores it. It never means "abort at once".
+  const abortUploadsDays = rule.child('AbortIncompleteMultipartUpload')?.childInteger('DaysAfterInitiation', 0) || null;
   const keepsMarkers = rule.child('Expiration')?.childText('ExpiredObjectDeleteMarker') === 'false';
   if (expiration === null && noncurrent === null && abortUploadsDays === null && !keepsMarkers)
     throw new S3Error('InvalidRequest', 'At least one action needs to be specified in a rule.');
@@ -112,12 +113,13 @@ function parseFilter(rule: XmlElement): Filter {
     throw new S3Error('InvalidRequest', 'The rule has conflicting prefixes.');
   const tags = [...new Map(scopes.flatMap(parseTags).map((tag) => [JSON.stringify(tag), tag])).values()];
   checkTags(tags);
-  const parseSizeBound = (name: string, strictest: (...values: number[]) => number): number | null => {
-    const values = scopes.flatMap((scope) => scope.childInteger(name, 0, Number.MAX_SAFE_INTEGER) ?? []);
-    return values.length === 0 ? null : strictest(...values);
-  };
-  const sizeAbove = parseSizeBound('ObjectSizeGreaterThan', Math.max);
-  const sizeBelow = parseSizeBound('ObjectSizeLessThan', Math.min);
+  const parseSizes = (name: string): readonly number[] =>
+    scopes.flatMap((scope) => scope.childInteger(name, 0, Number.MAX_SAFE_INTEGER) ?? []);
+  const lowerBounds = parseSizes('ObjectSizeGreaterThan');
+  const sizeAbove = lowerBounds.length === 0 ? null : Math.max(...lowerBounds);
+  // Next to a lower bound, 0 can only mean "unset", as in MinIO. Alone, it is taken literally and matches nothing.
+  const upperBounds = parseSizes('ObjectSizeLessThan').filter((size) => size > 0 || sizeAbove === null);
+  const sizeBelow = upperBounds.length === 0 ? null : Math.min(...upperBounds);
   if (sizeAbove !== null && sizeBelow !== null && sizeAbove >= sizeBelow)
     throw new S3Error('InvalidArgument', 'ObjectSizeGreaterThan must be less than ObjectSizeLessThan.');
   // As in MinIO, a rule without Filter or Prefix applies to all objects.
