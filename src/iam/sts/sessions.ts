@@ -175,7 +175,11 @@ export class Sessions {
     const max = this.maxDurationSeconds;
     if (seconds === null) return Math.min(DEFAULT_DURATION_SECONDS, max);
     if (seconds >= MIN_DURATION_SECONDS && seconds <= max) return seconds;
-    throw new SessionError('ValidationError', `DurationSeconds must be between ${MIN_DURATION_SECONDS} and ${max}.`);
+    throw new SessionError(
+      'ValidationError',
+      `DurationSeconds must be between ${MIN_DURATION_SECONDS} and ${max}. ` +
+        "The server's setting --sts-max-duration (DHT_STS_MAX_DURATION) determines the maximum.",
+    );
   }
 
   async #decode(id: string, token: string): Promise<DecodedSession | null> {

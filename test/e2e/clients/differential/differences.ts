@@ -56,7 +56,7 @@ const equalIgnoring =
 export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
   Access: [
     {
-      subject: 'Requests for versions, and uploads with tags or an ACL',
+      subject: 'Requests for versions, copies of tagged objects, and uploads with tags, an ACL or a legal hold',
       dht: 'Need [more permissions](identity-policies.md#policies-written-for-minio)',
       minio: 'Need only the action for the object',
       tolerances: [
@@ -146,9 +146,14 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
       minio: 'Take effect',
     },
     {
-      subject: 'An empty `If-Match` on a write, or an empty session policy',
+      subject: 'An empty `If-Match` on a write or a copy source, or an empty session policy',
       dht: 'The request fails',
       minio: 'Ignored',
+    },
+    {
+      subject: 'The longest `DurationSeconds` of [temporary credentials](temporary-credentials.md)',
+      dht: '12 hours. `DHT_STS_MAX_DURATION` raises it, up to 7 days (604800).',
+      minio: '365 days',
     },
     {
       subject: "Another account's ID in `x-amz-expected-bucket-owner`",
@@ -181,6 +186,16 @@ export const DIFFERENCES: Readonly<Record<string, readonly Difference[]>> = {
         '`x-minio-source-*`',
       dht: 'Rejected',
       minio: 'Supported',
+    },
+    {
+      subject: 'A lifecycle rule with `DelMarkerExpiration`',
+      dht: 'Rejected. [`ExpiredObjectDeleteMarker`](lifecycle.md#actions) removes a marker that has no versions left.',
+      minio: 'Deletes all versions of a deleted key',
+    },
+    {
+      subject: 'A lifecycle rule whose only size condition is `ObjectSizeLessThan` 0',
+      dht: 'Matches no object',
+      minio: 'Matches objects of any size',
     },
     {
       subject: 'DeleteBucket with `x-minio-force-delete`',

@@ -73,6 +73,7 @@ test('a session expires after its duration, which is bounded', async () => {
   expect(meter.value('dht_sts_sessions_issued_total', { kind: 'key' })).toBe(1);
   for (const durationSeconds of [899, 7201])
     await expect(issue(KEY.id, { durationSeconds })).rejects.toMatchObject({ code: 'ValidationError' });
+  await expect(issue(KEY.id, { durationSeconds: 7201 })).rejects.toThrow(/7200.*DHT_STS_MAX_DURATION/);
 });
 
 function allowReading(prefix: string): string {
