@@ -221,8 +221,8 @@ function UserForm({
             label="User name"
             name="name"
             required
-            pattern="[A-Za-z0-9][A-Za-z0-9._@\-]{0,62}"
-            hint="Up to 63 letters, digits and . _ @ -. Must start with a letter or digit."
+            pattern="[A-Za-z0-9_][A-Za-z0-9._@\-]{0,62}"
+            hint="Up to 63 letters, digits and . _ @ -. Must start with a letter, digit or _."
           />
         )}
         <label class="check">

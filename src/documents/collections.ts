@@ -3,7 +3,7 @@
  * all property names of the schemas are part of the stored format and of the configuration file format.
  */
 import { z } from 'zod';
-import { RECORD_NAME } from '../common/domain/identity-names.ts';
+import { RECORD_NAME, RECORD_NAME_RULE } from '../common/domain/identity-names.ts';
 import { TARGET_FIELDS, TARGET_NAME } from '../common/domain/replication-target.ts';
 import { WEBHOOK_NAME, webhookDefinitionSchema } from '../common/domain/webhook.ts';
 import {
@@ -15,7 +15,7 @@ import {
 } from './collection.ts';
 import { BUCKET_PREFIX, toCollectionPrefix, USER_PREFIX } from './reserved-names.ts';
 
-const RECORD_NAMES = { pattern: RECORD_NAME, rule: '1 to 128 characters: letters, digits and _ + = . @ : -' };
+const RECORD_NAMES = { pattern: RECORD_NAME, rule: RECORD_NAME_RULE };
 const recordName = z.string().regex(RECORD_NAME);
 const managedBy = z.literal('declaration').exactOptional();
 

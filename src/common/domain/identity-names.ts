@@ -1,7 +1,8 @@
 /** Valid names of policies, groups and web identities. */
 
 /** Of a policy or group. Excludes "," and "/", which separate names in lists and paths. */
-export const RECORD_NAME = /^[A-Za-z0-9][\w+=.@:-]{0,127}$/;
+export const RECORD_NAME = /^\w[\w+=.@:-]{0,127}$/;
+export const RECORD_NAME_RULE = '1 to 128 letters, digits and _ + = . @ : -, starting with a letter, digit or _';
 export const PROVIDER_NAME = /^[a-z0-9][a-z0-9-]{0,31}$/;
 /** OpenID Connect allows 255 ASCII characters. */
 export const SUBJECT = /^[^\p{C}]{1,255}$/u;

@@ -11,7 +11,8 @@ import { getContext } from '../../api/http/request-context.ts';
 import { findConsoleLocation, type ConsoleRedirect } from './console-redirect.ts';
 import { HealthRoutes, type HealthRoutesDeps } from './health-routes.ts';
 
-const ADMIN_PATH = /^\/minio\/admin\/v\d+\//;
+/** The calls of `mc admin kms` are claimed only to report that they are not implemented. */
+const ADMIN_PATH = /^\/minio\/(?:admin\/v\d+\/|kms\/v1\/(?:status|metrics|apis|version|key\/(?:create|list|status))$)/;
 
 export interface MinioRoutesDeps extends HealthRoutesDeps {
   /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */
@@ -20,7 +21,7 @@ export interface MinioRoutesDeps extends HealthRoutesDeps {
   readonly metrics?: RouteHandler;
   /** If omitted, the service root is always ListBuckets. */
   readonly consoleRedirect?: ConsoleRedirect;
-  /** Serves /minio/admin/vN/. It must authenticate and authorize each request, and always send a response. */
+  /** Serves the admin API. It must authenticate and authorize each request, and always send a response. */
   readonly serveAdmin?: (req: IncomingMessage, res: ServerResponse) => void;
 }
 

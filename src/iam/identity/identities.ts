@@ -109,7 +109,8 @@ export interface IdentitiesDeps {
   readonly isRootKeyRevoked?: (key: Credential, freshness: Freshness) => Promise<boolean>;
 }
 
-export const USER_NAME = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,62}$/;
+export const USER_NAME = /^\w[\w.@-]{0,62}$/;
+export const USER_NAME_RULE = '1 to 63 letters, digits and . _ @ -, starting with a letter, digit or _';
 /** Excludes "/", which separates the fields of a SigV4 credential scope. */
 export const KEY_ID = /^[A-Za-z0-9_.@-]{3,128}$/;
 const MIN_SECRET_LENGTH = 8;
@@ -248,8 +249,7 @@ export class Identities {
    */
   async saveUser(definition: UserDefinition, mode: SaveMode): Promise<UserRecord> {
     const { name } = definition;
-    if (!USER_NAME.test(name))
-      throw invalidRequestError('A user name must have 1 to 63 characters: letters, digits and . _ @ -.');
+    if (!USER_NAME.test(name)) throw invalidRequestError(`A user name must have ${USER_NAME_RULE}.`);
     const fields = toStoredFields(definition);
     await this.policies.requireAll(fields.policies ?? []);
     await this.groups.requireAll(fields.groups ?? []);

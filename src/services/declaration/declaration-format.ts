@@ -22,10 +22,10 @@ import { parseIdentityPolicy } from '../../iam/access/identity-policy.ts';
 import { parsePolicy, toStoredPolicy } from '../../iam/access/policy.ts';
 import { RESERVED_USER_NAMES } from '../../iam/access/principal.ts';
 import { MAX_WEB_IDENTITIES } from '../../iam/access/web-identity.ts';
-import { PROVIDER_NAME, SUBJECT, RECORD_NAME } from '../../common/domain/identity-names.ts';
+import { PROVIDER_NAME, SUBJECT, RECORD_NAME, RECORD_NAME_RULE } from '../../common/domain/identity-names.ts';
 import { isBucketName, type BucketSettings, type ObjectLock } from '../../model/buckets/bucket.ts';
 import type { LifecycleRule } from '../../model/buckets/lifecycle-rules.ts';
-import { KEY_ID, USER_NAME } from '../../iam/identity/identities.ts';
+import { KEY_ID, USER_NAME, USER_NAME_RULE } from '../../iam/identity/identities.ts';
 import { isBuiltInPolicy, MAX_ATTACHED_POLICIES } from '../../iam/identity/policies.ts';
 import { MAX_GROUPS_PER_USER } from '../../iam/identity/user-record.ts';
 
@@ -58,8 +58,8 @@ const text = (min: number, max: number) =>
     .min(min)
     .max(max)
     .regex(/^[^\p{Cc}\p{Cs}\ufffe\uffff]*$/u, 'Expected no control characters');
-const identityName = z.string().regex(USER_NAME, 'Expected 1 to 63 letters, digits and . _ @ -');
-const recordName = z.string().regex(RECORD_NAME, 'Expected 1 to 128 letters, digits and _ + = . @ : -');
+const identityName = z.string().regex(USER_NAME, `Expected ${USER_NAME_RULE}`);
+const recordName = z.string().regex(RECORD_NAME, `Expected ${RECORD_NAME_RULE}`);
 const names = (max: number) =>
   z
     .array(recordName)

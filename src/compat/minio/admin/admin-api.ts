@@ -49,7 +49,7 @@ export const CALLS: ReadonlyMap<string, AdminCall> = new Map(
   }),
 );
 
-const CALL_PATH = /^\/minio\/admin\/v(\d+)\/(.*)$/s;
+const CALL_PATH = /^\/minio\/(?:admin\/v(\d+)\/)?(.*)$/s;
 const API_VERSION = '3';
 const MAX_BODY_BYTES = 64 * 1024;
 export const MAX_CONCURRENT_CALLS = 32;

@@ -79,6 +79,8 @@ test('a draining node is live but not ready', async () => {
 test.each([
   ['HEAD /minio/health/live', {}, 200],
   ['GET /minio/admin/v3/info', {}, 202],
+  ['GET /minio/kms/v1/key/status?key-id=', {}, 202],
+  ['GET /minio/kms/v1/notes.txt', {}, 's3'],
   ['PUT /minio/health/live', {}, 's3'],
   ['GET /minio/health/live', { authorization: 'AWS4-HMAC-SHA256 x' }, 's3'],
   ['GET /minio/health/live?X-Amz-Signature=1', {}, 's3'],

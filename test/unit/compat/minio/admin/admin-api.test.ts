@@ -10,7 +10,7 @@ import { SimRandom } from '../../../../simulation/harness/sim-random.ts';
 import { generateCiphertext } from '../../../../support/fuzz-requests.ts';
 import { fc } from '../../../../support/property-testing.ts';
 import { ROOT_KEY } from '../../../../support/s3-gateway.ts';
-import { buildPresignedQuery } from '../../../../support/sign-request.ts';
+import { buildPresignedQuery, buildSignedHeaders } from '../../../../support/sign-request.ts';
 import {
   cipher,
   createPolicy,
@@ -151,6 +151,23 @@ test('other versions ask for a fallback, and other calls are not implemented', a
   expect((await api.call('GET info')).result).toMatchObject({ mode: 'online', buckets: { count: 1 } });
   for (const version of [3, 4])
     expect(await api.call('POST heal/', { version })).toMatchObject({ status: 501, code: 'NotImplemented' });
+  const path = '/minio/kms/v1/key/status';
+  const headers = buildSignedHeaders(ROOT_KEY, { method: 'GET', host: api.host, path });
+  const response = await fetch(`http://${api.host}${path}`, { headers });
+  expect(await response.text()).toMatch(/kms\/v1\/key\/status\W+is not implemented/);
+});
+
+test('the name of a user or policy may start with an underscore, and the error says what it may not', async () => {
+  const app = { ...ANNA, id: '_app' };
+  await addUser(app);
+  await api.call('PUT add-canned-policy?name=_read', { body: READ_POLICY });
+  await attach('_read', { user: app.id });
+  expect(await tryObject(app)).toBe(200);
+  const rejections = [
+    await addUser({ ...ANNA, id: '-app' }),
+    await api.call('PUT add-canned-policy?name=-read', { body: READ_POLICY }),
+  ];
+  for (const { result } of rejections) expect(result['Message']).toContain('starting with a letter, digit or _');
 });
 
 test('a restart is reported as a dry run, and other service actions are not implemented', async () => {
