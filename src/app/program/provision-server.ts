@@ -1,12 +1,9 @@
 /** The steps of a node's startup that only `dht server` has. */
 import { ignoreLost } from '../../common/domain/lost-record.ts';
-import type { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { Log } from '../../common/ports/log.ts';
-import { watchBucketDirectories } from '../../compat/minio/server/bucket-directories.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
 import type { GatewayServices } from './gateway-services.ts';
 import { RefusalError } from './refusal.ts';
-import { createServerFiles } from './server-files.ts';
 
 /** Logs the ARN of each role, which clients need. */
 export function configureOidc({ oidcProviders }: ServerOptions, { federation }: GatewayServices, log: Log): void {
@@ -30,13 +27,4 @@ export async function checkKmsKey({ externalKey }: GatewayServices, log: Log): P
   throw new RefusalError(
     `${detail} Use the key that the cluster was first given. If it is lost, see docs/guides/encryption.md`,
   );
-}
-
-export function watchVolumes(
-  { volumes }: ServerOptions,
-  { store }: GatewayServices,
-  scope: TaskScope,
-  log: Log,
-): Promise<void> {
-  return watchBucketDirectories({ files: createServerFiles(), buckets: store.buckets, scope, log }, volumes);
 }

@@ -5,7 +5,6 @@ import type { NodeSettings } from '../config/settings.ts';
 import { getBindInterfaces } from '../config/parse-settings.ts';
 import { formatAddress, isLoopback } from '../../common/domain/node-address.ts';
 import { assertNever } from '../../common/domain/assert.ts';
-import { ignoreLost } from '../../common/domain/lost-record.ts';
 import { DhtError, ERRORS } from '../../common/domain/error-catalog.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import { ALL_RULES } from '../../common/domain/rules.ts';
@@ -48,24 +47,26 @@ import {
   resolveZone,
   type InstallationRootKey,
 } from './installation.ts';
+import { createInitialBuckets } from './initial-buckets.ts';
 import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
 import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
-import { checkKmsKey, configureOidc, watchVolumes } from './provision-server.ts';
+import { checkKmsKey, configureOidc } from './provision-server.ts';
 import { checkInitialNodes, checkParity, createJoinCheck, getParity, RefusalError } from './refusal.ts';
 import { toNodeOptions } from './node-options.ts';
 import { watchOidcProviders } from './oidc-providers.ts';
 import { loadDeclaredWebhooks } from './declared-webhooks.ts';
 import { createGatewayServices, type GatewayServices } from './gateway-services.ts';
 import { openAudit, type Audit } from './audit.ts';
+import { createServerFiles } from './server-files.ts';
 import { withPortAdvice, withPortHint, openServers, type ServerState, type Servers } from './servers.ts';
 import { GracefulShutdown } from './graceful-shutdown.ts';
 import { completeRestore } from './restore.ts';
 import { warnIfHostsUnresolved } from './unresolved-hosts.ts';
 
 const READY_POLL_MS = 50;
-/** Delay before retrying the creation of the configured buckets. */
+/** Delay before provisioning is retried. */
 const RETRY_MS = 2_000;
 /** Sampling interval for event loop delay, which the node uses to assess its own health. */
 const HEALTH_SAMPLE_MS = 200;
@@ -235,6 +236,7 @@ export function startBackgroundWork(
   { scope, log }: { readonly scope: TaskScope; readonly log: Log },
 ): void {
   const { store, keyring, identities, authRequirement } = services;
+  // A full node must get through these steps, so each write either uses the reserved space or is optional.
   const provision = async (): Promise<void> => {
     if (minio) await checkKmsKey(services, log);
     // This comes early, because a new root key must not revoke the one that the keyring is still wrapped with.
@@ -247,10 +249,8 @@ export function startBackgroundWork(
     await migrateToken?.(await authRequirement.isConfiguredKeyRevoked());
     // The root key is shared with other nodes in encrypted form, and decrypting it requires the cluster secret.
     await authRequirement.enable(hasSecret ? identities : null);
-    for (const name of buckets)
-      if ((await store.buckets.find(name).catch((error: unknown) => ignoreLost(error) ?? 'lost')) === null)
-        await store.buckets.create(name, { owner: 'root' }, true);
-    if (minio) await watchVolumes(minio, services, scope, log);
+    const bucketDeps = { buckets: store.buckets, files: createServerFiles(), scope, log };
+    await createInitialBuckets(bucketDeps, buckets, minio?.volumes ?? []);
     if (declarationFile !== null) services.declarations.watch(declarationFile, createFileReader(scope.clock));
   };
   const provisionWhenReady = async (): Promise<void> => {
@@ -262,7 +262,7 @@ export function startBackgroundWork(
       } catch (error) {
         if (error instanceof RefusalError) return refuse(error);
         if (error instanceof DhtError && error.code === 'DHT_ERR_SECRET_NEEDED') node.setKeyringFailure(error.message);
-        else log.warn('Cannot store the root key and the configured buckets yet; retrying', { detail: String(error) });
+        else log.warn('Cannot store the root key yet; retrying', { detail: String(error) });
       }
     }
   };

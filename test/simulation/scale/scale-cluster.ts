@@ -89,6 +89,11 @@ export class ScaleCluster {
     return assertDefined(this.nodes[index % this.nodes.length], 'a node');
   }
 
+  /** @param usedFraction - Null restores the capacity. */
+  fillVolumes(usedFraction: number | null): void {
+    for (const node of this.#cluster.nodes()) node.fillVolume(usedFraction);
+  }
+
   /** Starts the jobs and polls that the server runs on top of each node. */
   startBackgroundWork(): void {
     const provisioning = { hasSecret: true, whenRestored: Promise.resolve(), dropSecondSecret() {}, refuse() {} };

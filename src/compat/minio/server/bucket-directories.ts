@@ -2,7 +2,7 @@
  * Creates a bucket for each empty directory in a volume, as MinIO would serve one. The record of a deleted bucket is
  * permanent, so a directory that stays behind, on any drive, cannot bring its bucket back.
  */
-import { ignoreLost } from '../../../common/domain/lost-record.ts';
+import { isDataLost } from '../../../common/domain/lost-record.ts';
 import type { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import { ROOT_USER } from '../../../iam/access/principal.ts';
@@ -40,13 +40,23 @@ function createScanner(
   volume: string,
 ): (isFirst: boolean) => Promise<number> {
   let handled = new Set<string>();
+  let failedName: string | null = null;
+  const create = (name: string, isFirst: boolean): Promise<string | null> =>
+    buckets.createOnce(name, ROOT_USER).catch((error: unknown) => {
+      if (isDataLost(error)) return null;
+      // The caller reports a failure of the first scan.
+      if (!isFirst && name !== failedName)
+        log.warn('Cannot create a bucket for a directory; retrying', { volume, name, detail: String(error) });
+      failedName = name;
+      throw error;
+    });
   return async (isFirst) => {
     // The node of a failed drive reports the failure.
     const names = (await files.list(volume).catch(() => [...handled])).filter(isVisibleEntry);
     handled = new Set(names.filter((name) => handled.has(name)));
     for (const name of names.filter((other) => !handled.has(other))) {
       const kind = await classifyEntry(files, volume, name);
-      const outcome = kind === 'bucket' ? await buckets.createOnce(name, ROOT_USER).catch(ignoreLost) : null;
+      const outcome = kind === 'bucket' ? await create(name, isFirst) : null;
       handled.add(name);
       if (outcome === 'created') log.info('Created a bucket for a directory', { volume, name });
       if (outcome === 'deleted') log.info('Ignoring the directory of a deleted bucket', { volume, name });
