@@ -10,6 +10,7 @@ import aws4 from 'aws4';
 import { directory, Program, waitUntil } from '../support/program.ts';
 import { buildSignedHeaders, type SigningKey } from '../support/sign-request.ts';
 import { reservePortRange } from '../support/real-cluster.ts';
+import { Host, reservePorts, toUrls } from '../support/server-hosts.ts';
 
 const BIN = path.resolve(import.meta.dirname, '../../src/compat/minio/bin');
 const FIRST_KEY = { id: 'admin@example.org', secret: 'first secret' };
@@ -158,6 +159,25 @@ test('a directory becomes a bucket once, and encrypted objects need the KMS key'
   expect([await exportTo('without', {}).exit, await exportTo('with', kms).exit]).toEqual([1, 0]);
   expect(fs.readFileSync(path.join(directory, 'with/late/a'), 'utf8')).toBe('confidential');
 }, 120_000);
+
+test('a host that waits for others sends an S3 error with the default CORS headers', async () => {
+  const [a = 0, b = 0] = await reservePorts(2);
+  const origin = 'https://app.example';
+  const host = new Host(a, toUrls([a, b]), undefined, { MINIO_API_CORS_ALLOW_ORIGIN: origin });
+  await host.waitForText('Contacting the other hosts');
+  const request = async (target: string, headers: Record<string, string>, method = 'GET'): Promise<unknown[]> => {
+    const response = await fetch(`http://127.0.0.1:${a}${target}`, { method, headers });
+    const cors = ['access-control-allow-origin', 'vary'].map((name) => response.headers.get(name)?.split(',')[0]);
+    return [response.status, ...cors, /<Code>(\w+)/.exec(await response.text())?.[1]];
+  };
+  const unreadable = [503, undefined, 'Origin', 'ServiceUnavailable'];
+  expect(await request('/bucket/key', { origin })).toEqual([503, origin, 'Origin', 'ServiceUnavailable']);
+  expect(await request('/bucket/key', { origin: 'https://other.example' })).toEqual(unreadable);
+  expect(await request('/bucket/key', {})).toEqual(unreadable);
+  expect(await request('/bucket', { origin, 'access-control-request-method': 'PUT' }, 'OPTIONS')).toEqual(unreadable);
+  for (const target of ['/v1/buckets', '/minio/admin/v3/info'])
+    expect(await request(target, { origin })).toEqual([503, undefined, undefined, undefined]);
+}, 60_000);
 
 test.each(['--address', '--console-address'])('names %s if its port is in use', async (flag) => {
   const occupant = createServer().listen(0, '127.0.0.1').unref();

@@ -132,14 +132,15 @@ export class S3Routes {
 
   /** Sends an error with the CORS headers of the bucket. Without them, a script would see only a network error. */
   async #fail(context: RequestContext, error: unknown, bucketName: string): Promise<void> {
-    if (!needsCorsRules(context)) return sendError(context, error);
+    if (!needsCorsRules(context)) return sendS3Error(context, error);
     const { req, requestId } = context;
     const bucket = await this.#corsLookup.findBucket(bucketName);
+    // The default rules stand in for unknown ones. They expose only the error, which a script needs in order to retry.
     this.#applyCors(context, bucket ?? null);
     // A failed preflight is a network error too, so it is approved, and the actual request gets the error.
     const isKnownPreflight = req.method === 'OPTIONS' && bucket !== undefined;
     const approval = isKnownPreflight ? evaluatePreflight(req, selectCorsRules(this.#deps.service, bucket)) : null;
-    if (!Array.isArray(approval) || hasRequestBody(req)) return sendError(context, error);
+    if (!Array.isArray(approval) || hasRequestBody(req)) return sendS3Error(context, error);
     context.respond(200, ['x-amz-request-id', requestId, 'content-length', '0', ...approval], null);
   }
 }
@@ -171,7 +172,8 @@ function toRejectionError(rejection: AuthRejection | 'overload'): S3Error {
   return rejection === 'overload' ? new S3Error('SlowDown', 'Please reduce your request rate.') : rejection.s3Error;
 }
 
-function sendError(context: RequestContext, error: unknown): void {
+/** Responds with an S3 error document and the CORS headers of the context. */
+export function sendS3Error(context: RequestContext, error: unknown): void {
   const { req, res, requestId, log } = context;
   const mappedError = toS3Error(error, WRITE_METHODS.includes(req.method ?? ''));
   if (res.headersSent && !context.hasEarlyHeaders) {

@@ -12,7 +12,8 @@ import { findConsoleLocation, type ConsoleRedirect } from './console-redirect.ts
 import { HealthRoutes, type HealthRoutesDeps } from './health-routes.ts';
 
 /** The calls of `mc admin kms` are claimed only to report that they are not implemented. */
-const ADMIN_PATH = /^\/minio\/(?:admin\/v\d+\/|kms\/v1\/(?:status|metrics|apis|version|key\/(?:create|list|status))$)/;
+export const ADMIN_PATH =
+  /^\/minio\/(?:admin\/v\d+\/|kms\/v1\/(?:status|metrics|apis|version|key\/(?:create|list|status))$)/;
 
 export interface MinioRoutesDeps extends HealthRoutesDeps {
   /** Returns the bucket of a virtual-hosted-style request, or "" for a path-style request. */

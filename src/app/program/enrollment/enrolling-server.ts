@@ -1,15 +1,23 @@
 /** Connects the supervisor of `dht server` to the other hosts in its arguments. */
+import { MemoryBudget } from '../../../api/http/memory-budget.ts';
 import { encodeRawProblem } from '../../../api/http/problem.ts';
+import { getContext, withRequestContext, type RequestContextDeps } from '../../../api/http/request-context.ts';
 import { RequestIds } from '../../../api/http/request-ids.ts';
+import { isApiPath, parseRequestTarget } from '../../../api/http/request-target.ts';
+import { S3Error } from '../../../api/http/s3-error.ts';
+import { buildCorsHeaders } from '../../../api/s3/cors.ts';
+import { sendS3Error } from '../../../api/s3/s3-routes.ts';
 import { assertDefined } from '../../../common/domain/assert.ts';
 import { isWildcardHost, formatAddress } from '../../../common/domain/node-address.ts';
 import { Sleeper } from '../../../common/pacing/sleeper.ts';
 import { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import { HealthRoutes } from '../../../compat/minio/health-routes.ts';
+import { ADMIN_PATH } from '../../../compat/minio/minio-routes.ts';
 import type { HostList, LocateHost } from '../../../compat/minio/server/server-drives.ts';
 import { rejectSetting } from '../../../compat/minio/server/server-error.ts';
 import { findOwnHosts } from '../../../compat/minio/server/server-hosts.ts';
+import type { CorsRule } from '../../../model/buckets/bucket.ts';
 import { exitProcess } from '../../../platform/runtime/exit-process.ts';
 import { HttpServer } from '../../../platform/runtime/http-server.ts';
 import { getHostName, isLocalAddress } from '../../../platform/runtime/machine-identity.ts';
@@ -27,6 +35,7 @@ import { createSettingFiles, loadRootKey, watchGatewayTls } from '../credentials
 import type { SupervisedServer } from '../drives/supervise.ts';
 import type { Enroll } from '../drives/supervisor.ts';
 import { HTTP_STALL_THRESHOLDS, MAX_ADMIN_CONNECTIONS } from '../limits.ts';
+import type { App } from '../servers.ts';
 import { Enrollment } from './enrollment.ts';
 
 const MAX_HANDSHAKES = 64;
@@ -65,6 +74,7 @@ export const locateHost: LocateHost = async (candidates, gateway) => {
 export async function prepareEnrollment(
   settings: NodeSettings,
   hostList: HostList,
+  defaultCors: readonly CorsRule[],
   log: Log,
 ): Promise<Required<Pick<SupervisedServer, 'enroll' | 'serveWaiting'>>> {
   const clock = new NodeClock();
@@ -85,7 +95,8 @@ export async function prepareEnrollment(
   const waitingScope = new TaskScope(clock, log);
   let waiting: HttpServer | null = null;
   const tls = await watchGatewayTls(settings, { scope: waitingScope, files, log }, (it) => waiting?.renewTls(it));
-  waiting = await startWaitingServer(clock, new RequestIds(random), tls);
+  const contextDeps = { clock, log, requestIds: new RequestIds(random), memoryBudget: new MemoryBudget(clock) };
+  waiting = await startWaitingServer(contextDeps, defaultCors, tls);
   const enroll: Enroll = async (scope, drives, found) => {
     const admission = await new Enrollment({ ...deps, scope, drives }, { ...options, ...found }).start();
     waitingScope.stop();
@@ -96,19 +107,29 @@ export async function prepareEnrollment(
 }
 
 /** Serves requests until the nodes can start, so that a liveness probe does not restart a waiting host. */
-async function startWaitingServer(clock: NodeClock, ids: RequestIds, tls: TlsIdentity | null): Promise<HttpServer> {
+async function startWaitingServer(
+  deps: RequestContextDeps,
+  defaultCors: readonly CorsRule[],
+  tls: TlsIdentity | null,
+): Promise<HttpServer> {
+  const { clock, requestIds } = deps;
   const health = new HealthRoutes({ clock, isReady: () => false, fetchClusterHealth: () => Promise.resolve(null) });
-  const server = await HttpServer.start(
-    (req, res) => void (health.tryHandle(req, res) || res.writeHead(503, { 'retry-after': '1' }).end()),
-    {
-      host: LOOPBACK,
-      port: 0,
-      connectionsMax: MAX_ADMIN_CONNECTIONS,
-      tls,
-      progress: HTTP_STALL_THRESHOLDS,
-      formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, ids.next()),
-    },
-  );
+  const app: App = (req, res) => {
+    if (health.tryHandle(req, res)) return;
+    const { path } = parseRequestTarget(req.url ?? '');
+    if (isApiPath(path) || ADMIN_PATH.test(path)) return void res.writeHead(503, { 'retry-after': '1' }).end();
+    // No preflight is approved: the browser would cache that, although the bucket's own rules may forbid the request.
+    getContext(req).corsHeaders = buildCorsHeaders(req, defaultCors);
+    sendS3Error(getContext(req), new S3Error('ServiceUnavailable', 'The server is waiting for other hosts.'));
+  };
+  const server = await HttpServer.start(withRequestContext(deps, app), {
+    host: LOOPBACK,
+    port: 0,
+    connectionsMax: MAX_ADMIN_CONNECTIONS,
+    tls,
+    progress: HTTP_STALL_THRESHOLDS,
+    formatErrorResponse: (parserCode) => encodeRawProblem(parserCode, requestIds.next()),
+  });
   server.drain();
   return server;
 }
