@@ -24,6 +24,7 @@ export const MUTANTS: readonly Mutant[] = [
   ]),
   ...createMutants(`${SERVER}/server-environment.ts`, PLAN_TESTS, [
     ['ignores security settings', 'problems.length > 0', 'false'],
+    ['a disabled target excuses an enabled one', 'switches.find(', 'switches.findLast('],
   ]),
   ...createMutants(
     'src/app/program/gateway-services.ts',

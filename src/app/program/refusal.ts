@@ -1,6 +1,7 @@
 import { formatCode, getCodeWidth, getLayoutCode } from '../../common/domain/erasure-code.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Log } from '../../common/ports/log.ts';
+import type { RequiredParity } from '../../compat/minio/server/storage-class.ts';
 import type { NodeDeps } from '../../node/lifecycle/node-options.ts';
 import type { NodeSettings } from '../config/settings.ts';
 
@@ -31,31 +32,32 @@ export function getParity(cluster: {
 }
 
 /**
- * Returns the error to exit with if the cluster has less parity than MINIO_STORAGE_CLASS_STANDARD requires. More is
- * only logged, so that a host with an outdated variable still restarts after a conversion.
+ * Returns the error to exit with if the cluster has less parity than required. More is only logged, so that a host
+ * with an outdated variable still restarts after a conversion.
  */
-export function checkParity(parity: number, actual: number, log: Log): RefusalError | null {
+export function checkParity(parity: RequiredParity, actual: number, log: Log): RefusalError | null {
   const detail = describeParity(parity, actual);
-  if (actual > parity) log.warn('Bootstrap-only setting is ignored', { detail });
-  return actual < parity ? new RefusalError(detail) : null;
+  if (actual > parity.shards && parity.variable === 'MINIO_STORAGE_CLASS_STANDARD')
+    log.warn('Bootstrap-only setting is ignored', { detail });
+  return actual < parity.shards ? new RefusalError(detail) : null;
 }
 
 /** Refuses a cluster with too little parity before the join, because a node that joined and exited would degrade it. */
 export function createJoinCheck(
-  parity: number | null,
+  parity: RequiredParity | null,
   refuse: (error: RefusalError) => void,
 ): NodeDeps['authorizeJoin'] {
   if (parity === null) return undefined;
   return (layout) => {
     const actual = getLayoutCode(layout).parityShards;
-    if (actual < parity) refuse(new RefusalError(describeParity(parity, actual)));
-    return actual >= parity;
+    if (actual < parity.shards) refuse(new RefusalError(describeParity(parity, actual)));
+    return actual >= parity.shards;
   };
 }
 
-function describeParity(parity: number, actual: number): string {
+function describeParity({ variable, shards }: RequiredParity, actual: number): string {
   return (
-    `MINIO_STORAGE_CLASS_STANDARD is EC:${parity}, but the cluster has a parity of ${actual}. The variable applies ` +
+    `${variable} is EC:${shards}, but the cluster has a parity of ${actual}. The variable applies ` +
     'only to a new cluster. Remove it, and change the code with "dht topology code"'
   );
 }

@@ -190,7 +190,7 @@ export async function serve(
   log.info('Node listening', { host, port, ...ports, gateway: tls === null ? 'http' : 'https', nodeId, version });
   monitorStartup(settings, node, { scope, log });
   scope.run('parity-check', async () => {
-    if (typeof minio?.parity !== 'number' || !(await waitUntilReady(node, scope))) return;
+    if (!minio?.parity || !(await waitUntilReady(node, scope))) return;
     const error = checkParity(minio.parity, getParity(node.ring()), log);
     if (error !== null) refuse(error);
   });

@@ -45,6 +45,8 @@ const UNSUPPORTED: readonly (readonly [RegExp, string])[] = [
 
 /** With the value "off" or 0, these ask for nothing. */
 const SWITCH = /_(?:ENABLE(?:_\w+)?|AUTO_ENCRYPTION|WORM|COMPRESS|SELECT_PARQUET|SYNC_EVENTS|HSTS_SECONDS)$/;
+/** Each has a switch per target, FEATURE_ENABLE[_TARGET], that governs FEATURE_SETTING[_TARGET]. */
+const SWITCHED_FEATURE = /^MINIO_(?:(?:NOTIFY|AUDIT|LOGGER|LAMBDA)_[A-Z]+|IDENTITY_(?:LDAP|TLS))(?=_)/;
 
 const ALTERNATIVES: Readonly<Record<string, string>> = {
   MINIO_DEFAULT_BUCKETS: '; list the buckets in DHT_BUCKETS',
@@ -101,7 +103,17 @@ export class ServerEnvironment {
   }
 
   #isFeatureOff(name: string): boolean {
-    return SWITCH.test(name) && OFF.test(this.variables[name] ?? '');
+    const governing = SWITCH.test(name) ? name : this.#findSwitch(name);
+    return governing !== null && OFF.test(this.variables[governing] ?? '');
+  }
+
+  /** Settings and targets both contain underscores, so the switch with the longest matching target applies. */
+  #findSwitch(name: string): string | null {
+    const [feature] = SWITCHED_FEATURE.exec(name) ?? [];
+    if (feature === undefined) return null;
+    const words = name.slice(feature.length + 1).split('_');
+    const switches = words.map((_, i) => [feature, 'ENABLE', ...words.slice(i + 1)].join('_'));
+    return switches.find((each) => each in this.variables) ?? null;
   }
 }
 

@@ -14,7 +14,7 @@ import { rejectSetting } from './server-error.ts';
 import type { ServerFiles } from './server-files.ts';
 import { DEFAULT_PEER_PORT, DEFAULT_PORT, parseDeployment, type Deployment } from './server-hosts.ts';
 import { inspectVolume, inspectVolumes, type ServerVolume } from './server-volume.ts';
-import { readRedundancy } from './storage-class.ts';
+import { readRedundancy, type RequiredParity } from './storage-class.ts';
 import { translateWebhooks } from './webhook-variables.ts';
 
 const DEFAULT_CONSOLE_PORT = 9001;
@@ -35,7 +35,7 @@ export interface ServerOptions {
   /** Whether the gateway port serves the metrics without authentication. */
   readonly hasPublicMetrics: boolean;
   /** The parity that the cluster must have, if the operator has set one. */
-  readonly parity: number | null;
+  readonly parity: RequiredParity | null;
   /** No node has run on the volume, so its peer port can still be chosen. */
   readonly isNewVolume: boolean;
   /** The directories in which an empty directory becomes a bucket. */

@@ -3,22 +3,28 @@
  *
  * @see docs/operations/erasure-coding.md#choose-a-code
  */
-import { getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
+import { getCodeWidth, parseCode, type ErasureCode } from '../../../common/domain/erasure-code.ts';
 import { MAX_REPLICATION_FACTOR } from '../../../common/domain/topology.ts';
 import type { ServerEnvironment } from './server-environment.ts';
 import { rejectSetting } from './server-error.ts';
 
 const VARIABLE = 'MINIO_STORAGE_CLASS_STANDARD';
+const REDUCED_VARIABLE = 'MINIO_STORAGE_CLASS_RRS';
 const MAX_DATA_SHARDS = 6;
 const toCode = (dataShards: number, parityShards: number): ErasureCode => ({ dataShards, parityShards });
 /** In order of preference. One data shard means full copies. */
 const DEFAULT_CODES = [toCode(6, 2), toCode(6, 3), toCode(4, 2), toCode(3, 2), toCode(2, 2)];
 
+/** The least parity that the cluster must have. */
+export interface RequiredParity {
+  readonly variable: typeof VARIABLE | typeof REDUCED_VARIABLE;
+  readonly shards: number;
+}
+
 export interface Redundancy {
   /** Null to leave the choice to the DHT_* variables and their defaults. */
   readonly code: ErasureCode | null;
-  /** The parity that the operator requires, if any. */
-  readonly parity: number | null;
+  readonly parity: RequiredParity | null;
 }
 
 /**
@@ -34,12 +40,28 @@ export function readRedundancy(
   const setSize = environment.take('MINIO_ERASURE_SET_DRIVE_COUNT');
   if (setSize !== undefined && !/^[1-9]\d?$/.test(setSize))
     rejectSetting(`invalid MINIO_ERASURE_SET_DRIVE_COUNT "${setSize}": expected a number of drives`);
-  if (readParity(environment, 'MINIO_STORAGE_CLASS_RRS') !== null)
-    warnings.push('MINIO_STORAGE_CLASS_RRS has no effect; every storage class has the standard parity');
+  const reduced = readParity(environment, REDUCED_VARIABLE);
+  if (reduced !== null) warnings.push(`${REDUCED_VARIABLE} has no effect; every storage class has the standard parity`);
   const ownSetting = ['DHT_CODE', 'DHT_REPLICAS'].find((name) => name in environment.variables);
   if (ownSetting !== undefined && parity !== null) rejectSetting(`set either ${VARIABLE} or ${ownSetting}, not both`);
   const code = ownSetting === undefined ? chooseCode(driveCounts, parity, Number(setSize ?? Infinity)) : null;
-  return { code, parity };
+  const standard = parity === null ? null : ({ variable: VARIABLE, shards: parity } as const);
+  const drives = driveCounts.reduce((sum, count) => sum + count, 0);
+  // MinIO also ignores the variable on one drive.
+  if (reduced === null || drives === 1) return { code, parity: standard };
+  const planned = getPlannedParity(environment, code, drives);
+  if (reduced > planned)
+    rejectSetting(
+      `${REDUCED_VARIABLE}=EC:${reduced} cannot be honored: every storage class has the standard parity, which is ` +
+        `${planned} with these settings. Remove the variable, or raise ${ownSetting ?? VARIABLE}`,
+    );
+  return { code, parity: standard ?? { variable: REDUCED_VARIABLE, shards: reduced } };
+}
+
+/** Returns the parity of a new cluster. An invalid DHT_* variable is left to the settings parser. */
+function getPlannedParity({ variables }: ServerEnvironment, code: ErasureCode | null, drives: number): number {
+  const copies = Math.min(Number(variables['DHT_REPLICAS'] ?? drives), drives);
+  return (code ?? parseCode(variables['DHT_CODE'] ?? ''))?.parityShards ?? copies - 1;
 }
 
 function readParity(environment: ServerEnvironment, name: string): number | null {

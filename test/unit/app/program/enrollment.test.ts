@@ -84,11 +84,9 @@ test.each([
 
 test('a cluster with less parity than configured is refused', () => {
   const cluster = { replicas: 6, coding: { parityShards: 2 } };
-  expect([1, 2, 3].map((parity) => checkParity(parity, getParity(cluster), silentLog) !== null)).toEqual([
-    false,
-    false,
-    true,
-  ]);
+  const isRefused = (shards: number): boolean =>
+    checkParity({ variable: 'MINIO_STORAGE_CLASS_STANDARD', shards }, getParity(cluster), silentLog) !== null;
+  expect([1, 2, 3].map(isRefused)).toEqual([false, false, true]);
 });
 
 describe('the keys for unauthenticated clients', () => {

@@ -134,6 +134,16 @@ describe('several drives', () => {
     expect(drives?.defaults.code).toEqual({ dataShards: 2, parityShards: 2 });
   });
 
+  test.each<[string, Variables, object | null]>([
+    ['/data', {}, null],
+    ['/data{1...3}', {}, { variable: 'MINIO_STORAGE_CLASS_RRS', shards: 2 }],
+    [URLS, {}, { variable: 'MINIO_STORAGE_CLASS_RRS', shards: 2 }],
+    [URLS, { MINIO_STORAGE_CLASS_STANDARD: 'EC:4' }, { variable: 'MINIO_STORAGE_CLASS_STANDARD', shards: 4 }],
+  ])('%s accept a reduced redundancy of EC:2 with %j, and require %j', async (commandLine, variables, parity) => {
+    const { options } = await plan(commandLine, { ...variables, MINIO_STORAGE_CLASS_RRS: 'EC:2' });
+    expect(options.parity).toEqual(parity);
+  });
+
   test.each<[string, Variables, Tree, string]>([
     [URLS, {}, { '/data2/.minio.sys/format.json': '' }, "/data2 holds MinIO's data"],
     ['http://minio{1...4}/data', {}, USED_VOLUME, 'belong to the host localhost'],
@@ -144,6 +154,11 @@ describe('several drives', () => {
     [URLS, { MINIO_STORAGE_CLASS_STANDARD: '2' }, {}, 'expected EC:PARITY'],
     [URLS, { MINIO_STORAGE_CLASS_STANDARD: 'EC:2', DHT_REPLICAS: '3' }, {}, 'not both'],
     ['/data', { MINIO_STORAGE_CLASS_STANDARD: 'EC:2' }, {}, 'one drive has no parity'],
+    [URLS, { MINIO_STORAGE_CLASS_RRS: 'EC:4' }, {}, 'RRS=EC:4 cannot be honored'],
+    [URLS, { MINIO_STORAGE_CLASS_RRS: 'EC:2', MINIO_STORAGE_CLASS_STANDARD: 'EC:1' }, {}, 'RRS=EC:2 cannot'],
+    [URLS, { MINIO_STORAGE_CLASS_RRS: 'EC:2', DHT_CODE: '2+1' }, {}, 'RRS=EC:2 cannot'],
+    [URLS, { MINIO_STORAGE_CLASS_RRS: 'EC:2', DHT_REPLICAS: '2' }, {}, 'RRS=EC:2 cannot'],
+    ['/data{1...2}', { MINIO_STORAGE_CLASS_RRS: 'EC:2', DHT_REPLICAS: '3' }, {}, 'RRS=EC:2 cannot'],
   ])('%s are refused with %j and %j', async (commandLine, variables, tree, message) => {
     await expect(plan(commandLine, variables, tree)).rejects.toThrow(message);
   });
@@ -249,6 +264,32 @@ describe('other variables', () => {
       'MINIO_COMPRESSION_ENABLE has no effect',
       "DHT_HTTP_PORT is overridden by MinIO's settings",
     ]);
+  });
+
+  /** Parses `NAME=VALUE ...`, where each name lacks its MINIO_ prefix. */
+  const parseVariables = (text: string): Variables =>
+    Object.fromEntries(text.split(' ').map((pair) => `MINIO_${pair}`.split('=') as [string, string]));
+
+  test.each([
+    'NOTIFY_KAFKA_ENABLE=off NOTIFY_KAFKA_BROKERS=a NOTIFY_KAFKA_TLS_SKIP_VERIFY=on',
+    'AUDIT_WEBHOOK_ENABLE=off AUDIT_WEBHOOK_ENDPOINT=http://a',
+    'LOGGER_WEBHOOK_ENABLE_MY_APP=off LOGGER_WEBHOOK_AUTH_TOKEN_MY_APP=a',
+    'IDENTITY_LDAP_ENABLE=off IDENTITY_LDAP_SERVER_ADDR=a',
+    'NOTIFY_WEBHOOK_ENABLE=on NOTIFY_WEBHOOK_ENDPOINT=http://a NOTIFY_WEBHOOK_ENABLE_B=0 NOTIFY_WEBHOOK_CLIENT_KEY_B=a',
+  ])('of a disabled feature get a warning: %s', async (text) => {
+    const variables = parseVariables(text);
+    expect((await plan('/data', variables)).warnings).toContain(`${Object.keys(variables).at(-1)} has no effect`);
+  });
+
+  test.each([
+    'NOTIFY_KAFKA_ENABLE=off NOTIFY_AMQP_URL=a',
+    'AUDIT_WEBHOOK_ENABLE=off AUDIT_WEBHOOK_ENABLE_B=on',
+    'AUDIT_WEBHOOK_ENABLE_A=off AUDIT_WEBHOOK_ENDPOINT=http://a',
+    'NOTIFY_WEBHOOK_ENABLE=0 NOTIFY_WEBHOOK_ENABLE_B=1 NOTIFY_WEBHOOK_ENDPOINT_B=http://a NOTIFY_WEBHOOK_CLIENT_KEY_B=a',
+    'KMS_KES_ENABLE=off KMS_KES_ENDPOINT=a',
+  ])('are not excused by the switch of another feature or target: %s', async (text) => {
+    const variables = parseVariables(text);
+    await expect(plan('/data', variables)).rejects.toThrow(`${Object.keys(variables).at(-1)} is not supported`);
   });
 
   test.each([
