@@ -29,8 +29,11 @@ export const MUTANTS: readonly Mutant[] = [
     ['test/unit/app/program/drives.test.ts'],
     [['a host with no drive mounted rebuilds on the root file system', 'expectsDataDrive || ', '']],
   ),
+  ...createMutants('src/app/program/refusal.ts', TESTS, [
+    ['a host with another KMS key joins', 'own.fingerprint === actual.fingerprint', 'own.name === actual.name'],
+  ]),
   ...createMutants('src/app/program/drives/supervisor-link.ts', TESTS, [
-    ['a stale revocation list admits a host', 'await node.authRequirement.refresh();', ''],
+    ['a stale revocation list admits a host', 'await authRequirement.refresh();', ''],
     ['a key that was never stored admits a host', 'node?.state.isProvisioned !== true', 'node === null'],
   ]),
 ];

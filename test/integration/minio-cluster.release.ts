@@ -56,6 +56,18 @@ test('a pool that asks for too much parity is refused before it joins', async ()
   expect((await first.readRing()).members).toHaveLength(1);
 });
 
+test('a pool with another KMS key is refused before it joins', async () => {
+  const [a = 0, b = 0] = await reservePorts(2);
+  const [right, wrong] = [1, 2].map(() => ({ MINIO_KMS_SECRET_KEY: `blue:${randomBytes(32).toString('base64')}` }));
+  const first = new Host(a, toUrls([a]), undefined, { ...right, DHT_REPLICAS: '1' });
+  await first.waitUntilReady();
+  const added = new Host(b, toUrls([a, b]), undefined, wrong);
+  expect([await added.program.exit, fs.existsSync(getDrive(b))]).toEqual([2, false]);
+  expect(added.program.stderr).toContain('is a different key');
+  expect((await first.readRing()).members).toHaveLength(1);
+  await new Host(b, toUrls([a, b]), undefined, right).waitUntilReady();
+});
+
 test('a pool with its own secret file is refused before it joins, too', async () => {
   const [a = 0, b = 0] = await reservePorts(2);
   const secret = { DHT_CLUSTER_SECRET_FILE: path.join(directory, 'secret') };

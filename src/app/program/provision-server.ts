@@ -3,7 +3,7 @@ import { ignoreLost } from '../../common/domain/lost-record.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { ServerOptions } from '../../compat/minio/server/server-plan.ts';
 import type { GatewayServices } from './gateway-services.ts';
-import { RefusalError } from './refusal.ts';
+import { checkKmsKey } from './refusal.ts';
 
 /** Logs the ARN of each role, which clients need. */
 export function configureOidc({ oidcProviders }: ServerOptions, { federation }: GatewayServices, log: Log): void {
@@ -18,13 +18,13 @@ export function configureOidc({ oidcProviders }: ServerOptions, { federation }: 
  *
  * @throws RefusalError if the node has another key than the cluster.
  */
-export async function checkKmsKey({ externalKey }: GatewayServices, log: Log): Promise<void> {
+export async function registerKmsKey({ externalKey }: GatewayServices, log: Log): Promise<void> {
   const record = await externalKey.register().catch(ignoreLost);
-  if (record?.isEnabled !== true || record.fingerprint === externalKey.id?.fingerprint) return;
-  const detail = externalKey.describeMismatch(record);
+  if (record?.isEnabled !== true) return;
+  const refusal = checkKmsKey(externalKey.id, record);
+  if (refusal !== null) throw refusal;
   if (externalKey.id === null)
-    return log.error('Objects under the KMS key can be neither read nor written', { detail });
-  throw new RefusalError(
-    `${detail} Use the key that the cluster was first given. If it is lost, see docs/guides/encryption.md`,
-  );
+    log.error('Objects under the KMS key can be neither read nor written', {
+      detail: externalKey.describeMismatch(record),
+    });
 }

@@ -2,6 +2,7 @@ import { formatCode, getCodeWidth, getLayoutCode } from '../../common/domain/era
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Log } from '../../common/ports/log.ts';
 import type { RequiredParity } from '../../compat/minio/server/storage-class.ts';
+import type { ExternalKeyId } from '../../model/encryption/object-cipher.ts';
 import type { NodeDeps } from '../../node/lifecycle/node-options.ts';
 import type { NodeSettings } from '../config/settings.ts';
 
@@ -53,6 +54,15 @@ export function createJoinCheck(
     if (actual < parity.shards) refuse(new RefusalError(describeParity(parity, actual)));
     return actual >= parity.shards;
   };
+}
+
+/** Returns the error to exit with if this host and the cluster both have a KMS key, and the keys differ. */
+export function checkKmsKey(own: ExternalKeyId | null, actual: ExternalKeyId | null): RefusalError | null {
+  if (own === null || actual === null || own.fingerprint === actual.fingerprint) return null;
+  return new RefusalError(
+    `MINIO_KMS_SECRET_KEY is a different key than the cluster's KMS key "${actual.name}". Use the key that the ` +
+      'cluster was first given. If it is lost, see docs/guides/encryption.md',
+  );
 }
 
 function describeParity({ variable, shards }: RequiredParity, actual: number): string {

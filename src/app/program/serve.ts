@@ -52,7 +52,7 @@ import { getEffectiveConnectionLimits } from './limits.ts';
 import { registerLoopDelayMetrics } from './loop-delay-metrics.ts';
 import { warnIfMembersMissing } from './missing-members.ts';
 import { MissingRootKeyError, watchAuthMode } from './node-access.ts';
-import { checkKmsKey, configureOidc } from './provision-server.ts';
+import { configureOidc, registerKmsKey } from './provision-server.ts';
 import { checkInitialNodes, checkParity, createJoinCheck, getParity, RefusalError } from './refusal.ts';
 import { toNodeOptions } from './node-options.ts';
 import { watchOidcProviders } from './oidc-providers.ts';
@@ -156,8 +156,7 @@ export async function serve(
     if (supervisor === null) notifySystemd('STOPPING', log);
     onSignal(signal);
   });
-  const { authRequirement } = services;
-  supervisor?.attach({ scope: processScope, state, servers, authRequirement, stop: () => onSignal('supervisor') });
+  supervisor?.attach({ scope: processScope, state, servers, services, stop: () => onSignal('supervisor') });
 
   state.waitReason = 'waiting for the cluster secret';
   secret = await loadClusterSecret(settings, { files, clock, random, log }, installation);
@@ -238,7 +237,7 @@ export function startBackgroundWork(
   const { store, keyring, identities, authRequirement } = services;
   // A full node must get through these steps, so each write either uses the reserved space or is optional.
   const provision = async (): Promise<void> => {
-    if (minio) await checkKmsKey(services, log);
+    if (minio) await registerKmsKey(services, log);
     // This comes early, because a new root key must not revoke the one that the keyring is still wrapped with.
     await keyring.rewrap();
     if (keyring.isSecondSecretRevoked) {

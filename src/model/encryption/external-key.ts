@@ -36,6 +36,12 @@ export interface ExternalKeyDeps {
 
 const FINGERPRINT_BYTES = 16;
 
+/** The fingerprint is an HMAC under the key, and reveals nothing about it. */
+export function identifyKey({ name, key }: ExternalKeySetting): ExternalKeyId {
+  const digest = deriveKey(Buffer.from(key, 'base64'), 'fingerprint', name);
+  return { name, fingerprint: digest.toString('hex', 0, FINGERPRINT_BYTES) };
+}
+
 /** Every method that returns a promise throws DhtError if no quorum is available. */
 export class ExternalKey {
   /** Null if this node has no key. */
@@ -48,10 +54,7 @@ export class ExternalKey {
   constructor(deps: ExternalKeyDeps, setting: ExternalKeySetting | null) {
     this.#deps = deps;
     this.#key = Buffer.from(setting?.key ?? '', 'base64');
-    this.id = setting && {
-      name: setting.name,
-      fingerprint: deriveKey(this.#key, 'fingerprint', setting.name).toString('hex', 0, FINGERPRINT_BYTES),
-    };
+    this.id = setting && identifyKey(setting);
     this.encryptsAll = setting?.encryptsAll ?? false;
     this.#cache = new DocumentCache<ExternalKeyRecord | 'absent'>(deps.documents, deps.clock, parseRecord, {
       ...SETTINGS_CACHE,

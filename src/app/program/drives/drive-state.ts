@@ -1,5 +1,6 @@
 /** The messages between the supervisor and its nodes, and the routing and restart decisions. Does no I/O. */
 import type { ServerOptions } from '../../../compat/minio/server/server-plan.ts';
+import type { ExternalKeyId } from '../../../model/encryption/object-cipher.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 
 /** The first argument of a supervised node. Its settings, which may contain secrets, arrive as a message. */
@@ -40,6 +41,12 @@ export type NodeCommand =
 /** According to a quorum. `unknown` if there is none, or the node has yet to store its key. */
 export type RootKeyVerdict = 'current' | 'revoked' | 'unknown';
 
+export interface RootKeyCheck {
+  readonly verdict: RootKeyVerdict;
+  /** The cluster's KMS key, if it has one that is enabled. */
+  readonly kmsKey?: ExternalKeyId | undefined;
+}
+
 export interface NodeReport {
   /** `waiting` nodes respond, but are not ready. `closed` nodes serve only their peers. */
   readonly state: 'waiting' | 'ready' | 'stalled' | 'closed' | 'failed' | 'left';
@@ -48,7 +55,7 @@ export interface NodeReport {
   /** Null if the node has no cluster. Absent until it has read its drive. */
   readonly clusterId?: string | null;
   /** The reply to `check-root-key`. */
-  readonly rootKeyCheck?: { readonly id: number; readonly verdict: RootKeyVerdict };
+  readonly rootKeyCheck?: RootKeyCheck & { readonly id: number };
   /** The cluster's parity. Accompanies `rootKeyCheck`. */
   readonly parity?: number;
   /** Whether the root key and the configured buckets are stored. */

@@ -147,8 +147,9 @@ export class Drive {
     this.send({ kind: 'check-root-key', id });
     const report = await new Sleeper(this.#deps.clock).withTimeout(promise, ROOT_KEY_CHECK_TIMEOUT_MS);
     this.#rootKeyChecks.delete(id);
-    const offer = { secret: secret ?? undefined, seed: this.#name ?? undefined, parity: report?.parity };
-    return decideGrant(report?.rootKeyCheck?.verdict ?? 'unknown', offer);
+    const { verdict = 'unknown', kmsKey } = report?.rootKeyCheck ?? {};
+    const offer = { secret: secret ?? undefined, seed: this.#name ?? undefined, parity: report?.parity, kmsKey };
+    return decideGrant(verdict, offer);
   }
 
   /** Records why the node cannot start. */

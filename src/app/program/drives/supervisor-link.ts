@@ -3,11 +3,14 @@ import { isSameToken } from '../../../api/http/credentials.ts';
 import type { TaskScope } from '../../../common/pacing/task-scope.ts';
 import type { NodeSettings } from '../../config/settings.ts';
 import { assertNever } from '../../../common/domain/assert.ts';
+import { ignoreLost } from '../../../common/domain/lost-record.ts';
 import type { ServerOptions } from '../../../compat/minio/server/server-plan.ts';
 import type { AuthRequirement } from '../../../iam/identity/auth-requirement.ts';
+import type { ExternalKey } from '../../../model/encryption/external-key.ts';
 import type { NodeTermination } from '../../../node/lifecycle/node-options.ts';
 import { exitProcess } from '../../../platform/runtime/exit-process.ts';
 import { connectToParent, type Connection } from '../../../platform/runtime/supervised-process.ts';
+import type { GatewayServices } from '../gateway-services.ts';
 import { getParity } from '../refusal.ts';
 import type { App, Servers, ServerState, Supervision } from '../servers.ts';
 import {
@@ -16,14 +19,14 @@ import {
   type NodeCommand,
   type NodeReport,
   type PublicPorts,
-  type RootKeyVerdict,
+  type RootKeyCheck,
 } from './drive-state.ts';
 
 export interface SupervisedNode {
   readonly scope: TaskScope;
   readonly state: ServerState;
   readonly servers: Servers;
-  readonly authRequirement: AuthRequirement;
+  readonly services: GatewayServices;
   /** Starts the node's graceful shutdown. */
   readonly stop: () => void;
 }
@@ -117,8 +120,8 @@ export class SupervisorLink implements Supervision {
       case 'warnings':
         return void (this.warnings = command.warnings);
       case 'check-root-key':
-        return void checkRootKey(this.#node).then((verdict) =>
-          this.#report({ rootKeyCheck: { id: command.id, verdict } }),
+        return void checkRootKey(this.#node).then((check) =>
+          this.#report({ rootKeyCheck: { id: command.id, ...check } }),
         );
       case 'drain':
         this.#isDraining = true;
@@ -139,16 +142,22 @@ export class SupervisorLink implements Supervision {
 export async function checkRootKey(
   node: {
     readonly state: Pick<ServerState, 'isProvisioned'>;
-    readonly authRequirement: Pick<AuthRequirement, 'refresh' | 'isRootKeyRevoked'>;
+    readonly services: {
+      readonly authRequirement: Pick<AuthRequirement, 'refresh' | 'isRootKeyRevoked'>;
+      readonly externalKey: Pick<ExternalKey, 'findRecord'>;
+    };
   } | null,
-): Promise<RootKeyVerdict> {
-  if (node?.state.isProvisioned !== true) return 'unknown';
+): Promise<RootKeyCheck> {
+  if (node?.state.isProvisioned !== true) return { verdict: 'unknown' };
+  const { authRequirement, externalKey } = node.services;
   try {
-    await node.authRequirement.refresh();
+    const record = await externalKey.findRecord().catch(ignoreLost);
+    await authRequirement.refresh();
+    const kmsKey = record?.isEnabled === true ? { name: record.name, fingerprint: record.fingerprint } : undefined;
+    return { verdict: authRequirement.isRootKeyRevoked ? 'revoked' : 'current', kmsKey };
   } catch {
-    return 'unknown';
+    return { verdict: 'unknown' };
   }
-  return node.authRequirement.isRootKeyRevoked ? 'revoked' : 'current';
 }
 
 /** @param needsProvisioning - MinIO's health checks need it, and must not alternate between the nodes of a port. */

@@ -11,11 +11,12 @@ import type { Clock } from '../../../common/ports/clock.ts';
 import type { Log } from '../../../common/ports/log.ts';
 import type { Random } from '../../../common/ports/random.ts';
 import { selectVolume, type ServerOptions } from '../../../compat/minio/server/server-plan.ts';
+import { identifyKey } from '../../../model/encryption/external-key.ts';
 import { getIndexMemoryBudget } from '../../../platform/runtime/memory-limit.ts';
 import type { Connection } from '../../../platform/runtime/supervised-process.ts';
 import type { Admission, Grant } from '../enrollment/enrollment-rules.ts';
 import type { EnrollingDrives, EnrollmentOptions } from '../enrollment/enrollment.ts';
-import { checkParity } from '../refusal.ts';
+import { checkKmsKey, checkParity } from '../refusal.ts';
 import { Drive } from './drive.ts';
 import {
   deriveNodeSettings,
@@ -210,11 +211,13 @@ export class Supervisor implements EnrollingDrives {
     return await this.#inspect();
   }
 
-  /** @throws RefusalError if the cluster has too little parity, so that the drives stay untouched. */
-  #acceptAdmission({ secret, seed, parity }: Admission): void {
+  /** @throws RefusalError if the cluster has too little parity or another KMS key. The drives stay untouched. */
+  #acceptAdmission({ secret, seed, parity, kmsKey }: Admission): void {
     const { minio, log } = this.#deps;
     const required = minio?.parity ?? null;
-    const refusal = required === null || parity === undefined ? null : checkParity(required, parity, log);
+    const refusal =
+      checkKmsKey(minio?.kmsKey ? identifyKey(minio.kmsKey) : null, kmsKey ?? null) ??
+      (required === null || parity === undefined ? null : checkParity(required, parity, log));
     if (refusal !== null) throw refusal;
     this.#secret = secret;
     if (seed !== undefined && !this.#settings.join.map(formatAddress).includes(seed)) this.#seed = seed;

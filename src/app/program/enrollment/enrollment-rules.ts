@@ -19,7 +19,7 @@ export type EnrollmentRequest = z.infer<typeof requestSchema>;
 export const replySchema = z.object({
   name: z.string(),
   state: hostStateSchema,
-  /** The digest of the host's drive arguments and code. */
+  /** The digest of the host's drive arguments, code and KMS key fingerprint. */
   digest: z.string(),
   /** The text of the secret file. */
   secret: z.string().optional(),
@@ -30,9 +30,11 @@ export const replySchema = z.object({
   hasDataDrive: z.boolean().optional(),
   /** That of the cluster. */
   parity: z.number().optional(),
+  /** That of the cluster, if it is enabled. */
+  kmsKey: z.object({ name: z.string(), fingerprint: z.string() }).optional(),
 });
 export type EnrollmentReply = z.infer<typeof replySchema>;
-export type Grant = Pick<EnrollmentReply, 'secret' | 'isRevoked' | 'seed' | 'hasDataDrive' | 'parity'>;
+export type Grant = Pick<EnrollmentReply, 'secret' | 'isRevoked' | 'seed' | 'hasDataDrive' | 'parity' | 'kmsKey'>;
 /** The cluster secret, and what the host that sent it has reported. */
 export type Admission = Grant & { readonly secret: string };
 
@@ -79,7 +81,7 @@ function findObstacle(local: LocalHost, contact: Contact): string | null {
   if (name !== contact.name) return `its address leads to ${name}`;
   if (isRevoked === true) return 'the cluster has revoked these root credentials; use the current ones';
   if (state === 'used') return 'it is starting, or its cluster has no quorum to confirm the root credentials';
-  return digest === local.digest ? null : 'it was started with other drive arguments or another parity';
+  return digest === local.digest ? null : 'it was started with other drive arguments, or another parity or KMS key';
 }
 
 /** Withholds the offer unless the cluster has confirmed that the root key is current. */

@@ -1,6 +1,7 @@
 /** Translates several drives or hosts into the settings of this host's drive supervisor. */
 import { formatCode, getCodeWidth, type ErasureCode } from '../../../common/domain/erasure-code.ts';
 import { formatAddress, type NodeAddress } from '../../../common/domain/node-address.ts';
+import { identifyKey, type ExternalKeySetting } from '../../../model/encryption/external-key.ts';
 import type { ListenAddress } from './server-arguments.ts';
 import type { Environment } from './server-environment.ts';
 import { GUIDE, IMPORT_COMMAND, rejectSetting } from './server-error.ts';
@@ -26,7 +27,7 @@ export interface HostList {
   /** The same on every host, in the same order. */
   readonly hosts: readonly ListedHost[];
   readonly self: ListedHost;
-  /** Describes the drives and the code. Hosts form a cluster only if theirs are equal. */
+  /** Describes the drives, the code and the KMS key. Hosts form a cluster only if theirs are equal. */
   readonly configuration: string;
 }
 
@@ -89,7 +90,12 @@ function checkOwner(host: string, volumes: readonly ServerVolume[]): string {
 }
 
 /** @param code - Null to keep the settings' own. */
-export function planHosts({ scheme, hosts }: Deployment, self: ServerHost, code: ErasureCode | null): DrivesPlan {
+export function planHosts(
+  { scheme, hosts }: Deployment,
+  self: ServerHost,
+  code: ErasureCode | null,
+  kmsKey: ExternalKeySetting | null,
+): DrivesPlan {
   const redundancy = code === null ? {} : code.dataShards === 1 ? { replicas: getCodeWidth(code) } : { code };
   if (scheme === null) return { defaults: redundancy, hostList: null };
   const join = hosts.flatMap(({ host, peerPort, directories }) =>
@@ -99,7 +105,8 @@ export function planHosts({ scheme, hosts }: Deployment, self: ServerHost, code:
     name: formatAddress(host),
     enrollment: { host: host.host, port: host.peerPort - 1 },
   });
-  const configuration = [...join.map(formatAddress), code === null ? '' : formatCode(code)].join();
+  const fingerprint = kmsKey === null ? '' : identifyKey(kmsKey).fingerprint;
+  const configuration = [...join.map(formatAddress), code === null ? '' : formatCode(code), fingerprint].join();
   return {
     defaults: { ...redundancy, join, bootstrapExpect: join.length },
     hostList: { hosts: hosts.map(toListed), self: toListed(self), configuration },

@@ -73,7 +73,8 @@ export async function planServer(
   const inputs: Inputs = { flags: args.flags, environment, files, warnings: [...args.warnings] };
   const gateway = readAddress(inputs, 'address') ?? { host: null, port: DEFAULT_PORT };
   const deployment = parseDeployment(findDriveArguments(args, inputs), gateway.port);
-  const { volumes, identity, parity, drives } = await planStorage(inputs, deployment, gateway, locate);
+  const kmsKey = await readKmsKey(environment, files);
+  const { volumes, identity, parity, drives } = await planStorage({ ...inputs, kmsKey }, deployment, gateway, locate);
   const rootKey = await requireRootKey(inputs);
   const webConsole = readConsoleAddress(inputs, gateway);
   const httpListen = gateway.host ?? environment.variables['DHT_HTTP_LISTEN'] ?? ALL_INTERFACES;
@@ -96,7 +97,7 @@ export async function planServer(
     isNewVolume: drives === null && volumes[0]?.node === null,
     volumes: volumes.map(({ directory }) => directory),
     oidcProviders: translateOpenId(environment, webConsole !== null, inputs.warnings),
-    kmsKey: await readKmsKey(environment, files),
+    kmsKey,
   };
   inputs.warnings.push(...environment.reviewUnused());
   const merged = mergeVariables(inputs, translated);
@@ -117,7 +118,7 @@ interface StoragePlan extends Pick<ServerPlan, 'drives'>, Pick<ServerOptions, 'p
 }
 
 async function planStorage(
-  { environment, files, warnings }: Inputs,
+  { environment, files, warnings, kmsKey }: Inputs & Pick<ServerOptions, 'kmsKey'>,
   deployment: Deployment,
   gateway: ListenAddress,
   locate: LocateHost,
@@ -140,7 +141,7 @@ async function planStorage(
     ...translateHost(deployment, self, volumes, environment.variables),
     DHT_LISTEN: environment.variables['DHT_LISTEN'] ?? listen ?? undefined,
   };
-  return { volumes, identity, parity, drives: planHosts(deployment, self, code) };
+  return { volumes, identity, parity, drives: planHosts(deployment, self, code, kmsKey) };
 }
 
 function mergeVariables({ environment, warnings }: Inputs, translated: Environment): Environment {

@@ -14,7 +14,7 @@ import {
 } from '../../../../src/app/program/enrollment/enrollment-rules.ts';
 import { Enrollment } from '../../../../src/app/program/enrollment/enrollment.ts';
 import { MAX_FAILED_HANDSHAKES, PasswordKeys } from '../../../../src/app/program/enrollment/password-keys.ts';
-import { checkParity, getParity } from '../../../../src/app/program/refusal.ts';
+import { checkKmsKey, checkParity, getParity } from '../../../../src/app/program/refusal.ts';
 import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
 import type { DeriveArgon2Key } from '../../../../src/common/ports/argon2.ts';
 import type { TransportKeys } from '../../../../src/platform/runtime/cluster-secret.ts';
@@ -79,7 +79,23 @@ test.each([
       return hasQuorum ? Promise.resolve() : Promise.reject(new Error('no quorum'));
     },
   };
-  expect(await checkRootKey({ state: { isProvisioned }, authRequirement })).toBe(verdict);
+  const services = { authRequirement, externalKey: { findRecord: () => Promise.resolve(null) } };
+  expect(await checkRootKey({ state: { isProvisioned }, services })).toEqual({ verdict });
+});
+
+test.each([
+  ['other', true, true],
+  ['same', true, false],
+  ['other', false, false],
+  [null, true, false],
+])("a host with the KMS key %s, if the cluster's is enabled: %s, is refused: %s", async (own, isEnabled, isRefused) => {
+  const record = { name: 'blue', fingerprint: 'same', isEnabled, createdMs: 0 };
+  const services = {
+    authRequirement: { isRootKeyRevoked: false, refresh: () => Promise.resolve() },
+    externalKey: { findRecord: () => Promise.resolve(record) },
+  };
+  const { kmsKey = null } = await checkRootKey({ state: { isProvisioned: true }, services });
+  expect(checkKmsKey(own === null ? null : { name: 'blue', fingerprint: own }, kmsKey) !== null).toBe(isRefused);
 });
 
 test('a cluster with less parity than configured is refused', () => {

@@ -144,6 +144,16 @@ describe('several drives', () => {
     expect(options.parity).toEqual(parity);
   });
 
+  test('of hosts with different KMS keys do not form a cluster', async () => {
+    const [blue, red] = [1, 2].map((byte) => Buffer.alloc(32, byte).toString('base64'));
+    const plans = await Promise.all(
+      [`a:${blue}`, `a:${blue}`, `a:${red}`, `b:${blue}`, ''].map((key) => plan(URLS, { MINIO_KMS_SECRET_KEY: key })),
+    );
+    const configurations = plans.map(({ drives }) => drives?.hostList?.configuration);
+    expect(configurations.map((each) => configurations.indexOf(each))).toEqual([0, 0, 2, 3, 4]);
+    expect(configurations.join()).not.toContain(blue);
+  });
+
   test.each<[string, Variables, Tree, string]>([
     [URLS, {}, { '/data2/.minio.sys/format.json': '' }, "/data2 holds MinIO's data"],
     ['http://minio{1...4}/data', {}, USED_VOLUME, 'belong to the host localhost'],
@@ -285,7 +295,8 @@ describe('other variables', () => {
     'NOTIFY_KAFKA_ENABLE=off NOTIFY_AMQP_URL=a',
     'AUDIT_WEBHOOK_ENABLE=off AUDIT_WEBHOOK_ENABLE_B=on',
     'AUDIT_WEBHOOK_ENABLE_A=off AUDIT_WEBHOOK_ENDPOINT=http://a',
-    'NOTIFY_WEBHOOK_ENABLE=0 NOTIFY_WEBHOOK_ENABLE_B=1 NOTIFY_WEBHOOK_ENDPOINT_B=http://a NOTIFY_WEBHOOK_CLIENT_KEY_B=a',
+    'NOTIFY_WEBHOOK_ENABLE=0 NOTIFY_WEBHOOK_ENABLE_B=1 NOTIFY_WEBHOOK_ENDPOINT_B=http://a ' +
+      'NOTIFY_WEBHOOK_CLIENT_KEY_B=a',
     'KMS_KES_ENABLE=off KMS_KES_ENDPOINT=a',
   ])('are not excused by the switch of another feature or target: %s', async (text) => {
     const variables = parseVariables(text);
