@@ -290,13 +290,13 @@ describe("a user's own access keys", () => {
     return statuses;
   };
   /** Returns the statuses of direct requests, which must equal those in a console session of the same key. */
-  const tryKey = async ({ id, secret }: SigningKey, user?: string): Promise<number[]> => {
+  const tryKey = async ({ id, secret }: SigningKey, user?: string, sendAll = getStatuses): Promise<number[]> => {
     const consoleUrl = `http://127.0.0.1:${fixture.consolePort}`;
     const body = JSON.stringify({ accessKey: id, secretKey: secret });
     const signIn = await fetch(`${consoleUrl}/session`, { method: 'POST', body, headers: { 'x-console': '1' } });
     const cookie = assertDefined(signIn.headers.get('set-cookie')?.split(';')[0], 'cookie');
-    const direct = await getStatuses(getGatewayUrl(), { authorization: `Bearer ${id}:${secret}` }, user);
-    expect(await getStatuses(`${consoleUrl}/gateway`, { cookie }, user)).toEqual(direct);
+    const direct = await sendAll(getGatewayUrl(), { authorization: `Bearer ${id}:${secret}` }, user);
+    expect(await sendAll(`${consoleUrl}/gateway`, { cookie }, user)).toEqual(direct);
     return direct;
   };
   const getGatewayUrl = (): string => `http://127.0.0.1:${fixture.port}`;
@@ -305,6 +305,18 @@ describe("a user's own access keys", () => {
   test("can be managed without a role, unlike another user's", async () => {
     expect(await tryKey(toKey('user'))).toEqual([200, 200, 200, 204]);
     expect(await tryKey(toKey('user'), 'the-admin')).toEqual([403, 403, 403, 403]);
+  });
+
+  test("cannot change the key that has the user's name, unlike that key itself and an administrator", async () => {
+    const credential = { id: 'the-user', secret: 'secret-of-the-user' };
+    await fixture.identities.createKey('the-user', { credential, expiresMs: null });
+    const tryAs = (key: SigningKey, method: string): Promise<number[]> =>
+      tryKey(key, undefined, async (prefix, headers) => {
+        const init = { method, body: '{}', headers: { 'x-console': '1', ...headers } };
+        return [(await fetch(`${prefix}/v1/keys/the-user`, init)).status];
+      });
+    expect([await tryAs(toKey('user'), 'PATCH'), await tryAs(toKey('user'), 'DELETE')]).toEqual([[403], [403]]);
+    expect([await tryAs(credential, 'PATCH'), await tryAs(toKey('admin'), 'DELETE')]).toEqual([[200], [204]]);
   });
 
   test.each([

@@ -99,6 +99,7 @@ export class SessionHandlers {
     if (caller === null) return;
     context.session = {
       user: caller.user,
+      keyId: 'parent' in caller ? undefined : caller.id,
       keyExpiresMs: 'parent' in caller ? undefined : caller.expiresMs,
       reload: async () => (await this.#reload(context.req))?.user,
     };

@@ -123,16 +123,19 @@ export interface KeyScope {
 export async function authorizeKeys(identities: Identities, context: RequestContext, scope: KeyScope): Promise<void> {
   const caller = getSelfServiceUser(context);
   if (caller === null) return;
+  // The key that is named after a user is their password in MinIO. A service account must not lock them out.
+  if (scope.accessKey === caller.name && (context.identity.key?.id ?? context.session?.keyId) !== caller.name)
+    rejectKeyAccess(context, `only the key ${caller.name} can manage itself`);
   const isOwn =
     scope.accessKey === undefined
       ? scope.user === caller.name && (await identities.isCurrentUser(caller))
       : await identities.isKeyOf(caller, scope.accessKey);
-  if (isOwn) return;
-  context.audit?.recordDecision(false);
-  throw new DhtError(
-    'DHT_ERR_FORBIDDEN',
-    `Access denied: without the admin role, you can manage only the access keys of the user ${caller.name}.`,
-  );
+  if (!isOwn) rejectKeyAccess(context, `you can manage only the access keys of the user ${caller.name}`);
+}
+
+function rejectKeyAccess({ audit }: RequestContext, reason: string): never {
+  audit?.recordDecision(false);
+  throw new DhtError('DHT_ERR_FORBIDDEN', `Access denied: without the admin role, ${reason}.`);
 }
 
 /**

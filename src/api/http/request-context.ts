@@ -129,7 +129,12 @@ export class RequestContext implements EvictableRequest {
   /** Anonymous until authentication has succeeded. */
   identity = UNAUTHENTICATED;
   /** The user of the console session that authenticates the request, if any. */
-  session: { readonly user: User; readonly keyExpiresMs?: number | undefined; readonly reload: LoadUser } | null = null;
+  session: {
+    readonly user: User;
+    readonly keyId?: string | undefined;
+    readonly keyExpiresMs?: number | undefined;
+    readonly reload: LoadUser;
+  } | null = null;
   /** Whether the request arrived on the console's port, which forwards it in-process to the gateway or admin API. */
   isConsole = false;
   /** Whether the request arrived on a port that is not bound to loopback, so that its client may be remote. */
