@@ -868,6 +868,27 @@ describe('dht import', () => {
       expect(await importSettings()).toMatchObject({ warnings: [expect.stringContaining('also apply to users')] });
     });
 
+    test.each([
+      ['s3:GetObject', 's3:GetObjectVersion'],
+      [['s3:ListBucket', 's3:DeleteObject', 's3:Get*'], 's3:DeleteObjectVersion, s3:ListBucketVersions'],
+      ['s3:*', null],
+    ])('warns if anonymous clients with %j lose requests for versions (%s)', async (Action, missing) => {
+      await write(source, 'PUT', '?versioning', VERSIONING);
+      await putPolicy({ Action, Resource: [`arn:aws:s3:::${bucket}`, `arn:aws:s3:::${bucket}/*`] });
+      const id = await write(source, 'PUT', '/a', 'data');
+      const warnings = missing === null ? [] : [expect.stringContaining(`lacks ${missing}`)];
+      expect(await importSettings()).toMatchObject({ exitCode: 0, warnings });
+      expect(await getAnonymously(`/a?versionId=${id}`)).toBe(Action === 's3:GetObject' ? 403 : 200);
+    });
+
+    test("an SSE-KMS object keeps MinIO's form of the key ID", async () => {
+      const [header, keyId] = ['x-amz-server-side-encryption-aws-kms-key-id', 'arn:aws:kms:my-key'];
+      await source.send('PUT', '/v1/kms/keys/my-key', { body: '{}' });
+      await write(source, 'PUT', '/a', 'data', { 'x-amz-server-side-encryption': 'aws:kms', [header]: keyId });
+      expect(await importSettings()).toMatchObject({ exitCode: 0 });
+      expect(await send(target, 'GET', '/a')).toMatchObject({ text: 'data', headers: { [header]: keyId } });
+    });
+
     test('an upload with a public ACL stays private, as in MinIO', async () => {
       expect(await importSettings()).toMatchObject({ exitCode: 0 });
       await write(target, 'PUT', '/a', 'data', { 'x-amz-acl': 'public-read' });

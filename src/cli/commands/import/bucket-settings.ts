@@ -10,7 +10,8 @@ import {
   parseXml,
   type XmlElement,
 } from '../../../common/s3-client/xml-response.ts';
-import { addImpliedActions } from '../../../iam/access/implied-actions.ts';
+import { RESOURCE_ACTIONS, toVersionedAction } from '../../../iam/access/actions.ts';
+import { addImpliedActions, createActionMatcher } from '../../../iam/access/implied-actions.ts';
 import type { Endpoint } from './endpoint.ts';
 import { attempt, ensureKmsKey, ImportError, retry, type ImportRun } from './run.ts';
 import type { SourceBucket } from './source-object.ts';
@@ -81,7 +82,7 @@ export async function applySetting(run: ImportRun, bucket: string, name: string,
   });
 }
 
-/** Replaces the source's KMS key ID in a default encryption setting with the name of a key in dht. */
+/** Replaces the source's KMS key ID in a default encryption setting with that of a key in dht. */
 async function translateKmsKey(run: ImportRun, document: Buffer): Promise<Buffer> {
   const root = parseXml(document);
   const [keyId] = findElements(root, 'KMSMasterKeyID');
@@ -117,14 +118,18 @@ export function copySetting(run: ImportRun, source: SourceBucket, name: string, 
 async function readSourceSetting(run: ImportRun, bucket: SourceBucket, name: string): Promise<Buffer | null> {
   const document = await readSetting(run, run.source, bucket.name, name);
   if (!bucket.hasMinioAccessRules) return document;
-  if (name === 'policy' && document !== null) return translateMinioPolicy(run, bucket.name, document);
+  if (name === 'policy' && document !== null) return translateMinioPolicy(run, bucket, document);
   if (name !== 'publicAccessBlock' || document !== null) return document;
   const existing = await readSetting(run, run.target, bucket.name, name);
   const hasOther = existing !== null && describe(name, existing) !== describe(name, IGNORE_PUBLIC_ACLS);
   return hasOther ? null : IGNORE_PUBLIC_ACLS;
 }
 
-function translateMinioPolicy(run: ImportRun, bucket: string, document: Buffer): Buffer | null {
+function translateMinioPolicy(
+  run: ImportRun,
+  { name: bucket, isVersioned }: SourceBucket,
+  document: Buffer,
+): Buffer | null {
   const policy = parseJson(policySchema, document);
   if (policy === null) throw new ImportError('source: the policy is malformed');
   const statements = policy.Statement.filter(
@@ -148,7 +153,20 @@ function translateMinioPolicy(run: ImportRun, bucket: string, document: Buffer):
     run.denials.set(bucket, denials.toString());
     run.report.warnings.push(`the Deny statements in the policy of ${bucket} also apply to users, unlike in MinIO`);
   }
+  const missing = new Set(isVersioned ? statements.flatMap(listMissingVersionActions) : []);
+  if (missing.size > 0)
+    run.report.warnings.push(
+      `anonymous clients of ${bucket} lose requests for versions: its policy lacks ${[...missing].sort().join(', ')}`,
+    );
   return translated;
+}
+
+/** Returns the actions for versions that an Allow covers only in MinIO. */
+function listMissingVersionActions({ Effect, Action = [] }: Readonly<Record<string, unknown>>): readonly string[] {
+  const isAllowed = createActionMatcher(Effect === 'Allow' ? [Action].flat().map(String) : []);
+  return RESOURCE_ACTIONS.filter(isAllowed)
+    .map((action) => (action === 's3:ListBucket' ? 's3:ListBucketVersions' : toVersionedAction(action)))
+    .filter((action) => !isAllowed(action));
 }
 
 function testsEmptyValue(conditions: unknown): boolean {

@@ -88,13 +88,15 @@ export async function attempt(run: ImportRun, subject: Subject, step: () => Prom
   }
 }
 
-/** Creates a KMS key with the name of one in the source, and returns that name. The key material is new. */
+/** Creates a KMS key with the name of one in the source, and returns its ID in dht. The key material is new. */
 export async function ensureKmsKey({ target, kmsKeys }: ImportRun, sourceKeyId: string): Promise<string> {
   const name = sourceKeyId.split(/[:/]/).at(-1) ?? '';
   if (name === '' || sourceKeyId.endsWith('aws/s3')) return 'aws/s3';
-  if (kmsKeys.has(name)) return name;
+  // Unlike an ARN of AWS, MinIO's names no foreign account, so clients keep getting it.
+  const id = sourceKeyId === `arn:aws:kms:${name}` ? sourceKeyId : name;
+  if (kmsKeys.has(name)) return id;
   const request = { headers: { 'content-type': 'application/json' }, body: Buffer.from('{}') };
   await target.send('PUT', { path: `v1/kms/keys/${name}`, ...request }).catch(ignoreStatus(409));
   kmsKeys.add(name);
-  return name;
+  return id;
 }
