@@ -1,6 +1,6 @@
 /**
- * Creates the policies, groups, users and service accounts of an IAM export. It never changes an existing one, so it
- * can be repeated, and no user gets more permissions than in MinIO.
+ * Creates the policies, groups, users and service accounts of an IAM export. It changes no existing one except its
+ * own placeholders, so it can be repeated, and no user gets more permissions than in MinIO.
  *
  * Each entry is decided from the export and the cluster alone, so that the pages need no state between them.
  */
@@ -14,7 +14,7 @@ import { changePolicies } from '../../../iam/identity/groups.ts';
 import { USER_NAME, validateCredential, type Credential } from '../../../iam/identity/identities.ts';
 import { pickAttributes, validateAttributes } from '../../../iam/identity/key-attributes.ts';
 import { RECORD_NAME } from '../../../common/domain/identity-names.ts';
-import { BUILT_IN_POLICIES } from '../../../iam/identity/policies.ts';
+import { BUILT_IN_POLICIES, getPolicyVersion } from '../../../iam/identity/policies.ts';
 import { changeGroups, encodeAccess, parseUserRecord, type UserDefinition } from '../../../iam/identity/user-record.ts';
 import { createRootStandIn, isEmptyPolicy, NO_PERMISSIONS, parseExpiration, ROOT_STAND_IN } from './accounts.ts';
 import type { AdminServices } from './admin-call.ts';
@@ -179,6 +179,11 @@ export class IamImport {
     const create = (): Promise<unknown> => policies.save({ name, document }, 'create');
     const base = { name, hasDeny, policy: parseStoredIdentityPolicy(document) };
     if (existing === null) return { ...base, outcome: 'created', problems, create };
+    // A placeholder under the name of a renamed built-in policy stands for another policy.
+    if (existing.document === PLACEHOLDER && builtIn === undefined) {
+      const replace = (): Promise<unknown> => policies.saveIfUnchanged({ name, document }, getPolicyVersion(existing));
+      return { ...base, outcome: 'created', problems, create: replace };
+    }
     const isSame = canonicalizePolicy(existing.document) === canonicalizePolicy(document);
     return { ...base, ...(isSame ? { outcome: 'unchanged', problems } : conflict('policy')) };
   }

@@ -232,6 +232,17 @@ test('a policy whose Deny is not imported denies everything to the OpenID tokens
   expect(await tryObject('anna')).toBe(403);
 });
 
+test('a corrected policy replaces its placeholder, but a renamed built-in policy does not', async () => {
+  await runImport({ policies: { fixed: UNSUPPORTED_DENY, 'minio-readwrite': UNSUPPORTED_DENY } });
+  const policies = { fixed: createPolicy(READ), readwrite: createPolicy(READ) };
+  expect(await runImport({ policies, users: ANNA, user_mappings: { anna: { policy: 'fixed' } } })).toEqual({
+    'policy fixed': 'created',
+    'policy readwrite': 'conflict with problems',
+    'user anna': 'created',
+  });
+  expect(await tryObject('anna')).toBe(200);
+});
+
 test('an interrupted import is completed', async () => {
   await api.identities.saveUser({ name: 'anna', grants: [], mayCreateBuckets: false, roles: [] }, 'create');
   expect(await runImport({ users: ANNA })).toEqual({ 'user anna': 'created' });
