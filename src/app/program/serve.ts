@@ -199,6 +199,7 @@ export async function serve(
   const provisioning = { services, hasSecret: secret !== null, whenRestored, dropSecondSecret, migrateToken };
   const onProvisioned = (): void => {
     state.isProvisioned = true;
+    supervisor?.reportProvisioned();
     if (supervisor === null && state.drainReason === null) notifySystemd('READY', log);
   };
   startBackgroundWork(settings, node, { ...provisioning, onProvisioned, refuse, minio }, { scope, log });

@@ -79,6 +79,11 @@ export class SupervisorLink implements Supervision {
     return isSameToken(String(headers[PROXY_TOKEN_HEADER]), this.#proxyToken);
   }
 
+  /** Until the supervisor knows, it also routes to nodes that are not ready, and MinIO's health checks alternate. */
+  reportProvisioned(): void {
+    this.#report();
+  }
+
   reportTermination(termination: NodeTermination): void {
     if (termination.kind === 'left') this.#finish('left', 'its node left the cluster. Remove it from --data-dir');
     else if (termination.kind === 'stopped') this.#finish('closed', 'the node is stopping');

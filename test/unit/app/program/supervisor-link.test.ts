@@ -1,0 +1,19 @@
+import { expect, test } from '@jest/globals';
+import type { NodeReport } from '../../../../src/app/program/drives/drive-state.ts';
+import { SupervisorLink, type SupervisedNode } from '../../../../src/app/program/drives/supervisor-link.ts';
+import { TaskScope } from '../../../../src/common/pacing/task-scope.ts';
+import { silentLog } from '../../../support/silent-log.ts';
+import { createTestClock } from '../../storage/test-disk.ts';
+
+test('a provisioned node reports that it is ready without waiting for the next heartbeat', () => {
+  const reports: NodeReport[] = [];
+  const send = (report: NodeReport): void => void reports.push(report);
+  const link = Reflect.construct(SupervisorLink, [{ minio: {} }, send]) as SupervisorLink;
+  const node = { readiness: () => ({ isOk: true, reason: '' }) };
+  const state = { node, blockedReason: null, drainReason: null, maintenanceReason: null, isProvisioned: false };
+  const servers = { gateway: { drain: () => undefined }, ports: {} };
+  link.attach({ scope: new TaskScope(createTestClock(), silentLog), state, servers } as unknown as SupervisedNode);
+  state.isProvisioned = true;
+  link.reportProvisioned();
+  expect(reports.at(-1)).toMatchObject({ state: 'ready', isProvisioned: true });
+});
