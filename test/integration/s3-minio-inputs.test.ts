@@ -108,6 +108,17 @@ describe('headers and parameters', () => {
     expect(await upload('denied', 'OFF')).toEqual([403, 403]);
   });
 
+  test('an upload with empty options needs only s3:PutObject, but an empty retention is an error', async () => {
+    const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
+    await putPolicy(bucket, { Action: 's3:PutObject' });
+    const names = ['object-lock-legal-hold', 'tagging', 'acl', 'grant-read'];
+    const headers = Object.fromEntries(names.map((name) => [`x-amz-${name}`, '']));
+    expect(await getStatus('PUT', `${bucket}/b`, headers)).toBe(200);
+    expect(await getStatus('POST', `${bucket}/b?uploads`, headers)).toBe(200);
+    const retention = { 'x-amz-object-lock-mode': '', 'x-amz-object-lock-retain-until-date': '' };
+    expect((await gateway.send('PUT', `${bucket}/b`, { headers: retention })).code).toBe('InvalidArgument');
+  });
+
   test('a policy sees a lower-case lock mode in upper case', async () => {
     const bucket = await createBucket({ 'x-amz-bucket-object-lock-enabled': 'true' });
     const Condition = { StringEquals: { 's3:object-lock-mode': 'COMPLIANCE' } };

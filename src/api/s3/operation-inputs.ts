@@ -63,8 +63,8 @@ const SELECTORS = new InputSet(['content-range', 'x-amz-copy-source*', '?version
 const MINIO_EXTENSIONS = new InputSet(['x-minio-*', '?lambdaArn', '?replication-*', '?minio-*', '?qos*']);
 
 /**
- * Inputs whose empty value means the default. It excludes those that protect data, such as If-Match on a write, Object
- * Lock and encryption: there, an empty value is more likely a client's unset variable than a wish for no protection.
+ * Inputs whose empty value means the default. It excludes those that protect data, such as If-Match on a write,
+ * retention and encryption: there, an empty value is more likely an unset variable than a wish for no protection.
  */
 const OPTIONAL_VALUES = new InputSet([
   ...['?encoding-type', '?partNumber', '?versionId', 'range', 'x-amz-copy-source-range', 'x-amz-mp-object-size'],
@@ -72,7 +72,7 @@ const OPTIONAL_VALUES = new InputSet([
   ...['x-amz-expected-bucket-owner', 'x-amz-source-expected-bucket-owner', 'x-amz-object-ownership'],
   ...['x-amz-metadata-directive', 'x-amz-tagging-directive', 'x-amz-storage-class', 'x-amz-checksum-*'],
   ...['x-amz-website-redirect-location', 'x-amz-bucket-namespace', ENCRYPTION_CONTEXT],
-  ...['if-unmodified-since', 'x-amz-copy-source-if-unmodified-since'],
+  ...['if-unmodified-since', 'x-amz-copy-source-if-unmodified-since', 'x-amz-object-lock-legal-hold'],
 ]);
 
 /** MinIO ignores the case of these values. They are normalized here, so that policy conditions see the same value. */
