@@ -1,6 +1,7 @@
 /** Reads and writes the files that the drive supervisor keeps at the top of each data directory. */
 import * as fs from 'node:fs/promises';
 import * as path from 'node:path';
+import { CONFIRMATION_FILE } from '../../common/domain/drive-confirmation.ts';
 import { getErrnoCode } from './error-code.ts';
 import { isNodeDirectory, isWithinDirectory } from './file-walk.ts';
 import { NodeDisk } from './node-disk.ts';
@@ -8,8 +9,6 @@ import { NodeLocalFiles } from './node-local-files.ts';
 import { retryOnResourceShortage } from './resource-shortage.ts';
 
 export const MANIFEST_FILE = 'drives.json';
-/** Created by the operator to confirm that an empty directory is the intended drive. */
-export const CONFIRMATION_FILE = 'new-drive';
 export const SECRET_FILE = 'cluster-secret';
 /** In a data directory of `dht server` whose node has left the cluster. */
 const DECOMMISSIONED_FILE = 'decommissioned';

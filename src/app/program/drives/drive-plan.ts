@@ -13,7 +13,8 @@ import type { NodeSettings } from '../../config/settings.ts';
 import { parseAddress } from '../../../common/domain/node-address.ts';
 import { getNodeDirectory } from '../../../node/lifecycle/node-storage.ts';
 import { parseClusterSecret } from '../../../platform/runtime/cluster-secret.ts';
-import { CONFIRMATION_FILE, MANIFEST_FILE, type DriveContents } from '../../../platform/runtime/drive-files.ts';
+import { CONFIRMATION_FILE } from '../../../common/domain/drive-confirmation.ts';
+import { MANIFEST_FILE, type DriveContents } from '../../../platform/runtime/drive-files.ts';
 
 const MIN_INDEX_MIB = 16;
 const MAX_PORT = 65_535;

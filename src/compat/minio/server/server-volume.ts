@@ -1,5 +1,6 @@
 /** Inspects the directory of `dht server`, so that the node never starts empty beside data that it cannot serve. */
 import { posix } from 'node:path';
+import { CONFIRMATION_FILE } from '../../../common/domain/drive-confirmation.ts';
 import { DhtError } from '../../../common/domain/error-catalog.ts';
 import { isBucketName } from '../../../model/buckets/bucket.ts';
 import { GUIDE, IMPORT_COMMAND } from './server-error.ts';
@@ -34,6 +35,7 @@ export async function inspectVolume(files: ServerFiles, directory: string): Prom
   if (node === null) await rejectNestedVolume((path) => files.isDirectory(path), directory);
   const entries: Record<EntryKind, string[]> = { bucket: [], 'invalid-name': [], file: [], data: [] };
   for (const name of names.filter(isVisibleEntry)) entries[await classifyEntry(files, directory, name)].push(name);
+  entries.file = entries.file.filter((name) => name !== CONFIRMATION_FILE);
   // A stray file must not keep a node from serving the data that it already has.
   if (entries.data.length > 0 && node === null)
     rejectVolume(

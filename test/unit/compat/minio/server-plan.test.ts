@@ -457,6 +457,10 @@ describe('the volume', () => {
     expect([settings.buckets, warnings]).toEqual([[], [expect.stringContaining('in /data: photos, unreadable')]]);
   });
 
+  test('has no warning for the file that confirms a new drive', async () => {
+    expect((await plan('/data', {}, { '/data/new-drive': '' })).warnings).toEqual([]);
+  });
+
   test('determines the name of the node, whatever the address', async () => {
     expect((await plan('/data --address :9100', {}, USED_VOLUME)).settings.port).toBe(7400);
     await expect(plan('/data', { DHT_PORT: '7401' }, USED_VOLUME)).rejects.toThrow(
