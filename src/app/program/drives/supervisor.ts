@@ -318,7 +318,7 @@ export class Supervisor implements EnrollingDrives {
     return mayGenerate ? generateClusterSecret(this.#deps.random) : null;
   }
 
-  /** Clients would reach the clusters in turn. A misplaced drive without its quorum never serves, and so fails alone. */
+  /** Clients would reach the clusters in turn. A misplaced drive without a quorum never serves, so it fails alone. */
   #exitIfClustersDiffer(): void {
     const [first, ...others] = this.#drives.filter(({ servedClusterId }) => servedClusterId !== null);
     const other = others.find(({ servedClusterId }) => servedClusterId !== first?.servedClusterId);
