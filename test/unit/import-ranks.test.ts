@@ -215,7 +215,6 @@ const PACKAGE_USERS: Readonly<Record<string, readonly Module[]>> = {
     'api',
   ],
   pino: ['runtime'],
-  piscina: ['runtime'],
   'prom-client': ['metrics'],
   sax: ['api', 's3Client'],
   undici: ['runtime'],

@@ -320,9 +320,9 @@ export const settingsSchema = z.object({
   }),
   hashThreads: setting(integer(0, 64), null, {
     help:
-      'Maximum worker threads that hash uploads of 4 MiB or more. They start on demand and exit when idle. With 0, ' +
-      'the main thread hashes everything, which suits a machine that has no more cores than nodes.',
-    defaultText: 'two less than the number of cores, at most 2',
+      'Maximum worker threads that hash uploads above 128 KiB. They start under load and exit when idle. With 0, ' +
+      'the main thread hashes everything.',
+    defaultText: 'one less than the cores per node of this host, rounded up, at most 2',
   }),
   indexMemory: setting(integer(16, 99_999_999, 'MIB'), null, {
     help:

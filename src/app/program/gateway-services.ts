@@ -4,6 +4,7 @@ import type { NodeSettings } from '../config/settings.ts';
 import { openCollections, type Collections } from '../../documents/collections.ts';
 import { Documents } from '../../documents/documents.ts';
 import { DhtError, type ErrorCode } from '../../common/domain/error-catalog.ts';
+import { isSameHost } from '../../common/domain/node-address.ts';
 import type { Registers } from '../../common/domain/register-update.ts';
 import type { AuditLog } from '../../api/http/audit-log.ts';
 import { RequestHistory } from '../../api/http/request-history.ts';
@@ -36,7 +37,7 @@ import type { WebhookDefinition } from '../../common/domain/webhook.ts';
 import { NO_CONFIRMED_TIME, replaceWallTime, type ClusterTime } from '../../common/ports/cluster-time.ts';
 import { ObjectModel, type ObjectModelDeps } from '../../model/object-model.ts';
 import { type ClusterSecret, deriveWrappingKey } from '../../platform/runtime/cluster-secret.ts';
-import { DigestWorkerPool } from '../../platform/runtime/digest-worker-pool.ts';
+import { DigestWorkerPool, getDefaultThreadCount } from '../../platform/runtime/digest-worker-pool.ts';
 import { NodeHttpClient } from '../../platform/runtime/node-http-client.ts';
 import { getNodeAccess } from './node-access.ts';
 import { createOidcProviders } from './oidc-providers.ts';
@@ -151,7 +152,9 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
       bucketDefaults: deps.bucketDefaults,
       dropsLeadingSlash: deps.dropsLeadingSlash ?? false,
       ciphers,
-      digestWorkers: new DigestWorkerPool(log, { threadsMax: settings.hashThreads }),
+      digestWorkers: new DigestWorkerPool(log, {
+        getThreadsMax: () => settings.hashThreads ?? getDefaultThreadCount(countNodesOnHost(startedNode())),
+      }),
       onLifecycleAction: (action) => audit?.recordLifecycleAction(action),
     },
     { ...createJobsOptions(settings.lifecycleDay * 1000), maxBacklogEvents: settings.eventBacklogLimit },
@@ -255,6 +258,12 @@ export function createGatewayServices(settings: NodeSettings, deps: GatewayServi
     findAccessKey,
     sessions,
   };
+}
+
+/** Counts the members that share the node's cores, such as those of other drives, including the node itself. */
+function countNodesOnHost(node: DhtNode | null): number {
+  const names = node?.getMemberNames();
+  return names?.all.filter((name) => isSameHost(name, names.self)).length ?? 1;
 }
 
 /**

@@ -39,6 +39,12 @@ function normalizeAddress(text: string): string {
   return formatAddress({ host: host === '127.0.0.1' ? 'localhost' : host, port: address.port });
 }
 
+/** Whether two `host:port` strings name the same host. All loopback addresses do. Does not resolve DNS names. */
+export function isSameHost(a: string, b: string): boolean {
+  const [hostA = a, hostB = b] = [a, b].map((text) => parseAddress(normalizeAddress(text))?.host);
+  return hostA === hostB || (isLoopback(hostA) && isLoopback(hostB));
+}
+
 /** Whether a listener on this host accepts connections on every interface. */
 export function isWildcardHost(host: string): boolean {
   return host === '::' || host === '0.0.0.0';

@@ -11,14 +11,14 @@ export interface DigestStream {
   update(bytes: Uint8Array): Promise<void>;
   /** @throws DhtError DHT_ERR_INTERNAL if the worker failed or the stream was closed. */
   finish(): Promise<Digests>;
-  /** Frees the stream's buffers and its slot in the worker. Must be called, whether or not the stream finished. */
+  /** Frees the stream's state in the worker. Must be called, whether or not the stream finished. */
   close(): void;
 }
 
 export interface DigestWorkers {
   /**
    * @param size - Length of the body in bytes.
-   * @returns Null if the caller should hash in place, because the body is small or no worker is available.
+   * @returns Null if the caller should hash in place, because no worker runs and the load does not justify one.
    */
   open(algorithms: readonly DigestAlgorithm[], size: number): DigestStream | null;
 }

@@ -1,25 +1,49 @@
-/** Entry point of the threads of digest-worker-pool.ts. */
-import type { MessagePort } from 'node:worker_threads';
+/** Entry point of the threads of digest-thread.ts. */
+import { parentPort } from 'node:worker_threads';
 import type { DigestAlgorithm, Digests } from '../../common/domain/digests.ts';
 import { DigestSet } from '../../common/encoding/digest-set.ts';
 
-export interface DigestTask {
+/** The next bytes of one stream. */
+export interface Segment {
+  readonly streamId: number;
   readonly algorithms: readonly DigestAlgorithm[];
-  /** Receives each batch of the body and sends it back once it is hashed. Null marks the end of the body. */
-  readonly port: MessagePort;
+  readonly length: number;
+  readonly isLast: boolean;
 }
 
-export function digestStream({ algorithms, port }: DigestTask): Promise<Digests> {
-  const digests = new DigestSet(algorithms);
-  return new Promise((resolve, reject) => {
-    const hashBatch = (batch: Uint8Array<ArrayBuffer> | null): void => {
-      if (batch === null) return resolve(digests.finish());
-      digests.update(batch);
-      port.postMessage(batch, [batch.buffer]);
-    };
-    // Node delivers up to 1,000 messages from one port before it serves the next, including those that arrive
-    // meanwhile. Hashing in the listener would let one fast upload starve the others on this thread.
-    port.on('message', (batch: Uint8Array<ArrayBuffer> | null) => setImmediate(hashBatch, batch));
-    port.on('messageerror', reject);
-  });
+export interface Batch {
+  /** Starts with the bytes of all segments, in order. */
+  readonly buffer: ArrayBuffer;
+  readonly segments: Segment[];
 }
+
+export interface BatchReply {
+  /** The batch's buffer, for reuse. */
+  readonly buffer: ArrayBuffer;
+  /** The streams whose last segment was in the batch. */
+  readonly results: readonly (readonly [streamId: number, digests: Digests])[];
+}
+
+const streams = new Map<number, DigestSet>();
+
+parentPort?.on('message', ({ buffer, segments }: Batch) => {
+  const results: [number, Digests][] = [];
+  let offset = 0;
+  for (const { streamId, algorithms, length, isLast } of segments) {
+    const digests = streams.get(streamId) ?? new DigestSet(algorithms);
+    digests.update(new Uint8Array(buffer, offset, length));
+    offset += length;
+    if (isLast) {
+      streams.delete(streamId);
+      results.push([streamId, digests.finish()]);
+    } else {
+      streams.set(streamId, digests);
+    }
+  }
+  parentPort?.postMessage({ buffer, results } satisfies BatchReply, [buffer]);
+});
+
+// Skipping a batch would yield wrong digests.
+parentPort?.on('messageerror', (error) => {
+  throw error;
+});

@@ -6,13 +6,14 @@ import { DigestSet } from '../../../../src/common/encoding/digest-set.ts';
 import type { DigestStream } from '../../../../src/common/ports/digest-workers.ts';
 import {
   DigestWorkerPool,
-  MIN_WORKER_BODY_BYTES,
-  STREAMS_PER_THREAD,
+  getDefaultThreadCount,
+  THREAD_START_BYTES,
   type DigestWorkerPoolOptions,
 } from '../../../../src/platform/runtime/digest-worker-pool.ts';
 import { RecordingLog } from '../../../support/recording-log.ts';
 
-const BODY = randomBytes(MIN_WORKER_BODY_BYTES + 12_345);
+/** More than a thread buffers. */
+const BODY = randomBytes(4 * 2 ** 20 + 12_345);
 const FAILURE = { code: 'DHT_ERR_INTERNAL' };
 
 let pool: DigestWorkerPool;
@@ -22,11 +23,11 @@ afterEach(() => pool.stop());
 
 function createPool(options: Partial<DigestWorkerPoolOptions> = {}): void {
   log = new RecordingLog();
-  pool = new DigestWorkerPool(log, { threadsMax: 1, ...options });
+  pool = new DigestWorkerPool(log, { getThreadsMax: () => 1, ...options });
 }
 
 function open(): DigestStream {
-  const stream = pool.open(DIGEST_ALGORITHMS, BODY.length);
+  const stream = pool.open(DIGEST_ALGORITHMS, THREAD_START_BYTES);
   if (stream === null) throw new Error('Expected a worker stream.');
   return stream;
 }
@@ -46,23 +47,68 @@ function hashInPlace(bytes: Buffer): Digests {
 }
 
 async function waitForThreads(count: number): Promise<void> {
-  while ((await pool.countThreads()) !== count) await sleep(5);
+  while (pool.threadCount !== count) await sleep(5);
 }
 
 test('concurrent streams get the same digests as in place', async () => {
-  createPool({ threadsMax: 2 });
+  createPool({ getThreadsMax: () => 2 });
   const bodies = [BODY, BODY.subarray(1, 2 ** 20 + 1), BODY.subarray(0, 1), Buffer.alloc(0)];
   const digests = await Promise.all(bodies.map((bytes) => hashInWorker(open(), bytes)));
   expect(digests).toEqual(bodies.map(hashInPlace));
-  expect(await pool.countThreads()).toBe(2);
+  expect(pool.threadCount).toBe(2);
 });
 
-test('starts no thread for a small body, or if workers are disabled', async () => {
+test('streams that share a batch get their own digests, also next to an aborted one', async () => {
   createPool();
-  expect(pool.open(['MD5'], MIN_WORKER_BODY_BYTES - 1)).toBeNull();
-  expect(await pool.countThreads()).toBe(0);
-  createPool({ threadsMax: 0 });
-  expect(pool.open(['MD5'], BODY.length)).toBeNull();
+  const aborted = open();
+  await aborted.update(BODY.subarray(0, 1000));
+  const bodies = Array.from({ length: 20 }, (_, i) => BODY.subarray(i, i + 100 * i));
+  const digests = Promise.all(bodies.map((bytes) => hashInWorker(open(), bytes, 7)));
+  aborted.close();
+  expect(await digests).toEqual(bodies.map(hashInPlace));
+});
+
+test('a thread starts only under load, and then takes bodies of any size', () => {
+  createPool({ getThreadsMax: () => 2, idleTimeoutMs: 60_000 });
+  const opened = [1, 2, 3, 4].map(() => pool.open(['MD5'], THREAD_START_BYTES / 4) !== null);
+  expect(opened).toEqual([false, false, false, true]);
+  expect(pool.open(['MD5'], 1)).not.toBeNull();
+  expect(pool.threadCount).toBe(1);
+});
+
+test('occasional bodies start no thread', async () => {
+  createPool({ idleTimeoutMs: 1 });
+  pool.open(['MD5'], THREAD_START_BYTES - 1);
+  await sleep(5);
+  expect(pool.open(['MD5'], THREAD_START_BYTES - 1)).toBeNull();
+});
+
+test('starts no thread if workers are disabled', () => {
+  createPool({ getThreadsMax: () => 0 });
+  expect(pool.open(['MD5'], THREAD_START_BYTES)).toBeNull();
+});
+
+test.each([
+  [1, 1, 0],
+  [1, 2, 1],
+  [1, 16, 2],
+  [3, 2, 0],
+  [4, 4, 0],
+  [3, 4, 1],
+])('%d nodes on %d cores get %d threads each by default', (nodeCount, coreCount, expected) => {
+  createPool();
+  expect(getDefaultThreadCount(nodeCount, coreCount)).toBe(expected);
+});
+
+test('a long stream does not starve a short one', async () => {
+  createPool();
+  const long = open();
+  let isShortDone = false;
+  const short = hashInWorker(open(), BODY.subarray(0, 2 ** 20)).then(() => (isShortDone = true));
+  const hasShortFinished = (): boolean => isShortDone;
+  for (let i = 0; i < 100 && !hasShortFinished(); i++) await long.update(BODY.subarray(0, 2 ** 18));
+  expect(isShortDone).toBe(true);
+  await short;
 });
 
 test('an update waits while the worker is behind, and fails if the stream closes', async () => {
@@ -74,10 +120,9 @@ test('an update waits while the worker is behind, and fails if the stream closes
   await expect(stream.finish()).rejects.toMatchObject(FAILURE);
 });
 
-test('aborted streams free their slots, and the idle thread exits until it is needed again', async () => {
+test('a thread whose streams were aborted exits until it is needed again', async () => {
   createPool({ idleTimeoutMs: 1 });
-  const streams = Array.from({ length: STREAMS_PER_THREAD }, open);
-  expect(pool.open(['MD5'], BODY.length)).toBeNull();
+  const streams = Array.from({ length: 3 }, open);
   streams[0]?.close();
   await streams[1]?.update(BODY);
   for (const stream of streams) stream.close();
@@ -94,7 +139,7 @@ test.each([
   const [active, idle] = [open(), open()];
   await expect(hashInWorker(active, BODY)).rejects.toMatchObject(FAILURE);
   await expect(idle.finish()).rejects.toMatchObject(FAILURE);
-  expect(pool.open(['MD5'], BODY.length)).toBeNull();
+  expect(pool.open(['MD5'], THREAD_START_BYTES)).toBeNull();
   expect(log.lines.map(({ level }) => level)).toEqual(['error']);
 });
 
