@@ -50,9 +50,11 @@ export function buildSignedHeaders(
     readonly body?: Uint8Array | string;
     /** Additional headers to sign, with lower-case names. */
     readonly headers?: Readonly<Record<string, string>>;
+    /** Defaults to the current time. */
+    readonly date?: Date;
   },
 ): Readonly<Record<string, string>> {
-  const { timestamp, scope, key } = deriveSigningKey(secret);
+  const { timestamp, scope, key } = deriveSigningKey(secret, request.date);
   const headers = {
     host: request.host,
     'x-amz-content-sha256': hash('sha256', request.body ?? '', 'hex'),
@@ -71,12 +73,15 @@ export function buildSignedHeaders(
   };
 }
 
-function deriveSigningKey(secret: string): {
+function deriveSigningKey(
+  secret: string,
+  date = new Date(),
+): {
   readonly timestamp: string;
   readonly scope: string;
   readonly key: Buffer;
 } {
-  const timestamp = new Date().toISOString().replace(/[-:]|\.\d{3}/g, '');
+  const timestamp = date.toISOString().replace(/[-:]|\.\d{3}/g, '');
   const scope = `${timestamp.slice(0, 8)}/${REGION}/s3/aws4_request`;
   if (lastSigningKey?.secret !== secret || lastSigningKey.scope !== scope)
     lastSigningKey = { secret, scope, key: scope.split('/').reduce(hmac, Buffer.from(`AWS4${secret}`)) };

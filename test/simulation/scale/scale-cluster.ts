@@ -3,8 +3,11 @@ import { DEFAULT_SETTINGS } from '../../../src/app/config/settings.ts';
 import { createGatewayServices, type GatewayServices } from '../../../src/app/program/gateway-services.ts';
 import { startBackgroundWork } from '../../../src/app/program/serve.ts';
 import { assertDefined } from '../../../src/common/domain/assert.ts';
+import type { ErasureCode } from '../../../src/common/domain/erasure-code.ts';
 import { PROTOCOL_VERSIONS } from '../../../src/common/domain/protocol-versions.ts';
 import { ALL_RULES } from '../../../src/common/domain/rules.ts';
+import type { Clock } from '../../../src/common/ports/clock.ts';
+import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { parseClusterSecret } from '../../../src/platform/runtime/cluster-secret.ts';
@@ -17,6 +20,7 @@ import { SimLog } from '../harness/sim-log.ts';
 import { SIM_METER } from '../harness/sim-meter.ts';
 import { HEALTHY_NETWORK, SimNetwork } from '../harness/sim-network.ts';
 import type { StartInstance } from '../harness/sim-node.ts';
+import { toRingOptions } from '../harness/sim-tuning.ts';
 import { Simulation } from '../harness/simulation.ts';
 import { TrafficCounter } from './traffic.ts';
 
@@ -27,7 +31,9 @@ const ANTI_ENTROPY_INTERVAL_MS = IDLE_PERIOD_MS / 1.25;
 const QUIESCE_TIMEOUT_MS = 60_000;
 const QUIESCE_POLL_MS = 5;
 
-const SETTINGS = { ...DEFAULT_SETTINGS, rootAccessKey: 'root', rootSecretKey: 'root-secret-key' };
+export const ROOT_KEY = { id: 'root', secret: 'root-secret-key' };
+/** Hash threads would run outside the simulation. */
+const SETTINGS = { ...DEFAULT_SETTINGS, rootAccessKey: ROOT_KEY.id, rootSecretKey: ROOT_KEY.secret, hashThreads: 0 };
 const CLUSTER_SECRET = parseClusterSecret('5f0c7a1e9b3d48c6a2e4f8071d6b93ca');
 const SILENT_LOG = new SimLog(() => undefined, {});
 
@@ -38,10 +44,22 @@ export interface ScaleNode {
   readonly gate: ProcessGate;
 }
 
+export interface ScaleOptions {
+  /** Defaults to three copies. */
+  readonly code?: ErasureCode | null;
+  /** Wraps the clock of each node and of its services. */
+  readonly wrapClock?: (clock: Clock) => Clock;
+  readonly wrapDisk?: (disk: Disk) => Disk;
+}
+
 /** Bootstraps a cluster and runs `steps` on it. @throws Error if the simulation fails. */
-export async function runAtScale<T>(nodeCount: number, steps: (cluster: ScaleCluster) => Promise<T>): Promise<T> {
+export async function runAtScale<T>(
+  nodeCount: number,
+  steps: (cluster: ScaleCluster) => Promise<T>,
+  options: ScaleOptions = {},
+): Promise<T> {
   const sim = new Simulation({ seed: 1, linesMax: 0, durationMsMax: 3_600_000, eventsMax: Infinity });
-  const cluster = new ScaleCluster(sim);
+  const cluster = new ScaleCluster(sim, options);
   const results: T[] = [];
   const { violations } = await sim.run(async () => {
     await cluster.bootstrap(nodeCount);
@@ -53,18 +71,22 @@ export async function runAtScale<T>(nodeCount: number, steps: (cluster: ScaleClu
 
 export class ScaleCluster {
   readonly sim: Simulation;
+  readonly network: SimNetwork;
   /** The initial nodes. */
   readonly nodes: ScaleNode[] = [];
   readonly #cluster: SimCluster;
+  readonly #options: ScaleOptions;
   #counter: TrafficCounter | null = null;
 
-  constructor(sim: Simulation) {
+  constructor(sim: Simulation, options: ScaleOptions) {
     const network = new SimNetwork({ clock: sim.clock, random: sim.random.fork('network') }, HEALTHY_NETWORK);
     network.watchFrames((from, to, frame) => this.#counter?.record(from, to, frame));
     const latencies = { syncLatency: { minMs: 1, maxMs: 1 }, otherLatency: { minMs: 0, maxMs: 0 } };
     const disk = { capacityBytes: 2 ** 34, ...latencies };
     this.sim = sim;
-    this.#cluster = new SimCluster({ sim, network, startInstance: createStartInstance() }, { disk });
+    this.network = network;
+    this.#options = options;
+    this.#cluster = new SimCluster({ sim, network, startInstance: createStartInstance(options) }, { disk });
     this.#cluster.stopChecks();
   }
 
@@ -117,7 +139,8 @@ export class ScaleCluster {
 
   #createServices(node: DhtNode): ScaleNode {
     const gate = new ProcessGate(this.sim.clock);
-    const clock = new ProcessClock(this.sim.clock, gate, { skewMs: 0 });
+    const processClock = new ProcessClock(this.sim.clock, gate, { skewMs: 0 });
+    const clock = this.#options.wrapClock?.(processClock) ?? processClock;
     const services = createGatewayServices(SETTINGS, {
       node: () => node,
       isInMaintenance: () => false,
@@ -138,11 +161,15 @@ export class ScaleCluster {
   }
 }
 
-function createStartInstance(): StartInstance {
-  const { keyBits, replicas, tokens, candidates, outAfter } = SETTINGS;
+function createStartInstance({
+  code = null,
+  wrapClock = (clock) => clock,
+  wrapDisk = (disk) => disk,
+}: ScaleOptions): StartInstance {
+  const { keyBits, tokens, candidates, outAfter } = SETTINGS;
   const { store, antiEntropy } = NODE_TUNING;
   const startInstance = createDhtInstance({
-    ring: { keyBits, replicas, tokensPerNode: tokens, candidatesPerToken: candidates },
+    ring: { keyBits, ...toRingOptions(code), tokensPerNode: tokens, candidatesPerToken: candidates },
     tuning: {
       ...NODE_TUNING,
       antiEntropy: { ...antiEntropy, intervalMs: ANTI_ENTROPY_INTERVAL_MS },
@@ -159,5 +186,8 @@ function createStartInstance(): StartInstance {
   });
   // SimNode appends the names of all other nodes to the seeds.
   return (adapters, config) =>
-    startInstance(adapters, { ...config, seeds: config.seeds.slice(0, config.bootstrapExpect) });
+    startInstance(
+      { ...adapters, clock: wrapClock(adapters.clock), disk: wrapDisk(adapters.disk) },
+      { ...config, seeds: config.seeds.slice(0, config.bootstrapExpect) },
+    );
 }

@@ -1,0 +1,35 @@
+/** Holds the costs of S3 requests to budgets.txt. docs/reference/performance.md explains the table. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { expect, test } from '@jest/globals';
+import { formatTable, listChanges } from './budget-table.ts';
+import { measureCosts, type Costs } from './measure-costs.ts';
+
+const TABLE_PATH = path.join(import.meta.dirname, 'budgets.txt');
+const UPDATE_COMMAND = 'UPDATE_BUDGETS=1 npm run jest -- test/simulation/budgets';
+const CLUSTERS = [
+  { label: '1 node', nodeCount: 1, code: null },
+  { label: '3 copies', nodeCount: 3, code: null },
+  { label: 'Code 2+1', nodeCount: 3, code: { dataShards: 2, parityShards: 1 } },
+];
+
+test('each request costs exactly its budget', async () => {
+  const costs = new Map<string, Map<string, Costs>>();
+  for (const { label, nodeCount, code } of CLUSTERS) costs.set(label, await measureCosts(nodeCount, code));
+  const table = formatTable(costs);
+  if (process.env['UPDATE_BUDGETS'] === '1') writeFileSync(TABLE_PATH, table);
+  const changes = listChanges(readFileSync(TABLE_PATH, 'utf8'), table);
+  if (changes.length > 0)
+    throw new Error(`Costs have changed:\n\n${changes.join('\n')}\n\n${table}\nIf intended, run: ${UPDATE_COMMAND}`);
+});
+
+test('a failure names each changed, new and removed cost', () => {
+  const before = ['1 node  PUT 4K  GET 4K', '  syncs  2  -', '    sync  1  -', '    syncDirectory  1  -'];
+  const after = ['1 node  PUT 4K  GET 4K', '  syncs  2  1', '    sync  2  1'];
+  expect(listChanges(before.join('\n'), after.join('\n'))).toEqual([
+    '1 node, GET 4K, syncs: 0 -> 1',
+    '1 node, GET 4K, syncs, sync: 0 -> 1',
+    '1 node, PUT 4K, syncs, sync: 1 -> 2',
+    '1 node, PUT 4K, syncs, syncDirectory: 1 -> 0',
+  ]);
+});

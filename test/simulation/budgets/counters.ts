@@ -1,0 +1,66 @@
+/** Counts file calls and copies without any instrumentation in the server's code. */
+import path from 'node:path';
+import { getCallSites } from 'node:util';
+import type { Disk } from '../../../src/common/ports/disk.ts';
+
+type Method = (this: unknown, ...args: unknown[]) => unknown;
+type MeasureCopy = (result: unknown, args: readonly unknown[]) => number;
+
+const SOURCE_DIRECTORY = `${path.resolve(import.meta.dirname, '../../../src')}/`;
+
+const getLength = (bytes: unknown): number => (ArrayBuffer.isView(bytes) ? bytes.byteLength : 0);
+
+/** Constructors, conversions to and from strings, and copies in native code are not covered. */
+const COPY_METHODS: readonly (readonly [owner: object, name: string, measure: MeasureCopy])[] = [
+  [Buffer, 'concat', getLength],
+  [Buffer, 'copyBytesFrom', getLength],
+  [Buffer, 'from', (_, [source]) => getLength(source)],
+  [Buffer.prototype as object, 'copy', Number],
+  [Uint8Array, 'from', getLength],
+  [Uint8Array.prototype, 'set', (_, [source]) => getLength(source)],
+  [Uint8Array.prototype, 'slice', getLength],
+  [ArrayBuffer.prototype, 'slice', (result) => (result as ArrayBuffer).byteLength],
+];
+
+/**
+ * Reports each copy that a file in `src` makes until `run` settles. The simulator's copies are ignored.
+ *
+ * @param onCopy - `file` is relative to `src`.
+ */
+export async function watchCopies<T>(onCopy: (file: string, bytes: number) => void, run: () => Promise<T>): Promise<T> {
+  const restores = COPY_METHODS.map(([owner, name, measure]) => {
+    const original = Reflect.get(owner, name) as Method;
+    const isInherited = !Object.hasOwn(owner, name);
+    const wrapper: Method = function (...args) {
+      const result = original.apply(this, args);
+      const bytes = measure(result, args);
+      const caller = bytes === 0 ? undefined : getCallSites(2, { sourceMap: false })[1]?.scriptName;
+      if (caller?.startsWith(SOURCE_DIRECTORY) === true) onCopy(caller.slice(SOURCE_DIRECTORY.length), bytes);
+      return result;
+    };
+    Reflect.set(owner, name, wrapper);
+    return () => (isInherited ? Reflect.deleteProperty(owner, name) : Reflect.set(owner, name, original));
+  });
+  try {
+    return await run();
+  } finally {
+    for (const restore of restores) restore();
+  }
+}
+
+/** Returns a disk that reports each call of its methods, and of those of the files that it opens. */
+export function watchDisk(disk: Disk, onCall: (method: string) => void): Disk {
+  const watch = <T extends object>(port: T): T =>
+    new Proxy(port, {
+      get: (target, name) => {
+        const member: unknown = Reflect.get(target, name);
+        if (typeof member !== 'function') return member;
+        return (...args: unknown[]) => {
+          onCall(String(name));
+          const result = (member as Method).apply(target, args);
+          return name === 'open' ? (result as Promise<object>).then(watch) : result;
+        };
+      },
+    });
+  return watch(disk);
+}
