@@ -516,6 +516,11 @@ export class LocalStore implements RegisterStore, NodeStateStore {
     return this.#mayNeedRemains() && listPartitionBodies(index, key).some((body) => this.#needsRemains(body));
   }
 
+  mayLackBodies(): boolean {
+    // Whether a shard counts as stored depends on the layout, so no counter covers it.
+    return this.#bodies.hasDamage() || this.#state.index.fileBodies.some(({ count }, k) => count > 0 && k > 1);
+  }
+
   /** Spares a healthy node the scan of an object's versions. */
   #mayNeedRemains(): boolean {
     if (this.#options.rules?.keepLinked === false) return false;

@@ -279,6 +279,8 @@ export interface RegisterStore {
   hasPartialBody(key: ObjectKey, bodyId: BodyId): boolean;
   /** Returns whether a record at the key's ring position, such as another version, has a missing or damaged body. */
   hasDamagedVersion(key: ObjectKey): boolean;
+  /** Returns false only if `hasBody` holds for every accepted record, and no body is coded. Takes constant time. */
+  mayLackBodies(): boolean;
   /** Returns the numbers of the body's shards that this node has kept when it replaced their file (C8). */
   listDisplacedShards(bodyId: BodyId): readonly number[];
   /** Like `readBody`, for one of those shards. */

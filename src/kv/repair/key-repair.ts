@@ -132,10 +132,10 @@ export class KeyRepair {
     return { kind: 'missed-reply', queued: consumedCount };
   }
 
-  /** Queues every accepted record whose body is missing locally, and not known to be lost. */
+  /** Queues every accepted record whose body is missing locally, and not known to be lost. May scan the index. */
   async scanBodies(): Promise<void> {
     const { store, sleeper, lostItems } = this.#deps;
-    if (this.#isScanning) return;
+    if (this.#isScanning || !store.mayLackBodies()) return;
     this.#isScanning = true;
     for (let after: ObjectKey | null = null, isLast = false; !isLast && !this.#isStopped;) {
       const page = store.scan(WHOLE_RING, after, this.#options.scanEntries);

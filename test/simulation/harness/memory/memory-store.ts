@@ -271,6 +271,10 @@ export class MemoryStore implements RepairStore {
     return false;
   }
 
+  mayLackBodies(): boolean {
+    return true;
+  }
+
   listDisplacedShards(): readonly number[] {
     return [];
   }

@@ -1,4 +1,4 @@
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import { assertDefined } from '../../../../src/common/domain/assert.ts';
 import { ZERO_BALLOT, type Ballot } from '../../../../src/common/domain/ballot.ts';
 import { DhtError } from '../../../../src/common/domain/error-catalog.ts';
@@ -80,6 +80,14 @@ describe('key repair', () => {
     expect((await cluster.node(2).store.readBody(KEY, getBodyId(cluster.node(0)), 0, 400))?.bytes.equals(BYTES)).toBe(
       true,
     );
+  });
+
+  test.each([false, true])('scans the index only if a body may be missing: %s', async (mayLackBodies) => {
+    const cluster = createLargeBodyCluster();
+    jest.spyOn(cluster.node(2).store, 'mayLackBodies').mockReturnValue(mayLackBodies);
+    const scan = jest.spyOn(cluster.node(2).store, 'scan');
+    await createKeyRepair(cluster).scanBodies();
+    expect(scan).toHaveBeenCalledTimes(Number(mayLackBodies));
   });
 
   test('retries with backoff until the other replicas are reachable', async () => {
