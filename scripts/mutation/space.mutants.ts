@@ -41,6 +41,11 @@ export const MUTANTS: readonly Mutant[] = [
     [['a body without a key has no references', 'keyless.add(bodyId);', 'continue;']],
   ),
   ...createMutants(
+    'src/storage/index/entry-format.ts',
+    ['test/unit/storage/large-index.test.ts'],
+    [['a search for a body misses its links', 'BODY_TAG_OFFSET = 4', 'BODY_TAG_OFFSET = 8']],
+  ),
+  ...createMutants(
     'src/storage/log/log-maintenance.ts',
     ['test/simulation/cluster/full-volume.test.ts'],
     [['pressure compacts only sparse segments', 'RECLAIM_LIVE_FRACTION = 0.97', 'RECLAIM_LIVE_FRACTION = 0.5']],

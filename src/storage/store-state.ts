@@ -31,7 +31,7 @@ import {
 import { WatermarkMap } from './index/watermark-map.ts';
 import { addDigest, computeRegisterDigest, DIGEST_WORDS, BUCKETS_PER_PAGE, PAGE_COUNT } from './index/hash-tree.ts';
 import { visitIntervals } from './index/hash-intervals.ts';
-import { readEntryIds, visitLogPositions, type IndexEntry } from './index/entry-format.ts';
+import { createBodyFilter, readEntryIds, visitLogPositions, type IndexEntry } from './index/entry-format.ts';
 import { KeyIndex, type ReplacedEntry } from './index/key-index.ts';
 import { computeObjectKey, objectKey } from '../common/domain/hasher.ts';
 import type { AppendResult } from './log/write-ahead-log.ts';
@@ -419,20 +419,22 @@ export class StoreState {
   }
 
   /**
-   * Returns the non-empty bodies of accepted records that match. Scans the index.
-   *
-   * @param isMatch - Gets each body that has no file, and its log position, which is 0 if it is not stored.
+   * Returns the non-empty bodies of accepted records that have no file, and one of these IDs or log positions. `at` is
+   * 0 if the body is not stored. Scans the index.
    */
   findBodiesWithoutFile(
-    isMatch: (bodyId: BodyId, at: number) => boolean,
-  ): readonly { readonly key: ObjectKey; readonly bodyId: BodyId }[] {
-    const bodies: { readonly key: ObjectKey; readonly bodyId: BodyId }[] = [];
+    bodyIds: ReadonlySet<BodyId>,
+    positions: ReadonlySet<number> = new Set(),
+  ): readonly { readonly key: ObjectKey; readonly bodyId: BodyId; readonly at: number }[] {
+    const bodies: { readonly key: ObjectKey; readonly bodyId: BodyId; readonly at: number }[] = [];
+    if (bodyIds.size === 0 && positions.size === 0) return bodies;
+    const mayMatch = createBodyFilter(bodyIds);
     for (let bucket = this.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = this.index.nextBucket(bucket + 1)) {
       const entries = this.index.readBucket(bucket);
-      visitLogPositions(entries, (_recordAt, _recordBytes, bodyAt, bodyBytes, at) => {
-        if (bodyAt === BODY_IN_FILE || bodyBytes === 0) return;
-        const ids = readEntryIds(bucket, entries, at);
-        if (isMatch(ids.bodyId, bodyAt)) bodies.push(ids);
+      visitLogPositions(entries, (_recordAt, _recordBytes, at, bodyBytes, entryAt) => {
+        if (at === BODY_IN_FILE || bodyBytes === 0 || !(positions.has(at) || mayMatch(entries, entryAt))) return;
+        const ids = readEntryIds(bucket, entries, entryAt);
+        if (positions.has(at) || bodyIds.has(ids.bodyId)) bodies.push({ ...ids, at });
       });
     }
     return bodies;

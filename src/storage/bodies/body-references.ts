@@ -4,7 +4,7 @@ import type { Layout } from '../../common/domain/layout.ts';
 import { getKeyPosition, MAX_KEY_BITS, type ObjectKey, type Position } from '../../common/domain/ring-position.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { BUCKET_COUNT } from '../index/bucket-table.ts';
-import { readEntryIds, visitLogPositions } from '../index/entry-format.ts';
+import { createBodyFilter, readEntryIds, visitLogPositions } from '../index/entry-format.ts';
 import type { KeyIndex } from '../index/key-index.ts';
 import type { RegisterStore, UnreferencedBody } from '../register-store.ts';
 
@@ -65,15 +65,17 @@ export async function findReferences(
     references.push(link);
   };
   for (const key of partitions.values()) listPartitionBodies(index, key).forEach(addIfWanted);
+  const mayMatch = createBodyFilter(bodies.map(({ bodyId }) => bodyId));
   let scanned = 0;
   for (let bucket = index.nextBucket(0); bucket < BUCKET_COUNT; bucket = index.nextBucket(bucket + 1)) {
     if (keyless.size === 0) break;
     const entries = index.readBucket(bucket);
     visitLogPositions(entries, (_recordAt, _recordBytes, _bodyAt, _bodyBytes, entryAt) => {
+      scanned++;
+      if (!mayMatch(entries, entryAt)) return;
       const reference = readEntryIds(bucket, entries, entryAt);
       if (keyless.delete(reference.bodyId)) references.push(reference);
       else if (prefixes.size > 0) addIfWanted(reference);
-      scanned++;
     });
     if (scanned < SCAN_BATCH_SIZE) continue;
     scanned = 0;

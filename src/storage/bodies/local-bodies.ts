@@ -585,10 +585,8 @@ export class LocalBodies {
     );
     // A replaced body may also have a staged file, if a delayed sender restarted the transfer.
     for (const bodyId of unreferenced) this.#files.addOrphan(bodyId);
-    const orphans = new Set(unreferenced);
-    const isMissing = (bodyId: BodyId, at: number): boolean => at === 0 && orphans.has(bodyId);
-    for (const { bodyId, key } of orphans.size === 0 ? [] : this.#deps.state.findBodiesWithoutFile(isMissing))
-      this.#files.addOrphan(bodyId, () => !this.#deps.state.isReplaced(key, bodyId));
+    for (const { bodyId, key, at } of this.#deps.state.findBodiesWithoutFile(new Set(unreferenced)))
+      if (at === 0) this.#files.addOrphan(bodyId, () => !this.#deps.state.isReplaced(key, bodyId));
     this.#files.keepUnderPressure(inventory.unexplained);
     this.#files.removeStaged(redundantStaged);
     for (const { sourceId, bodyId, key } of links)
@@ -603,9 +601,8 @@ export class LocalBodies {
       this.#trackIfCorruptShard(key, bodyId);
       this.#deps.onCorruption(`the file of body ${bodyId} is corrupt`, key);
     });
-    const isCorrupt = (bodyId: BodyId, at: number): boolean =>
-      at !== 0 && (marks.has(bodyId) || corruptPositions.has(at));
-    for (const { key, bodyId } of this.#deps.state.findBodiesWithoutFile(isCorrupt)) {
+    for (const { key, bodyId, at } of this.#deps.state.findBodiesWithoutFile(new Set(marks.keys()), corruptPositions)) {
+      if (at === 0) continue;
       stale.delete(bodyId);
       this.#marks.add(bodyId, CORRUPT);
       this.#corruptInline.set(key, bodyId);

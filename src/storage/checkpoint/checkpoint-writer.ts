@@ -47,7 +47,7 @@ export interface CheckpointWriterDeps {
   readonly syncUnlinks: () => Promise<void>;
   /** Waits for `work`, but rejects with DHT_ERR_DISK_FULL if log writes are blocked on disk space. */
   readonly waitUnlessStalled: (work: Promise<void>) => Promise<void>;
-  /** Awaited after each write, with the number of bytes written. Rejects when the store is closing. */
+  /** Awaited after each write, with the number of bytes to pause for. Rejects when the store is closing. */
   readonly throttle: (bytes: number) => Promise<void>;
 }
 
@@ -280,7 +280,9 @@ class CheckpointWriter {
       await file.sync();
       this.#unsyncedBytes = 0;
     }
-    await this.#deps.throttle(bytes);
+    // Anything beyond one block is buckets that concurrent writes forced out. Pausing for those as well would let more
+    // of them accumulate each time, until the buffer held most of a large index.
+    await this.#deps.throttle(Math.min(bytes, CHECKPOINT_BLOCK_BYTES));
   }
 }
 

@@ -18,7 +18,7 @@ import { equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ball
 import type { ShardId } from '../../common/domain/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import { setHex } from '../../common/encoding/bytes.ts';
+import { getU32, setHex } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import type { NodeIdTable } from './node-id-table.ts';
 
@@ -81,6 +81,8 @@ export interface EntryFormat {
 /** Key length without the bucket prefix. */
 export const KEY_SUFFIX_BYTES = 18;
 const BODY_ID_BYTES = 16;
+/** The four bytes of a body ID at this offset are random, and all hard links of a body share them. */
+const BODY_TAG_OFFSET = 4;
 
 export const COMPACT_FORMAT: EntryFormat = { bytes: 64, accepted: 18, recordAt: 31, shard: 40, bodyId: 43, kind: 63 };
 const COMPACT_RECORD_LENGTH_OFFSET = 37;
@@ -245,6 +247,19 @@ export function readEntryIds(
   return {
     key: readEntryKey(bucket, bytes, offset),
     bodyId: readEntryBodyId(offset < fullAt ? COMPACT_FORMAT : FULL_FORMAT, bytes, offset),
+  };
+}
+
+/**
+ * Returns a test that passes every entry whose body has the link prefix of one of these bodies, and almost no other.
+ * It compares numbers, so a scan of the index need not decode each entry's body ID into a string.
+ */
+export function createBodyFilter(bodyIds: Iterable<BodyId>): (entries: BucketEntries, offset: number) => boolean {
+  const tags = new Set<number>();
+  for (const id of bodyIds) tags.add(parseInt(id.slice(2 * BODY_TAG_OFFSET, 2 * BODY_TAG_OFFSET + 8), 16) | 0);
+  return ({ bytes, fullAt }, offset) => {
+    const format = offset < fullAt ? COMPACT_FORMAT : FULL_FORMAT;
+    return tags.has(getU32(bytes, offset + format.bodyId + BODY_TAG_OFFSET) | 0);
   };
 }
 

@@ -25,7 +25,7 @@ import { readEntryIds, visitLogPositions } from '../index/entry-format.ts';
 import { verifyInlineBody, type WriteAheadLog } from './write-ahead-log.ts';
 import { BODY_IN_FILE, BODY_PREFIX_BYTES, SEGMENT_HEADER_BYTES } from './log-format.ts';
 import type { LogRecord } from './log-record.ts';
-import type { Segment } from './log-segments.ts';
+import { LogSegments, type Segment } from './log-segments.ts';
 import type { StoreState } from '../store-state.ts';
 import { parseAcceptedRecord } from './stored-record.ts';
 import { catchUnreadable } from '../unreadable.ts';
@@ -55,9 +55,11 @@ const COPY_BATCH_ITEMS = 250;
 const COPY_BATCH_BYTES = 512 * 1024;
 /** Multiplier for both batch limits when compaction is behind. */
 const BACKLOG_BATCH_MULTIPLIER = 4;
-/** The index scan yields after this many hash buckets. For throttling, 16 scanned bytes count as 1 byte of I/O. */
-const SCAN_BATCH_BUCKETS = 256;
+/** For throttling, 16 scanned bytes of the index count as 1 byte of I/O, and each live entry that is found as 128. */
 const SCAN_COST_DIVISOR = 16;
+const LIVE_ENTRY_COST_BYTES = 128;
+/** The index scan awaits the throttle after this much work. */
+const SCAN_BATCH_COST_BYTES = 64 * 1024;
 /** Equals the default segment size. */
 const MIN_GROUP_BYTES = 64 * 1024 * 1024;
 
@@ -103,8 +105,7 @@ class Compaction {
   readonly #segments: readonly Segment[];
   /** Live items by segment number and window index. */
   readonly #liveItems: ReadonlyMap<number, readonly LiveItemList[]>;
-  readonly #startPosition: number;
-  readonly #endPosition: number;
+  readonly #segmentsByPosition: Pick<LogSegments, 'find'>;
   #copiedBytes = 0;
   readonly #corruptSegments = new Set<number>();
   /** Items and bytes copied since the last yield. */
@@ -123,8 +124,7 @@ class Compaction {
         ),
       ]),
     );
-    this.#startPosition = Math.min(...segments.map(({ position }) => position));
-    this.#endPosition = Math.max(...segments.map(getSegmentEnd));
+    this.#segmentsByPosition = new LogSegments(segments.toSorted((a, b) => a.position - b.position));
   }
 
   async findLiveItems(): Promise<void> {
@@ -133,20 +133,20 @@ class Compaction {
     locations.forEach(({ at, size }, i) => {
       this.#addLiveItem(at, size, null, ids[i] ?? null);
     });
-    let scannedBuckets = 0;
-    let bytes = 0;
+    let costBytes = 0;
     for (let bucket = state.index.nextBucket(0); bucket < BUCKET_COUNT; bucket = state.index.nextBucket(bucket + 1)) {
       const entries = state.index.readBucket(bucket);
       visitLogPositions(entries, (recordAt, recordBytes, bodyAt, bodyBytes, entryAt) => {
-        if (!this.#isInRange(recordAt) && !this.#isInRange(bodyAt)) return;
+        if (this.#findSegment(recordAt) === null && this.#findSegment(bodyAt) === null) return;
         const { key, bodyId } = readEntryIds(bucket, entries, entryAt);
         this.#addLiveItem(recordAt, recordBytes, key, null);
         this.#addLiveItem(bodyAt, bodyBytes, key, bodyId);
+        costBytes += LIVE_ENTRY_COST_BYTES;
       });
-      bytes += entries.bytes.length;
-      if (++scannedBuckets % SCAN_BATCH_BUCKETS !== 0) continue;
-      await throttle(bytes / SCAN_COST_DIVISOR);
-      bytes = 0;
+      costBytes += entries.bytes.length / SCAN_COST_DIVISOR;
+      if (costBytes < SCAN_BATCH_COST_BYTES) continue;
+      await throttle(costBytes);
+      costBytes = 0;
     }
   }
 
@@ -241,13 +241,13 @@ class Compaction {
     }
   }
 
-  /** Returns whether the position is in the range being compacted. BODY_IN_FILE is a sentinel, not a position. */
-  #isInRange(at: number): boolean {
-    return at > BODY_IN_FILE && at >= this.#startPosition && at < this.#endPosition;
+  /** Returns null unless the position is being compacted. BODY_IN_FILE is a sentinel, not a position. */
+  #findSegment(at: number): Segment | null {
+    return at > BODY_IN_FILE ? this.#segmentsByPosition.find(at) : null;
   }
 
   #addLiveItem(at: number, bytes: number, key: ObjectKey | null, bodyId: BodyId | null): void {
-    const segment = this.#isInRange(at) ? this.#deps.log.segments.find(at) : null;
+    const segment = this.#findSegment(at);
     if (segment === null) return;
     this.#liveItems
       .get(segment.number)

@@ -17,13 +17,19 @@ import type { LogSegments, Segment } from './log-segments.ts';
 /** Compaction precedes each body with a `move-body` record, which is dead at once. An upper bound of its size. */
 const MOVE_RECORD_BYTES = 64;
 
+interface SegmentTotals {
+  readonly segment: Segment;
+  liveBytes: number;
+  overheadBytes: number;
+}
+
 export class SegmentUsage {
   readonly #segments: LogSegments;
-  readonly #liveBytes = new Map<number, number>();
-  readonly #overheadBytes = new Map<number, number>();
+  /** By segment number. */
+  readonly #totals = new Map<number, SegmentTotals>();
   readonly #pinnedSegments = new Set<number>();
-  /** Caches the last lookup, because adjacent index entries are often adjacent in the log. */
-  #lastSegment: Segment | null = null;
+  /** Caches the last lookup, because a body is usually next to its record. */
+  #lastTotals: SegmentTotals | null = null;
   #firstDanglingPosition: number | null = null;
   #totalLiveBytes = 0;
 
@@ -58,12 +64,12 @@ export class SegmentUsage {
   }
 
   liveBytes(segment: number): number {
-    return this.#liveBytes.get(segment) ?? 0;
+    return this.#totals.get(segment)?.liveBytes ?? 0;
   }
 
   /** Returns the bytes that compacting the segment would append to the log. */
   copyBytes(segment: number): number {
-    return this.liveBytes(segment) + (this.#overheadBytes.get(segment) ?? 0);
+    return this.liveBytes(segment) + (this.#totals.get(segment)?.overheadBytes ?? 0);
   }
 
   /** Live bytes across all segments. */
@@ -77,19 +83,24 @@ export class SegmentUsage {
   }
 
   #add(position: number, bytes: number, overheadBytes: number): void {
-    let segment = this.#lastSegment;
-    if (segment === null || position < segment.position || (segment.end !== null && position >= segment.end)) {
-      segment = this.#segments.find(position);
-      if (segment === null) {
-        this.#firstDanglingPosition ??= position;
-        return;
-      }
-      this.#lastSegment = segment;
+    const totals = this.#findTotals(position);
+    if (totals === null) {
+      this.#firstDanglingPosition ??= position;
+      return;
     }
-    this.#liveBytes.set(segment.number, this.liveBytes(segment.number) + bytes);
-    if (overheadBytes > 0)
-      this.#overheadBytes.set(segment.number, (this.#overheadBytes.get(segment.number) ?? 0) + overheadBytes);
+    totals.liveBytes += bytes;
+    totals.overheadBytes += overheadBytes;
     this.#totalLiveBytes += bytes;
+  }
+
+  #findTotals(position: number): SegmentTotals | null {
+    const last = this.#lastTotals;
+    if (last !== null && position >= last.segment.position && position < (last.segment.end ?? Infinity)) return last;
+    const segment = this.#segments.find(position);
+    if (segment === null) return null;
+    let totals = this.#totals.get(segment.number);
+    if (totals === undefined) this.#totals.set(segment.number, (totals = { segment, liveBytes: 0, overheadBytes: 0 }));
+    return (this.#lastTotals = totals);
   }
 }
 

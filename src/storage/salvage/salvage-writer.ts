@@ -122,8 +122,7 @@ export async function findUnexplainedBodies(
   });
   // A record may have outlived the log record that says that its body is stored.
   const unexplained = new Set(unreferenced);
-  for (const { bodyId } of state.findBodiesWithoutFile((id, at) => at === 0 && unexplained.has(id)))
-    unexplained.delete(bodyId);
+  for (const { bodyId, at } of state.findBodiesWithoutFile(unexplained)) if (at === 0) unexplained.delete(bodyId);
   return [...unexplained];
 }
 
