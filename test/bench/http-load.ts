@@ -13,6 +13,8 @@ export interface LoadOptions {
   readonly seconds: number;
   /** Ends the load early, after this many requests. */
   readonly maxRequests?: number;
+  /** Ends the load early, after the requests in flight. */
+  readonly signal?: AbortSignal;
   /** Returns the raw bytes of the i-th request across all connections. */
   readonly buildRequest: (i: number) => Buffer;
   readonly expectStatus: readonly number[];
@@ -23,11 +25,13 @@ export interface LoadResult {
   readonly perSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
+  readonly maxMs: number;
   readonly failures: number;
 }
 
 /** Assigns connections to the targets round-robin, runs the load, and returns throughput and latency. */
 export async function runLoad(targets: readonly LoadTarget[], options: LoadOptions): Promise<LoadResult> {
+  const { maxRequests = Infinity, signal } = options;
   const latencies: number[] = [];
   let failures = 0;
   let nextRequestIndex = 0;
@@ -37,7 +41,7 @@ export async function runLoad(targets: readonly LoadTarget[], options: LoadOptio
     Array.from({ length: options.concurrency }, async (_, connectionIndex) => {
       const target = targets[connectionIndex % targets.length] as LoadTarget;
       const connection = await LoadConnection.open(target.port);
-      while (performance.now() < end && nextRequestIndex < (options.maxRequests ?? Infinity)) {
+      while (performance.now() < end && nextRequestIndex < maxRequests && signal?.aborted !== true) {
         const sentAt = performance.now();
         const status = await connection.exchange(options.buildRequest(nextRequestIndex++));
         latencies.push(performance.now() - sentAt);
@@ -46,7 +50,11 @@ export async function runLoad(targets: readonly LoadTarget[], options: LoadOptio
       connection.close();
     }),
   );
-  const seconds = (performance.now() - startMs) / 1000;
+  return summarizeLatencies(latencies, (performance.now() - startMs) / 1000, failures);
+}
+
+/** Sorts `latencies`, which are in milliseconds. */
+export function summarizeLatencies(latencies: number[], seconds: number, failures: number): LoadResult {
   latencies.sort((a, b) => a - b);
   const quantile = (q: number): number =>
     latencies[Math.min(latencies.length - 1, Math.floor(latencies.length * q))] ?? 0;
@@ -55,6 +63,7 @@ export async function runLoad(targets: readonly LoadTarget[], options: LoadOptio
     perSecond: latencies.length / seconds,
     p50Ms: quantile(0.5),
     p99Ms: quantile(0.99),
+    maxMs: quantile(1),
     failures,
   };
 }

@@ -3,6 +3,7 @@
  * ratios to the baselines.
  */
 import { execSync } from 'node:child_process';
+import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
 import { runCodecBench } from './codec-bench.ts';
 import { runCompareBench } from './compare/compare-bench.ts';
 import { runIndexMemoryBench } from './index-memory-bench.ts';
@@ -59,6 +60,9 @@ Benchmarks: ${Object.keys(BENCHES).join(', ')}.
 With no names, runs all of them.
 
   --objects N       million: number of objects (1000000); measures at 10% and at 100%
+  --size 1024       million: bytes per object, at most 262144
+  --replicas 3      million: number of nodes, 1 to 3; each stores every object
+  --clone           million: load through the storage engine of the stopped nodes instead of S3
   --data-dir DIR    million: keep the data in DIR; a later run loads only what is missing
   --measure LIST    million: a subset of ${MILLION_MEASUREMENTS.join(',')}
   --idle 600        million: seconds over which idle CPU use is averaged
@@ -73,6 +77,9 @@ const { values, positionals: selected } = parseToolArguments(USAGE, {
   allowPositionals: true,
   options: {
     objects: { type: 'string', default: '1000000' },
+    size: { type: 'string', default: '1024' },
+    replicas: { type: 'string', default: '3' },
+    clone: { type: 'boolean', default: false },
     'data-dir': { type: 'string' },
     measure: { type: 'string', default: MILLION_MEASUREMENTS.join(',') },
     idle: { type: 'string', default: '600' },
@@ -104,8 +111,20 @@ function parseMillionOptions(): MillionOptions {
   const objects = Number(values.objects);
   if (!Number.isInteger(objects) || objects < MIN_OBJECTS)
     exitWithUsage(USAGE, `--objects must be an integer of at least ${MIN_OBJECTS}`);
+  const [objectBytes, nodeCount] = [Number(values.size), Number(values.replicas)];
+  if (!Number.isInteger(objectBytes) || objectBytes < 1 || objectBytes > BODY_LIMITS.chunkBytes)
+    exitWithUsage(USAGE, `Invalid --size: ${values.size}`);
+  if (![1, 2, 3].includes(nodeCount)) exitWithUsage(USAGE, `Invalid --replicas: ${values.replicas}`);
   const measurements = values.measure.split(',');
   const invalid = measurements.find((name) => !MILLION_MEASUREMENTS.includes(name));
   if (invalid !== undefined) exitWithUsage(USAGE, `Unknown measurement: "${invalid}"`);
-  return { objects, directory: values['data-dir'], measurements, idleSeconds: Number(values.idle) };
+  return {
+    objects,
+    objectBytes,
+    nodeCount,
+    shouldClone: values.clone,
+    directory: values['data-dir'],
+    measurements,
+    idleSeconds: Number(values.idle),
+  };
 }

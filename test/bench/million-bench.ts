@@ -1,6 +1,6 @@
 /**
- * Loads small objects into three real nodes through signed S3, and measures the cluster at 10% and at 100% of the load,
- * so that growth is visible. Every node stores every object. The results are in docs/operations/sizing.md.
+ * Loads objects into real nodes, and measures the cluster with signed S3 requests at 10% and at 100% of the load, so
+ * that growth is visible. Every node stores every object. The results are in docs/operations/sizing.md.
  */
 import { execFile } from 'node:child_process';
 import path from 'node:path';
@@ -10,12 +10,23 @@ import { quotaSchema } from '../../src/common/domain/api-types.ts';
 import { readPeakRssMiB, readRssMiB } from '../support/process-memory.ts';
 import { readCpuSeconds } from '../support/process-time.ts';
 import type { RealNode } from '../support/real-cluster.ts';
-import { ACCESS_KEY, BATCH_SIZE, Dataset, OBJECTS_PER_DAY, TENANTS, VERSION_COUNT } from './million-dataset.ts';
+import {
+  ACCESS_KEY,
+  BATCH_SIZE,
+  Dataset,
+  OBJECTS_PER_DAY,
+  TENANTS,
+  VERSION_COUNT,
+  type DatasetShape,
+} from './million-dataset.ts';
+import { measureCheckpointLatency, measureLatency, measureScanLatency } from './million-latency.ts';
 import { measureFullListing, measureListings } from './million-listing.ts';
 import type { Report } from './report.ts';
 
-export interface MillionOptions {
+export interface MillionOptions extends DatasetShape {
   readonly objects: number;
+  /** Loads by copying one object in the stopped nodes' directories (million-clone.ts), instead of through S3. */
+  readonly shouldClone: boolean;
   /** Keeps the data for later runs, which load only what is missing. */
   readonly directory: string | undefined;
   /** Names from MILLION_MEASUREMENTS. */
@@ -31,24 +42,32 @@ const MIB = 2 ** 20;
 const PROGRAM = path.resolve(import.meta.dirname, '../../bin/dht.js');
 const ENABLE_VERSIONING = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
 
-const MEASUREMENTS: Readonly<Record<string, Measurement>> = {
+export const MEASUREMENTS: Readonly<Record<string, Measurement>> = {
   // The full listing comes first because it also warms up the nodes.
   'full-listing': measureFullListing,
   listing: measureListings,
-  idle: measureIdle,
+  latency: (dataset, report) => measureLatency(dataset, report),
+  checkpoint: measureCheckpointLatency,
   status: measureStatus,
   restart: measureRestarts,
+  scan: async (dataset, report) => {
+    await restartWithScan(dataset);
+    await measureScanLatency(dataset, report);
+  },
+  idle: measureIdle,
 };
 export const MILLION_MEASUREMENTS = Object.keys(MEASUREMENTS);
 
 export async function runMillionBench(report: Report, options: MillionOptions): Promise<void> {
-  const dataset = await Dataset.open(options.directory);
+  const dataset = await Dataset.open(options.directory, options);
   try {
-    const minCount = Math.max(MIN_OBJECTS, dataset.loaded.objects);
-    if (options.objects < minCount) throw new Error(`The data directory already has ${minCount} objects`);
+    const tenth = Math.floor(options.objects / 10);
+    const counts =
+      tenth >= Math.max(MIN_OBJECTS, dataset.loaded.objects) ? [tenth, options.objects] : [options.objects];
     await startCluster(dataset, report);
-    for (const count of [Math.floor(options.objects / 10), options.objects].filter((count) => count >= minCount)) {
-      console.log(`-- ${count.toLocaleString('en-US')} objects`);
+    for (const count of counts) {
+      console.log(`-- ${Math.max(count, dataset.loaded.objects).toLocaleString('en-US')} objects`);
+      if (options.shouldClone) await clone(dataset, count, report);
       await load(dataset, count, report);
       await measureFootprint(dataset, report);
       for (const [name, measure] of Object.entries(MEASUREMENTS))
@@ -59,7 +78,7 @@ export async function runMillionBench(report: Report, options: MillionOptions): 
   }
 }
 
-async function startCluster(dataset: Dataset, report: Report): Promise<void> {
+export async function startCluster(dataset: Dataset, report: Report): Promise<void> {
   const isNew = dataset.loaded.objects === 0;
   const startMs = performance.now();
   for (const node of dataset.cluster.nodes) {
@@ -69,6 +88,25 @@ async function startCluster(dataset: Dataset, report: Report): Promise<void> {
   await dataset.waitUntilHealthy();
   if (isNew) await dataset.send(dataset.getNode(0), 'PUT', 'versions', { versioning: '' }, ENABLE_VERSIONING);
   else report({ label: 'start of all nodes until healthy, seconds', value: secondsSince(startMs) });
+}
+
+async function stopCluster({ cluster }: Dataset): Promise<void> {
+  for (const node of cluster.nodes) node.kill('SIGTERM');
+  await Promise.all(cluster.nodes.map((node) => node.exited));
+}
+
+async function restartWithScan(dataset: Dataset): Promise<void> {
+  await stopCluster(dataset);
+  for (const node of dataset.cluster.nodes) dataset.startNode(node, 'now');
+  await dataset.waitUntilHealthy();
+}
+
+export async function clone(dataset: Dataset, count: number, report: Report): Promise<void> {
+  if (dataset.loaded.objects >= count) return;
+  await dataset.load('objects', dataset.loaded.objects + 1);
+  await stopCluster(dataset);
+  await dataset.clone(count);
+  await startCluster(dataset, report);
 }
 
 async function load(dataset: Dataset, count: number, report: Report): Promise<void> {
@@ -99,7 +137,7 @@ async function measurePuts(
 }
 
 /** Reports the largest value of any node. */
-async function measureFootprint({ cluster }: Dataset, report: Report): Promise<void> {
+export async function measureFootprint({ cluster }: Dataset, report: Report): Promise<void> {
   const readMiB = (metric: string) => async (node: RealNode) => (await node.readMetric(metric)) / MIB;
   const readers: Readonly<Record<string, (node: RealNode) => Promise<number>>> = {
     'RSS, MiB': (node) => readRssMiB(getPid(node)),
@@ -116,6 +154,7 @@ async function measureFootprint({ cluster }: Dataset, report: Report): Promise<v
 
 /** Background scans are periodic, so only a window of several minutes gives their average cost. */
 async function measureIdle(dataset: Dataset, report: Report, { idleSeconds }: MillionOptions): Promise<void> {
+  await restartWithScan(dataset);
   const { nodes } = dataset.cluster;
   const countScanned = (): Promise<number> =>
     sum(nodes.map((node) => node.readMetric('dht_jobs_scanned_records_total')));
@@ -148,7 +187,10 @@ async function measureStatus(dataset: Dataset, report: Report): Promise<void> {
   report({ label: 'bucket usage as of the last scan, objects', value: used?.objects ?? 0 });
 }
 
-/** Overwrites objects first, so that the killed node has a log to replay even if this run loaded nothing. */
+/**
+ * Restarts with a cold page cache. Overwrites objects first, so that the killed node has a log to replay even if this
+ * run loaded nothing.
+ */
 async function measureRestarts(dataset: Dataset, report: Report): Promise<void> {
   await measurePuts(dataset, report, 'overwrites', BATCH_SIZE, () => dataset.putBatch('objects', 0, BATCH_SIZE));
   const node = dataset.getNode(1);
@@ -159,6 +201,7 @@ async function measureRestarts(dataset: Dataset, report: Report): Promise<void> 
     node.kill(signal);
     await node.exited;
     if (signal === 'SIGTERM') report({ label: 'SIGTERM: exit, seconds', value: secondsSince(stopMs) });
+    await evictFromPageCache(dataset.cluster.getDataDirectory(node));
     const startMs = performance.now();
     dataset.startNode(node);
     await dataset.waitUntilReady(node);
@@ -167,6 +210,15 @@ async function measureRestarts(dataset: Dataset, report: Report): Promise<void> 
     report({ label: `${signal}: restart until healthy, seconds`, value: secondsSince(startMs) });
     report({ label: `${signal}: peak RSS since the restart, MiB`, value: await readPeakRssMiB(getPid(node)) });
   }
+}
+
+/**
+ * Evicts the log and the checkpoints with GNU dd. Startup reads no body file. Directories and inodes stay cached,
+ * because only unmounting evicts them without affecting the rest of the machine.
+ */
+export async function evictFromPageCache(directory: string): Promise<void> {
+  const evict = ['dd', 'if={}', 'iflag=nocache', 'count=0', 'status=none'];
+  await promisify(execFile)('find', [path.join(directory, 'log'), '-type', 'f', '-exec', ...evict, ';']);
 }
 
 function readTotalCpuSeconds({ cluster }: Dataset): Promise<number> {

@@ -1,31 +1,43 @@
-/** A three-node cluster with a deterministic set of small objects, in a directory that later runs can reuse. */
-import { hash, randomBytes } from 'node:crypto';
-import { existsSync } from 'node:fs';
+/** A cluster whose nodes all store a deterministic set of objects, in a directory that later runs can reuse. */
+import { hash } from 'node:crypto';
+import { existsSync, writeFileSync } from 'node:fs';
 import { readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
+import { crc32 } from 'node:zlib';
 import { z } from 'zod';
 import { assertDefined } from '../../src/common/domain/assert.ts';
+import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
+import type { ScanCursor } from '../../src/model/jobs/scan-state.ts';
 import { findClusterProblem, pollUntilHealthy } from '../support/cluster-health.ts';
 import { RealCluster, type RealNode } from '../support/real-cluster.ts';
 import { buildSignedHeaders } from '../support/sign-request.ts';
-import { runLoad } from './http-load.ts';
+import { runLoad, type LoadResult, type LoadTarget } from './http-load.ts';
+import { cloneObject } from './million-clone.ts';
 
 export const ACCESS_KEY = { id: 'bench', secret: 'secret-of-the-bench' };
-const OBJECT_BYTES = 1024;
 export const TENANTS = 1000;
 export const OBJECTS_PER_DAY = 20;
 /** The versioned bucket has ten versions of one key per tenant. */
 export const VERSION_COUNT = 10 * TENANTS;
 const LOAD_CONCURRENCY = 256;
-const NODE_COUNT = 3;
+const LOG_GROWTH_CONCURRENCY = 16;
 export const BATCH_SIZE = 10_000;
 const BATCH_ATTEMPTS = 3;
-const TIMEOUT_MS = 600_000;
+export const TIMEOUT_MS = 600_000;
+const UNLIMITED_PUTS = { seconds: Infinity, expectStatus: [200] };
 const DAY_MS = 86_400_000;
-const BODY = randomBytes(OBJECT_BYTES);
+const BODY_PATTERN = 'The content of every object. ';
+
+/** Applies only to a new directory. */
+export interface DatasetShape {
+  /** At most the replication factor. */
+  readonly nodeCount: number;
+  readonly objectBytes: number;
+}
 
 const stateSchema = z.object({
   peerPorts: z.array(z.number()),
+  objectBytes: z.number().default(1024),
   /** Completed PUTs per bucket. */
   loaded: z.object({ objects: z.number(), versions: z.number() }),
 });
@@ -45,35 +57,43 @@ export function formatTenantPrefix(i: number): string {
 export class Dataset {
   readonly cluster: RealCluster;
   readonly loaded: State['loaded'];
+  readonly #body: Buffer;
 
-  private constructor(cluster: RealCluster, loaded: State['loaded']) {
+  private constructor(cluster: RealCluster, loaded: State['loaded'], objectBytes: number) {
     this.cluster = cluster;
     this.loaded = loaded;
+    this.#body = Buffer.alloc(objectBytes, BODY_PATTERN);
   }
 
   /** Allocates the nodes without starting them. Without a directory, uses a temporary one. */
-  static async open(directory: string | undefined): Promise<Dataset> {
+  static async open(directory: string | undefined, shape: DatasetShape): Promise<Dataset> {
     const cluster = await RealCluster.create({
       usesCompiledBuild: true,
       ...(directory !== undefined && { directory }),
     });
     const file = getStateFile(cluster);
     const state = existsSync(file) ? stateSchema.parse(JSON.parse(await readFile(file, 'utf8'))) : null;
-    for (let i = 0; i < NODE_COUNT; i++) await cluster.add('localhost', state?.peerPorts[i]);
-    const dataset = new Dataset(cluster, state?.loaded ?? { objects: 0, versions: 0 });
+    for (let i = 0; i < (state?.peerPorts.length ?? shape.nodeCount); i++)
+      await cluster.add('localhost', state?.peerPorts[i]);
+    const dataset = new Dataset(cluster, state?.loaded ?? { objects: 0, versions: 0 }, (state ?? shape).objectBytes);
     await dataset.#save();
     return dataset;
   }
 
   getNode(i: number): RealNode {
-    return assertDefined(this.cluster.nodes[i % NODE_COUNT], 'a node');
+    return assertDefined(this.cluster.nodes[i % this.cluster.nodes.length], 'a node');
   }
 
-  startNode(node: RealNode): void {
+  /** @param scan - When the scan for usage and lifecycle rules starts, so that a measurement includes it or not. */
+  startNode(node: RealNode, scan: 'now' | 'never' = 'never'): void {
+    const directory = this.cluster.getDataDirectory(node);
+    const cursor: ScanCursor = { startMs: scan === 'now' ? 0 : Date.now() + DAY_MS, finishedMs: 0, position: null };
+    const text = JSON.stringify(cursor);
+    if (existsSync(directory)) writeFileSync(path.join(directory, 'scan-cursor'), `${text}\n${crc32(text)}\n`);
     this.cluster.start(node, node.index === 0 ? [] : ['--join', this.getNode(0).name], null, {
       DHT_ROOT_ACCESS_KEY: ACCESS_KEY.id,
       DHT_ROOT_SECRET_KEY: ACCESS_KEY.secret,
-      DHT_BUCKETS: 'objects,versions',
+      DHT_BUCKETS: 'objects,versions,scratch',
     });
     node.authorization = `Bearer ${ACCESS_KEY.id}:${ACCESS_KEY.secret}`;
   }
@@ -83,7 +103,7 @@ export class Dataset {
   }
 
   async waitUntilHealthy(): Promise<void> {
-    await pollUntilHealthy(() => findClusterProblem(this.cluster.nodes, NODE_COUNT), TIMEOUT_MS);
+    await pollUntilHealthy(() => findClusterProblem(this.cluster.nodes, this.cluster.nodes.length), TIMEOUT_MS);
   }
 
   /**
@@ -122,18 +142,53 @@ export class Dataset {
     }
   }
 
+  /** Like `load` for the unversioned bucket, but copies its last object in the directories of the stopped nodes. */
+  async clone(count: number): Promise<void> {
+    for (const node of this.cluster.nodes) {
+      await cloneObject({
+        name: node.name,
+        directory: this.cluster.getDataDirectory(node),
+        formatName: (i) => `objects/${formatKey(i)}`,
+        source: this.loaded.objects - 1,
+        end: count,
+        body: this.#body,
+      });
+    }
+    this.loaded.objects = count;
+    await this.#save();
+  }
+
+  /** Continues loading the unversioned bucket until the signal aborts. */
+  async putNewObjects(concurrency: number, signal: AbortSignal): Promise<LoadResult> {
+    const first = this.loaded.objects;
+    const buildRequest = (i: number): Buffer => buildPutRequest(`/objects/${formatKey(first + i)}`, this.#body);
+    const result = await runLoad(this.#targets, { ...UNLIMITED_PUTS, concurrency, signal, buildRequest });
+    if (result.failures > 0) throw new Error(`${result.failures} PUTs failed; see ${this.cluster.directory}`);
+    this.loaded.objects += result.requests;
+    await this.#save();
+    return result;
+  }
+
+  /** Overwrites a few objects with the largest body that is stored in the log, until the signal aborts. */
+  async growLog(signal: AbortSignal): Promise<void> {
+    const body = Buffer.alloc(BODY_LIMITS.inlineBytesMax, BODY_PATTERN);
+    const requests = Array.from({ length: 10 * LOG_GROWTH_CONCURRENCY }, (_, i) =>
+      buildPutRequest(`/scratch/${i}`, body),
+    );
+    const buildRequest = (i: number): Buffer => requests[i % requests.length] as Buffer;
+    await runLoad(this.#targets, { ...UNLIMITED_PUTS, concurrency: LOG_GROWTH_CONCURRENCY, signal, buildRequest });
+  }
+
   /** Repeats the whole batch if a PUT fails, so that no key is missing. Returns PUTs per second. */
   async putBatch(bucket: Bucket, first: number, size: number): Promise<number> {
-    const targets = this.cluster.nodes.map((node) => ({ port: node.httpPort }));
     // Consecutive PUTs go to different keys, so that versions do not contend.
     const keyIndex = (i: number): number => (bucket === 'objects' ? i : i % TENANTS);
     for (let attempt = 0; attempt < BATCH_ATTEMPTS; attempt++) {
-      const { failures, perSecond } = await runLoad(targets, {
+      const { failures, perSecond } = await runLoad(this.#targets, {
+        ...UNLIMITED_PUTS,
         concurrency: LOAD_CONCURRENCY,
-        seconds: Infinity,
         maxRequests: size,
-        buildRequest: (i) => buildPutRequest(`/${bucket}/${formatKey(keyIndex(first + i))}`),
-        expectStatus: [200],
+        buildRequest: (i) => buildPutRequest(`/${bucket}/${formatKey(keyIndex(first + i))}`, this.#body),
       });
       if (failures === 0) return perSecond;
       console.error(`${failures} of ${size} PUTs failed`);
@@ -141,8 +196,13 @@ export class Dataset {
     throw new Error(`PUTs failed in ${BATCH_ATTEMPTS} attempts; see the logs in ${this.cluster.directory}`);
   }
 
+  get #targets(): readonly LoadTarget[] {
+    return this.cluster.nodes.map((node) => ({ port: node.httpPort }));
+  }
+
   #save(): Promise<void> {
-    const state: State = { peerPorts: this.cluster.nodes.map((node) => node.port), loaded: this.loaded };
+    const peerPorts = this.cluster.nodes.map((node) => node.port);
+    const state: State = { peerPorts, objectBytes: this.#body.length, loaded: this.loaded };
     return writeFile(getStateFile(this.cluster), JSON.stringify(state));
   }
 }
@@ -151,14 +211,14 @@ function getStateFile(cluster: RealCluster): string {
   return path.join(cluster.directory, 'dataset.json');
 }
 
-function buildPutRequest(target: string): Buffer {
+function buildPutRequest(target: string, body: Buffer): Buffer {
   const headers = buildSignedHeaders(ACCESS_KEY, {
     method: 'PUT',
     host: 'localhost',
     path: target,
-    body: BODY,
-    headers: { 'content-length': String(OBJECT_BYTES), 'content-type': 'application/json' },
+    body,
+    headers: { 'content-length': String(body.length), 'content-type': 'application/json' },
   });
   const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
-  return Buffer.concat([Buffer.from(`PUT ${target} HTTP/1.1\r\n${lines.join('')}\r\n`), BODY]);
+  return Buffer.concat([Buffer.from(`PUT ${target} HTTP/1.1\r\n${lines.join('')}\r\n`), body]);
 }
