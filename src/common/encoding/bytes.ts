@@ -9,6 +9,11 @@ const HEX_DIGITS = Int8Array.from({ length: 128 }, (_, code) =>
 );
 
 /** Big-endian. */
+export function getU16(bytes: Uint8Array, offset: number): number {
+  return ((bytes[offset] as number) << 8) | (bytes[offset + 1] as number);
+}
+
+/** Big-endian. */
 export function getU32(bytes: Uint8Array, offset: number): number {
   const high = ((bytes[offset] as number) << 24) | ((bytes[offset + 1] as number) << 16);
   return (high | ((bytes[offset + 2] as number) << 8) | (bytes[offset + 3] as number)) >>> 0;

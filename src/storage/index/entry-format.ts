@@ -18,7 +18,7 @@ import { equalBallots, ZERO_BALLOT, type Ballot } from '../../common/domain/ball
 import type { ShardId } from '../../common/domain/erasure-code.ts';
 import type { BodyId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
-import { getU32, setHex } from '../../common/encoding/bytes.ts';
+import { getU16, getU32, setHex } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import type { NodeIdTable } from './node-id-table.ts';
 
@@ -199,20 +199,20 @@ export function readEntryShard(format: EntryFormat, bytes: Buffer, offset: numbe
 export function readEntryBodyPosition(format: EntryFormat, bytes: Buffer, offset: number): number {
   if (isEntryCoded(format, bytes, offset)) return bytes.readUInt8(offset + format.shard + 2);
   if (format === FULL_FORMAT) return readU48(bytes, offset + FULL_BODY_POSITION_OFFSET);
-  const bodyDistance = bytes.readUInt32BE(offset + COMPACT_BODY_DISTANCE_OFFSET);
+  const bodyDistance = getU32(bytes, offset + COMPACT_BODY_DISTANCE_OFFSET);
   return bodyDistance <= BODY_IN_FILE ? bodyDistance : readU48(bytes, offset + COMPACT_FORMAT.recordAt) - bodyDistance;
 }
 
 export function readEntrySize(format: EntryFormat, bytes: Buffer, offset: number): number {
   return format === COMPACT_FORMAT
-    ? bytes.readUInt32BE(offset + COMPACT_SIZE_OFFSET)
+    ? getU32(bytes, offset + COMPACT_SIZE_OFFSET)
     : readU48(bytes, offset + FULL_SIZE_OFFSET);
 }
 
 function readRecordBytes(format: EntryFormat, bytes: Buffer, offset: number): number {
   return format === COMPACT_FORMAT
-    ? bytes.readUInt16BE(offset + COMPACT_RECORD_LENGTH_OFFSET)
-    : bytes.readUInt32BE(offset + FULL_RECORD_LENGTH_OFFSET);
+    ? getU16(bytes, offset + COMPACT_RECORD_LENGTH_OFFSET)
+    : getU32(bytes, offset + FULL_RECORD_LENGTH_OFFSET);
 }
 
 /**
@@ -268,13 +268,13 @@ export function readEntryKey(bucket: number, bytes: Buffer, offset: number): Obj
 }
 
 function readU48(bytes: Buffer, offset: number): number {
-  return bytes.readUInt16BE(offset) * 2 ** 32 + bytes.readUInt32BE(offset + 2);
+  return getU16(bytes, offset) * 2 ** 32 + getU32(bytes, offset + 2);
 }
 
 function readBallot(bytes: Buffer, offset: number, nodeIds: NodeIdTable): Ballot {
-  const epoch = bytes.readUInt32BE(offset);
-  const hlc = bytes.readUIntBE(offset + 4, 3) * 2 ** 32 + bytes.readUInt32BE(offset + 7);
-  const nodeNumber = bytes.readUInt16BE(offset + 11);
+  const epoch = getU32(bytes, offset);
+  const hlc = (getU32(bytes, offset + 4) >>> 8) * 2 ** 32 + getU32(bytes, offset + 7);
+  const nodeNumber = getU16(bytes, offset + 11);
   if (epoch === 0 && hlc === 0 && nodeNumber === 0) return ZERO_BALLOT;
   return { epoch, hlc, nodeId: nodeIds.resolve(nodeNumber) };
 }

@@ -21,6 +21,7 @@
 import type { Ballot } from '../../common/domain/ballot.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { ObjectKey } from '../../common/domain/ring-position.ts';
+import { getU16, getU32 } from '../../common/encoding/bytes.ts';
 import { BUCKET_COUNT } from './bucket-table.ts';
 
 export const BUCKETS_PER_PAGE = 256;
@@ -100,8 +101,8 @@ export function computeEntryDigest(
   node: Uint32Array,
 ): void {
   HASH_INPUT[0] = bucket;
-  for (let i = 0; i < 4; i++) HASH_INPUT[1 + i] = bytes.readUInt32BE(offset + 4 * i);
-  HASH_INPUT[5] = bytes.readUInt16BE(offset + 16);
+  for (let i = 0; i < 4; i++) HASH_INPUT[1 + i] = getU32(bytes, offset + 4 * i);
+  HASH_INPUT[5] = getU16(bytes, offset + 16);
   HASH_INPUT[6] = epoch;
   HASH_INPUT[7] = hlcHigh;
   HASH_INPUT[8] = hlcLow;

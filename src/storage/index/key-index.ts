@@ -15,7 +15,7 @@ import { getShardSize, type ShardId } from '../../common/domain/erasure-code.ts'
 import type { BodyId, NodeId } from '../../common/domain/ids.ts';
 import { MAX_KEY_BITS, type ObjectKey } from '../../common/domain/ring-position.ts';
 import { MAX_REPLICATION_FACTOR } from '../../common/domain/topology.ts';
-import { setHex } from '../../common/encoding/bytes.ts';
+import { getU16, getU32, setHex } from '../../common/encoding/bytes.ts';
 import { BODY_IN_FILE } from '../log/log-format.ts';
 import { BUCKET_COUNT, positionToBucket, type Span } from './bucket-table.ts';
 import {
@@ -183,7 +183,7 @@ export class KeyIndex {
   remove(key: ObjectKey): ReplacedEntry {
     const ref = this.#locate(key);
     if (ref === null) return NOTHING_REPLACED;
-    this.#beforeChange?.(this.#lookupKey.readUInt16BE(0));
+    this.#beforeChange?.(getU16(this.#lookupKey, 0));
     const replaced = this.#subtractFromTotals(ref);
     this.#lastKey = null;
     ref.table.remove(this.#lookupKey);
@@ -205,7 +205,7 @@ export class KeyIndex {
     const lastKeyPrefix = span.last.toString(16).padStart(12, '0');
     this.#lastKey = null;
     setHex(this.#lookupKey, 0, after !== null && after > firstKey ? after : firstKey, KEY_BYTES);
-    const firstBucket = this.#lookupKey.readUInt16BE(0);
+    const firstBucket = getU16(this.#lookupKey, 0);
     let compactCursor = this.#compactTable.seek(this.#lookupKey);
     let fullCursor = this.#fullTable.seek(this.#lookupKey);
     for (let bucket = this.nextBucket(firstBucket); bucket <= lastBucket; bucket = this.nextBucket(bucket + 1)) {
@@ -296,7 +296,7 @@ export class KeyIndex {
 
   /** Writes the entry for `#lookupKey`, in place if its format is unchanged and otherwise in the other table. */
   #put(existing: EntryRef | null, entry: IndexEntry): EntryRef {
-    this.#beforeChange?.(this.#lookupKey.readUInt16BE(0));
+    this.#beforeChange?.(getU16(this.#lookupKey, 0));
     this.#lastKey = null;
     const table = selectEntryFormat(entry) === COMPACT_FORMAT ? this.#compactTable : this.#fullTable;
     let ref = existing;
@@ -333,17 +333,17 @@ export class KeyIndex {
     const kind = readEntryKind(table.format, bytes, at);
     if (kind === 'none') return;
     const ballotOffset = at + table.format.accepted;
-    const nodeIndex = bytes.readUInt16BE(ballotOffset + 11);
+    const nodeIndex = getU16(bytes, ballotOffset + 11);
     const words = (this.#nodeWords[nodeIndex] ??= nodeIdToWords(this.#nodeIds.resolve(nodeIndex)));
-    const bucket = this.#lookupKey.readUInt16BE(0);
+    const bucket = getU16(this.#lookupKey, 0);
     computeEntryDigest(
       this.#digest,
       bucket,
       bytes,
       at,
-      bytes.readUInt32BE(ballotOffset),
-      bytes.readUIntBE(ballotOffset + 4, 3),
-      bytes.readUInt32BE(ballotOffset + 7),
+      getU32(bytes, ballotOffset),
+      getU32(bytes, ballotOffset + 4) >>> 8,
+      getU32(bytes, ballotOffset + 7),
       words,
     );
     const objectDelta = kind === 'object' && !isEntryHidden(table.format, bytes, at) ? sign : 0;
@@ -368,7 +368,7 @@ export class KeyIndex {
     if (bodyAt === BODY_IN_FILE) this.#fileBytes += sign * storedBytes;
     else if (dataShards > 1) this.#missingShards += sign;
     else return;
-    if (this.#lookupKey.readUInt16BE(0) * 2 ** 32 + bytes.readUInt32BE(at) < this.#systemKeyEnd) return;
+    if (getU16(this.#lookupKey, 0) * 2 ** 32 + getU32(bytes, at) < this.#systemKeyEnd) return;
     const totals = (this.#fileBodies[dataShards] ??= { count: 0, bytes: 0 });
     totals.count += sign;
     totals.bytes += sign * size;
