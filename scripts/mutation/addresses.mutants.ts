@@ -5,6 +5,7 @@
 import { createMutants, type Mutant } from './mutant.ts';
 
 const UNIT_TESTS = ['test/unit/rpc/peer/address-book.test.ts'];
+const DIAL_BACK_TESTS = ['test/unit/rpc/peer/dial-backs.test.ts'];
 const SIMULATIONS = ['test/simulation/cluster/address-changes.slow.test.ts'];
 
 export const MUTANTS: readonly Mutant[] = [
@@ -14,6 +15,12 @@ export const MUTANTS: readonly Mutant[] = [
     ['a copy trusts outdated seeds', 'if (!this.#isCopy) this.#avoided', 'this.#avoided'],
     ['a copy accepts the original cluster', 'this.#isCopy && this.#avoided.has(peer.advertise)', 'false'],
     ['an outdated process takes over an address', 'peer.bootCount <= contact.bootCount', 'false'],
+  ]),
+  ...createMutants('src/rpc/peer/peer-server.ts', DIAL_BACK_TESTS, [
+    ['any peer is dialed back', '!local.isMember(peer.nodeId) || ', ''],
+  ]),
+  ...createMutants('src/rpc/peer/dial-backs.ts', DIAL_BACK_TESTS, [
+    ['a dial-back token can be used twice', 'this.#pending.delete(token);', ''],
   ]),
   ...createMutants('src/cluster/membership/location-sync.ts', SIMULATIONS, [
     ['absent members keep their old addresses', 'this.hasMoved ? this.#listMovedPeers(layout, now) : []', '[]'],

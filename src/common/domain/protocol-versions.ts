@@ -5,7 +5,7 @@
  *
  * Version 7 is the baseline. Older nodes would misread its records and place rows on the wrong replicas, so the upgrade
  * to it requires stopping every node. Version 8 (release 0.4.0) adds the messages that handle damaged data and clock
- * skew. Version 9 adds erasure coding.
+ * skew. Version 9 adds erasure coding, and version 10 the dial-back of upload connections.
  *
  * There is no cluster-wide version, because all supported versions encode a layout without a code in the same way
  * (docs/internals/decisions.md). Once the layout has a code, its nodes reject peers below version 9.
@@ -19,7 +19,7 @@ export interface VersionSpan {
 }
 
 /** The versions that this build supports. */
-export const PROTOCOL_VERSIONS: VersionSpan = { min: 7, max: 9 };
+export const PROTOCOL_VERSIONS: VersionSpan = { min: 7, max: 10 };
 
 /** The first version that supports erasure coding. */
 export const CODING_PROTOCOL_VERSION = 9;

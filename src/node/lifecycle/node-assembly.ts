@@ -129,6 +129,7 @@ export async function assembleNode(
       capacity: getCapacity,
       health,
       listPeers,
+      dialBack: (...args) => peers.server.dialBack(...args),
       getSweeper: () => sweeper,
       isRestoring,
     },

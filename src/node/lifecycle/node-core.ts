@@ -23,7 +23,7 @@ import type { CapacityReply, PeersReply } from '../../rpc/protocol/message.ts';
 import type { StoreOperationMetrics } from '../../storage/store-operations.ts';
 import { ClockMonitor } from './clock-monitor.ts';
 import type { NodeTuning } from './node-tuning.ts';
-import { RequestRouter, type HealthService } from './request-router.ts';
+import { RequestRouter, type HealthService, type RequestRouterDeps } from './request-router.ts';
 
 export interface NodeCoreDeps extends Omit<RingMemberDeps, 'prepareJoin'> {
   readonly store: RepairStore;
@@ -43,6 +43,7 @@ export interface NodeCoreDeps extends Omit<RingMemberDeps, 'prepareJoin'> {
   readonly health: HealthService;
   /** Returns this node's reply to a `peers` request. */
   readonly listPeers: (from: PeerIdentity) => PeersReply;
+  readonly dialBack: RequestRouterDeps['dialBack'];
 }
 
 export interface NodeCoreOptions extends RingMemberOptions {
@@ -132,6 +133,7 @@ export function buildCore(
     isRestoring,
     getSweeper,
     listPeers: deps.listPeers,
+    dialBack: deps.dialBack,
   });
   const halt = (): void => {
     sleeper.stop();

@@ -5,6 +5,7 @@ import type { RingMember } from '../../cluster/membership/driver/ring-member.ts'
 import type { Layout } from '../../common/domain/layout.ts';
 import { CODING_PROTOCOL_VERSION } from '../../common/domain/protocol-versions.ts';
 import { AddressBook } from '../../rpc/peer/address-book.ts';
+import { DialBacks } from '../../rpc/peer/dial-backs.ts';
 import type { PeersReply } from '../../rpc/protocol/message.ts';
 import type { LocalNode } from '../../rpc/peer/local-node.ts';
 import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
@@ -55,7 +56,9 @@ export function createNodePeers(
       member()?.onPeerSeen(peer, epoch, bootPosition);
     },
   };
-  const caller = new PeerClient({ clock, random: random.fork('peer'), network, meters, local, handler }, tuning.peer);
+  const dialBacks = new DialBacks({ clock, random: random.fork('dial-back') });
+  const shared = { clock, network, meters, local, handler, dialBacks };
+  const caller = new PeerClient({ ...shared, random: random.fork('peer') }, tuning.peer);
   const discovery = new AddressDiscovery({ clock, caller, book: addressBook, getLayout }, tuning.membership);
   return {
     caller,
@@ -67,6 +70,6 @@ export function createNodePeers(
       const others = addressBook.listContacts().filter(({ nodeId }) => nodeId !== from.nodeId);
       return { kind: 'peers-reply', addresses: others.map(({ advertise }) => advertise) };
     },
-    server: new PeerServer({ clock, network, log, meters, local, handler }, tuning.peer),
+    server: new PeerServer({ ...shared, log }, tuning.peer),
   };
 }

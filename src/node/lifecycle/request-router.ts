@@ -24,6 +24,7 @@ import type {
   RequestOf,
 } from '../../rpc/protocol/message.ts';
 import type { RequestHandler } from '../../rpc/peer/peer-caller.ts';
+import type { PeerServer } from '../../rpc/peer/peer-server.ts';
 import type { BodySweeper } from '../../kv/bodies/body-sweeper.ts';
 import type { Repair } from '../../kv/repair/repair.ts';
 import type { SystemRecordService } from '../../kv/repair/system/system-records.ts';
@@ -50,6 +51,7 @@ export interface RequestRouterDeps {
   readonly health: HealthService;
   readonly getSweeper: (() => BodySweeper) | undefined;
   readonly listPeers: (from: PeerIdentity) => PeersReply;
+  readonly dialBack: PeerServer['dialBack'];
   readonly getActivity: (() => NodeActivity) | undefined;
   readonly readChanges: ChangeReader | undefined;
   readonly isDownloading: DownloadCheck | undefined;
@@ -193,6 +195,8 @@ export class RequestRouter implements RequestHandler {
         );
       case 'peers':
         return this.#deps.listPeers(from);
+      case 'dial-back':
+        return this.#deps.dialBack(from, request.token, remainingMs);
       case 'activity': {
         const { requests = [], backlogs = [], webhookBacklogs = [] } = this.#deps.getActivity?.() ?? {};
         return { kind: 'activity-reply', backlogs, webhookBacklogs, body: requests };

@@ -79,10 +79,12 @@ export class NodeNetwork implements ByteNetwork {
   #connect(host: string, port: number, timeoutMs: number): Promise<ByteStream> {
     const key = this.#activeKey;
     return new Promise((resolve, reject) => {
+      let stream: NodeStream | null = null;
+      const options = { host, port, onread: NodeStream.createReader(() => stream) };
       const socket =
         key === null
-          ? net.connect({ host, port })
-          : tls.connect({ ...TLS_OPTIONS, host, port, pskCallback: () => key, checkServerIdentity: () => undefined });
+          ? net.connect(options)
+          : tls.connect({ ...TLS_OPTIONS, ...options, pskCallback: () => key, checkServerIdentity: () => undefined });
       const timer = setTimeout(
         () => {
           socket.destroy(Object.assign(new Error(`connection to ${host}:${port} timed out`), { code: 'ETIMEDOUT' }));
@@ -107,7 +109,8 @@ export class NodeNetwork implements ByteNetwork {
           return;
         }
         socket.off('error', onError);
-        resolve(new NodeStream(socket));
+        stream = new NodeStream(socket);
+        resolve(stream);
       });
     });
   }

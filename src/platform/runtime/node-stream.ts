@@ -5,8 +5,11 @@
  * Small buffers are copied into pooled buffers, because TLS would allocate a new buffer for each vectored write. A full
  * body chunk is written as is, since the extra system call costs less than the copy. At most one write is in flight.
  * Benchmarked in test/bench/peer-bench.ts.
+ *
+ * A dialed socket reads into one shared buffer. Node offers that (`onread`) for no accepted socket, which therefore
+ * allocates memory for all that it reads.
  */
-import type { Socket } from 'node:net';
+import type { OnReadOpts, Socket } from 'node:net';
 import type { ByteStream, ByteStreamHandlers } from '../../common/ports/byte-network.ts';
 import { CHUNK_BYTES } from '../../common/domain/limits.ts';
 import { recordSocketRead } from './read-buffer-collector.ts';
@@ -18,10 +21,13 @@ const MAX_WRITE_BYTES = CHUNK_BYTES;
 /** Writes up to this size use Node's own buffer pool. */
 const SMALL_WRITE_BYTES = 4096;
 const MAX_POOLED_BUFFERS = 16;
+const READ_BYTES = 64 * 1024;
 const KEEP_ALIVE_MS = 10_000;
 
 /** Buffers of MAX_WRITE_BYTES each, shared by all streams. */
 const bufferPool: Buffer[] = [];
+/** Shared by all dialed sockets, since each read is consumed before the next one starts. */
+const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES);
 
 export class NodeStream implements ByteStream {
   readonly remote: string;
@@ -52,6 +58,30 @@ export class NodeStream implements ByteStream {
     socket.on('close', () => {
       this.#onClose();
     });
+  }
+
+  /**
+   * Returns the `onread` option for a socket that is about to be dialed.
+   *
+   * @param getStream - Returns null until the connection is authenticated. Bytes that arrive earlier are dropped.
+   */
+  static createReader(getStream: () => NodeStream | null): OnReadOpts {
+    return {
+      buffer: readBuffer,
+      callback: (length) => {
+        const stream = getStream();
+        return stream !== null && stream.#onRead(readBuffer.subarray(0, length));
+      },
+    };
+  }
+
+  /** Returns whether to continue reading. */
+  #onRead(bytes: Buffer): boolean {
+    const socket = this.#socket;
+    // TLS delivers the records that it has already read even after a pause. They wait in the socket's own queue.
+    if (socket.readableFlowing !== true || socket.readableLength > 0) return socket.push(Buffer.from(bytes));
+    if (!this.#isDestroyed) this.#handlers?.onBytes(bytes);
+    return true;
   }
 
   start(handlers: ByteStreamHandlers): void {

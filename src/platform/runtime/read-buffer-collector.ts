@@ -1,8 +1,8 @@
 /**
- * Frees the read buffers of peer sockets early. Node allocates a buffer for every read, and an accepted socket cannot
- * use the `onread` option to avoid that. V8 schedules minor collections by JavaScript allocations, of which a bulk
- * transfer makes few. The dead buffers would therefore accumulate until they trigger a major collection, which costs
- * far more CPU than a minor one.
+ * Frees the read buffers of accepted peer sockets early. Node allocates memory for all that they read: inline bodies,
+ * and uploads without a dial-back. V8 schedules minor collections by JavaScript allocations, of which a bulk transfer
+ * makes few. The dead buffers would therefore accumulate until they trigger a major collection, which costs far more
+ * CPU than a minor one.
  */
 import { getGarbageCollector } from './node-heap.ts';
 

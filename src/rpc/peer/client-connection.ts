@@ -11,7 +11,8 @@ import type { Clock, Timer } from '../../common/ports/clock.ts';
 import { decodeMessage } from '../protocol/codec.ts';
 import type { Frame } from '../protocol/frame.ts';
 import { isReplyTo, type Channel } from '../protocol/message.ts';
-import { FrameStream, type CloseReason } from './frame-stream.ts';
+import type { DialBackRequester } from './dial-backs.ts';
+import { FrameStream, type CloseReason, type FrameStreamEvents, type FrameStreamOptions } from './frame-stream.ts';
 import type { LocalNode } from './local-node.ts';
 import type { CallDeadlines, PendingCall } from './pending-call.ts';
 import type { ConnectionFailure, PeerMeters } from './peer-meters.ts';
@@ -33,6 +34,9 @@ export interface ClientConnectionEvents {
   /** The final event, emitted once the underlying socket has been released. */
   onReleased(connection: ClientConnection): void;
 }
+
+/** The part of `dialTimeoutMs` for which a dial-back is awaited. The rest remains for dialing the peer. */
+const DIAL_BACK_TIME_SHARE = 0.25;
 
 export class ClientConnection {
   readonly channel: Channel;
@@ -74,15 +78,32 @@ export class ClientConnection {
     return this.isBlocked || this.#calls.size >= this.#options.busyCallThreshold;
   }
 
-  /** Starts connecting to `address`, the parsed form of `dialed`. Call once. */
-  dial(address: NodeAddress, dialed: string): void {
-    const { network, clock } = this.#deps;
+  /**
+   * Starts connecting to `address`, the parsed form of `dialed`. Call once.
+   *
+   * @param requestDialBack - If given, this node dials only if the peer does not dial back.
+   */
+  open(address: NodeAddress, dialed: string, requestDialBack?: DialBackRequester): void {
     const { dialTimeoutMs } = this.#options;
-    this.#handshakeTimer = clock.after(dialTimeoutMs, () => {
+    this.#handshakeTimer = this.#deps.clock.after(dialTimeoutMs, () => {
       if (this.#frames !== null) this.#deps.meters.handshakeFailures.add('timeout', 1);
       this.close({ kind: 'timeout', code: null, detail: `no HELLO within ${dialTimeoutMs} ms` });
     });
-    network.dial(address, dialTimeoutMs).then(
+    const options = { side: 'outbound', channel: this.channel, dialed } as const;
+    if (requestDialBack === undefined) return this.#dial(address, options);
+    requestDialBack(dialed, dialTimeoutMs * DIAL_BACK_TIME_SHARE, (frames) => {
+      if (frames !== null) {
+        this.#frames = frames;
+        frames.reverse(options, this.#createFrameEvents());
+        if (this.#isClosed) frames.close({ kind: 'ended', code: null, detail: 'no longer needed' });
+      } else if (this.#isClosed) this.#events.onReleased(this);
+      else this.#dial(address, options);
+    });
+  }
+
+  #dial(address: NodeAddress, options: FrameStreamOptions): void {
+    const { network, local, clock, meters } = this.#deps;
+    network.dial(address, this.#options.dialTimeoutMs).then(
       (stream) => {
         if (this.#isClosed) {
           stream.start({
@@ -95,31 +116,7 @@ export class ClientConnection {
           stream.destroy();
           return;
         }
-        const { local, meters } = this.#deps;
-        this.#frames = new FrameStream(
-          { stream, local, clock, meters },
-          { side: 'outbound', channel: this.channel, dialed },
-          {
-            onReady: () => {
-              this.#handshakeTimer?.cancel();
-              this.#wasReady = true;
-              this.#lastUsedAt = clock.monotonicNow();
-              this.#events.onReady(this);
-            },
-            onFrame: (frame) => {
-              this.#handleFrame(frame);
-            },
-            onDrain: () => {
-              this.#events.onDrain(this);
-            },
-            onClosed: (reason) => {
-              this.#handleClose(reason);
-            },
-            onReleased: () => {
-              this.#events.onReleased(this);
-            },
-          },
-        );
+        this.#frames = new FrameStream({ stream, local, clock, meters }, options, this.#createFrameEvents());
         this.#frames.start();
       },
       (error: unknown) => {
@@ -131,6 +128,29 @@ export class ClientConnection {
         this.#events.onReleased(this);
       },
     );
+  }
+
+  #createFrameEvents(): FrameStreamEvents {
+    return {
+      onReady: () => {
+        this.#handshakeTimer?.cancel();
+        this.#wasReady = true;
+        this.#lastUsedAt = this.#deps.clock.monotonicNow();
+        this.#events.onReady(this);
+      },
+      onFrame: (frame) => {
+        this.#handleFrame(frame);
+      },
+      onDrain: () => {
+        this.#events.onDrain(this);
+      },
+      onClosed: (reason) => {
+        this.#handleClose(reason);
+      },
+      onReleased: () => {
+        this.#events.onReleased(this);
+      },
+    };
   }
 
   /** Sends the call, or settles it with a failure if it cannot be sent. */

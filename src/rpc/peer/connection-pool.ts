@@ -11,17 +11,23 @@ import type { PeerOptions } from './peer-options.ts';
 export interface ConnectionPool {
   readonly channel: Channel;
   readonly connectionsMax: number;
+  /** Whether the requests carry the bulk data, so that the peer should dial the connection (dial-backs.ts). */
+  readonly isUpload: boolean;
   readonly connections: Set<ClientConnection>;
   readonly waiting: Set<PendingCall>;
 }
 
-export type PoolsByChannel = Readonly<Record<Channel, readonly [ConnectionPool, ...ConnectionPool[]]>>;
+export type PoolsByChannel = Readonly<Record<Channel | 'upload', readonly [ConnectionPool, ...ConnectionPool[]]>>;
 
-/** Creates one control connection, one multi-connection data pool, and several single-connection body pools. */
+/**
+ * Creates one control connection, one multi-connection data pool, and several single-connection pools each for fetching
+ * and for uploading bodies.
+ */
 export function createConnectionPools({ dataConnectionsMax, bodyConnectionsMax }: PeerOptions): PoolsByChannel {
-  const pool = (channel: Channel, connectionsMax: number): ConnectionPool => ({
+  const pool = (channel: Channel, connectionsMax: number, isUpload = false): ConnectionPool => ({
     channel,
     connectionsMax,
+    isUpload,
     connections: new Set(),
     waiting: new Set(),
   });
@@ -29,27 +35,27 @@ export function createConnectionPools({ dataConnectionsMax, bodyConnectionsMax }
     control: [pool('control', 1)],
     data: [pool('data', dataConnectionsMax)],
     body: [pool('body', 1), ...Array.from({ length: bodyConnectionsMax - 1 }, () => pool('body', 1))],
+    upload: [pool('body', 1, true), ...Array.from({ length: bodyConnectionsMax - 1 }, () => pool('body', 1, true))],
   };
 }
 
 /**
- * Selects a pool. Requests with the same ordering key always use the same pool. Other requests use the
+ * Selects a pool. The requests of an upload have the same ordering key, and always use the same pool. A fetch uses the
  * least loaded pool, preferring one with an open connection.
  */
 export function selectPool(request: PeerRequest, pools: PoolsByChannel, canOpenConnection: boolean): ConnectionPool {
-  const candidates = pools[getChannel(request.kind)];
-  if (candidates.length === 1) return candidates[0];
+  const channel = getChannel(request.kind);
+  if (channel !== 'body') return pools[channel][0];
   const orderingKey = getOrderingKey(request);
-  const orderedPool = orderingKey === null ? undefined : candidates[crc32(orderingKey) % candidates.length];
-  if (orderedPool !== undefined) return orderedPool;
+  if (orderingKey !== null) return pools.upload[crc32(orderingKey) % pools.upload.length] ?? pools.upload[0];
   let best: ConnectionPool | null = null;
-  for (const pool of candidates) {
+  for (const pool of pools.body) {
     const hasConnection = pool.connections.size > 0;
     if (!hasConnection && !canOpenConnection) continue;
     const loadDifference = best === null ? 1 : countCalls(best) - countCalls(pool);
     if (loadDifference > 0 || (loadDifference === 0 && hasConnection && best?.connections.size === 0)) best = pool;
   }
-  return best ?? candidates[0];
+  return best ?? pools.body[0];
 }
 
 /**

@@ -20,9 +20,8 @@ import {
   decodeHello,
   encodeHello,
   encodeRejection,
-  HELLO_TYPE,
+  isHandshakeType,
   negotiateHello,
-  REJECTION_TYPE,
   type Hello,
   type HelloRejection,
 } from '../protocol/hello.ts';
@@ -30,7 +29,7 @@ import type { Channel, PeerMessage } from '../protocol/message.ts';
 import { getMinProtocolVersion } from '../protocol/message.ts';
 import { UNSUPPORTED_DETAIL } from './peer-caller.ts';
 import { buildHello, type LocalNode } from './local-node.ts';
-import type { PeerMeters } from './peer-meters.ts';
+import type { Direction, PeerMeters } from './peer-meters.ts';
 import { MIN_PROGRESS_BYTES } from './peer-options.ts';
 
 export type CloseKind =
@@ -58,6 +57,8 @@ export interface FrameStreamEvents {
   onClosed(reason: CloseReason): void;
   /** Called once, after `onClosed`, when the underlying stream has been released. */
   onReleased(): void;
+  /** Called if an inbound stream starts with DIAL_BACK. The callee must `reverse` or close the stream. */
+  onDialBack?(token: string): void;
 }
 
 export interface FrameStreamDeps {
@@ -68,6 +69,7 @@ export interface FrameStreamDeps {
 }
 
 export interface FrameStreamOptions {
+  /** Whether this node sends the requests or serves them, regardless of which node dialed. */
   readonly side: 'outbound' | 'inbound';
   /** Channel of an outbound stream. An inbound stream uses the channel in the peer's HELLO. */
   readonly channel: Channel;
@@ -80,8 +82,8 @@ const SENT: SendOutcome = { kind: 'sent' };
 
 export class FrameStream {
   readonly #deps: FrameStreamDeps;
-  readonly #options: FrameStreamOptions;
-  readonly #events: FrameStreamEvents;
+  #options: FrameStreamOptions;
+  #events: FrameStreamEvents;
   readonly #decoder = new FrameDecoder(FRAME_LIMITS);
   #state: 'handshaking' | 'ready' | 'closed' | 'released' = 'handshaking';
   #peerHello: Hello | null = null;
@@ -108,8 +110,7 @@ export class FrameStream {
   /** Starts reading. Call once, in the same tick in which the byte stream was received. */
   start(): void {
     const { stream, meters } = this.#deps;
-    const direction = this.#options.side === 'outbound' ? 'out' : 'in';
-    meters.recordOpen(direction);
+    meters.recordOpen(this.#direction);
     stream.start({
       onBytes: (bytes) => {
         this.#receive(bytes);
@@ -119,7 +120,7 @@ export class FrameStream {
         if (this.#state === 'ready') this.#events.onDrain();
       },
       onClose: (error) => {
-        meters.recordClose(direction);
+        meters.recordClose(this.#direction);
         this.#handleClose({
           kind: 'network',
           code: null,
@@ -130,6 +131,19 @@ export class FrameStream {
       },
     });
     if (this.#options.side === 'outbound') this.#sendHello();
+  }
+
+  /** Turns an inbound stream that has reported `onDialBack` into an outbound one. Its previous events end here. */
+  reverse(options: FrameStreamOptions & { readonly side: 'outbound' }, events: FrameStreamEvents): void {
+    this.#deps.meters.recordClose(this.#direction);
+    this.#options = options;
+    this.#events = events;
+    this.#deps.meters.recordOpen(this.#direction);
+    this.#sendHello();
+  }
+
+  get #direction(): Direction {
+    return this.#options.side === 'outbound' ? 'out' : 'in';
   }
 
   get isReady(): boolean {
@@ -263,7 +277,7 @@ export class FrameStream {
   }
 
   #handleFrame(frame: Frame): void {
-    if (this.#peerHello === null || frame.type === HELLO_TYPE || frame.type === REJECTION_TYPE) {
+    if (this.#peerHello === null || isHandshakeType(frame.type)) {
       this.#handleHelloFrame(frame);
       return;
     }
@@ -292,6 +306,10 @@ export class FrameStream {
         this.#deps.meters.recordRejection(outcome.rejection.code);
         this.#deps.local.addressBook?.recordRejection(this.#options.dialed ?? null, outcome.rejection);
         this.close({ kind: 'rejected', ...outcome.rejection });
+        return;
+      case 'dial-back':
+        if (this.#peerHello === null && this.#events.onDialBack !== undefined) this.#events.onDialBack(outcome.token);
+        else this.close({ kind: 'protocol', code: 'DHT_ERR_PEER_PROTOCOL', detail: 'unexpected DIAL_BACK' });
         return;
       case 'hello':
         this.#validateHello(outcome.hello);

@@ -7,6 +7,7 @@
  */
 import type { Timer } from '../../common/ports/clock.ts';
 import type { ReplyOf, RequestKind, RequestOf } from '../protocol/message.ts';
+import type { DialBacks } from './dial-backs.ts';
 import type { LocalNode } from './local-node.ts';
 import { CallDeadlines, type PendingCall } from './pending-call.ts';
 import type { CallOutcome, PeerCaller, PeerTarget, RequestHandler } from './peer-caller.ts';
@@ -14,10 +15,12 @@ import type { PeerOptions } from './peer-options.ts';
 import { RemotePeer, type RemotePeerDeps } from './remote-peer.ts';
 import { SecretMismatches } from './secret-mismatches.ts';
 
-export interface PeerClientDeps extends Omit<RemotePeerDeps, 'deadlines' | 'secretMismatches'> {
+export interface PeerClientDeps extends Omit<RemotePeerDeps, 'deadlines' | 'secretMismatches' | 'requestDialBack'> {
   readonly local: LocalNode;
   /** Handles calls to the local node. */
   readonly handler: RequestHandler;
+  /** Shared with this node's server. Without it, the client dials all connections itself. */
+  readonly dialBacks?: DialBacks;
 }
 
 export class PeerClient implements PeerCaller {
@@ -31,7 +34,8 @@ export class PeerClient implements PeerCaller {
 
   constructor(deps: PeerClientDeps, options: PeerOptions) {
     this.#deadlines = new CallDeadlines({ clock: deps.clock, meters: deps.meters });
-    this.#deps = { ...deps, deadlines: this.#deadlines, secretMismatches: new SecretMismatches() };
+    const requestDialBack = deps.dialBacks?.request.bind(deps.dialBacks, this);
+    this.#deps = { ...deps, deadlines: this.#deadlines, secretMismatches: new SecretMismatches(), requestDialBack };
     this.#handler = deps.handler;
     this.#options = options;
   }

@@ -11,8 +11,8 @@ export interface PeerOptions {
   /** Maximum data connections per peer (protocol#connections). */
   readonly dataConnectionsMax: number;
   /**
-   * Maximum connections per peer for transferring large object bodies. All chunks of one body use the same connection,
-   * so a higher value reduces head-of-line blocking between bodies.
+   * Maximum connections per peer for uploading large object bodies, and likewise for fetching them. All chunks of one
+   * upload use the same connection, so a higher value reduces head-of-line blocking between bodies.
    */
   readonly bodyConnectionsMax: number;
   /**

@@ -3,12 +3,16 @@
  * sent HELLO, or failing that the oldest connection from a non-member, or failing that the new connection. An
  * established connection from a cluster member is never evicted.
  */
+import { parseAddress } from '../../common/domain/node-address.ts';
+import type { PeerIdentity } from '../../common/domain/peer-identity.ts';
 import type { ByteNetwork, ByteStream, Listener } from '../../common/ports/byte-network.ts';
 import type { Timer } from '../../common/ports/clock.ts';
 import type { Log, LogFields } from '../../common/ports/log.ts';
+import { encodeDialBack } from '../protocol/hello.ts';
+import type { ReplyOf } from '../protocol/message.ts';
 import type { CloseReason } from './frame-stream.ts';
 import type { PeerOptions } from './peer-options.ts';
-import { ServerConnection, type ServerConnectionDeps } from './server-connection.ts';
+import { buildFault, ServerConnection, type ServerConnectionDeps } from './server-connection.ts';
 
 export interface PeerServerDeps extends ServerConnectionDeps {
   readonly network: ByteNetwork;
@@ -22,6 +26,7 @@ export class PeerServer {
   readonly #openConnections = new Set<ServerConnection>();
   /** The open connections, plus closed ones whose stream has not been released yet. */
   readonly #allConnections = new Set<ServerConnection>();
+  #dialingCount = 0;
   #listener: Listener | null = null;
   #timeoutCheckTimer: Timer | null = null;
   #shutdown: { readonly promise: Promise<void>; readonly resolve: () => void } | null = null;
@@ -59,9 +64,30 @@ export class PeerServer {
       this.#timeoutCheckTimer?.cancel();
       for (const connection of [...this.#allConnections])
         connection.close({ kind: 'ended', code: null, detail: 'the node is stopping' });
-      if (this.#allConnections.size === 0) this.#shutdown.resolve();
+      this.#finishStopIfAllClosed();
     }
     await Promise.all([this.#listener?.close(), this.#shutdown.promise]);
+  }
+
+  /** Opens a connection to a member, and serves its requests as on an accepted connection. See dial-backs.ts. */
+  async dialBack(peer: PeerIdentity, token: string, remainingMs: number): Promise<ReplyOf<'dial-back'>> {
+    const { network, local } = this.#deps;
+    const { acceptedConnectionsMax, dialTimeoutMs } = this.#options;
+    const address = parseAddress(peer.advertise);
+    if (address === null || !local.isMember(peer.nodeId) || local.addressBook?.mayDial(peer.advertise) === false)
+      return buildFault('DHT_ERR_PEER_ADDRESS', 'only a member at a trusted address is dialed back');
+    if (this.#openConnections.size + this.#dialingCount >= acceptedConnectionsMax)
+      return buildFault('DHT_ERR_OVERLOADED', 'too many connections');
+    this.#dialingCount++;
+    const stream = await network.dial(address, Math.min(remainingMs, dialTimeoutMs)).catch(() => null);
+    this.#dialingCount--;
+    if (stream === null) {
+      this.#finishStopIfAllClosed();
+      return buildFault('DHT_ERR_PEER_ADDRESS', `${peer.advertise} is unreachable`);
+    }
+    stream.write([encodeDialBack(token)]);
+    this.#accept(stream);
+    return { kind: 'dial-back-reply' };
   }
 
   #accept(stream: ByteStream): void {
@@ -72,7 +98,7 @@ export class PeerServer {
       },
       onReleased: (releasedConnection) => {
         this.#allConnections.delete(releasedConnection);
-        if (this.#allConnections.size === 0) this.#shutdown?.resolve();
+        this.#finishStopIfAllClosed();
       },
     });
     this.#allConnections.add(connection);
@@ -84,6 +110,10 @@ export class PeerServer {
       this.#deps.meters.connectionFailures.add('limit', 1);
       this.#selectForEviction(connection).close({ kind: 'ended', code: null, detail: 'too many connections' });
     }
+  }
+
+  #finishStopIfAllClosed(): void {
+    if (this.#allConnections.size + this.#dialingCount === 0) this.#shutdown?.resolve();
   }
 
   #selectForEviction(newest: ServerConnection): ServerConnection {

@@ -17,6 +17,7 @@ import {
   type ConnectionPool,
   type PoolsByChannel,
 } from './connection-pool.ts';
+import type { DialBackRequester } from './dial-backs.ts';
 import type { CloseReason } from './frame-stream.ts';
 import type { PendingCall } from './pending-call.ts';
 import type { PeerOptions } from './peer-options.ts';
@@ -25,6 +26,7 @@ import type { SecretMismatches } from './secret-mismatches.ts';
 export interface RemotePeerDeps extends ClientConnectionDeps {
   readonly random: Random;
   readonly secretMismatches: SecretMismatches;
+  readonly requestDialBack: DialBackRequester | undefined;
 }
 
 export class RemotePeer {
@@ -159,7 +161,7 @@ export class RemotePeer {
       },
     });
     pool.connections.add(connection);
-    connection.dial(this.#address, this.#advertise);
+    connection.open(this.#address, this.#advertise, pool.isUpload ? this.#deps.requestDialBack : undefined);
     return true;
   }
 

@@ -24,6 +24,7 @@ import {
   type PeerRequest,
   type RequestKind,
 } from '../protocol/message.ts';
+import type { DialBacks } from './dial-backs.ts';
 import { FrameStream, type CloseReason } from './frame-stream.ts';
 import type { LocalNode } from './local-node.ts';
 import type { PeerIdentity, RequestHandler } from './peer-caller.ts';
@@ -35,11 +36,12 @@ export interface ServerConnectionDeps {
   readonly local: LocalNode;
   readonly meters: PeerMeters;
   readonly handler: RequestHandler;
+  readonly dialBacks?: DialBacks;
 }
 
 export interface ServerConnectionEvents {
   onClosed(connection: ServerConnection, reason: CloseReason): void;
-  /** Called after `onClosed`, once the socket has been released. */
+  /** Called after `onClosed`, once the socket has been released or has become an outbound connection. */
   onReleased(connection: ServerConnection): void;
 }
 
@@ -74,6 +76,14 @@ export class ServerConnection {
         },
         onReleased: () => {
           events.onReleased(this);
+        },
+        onDialBack: (token) => {
+          if (deps.dialBacks?.settle(token, this.#frames) === true) {
+            events.onClosed(this, { kind: 'ended', code: null, detail: 'reversed' });
+            events.onReleased(this);
+          } else {
+            this.close({ kind: 'ended', code: null, detail: 'the dial-back is not awaited' });
+          }
         },
       },
     );
@@ -189,6 +199,6 @@ export class ServerConnection {
   }
 }
 
-function buildFault(code: ErrorCode, detail: string): FaultReply {
+export function buildFault(code: ErrorCode, detail: string): FaultReply {
   return { kind: 'fault', code, detail };
 }

@@ -8,7 +8,7 @@
 import { DecodeError, BinaryReader } from '../../common/encoding/binary-reader.ts';
 import { BinaryWriter } from '../../common/encoding/binary-writer.ts';
 import { FRAME_HEADER_BYTES, writeFrameHeader, type Envelope, type Frame, type FrameLimits } from './frame.ts';
-import { HELLO_LIMITS, HELLO_TYPE, REJECTION_TYPE } from './hello.ts';
+import { HELLO_LIMITS, isHandshakeType } from './hello.ts';
 import type { MessageEntry } from './message-entry.ts';
 import { MESSAGES, CONTROL_MESSAGE_KINDS, type MessageKind, type PeerMessage } from './message.ts';
 
@@ -27,7 +27,7 @@ const INITIAL_BUFFER_BYTES = 896;
 
 /** Size limits for the frame decoder, indexed by frame type. */
 export const FRAME_LIMITS: readonly (FrameLimits | undefined)[] = CODECS_BY_TYPE.map((codec, type) =>
-  type === HELLO_TYPE || type === REJECTION_TYPE ? HELLO_LIMITS : codec,
+  isHandshakeType(type) ? HELLO_LIMITS : codec,
 );
 
 function indexCodecsByType(): (MessageEntry<PeerMessage> | undefined)[] {

@@ -6,6 +6,9 @@
  * clusters reject each other, so that a DNS mistake cannot merge two clusters. A node that has not joined yet may
  * connect to any node in order to discover the cluster.
  *
+ * A server that has dialed its client (peer/dial-backs.ts) starts with a DIAL_BACK frame. The handshake then proceeds
+ * as usual.
+ *
  * Every version must be able to parse HELLO, so fields may only be appended.
  *
  * Source: protocol#identities, protocol#hello.
@@ -23,6 +26,7 @@ import type { BootPosition, Channel } from './message.ts';
 
 export const HELLO_TYPE = 1;
 export const REJECTION_TYPE = 2;
+export const DIAL_BACK_TYPE = 3;
 /** Set by a client that dialed a trusted address, and asks to be accepted at a new one (peer/address-book.ts). */
 export const INTRODUCTION_FEATURE = 1;
 export const HELLO_LIMITS: FrameLimits = { metadataBytesMax: 4096, bodyBytesMax: 0 };
@@ -55,6 +59,10 @@ export interface HelloRejection {
   readonly detail: string;
 }
 
+export function isHandshakeType(type: number): boolean {
+  return type === HELLO_TYPE || type === REJECTION_TYPE || type === DIAL_BACK_TYPE;
+}
+
 export function encodeHello(hello: Hello): Buffer {
   const writer = new BinaryWriter();
   writer.raw(HEADER_PLACEHOLDER);
@@ -79,6 +87,13 @@ export function encodeRejection(rejection: HelloRejection): Buffer {
   return finishFrame(writer, REJECTION_TYPE, { reqId: 0, epoch: 0, timeoutMs: 0 });
 }
 
+export function encodeDialBack(token: string): Buffer {
+  const writer = new BinaryWriter();
+  writer.raw(HEADER_PLACEHOLDER);
+  field.dialBackToken.write(writer, token);
+  return finishFrame(writer, DIAL_BACK_TYPE, { reqId: 0, epoch: 0, timeoutMs: 0 });
+}
+
 function finishFrame(writer: BinaryWriter, type: number, envelope: Envelope): Buffer {
   const frame = writer.finish();
   writeFrameHeader(frame, field.NO_BODY, type, envelope);
@@ -88,15 +103,17 @@ function finishFrame(writer: BinaryWriter, type: number, envelope: Envelope): Bu
 export type HelloOutcome =
   | { readonly kind: 'hello'; readonly hello: Hello }
   | { readonly kind: 'rejection'; readonly rejection: HelloRejection }
+  | { readonly kind: 'dial-back'; readonly token: string }
   | { readonly kind: 'malformed'; readonly detail: string };
 
-/** Decodes a HELLO or a rejection. Any other frame type is reported as malformed. */
+/** Decodes a frame of the handshake. Any other frame type is reported as malformed. */
 export function decodeHello(frame: Frame): HelloOutcome {
   const reader = new BinaryReader(frame.metadata);
   try {
     if (frame.type === HELLO_TYPE) return { kind: 'hello', hello: readHello(reader, frame.epoch) };
     if (frame.type === REJECTION_TYPE)
       return { kind: 'rejection', rejection: { code: readErrorCode(reader), detail: reader.text() } };
+    if (frame.type === DIAL_BACK_TYPE) return { kind: 'dial-back', token: field.dialBackToken.read(reader) };
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
     return { kind: 'malformed', detail: `malformed HELLO: ${error.message}` };

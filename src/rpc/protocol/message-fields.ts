@@ -56,6 +56,7 @@ export const nodeIds = list(nodeId, MAX_MEMBERS, 16);
 export const clusterId = hex<ClusterId>(16);
 export const bodyId = hex<BodyId>(16);
 export const sha256 = hex(32);
+export const dialBackToken = hex(16);
 export const position = checked(
   u64,
   'ring position',

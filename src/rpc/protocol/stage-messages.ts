@@ -64,6 +64,18 @@ export const STAGE_MESSAGES = defineMessages({
     fields: { name: field.name, bodyId: field.bodyId },
   },
   'stage-abort-reply': { type: 0x65, fields: {} },
+  /**
+   * Asks the receiver to open a connection to the sender and to serve requests on it (peer/dial-backs.ts). The reply is
+   * a `fault` if it cannot.
+   */
+  'dial-back': {
+    type: 0x6e,
+    minVersion: 10,
+    channel: 'data',
+    replies: ['dial-back-reply'],
+    fields: { token: field.dialBackToken },
+  },
+  'dial-back-reply': { type: 0x6f, minVersion: 10, fields: {} },
   /** Stages `bodyId` for the key `name` as a hard link to a large body of another key. */
   link: {
     type: 0x6a,

@@ -9,6 +9,8 @@ import { HEALTHY_NETWORK, SimNetwork } from '../../simulation/harness/sim-networ
 import { Simulation } from '../../simulation/harness/simulation.ts';
 
 const HOST = '127.0.0.1';
+/** Dialed and accepted sockets read in different ways. */
+const SIDES = ['client', 'server'] as const;
 
 interface Harness {
   readonly network: ByteNetwork;
@@ -136,30 +138,32 @@ describe.each<readonly [string, HarnessRunner]>([
       await close();
     }));
 
-  test('signals backpressure and drain', () =>
+  test.each(SIDES)('signals backpressure and drain when the %s pauses', (side) =>
     run(async (harness) => {
       const { client, server, close } = await connectPair(harness);
-      server.stream.pause();
+      const [sender, receiver] = side === 'server' ? [client, server] : [server, client];
+      receiver.stream.pause();
       let writes = 0;
       // The kernel buffers absorb several megabytes, so keep writing until the stream stops draining.
-      for (let drains = -1; drains < client.drains && writes < 2000; await harness.sleep(100)) {
-        drains = client.drains;
+      for (let drains = -1; drains < sender.drains && writes < 2000; await harness.sleep(100)) {
+        drains = sender.drains;
         do writes++;
-        while (client.stream.write([Buffer.alloc(64 * 1024)]) && writes < 2000);
+        while (sender.stream.write([Buffer.alloc(64 * 1024)]) && writes < 2000);
       }
       expect(writes).toBeLessThan(2000);
-      expect(client.stream.queuedBytes()).toBeGreaterThan(0);
-      expect(server.received.length).toBeLessThan(2);
-      const drainsBefore = client.drains;
-      server.stream.resume();
-      await waitUntil(harness, () => client.drains === drainsBefore + 1);
+      expect(sender.stream.queuedBytes()).toBeGreaterThan(0);
+      expect(receiver.received.length).toBeLessThan(2);
+      const drainsBefore = sender.drains;
+      receiver.stream.resume();
+      await waitUntil(harness, () => sender.drains === drainsBefore + 1);
       await waitUntil(
         harness,
-        () => server.received.reduce((sum, chunk) => sum + chunk.length, 0) === writes * 64 * 1024,
+        () => receiver.received.reduce((sum, chunk) => sum + chunk.length, 0) === writes * 64 * 1024,
       );
-      client.stream.destroy();
+      sender.stream.destroy();
       await close();
-    }));
+    }),
+  );
 
   test('end() flushes earlier writes, then closes both ends cleanly', () =>
     run(async (harness) => {
@@ -173,26 +177,30 @@ describe.each<readonly [string, HarnessRunner]>([
       await close();
     }));
 
-  test('delivers nothing while paused, and preserves order when the receiver pauses after each chunk', () =>
-    run(async (harness) => {
-      const { client, server, close } = await connectPair(harness);
-      let isPaused = false;
-      let deliveriesWhilePaused = 0;
-      server.onBytes = () => {
-        if (isPaused) deliveriesWhilePaused++;
-        isPaused = true;
-        server.stream.pause();
-      };
-      client.stream.write([createPattern(1_000_000)]);
-      client.stream.end();
-      await waitUntil(harness, () => {
-        isPaused = false;
-        server.stream.resume();
-        return server.closes.length === 1;
-      });
-      expect([deliveriesWhilePaused, sha256(server.bytes)]).toEqual([0, sha256(createPattern(1_000_000))]);
-      await close();
-    }));
+  test.each(SIDES)(
+    'delivers nothing while the %s is paused, and preserves order if it pauses after each chunk',
+    (side) =>
+      run(async (harness) => {
+        const { client, server, close } = await connectPair(harness);
+        const [sender, receiver] = side === 'server' ? [client, server] : [server, client];
+        let isPaused = false;
+        let deliveriesWhilePaused = 0;
+        receiver.onBytes = () => {
+          if (isPaused) deliveriesWhilePaused++;
+          isPaused = true;
+          receiver.stream.pause();
+        };
+        sender.stream.write([createPattern(1_000_000)]);
+        sender.stream.end();
+        await waitUntil(harness, () => {
+          isPaused = false;
+          receiver.stream.resume();
+          return receiver.closes.length === 1;
+        });
+        expect([deliveriesWhilePaused, sha256(receiver.bytes)]).toEqual([0, sha256(createPattern(1_000_000))]);
+        await close();
+      }),
+  );
 
   test('destroy() closes both ends exactly once and delivers nothing afterward', () =>
     run(async (harness) => {

@@ -7,7 +7,7 @@
  */
 import type { Ballot } from '../../../src/common/domain/ballot.ts';
 import { HLC_STEPS_PER_MS } from '../../../src/common/domain/ballot.ts';
-import { decodeHello, HELLO_TYPE, REJECTION_TYPE } from '../../../src/rpc/protocol/hello.ts';
+import { decodeHello, isHandshakeType } from '../../../src/rpc/protocol/hello.ts';
 import { decodeMessage, FRAME_LIMITS } from '../../../src/rpc/protocol/codec.ts';
 import { FrameDecoder } from '../../../src/rpc/protocol/frame.ts';
 import { WALL_START_MS } from './sim-clock.ts';
@@ -112,7 +112,7 @@ function formatFrame(bytes: Buffer): string | null {
   decoder.push(bytes);
   const frame = decoder.next();
   if (frame.kind !== 'frame') return 'invalid frame';
-  if (frame.type === HELLO_TYPE || frame.type === REJECTION_TYPE) {
+  if (isHandshakeType(frame.type)) {
     const hello = decodeHello(frame);
     return hello.kind === 'rejection' ? `rejection: ${hello.rejection.detail}` : null;
   }

@@ -101,6 +101,7 @@ export class MemoryNode implements ShardNode {
         store,
         authorizeBootstrap: null,
         listPeers: () => ({ kind: 'peers-reply', addresses: [] }),
+        dialBack: () => Promise.reject(new Error('A memory node has no connections.')),
         getSystemRecords: () => ({
           isRestorePending: () => false,
           handle: () => Promise.reject(new Error('in-memory nodes keep no copy of the system records')),

@@ -16,6 +16,8 @@ import { CLUSTER_ID, runPeerSimulation } from './peer-simulation.ts';
 const A = 'a:1';
 const B = { advertise: 'b:1', nodeId: null };
 const CHUNK_BYTES = 256 * 1024;
+/** The connection that carries the `dial-back` requests of uploads. */
+const DATA_CONNECTIONS = 1;
 const bodyId = (n: number): BodyId => n.toString(16).padStart(32, '0') as BodyId;
 const stageRequest = (body: number, offset: number, bytes = 64): StageRequest => ({
   kind: 'stage',
@@ -73,9 +75,9 @@ describe('large body transfer', () => {
       b.handle = () => Promise.resolve(stageReply(1));
       for (let offset = 0; offset < 40; offset++) void a.client.call(B, stageRequest(1, offset, CHUNK_BYTES), 60_000);
       await sleep(5000);
-      expect(network.connectionCount(A)).toBe(1);
+      expect(network.connectionCount(A)).toBe(1 + DATA_CONNECTIONS);
       await Promise.all(Array.from({ length: 100 }, (_, body) => a.client.call(B, stageRequest(body, 0), 60_000)));
-      expect(network.connectionCount(A)).toBe(4);
+      expect(network.connectionCount(A)).toBe(4 + DATA_CONNECTIONS);
     });
   });
 
@@ -215,19 +217,6 @@ describe('body fetch', () => {
       });
       expect(network.connectionCount(A)).toBe(4);
       expect(maxInFlight).toBeLessThanOrEqual(4 * 4);
-    });
-  });
-
-  test.each([0, 1, 2, 3, 4, 5])('reuses the idle connection that was opened to upload body %i', async (body) => {
-    await runPeerSimulation(10, {}, async ({ startNode: node, network }) => {
-      const [a, b] = [await node(A, '1'), await node(B.advertise, '2')];
-      b.handle = (_from, request) =>
-        Promise.resolve(
-          request.kind === 'stage' ? stageReply(1) : { kind: 'body-fetch-reply', hasBody: false, size: 0, body: null },
-        );
-      await a.client.call(B, stageRequest(body, 0), 1000);
-      expect(await a.client.call(B, fetchRequest(0, 1), 1000)).toMatchObject({ kind: 'reply' });
-      expect(network.connectionCount(A)).toBe(1);
     });
   });
 

@@ -1,7 +1,9 @@
 /** Test harness that runs real peer clients and servers on a simulated clock and network. */
 import { PROTOCOL_VERSIONS, type VersionSpan } from '../../../../src/common/domain/protocol-versions.ts';
 import type { ClusterId, NodeId } from '../../../../src/common/domain/ids.ts';
+import type { ByteNetwork } from '../../../../src/common/ports/byte-network.ts';
 import type { PeerIdentity } from '../../../../src/common/domain/peer-identity.ts';
+import { DialBacks } from '../../../../src/rpc/peer/dial-backs.ts';
 import type { LocalNode } from '../../../../src/rpc/peer/local-node.ts';
 import type { RequestHandler } from '../../../../src/rpc/peer/peer-caller.ts';
 import { PeerClient } from '../../../../src/rpc/peer/peer-client.ts';
@@ -56,7 +58,9 @@ export interface PeerNode {
     versions: VersionSpan;
     isMember: boolean;
   };
+  readonly endpoint: ByteNetwork;
   handle: FakeHandler;
+  dialBack: PeerServer['dialBack'];
   stop(): Promise<void>;
 }
 
@@ -137,15 +141,16 @@ async function startNode(
   const meters = new PeerMeters(meter);
   const handler: RequestHandler = {
     handle: (async (from: PeerIdentity, request: PeerRequest, remainingMs: number) =>
-      await node.handle(from, request, remainingMs)) as RequestHandler['handle'],
+      request.kind === 'dial-back'
+        ? await node.dialBack(from, request.token, remainingMs)
+        : await node.handle(from, request, remainingMs)) as RequestHandler['handle'],
   };
   const { clock } = sim;
   const endpoint = network.endpoint(name);
-  const client = new PeerClient(
-    { network: endpoint, clock, random: sim.random.fork(name), local, meters, handler },
-    options,
-  );
-  const server = new PeerServer({ network: endpoint, clock, local, meters, handler, log }, options);
+  const dialBacks = new DialBacks({ clock, random: sim.random.fork(`${name} dial-back`) });
+  const shared = { network: endpoint, clock, local, meters, handler, dialBacks };
+  const client = new PeerClient({ ...shared, random: sim.random.fork(name) }, options);
+  const server = new PeerServer({ ...shared, log }, options);
   const node: PeerNode = {
     client,
     server,
@@ -153,6 +158,8 @@ async function startNode(
     log,
     peerContacts: seen,
     self,
+    endpoint,
+    dialBack: (...args) => server.dialBack(...args),
     handle: (_from, request) =>
       Promise.resolve(
         request.kind === 'find-successor'

@@ -570,6 +570,8 @@ export const messageByKind: { readonly [K in PeerMessage['kind']]: fc.Arbitrary<
   'turn-reply': fc.record({ kind: literal('turn-reply'), isGranted: fc.boolean(), promised: ballot }),
   'turn-release': fc.record({ kind: literal('turn-release'), name, nodeId }),
   'turn-release-reply': fc.record({ kind: literal('turn-release-reply') }),
+  'dial-back': fc.record({ kind: literal('dial-back'), token: bodyId }),
+  'dial-back-reply': fc.record({ kind: literal('dial-back-reply') }),
   time: fc.record({ kind: literal('time') }),
   'time-reply': fc.record({ kind: literal('time-reply'), wallMs: fc.maxSafeNat(), agreedMs: fc.maxSafeNat() }),
   history: fc.record({ kind: literal('history'), name }),
