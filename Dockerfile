@@ -6,14 +6,12 @@ FROM node:26-bookworm-slim${NODE_DIGEST:+@$NODE_DIGEST} AS build
 WORKDIR /build
 COPY package.json package-lock.json ./
 RUN npm ci --ignore-scripts --omit=optional
-COPY tsconfig.json tsconfig.build.json ./
+COPY tsconfig.json ./
 COPY src src
 COPY console console
-COPY scripts/licenses.ts scripts/
+COPY scripts/*.ts scripts/
 # Drop our optional dependencies, since the image provides Node.js. Keep the transitive optional CRC32 binary.
-RUN node_modules/.bin/tsc -p tsconfig.build.json \
-  && node console/build.js \
-  && find dist -name '*.tsbuildinfo' -delete \
+RUN node scripts/build.ts \
   && npm pkg delete optionalDependencies \
   && npm prune --ignore-scripts --omit=dev
 

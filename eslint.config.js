@@ -289,7 +289,7 @@ export default defineConfig(
       '@typescript-eslint/no-restricted-imports': restrictedImports(),
     },
   },
-  // Express requests and responses are Node streams.
+  // HTTP requests and responses are Node streams.
   {
     files: ['src/api/**/*.ts', 'src/compat/**/*.ts'],
     rules: {

@@ -6,26 +6,23 @@
  * The libuv thread pool gets 16 threads, because with the default of 4 a few slow fsyncs block all other file I/O. The
  * pool reads its size on first use, so it is set before the program loads. An existing value takes precedence.
  *
- * V8 is configured to count buffers against the global heap limit; otherwise streaming large objects triggers constant
- * garbage collection. A 30% heap growth factor and an 8 MiB semi-space keep the heap small. glibc is limited to two
- * malloc arenas to reduce fragmentation. `STARTUP_FLAGS` and the arena count are read only at process start, so
- * `dht node` and `dht server` re-execute themselves under the same PID.
+ * glibc is limited to two malloc arenas to reduce fragmentation. `STARTUP_FLAGS` and the arena count are read only at
+ * process start, so `dht node` and `dht server` re-execute themselves under the same PID. All other V8 flags belong in
+ * src/platform/runtime/v8-flags.ts, which explains why they would slow down the start here.
  */
-import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { setFlagsFromString } from 'node:v8';
 
 const MIN_NODE_MAJOR = 24;
 const STARTUP_FLAGS = [
+  // Keeps the heap small.
   '--max-semi-space-size=8',
   // Each compiler thread leaves several MiB behind in the malloc heap.
   '--concurrent-turbofan-max-threads=1',
-  // By default, a major collection between two bursts of requests frees the hidden classes of per-request objects.
-  // That discards the optimized code that uses them, and the next burst costs up to a third more CPU.
-  '--retain-maps-for-n-gc=1000',
-  // The memory reducer runs when the process is idle, and ignores the previous flag.
+  // The memory reducer runs when the process is idle, and ignores --retain-maps-for-n-gc.
   '--no-memory-reducer',
+  // The router calls url.parse for an absolute request target. Node ignores that only inside node_modules.
+  '--disable-warning=DEP0169',
 ];
 const main = new URL('../dist/app/main.js', import.meta.url);
 
@@ -34,20 +31,20 @@ function fail(message) {
   process.exit(1);
 }
 
-const nodeMajor = Number.parseInt(process.versions.node, 10);
-if (nodeMajor < MIN_NODE_MAJOR) {
+if (Number.parseInt(process.versions.node, 10) < MIN_NODE_MAJOR) {
   fail(
     `Node ${MIN_NODE_MAJOR} or later is required (found ${process.versions.node}). Run bin/dht, which uses the ` +
       'Node binary that npm installs as an optional dependency',
   );
 }
-if (!existsSync(main)) fail('not built yet. Run "npm run build" in the checkout, also before "npm pack"');
 
 process.env.UV_THREADPOOL_SIZE ??= '16';
 process.env.MALLOC_ARENA_MAX ??= '2';
 if (['node', 'server'].includes(process.argv[2]) && canReexec()) reexec();
-if (nodeMajor >= 26) setFlagsFromString('--external-memory-accounted-in-global-limit');
-setFlagsFromString('--heap-growing-percent=30');
+// V8 has sized its compiler pool by now. Restoring the default makes Node's code cache valid again.
+process.getBuiltinModule('node:v8').setFlagsFromString('--concurrent-turbofan-max-threads=4');
+if (!process.getBuiltinModule('node:fs').existsSync(main))
+  fail('not built yet. Run "npm run build" in the checkout, also before "npm pack"');
 await import(main.href);
 
 /** False if the user set the semi-space size, a debugger or IPC channel is attached, or a loader started Node. */

@@ -3,11 +3,10 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import * as esbuild from 'esbuild-wasm';
-import { formatLicenses } from '../scripts/licenses.ts';
+import { formatBundledLicenses } from '../scripts/licenses.ts';
 
 /** Limit on the gzipped size. */
 const MAX_PAGE_BYTES = 200 * 1024;
-const PACKAGE_DIRECTORY = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/;
 
 /** Reduces each operation to its `Endpoint`, which keeps the schemas and zod out of the page. */
 const stripSchemas = {
@@ -51,6 +50,5 @@ mkdirSync(new URL('../dist', consoleDirectory), { recursive: true });
 writeFileSync(new URL('../dist/console.html', consoleDirectory), page);
 
 // Minification removes the license notices of the bundled packages.
-const packages = new Set(Object.keys(metafile.inputs).flatMap((file) => file.match(PACKAGE_DIRECTORY) ?? []));
-const packageDirectories = [...packages].map((name) => fileURLToPath(new URL(`page/${name}`, consoleDirectory)));
-writeFileSync(new URL('../dist/console-licenses.txt', consoleDirectory), formatLicenses(packageDirectories));
+const licenses = formatBundledLicenses(Object.keys(metafile.inputs), fileURLToPath(new URL('page', consoleDirectory)));
+writeFileSync(new URL('../dist/console-licenses.txt', consoleDirectory), licenses);

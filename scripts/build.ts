@@ -1,14 +1,16 @@
-/** `npm run build`: compiles `src` and the console into `dist`, unless their sources are unchanged. */
-import { execFileSync } from 'node:child_process';
+/** `npm run build`: bundles `src` and the console into `dist`, unless their sources are unchanged. */
 import { createHash } from 'node:crypto';
 import { existsSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { BUNDLE_OPTIONS } from './bundle.ts';
+import { formatBundledLicenses } from './licenses.ts';
 
-const INPUTS = ['src/**/*.ts', 'console/**/*.*', 'tsconfig*.json', 'package*.json'];
-const OUTPUTS = ['dist/app/main.js', 'dist/console.html', 'dist/console-licenses.txt'];
+const ROOT = path.resolve(import.meta.dirname, '..');
+const INPUTS = ['src/**/*.ts', 'console/**/*.*', 'scripts/*.ts', 'tsconfig.json', 'package*.json'];
+const OUTPUTS = ['dist/app/main.js', 'dist/app-licenses.txt', 'dist/console.html', 'dist/console-licenses.txt'];
 const DIGEST_FILE = 'dist/.source-digest';
 
-process.chdir(path.resolve(import.meta.dirname, '..'));
+process.chdir(ROOT);
 
 const hash = createHash('sha256');
 for (const file of globSync(INPUTS).sort()) hash.update(`${file}\0`).update(readFileSync(file));
@@ -16,10 +18,13 @@ const digest = hash.digest('hex');
 
 if (![DIGEST_FILE, ...OUTPUTS].every(existsSync) || readFileSync(DIGEST_FILE, 'utf8') !== digest) {
   console.error('Building...');
-  // The compiler never removes the output of deleted sources.
+  // The names of the chunks change with their contents.
   rmSync('dist', { recursive: true, force: true });
-  // Type checking takes most of the compiler's time, and `npm run lint` does it.
-  const compile = ['node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json', '--noCheck'];
-  for (const args of [compile, ['console/build.js']]) execFileSync(process.execPath, args, { stdio: 'inherit' });
+  // esbuild does not check types; `npm run lint` does.
+  const { build } = await import('esbuild-wasm');
+  const { metafile } = await build({ ...BUNDLE_OPTIONS, absWorkingDir: ROOT });
+  writeFileSync('dist/app-licenses.txt', formatBundledLicenses(Object.keys(metafile.inputs), ROOT));
+  // In the same process, the console's build finds esbuild already compiled.
+  await import(new URL('../console/build.js', import.meta.url).href);
   writeFileSync(DIGEST_FILE, digest);
 }

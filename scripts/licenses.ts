@@ -3,6 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 const NOTICE_FILE = /^(?:licen[cs]e|copying|notice)/i;
+const PACKAGE_DIRECTORY = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/;
 
 interface Manifest {
   readonly name: string;
@@ -19,4 +20,10 @@ export function formatLicenses(packageDirectories: readonly string[]): string {
     return `${[`===== ${name} ${version} (${license}) =====`, ...notices.map(read)].join('\n\n')}\n\n`;
   });
   return sections.join('');
+}
+
+/** Like `formatLicenses`, for the packages of a bundle's input files. Their paths are relative to `directory`. */
+export function formatBundledLicenses(inputs: readonly string[], directory: string): string {
+  const packages = new Set(inputs.flatMap((file) => PACKAGE_DIRECTORY.exec(file) ?? []));
+  return formatLicenses([...packages].map((name) => path.resolve(directory, name)));
 }

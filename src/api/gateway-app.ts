@@ -1,13 +1,13 @@
 /**
- * The request listener of the gateway port. Bucket and object requests are routed by their raw target and bypass
- * express, which replaces the prototype of each request and thereby slows down all later property access.
+ * The request listener of the gateway port. Bucket and object requests are routed by their raw target, and bypass
+ * the router of the JSON operations for speed.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { GetGatewayOpenApi } from '../common/operations/process.ts';
 import { Admission, type AdmissionDeps, type AdmissionOptions } from './http/admission.ts';
 import { hasRequestBody } from './http/body-collector.ts';
 import { addOperations, requireAccess } from './http/dispatcher.ts';
-import { sendError, addFallbackHandlers, hasDuplicateHost, createExpressApp } from './http/express-app.ts';
+import { sendError, createListener, hasDuplicateHost, createRouter } from './http/router.ts';
 import { implementOpenApi } from './http/openapi.ts';
 import { OperationMetrics, type OperationMetricsDeps } from './http/operation-metrics.ts';
 import { getContext } from './http/request-context.ts';
@@ -60,16 +60,15 @@ export function createGatewayApp(deps: GatewayDeps, options: GatewayOptions): Re
 }
 
 function createJsonApp({ access, services }: GatewayDeps, version: string): RequestListener {
-  const app = createExpressApp();
+  const router = createRouter();
   const implementations = [
     ...implementBucketOperations(services),
     ...implementIdentityOperations(services),
     ...implementConfigurationOperations(services),
     implementOpenApi(GetGatewayOpenApi, version),
   ];
-  addOperations(app.router, implementations, { access, store: services.store, identities: services.identities });
+  addOperations(router, implementations, { access, store: services.store, identities: services.identities });
   // Only a caller who may list the routes learns that one does not exist.
-  app.use((req, _res, next) => requireAccess(access, getContext(req), GetGatewayOpenApi).then(() => next()));
-  addFallbackHandlers(app);
-  return app;
+  router.use((req, _res, next) => requireAccess(access, getContext(req), GetGatewayOpenApi).then(() => next()));
+  return createListener(router);
 }

@@ -14,9 +14,11 @@ import { SupervisorLink } from './program/drives/supervisor-link.ts';
 import { runDriveNode, runNode } from './program/run-node.ts';
 import { ignoreUnusedSignals } from '../platform/runtime/process-signals.ts';
 import { ProcessTerminal } from '../platform/runtime/process-terminal.ts';
+import { setV8Flags } from '../platform/runtime/v8-flags.ts';
 
 async function main(): Promise<void> {
   ignoreUnusedSignals();
+  setV8Flags();
   const [command, ...args] = process.argv.slice(2);
   if (command === 'node') return await runNodeCommand(args);
   if (command === 'server') return await (await import('./program/run-server.ts')).runServer(args);

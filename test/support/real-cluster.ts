@@ -204,11 +204,8 @@ export class RealCluster {
       process.execPath,
       [
         // The same V8 flags as bin/dht.js.
-        '--external-memory-accounted-in-global-limit',
-        '--heap-growing-percent=30',
         '--max-semi-space-size=8',
         '--concurrent-turbofan-max-threads=1',
-        '--retain-maps-for-n-gc=1000',
         '--no-memory-reducer',
         entryPoint ?? this.#program,
         'node',

@@ -1,4 +1,4 @@
-/** The express app of the admin port: health checks, metrics, and node and cluster management. */
+/** The request listener of the admin port: health checks, metrics, and node and cluster management. */
 import type { RequestListener } from 'node:http';
 import { assertDefined } from '../../common/domain/assert.ts';
 import type { SignInLinkJson } from '../../common/domain/api-types.ts';
@@ -10,7 +10,7 @@ import type { SignInLinks } from '../console/sign-in-links.ts';
 import type { Authenticator } from '../http/authenticator.ts';
 import { hasRequestBody } from '../http/body-collector.ts';
 import { addOperations, implement, requireAccess } from '../http/dispatcher.ts';
-import { addFallbackHandlers, createExpressApp } from '../http/express-app.ts';
+import { createListener, createRouter } from '../http/router.ts';
 import { implementOpenApi } from '../http/openapi.ts';
 import { getContext, type RequestContext } from '../http/request-context.ts';
 import { createHealthChecks, implementHealthChecks, type HealthDeps } from './health.ts';
@@ -51,16 +51,15 @@ export function createAdminApp(deps: AdminDeps, { version }: { readonly version:
     ...implementMembershipChanges(services),
     implement(CreateSignInLink, (_input, context) => createSignInLink(deps, context)),
   ];
-  const app = createExpressApp();
-  app.use((req, _res, next) => {
+  const router = createRouter();
+  router.use((req, _res, next) => {
     if (hasRequestBody(req)) getContext(req).accessChecks.closeOnRevocation();
     next();
   });
-  addOperations(app.router, implementations, { access });
+  addOperations(router, implementations, { access });
   // Only a caller who may list the routes learns that one does not exist.
-  app.use((req, _res, next) => requireAccess(access, getContext(req), GetAdminOpenApi).then(() => next()));
-  addFallbackHandlers(app);
-  return app;
+  router.use((req, _res, next) => requireAccess(access, getContext(req), GetAdminOpenApi).then(() => next()));
+  return createListener(router);
 }
 
 /** The gate admits a caller without an access key only if authentication is disabled, where no sign-in is needed. */

@@ -8,7 +8,7 @@
 import { TaskScope } from '../../common/pacing/task-scope.ts';
 import type { NodeService, RingEvent } from '../../node/status/node-service.ts';
 import { BROWSER_HEADERS } from '../http/browser-headers.ts';
-import { sendProblem } from '../http/express-app.ts';
+import { sendProblem } from '../http/router.ts';
 import type { RequestContext } from '../http/request-context.ts';
 
 const MAX_CLIENTS = 32;

@@ -2,7 +2,7 @@ import type { RequestListener } from 'node:http';
 import { CheckLiveness, GetMetrics, type GetMinioMetrics } from '../../common/operations/process.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import { addOperations, implement, type Implementation } from '../http/dispatcher.ts';
-import { addFallbackHandlers, createExpressApp, sendText } from '../http/express-app.ts';
+import { createListener, createRouter, sendText } from '../http/router.ts';
 import { createAnonymousSource } from '../http/gate.ts';
 import { coalesce } from './coalesce.ts';
 
@@ -22,13 +22,12 @@ export function implementMetrics(
 
 /** Serves the metrics and the liveness probe of a process other than a node, such as the canary. */
 export function createMetricsApp(deps: { readonly clock: Clock; readonly metrics: MetricsSource }): RequestListener {
-  const app = createExpressApp();
+  const router = createRouter();
   const implementations = [
     implement(CheckLiveness, () => ({ status: 'ok', reason: 'the process is responsive' }) as const),
     implementMetrics(deps.clock, deps.metrics),
   ];
   const access = createAnonymousSource({ configured: [], allowed: ['*'] });
-  addOperations(app.router, implementations, { access });
-  addFallbackHandlers(app);
-  return app;
+  addOperations(router, implementations, { access });
+  return createListener(router);
 }

@@ -8,7 +8,7 @@ import { JoinCluster, LeaveCluster } from '../../common/operations/cluster.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 import type { HostNames } from '../http/cross-site.ts';
 import { addOperations } from '../http/dispatcher.ts';
-import { addFallbackHandlers, createExpressApp } from '../http/express-app.ts';
+import { createListener, createRouter } from '../http/router.ts';
 import { createAnonymousSource } from '../http/gate.ts';
 import { implementHealthChecks, type HealthChecks } from './health.ts';
 import { implementMetrics, type MetricsSource } from './metrics-app.ts';
@@ -30,14 +30,13 @@ const SINGLE_NODE_OPERATIONS = [
 ] as const;
 
 export function createSupervisorApp(deps: SupervisorAppDeps): RequestListener {
-  const app = createExpressApp();
+  const router = createRouter();
   const implementations = [...implementHealthChecks(deps.checks), implementMetrics(deps.clock, deps.metrics)];
-  addOperations(app.router, implementations, { access: createAnonymousSource(deps.hosts) });
+  addOperations(router, implementations, { access: createAnonymousSource(deps.hosts) });
   for (const [{ path }, advice] of deps.driveCount > 1 ? SINGLE_NODE_OPERATIONS : [])
-    app.post(path, () => {
+    router.post(path, () => {
       throw new DhtError('DHT_ERR_CONFLICT', `This host runs one node per drive. ${advice}`);
     });
-  app.use((req, res) => deps.forward(req, res));
-  addFallbackHandlers(app);
-  return app;
+  router.use((req, res) => deps.forward(req, res));
+  return createListener(router);
 }

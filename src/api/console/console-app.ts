@@ -16,7 +16,7 @@ import { isBucketName } from '../../model/buckets/bucket.ts';
 import { MINIO_CALLBACK_PATH } from '../../iam/oidc/provider-config.ts';
 import { CALLBACK_PATH } from '../../iam/oidc/provider.ts';
 import { addOperations, requireAccess } from '../http/dispatcher.ts';
-import { sendProblem, sendText, addFallbackHandlers, createExpressApp } from '../http/express-app.ts';
+import { sendProblem, sendText, createListener, createRouter } from '../http/router.ts';
 import { invalidRequest } from '../http/json-requests.ts';
 import { getContext } from '../http/request-context.ts';
 import { parseRequestTarget } from '../http/request-target.ts';
@@ -63,10 +63,10 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     }
     target(req, res);
   };
-  const app = createExpressApp();
-  app.use((_req, _res, next) => access.requireKnownMode('last-known').then(() => next()));
-  app.get(['/', CALLBACK_PATH, MINIO_CALLBACK_PATH], createPageHandler(options.page ?? NOT_BUILT_PAGE));
-  app.use((req, _res, next) => {
+  const router = createRouter();
+  router.use((_req, _res, next) => access.requireKnownMode('last-known').then(() => next()));
+  router.get(['/', CALLBACK_PATH, MINIO_CALLBACK_PATH], createPageHandler(options.page ?? NOT_BUILT_PAGE));
+  router.use((req, _res, next) => {
     const context = getContext(req);
     context.isConsole = true;
     context.beginAudit();
@@ -74,16 +74,15 @@ export function createConsoleApp(deps: ConsoleDeps, options: ConsoleOptions): Re
     if (detail === null) return next();
     sendProblem(context, 'DHT_ERR_CROSS_SITE', detail);
   });
-  app.post(CreateShareLink.path, (req, _res, next) => sessions.attachCaller(getContext(req)).then(() => next()));
-  addOperations(app.router, [...sessions.implement(), implementShareLinks(sessions, options)], { access });
-  app.use('/gateway', (req, res) => relay(req, res, deps.gateway));
-  app.use('/object', (req, res) => {
-    req.url = toS3Target(req.url);
+  router.post(CreateShareLink.path, (req, _res, next) => sessions.attachCaller(getContext(req)).then(() => next()));
+  addOperations(router, [...sessions.implement(), implementShareLinks(sessions, options)], { access });
+  router.use('/gateway', (req, res) => relay(req, res, deps.gateway));
+  router.use('/object', (req, res) => {
+    req.url = toS3Target(req.url ?? '');
     return relay(req, res, deps.gateway);
   });
-  app.use('/admin', (req, res) => relay(req, res, deps.admin));
-  addFallbackHandlers(app);
-  return app;
+  router.use('/admin', (req, res) => relay(req, res, deps.admin));
+  return createListener(router);
 }
 
 function createPageHandler(page: string): RequestListener {

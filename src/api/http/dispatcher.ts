@@ -1,5 +1,5 @@
 /** Serves declared operations: routes a request, passes it through the gate, validates it and calls its handler. */
-import type { Request, Router } from 'express';
+import type { Request, Router } from 'router';
 import { z } from 'zod';
 import { assertDefined } from '../../common/domain/assert.ts';
 import { DhtError } from '../../common/domain/error-catalog.ts';
@@ -10,7 +10,7 @@ import type { Identities } from '../../iam/identity/identities.ts';
 import type { Bucket } from '../../model/buckets/bucket.ts';
 import type { ObjectModel } from '../../model/object-model.ts';
 import { createDisconnectResult } from './audit-log.ts';
-import { sendJson, sendNoContent, sendProblem } from './express-app.ts';
+import { sendJson, sendNoContent, sendProblem } from './router.ts';
 import { authorize, authorizeAction, authorizeKeys, checkEffects, type CallerSource, type KeyScope } from './gate.ts';
 import { invalidRequest, parseJsonBody, validate } from './json-requests.ts';
 import { parseQueryText } from './object-name.ts';
@@ -128,7 +128,7 @@ async function serve({ operation, handle }: Implementation, req: Request, deps: 
 function readKeyScope(operation: Operation, req: Request): KeyScope {
   const { targetUser, targetAccessKeyId } = req.params as Readonly<Record<string, string>>;
   if (operation.method !== 'GET') return { user: targetUser, accessKey: targetAccessKeyId };
-  return { user: (parseQuery(operation, parseRequestTarget(req.url).query) as KeyScope).user };
+  return { user: (parseQuery(operation, parseRequestTarget(req.url ?? '').query) as KeyScope).user };
 }
 
 /** Returns the valid query parameters and body, or null if the client has disconnected. */

@@ -6,7 +6,7 @@ import type { Operation, Port } from '../../common/operations/operation.ts';
 import type { GetAdminOpenApi, GetGatewayOpenApi } from '../../common/operations/process.ts';
 import { OPERATIONS } from '../../common/operations/table.ts';
 import { implement, type Implementation } from './dispatcher.ts';
-import { sendText } from './express-app.ts';
+import { sendText } from './router.ts';
 
 export interface OpenApiDocument {
   readonly openapi: '3.1.0';

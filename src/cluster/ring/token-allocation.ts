@@ -197,7 +197,7 @@ export class BalanceScore {
     return this.#ring.positions[findTokenIndex(this.#ring, position)] === position;
   }
 
-  /** Returns the sum of load²/weight, which is smallest when load is proportional to weight. */
+  /** Returns the sum of load^2/weight, which is smallest when load is proportional to weight. */
   value(): number {
     let sum = 0;
     for (let i = 0; i < this.#weights.length; i++) {

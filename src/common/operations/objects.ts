@@ -1,5 +1,5 @@
 /**
- * The object operations of the /v1 API. They are the hot path, so their handlers bypass express and parse the inputs
+ * The object operations of the /v1 API. They are the hot path, so their handlers skip the router and parse the inputs
  * themselves.
  */
 import { z } from 'zod';

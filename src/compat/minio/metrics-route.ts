@@ -4,7 +4,7 @@ import { createMetricsApp, implementMetrics, type MetricsSource } from '../../ap
 import type { RouteHandler } from '../../api/gateway-app.ts';
 import { createRejection, type Authenticator } from '../../api/http/authenticator.ts';
 import { addOperations } from '../../api/http/dispatcher.ts';
-import { addFallbackHandlers, createExpressApp } from '../../api/http/express-app.ts';
+import { createListener, createRouter } from '../../api/http/router.ts';
 import type { CallerSource } from '../../api/http/gate.ts';
 import { parseRequestTarget } from '../../api/http/request-target.ts';
 import { S3Error } from '../../api/http/s3-error.ts';
@@ -56,8 +56,7 @@ function createPrivateApp({ clock, metrics, access }: MetricsRouteDeps): Request
       return token === null ? access.authenticate(req) : access.authenticateDelegated(req, token);
     },
   };
-  const app = createExpressApp();
-  addOperations(app.router, [implementMetrics(clock, metrics, GetMinioMetrics)], { access: callers });
-  addFallbackHandlers(app);
-  return app;
+  const router = createRouter();
+  addOperations(router, [implementMetrics(clock, metrics, GetMinioMetrics)], { access: callers });
+  return createListener(router);
 }

@@ -4,6 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { z } from 'zod';
+import { locateProgramFile } from './program-files.ts';
 
 export interface BuildInfo {
   readonly version: string;
@@ -20,6 +21,6 @@ export function getBuildInfo(): BuildInfo {
 }
 
 export function readProgramVersion(): string {
-  const text = readFileSync(new URL('../../../package.json', import.meta.url), 'utf8');
+  const text = readFileSync(locateProgramFile('package.json'), 'utf8');
   return z.object({ version: z.string() }).parse(JSON.parse(text)).version;
 }

@@ -49,7 +49,8 @@ test('the npm package contains only the program', async () => {
   const files = (await run('tar', ['-tzf', NPM_PACKAGE], { cwd: directory })).trim().split('\n');
   expect(files.filter((file) => !/^package\/dist\/.*\.js$/.test(file)).sort()).toEqual(
     [
-      ...['LICENSE', 'README.md', 'bin/dht', 'bin/dht.js', 'dist/console-licenses.txt', 'dist/console.html'],
+      ...['LICENSE', 'README.md', 'bin/dht', 'bin/dht.js'],
+      ...['dist/app-licenses.txt', 'dist/console-licenses.txt', 'dist/console.html'],
       ...['package.json', 'packaging/systemd/dht.env', 'packaging/systemd/dht.service'],
     ].map((file) => `package/${file}`),
   );
@@ -101,18 +102,16 @@ describe.each(['archive', 'npm'] as const)('installed from the %s file', (kind) 
     const script = `
       const { dependencies } = require('./package.json');
       Promise.all(Object.keys(dependencies).map((name) => import(name)))
-        .then(() => import('./dist/common/encoding/crc32.js'))
-        .then((crc32) => console.log(String(crc32.IS_CRC32_ACCELERATED)));`;
+        .then(() => console.log(typeof require('@node-rs/crc32').crc32));`;
     expect(await run(node, ['--input-type=commonjs', '-e', script], { cwd: root, env: bareEnvironment })).toBe(
-      'true\n',
+      'function\n',
     );
   });
 
   if (kind === 'archive')
     test('it includes the licenses, the completions and a valid systemd unit', async () => {
       const licenses = fs.readFileSync(`${root}/THIRD-PARTY-LICENSES.txt`, 'utf8');
-      for (const text of ['Copyright Node.js contributors', '= express ', '= preact '])
-        expect(licenses).toContain(text);
+      for (const text of ['Copyright Node.js contributors', '= router ', '= preact ']) expect(licenses).toContain(text);
       expect(fs.readdirSync(`${root}/packaging/completions`).sort()).toEqual(['_dht', 'dht.bash', 'dht.fish']);
       if (process.platform !== 'linux') return;
       const unit = fs.readFileSync(`${root}/packaging/systemd/dht.service`, 'utf8');

@@ -11,7 +11,7 @@ import type { Authenticator } from '../../../api/http/authenticator.ts';
 import { discardBody, hasRequestBody } from '../../../api/http/body-collector.ts';
 import { addOperations } from '../../../api/http/dispatcher.ts';
 import { authorize, authorizeKeys, checkEffects, describeCaller, getSelfServiceUser } from '../../../api/http/gate.ts';
-import { addFallbackHandlers, createExpressApp, sendText } from '../../../api/http/express-app.ts';
+import { createListener, createRouter, sendText } from '../../../api/http/router.ts';
 import { validate } from '../../../api/http/json-requests.ts';
 import { parseRequestTarget } from '../../../api/http/request-target.ts';
 import { S3Error } from '../../../api/http/s3-error.ts';
@@ -66,11 +66,10 @@ interface Caller {
 
 export function createAdminApi(deps: AdminApiDeps): RequestListener {
   const dispatcher = new CallDispatcher(deps);
-  const app = createExpressApp();
-  addOperations(app.router, [implementIamImport(deps.services)], { access: deps.access });
-  app.use((req) => getContext(req).runHandler(() => dispatcher.serve(getContext(req))));
-  addFallbackHandlers(app);
-  return app;
+  const router = createRouter();
+  addOperations(router, [implementIamImport(deps.services)], { access: deps.access });
+  router.use((req) => getContext(req).runHandler(() => dispatcher.serve(getContext(req))));
+  return createListener(router);
 }
 
 class CallDispatcher {

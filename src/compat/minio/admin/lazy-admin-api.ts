@@ -1,5 +1,5 @@
 import type { RequestListener } from 'node:http';
-import { sendError } from '../../../api/http/express-app.ts';
+import { sendError } from '../../../api/http/router.ts';
 import { MINIO_ADMIN_OPERATION, type OperationMetrics } from '../../../api/http/operation-metrics.ts';
 import { getContext } from '../../../api/http/request-context.ts';
 import { elapsedMs } from '../../../common/domain/instant.ts';

@@ -1,8 +1,6 @@
-/**
- * Shared setup and response helpers for the Express apps. Errors are sent as RFC 9457 problem details, never as HTML.
- */
-import express from 'express';
-import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
+/** Routing and response helpers for the JSON APIs. Errors are sent as RFC 9457 problem details. */
+import type { IncomingMessage, OutgoingHttpHeaders, RequestListener } from 'node:http';
+import Router from 'router';
 import { DhtError, ERRORS, type ErrorCode } from '../../common/domain/error-catalog.ts';
 import { hasRequestBody, discardBody } from './body-collector.ts';
 import { BROWSER_HEADERS } from './browser-headers.ts';
@@ -12,19 +10,14 @@ import { getContext, type RequestContext } from './request-context.ts';
 /** The Basic challenge makes a browser prompt for credentials. */
 const CHALLENGES = ['Bearer', 'Basic realm="dht: access key and secret key", charset="UTF-8"'];
 
-export function createExpressApp(): express.Express {
-  const app = express();
-  app.disable('x-powered-by');
-  app.disable('etag');
-  app.set('query parser', false);
-  app.enable('case sensitive routing');
-  app.enable('strict routing');
-  app.use((req, res, next) => {
+export function createRouter(): Router.Router {
+  const router = new Router({ caseSensitive: true, strict: true });
+  router.use((req, res, next) => {
     if (!hasDuplicateHost(req)) return next();
     res.setHeader('connection', 'close');
     sendProblem(getContext(req), 'DHT_ERR_REQUEST_INVALID', 'The request has more than one Host header.');
   });
-  return app;
+  return router;
 }
 
 /** A proxy and this server could disagree on which Host header applies. Source: [RFC 9112] "Request Target". */
@@ -90,15 +83,18 @@ export function sendProblem(
   if (hasRequestBody(req)) discardBody(req);
 }
 
-/** Adds the final 404 and error handlers, replacing the HTML pages of express. */
-export function addFallbackHandlers(app: express.Express): void {
-  app.use((req: express.Request) => {
+/** Adds the final 404 and error handlers to the router, and returns its request listener. */
+export function createListener(router: Router.Router): RequestListener {
+  router.use((req) => {
     sendProblem(getContext(req), 'DHT_ERR_ROUTE_NOT_FOUND', `No ${req.method} route matches this path on this port.`);
   });
-  // Express recognizes an error handler by its four parameters.
-  app.use((error: unknown, req: express.Request, _res: express.Response, _next: express.NextFunction) => {
+  // The router recognizes an error handler by its four parameters.
+  router.use((error: unknown, req: Router.Request, _res: Router.Response, _next: Router.NextFunction) => {
     sendError(getContext(req), error);
   });
+  // The router gives up without an error if it cannot parse the target, and with one if the error handler has failed.
+  return (req, res) =>
+    router(req, res, (error) => (error ? res.destroy() : sendError(getContext(req), new URIError('invalid target'))));
 }
 
 /** Sends a thrown error as problem details. Unexpected errors are logged and reported as 500. */

@@ -1,0 +1,32 @@
+/** How `npm run build` bundles the program. Node takes longer to load its 1,000 modules than the server to start. */
+import type { BuildOptions, Plugin } from 'esbuild-wasm';
+import manifest from '../package.json' with { type: 'json' };
+
+/** The packages that every server loads. The others are loaded from node_modules, on first use or for a binary. */
+const BUNDLED_PACKAGES = ['aws4', 'busboy', 'lru-cache', 'p-map', 'pino', 'prom-client', 'router', 'sax', 'zod'];
+
+/** esbuild cannot drop the unused members of `z`. Its translations are the largest. */
+const dropZodLocales: Plugin = {
+  name: 'drop-zod-locales',
+  setup: (build) => build.onLoad({ filter: /zod.v4.locales.index\.js$/ }, () => ({ contents: 'export {};' })),
+};
+
+/** The output is not minified, so stack traces and profiles name functions, and a comment names each source file. */
+export const BUNDLE_OPTIONS = {
+  entryPoints: ['src/app/main.ts', 'src/platform/runtime/digest-worker.ts'],
+  // The program finds its other files relative to this directory; see src/platform/runtime/program-files.ts.
+  outdir: 'dist/app',
+  entryNames: '[name]',
+  bundle: true,
+  splitting: true,
+  format: 'esm',
+  platform: 'node',
+  target: 'node24',
+  external: Object.keys(manifest.dependencies).filter((name) => !BUNDLED_PACKAGES.includes(name)),
+  // CommonJS packages require built-in modules.
+  banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
+  plugins: [dropZodLocales],
+  legalComments: 'none',
+  metafile: true,
+  logLevel: 'warning',
+} satisfies BuildOptions;

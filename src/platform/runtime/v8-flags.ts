@@ -1,0 +1,23 @@
+/** The V8 flags that can be set at run time. bin/dht.js passes the others. */
+import { setFlagsFromString } from 'node:v8';
+
+const FLAGS = [
+  // Keeps the heap small.
+  '--heap-growing-percent=30',
+  // By default, a major collection between two bursts of requests frees the hidden classes of per-request objects.
+  // That discards the optimized code that uses them, and the next burst costs up to a third more CPU.
+  '--retain-maps-for-n-gc=1000',
+  // bin/dht.js has reset this flag, which some versions of V8 also read after the start.
+  '--concurrent-turbofan-max-threads=1',
+];
+
+/**
+ * Call after the program has loaded. Once these flags differ from their defaults, V8 rejects the code cache of Node's
+ * built-in modules and compiles them from source, which costs a start about 100 ms.
+ */
+export function setV8Flags(): void {
+  for (const flag of FLAGS) setFlagsFromString(flag);
+  // Otherwise, streaming large objects triggers constant garbage collection.
+  if (Number.parseInt(process.versions.node, 10) >= 26)
+    setFlagsFromString('--external-memory-accounted-in-global-limit');
+}
