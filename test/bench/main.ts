@@ -6,6 +6,7 @@ import { execSync } from 'node:child_process';
 import { BODY_LIMITS } from '../../src/common/domain/body-limits.ts';
 import { runCodecBench } from './codec-bench.ts';
 import { runCompareBench } from './compare/compare-bench.ts';
+import { listSystems } from './compare/systems.ts';
 import { runIndexMemoryBench } from './index-memory-bench.ts';
 import { runIndexWriteBench } from './index-write-bench.ts';
 import { runLogBench } from './log-bench.ts';
@@ -18,6 +19,9 @@ import { runS3Bench } from './s3-bench.ts';
 import { runScaleBench } from './scale-bench.ts';
 import { runStoreBench } from './store-bench.ts';
 import { exitWithUsage, parseToolArguments } from '../support/tool-arguments.ts';
+
+const SYSTEMS = listSystems();
+const SYSTEM_IDS = SYSTEMS.map(({ id }) => id);
 
 const build = (): void => void execSync('npm run --silent build', { stdio: 'inherit' });
 
@@ -50,7 +54,8 @@ const BENCHES: Readonly<Record<string, (report: Report) => void | Promise<void>>
   },
   compare: () => {
     build();
-    return runCompareBench({ rounds, seconds, shouldWrite: values.write });
+    const systems = SYSTEMS.filter(({ id }) => systemIds.includes(id));
+    return runCompareBench({ systems, rounds, seconds, shouldWrite: values.write });
   },
 };
 
@@ -70,6 +75,7 @@ With no names, runs all of them.
   --kinds           scale: also list the traffic by message kind
   --baseline DIR    regression: a built checkout of the version to compare with
   --rounds 3        compare, coding, regression: number of rounds; medians are reported
+  --systems LIST    compare: a subset of ${SYSTEM_IDS.join(',')}
   --seconds 2       compare: duration of each measurement
   --write           compare: update the results and the chart in docs/reference/performance.*`;
 
@@ -87,6 +93,7 @@ const { values, positionals: selected } = parseToolArguments(USAGE, {
     kinds: { type: 'boolean', default: false },
     baseline: { type: 'string' },
     rounds: { type: 'string', default: '3' },
+    systems: { type: 'string', default: SYSTEM_IDS.join(',') },
     seconds: { type: 'string', default: '2' },
     write: { type: 'boolean', default: false },
   },
@@ -97,6 +104,8 @@ if (!Number.isFinite(seconds) || seconds <= 0) exitWithUsage(USAGE, '--seconds m
 const nodeCounts = values.nodes.split(',').map(Number);
 if (!nodeCounts.every((count) => Number.isInteger(count) && count >= 3 && count <= 200))
   exitWithUsage(USAGE, `Invalid --nodes: ${values.nodes}`);
+const systemIds = values.systems.split(',');
+if (!systemIds.every((id) => SYSTEM_IDS.includes(id))) exitWithUsage(USAGE, `Invalid --systems: ${values.systems}`);
 const unknown = selected.filter((name) => BENCHES[name] === undefined);
 if (unknown.length > 0) exitWithUsage(USAGE, `Unknown benchmark: ${unknown.join(', ')}`);
 for (const [name, run] of Object.entries(BENCHES)) {

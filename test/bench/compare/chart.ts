@@ -1,13 +1,22 @@
 /** Renders results as an SVG bar chart with one panel per row. */
-import { describeRun, formatValue, summarize, type ResultRow, type Results, type Summary } from './results.ts';
+import {
+  describeRun,
+  formatValue,
+  summarize,
+  type ResultRow,
+  type Results,
+  type Summary,
+  type SystemDescription,
+} from './results.ts';
 
 const MARGIN = 16;
 const HEADER_HEIGHT = 62;
 const COLUMNS = 2;
 const PANEL_WIDTH = 410;
 const PANEL_PADDING = 40;
-const LINE_HEIGHT = 19;
-const LABEL_WIDTH = 80;
+const LINE_HEIGHT = 17;
+const GROUP_GAP = 8;
+const LABEL_WIDTH = 96;
 const PLOT_WIDTH = 230;
 
 // The chart has its own background, so it stays readable if the page's theme differs from the system's.
@@ -25,15 +34,23 @@ text { font: 12px system-ui, sans-serif; fill: var(--text) }
 .whisker { fill: none; stroke: var(--text) }
 `;
 
+/** One system's line in every panel. */
+interface Line {
+  readonly name: string;
+  readonly isBaseline: boolean;
+  /** Relative to the first line. */
+  readonly y: number;
+}
+
 export function renderChart(results: Results): string {
-  const names = results.systems.map(({ name }) => name);
-  const panelHeight = PANEL_PADDING + names.length * LINE_HEIGHT;
+  const lines = layOutLines(results.systems);
+  const panelHeight = PANEL_PADDING + (lines.at(-1)?.y ?? 0) + LINE_HEIGHT;
   const width = 2 * MARGIN + COLUMNS * PANEL_WIDTH;
   const height = HEADER_HEIGHT + Math.ceil(results.rows.length / COLUMNS) * panelHeight;
   const panels = results.rows.map((row, i) => {
     const x = MARGIN + (i % COLUMNS) * PANEL_WIDTH;
     const y = HEADER_HEIGHT + Math.floor(i / COLUMNS) * panelHeight;
-    return `<g transform="translate(${x} ${y})">\n${renderPanel(row, names)}\n</g>`;
+    return `<g transform="translate(${x} ${y})">\n${renderPanel(row, lines)}\n</g>`;
   });
   const title = 'Signed S3 requests on one machine. Bars are medians; whiskers span the rounds.';
   return [
@@ -48,20 +65,33 @@ export function renderChart(results: Results): string {
   ].join('\n');
 }
 
+/** A gap separates the groups, each of which begins with its baselines. */
+function layOutLines(systems: readonly SystemDescription[]): Line[] {
+  const lines: Line[] = [];
+  for (const { name, comparedWith } of systems) {
+    const isBaseline = comparedWith !== undefined;
+    const previous = lines.at(-1);
+    const gap = isBaseline && previous?.isBaseline === false ? GROUP_GAP : 0;
+    lines.push({ name, isBaseline, y: previous === undefined ? 0 : previous.y + LINE_HEIGHT + gap });
+  }
+  return lines;
+}
+
 /** Each panel has its own linear scale, which starts at zero. */
-function renderPanel(row: ResultRow, names: readonly string[]): string {
-  const summaries = names.map((name) => summarize(row, name));
+function renderPanel(row: ResultRow, lines: readonly Line[]): string {
+  const summaries = lines.map(({ name }) => summarize(row, name));
   const scale = PLOT_WIDTH / Math.max(...summaries.map((summary) => summary?.max ?? 0));
-  const lines = summaries.map((summary, i) => {
-    const label = `<text y="4">${escapeXml(names[i] ?? '')}</text>`;
+  const bars = lines.map(({ name, isBaseline, y }, i) => {
+    const summary = summaries[i] ?? null;
+    const label = `<text y="4">${escapeXml(name)}</text>`;
     const bar =
       summary === null
         ? `<text class="muted" x="${LABEL_WIDTH}" y="4">not measured</text>`
-        : renderBar(summary, scale, i === 0 ? 'baseline' : 'other');
-    return `<g transform="translate(0 ${30 + i * LINE_HEIGHT})">${label}${bar}</g>`;
+        : renderBar(summary, scale, isBaseline ? 'baseline' : 'other');
+    return `<g transform="translate(0 ${30 + y})">${label}${bar}</g>`;
   });
   const unit = `<tspan class="muted" dx="8">${escapeXml(row.unit)}</tspan>`;
-  return [`<text class="title" y="12">${escapeXml(row.label)}${unit}</text>`, ...lines].join('\n');
+  return [`<text class="title" y="12">${escapeXml(row.label)}${unit}</text>`, ...bars].join('\n');
 }
 
 function renderBar({ median, min, max, failures }: Summary, scale: number, className: string): string {

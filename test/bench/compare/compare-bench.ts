@@ -10,7 +10,7 @@ import { runClosedLoop } from './load.ts';
 import { formatValue, type ResultRow, type Results, type Sample } from './results.ts';
 import { S3Client } from './s3-client.ts';
 import { Sandbox } from './sandbox.ts';
-import { listSystems, type System } from './systems.ts';
+import type { System } from './systems.ts';
 import { renderSystems, renderTables } from './tables.ts';
 import { createWorkloads, type Session, type Workload } from './workloads.ts';
 
@@ -20,6 +20,7 @@ const TMPFS_MAGIC = 0x01021994;
 const READY_TIMEOUT_MS = 60_000;
 
 export interface CompareOptions {
+  readonly systems: readonly System[];
   readonly rounds: number;
   /** Duration of each measurement. */
   readonly seconds: number;
@@ -28,13 +29,19 @@ export interface CompareOptions {
 }
 
 /** Prints progress to stderr and the results to stdout. */
-export async function runCompareBench({ rounds, seconds, shouldWrite }: CompareOptions): Promise<void> {
+export async function runCompareBench(options: CompareOptions): Promise<void> {
+  const { rounds, seconds, shouldWrite } = options;
   checkMachine();
-  const systems = listSystems().map((system) => ({ ...system, version: system.readVersion() }));
+  const systems = options.systems.map((system) => ({ ...system, version: system.readVersion() }));
   console.error(renderSystems(systems));
   const workloads = createWorkloads();
   const rows: ResultRow[] = [
-    ...workloads.map(({ label, concurrency }) => ({ label, unit: `ops/s at concurrency ${concurrency}`, samples: {} })),
+    ...workloads.map(({ label, concurrency, readKeys }) => ({
+      label,
+      unit: `ops/s at concurrency ${concurrency}`,
+      readKeys,
+      samples: {},
+    })),
     { label: 'Peak memory', unit: 'MiB in all processes (lower is better)', samples: {} },
   ];
   const installed = systems.filter(({ version }) => version !== null);
@@ -52,7 +59,12 @@ export async function runCompareBench({ rounds, seconds, shouldWrite }: CompareO
     machine: describeMachine(),
     rounds,
     seconds,
-    systems: systems.map(({ name, version, configuration }) => ({ name, version, configuration })),
+    systems: systems.map(({ name, version, configuration, comparedWith }) => ({
+      name,
+      version,
+      configuration,
+      comparedWith,
+    })),
     rows,
   };
   console.log(renderTables(results));

@@ -7,14 +7,24 @@ export interface Results {
   readonly machine: string;
   readonly rounds: number;
   readonly seconds: number;
-  /** The first system is the baseline. The version is null if the system was not measured. */
-  readonly systems: readonly { name: string; version: string | null; configuration: string }[];
+  readonly systems: readonly SystemDescription[];
   readonly rows: readonly ResultRow[];
+}
+
+export interface SystemDescription {
+  readonly name: string;
+  /** Null if the system was not measured. */
+  readonly version: string | null;
+  readonly configuration: string;
+  /** Makes this system a baseline, whose table has its ratios to the named systems. */
+  readonly comparedWith?: readonly string[] | undefined;
 }
 
 export interface ResultRow {
   readonly label: string;
   readonly unit: string;
+  /** The number of objects that the row's GETs cycle through. */
+  readonly readKeys?: number | undefined;
   /** One sample per round, by system name. */
   readonly samples: Record<string, Sample[]>;
 }

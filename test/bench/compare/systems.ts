@@ -1,11 +1,13 @@
-/** Starts each system on this machine with three replicas or the nearest equivalent, and otherwise its defaults. */
+/** Starts each system on this machine, with its defaults except for the configuration that it lists. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { findClusterProblem, pollUntilHealthy } from '../../support/cluster-health.ts';
 import { RealCluster, reservePorts, waitUntil } from '../../support/real-cluster.ts';
 import type { SigningKey } from '../../support/sign-request.ts';
+import type { SystemDescription } from './results.ts';
 import { BUCKET } from './s3-client.ts';
 import type { Sandbox } from './sandbox.ts';
 
@@ -13,34 +15,62 @@ const ROOT = path.resolve(import.meta.dirname, '../../..');
 const LOOPBACK = '127.0.0.1';
 const START_TIMEOUT_MS = 60_000;
 
-export interface System {
-  readonly name: string;
-  readonly configuration: string;
+export interface System extends Omit<SystemDescription, 'version'> {
+  /** Selects the system in `--systems`. */
+  readonly id: string;
   /** Returns null if the system is not on the PATH. */
   readonly readVersion: () => string | null;
   /** Returns the S3 endpoints as `host:port`. They may not be ready yet. */
   readonly start: (sandbox: Sandbox, key: SigningKey) => Promise<string[]>;
 }
 
-/** dht is first, because it is the baseline of the ratios. */
+/** In the order of the chart: each dht setup precedes the systems that it is compared with. */
 export function listSystems(): System[] {
   const minioHost = findMinioHost();
+  const readMinioVersion = (): string | null => readVersion('minio', '--version', /version (\S+)/);
   return [
     {
-      name: 'dht',
-      configuration: '3 nodes, 3 replicas, TLS between nodes; fsync on a majority',
+      id: 'dht-single',
+      name: 'dht, 1 node',
+      comparedWith: ['MinIO, 1 node'],
+      configuration: '`dht server DIR`; fsync',
       readVersion: readDhtVersion,
-      start: startDht,
+      start: startSingleDht,
     },
     {
-      name: 'MinIO',
+      id: 'minio-single',
+      name: 'MinIO, 1 node',
+      configuration: '`minio server DIR`; fsync',
+      readVersion: readMinioVersion,
+      start: startSingleMinio,
+    },
+    {
+      id: 'dht',
+      name: 'dht, 3 copies',
+      comparedWith: ['MinIO, 2+2', 'SeaweedFS', 'Garage'],
+      configuration: '3 nodes, 3 replicas, TLS between nodes; fsync on a majority',
+      readVersion: readDhtVersion,
+      start: (sandbox, key) => startDht(sandbox, key, []),
+    },
+    {
+      id: 'dht-coded',
+      name: 'dht, 2+1',
+      comparedWith: ['MinIO, 2+2'],
+      configuration: '3 nodes, erasure coding 2+1 above 128 KiB (1.5 bytes stored per byte), TLS between nodes; fsync',
+      readVersion: readDhtVersion,
+      start: (sandbox, key) => startDht(sandbox, key, ['--code', '2+1']),
+    },
+    {
+      id: 'minio',
+      name: 'MinIO, 2+2',
       configuration:
         (minioHost === null ? '1 process with 4 drives (no address for a distributed setup)' : '4 nodes') +
         ', erasure coding 2+2 (2 bytes stored per byte), no TLS; fsync',
-      readVersion: () => readVersion('minio', '--version', /version (\S+)/),
+      readVersion: readMinioVersion,
       start: (sandbox, key) => startMinio(sandbox, key, minioHost),
     },
     {
+      id: 'seaweedfs',
       name: 'SeaweedFS',
       configuration:
         '1 master, 3 volume servers, 1 filer, 1 S3 gateway, 3 replicas of data, 1 of metadata, no TLS; no fsync',
@@ -48,6 +78,7 @@ export function listSystems(): System[] {
       start: startSeaweedFs,
     },
     {
+      id: 'garage',
       name: 'Garage',
       configuration: '3 nodes, 3 replicas, LMDB, encrypted RPC; fsync of data and metadata (off by default)',
       readVersion: () => readVersion('garage', '--version', /garage (\S+)/),
@@ -69,18 +100,35 @@ function readDhtVersion(): string {
   return `${version}${git.status === 0 ? `+${git.stdout.trim()}` : ''}, Node ${process.versions.node}`;
 }
 
-async function startDht(sandbox: Sandbox, key: SigningKey): Promise<string[]> {
+async function startDht(sandbox: Sandbox, key: SigningKey, flags: readonly string[]): Promise<string[]> {
   const cluster = await RealCluster.create({ directory: sandbox.directory, usesCompiledBuild: true });
-  for (let i = 0; i < 3; i++) {
-    const joinFlags = cluster.nodes.slice(0, 1).flatMap((seed) => ['--join', seed.name]);
-    const node = await cluster.add();
-    node.authorization = `Bearer ${key.id}:${key.secret}`;
-    cluster.start(node, joinFlags, null, { DHT_ROOT_ACCESS_KEY: key.id, DHT_ROOT_SECRET_KEY: key.secret });
-    if (node.process !== null) sandbox.adopt(node.process);
-    await cluster.waitUntilReady(node);
-  }
-  await cluster.waitUntilStable();
+  await cluster
+    .bootstrap(3, flags, null, { DHT_ROOT_ACCESS_KEY: key.id, DHT_ROOT_SECRET_KEY: key.secret })
+    .finally(() => {
+      for (const { process: child } of cluster.nodes) if (child !== null) sandbox.adopt(child);
+    });
+  for (const node of cluster.nodes) node.authorization = `Bearer ${key.id}:${key.secret}`;
+  await pollUntilHealthy(() => findClusterProblem(cluster.nodes, 3), START_TIMEOUT_MS);
   return cluster.nodes.map((node) => `${LOOPBACK}:${node.httpPort}`);
+}
+
+async function startSingleDht(sandbox: Sandbox, key: SigningKey): Promise<string[]> {
+  const [port, peerPort] = await reservePorts(2);
+  const endpoint = `${LOOPBACK}:${port}`;
+  const args = [path.join(ROOT, 'bin/dht.js'), 'server', '--address', endpoint, makeDirectory(sandbox, 'drive')];
+  sandbox.spawn('dht', process.execPath, args, { ...buildMinioEnvironment(key), DHT_PORT: String(peerPort) });
+  return [endpoint];
+}
+
+async function startSingleMinio(sandbox: Sandbox, key: SigningKey): Promise<string[]> {
+  const [endpoint = ''] = await reserveAddresses(1, LOOPBACK);
+  const args = ['server', '--quiet', '--address', endpoint, makeDirectory(sandbox, 'drive')];
+  sandbox.spawn('minio', 'minio', args, buildMinioEnvironment(key));
+  return [endpoint];
+}
+
+function buildMinioEnvironment(key: SigningKey): NodeJS.ProcessEnv {
+  return { MINIO_ROOT_USER: key.id, MINIO_ROOT_PASSWORD: key.secret, MINIO_BROWSER: 'off', MINIO_UPDATE: 'off' };
 }
 
 /** In a container, MinIO rejects peers on loopback but accepts the container's own address. Null if there is none. */
@@ -97,12 +145,9 @@ async function startMinio(sandbox: Sandbox, key: SigningKey, host: string | null
   );
   for (const [i, endpoint] of endpoints.entries())
     sandbox.spawn(`minio-${i}`, 'minio', ['server', '--quiet', '--address', endpoint, ...drives], {
-      MINIO_ROOT_USER: key.id,
-      MINIO_ROOT_PASSWORD: key.secret,
+      ...buildMinioEnvironment(key),
       // Allows drives on the root file system.
       MINIO_CI_CD: 'on',
-      MINIO_BROWSER: 'off',
-      MINIO_UPDATE: 'off',
     });
   // Until all drives are online, MinIO would write fewer shards.
   for (const endpoint of endpoints)

@@ -2,23 +2,34 @@
 import { describeRun, formatValue, summarize, type ResultRow, type Results } from './results.ts';
 
 export function renderTables(results: Results): string {
-  const names = results.systems.map(({ name }) => name);
-  const [baseline = ''] = names;
-  const valueRows = results.rows.map((row) => [
-    `${row.label}, ${row.unit}`,
-    ...names.map((name) => formatCell(row, name, baseline)),
-  ]);
-  const shareRows = results.rows
-    .filter((row) => (summarize(row, baseline)?.clientCpuShare ?? null) !== null)
-    .map((row) => [row.label, ...names.map((name) => formatShare(row, name))]);
+  const { systems, rows } = results;
+  const names = systems.map(({ name }) => name);
+  const comparisons = systems.flatMap(({ name, comparedWith }) =>
+    comparedWith === undefined ? [] : [[name, ...names.filter((other) => comparedWith.includes(other))]],
+  );
+  const uncompared = names.filter((name) => !comparisons.flat().includes(name)).map((name) => [name]);
+  const reads = rows.flatMap(({ label, readKeys }) => (readKeys === undefined ? [] : [`${readKeys} for ${label}`]));
+  const shareRows = rows
+    .map((row) => [row.label, ...names.map((name) => formatShare(row, name))])
+    .filter(([, ...shares]) => shares.some((share) => share !== '-'));
   return [
     `${describeRun(results)}.`,
-    `Each cell is the median (minimum to maximum), then the ratio of ${baseline} to that system.`,
-    renderTable(['', ...names], valueRows),
-    renderSystems(results.systems),
+    'Each cell is the median (minimum to maximum), then the ratio of the first column to that system.',
+    ...[...comparisons, ...uncompared].map((columns) => renderComparison(rows, columns)),
+    renderSystems(systems),
+    `Objects read: ${reads.join(', ')}.`,
     "The client's share of the CPU time of client and servers:",
     renderTable(['', ...names], shareRows),
   ].join('\n\n');
+}
+
+function renderComparison(rows: readonly ResultRow[], names: readonly string[]): string {
+  const [baseline = ''] = names;
+  const cells = rows.map((row) => [
+    `${row.label}, ${row.unit}`,
+    ...names.map((name) => formatCell(row, name, baseline)),
+  ]);
+  return renderTable(['', ...names], cells);
 }
 
 export function renderSystems(systems: Results['systems']): string {

@@ -2,6 +2,7 @@
 import { hash, randomBytes } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import pMap from 'p-map';
+import { MAX_BODY_HANDLES } from '../../../src/platform/runtime/connection-limits.ts';
 import type { S3Client } from './s3-client.ts';
 
 const KIB = 1024;
@@ -13,6 +14,11 @@ const CHUNK_BYTES = MIB;
 /** A measurement ends early after writing this much, which bounds disk use on fast machines. */
 const MAX_WRITE_BYTES = 1024 * MIB;
 const MAX_WRITES = 50_000;
+/**
+ * More objects than a dht node keeps open, so that each GET opens its file. This must not be a multiple of three, or
+ * round-robin requests would send each node the same third of the objects.
+ */
+const UNCACHED_KEYS = 1.25 * MAX_BODY_HANDLES;
 
 export interface Workload {
   readonly label: string;
@@ -20,6 +26,8 @@ export interface Workload {
   /** The warm-up ends after `max` operations, or after `min` operations and `timeFactor` times the measuring time. */
   readonly warmUp: { readonly min: number; readonly max: number; readonly timeFactor: number };
   readonly maxOperations: number;
+  /** The number of objects that a GET row cycles through. */
+  readonly readKeys?: number;
   /** @param n - Counts from 0 through the warm-up and the measurement. */
   readonly operate: (session: Session, n: number) => Promise<unknown>;
   /** Runs after the measurement, for writes that no other row reads. */
@@ -84,7 +92,13 @@ class ObjectSet {
 export function createWorkloads(): Workload[] {
   const [small, medium, large, huge, multipart] = [
     new ObjectSet({ label: '4 KiB', bytes: 4 * KIB, concurrency: 64, readKeys: 200, warmUpWrites: 12_000 }),
-    new ObjectSet({ label: '256 KiB', bytes: 256 * KIB, concurrency: 16, readKeys: 200, warmUpWrites: 600 }),
+    new ObjectSet({
+      label: '256 KiB',
+      bytes: 256 * KIB,
+      concurrency: 16,
+      readKeys: UNCACHED_KEYS,
+      warmUpWrites: UNCACHED_KEYS,
+    }),
     new ObjectSet({ label: '2 MiB', bytes: 2 * MIB, concurrency: 16, readKeys: 48, warmUpWrites: 100 }),
     new ObjectSet({ label: '64 MiB', bytes: 64 * MIB, concurrency: 4, readKeys: 4, warmUpWrites: 4 }),
     new ObjectSet({ label: 'Multipart 64 MiB', bytes: 64 * MIB, concurrency: 1, readKeys: 1, warmUpWrites: 2 }),
@@ -124,9 +138,9 @@ function createPut(objects: ObjectSet, options: { readonly isSigned: boolean; re
 }
 
 function createGet(objects: ObjectSet, warmUp: Workload['warmUp']): Workload {
-  const { label, concurrency } = objects.options;
+  const { label, concurrency, readKeys } = objects.options;
   const operate = (session: Session, n: number): Promise<unknown> => getObject(session, objects, n);
-  return { label: `GET ${label}`, concurrency, warmUp, maxOperations: Infinity, operate };
+  return { label: `GET ${label}`, concurrency, warmUp, maxOperations: Infinity, readKeys, operate };
 }
 
 function getObject(session: Session, objects: ObjectSet, n: number): Promise<unknown> {

@@ -9,6 +9,7 @@ import { median } from '../../bench/median.ts';
 const ROW: ResultRow = {
   label: 'PUT',
   unit: 'ops/s',
+  readKeys: 640,
   samples: {
     dht: [
       { value: 100, failures: 1, clientCpuShare: 0.3 },
@@ -24,7 +25,7 @@ const RESULTS: Results = {
   rounds: 3,
   seconds: 2,
   systems: [
-    { name: 'dht', version: '1.0', configuration: 'fsync' },
+    { name: 'dht', version: '1.0', configuration: 'fsync', comparedWith: ['Faster', 'Missing'] },
     { name: 'Faster', version: '2.0', configuration: 'no fsync' },
     { name: 'Missing', version: null, configuration: 'unused' },
   ],
@@ -50,18 +51,38 @@ test('the tables show spread, ratio, failures, configuration and missing systems
   expect(lines).toContain('| Faster | 2.0 | no fsync |');
   expect(lines).toContain('| Missing | - | not measured: not on the PATH |');
   expect(lines).toContain('| PUT | 20% | - | - |');
+  expect(lines).toContain('Objects read: 640 for PUT.');
+});
+
+test('each baseline has its own table and highlighted bars, and no system of a partial run is left out', () => {
+  const systems = [
+    { name: 'Single', comparedWith: ['Rival', 'Not selected'] },
+    { name: 'Rival' },
+    { name: 'Coded', comparedWith: ['Rival'] },
+    { name: 'Alone' },
+  ].map((system) => ({ ...system, version: '1.0', configuration: '' }));
+  const samples = Object.fromEntries(systems.map(({ name }, i) => [name, [{ value: 100 * (i + 1) }]]));
+  const results = { ...RESULTS, systems, rows: [{ ...ROW, samples }] };
+  const lines = renderTables(results).replace(/ +/g, ' ').split('\n');
+  expect(lines.filter((line) => line.startsWith('| PUT, ops/s'))).toEqual([
+    '| PUT, ops/s | 100 (100 to 100) | 200 (200 to 200), 0.50× |',
+    '| PUT, ops/s | 300 (300 to 300) | 200 (200 to 200), 1.50× |',
+    '| PUT, ops/s | 400 (400 to 400) |',
+  ]);
+  const classes = [...renderChart(results).matchAll(/<rect class="(\w+)" x=/g)].map(([, name]) => name);
+  expect(classes).toEqual(['baseline', 'other', 'baseline', 'other']);
 });
 
 test('bars and whiskers share a scale that starts at zero', () => {
   const svg = renderChart(RESULTS);
   const findNumbers = (pattern: RegExp): number[][] => [...svg.matchAll(pattern)].map((m) => m.slice(1).map(Number));
   expect(findNumbers(/<rect class="\w+" x="(\d+)" y="-7" width="([\d.]+)"/g)).toEqual([
-    [80, 50],
-    [80, 200],
+    [96, 50],
+    [96, 200],
   ]);
   expect(findNumbers(/d="M([\d.]+) [^H]+H([\d.]+)/g)).toEqual([
-    [80 + 20, 80 + 100],
-    [80 + 190, 80 + 230],
+    [96 + 20, 96 + 100],
+    [96 + 190, 96 + 230],
   ]);
 });
 
