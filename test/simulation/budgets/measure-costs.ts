@@ -19,7 +19,7 @@ const PAGE_KEYS = 100;
 const SYNC_METHODS = /sync|durabl/i;
 /** Fixed, so that the order of replies does not depend on random numbers. */
 const LATENCY_MS = 0.1;
-const STARTUP_MS = 5_000;
+const STARTUP_MS = 1_000;
 /** Longer timers drive background work or are timeouts. */
 const FROZEN_DELAY_MS = 50;
 /** Expires the cached values that background work has loaded, so that none expires during a measurement. */
@@ -81,6 +81,8 @@ export function measureCosts(nodeCount: number, code: ErasureCode | null): Promi
   };
   return runAtScale(nodeCount, steps, {
     code,
+    // The warm-up then opens every connection, whichever body IDs it draws.
+    peer: { bodyConnectionsMax: 1 },
     wrapClock: (clock) => meter.wrapClock(clock),
     wrapDisk: (disk) => watchDisk(disk, (method) => meter.recordFileCall(method)),
   });
@@ -122,8 +124,7 @@ class CostMeter {
     this.#record = record;
     const traffic = await watchCopies(
       (file, bytes) => record('KiB copied', file, bytes / 1024),
-      // A busy cluster keeps its connections open.
-      () => cluster.count(run, (kind) => kind !== 'hello'),
+      () => cluster.count(run),
     );
     this.#record = null;
     for (const [kind, { messages }] of traffic.byKind) record('peer messages', kind, messages);

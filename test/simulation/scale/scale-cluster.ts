@@ -11,6 +11,7 @@ import type { Disk } from '../../../src/common/ports/disk.ts';
 import type { DhtNode } from '../../../src/node/lifecycle/dht-node.ts';
 import { NODE_TUNING } from '../../../src/node/lifecycle/node-tuning.ts';
 import { parseClusterSecret } from '../../../src/platform/runtime/cluster-secret.ts';
+import type { PeerOptions } from '../../../src/rpc/peer/peer-options.ts';
 import { createTestScope } from '../../support/test-scope.ts';
 import { createDhtInstance } from '../harness/dht-program.ts';
 import { ProcessClock } from '../harness/process-clock.ts';
@@ -47,6 +48,7 @@ export interface ScaleNode {
 export interface ScaleOptions {
   /** Defaults to three copies. */
   readonly code?: ErasureCode | null;
+  readonly peer?: Partial<PeerOptions>;
   /** Wraps the clock of each node and of its services. */
   readonly wrapClock?: (clock: Clock) => Clock;
   readonly wrapDisk?: (disk: Disk) => Disk;
@@ -163,6 +165,7 @@ export class ScaleCluster {
 
 function createStartInstance({
   code = null,
+  peer,
   wrapClock = (clock) => clock,
   wrapDisk = (disk) => disk,
 }: ScaleOptions): StartInstance {
@@ -172,6 +175,7 @@ function createStartInstance({
     ring: { keyBits, ...toRingOptions(code), tokensPerNode: tokens, candidatesPerToken: candidates },
     tuning: {
       ...NODE_TUNING,
+      peer: { ...NODE_TUNING.peer, ...peer },
       antiEntropy: { ...antiEntropy, intervalMs: ANTI_ENTROPY_INTERVAL_MS },
       // The simulated disks are in memory.
       store: {
