@@ -19,6 +19,7 @@ import { allocateBuffer, isPageAligned, PAGE_BYTES } from '../../common/domain/b
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../common/ports/disk.ts';
 import { getErrnoCode } from './error-code.ts';
+import { FileDescriptor } from './file-descriptor.ts';
 import { makeDirectory } from './make-directory.ts';
 import { retryOnResourceShortage, toShortageError } from './resource-shortage.ts';
 
@@ -31,6 +32,9 @@ const LOCK_PROBE_TIMEOUT_MS = 2000;
 /** Error codes that file systems return for unsupported operations. */
 const UNSUPPORTED_CODES: readonly unknown[] = ['EPERM', 'EIO', 'EINVAL', 'ENOSYS', 'ENOTSUP', 'EOPNOTSUPP'];
 
+/** Copying this much to the page cache costs less than a second descriptor and a second write. */
+const MAX_COPIED_BYTES = 256 * 1024;
+
 const OPEN_FLAGS = {
   create: constants.O_RDWR | constants.O_CREAT | constants.O_EXCL,
   read: constants.O_RDONLY,
@@ -39,13 +43,13 @@ const OPEN_FLAGS = {
 
 class NodeDiskFile implements DiskFile {
   readonly #path: string;
-  readonly #handle: fs.FileHandle;
+  readonly #handle: FileDescriptor;
   /** O_DSYNC descriptor, opened on first use. */
-  #syncHandle: fs.FileHandle | null = null;
+  #syncHandle: FileDescriptor | null = null;
   /** O_DIRECT descriptor, opened on first use. Resolves to null if the volume or platform does not support it. */
-  #directHandle: Promise<fs.FileHandle | null> | undefined;
+  #directHandle: Promise<FileDescriptor | null> | undefined;
 
-  constructor(file: string, handle: fs.FileHandle) {
+  constructor(file: string, handle: FileDescriptor) {
     this.#path = file;
     this.#handle = handle;
   }
@@ -54,8 +58,8 @@ class NodeDiskFile implements DiskFile {
     const buffer = allocateBuffer(length);
     let bytesFilled = 0;
     while (bytesFilled < length) {
-      const { bytesRead } = await retryOnResourceShortage(() =>
-        this.#handle.read(buffer, bytesFilled, length - bytesFilled, position + bytesFilled),
+      const bytesRead = await retryOnResourceShortage(() =>
+        this.#handle.read(buffer, bytesFilled, position + bytesFilled),
       );
       if (bytesRead === 0) break;
       bytesFilled += bytesRead;
@@ -64,13 +68,19 @@ class NodeDiskFile implements DiskFile {
   }
 
   async write(position: number, chunks: readonly Uint8Array[]): Promise<void> {
-    const firstUnaligned = position % PAGE_BYTES === 0 ? chunks.findIndex((chunk) => !isPageAligned(chunk)) : 0;
-    const written =
-      firstUnaligned === 0
-        ? 0
-        : await this.#writeDirect(position, firstUnaligned < 0 ? chunks : chunks.slice(0, firstUnaligned));
+    const direct = this.#selectDirectChunks(position, chunks);
+    const written = direct.length === 0 ? 0 : await this.#writeDirect(position, direct);
     const rest = skipBytes(chunks, written);
     if (rest.length > 0) await retryOnResourceShortage(() => writeAll(this.#handle, position + written, rest));
+  }
+
+  /** Returns the leading chunks that can be written with O_DIRECT, unless that would cost more than it saves. */
+  #selectDirectChunks(position: number, chunks: readonly Uint8Array[]): readonly Uint8Array[] {
+    const firstUnaligned = position % PAGE_BYTES === 0 ? chunks.findIndex((chunk) => !isPageAligned(chunk)) : 0;
+    if (firstUnaligned < 0) return chunks;
+    const aligned = chunks.slice(0, firstUnaligned);
+    const alignedBytes = aligned.reduce((sum, { length }) => sum + length, 0);
+    return this.#directHandle === undefined && alignedBytes <= MAX_COPIED_BYTES ? [] : aligned;
   }
 
   /**
@@ -80,8 +90,8 @@ class NodeDiskFile implements DiskFile {
   async #writeDirect(position: number, chunks: readonly Uint8Array[]): Promise<number> {
     const directHandle = await (this.#directHandle ??= openDirect(this.#path));
     if (directHandle === null) return 0;
-    const written = await directHandle.writev(chunks, position).catch(() => null);
-    if (written !== null) return written.bytesWritten;
+    const written = await directHandle.write(chunks, position).catch(() => null);
+    if (written !== null) return written;
     // Assume that O_DIRECT is unsupported. Any other problem surfaces in the buffered write that follows.
     this.#directHandle = directHandle.close().then(
       () => null,
@@ -93,7 +103,7 @@ class NodeDiskFile implements DiskFile {
   /** Must not be called concurrently. */
   async writeDurably(position: number, chunks: readonly Uint8Array[]): Promise<void> {
     const syncHandle = (this.#syncHandle ??= await retryOnResourceShortage(() =>
-      fs.open(this.#path, constants.O_WRONLY | constants.O_DSYNC),
+      FileDescriptor.open(this.#path, constants.O_WRONLY | constants.O_DSYNC),
     ));
     await retryOnResourceShortage(() => writeAll(syncHandle, position, chunks));
   }
@@ -111,16 +121,15 @@ class NodeDiskFile implements DiskFile {
   }
 
   async close(): Promise<void> {
-    await this.#syncHandle?.close();
-    await (await this.#directHandle)?.close();
-    await this.#handle.close();
+    const directHandle = this.#directHandle && (await this.#directHandle);
+    await Promise.all([this.#syncHandle?.close(), directHandle?.close(), this.#handle.close()]);
   }
 }
 
-async function openDirect(file: string): Promise<fs.FileHandle | null> {
+async function openDirect(file: string): Promise<FileDescriptor | null> {
   // O_DIRECT exists only on Linux.
   if (!Object.hasOwn(constants, 'O_DIRECT')) return null;
-  return fs.open(file, constants.O_WRONLY | constants.O_DIRECT).catch(() => null);
+  return FileDescriptor.open(file, constants.O_WRONLY | constants.O_DIRECT).catch(() => null);
 }
 
 /** Never retries: after a failed fsync the kernel may mark dirty pages clean, so a retry would falsely succeed. */
@@ -133,11 +142,11 @@ async function syncWithoutRetry(sync: () => Promise<void>): Promise<void> {
 }
 
 /** Writes all chunks, continuing after partial writes. */
-async function writeAll(handle: fs.FileHandle, position: number, chunks: readonly Uint8Array[]): Promise<void> {
+async function writeAll(handle: FileDescriptor, position: number, chunks: readonly Uint8Array[]): Promise<void> {
   let remaining = chunks.filter((chunk) => chunk.length > 0);
   let offset = position;
   while (remaining.length > 0) {
-    const { bytesWritten } = await handle.writev(remaining, offset);
+    const bytesWritten = await handle.write(remaining, offset);
     offset += bytesWritten;
     remaining = skipBytes(remaining, bytesWritten);
   }
@@ -175,7 +184,10 @@ export class NodeDisk implements Disk {
   }
 
   async open(file: string, mode: 'create' | 'read' | 'update'): Promise<DiskFile> {
-    return new NodeDiskFile(file, await retryOnResourceShortage(() => fs.open(file, OPEN_FLAGS[mode], 0o640)));
+    return new NodeDiskFile(
+      file,
+      await retryOnResourceShortage(() => FileDescriptor.open(file, OPEN_FLAGS[mode], 0o640)),
+    );
   }
 
   rename(from: string, to: string): Promise<void> {
@@ -196,7 +208,7 @@ export class NodeDisk implements Disk {
   }
 
   async syncDirectory(directory: string): Promise<void> {
-    const handle = await retryOnResourceShortage(() => fs.open(directory, constants.O_RDONLY));
+    const handle = await retryOnResourceShortage(() => FileDescriptor.open(directory, constants.O_RDONLY));
     try {
       await syncWithoutRetry(() => handle.sync());
     } catch (error) {
@@ -208,7 +220,8 @@ export class NodeDisk implements Disk {
         error,
       );
     } finally {
-      await handle.close();
+      // Waiting would delay every commit by a turn of the event loop, and the result says nothing about the fsync.
+      handle.close().catch(() => undefined);
     }
   }
 
