@@ -60,7 +60,7 @@ interface Session {
   /** The open writer, or why there is none: the body is already stored, has another writer, or was rejected. */
   writer: BodyWriter | DhtError | 'stored' | 'busy';
   length: number;
-  /** Tail of the promise chain that orders the session's steps. */
+  /** Resolves when the next step may start. Never rejects. */
   tail: Promise<void>;
   pendingCount: number;
   lastActiveAt: MonotonicMs;
@@ -204,21 +204,19 @@ export class UploadSessions {
     const session = this.#sessions.get(bodyId) ?? this.#createSession(objectKey(name, layout.keyBits), bodyId, origin);
     if (session === null) return Promise.resolve(rejection);
     session.pendingCount++;
-    const started = session.tail.then(() => ({
-      completion: session.isClosed ? Promise.resolve(rejection) : step(session),
-    }));
-    session.tail = started
-      .then(({ completion }) => (mode === 'overlap' ? undefined : completion))
-      .then(
-        () => undefined,
-        () => undefined,
-      );
-    return started
-      .then(({ completion }) => completion)
+    const completion = session.tail
+      .then(() => (session.isClosed ? rejection : step(session)))
       .finally(() => {
         session.pendingCount--;
         session.lastActiveAt = this.#deps.sleeper.clock.monotonicNow();
       });
+    // Steps that wait for the same promise start in order and back to back, so the writer batches their chunks.
+    if (mode === 'exclusive')
+      session.tail = completion.then(
+        () => undefined,
+        () => undefined,
+      );
+    return completion;
   }
 
   #createSession(key: ObjectKey, bodyId: BodyId, origin: WriteOrigin): Session | null {

@@ -6,7 +6,7 @@
  * is interrupted or reaches its first background fsync.
  *
  * One write is in flight at a time, since the file system serializes appends anyway. Chunks that arrive meanwhile are
- * batched into the next write.
+ * batched into the next write, and so is the trailer. A small body therefore usually takes a single write.
  *
  * The file is fsynced periodically in the background, which bounds dirty pages and the cost of the final fsync. After
  * each fsync the chunk checksums are appended to a sidecar file. A later attempt resumes after the last chunk that
@@ -165,8 +165,7 @@ export class BodyFileWriter implements BodyWriter {
   async append(bytes: Buffer, damage?: Pick<DamagedChunk, 'checksum'>): Promise<void> {
     this.#throwIfFailed();
     this.#assertOpen();
-    const { chunks, done } = (this.#nextBatch ??= this.#scheduleBatch(this.#length));
-    chunks.push(bytes);
+    const done = this.#write(bytes);
     this.#trackChunk(bytes, damage);
     try {
       await done;
@@ -177,6 +176,13 @@ export class BodyFileWriter implements BodyWriter {
     } catch (error) {
       throw this.#recordFailure(error);
     }
+  }
+
+  /** Adds bytes to the next write, at the current length. A failure is also recorded in `#failure`. */
+  #write(...bytes: Buffer[]): Promise<void> {
+    const { chunks, done } = (this.#nextBatch ??= this.#scheduleBatch(this.#length));
+    chunks.push(...bytes);
+    return done;
   }
 
   #scheduleBatch(position: number): WriteBatch {
@@ -198,19 +204,19 @@ export class BodyFileWriter implements BodyWriter {
 
   async #finish(expected: BodyContent): Promise<'stored' | 'mismatch'> {
     try {
+      const content = this.#verify(expected);
+      if (content !== null && this.#failure === null) void this.#writeTrailer(content);
       await this.#lastWrite;
       await this.#lastSync;
-      if (this.#failure !== null) throw this.#failure;
-      const sha256 = this.#hash?.digest('hex') ?? expected.sha256;
-      const fileSize = getShardSize(expected.size, expected.shard?.dataShards);
-      if (this.#length !== fileSize || (sha256 !== expected.sha256 && expected.sha256 !== UNKNOWN_SHA256)) {
+      this.#throwIfFailed();
+      if (content === null) {
         await this.#closeAndCleanUp('drop');
         return 'mismatch';
       }
-      const content = { size: expected.size, sha256, shard: expected.shard };
       await this.#commitFile(content);
       this.#mayBeLogged = true;
-      await this.#deps.onCommit(content);
+      // The file is durable, so a failure to close it changes nothing.
+      await Promise.all([this.#close().catch(() => undefined), this.#deps.onCommit(content)]);
       this.#markReleased(false);
       return 'stored';
     } catch (error) {
@@ -218,6 +224,13 @@ export class BodyFileWriter implements BodyWriter {
       await this.#closeAndCleanUp('drop');
       throw failure;
     }
+  }
+
+  /** Returns what the file holds, or null if that is not what was expected. */
+  #verify({ size, sha256: expectedSha256, shard }: BodyContent): BodyContent | null {
+    const sha256 = this.#hash?.digest('hex') ?? expectedSha256;
+    const isSameData = sha256 === expectedSha256 || expectedSha256 === UNKNOWN_SHA256;
+    return isSameData && this.#length === getShardSize(size, shard?.dataShards) ? { size, sha256, shard } : null;
   }
 
   /**
@@ -338,7 +351,7 @@ export class BodyFileWriter implements BodyWriter {
     }
   }
 
-  async #commitFile({ size, sha256, shard }: BodyContent): Promise<void> {
+  #writeTrailer({ size, sha256, shard }: BodyContent): Promise<void> {
     const { bodyId, chunkBytes } = this.#options;
     const trailer = encodeBodyTrailer({
       bodyId,
@@ -350,12 +363,16 @@ export class BodyFileWriter implements BodyWriter {
       blockBytes: getBlockBytes(chunkBytes),
       table: this.#checksums.finish(),
     });
-    await this.#file.write(this.#length, [this.#blockChecksums.finish(), trailer]);
+    return this.#write(this.#blockChecksums.finish(), trailer);
+  }
+
+  /** Makes the file durable at its final path. */
+  async #commitFile({ shard }: BodyContent): Promise<void> {
     const syncEntry = this.#syncInPlaceEntry;
     const syncs = [this.#file.sync(), ...(syncEntry === null ? [] : [syncEntry()])];
     await Promise.all(syncs.map((sync) => this.#awaitSync(sync)));
-    await this.#close();
     if (syncEntry !== null) return;
+    await this.#close();
     if (shard !== undefined) await this.#deps.beforeReplace(shard);
     await this.#moveToFinalPath();
   }
