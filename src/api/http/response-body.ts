@@ -11,12 +11,12 @@ import type { BodyReader } from '../../common/domain/object-operation.ts';
 import type { Clock } from '../../common/ports/clock.ts';
 
 /**
- * Large writes cost fewer system calls and wakeups on both sides. At 16 KiB/s, the slowest supported rate, one write
- * drains well before the stall timeout expires.
+ * Large writes cost fewer system calls and wakeups on both sides. At 16 KiB/s, the slowest supported rate, even the
+ * write to a client that was fast until then drains before the stall timeout expires.
  */
-const WRITE_BYTES = 256 * 1024;
-/** Write size for a TLS client that is not known to be fast. TLS holds an encrypted copy of each pending write. */
-const SLOW_TLS_WRITE_BYTES = 64 * 1024;
+const WRITE_BYTES = { slow: 256 * 1024, fast: 1024 * 1024 };
+/** Smaller, because TLS holds an encrypted copy of each pending write. */
+const TLS_WRITE_BYTES = { slow: 64 * 1024, fast: 256 * 1024 };
 const FAST_DRAIN_MS = 50;
 /** No client counts as fast until this much has been sent, because kernel buffering makes even a slow one seem fast. */
 const FAST_THRESHOLD_BYTES = 4 * 1024 * 1024;
@@ -64,8 +64,8 @@ export class ResponseBody {
   async send(firstChunk: Buffer | null, byteCount: number, onBytes: (count: number) => void): Promise<boolean> {
     let bytesLeft = byteCount;
     let sentBytes = 0;
-    const slowWriteBytes = 'encrypted' in (this.#res.socket ?? {}) ? SLOW_TLS_WRITE_BYTES : WRITE_BYTES;
-    let writeBytes = slowWriteBytes;
+    const { slow, fast } = 'encrypted' in (this.#res.socket ?? {}) ? TLS_WRITE_BYTES : WRITE_BYTES;
+    let writeBytes = slow;
     for (let chunk = firstChunk; chunk !== null && !this.#isDisconnected; chunk = await this.next()) {
       bytesLeft -= chunk.length;
       if (bytesLeft < 0) break;
@@ -80,7 +80,7 @@ export class ResponseBody {
         sentBytes += part.length;
         const isFast =
           sentBytes >= FAST_THRESHOLD_BYTES && elapsedMs(startedAt, this.#clock.monotonicNow()) < FAST_DRAIN_MS;
-        writeBytes = isFast ? WRITE_BYTES : slowWriteBytes;
+        writeBytes = isFast ? fast : slow;
       }
       // The closed socket no longer uses the chunk. Free it now, or chunks accumulate until the next GC.
       if (this.#isDisconnected) free();

@@ -55,6 +55,10 @@ test('a plaintext client gets large writes from the start', async () => {
   expect((await simulateDownload(100 * MIB, 1)).sizes).toEqual(Array(4).fill(256 * 1024));
 });
 
+test('a fast plaintext client gets whole chunks', async () => {
+  expect((await simulateDownload(100 * MIB, 6)).sizes.slice(-2)).toEqual([MIB, MIB]);
+});
+
 test('a TLS client gets large writes only if it is fast, because TLS copies each pending write', async () => {
   expect(Math.max(...(await simulateDownload(5_000, 6, { encrypted: true })).sizes)).toBe(64 * 1024);
   expect((await simulateDownload(100 * MIB, 16, { encrypted: true })).sizes.length).toBeLessThan(130);
