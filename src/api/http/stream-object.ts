@@ -1,9 +1,15 @@
 /** Streams object data with backpressure. Used by both the S3 and /v1 APIs. */
+import type { IncomingMessage } from 'node:http';
 import { DhtError } from '../../common/domain/error-catalog.ts';
 import type { ByteRange } from '../../common/domain/object-operation.ts';
 import type { FoundObject } from '../../model/objects/object-reader.ts';
 import type { RequestContext } from './request-context.ts';
 import { ResponseBody } from './response-body.ts';
+
+/** Whether the response to a GET is likely to be the whole object, rather than a range or 304 Not Modified. */
+export function expectsWholeBody({ headers }: IncomingMessage): boolean {
+  return (headers.range ?? headers['if-none-match'] ?? headers['if-modified-since']) === undefined;
+}
 
 /** Rejects if reading fails before the headers are sent. A later read failure closes the connection. */
 export async function streamObject(

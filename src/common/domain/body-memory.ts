@@ -34,7 +34,7 @@ export const PAGE_BYTES = 4096;
 const POOL_CHUNKS = 128;
 /** Limit on freed buffers kept for reuse. Each is at most `MAX_SPARE_BYTES`. */
 const MAX_SPARES = 16;
-const MAX_SPARE_BYTES = 4 * CHUNK_BYTES;
+const MAX_SPARE_BYTES = 4 * CHUNK_BYTES + PAGE_BYTES;
 const WASM_PAGE_BYTES = 65_536;
 /** The start of the WebAssembly page behind the chunks, which belongs to encoding/reed-solomon.ts. */
 export const POOL_SCRATCH_OFFSET = POOL_CHUNKS * CHUNK_BYTES;
@@ -69,13 +69,16 @@ export function allocateChunk(bytes: number): Buffer {
 
 /**
  * Allocates an uninitialized buffer outside the pool. Reuses the memory of a freed body if possible, because the page
- * faults of new memory cost about as much as reading a cached file into it.
+ * faults of new memory cost about as much as reading a cached file into it. The backing store of a large buffer is
+ * therefore rounded up to whole chunks, plus a page for a file's trailer.
  */
 export function allocateBuffer(bytes: number): Buffer {
-  const buffers = isSpareSize(bytes) ? spares.deref() : undefined;
-  const index = buffers?.findLastIndex(({ byteLength }) => byteLength === bytes) ?? -1;
+  if (!isSpareSize(bytes)) return Buffer.allocUnsafe(bytes);
+  const capacity = Math.ceil((bytes - PAGE_BYTES) / CHUNK_BYTES) * CHUNK_BYTES + PAGE_BYTES;
+  const buffers = spares.deref();
+  const index = buffers?.findLastIndex(({ byteLength }) => byteLength >= bytes && byteLength <= capacity) ?? -1;
   const spare = index < 0 ? undefined : buffers?.splice(index, 1)[0];
-  return spare === undefined ? Buffer.allocUnsafe(bytes) : Buffer.from(spare);
+  return Buffer.from(spare ?? Buffer.allocUnsafeSlow(capacity).buffer, 0, bytes);
 }
 
 export function countAllocatedChunks(): number {
@@ -114,7 +117,7 @@ function detach({ buffer }: Uint8Array): void {
 }
 
 function isSpareSize(bytes: number): boolean {
-  return bytes > 0 && bytes <= MAX_SPARE_BYTES && bytes % CHUNK_BYTES === 0;
+  return bytes > CHUNK_BYTES / 2 + PAGE_BYTES && bytes <= MAX_SPARE_BYTES;
 }
 
 function keepSpare(buffer: ArrayBuffer): void {

@@ -124,6 +124,8 @@ export interface GetRequest {
   readonly consistency: 'linearizable' | 'one';
   /** False for HEAD, which needs only the record. */
   readonly wantBody: boolean;
+  /** A hint that the caller will read the whole body at once, so the lookup may already fetch it. */
+  readonly readsWhole?: boolean | undefined;
 }
 
 /** Describes a committed write and its replication state at the time of the response. */

@@ -179,7 +179,7 @@ export class Coordinator implements Registers {
   }
 
   get(request: GetRequest): Promise<GetOutcome> {
-    const { name, wantBody } = request;
+    const { name, wantBody, readsWhole } = request;
     if (this.#inFlight >= this.#options.operationsMax) return Promise.resolve({ ...OVERLOADED, kind: 'unavailable' });
     this.#inFlight++;
     const deadline = createDeadline(this.#context);
@@ -194,7 +194,7 @@ export class Coordinator implements Registers {
         );
         return;
       }
-      this.#read(name, { wantBody }, deadline, done);
+      this.#read(name, { wantBody, readsWhole }, deadline, done);
     });
   }
 

@@ -8,6 +8,7 @@
  * metadata again. Source: protocol#reads, R8.
  */
 import { assertDefined } from '../../common/domain/assert.ts';
+import { freeBody } from '../../common/domain/body-memory.ts';
 import type { NodeId } from '../../common/domain/ids.ts';
 import type { BodyReader, ByteRange } from '../../common/domain/object-operation.ts';
 import type { PeerTarget } from '../../common/domain/peer-identity.ts';
@@ -15,6 +16,7 @@ import type { LiveRecord, RecordBody } from '../../common/domain/stored-object.t
 import type { ClusterView } from '../../cluster/ring/cluster-view.ts';
 import { getNamePosition, objectKey } from '../../common/domain/hasher.ts';
 import { findMember, findReplicaSets, isRemoved } from '../../cluster/ring/placement.ts';
+import type { CallOutcome } from '../../rpc/peer/peer-caller.ts';
 import { RemoteBodyReader, type ChunkSource } from '../bodies/body-reader.ts';
 import { requestHedged } from '../bodies/hedged-request.ts';
 import { CellFetcher } from '../bodies/cell-fetcher.ts';
@@ -122,39 +124,67 @@ export interface LocatedBody {
   readonly isDamaged: boolean;
 }
 
+export interface LocateOptions {
+  /** Called for each replica that reports the body missing, or if there are too few shards, for each that replies. */
+  readonly onMissing?: (nodeId: NodeId) => void;
+  /** See `GetRequest`. */
+  readonly readsWhole?: boolean;
+}
+
 /**
  * Finds a replica that has the body, preferably without known damage. Returns null if none is found. The probe is an
  * empty read: it opens the file without reading data, and keeps it readable if the object is overwritten.
  *
- * @param onMissing - Called for each replica that replies that it lacks the body, or if there are too few shards,
- *   for each that replies.
+ * If the caller reads the whole body and one fetch covers it, that fetch replaces the first probe.
  */
 export async function locateBody(
   context: OperationContext,
   name: string,
-  record: LiveRecord,
+  { body }: LiveRecord,
   holders: readonly NodeId[],
   callTimeoutMs: number,
-  onMissing?: (nodeId: NodeId) => void,
+  { onMissing, readsWhole = false }: LocateOptions = {},
 ): Promise<LocatedBody | null> {
-  const { body } = record;
   if (body.dataShards !== undefined) return await locateShards(context, name, body, callTimeoutMs, onMissing);
-  const { timers, options } = context;
+  const { caller, timers, options, largeBodies } = context;
+  const { bodyId, size } = body;
+  const fetch = (target: PeerTarget, length: number): Promise<CallOutcome<'body-fetch'>> =>
+    caller.call<'body-fetch'>(target, { kind: 'body-fetch', bodyId, name, offset: 0, length }, callTimeoutMs);
   const damaged: NodeId[] = [];
   const targets = rankTargets(context, name, holders);
+  const firstToFetch = readsWhole && size > 0 && size <= options.streams.fetchBytes ? targets[0] : undefined;
   const intact = await requestHedged(timers, targets, options.readHedgeDelayMs, async (target) => {
-    const request = { kind: 'body-fetch', bodyId: body.bodyId, name, offset: 0, length: 0 } as const;
-    const outcome = await context.caller.call<'body-fetch'>(target, request, callTimeoutMs);
-    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply' || target.nodeId === null) return null;
-    if (!outcome.reply.hasBody) onMissing?.(target.nodeId);
-    else if (outcome.reply.size < body.size) damaged.push(target.nodeId);
-    else return target.nodeId;
+    const { nodeId } = target;
+    if (nodeId === null) return null;
+    if (target === firstToFetch && largeBodies.readAheadBudget.tryAcquire(size)) {
+      const fetched = await fetch(target, size);
+      largeBodies.readAheadBudget.release(size);
+      if (fetched.kind !== 'reply') return null;
+      const { reply } = fetched;
+      if (reply.kind === 'body-fetch-reply' && reply.size === size && reply.body?.length === size)
+        return { nodeId, bytes: reply.body };
+    }
+    const outcome = await fetch(target, 0);
+    if (outcome.kind !== 'reply' || outcome.reply.kind !== 'body-fetch-reply') return null;
+    if (!outcome.reply.hasBody) onMissing?.(nodeId);
+    else if (outcome.reply.size < size) damaged.push(nodeId);
+    else return { nodeId, bytes: null };
     return null;
   });
-  const first = intact ?? damaged[0];
+  const first = intact?.nodeId ?? damaged[0];
   if (first === undefined) return null;
-  const ranked = [first, ...holders.filter((id) => id !== first)];
-  return { open: createReplicaBodyOpener(context, name, body, ranked), isDamaged: intact === null };
+  const open = createReplicaBodyOpener(context, name, body, [first, ...holders.filter((id) => id !== first)]);
+  return { open: intact?.bytes ? openFetchedFirst(intact.bytes, open) : open, isDamaged: intact === null };
+}
+
+/** Gives a fetched body to the first reader of all of it, which then owns the buffer. Other readers use `open`. */
+function openFetchedFirst(bytes: Buffer, open: BodyOpener): BodyOpener {
+  let isTaken = false;
+  return (range) => {
+    if (isTaken || range.offset > 0 || range.length < bytes.length) return open(range);
+    isTaken = true;
+    return { ...createMemoryBodyOpener(bytes)(range), free: () => freeBody(bytes) };
+  };
 }
 
 async function locateShards(

@@ -44,6 +44,8 @@ import type { QuorumWriteResult } from './quorum-write.ts';
 
 export interface ReadOptions {
   readonly wantBody: boolean;
+  /** See `GetRequest`. */
+  readonly readsWhole?: boolean | undefined;
   /** Returns a `corruptCopy` at once, instead of waiting for a replica that is down. */
   readonly stopsAtCorruption?: boolean | undefined;
 }
@@ -81,6 +83,7 @@ export class QuorumRead {
   readonly #context: OperationContext;
   readonly #name: string;
   readonly #wantBody: boolean;
+  readonly #readsWhole: boolean;
   readonly #stopsAtCorruption: boolean;
   readonly #startedAt: MonotonicMs;
   #deadline: MonotonicMs;
@@ -98,7 +101,7 @@ export class QuorumRead {
   constructor(
     context: OperationContext,
     name: string,
-    { wantBody, stopsAtCorruption = false }: ReadOptions,
+    { wantBody, readsWhole = false, stopsAtCorruption = false }: ReadOptions,
     deadline: MonotonicMs,
     writeBack: (done: (outcome: QuorumWriteResult) => void) => void,
     done: (outcome: GetOutcome) => void,
@@ -106,6 +109,7 @@ export class QuorumRead {
     this.#context = context;
     this.#name = name;
     this.#wantBody = wantBody;
+    this.#readsWhole = readsWhole;
     this.#stopsAtCorruption = stopsAtCorruption;
     this.#startedAt = context.clock.monotonicNow();
     this.#deadline = deadline;
@@ -421,7 +425,8 @@ export class QuorumRead {
       Math.min(this.#context.options.callTimeoutMs, getRemainingMs(this.#context, this.#deadline)),
     );
     const onMissing = (id: NodeId): number => round.bodyMisses.push(id);
-    void locateBody(this.#context, this.#name, record, holders, timeoutMs, onMissing).then((located) => {
+    const options = { onMissing, readsWhole: this.#readsWhole };
+    void locateBody(this.#context, this.#name, record, holders, timeoutMs, options).then((located) => {
       if (located !== null) this.#completeStreamed(record, located.open, located.isDamaged);
       else this.#retryUnlessBodyLost(round, record);
     });

@@ -225,14 +225,14 @@ export class ObjectReader {
     name: string,
     bucketId: Seq,
     id: string | null,
-    { consistency, wantBody }: Omit<GetRequest, 'name'>,
+    { consistency, wantBody, readsWhole }: Omit<GetRequest, 'name'>,
     rejectsInvalidId = true,
   ): Promise<StoredVersion | null> {
     const key = new KeyRegisters(this.#deps.registers, name);
     // Damage to the current version's body must not affect the reads of other versions.
     let wantsHeadBody = wantBody && id === null;
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-      const snapshot = await key.readHead(wantsHeadBody, consistency).catch(getLostRecord);
+      const snapshot = await key.readHead(wantsHeadBody, consistency, readsWhole).catch(getLostRecord);
       if ('kind' in snapshot) return await this.#readBehindLostHead(key, snapshot, bucketId, id, wantBody);
       const { head, found } = snapshot;
       // It may be the only surviving copy of the object (decodeHead), so it must not pass for a missing key.

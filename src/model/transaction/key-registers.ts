@@ -69,8 +69,12 @@ export class KeyRegisters {
     this.#freesSpace = freesSpace;
   }
 
-  async readHead(wantBody = false, consistency: GetRequest['consistency'] = 'linearizable'): Promise<HeadSnapshot> {
-    const found = await this.#read({ name: this.name, consistency, wantBody });
+  async readHead(
+    wantBody = false,
+    consistency: GetRequest['consistency'] = 'linearizable',
+    readsWhole = false,
+  ): Promise<HeadSnapshot> {
+    const found = await this.#read({ name: this.name, consistency, wantBody, readsWhole });
     return { head: found === null ? EMPTY_HEAD : decodeHead(found.record), found };
   }
 

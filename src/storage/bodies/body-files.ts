@@ -347,9 +347,9 @@ export class BodyFiles {
     return this.#handles.readMetadata(bodyId);
   }
 
-  /** Makes the next read reopen the file. */
+  /** Makes the next read reopen the file. See `BodyHandles.distrust`. */
   invalidateHandle(bodyId: BodyId): void {
-    this.#handles.invalidate(bodyId);
+    this.#handles.distrust(bodyId);
   }
 
   /** Returns whether the body's file is unlinked but still readable through an open handle. */

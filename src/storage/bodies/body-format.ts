@@ -48,6 +48,8 @@ const TAIL_BYTES = BODY_FOOTER_BYTES + 256 * CHUNK_CHECKSUM_BYTES;
 /** Suffix of the sidecar file that holds the chunk checksums of a staged file, used to resume a transfer. */
 const CHECKSUMS_SUFFIX = '.sums';
 
+export type ReadableFile = Pick<DiskFile, 'read' | 'size'>;
+
 /** What a read needs in order to verify the chunks of a file. */
 export interface BodyChecksums {
   readonly size: number;
@@ -173,9 +175,24 @@ export function encodeBodyTrailer(metadata: BodyFileMetadata): Buffer {
   return writer.finish();
 }
 
-/** Reads the footer and checksum table. Returns null if they are invalid or belong to another body or version. */
-export async function readBodyMetadata(file: DiskFile, bodyId: BodyId): Promise<BodyFileMetadata | null> {
-  const fileBytes = await file.size();
+/** Returns the length of the file that this release writes for a body. */
+export function getFileBytes(size: number, chunkBytes: number): number {
+  const blockBytes = getBlockBytes(chunkBytes);
+  const checksums = countChunks(size, chunkBytes) + (blockBytes === 0 ? 0 : countChunks(size, blockBytes));
+  return size + CHUNK_CHECKSUM_BYTES * checksums + BODY_FOOTER_BYTES;
+}
+
+/**
+ * Reads the footer and checksum table. Returns null if they are invalid or belong to another body or version.
+ *
+ * @param assumedBytes - Where the footer should end. Saves a call for the file's length, but ignores any later bytes.
+ */
+export async function readBodyMetadata(
+  file: ReadableFile,
+  bodyId: BodyId,
+  assumedBytes?: number,
+): Promise<BodyFileMetadata | null> {
+  const fileBytes = assumedBytes ?? (await file.size());
   if (fileBytes < BODY_FOOTER_BYTES) return null;
   let tailBytes = Math.min(fileBytes, TAIL_BYTES);
   let tail = await catchUnreadable(file.read(fileBytes - tailBytes, tailBytes));

@@ -6,6 +6,9 @@
  * cache size. If the cache has evicted the handle of a download in progress, the file is reopened before it is
  * unlinked. So only downloads of replaced bodies pin a file descriptor.
  *
+ * A file is opened without asking for its length, which follows from the size in the log. If the first read is of the
+ * whole body, it fetches the trailer too.
+ *
  * Cost: one CRC per chunk read, and 4 bytes of memory per chunk of each open file.
  *
  * Source: protocol#reads, R7.
@@ -18,13 +21,16 @@ import type { BodyBytes } from '../register-store.ts';
 import { openIfExists } from './disk-errors.ts';
 import {
   getBodyPath,
+  getFileBytes,
   readBodyMetadata,
   recoverBodyChecksums,
   type BodyChecksums,
   type BodyFileMetadata,
+  type ReadableFile,
 } from './body-format.ts';
 import { readVerified } from './body-range.ts';
 import { withFile } from './damaged-files.ts';
+import { catchUnreadable } from '../unreadable.ts';
 
 export interface BodyHandlesDeps {
   readonly disk: Disk;
@@ -57,7 +63,17 @@ interface Handle {
   lastReadAt: MonotonicMs;
 }
 
-type OpenResult = { readonly file: DiskFile; readonly metadata: BodyChecksums } | 'missing' | 'corrupt';
+interface OpenFile {
+  readonly file: DiskFile;
+  readonly metadata: BodyChecksums;
+  /** The bytes of the whole file, until the read that opened it takes them. */
+  content: Buffer | null;
+}
+
+type OpenResult = OpenFile | 'missing' | 'corrupt';
+
+/** `checked` also detects bytes after the footer. `whole` reads the body along with the trailer. */
+type OpenMode = 'checked' | 'trailer' | 'whole';
 
 export class BodyHandles {
   readonly #deps: BodyHandlesDeps;
@@ -69,6 +85,8 @@ export class BodyHandles {
   /** The time of each body's last read that stopped before the end, so that more reads may follow. Oldest first. */
   readonly #partialReads = new Map<BodyId, MonotonicMs>();
   readonly #closing = new Set<Promise<unknown>>();
+  /** The body whose next open is `checked`. */
+  #suspectId: BodyId | null = null;
   #lingerTimer: Timer | null = null;
   #isClosed = false;
 
@@ -88,14 +106,16 @@ export class BodyHandles {
    * @param expectedSize - The body's size, if known. With it, a file whose trailer is damaged can still be read.
    */
   async read(bodyId: BodyId, offset: number, length: number, expectedSize?: number): Promise<BodyRead> {
-    const handle = this.#acquire(bodyId, expectedSize);
+    const handle = this.#acquire(bodyId, expectedSize, offset === 0 && length >= (expectedSize ?? Infinity));
     try {
       const result = await handle.opening;
       if (result === 'missing' || result === 'corrupt') {
         this.#evict(bodyId, handle);
         return { kind: result };
       }
-      const { file, metadata } = result;
+      const { metadata, content } = result;
+      const file = content === null ? result.file : toMemoryFile(content);
+      result.content = null;
       const { size, shard } = metadata;
       const end = Math.min(offset + length, size);
       if (end < size) this.#trackPartialRead(bodyId);
@@ -126,6 +146,12 @@ export class BodyHandles {
     this.#evict(bodyId, this.#find(bodyId));
   }
 
+  /** Like `invalidate`. If the next read follows at once, it also checks the length of the file. */
+  distrust(bodyId: BodyId): void {
+    this.invalidate(bodyId);
+    this.#suspectId = bodyId;
+  }
+
   /**
    * Keeps the file open for downloads in progress. The caller must wait for the result before it unlinks the file.
    * Never rejects.
@@ -153,10 +179,12 @@ export class BodyHandles {
   }
 
   /** Returns the cached handle, or opens one, and increments its reader count. */
-  #acquire(bodyId: BodyId, expectedSize?: number): Handle {
+  #acquire(bodyId: BodyId, expectedSize: number | undefined, isWholeRead: boolean): Handle {
+    const mode = this.#suspectId === bodyId ? 'checked' : isWholeRead ? 'whole' : 'trailer';
+    this.#suspectId = null;
     const handles = this.#unlinkedHandles.has(bodyId) ? this.#unlinkedHandles : this.#handles;
     const handle = handles.get(bodyId) ?? {
-      opening: this.#open(bodyId, expectedSize),
+      opening: this.#open(bodyId, mode, expectedSize),
       readers: 0,
       lastReadAt: this.#deps.clock.monotonicNow(),
     };
@@ -183,17 +211,23 @@ export class BodyHandles {
     const lastReadAt = this.#partialReads.get(bodyId);
     if (lastReadAt === undefined || this.#isClosed) return null;
     if (elapsedMs(lastReadAt, this.#deps.clock.monotonicNow()) >= this.#options.lingerMs) return null;
-    return { opening: this.#open(bodyId), readers: 0, lastReadAt };
+    return { opening: this.#open(bodyId, 'checked'), readers: 0, lastReadAt };
   }
 
-  async #open(bodyId: BodyId, expectedSize?: number): Promise<OpenResult> {
-    const file = await openIfExists(this.#deps.disk, getBodyPath(this.#options.directory, bodyId), 'read');
+  async #open(bodyId: BodyId, mode: OpenMode, expectedSize?: number): Promise<OpenResult> {
+    const { directory, chunkBytes } = this.#options;
+    const file = await openIfExists(this.#deps.disk, getBodyPath(directory, bodyId), 'read');
     if (file === null) return 'missing';
     try {
+      if (mode !== 'checked' && expectedSize !== undefined) {
+        const fileBytes = getFileBytes(expectedSize, chunkBytes);
+        const content = mode === 'whole' ? await catchUnreadable(file.read(0, fileBytes)) : null;
+        const metadata = await readBodyMetadata(content === null ? file : toMemoryFile(content), bodyId, fileBytes);
+        if (metadata !== null) return { file, metadata, content };
+      }
       let metadata: BodyChecksums | null = await readBodyMetadata(file, bodyId);
-      if (expectedSize !== undefined)
-        metadata ??= await recoverBodyChecksums(file, bodyId, expectedSize, this.#options.chunkBytes);
-      if (metadata !== null) return { file, metadata };
+      if (expectedSize !== undefined) metadata ??= await recoverBodyChecksums(file, bodyId, expectedSize, chunkBytes);
+      if (metadata !== null) return { file, metadata, content: null };
     } catch (error) {
       await file.close();
       throw error;
@@ -246,4 +280,11 @@ export class BodyHandles {
             this.#expireLingering();
           });
   }
+}
+
+function toMemoryFile(content: Buffer): ReadableFile {
+  return {
+    read: (position, length) => Promise.resolve(content.subarray(position, position + length)),
+    size: () => Promise.resolve(content.length),
+  };
 }

@@ -8,8 +8,13 @@
  * Source: protocol#body-files.
  */
 import { crc32 } from '../../common/encoding/crc32.ts';
-import type { DiskFile } from '../../common/ports/disk.ts';
-import { CHUNK_CHECKSUM_BYTES, countChunks, verifyChunks, type BodyChecksums } from './body-format.ts';
+import {
+  CHUNK_CHECKSUM_BYTES,
+  countChunks,
+  verifyChunks,
+  type BodyChecksums,
+  type ReadableFile,
+} from './body-format.ts';
 
 /** Bytes [start, end) of a body. */
 interface Span {
@@ -18,7 +23,7 @@ interface Span {
 }
 
 /** Returns null if the data is corrupt. The span must be non-empty and within the body. Disk errors propagate. */
-export async function readVerified(file: DiskFile, metadata: BodyChecksums, span: Span): Promise<Buffer | null> {
+export async function readVerified(file: ReadableFile, metadata: BodyChecksums, span: Span): Promise<Buffer | null> {
   const { size, chunkBytes, blockBytes } = metadata;
   const chunks = align(span, chunkBytes, size);
   const blocks = blockBytes === 0 ? chunks : align(span, blockBytes, size);
@@ -31,7 +36,7 @@ export async function readVerified(file: DiskFile, metadata: BodyChecksums, span
   return isValid ? slice(bytes, chunks, span) : null;
 }
 
-async function readBlocks(file: DiskFile, metadata: BodyChecksums, blocks: Span): Promise<Buffer | null> {
+async function readBlocks(file: ReadableFile, metadata: BodyChecksums, blocks: Span): Promise<Buffer | null> {
   const { size, chunkBytes, blockBytes } = metadata;
   // The checksum of the preceding block is the initial value for the first one.
   const first = Math.max(blocks.start / blockBytes - 1, 0);

@@ -854,6 +854,24 @@ describe('corruption', () => {
     expect([corruptions, store.hasBody(key, bodyId(1))]).toEqual([[`the file of body ${bodyId(1)} is corrupt`], false]);
   });
 
+  test('after the footer is found when the file is reopened for a check', async () => {
+    const { store, corruptions } = await openStoreAndRecordCorruptions(disk);
+    await putFile(store, 1, bytes);
+    const file = disk.open(getBodyPath(bodyId(1)), 'update');
+    disk.write(file, file.size, Buffer.alloc(3));
+    expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
+    store.invalidateBodyHandle(key, bodyId(1));
+    expect((await store.readBody(key, bodyId(1), 0, bytes.length))?.bytes).toEqual(bytes);
+    expect(corruptions).toEqual([`the file of body ${bodyId(1)} is corrupt`]);
+  });
+
+  test('in one chunk fails the read of the whole body that opens the file', async () => {
+    const { store, corruptions } = await openStoreAndRecordCorruptions(disk);
+    await putFile(store, 1, bytes);
+    disk.flipBit(getBodyPath(bodyId(1)), 2 * CHUNK_BYTES, 1);
+    expect([await store.readBody(key, bodyId(1), 0, bytes.length), corruptions.length]).toEqual([null, 1]);
+  });
+
   test('in one chunk leaves the other chunks readable', async () => {
     const { disk, store } = await createStore();
     await putFile(store, 1, bytes);

@@ -10,7 +10,7 @@ import type { ByteRange } from '../../../common/domain/object-operation.ts';
 import type { Authorization } from '../../../iam/access/decision.ts';
 import type { ObjectModel } from '../../../model/object-model.ts';
 import type { FoundObject } from '../../../model/objects/object-reader.ts';
-import { streamObject } from '../../http/stream-object.ts';
+import { expectsWholeBody, streamObject } from '../../http/stream-object.ts';
 import { resolveByteRange, type RangeSelection } from '../../http/byte-range.ts';
 import { formatHttpDate } from '../../http/http-date.ts';
 import { formatEtag } from './entity-tag.ts';
@@ -33,7 +33,11 @@ export async function readObject(
   if (consistency !== 'linearizable' && consistency !== 'one')
     return context.reject('DHT_ERR_REQUEST_INVALID', `Invalid consistency "${consistency}". Use linearizable or one.`);
   const options = { consistency, wantBody: method === 'GET', versionId: null, customerKey: null } as const;
-  const object = await store.reader.get(authz, { ...options, isPartial: context.req.headers.range !== undefined });
+  const object = await store.reader.get(authz, {
+    ...options,
+    isPartial: context.req.headers.range !== undefined,
+    readsWhole: expectsWholeBody(context.req),
+  });
   if (object.kind === 'found') return await sendObject(context, object, method, store.clusterTime.getTimestamp());
   context.sendProblem(
     'DHT_ERR_NOT_FOUND',

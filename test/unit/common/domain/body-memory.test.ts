@@ -48,6 +48,12 @@ test('reuses a freed buffer once, and empties its old views', () => {
   expect([second[0], second.at(-1)]).toEqual([7, 7]);
 });
 
+test('reuses a freed buffer for a similar size', () => {
+  freeBody(allocateBuffer(CHUNK_BYTES + 148).fill(9));
+  const smaller = allocateBuffer(200_000);
+  expect([smaller.length, smaller.at(-1)]).toEqual([200_000, 9]);
+});
+
 test('reclaims a leaked chunk after garbage collection', async () => {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;

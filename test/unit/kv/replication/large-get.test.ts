@@ -94,6 +94,41 @@ describe('reading a large object', () => {
   });
 });
 
+describe('a caller that reads the whole body', () => {
+  const SMALL = generateBytes(60);
+  const RANGE = { offset: 0, length: SMALL.length };
+
+  async function getWhole(cluster: ReplicaCluster): Promise<Extract<GetOutcome, { kind: 'found' }>> {
+    const request = { name: 'n', consistency: 'linearizable', wantBody: true, readsWhole: true } as const;
+    const outcome = await cluster.clock.runUntilSettled(cluster.node(0).coordinator.get(request));
+    if (outcome.kind !== 'found') throw new Error(outcome.kind);
+    return outcome;
+  }
+
+  test('gets a body of one fetch without a probe, and can still read it again', async () => {
+    const cluster = await createClusterWithObject(SMALL);
+    const { open } = await getWhole(cluster);
+    expect(await readAll(cluster, open(RANGE))).toEqual(SMALL);
+    expect(cluster.countSent('body-fetch')).toBe(1);
+    expect(await readAll(cluster, open(RANGE))).toEqual(SMALL);
+    expect(cluster.countSent('body-fetch')).toBe(2);
+  });
+
+  test('gets only the range that it opens', async () => {
+    const cluster = await createClusterWithObject(SMALL);
+    const { open } = await getWhole(cluster);
+    expect(await readAll(cluster, open({ offset: 0, length: 40 }))).toEqual(SMALL.subarray(0, 40));
+  });
+
+  test.each(['lose-reply', 'hang'] as const)('fails over if the first fetch meets %s', async (fault) => {
+    const cluster = await createClusterWithObject(SMALL);
+    await flushMicrotasks();
+    cluster.injectFault = (_from, to, { kind }) =>
+      to === cluster.node(0).id && kind === 'body-fetch' ? fault : undefined;
+    expect(await readAll(cluster, (await getWhole(cluster)).open(RANGE))).toEqual(SMALL);
+  });
+});
+
 describe('replica failure during a read', () => {
   const OFFSETS = Array.from(
     { length: Math.ceil(330 / SMALL_BODY_LIMITS.chunkBytes) },
