@@ -1,4 +1,5 @@
 /** The V8 flags that can be set at run time. bin/dht.js passes the others. */
+import { executionAsyncResource } from 'node:async_hooks';
 import { setFlagsFromString } from 'node:v8';
 
 const FLAGS = [
@@ -20,4 +21,13 @@ export function setV8Flags(): void {
   // Otherwise, streaming large objects triggers constant garbage collection.
   if (Number.parseInt(process.versions.node, 10) >= 26)
     setFlagsFromString('--external-memory-accounted-in-global-limit');
+  retainTickClass();
+}
+
+/**
+ * A major collection frees the hidden class of Node's tick objects unless one is alive, despite the flag above. From
+ * then on V8 builds each of them in its runtime, which makes process.nextTick five times slower for every stream.
+ */
+function retainTickClass(): void {
+  process.nextTick(() => Reflect.set(globalThis, Symbol('tick object'), executionAsyncResource()));
 }
